@@ -1,9 +1,9 @@
-//! Is this vote legal after everything promised before? Written without a look at `tandem_vote`, from the rule alone
-//! (vote program: solana-vote-interface state/mod.rs:Lockout, agave tower_vote_state.rs:process_next_vote_slot), so
-//! that one mistake does not pass both.
+//! Checks a Tower vote against the recorded tower. It is written independently of `tandem_vote`, so that one mistake
+//! cannot pass both. The rules are those of solana-vote-interface state/mod.rs:Lockout and agave
+//! tower_vote_state.rs:process_next_vote_slot.
 //!
-//! A vote for slot s with c confirmations forbids votes for other forks up to and including s + 2^c. A new vote takes
-//! off, from the newest down, what has expired; what stays gains a confirmation where the stack grew higher than ever.
+//! A vote for slot s with c confirmations forbids votes on other forks up to and including s + 2^c. A new vote pops the
+//! expired votes from the top. A remaining vote gains a confirmation if the stack above it is higher than ever before.
 
 use {
     crate::{
@@ -14,7 +14,7 @@ use {
     thiserror::Error,
 };
 
-/// Why a decision is not recorded. Any of these is a bug, here or in the voter: nothing is signed.
+/// The reason why a Tower vote is not recorded or signed. Each one means a bug in this check or in the voter.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Violation {
     #[error("the vote names slot {named}, its tower ends with {}", slot_or_none(*last))]
@@ -45,7 +45,7 @@ pub enum Violation {
     RefreshTower(Slot),
 }
 
-/// For people.
+/// Formats an optional slot for error messages.
 pub(crate) fn slot_or_none(slot: Option<Slot>) -> String {
     slot.map_or_else(|| "no slot".to_owned(), |slot| format!("slot {slot}"))
 }
@@ -62,7 +62,7 @@ pub fn check(recorded: &Tower, last: Option<&LastVote>, decision: &TowerVoteDeci
     }
 }
 
-/// What every tower made by voting fulfils, and what the tower file can hold.
+/// Checks that a tower has at most 31 votes, with rising slots and falling confirmation counts.
 pub fn well_formed(tower: &Tower) -> Result<(), Violation> {
     if tower.votes.len() > VOTES_MAX {
         return Err(Violation::TooManyVotes(tower.votes.len()));
@@ -86,7 +86,7 @@ fn check_vote(recorded: &Tower, decision: &TowerVoteDecision) -> Result<(), Viol
     if let Some(last) = recorded.last_slot().filter(|last| slot <= *last) {
         return Err(Violation::NotNewer { slot, last });
     }
-    // The one that matters, said in so many words before the exact comparison below says it again.
+    // The exact comparison below also catches a broken lockout, but this rule matters most and gets its own error.
     for &(by, count) in &recorded.votes {
         let kept = new.votes.iter().any(|(kept, _)| *kept == by);
         let rooted = new.root.is_some_and(|root| by <= root);
@@ -123,7 +123,7 @@ fn check_refresh(recorded: &Tower, last: Option<&LastVote>, decision: &TowerVote
     Ok(())
 }
 
-/// The tower that a vote for `slot` makes of `tower`.
+/// Returns the tower that results from a vote for `slot`.
 pub(crate) fn after_vote(tower: &Tower, slot: Slot) -> Tower {
     let locked = |&(by, count): &(Slot, u32)| locked_until(by, count) >= slot;
     let keep = tower.votes.iter().rposition(locked).map_or(0, |newest| newest + 1);
@@ -189,7 +189,7 @@ mod tests {
         }
     }
 
-    /// Lines: `recorded tower | new tower => ok` or a part of the violation's text.
+    /// Runs lines of the form `recorded tower | new tower => result`, where the result is `ok` or a part of the error.
     fn check_cases(cases: &str) {
         for line in cases.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let (towers, expected) = line.split_once("=>").unwrap();
@@ -280,7 +280,7 @@ mod tests {
     }
 
     proptest! {
-        /// The rule against the SDK's own lockouts, over random slots.
+        /// Compares our lockout rule with the SDK's over random slots.
         #[test]
         fn the_rule_is_the_vote_programs(gaps in proptest::collection::vec(1u64..6, 1..120)) {
             use solana_vote_interface::state::{Lockout, MAX_LOCKOUT_HISTORY};
@@ -311,7 +311,7 @@ mod tests {
             }
         }
 
-        /// Whatever is offered, an accepted vote breaks no lockout that is still in force.
+        /// No accepted vote breaks a lockout that is still in force, for any proposed tower.
         #[test]
         fn nothing_accepted_breaks_a_lockout(
             slots in proptest::collection::vec(1u64..60, 1..12),

@@ -1,15 +1,15 @@
-//! What the voter wants to promise. The wiring makes it from the voter's own type: this crate shares none with it.
+//! Defines the Tower vote to record. The caller converts it from the voter's type, as the two crates share none.
 
 use tandem_types::{Hash, Pubkey, Slot, UnixTimestamp};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TowerVoteKind {
     Vote,
-    /// The last vote again under a newer blockhash.
+    /// A repeat of the last vote with a newer blockhash.
     Refresh,
 }
 
-/// Votes from the oldest to the newest, each with its confirmation count, and the slot that fell off the full stack.
+/// A Tower BFT vote stack: slots with their confirmation counts, oldest first, and the root.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Tower {
     pub votes: Vec<(Slot, u32)>,
@@ -17,6 +17,7 @@ pub struct Tower {
 }
 
 impl Tower {
+    /// Returns the slot of the newest vote, if any.
     pub fn last_slot(&self) -> Option<Slot> {
         self.votes.last().map(|(slot, _)| *slot)
     }
@@ -28,13 +29,13 @@ pub struct TowerVoteDecision {
     pub vote_account: Pubkey,
     pub kind: TowerVoteKind,
     pub slot: Slot,
-    /// Bank hash of the block voted for.
+    /// The bank hash of the block voted for.
     pub hash: Hash,
     pub block_id: Hash,
     /// The tower with this vote in it.
     pub tower: Tower,
     pub timestamp: Option<UnixTimestamp>,
     pub recent_blockhash: Hash,
-    /// The vote leaves the fork of the last one.
+    /// Whether the vote switches away from the fork of the previous vote.
     pub switch: bool,
 }

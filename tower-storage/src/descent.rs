@@ -1,5 +1,5 @@
-//! Can one tower have grown out of another? What an import asks before it replaces anything: a tower that is merely
-//! newer may still have forgotten a vote, and its lockout with it.
+//! Decides whether one tower can result from another by legal votes. An import checks this before it replaces a tower,
+//! because one that is merely newer may have lost a vote and its lockout.
 
 use {
     crate::{check::locked_until, decision::Tower},
@@ -8,18 +8,18 @@ use {
     thiserror::Error,
 };
 
-/// How a tower stands to another.
+/// The result of comparing two towers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Relation {
     Same,
-    /// The second can have grown out of the first.
+    /// The second tower can result from the first by legal votes.
     Newer,
-    /// The first can have grown out of the second.
+    /// The first tower can result from the second by legal votes.
     Older,
     Contradiction(Contradiction),
 }
 
-/// Why no voting by the rules leads from one tower to the other.
+/// The reason why no legal votes lead from the older tower to the newer one.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Contradiction {
     #[error(
@@ -36,6 +36,7 @@ pub enum Contradiction {
     RootWentBack { from: Slot, to: Option<Slot> },
 }
 
+/// Returns whether `second` equals, continues, precedes or contradicts `first`.
 pub fn relation(first: &Tower, second: &Tower) -> Relation {
     if first == second {
         return Relation::Same;
@@ -63,7 +64,7 @@ fn contradiction(older: &Tower, newer: &Tower) -> Option<Contradiction> {
         match newer.votes.iter().find(|(kept, _)| *kept == slot) {
             Some(&(_, to)) if to < from => return Some(Contradiction::Weakened { slot, from, to }),
             Some(_) => {}
-            // Dropped: then a later vote came after its lockout had passed.
+            // Only a vote after its lockout can have popped this one.
             None => {
                 let until = locked_until(slot, from);
                 if newest.is_none_or(|newest| newest <= until) {
@@ -105,7 +106,7 @@ mod tests {
     }
 
     proptest! {
-        /// Voting by the rule never contradicts, and says which tower is the newer.
+        /// A tower that results from legal votes is always recognized as the newer one.
         #[test]
         fn what_voting_leads_to_is_newer(before in prop::collection::vec(1u64..9, 0..60), after in prop::collection::vec(1u64..60, 1..60)) {
             let mut first = Tower::default();
@@ -124,7 +125,7 @@ mod tests {
             prop_assert_eq!(relation(&second, &second), Relation::Same);
         }
 
-        /// Two machines that voted apart from one tower, each on a fork of its own, inside the other's lockouts.
+        /// Two machines start from one tower and vote on different forks, within each other's lockouts.
         #[test]
         fn two_lines_of_votes_contradict(common in prop::collection::vec(1u64..4, 1..40), gap in 1u64..=2) {
             let mut tower = Tower::default();

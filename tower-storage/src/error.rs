@@ -1,4 +1,4 @@
-//! What can go wrong, in words an operator can act on.
+//! Defines the vote store's errors, with messages that an operator can act on.
 
 use {
     crate::{check::Violation, store::StoreSnapshot, votes::Contradicts},
@@ -7,7 +7,7 @@ use {
     thiserror::Error,
 };
 
-/// Reading, asking, logging.
+/// An error of a vote store operation other than a claim or the recording of a vote.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum StoreError {
     #[error("{store} did not answer in time: {source}")]
@@ -24,7 +24,7 @@ pub enum StoreError {
     Fenced { by: String },
 }
 
-/// Why the tower of a store stays, though a person gave it up.
+/// The reason why `failover recover` could not discard the stored tower or vote history.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum NotForgotten {
     #[error("somebody wrote to the store at the same moment")]
@@ -61,7 +61,7 @@ pub enum ClaimError {
     Quarantined { store: String, reason: String },
 }
 
-/// A promise was not made. After `Fenced`, `StoreLost` and `Quarantined` none is made any more before a new claim.
+/// The reason why a vote or leader slot was not recorded. `Fenced`, `StoreLost` and `Quarantined` end the term.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum RecordError {
     #[error("this machine does not own the identity: {why}")]
@@ -84,7 +84,7 @@ pub enum RecordError {
     NoKey { identity: Pubkey },
     #[error("leader slot {slot} is not above the watermark {watermark}: it may have been used already")]
     SlotNotAboveWatermark { slot: Slot, watermark: Slot },
-    /// `successor` is the new owner's record if its claim was a planned handover.
+    /// Another process owns the identity. `successor` is its record if its claim was a planned handover.
     #[error("the identity was taken: {by}")]
     Fenced { by: String, successor: Option<Box<OwnerRecord>> },
     #[error("{store} did not take the record within the write timeout{}: {source}", if *.unresolved { ", and it may have happened" } else { "" })]

@@ -1,7 +1,7 @@
-//! The embedded store: one folder, one lock, one file. What etcd is for a pair, this is for a single machine.
+//! Implements the key-value store of a single machine as one file in a locked folder.
 //!
-//! A transaction writes the whole state beside the old one, syncs it, renames it over the old one and syncs the folder
-//! (agave never syncs its tower file). Whatever a crash leaves, the file is the old state or the new.
+//! A transaction writes the whole state to a new file, syncs it, renames it over the old one and syncs the folder
+//! (agave never syncs its tower file). After any crash, the file has either the old state or the new one.
 
 mod disk;
 mod format;
@@ -67,18 +67,18 @@ pub struct FileKv {
     folder: PathBuf,
     disk: Box<dyn Disk>,
     state: Memory,
-    /// A sync failed: what is on disk is not known any more, and the kernel will not tell (a second fsync after a
-    /// failed one reports success). Only a new process that reads the file again may go on.
+    /// The error of a failed rename or sync, after which the state on disk is unknown: a second fsync would report
+    /// success. Only a new process that reads the file again may continue.
     poisoned: Option<String>,
 }
 
 impl FileKv {
-    /// Opens the folder, or makes it. Fails if another process has it.
+    /// Opens or creates the store in `folder`. Fails if another process has it open.
     pub fn open(folder: impl Into<PathBuf>) -> Result<Self, FileKvError> {
         Self::open_on(Box::new(RealDisk::default()), folder.into(), rand::random())
     }
 
-    /// `new_id`: of the store, if there is none yet.
+    /// Opens the store on `disk`. A newly created store gets the id `new_id`.
     fn open_on(mut disk: Box<dyn Disk>, folder: PathBuf, new_id: u64) -> Result<Self, FileKvError> {
         make_folder(disk.as_mut(), &folder).map_err(|source| FileKvError::Folder { folder: folder.clone(), source })?;
         disk.enter(&folder).map_err(|source| match source.kind() {
@@ -139,15 +139,15 @@ impl Kv for FileKv {
     }
 }
 
-/// The folder's own name lies in the folder above, and so on: lost in a power cut, it would take the store and all its promises along.
-/// Synced each time, because who made it may have been killed before it came to that.
+/// Creates the folder and syncs all its ancestors, so that a power cut cannot lose the whole store. They are synced at
+/// every start, because the process that created them may have been killed first.
 fn make_folder(disk: &mut dyn Disk, folder: &Path) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
     disk.make_folder(folder)?;
     for above in folder.ancestors().skip(1) {
         let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
         match disk.sync_folder(above) {
-            // Nothing new can lie there, or nothing there survives anyway.
+            // We cannot have created anything in such a folder, or it is not durable anyway.
             Err(error) if matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | InvalidInput) => {}
             synced => synced?,
         }
@@ -155,7 +155,7 @@ fn make_folder(disk: &mut dyn Disk, folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// How far a failed write came.
+/// The effect that a failed write has had on the store's file.
 enum Reached {
     Nothing,
     /// The new file may or may not be in place, or may not survive a power cut.

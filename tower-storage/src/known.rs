@@ -1,8 +1,8 @@
-//! What this machine has seen of a store, to be kept beside the ledger. A store that shows less was restored, replaced, or is another
-//! one (I6), also to a process that has never seen it before.
+//! Defines the last-seen state of a store, which is saved beside the ledger. With it, even a new process detects a
+//! store that was restored or replaced (I6).
 //!
-//! The numbers are lower bounds: to lose the newest of them makes us less suspicious, never wrong, so they need not be durable
-//! with each vote. A quarantine must be: it ends by a person's word, not by a restart.
+//! The numbers are lower bounds. Losing the newest ones only weakens the check, so they need not be durable with each
+//! vote. A quarantine must be durable, because only an operator may end it, and not a restart.
 
 use {
     serde::{Deserialize, Serialize},
@@ -18,11 +18,11 @@ pub struct Known {
     pub term: Term,
     pub newest_vote: Option<Slot>,
     pub highest_watermark: Option<Slot>,
-    /// Why nothing is signed on the store's word.
+    /// The reason why the store is not trusted, if it is quarantined.
     #[serde(default)]
     pub quarantine: Option<String>,
-    /// A person has said that the chain has passed the lockouts of every vote the store may have lost: without a tower,
-    /// the chain's may be taken. No vote is cast up to this slot.
+    /// The slot by which, according to an operator, the lockouts of all lost votes have expired. No vote is cast up to
+    /// it, and the on-chain tower may replace a missing one.
     #[serde(default)]
     pub accepted: Option<Slot>,
     /// The hard fork slot in the keys of the chain that the slots above belong to.
@@ -38,17 +38,18 @@ impl Known {
         ChainKey { fork: self.fork, shred_version: self.shred_version }
     }
 
-    /// What stays true when the promises are kept somewhere else: the votes that were cast, and the slots that were led.
+    /// Returns the part that stays valid after a move to another store: the newest vote and leader slot.
     pub fn of_another_store(&self) -> Self {
         let Self { newest_vote, highest_watermark, fork, shred_version, .. } = *self;
         Self { newest_vote, highest_watermark, fork, shred_version, ..Self::default() }
     }
 
+    /// Serializes the state as JSON.
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("invariant: numbers and a text always encode")
     }
 
-    /// `Err`: why these bytes are not what `encode` gave.
+    /// Parses the JSON that `encode` has written.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         serde_json::from_slice(bytes).map_err(|error| error.to_string())
     }

@@ -1,8 +1,8 @@
-//! The promise store: everything this identity has ever promised, checked, durable and fenced before it can be signed.
-//! Owns: the check of a vote against the stored tower, the write under the term, the file store.   Never knows: how to sign or send.
-//! In: `TowerVoteDecision`, a leader slot.  Out: `PromisedTowerVote`, `PromisedVotes`, `LeaderSlotClaim`.  Invariant: one constructor each, after the fenced write.
-//! Read first: `store/promise.rs` (the two constructors), then `check.rs` and `store.rs`; under Alpenglow `store/votes.rs` and `votes/check.rs`; `file/` is the store on disk.
-//! Must match: docs/failover.md, sections 1-4; agave's tower file (solana-core/src/consensus/tower_storage.rs, 4.4.0).
+//! The vote store checks each vote and leader slot, and records it durably under the owner's term. Signing needs a
+//! `RecordedVotes`, `RecordedTowerVote` or `LeaderSlotClaim`, and each has one constructor, after the fenced write.
+//!
+//! Read `store.rs` first, then `store/votes.rs` and `votes/check.rs`, or `check.rs` for Tower BFT. The rules are in
+//! docs/failover.md. Towers must match agave 4.4.0's file (solana-core/src/consensus/tower_storage.rs).
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,4 +1,4 @@
-//! Time for retries. A simulation gives its own.
+//! Provides the clock for retries and the nonces for writes. The simulator has its own implementation.
 
 use {
     rustix::rand::{GetRandomFlags, getrandom},
@@ -10,12 +10,12 @@ use {
 };
 
 pub trait Pace: Send {
-    /// Time since some fixed moment.
+    /// Returns the monotonic time since an arbitrary start.
     fn now(&mut self) -> Duration;
 
     fn pause(&mut self, span: Duration);
 
-    /// A number that no other process draws, not even a clone of this one.
+    /// Returns a random number that no other process draws, not even a clone of this one.
     fn nonce(&mut self) -> Nonce;
 }
 
@@ -24,6 +24,7 @@ pub struct SystemPace {
 }
 
 impl SystemPace {
+    /// Creates a clock that counts from now.
     pub fn start() -> Self {
         Self { start: Instant::now() }
     }
@@ -39,7 +40,7 @@ impl Pace for SystemPace {
     }
 
     fn nonce(&mut self) -> Nonce {
-        // The kernel's: a generator in our memory would be cloned with it.
+        // A generator in our memory would be cloned with the process, so this asks the kernel.
         let mut bytes = [0; 8];
         let filled =
             getrandom(&mut bytes[..], GetRandomFlags::empty()).expect("invariant: the kernel has random numbers");

@@ -1,8 +1,6 @@
-//! The promise store over any key-value store: reads, claims, records, releases, each with a deadline, each resolved
-//! before anything else is done.
+//! Implements the vote store over any key-value store. Reads, claims, records and releases each have a deadline.
 //!
-//! Blocking: it lives on a thread of its own. While a record is unresolved nothing else can be recorded, because the
-//! one thread is busy resolving it; that is a feature.
+//! Calls block on purpose, on a dedicated thread, so nothing else is recorded while a write's outcome is unknown.
 
 #[cfg(test)]
 mod account_tests;
@@ -81,12 +79,12 @@ use {
     tandem_types::{Hash, InstanceId, Pubkey, Slot, Term, UnixMillis},
 };
 
-/// Whose promises these are.
+/// The settings for opening the vote store of one identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Opening {
     pub genesis_hash: Hash,
     pub identity: Pubkey,
-    /// Whose votes are recorded: part of the fence. Tools that only look need none.
+    /// The vote account, whose record is part of the fence. Read-only tools need none.
     pub vote_account: Option<Pubkey>,
     pub instance: InstanceId,
     pub limits: Limits,
@@ -94,9 +92,9 @@ pub struct Opening {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// For one transaction.
+    /// The time limit for one transaction.
     pub call_deadline: Duration,
-    /// For an operation with all its retries (`--etcd-write-timeout`).
+    /// The time limit for an operation with all its retries (`--etcd-write-timeout`).
     pub write_timeout: Duration,
 }
 
@@ -106,38 +104,37 @@ pub struct PromiseStore {
     keys: Keys,
     identity: Pubkey,
     vote_account: Pubkey,
-    /// The owner record is to say which it is.
+    /// Whether the vote account must still be read from the owner record.
     finds_account: bool,
     chain: forks::Selection,
     instance: InstanceId,
     limits: Limits,
-    // What was seen, whatever the store says later (I6).
+    // The newest state ever seen. A store that later shows less is quarantined (I6).
     knowledge: Knowledge,
     newest_term: Term,
     newest_vote: Option<Slot>,
     highest_watermark: Option<Slot>,
     quarantine: Option<String>,
-    /// See [`Known::accepted`].
+    /// The slot up to which an operator has accepted the loss of votes.
     accepted: Option<Slot>,
-    /// The newest look, which a claim takes over from.
+    /// The latest read of the store, on which a claim is based.
     seen: Option<Seen>,
     tenure: Result<Tenure, String>,
     /// Holds the term that a planned handover has ended, until its audit entry is completed.
     handed_over: Option<Tenure>,
-    /// When the last operation ran out of time, if it did.
+    /// The time at which the last operation timed out, if it did.
     gave_up_at: Option<Duration>,
 }
 
-/// The time in which we own the identity.
+/// The state of the term in which this process owns the identity.
 struct Tenure {
     held: Held,
     owner: OwnerRecord,
     log: LogRecord,
-    /// What the store has.
     tower: Option<StoredTower>,
-    /// What the first vote is checked against while the store has none.
+    /// The tower that the first vote is checked against while the store has none.
     base: Tower,
-    /// Under Alpenglow, once they were read.
+    /// The Alpenglow vote history, once it is opened.
     votes: Option<votes::Votes>,
     /// The vote history as the claim has read it, until it is used.
     history_at_claim: Option<protocol::HistoryView>,
@@ -146,7 +143,7 @@ struct Tenure {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClaimRequest {
-    /// As they were read.
+    /// The revision at which the owner record was read. The claim fails if it has changed.
     pub owner_revision: Revision,
     pub term_seen: Term,
     pub previous_host: Option<String>,
@@ -167,11 +164,11 @@ pub struct Claim {
     pub tower: Option<StoredTower>,
     pub window: Option<WindowRecord>,
     pub votes: Option<HistoryHead>,
-    /// Signs of life under this claim.
     pub beater: Beater,
 }
 
 impl Claim {
+    /// Summarizes the claim for the role machine.
     pub fn facts(&self) -> ClaimFacts {
         ClaimFacts {
             term: self.term,
@@ -182,13 +179,13 @@ impl Claim {
     }
 }
 
-/// How an operation ended, other than well.
 enum Ended {
     Fault(Fault),
     TimedOut { unresolved: bool, source: KvError },
 }
 
 impl PromiseStore {
+    /// Creates the vote store over `kv`, without reading or claiming anything.
     pub fn open(kv: Box<dyn Kv>, pace: Box<dyn Pace>, opening: Opening) -> Self {
         let keys = Keys::new(&opening.genesis_hash, &opening.identity);
         Self {
@@ -214,23 +211,24 @@ impl PromiseStore {
         }
     }
 
-    /// Keeps agave 2.3's keys in step, and is fenced by them (`--etcd-mirror-agave-keys`). Only before anything was read.
+    /// Mirrors agave 2.3's keys and obeys their fence (`--etcd-mirror-agave-keys`). Call it before the first read.
     pub fn mirror_agave(mut self) -> Self {
         self.keys = self.keys.mirror_agave(&self.identity);
         self
     }
 
-    /// For tools that are not told the vote account: that of the identity's last claim, if there was one. Only before anything was read.
+    /// Uses the vote account of the identity's last claim if none was given. Tools call it before the first read.
     pub fn find_account(mut self) -> Self {
         self.finds_account = self.keys.account().is_none();
         self
     }
 
+    /// Returns the store's name for messages.
     pub fn describe(&self) -> String {
         self.kv.describe()
     }
 
-    /// What was seen so far, to be kept beside the ledger for the next run.
+    /// Returns the store's last-seen state, which is saved beside the ledger for the next run.
     pub fn known(&self) -> Known {
         Known {
             store_id: self.knowledge.store_id,
@@ -245,7 +243,7 @@ impl PromiseStore {
         }
     }
 
-    /// Takes over what earlier runs have seen: a store that shows less is not believed (I6).
+    /// Merges the last-seen state of earlier runs, so that a store that shows less is quarantined (I6).
     pub fn remember(&mut self, known: &Known) {
         self.knowledge.store_id = known.store_id.or(self.knowledge.store_id);
         self.knowledge.revision = self.knowledge.revision.max(known.revision);
@@ -257,17 +255,17 @@ impl PromiseStore {
         self.keys = self.keys.clone().of_chain(known.chain());
     }
 
-    /// Why nothing is signed on this store's word, if so.
+    /// Returns the reason why the store is not trusted, if it is quarantined.
     pub fn quarantine(&self) -> Option<&str> {
         self.quarantine.as_deref()
     }
 
-    /// The term while we own the identity.
+    /// Returns the current term if this process owns the identity.
     pub fn term(&self) -> Option<Term> {
         self.tenure.as_ref().ok().map(|tenure| tenure.held.fence.term)
     }
 
-    /// The tower that the next vote is checked against.
+    /// Returns the tower that the next vote is checked against.
     pub fn tower(&self) -> Option<&StoredTower> {
         self.tenure.as_ref().ok()?.tower.as_ref()
     }
@@ -277,18 +275,19 @@ impl PromiseStore {
         self.tenure.as_ref().ok()?.leader_slots.highest()
     }
 
+    /// Reads all of the identity's records, and quarantines the store if they are damaged or have gone back.
     pub fn read(&mut self) -> Result<StoreSnapshot, StoreError> {
         self.trusted()?;
         let view = self.look_at_all()?;
         self.snapshot(view).map_err(|reason| self.distrust(reason))
     }
 
-    /// The audit entries, oldest first.
+    /// Reads the terms' audit entries, oldest first.
     pub fn history(&mut self) -> Result<Vec<LogRecord>, StoreError> {
         self.drive(ReadLogs::new(&self.keys)).map_err(|ended| self.store_error(ended))
     }
 
-    /// Becomes the owner, if nobody else has since the owner was read.
+    /// Makes this process the identity's owner, unless the owner has changed since it was read.
     pub fn claim(&mut self, request: ClaimRequest) -> Result<Claim, ClaimError> {
         self.claim_for(request, Purpose::Use)
     }
@@ -297,7 +296,7 @@ impl PromiseStore {
         if let Some(reason) = &self.quarantine {
             return Err(ClaimError::Quarantined { store: self.kv.describe(), reason: reason.clone() });
         }
-        // Refused before anything is claimed: the old design took the lock first.
+        // This check comes before the claim, so that a refusal does not fence the current owner.
         let is_unused = |found: StoreSnapshot| found.record().is_none() && !found.has_earlier_chain;
         if request.require_tower && is_unused(self.read().map_err(claim_error)?) {
             return Err(ClaimError::TowerMissing { identity: self.identity });
@@ -325,7 +324,7 @@ impl PromiseStore {
             let view = if self.follow(&refused) { *refused } else { self.look_at_all().map_err(claim_error)? };
             let snapshot = self.snapshot(view).map_err(|reason| claim_error(self.distrust(reason)))?;
             match self.seen.take_if(|now| now.is_only_a_vote_later(&seen)) {
-                // Whoever speaks for the account has voted between our look and our claim.
+                // The vote account's previous identity has voted between our read and our claim.
                 Some(now) if self.pace.now() < until => seen = now,
                 Some(_) | None => return Err(ClaimError::Refused(Box::new(snapshot))),
             }
@@ -359,7 +358,7 @@ impl PromiseStore {
         let snapshot = match self.snapshot(view) {
             Ok(snapshot) => snapshot,
             Err(reason) => {
-                // It got bad between our look and our claim. What we cannot use we do not keep.
+                // The store became untrustworthy between our read and our claim, so the claim is released.
                 let release = Release::new(&self.keys, fence, &owner, &log);
                 if self.drive(release).is_err() {
                     tracing::warn!(store = self.kv.describe(), "a claim that cannot be used could not be given back");
@@ -390,8 +389,8 @@ impl PromiseStore {
         Ok(Claim { term: fence.term, tower, window, votes, beater })
     }
 
-    /// One of the two tower keys is behind, because an agave node has voted, or this software without the mirror. Both
-    /// get the newer tower before the claim counts: an agave node that loads it from now on cannot find an older one.
+    /// Writes the newer tower to both our key and agave's before the claim counts, so that agave cannot load an older
+    /// one. They differ after votes by agave, or by Tandem without mirroring.
     fn bring_into_step(&mut self, tower: &StoredTower) -> Result<(), ClaimError> {
         let Ok(tenure) = &mut self.tenure else { return Ok(()) };
         let write = RecordTowerVote::new(&self.keys, &tenure.held, tower.bytes().to_vec());
@@ -409,8 +408,7 @@ impl PromiseStore {
         }
     }
 
-    /// Before the first record into a store without a tower: what the vote account's state on chain says was voted.
-    /// The first vote is then checked against it.
+    /// Sets the on-chain tower that the first vote is checked against, if the store has no tower.
     pub fn adopt_chain_tower(&mut self, base: Tower) -> Result<(), RecordError> {
         well_formed(&base)?;
         let tenure = self.tenure_mut()?;
@@ -435,7 +433,7 @@ impl PromiseStore {
         Ok(true)
     }
 
-    /// Asks the owner of `owner_revision` to let go. `Some`: it is another owner by now.
+    /// Asks the owner at `owner_revision` to release. Returns the store's new state if the owner has changed.
     pub fn write_intent(
         &mut self,
         owner_revision: Revision,
@@ -460,7 +458,7 @@ impl PromiseStore {
         self.tenure.as_mut().map_err(|why| RecordError::NotOwner { why: why.clone() })
     }
 
-    /// Decodes what was read, and compares it with all that was ever seen (I6). `Err`: why it cannot be trusted.
+    /// Decodes a read and compares it with the last-seen state (I6). An error says why the store cannot be trusted.
     fn snapshot(&mut self, view: StoreView) -> Result<StoreSnapshot, String> {
         let owner_revision = view.owner_revision();
         let seen = self.seen_in(&view)?;

@@ -1,4 +1,4 @@
-//! A store that several nodes share, with a network that can be told to fail.
+//! Provides a test store that several nodes share, with injectable network faults.
 
 use {
     crate::{
@@ -27,15 +27,15 @@ pub enum Network {
     Fine,
     Unavailable,
     Refused,
-    /// Happens, but nobody is told.
+    /// The transaction is applied, but its reply is lost.
     ReplyLost,
-    /// May happen later.
+    /// The transaction is held back until the test delivers it.
     Late,
-    /// Crosses the quota: it happens and is answered as if nobody knew, and no write is taken any more.
+    /// The transaction crosses the quota. It is applied with an unknown outcome, and all later writes fail.
     NoSpace,
 }
 
-/// What a few calls in a row meet, mostly nothing bad.
+/// Generates the network's behavior for up to three calls, mostly without faults.
 pub fn network() -> impl proptest::strategy::Strategy<Value = Vec<Network>> {
     let one = proptest::prop_oneof![
         6 => proptest::strategy::Just(Network::Fine),
@@ -49,9 +49,9 @@ pub fn network() -> impl proptest::strategy::Strategy<Value = Vec<Network>> {
 #[derive(Debug)]
 pub struct Shared {
     pub memory: Memory,
-    /// What the next calls meet; when empty, all is fine.
+    /// The faults for the next calls. Calls succeed once it is empty.
     pub plan: VecDeque<Network>,
-    /// What every call meets, if anything.
+    /// The fault that applies to every call, if any.
     pub always: Option<Network>,
     pub late: Vec<Txn>,
     pub calls: usize,
@@ -62,6 +62,7 @@ pub struct Shared {
 pub struct SharedKv(pub Arc<Mutex<Shared>>);
 
 impl SharedKv {
+    /// Creates an empty store without faults.
     pub fn new() -> Self {
         let memory = Memory::new(77);
         Self(Arc::new(Mutex::new(Shared {
@@ -74,23 +75,27 @@ impl SharedKv {
         })))
     }
 
+    /// Sets the faults for the next calls, one for each.
     pub fn plan(&self, network: &[Network]) {
         self.0.lock().unwrap().plan = network.iter().copied().collect();
     }
 
+    /// Sets or clears a fault that applies to every call.
     pub fn always(&self, network: Option<Network>) {
         self.0.lock().unwrap().always = network;
     }
 
+    /// Returns a copy of the store's contents.
     pub fn memory(&self) -> Memory {
         self.0.lock().unwrap().memory.clone()
     }
 
+    /// Replaces the store's contents, as a restore from a backup does.
     pub fn restore(&self, memory: Memory) {
         self.0.lock().unwrap().memory = memory;
     }
 
-    /// The `n`th copy that was on its way arrives.
+    /// Applies the `n`th delayed transaction, if there is one.
     pub fn deliver(&self, n: usize) {
         let mut shared = self.0.lock().unwrap();
         if n < shared.late.len() {
@@ -140,7 +145,7 @@ impl Kv for SharedKv {
     }
 }
 
-/// Time that passes only in pauses.
+/// A test clock that advances only in `pause`.
 #[derive(Default)]
 pub struct FakePace(Duration);
 
@@ -161,6 +166,7 @@ impl Pace for FakePace {
 pub struct TestSigner(pub Keypair);
 
 impl TestSigner {
+    /// Returns the signer of the fixed test identity.
     pub fn new() -> Self {
         Self(Keypair::new_from_array([42; 32]))
     }
@@ -176,14 +182,17 @@ impl TowerSigner for TestSigner {
     }
 }
 
+/// Returns the address of the tests' vote account.
 pub fn vote_account() -> Pubkey {
     Pubkey::new_from_array([5; 32])
 }
 
+/// Opens the test identity's vote store as process `node`.
 pub fn open(kv: &SharedKv, node: u8) -> PromiseStore {
     open_with(kv, node, Hash::default())
 }
 
+/// Opens the test identity's vote store for the cluster with this genesis hash.
 pub fn open_with(kv: &SharedKv, node: u8, genesis_hash: Hash) -> PromiseStore {
     let opening = Opening {
         genesis_hash,
@@ -195,6 +204,7 @@ pub fn open_with(kv: &SharedKv, node: u8, genesis_hash: Hash) -> PromiseStore {
     PromiseStore::open(Box::new(kv.clone()), Box::new(FakePace::default()), opening)
 }
 
+/// Returns a request to claim the identity from the owner in `snapshot`.
 pub fn request(snapshot: &StoreSnapshot) -> ClaimRequest {
     ClaimRequest {
         owner_revision: snapshot.owner_revision,
@@ -212,7 +222,7 @@ pub fn request(snapshot: &StoreSnapshot) -> ClaimRequest {
     }
 }
 
-/// A vote as a correct voter makes it on top of `tower`; `fork` makes its hash differ from that of other forks.
+/// Returns a legal vote for `slot` on top of `tower`. Each value of `fork` gives another bank hash.
 pub fn vote(tower: &Tower, slot: Slot, fork: u8) -> TowerVoteDecision {
     let mut hash = [fork; 32];
     hash[..8].copy_from_slice(&slot.to_le_bytes());

@@ -1,4 +1,4 @@
-//! The tower as it lies in the store: agave's file format, signed by the identity.
+//! Encodes and decodes the stored tower, which has agave's file format and is signed by the identity.
 
 use {
     crate::{
@@ -17,7 +17,7 @@ use {
 pub trait TowerSigner {
     fn identity(&self) -> Pubkey;
 
-    /// `None`: the key is not here.
+    /// Signs the tower, or returns `None` if the identity's key is not available.
     fn sign_tower(&self, tower: &SavedTower) -> Option<Signature>;
 }
 
@@ -26,7 +26,7 @@ pub trait TowerSigner {
 pub struct LastVote {
     pub slot: Slot,
     pub hash: Hash,
-    /// All zeros in towers of agave before tower sync.
+    /// The block id, which is all zeros in agave's towers from before `TowerSync`.
     pub block_id: Hash,
     pub timestamp: Option<UnixTimestamp>,
 }
@@ -52,6 +52,7 @@ pub enum BadTower {
 }
 
 impl StoredTower {
+    /// Parses a tower file, and checks that `identity` has signed it and that it is well formed.
     pub fn decode(bytes: Vec<u8>, identity: &Pubkey) -> Result<Self, BadTower> {
         let identity = *identity;
         let unreadable = |reject| BadTower::Unreadable { identity, reject };
@@ -59,8 +60,8 @@ impl StoredTower {
         file.verify(&identity).map_err(unreadable)?;
         let saved = &file.tower;
         let mut tower = Tower { votes: saved.vote_state.votes.iter().copied().collect(), root: saved.vote_state.root };
-        // Agave may leave the vote that became the root in its tower (it drops votes below the root only). It forbids nothing
-        // that the root does not. Where it is the only one, it is the last vote, which must not be forgotten: then it says what the root would.
+        // agave drops only the votes below the root, so the root's own vote may remain, and forbids nothing more. If it
+        // is the only vote, it must stay as the last vote, and then takes the root's place.
         if tower.votes.first().map(|(slot, _)| *slot) == tower.root && tower.votes.len() > 1 {
             tower.votes.remove(0);
         } else if tower.votes.first().map(|(slot, _)| *slot) == tower.root && tower.root.is_some() {
@@ -77,8 +78,7 @@ impl StoredTower {
         Ok(Self { bytes, tower, last_vote, last_timestamp })
     }
 
-    /// The tower with a decision in it, signed. The decision must have passed the check: towers that did not cannot be
-    /// encoded.
+    /// Builds and signs the tower of a decision. The decision must have passed `check`, or it cannot be encoded.
     pub(crate) fn of_decision(
         decision: &TowerVoteDecision,
         before: Option<&StoredTower>,
@@ -100,23 +100,27 @@ impl StoredTower {
         Some(Self { bytes, tower: tower.clone(), last_vote: Some(last_vote), last_timestamp })
     }
 
-    /// Agave's `SavedTowerVersions`: what `tower-1_9-<identity>.bin` holds.
+    /// Returns the tower as agave's `SavedTowerVersions`, the content of `tower-1_9-<identity>.bin`.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
+    /// Returns the votes and the root.
     pub fn tower(&self) -> &Tower {
         &self.tower
     }
 
+    /// Returns the newest vote, or `None` if the tower is empty.
     pub fn last_vote(&self) -> Option<&LastVote> {
         self.last_vote.as_ref()
     }
 
+    /// Returns the slot of the newest vote, if any.
     pub fn last_slot(&self) -> Option<Slot> {
         self.tower.last_slot()
     }
 
+    /// Returns the newest timestamp that a vote has carried, with that vote's slot.
     pub fn last_timestamp(&self) -> Option<(Slot, UnixTimestamp)> {
         self.last_timestamp
     }
@@ -139,7 +143,7 @@ mod tests {
         tandem_types::{Keypair, Signer},
     };
 
-    /// As agave writes it.
+    /// Encodes a tower as agave does, and decodes it again.
     fn saved(votes: &[(Slot, u32)], root: Option<Slot>) -> Result<StoredTower, BadTower> {
         let key = Keypair::new_from_array([5; 32]);
         let last = votes.last().map(|(slot, _)| *slot);

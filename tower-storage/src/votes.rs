@@ -1,4 +1,4 @@
-//! What a vote account has said under Alpenglow: the votes of each slot that is still open.
+//! Holds a vote account's Alpenglow votes for each slot that is still open.
 
 mod check;
 
@@ -12,7 +12,7 @@ use {
     tandem_types::{BlockId, Pubkey, Slot},
 };
 
-/// What the voter wants to say, of one event: recorded together, or not at all.
+/// The Alpenglow votes that result from one event. They are recorded together or not at all.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VoteDecision {
     pub identity: Pubkey,
@@ -25,11 +25,11 @@ pub struct VoteDecision {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cast {
     pub vote: Vote,
-    /// What a notarized block is built on. Nothing for the others.
+    /// The block's parent for a Notarize vote, and `None` for other votes.
     pub parent: Option<(Slot, BlockId)>,
 }
 
-/// The record as it is, or will be when a write went through.
+/// The Alpenglow vote history by leader window, as it is stored or about to be written.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Book {
     pub closed: Slot,
@@ -39,19 +39,19 @@ pub(crate) struct Book {
 }
 
 impl Book {
-    /// Of this slot, in the order in which it was cast.
+    /// Returns the votes of `slot` in the order in which they were cast.
     pub fn said(&self, slot: Slot) -> &[Vote] {
         let window = self.windows.get(&window_of(slot));
         window.and_then(|window| window.0.get(&slot)).map_or(&[], Vec::as_slice)
     }
 
-    /// All that was said of open slots, and of the one before them, which may decide about the next.
+    /// Returns the votes of all open slots, and of the last closed one, on which the next vote may depend.
     pub fn open(&self) -> impl Iterator<Item = Vote> {
         let slots = self.windows.values().flat_map(|window| &window.0);
         slots.filter(|(slot, _)| **slot >= self.closed).flat_map(|(_, votes)| votes.iter().copied())
     }
 
-    /// The windows that changed. What was said before may be said again, and changes nothing.
+    /// Checks and adds votes, and returns the changed windows. A repeated vote is allowed and changes nothing.
     pub fn cast(&mut self, votes: &[Cast]) -> Result<BTreeSet<u64>, Contradicts> {
         let mut changed = BTreeSet::new();
         for cast in votes {
@@ -67,11 +67,11 @@ impl Book {
         Ok(changed)
     }
 
-    /// What was said through another store, or none: the windows that changed. There, whoever said it had the conditions of each vote before him; here
-    /// only what contradicts itself, or the record, can be seen.
+    /// Adds votes that were cast elsewhere, and returns the changed windows. It checks only for contradictions, because
+    /// only the original voter could check each vote's preconditions.
     pub fn take_in(&mut self, root: Slot, said: &[Vote]) -> Result<BTreeSet<u64>, Contradicts> {
         let mut changed = BTreeSet::new();
-        // What was said of the root decides about the next slot.
+        // The root's votes determine what is allowed in the next slot.
         for vote in said.iter().filter(|vote| vote.slot() >= root.max(self.closed)) {
             let slot = vote.slot();
             if !stands_with(self.said(slot), *vote)? {
@@ -89,7 +89,7 @@ impl Book {
     /// numbers so that the store deletes them too.
     pub fn close(&mut self, root: Slot, keep: &BTreeSet<u64>) -> Vec<u64> {
         self.closed = self.closed.max(root);
-        // What was said of the closed slot decides about the next, and may be said again.
+        // The last closed slot's votes determine what is allowed in the next, and may be sent again.
         let open = window_of(self.closed);
         let below = self.windows.range(..open).map(|(number, _)| *number).filter(|number| !keep.contains(number));
         let below: Vec<u64> = below.take(CLOSED_AT_ONCE_MAX).collect();
@@ -98,5 +98,5 @@ impl Book {
     }
 }
 
-/// A write stays small, and they are soon gone all the same: two votes are cast in each slot.
+/// The most windows that one write deletes. It keeps writes small, and two votes in each slot soon clear a backlog.
 const CLOSED_AT_ONCE_MAX: usize = 8;

@@ -1,4 +1,4 @@
-//! Making certificates: an authority, and what it signs. For `validator certs`, the playground and the tests.
+//! Creates a certificate authority and issues certificates, for `validator certs`, the playground and the tests.
 
 use {
     rcgen::{
@@ -18,17 +18,17 @@ pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// What a certificate is to say.
+/// The contents of a certificate to issue.
 pub struct Leaf {
     pub common_name: String,
-    /// Host names and addresses.
+    /// The host names and IP addresses that the certificate is valid for.
     pub names: Vec<String>,
-    /// Etcd's members show theirs to each other too, as clients: a server's has both usages.
+    /// Whether the certificate is for a server. It also allows client use, as etcd members connect to each other.
     pub server: bool,
     pub valid: Validity,
 }
 
-/// From when until when a certificate is good.
+/// The period in which a certificate is valid.
 #[derive(Clone, Copy, Debug)]
 pub struct Validity {
     pub from: SystemTime,
@@ -36,12 +36,13 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// For so long from now on, and since an hour ago: for a machine whose clock is behind.
+    /// Returns a period that ends after `span`. It starts an hour ago, in case a machine's clock is behind.
     pub fn lasting(span: Duration) -> Self {
         let now = SystemTime::now();
         Self { from: now - Duration::from_secs(3_600), until: now + span }
     }
 
+    /// Returns a period that starts an hour ago and ends in `days` days.
     pub fn days(days: u32) -> Self {
         Self::lasting(Duration::from_secs(u64::from(days) * 24 * 3_600))
     }
@@ -62,6 +63,7 @@ pub struct Issued {
 pub struct PkiError(Box<dyn Error>);
 
 impl Authority {
+    /// Creates a self-signed authority, and returns it with its private key in PEM.
     pub fn create(common_name: &str, days: u32) -> Result<(Self, String), PkiError> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
@@ -75,11 +77,13 @@ impl Authority {
         Ok((Self { certificate, issuer: Issuer::new(params, key) }, key_pem))
     }
 
+    /// Loads an authority from its certificate and private key, both in PEM.
     pub fn load(certificate: String, key: &str) -> Result<Self, PkiError> {
         let issuer = Issuer::from_ca_cert_pem(&certificate, key_pair(key)?)?;
         Ok(Self { certificate, issuer })
     }
 
+    /// Generates a key and signs a certificate for it.
     pub fn issue(&self, leaf: &Leaf) -> Result<Issued, PkiError> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::new(leaf.names.clone())?;
@@ -95,11 +99,11 @@ impl Authority {
     }
 }
 
-/// In any of the forms in which openssl and cfssl write one.
+/// Parses a private key in any form that openssl or cfssl writes: PKCS #1, SEC1 or PKCS #8.
 fn key_pair(pem: &str) -> Result<KeyPair, PkiError> {
     let wrapped = match PrivateKeyDer::from_pem_slice(pem.as_bytes()) {
         Ok(PrivateKeyDer::Pkcs1(key)) => vec![pkcs8(RSA, key.secret_pkcs1_der())],
-        // The key names its curve only where somebody has asked for that.
+        // A SEC1 key need not name its curve, so both curves are tried.
         Ok(PrivateKeyDer::Sec1(key)) => [P256, P384].map(|curve| pkcs8(curve, key.secret_sec1_der())).to_vec(),
         Ok(_) | Err(_) => return Ok(KeyPair::from_pem(pem)?),
     };
@@ -107,7 +111,7 @@ fn key_pair(pem: &str) -> Result<KeyPair, PkiError> {
     Ok(pairs.reduce(Result::or).unwrap_or(Err(rcgen::Error::CouldNotParseKeyPair))?)
 }
 
-/// RFC 5208: version 0, the algorithm, and the key in its own form.
+/// Wraps a key in PKCS #8 (RFC 5208): version 0, the algorithm, and the key's own encoding.
 fn pkcs8(algorithm: &[u8], key: &[u8]) -> Vec<u8> {
     der(0x30, &[&[0x02, 0x01, 0x00][..], &der(0x30, algorithm), &der(0x04, key)].concat())
 }
@@ -123,9 +127,9 @@ fn der(tag: u8, content: &[u8]) -> Vec<u8> {
     [&head, content].concat()
 }
 
-/// rsaEncryption, without parameters.
+/// The DER algorithm identifier rsaEncryption, with null parameters.
 const RSA: &[u8] = &[0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01, 0x05, 0x00];
-/// ecPublicKey, and the curve.
+/// The DER algorithm identifier ecPublicKey, followed by the curve.
 const P256: &[u8] =
     &[0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
 const P384: &[u8] = &[0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22];
@@ -154,7 +158,7 @@ impl Error for PkiError {}
 mod tests {
     use {super::*, std::process::Command};
 
-    /// cfssl writes the same forms.
+    /// Only openssl is run, because cfssl writes the same key formats.
     #[test]
     fn an_authority_of_openssl_or_cfssl_signs() {
         for (made, form) in [

@@ -1,4 +1,4 @@
-//! Certificates as an operator asks about them: whose, for which names, until when, and would the other side take them.
+//! Reads a certificate's subject, names and expiry, and checks whether a server would accept it.
 
 use {
     crate::pem::{self, FileError, authorities, certificates, read_one},
@@ -12,21 +12,21 @@ use {
     x509_parser::prelude::{FromDer, GeneralName, X509Certificate},
 };
 
-/// What one certificate says of itself.
+/// The fields of an X.509 certificate that matter to an operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {
-    /// As `CN=etcd-ca`.
+    /// The distinguished name, such as `CN=etcd-ca`.
     pub subject: String,
     pub common_name: Option<String>,
     pub issuer: String,
-    /// Host names and addresses it stands for.
+    /// The host names and IP addresses that the certificate is valid for.
     pub names: Vec<String>,
     pub not_before: UnixSeconds,
     pub not_after: UnixSeconds,
-    /// `not_after` in words.
+    /// `not_after` as a readable date.
     pub expires: String,
     pub is_authority: bool,
-    /// No usage named means every usage.
+    /// Whether client authentication is allowed. A certificate that lists no key usage allows every one.
     pub for_clients: bool,
     pub for_servers: bool,
 }
@@ -34,7 +34,7 @@ pub struct Certificate {
 pub type UnixSeconds = i64;
 
 impl Certificate {
-    /// Whole days until it expires, negative when it has.
+    /// Returns the whole days until expiry, which are negative for an expired certificate.
     pub fn days_left(&self) -> i64 {
         (self.not_after - now()).div_euclid(24 * 3600)
     }
@@ -58,7 +58,7 @@ impl Certificate {
         X509Certificate::from_der(der).ok().map(|(_, found)| facts(&found))
     }
 
-    /// All certificates of a PEM file, the leaf first.
+    /// Reads all certificates of a PEM file, in the file's order.
     pub fn read(path: &Path) -> Result<Vec<Self>, FileError> {
         let wrong = |reason: String| FileError {
             path: path.to_owned(),
@@ -103,13 +103,12 @@ fn name(name: &GeneralName<'_>) -> Option<String> {
             [a, b, c, d] => Some(IpAddr::from([a, b, c, d]).to_string()),
             ref bytes => <[u8; 16]>::try_from(bytes).ok().map(|bytes| IpAddr::from(bytes).to_string()),
         },
-        // Not a host.
         _ => None,
     }
 }
 
-/// Would a server that trusts `authority` take this client certificate, now? Checks the chain, the dates, the usage and
-/// that the key belongs to it. `Err`: why not.
+/// Checks whether a server that trusts `authority` would accept this client certificate now. It verifies the chain, the
+/// dates, the key usage, and that the key belongs to the certificate.
 pub fn check_client(authority: &Path, certificate: &Path, key: &Path) -> Result<(), String> {
     let read = |path: &Path| read_one(path, "the flag that names it").map_err(|error| error.to_string());
     let (roots_pem, chain_pem, key_pem) = (read(authority)?, read(certificate)?, read(key)?);

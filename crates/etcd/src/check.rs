@@ -1,4 +1,4 @@
-//! The preflight: is this store usable, and if not, what is wrong and what to do, one line for each finding.
+//! Checks before use that etcd works. Each finding is one line that says what is wrong and what to do.
 
 use {
     crate::{
@@ -13,14 +13,14 @@ use {
     tokio::{task::JoinSet, time},
 };
 
-/// What a usable store looks like.
+/// The result of a check that found etcd usable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CheckReport {
     /// etcd's cluster id.
     pub store_id: u64,
     /// The endpoints that have answered.
     pub members: Vec<String>,
-    /// What works now and will not for long, or not for all: one line each.
+    /// One line for each problem that does not prevent use yet, such as a certificate that expires soon.
     pub warnings: Vec<String>,
 }
 
@@ -36,7 +36,7 @@ pub enum CheckError {
 }
 
 impl EtcdKv {
-    /// Asks every member, with a linearizable read, within `deadline`. At least one must answer.
+    /// Sends a linearizable read to every member. Fails unless at least one answers within `deadline`.
     pub fn check(&self, deadline: Duration) -> Result<CheckReport, CheckError> {
         let mut warnings = match &self.core.tls {
             Some(tls) => tls.check().map_err(CheckError::File)?,

@@ -1,5 +1,5 @@
-//! What an error means for a write: did not happen, will not happen, or nobody knows. The heart of the safety of this
-//! crate: what is not surely one of the first two is the third.
+//! Classifies a failed write as not applied, refused, or of unknown outcome. This crate's safety rests on one rule: an
+//! error that is not certainly one of the first two has an unknown outcome.
 
 use {
     crate::{certificate::Certificate, member::ConnectFailure, tls::TlsFiles},
@@ -10,20 +10,20 @@ use {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Failure {
-    /// It did not happen, and another member may be able to do it.
+    /// The request was not applied, and another member may be able to apply it.
     NotDone(String),
-    /// The store said no: it did not happen, and no other member will say otherwise.
+    /// etcd rejected the request, and every other member would do so too.
     Refused(String),
-    /// It did not happen because the lease it names is gone.
+    /// The request was not applied because its lease no longer exists.
     LeaseGone,
-    /// It may have happened.
+    /// The request may have been applied.
     Unknown(String),
 }
 
 pub(crate) fn classify(error: &etcd_client::Error, tls: Option<&TlsFiles>) -> Failure {
     match error {
         etcd_client::Error::GRpcStatus(status) => classify_status(status, tls),
-        // Found by the library before it sent anything.
+        // The client library reports these before it sends anything.
         etcd_client::Error::InvalidArgs(_) | etcd_client::Error::InvalidUri(_) => Failure::Refused(error.to_string()),
         _other => Failure::Unknown(error.to_string()),
     }
@@ -36,21 +36,22 @@ fn classify_status(status: &Status, tls: Option<&TlsFiles>) -> Failure {
     let text = status.message();
     let said = || if text.is_empty() { status.code().to_string() } else { text.to_owned() };
     match status.code() {
-        // etcd answers these before the request is proposed (api/v3rpc/rpctypes/error.go; interceptor.go; v3_server.go).
+        // etcd returns these before it proposes the request (api/v3rpc/rpctypes/error.go, interceptor.go,
+        // v3_server.go).
         Code::Unavailable if text == NO_LEADER || text == NOT_CAPABLE => Failure::NotDone(said()),
         Code::ResourceExhausted if text == TOO_MANY_REQUESTS => Failure::NotDone(said()),
-        // By the first code until etcd 3.5, by the second since.
+        // etcd used the first code until 3.5, and uses the second since.
         Code::Unavailable | Code::FailedPrecondition if text == LEARNER => {
             Failure::NotDone(format!("{text}: when it has caught up, run `etcdctl member promote`"))
         }
         Code::NotFound if text == LEASE_NOT_FOUND => Failure::LeaseGone,
-        // The transaction that crosses the quota is applied, and then answered so (server/etcdserver/apply_quota.go, etcd 3.4
-        // and 3.5: applierV3.Txn first, then ErrNoSpace); those after it are not.
+        // The transaction that crosses the quota is applied and still gets this error. Later ones are not applied (etcd
+        // 3.4 and 3.5, server/etcdserver/apply_quota.go: applierV3.Txn first, then ErrNoSpace).
         Code::ResourceExhausted if text == NO_SPACE => Failure::Unknown(format!(
             "{text}: free space with `etcdctl compact` and `etcdctl defrag`, then `etcdctl alarm disarm`, or raise \
              --quota-backend-bytes"
         )),
-        // The user is the certificate's common name; one that etcd does not know is answered in the same way.
+        // The user is the certificate's common name. etcd returns the same error for an unknown user.
         Code::PermissionDenied if text.starts_with("etcdserver: ") => {
             let file = tls.and_then(TlsFiles::certificate);
             let name = file.and_then(|file| Certificate::read(file).ok()?.first()?.common_name.clone());
@@ -71,7 +72,7 @@ fn classify_status(status: &Status, tls: Option<&TlsFiles>) -> Failure {
         {
             Failure::Refused(said())
         }
-        // Timed out, leader lost, server stopped, connection lost: the request may have been proposed.
+        // After a timeout, or the loss of the leader, server or connection, the request may have been proposed.
         _unsure => Failure::Unknown(chain(status)),
     }
 }
@@ -86,7 +87,7 @@ pub(crate) fn is_tls_failure(error: &etcd_client::Error) -> bool {
     }
 }
 
-/// The reason why no connection was made, if that is what went wrong.
+/// Returns the failure to connect among the causes of `status`, if there is one.
 fn connect_failure(status: &Status) -> Option<&ConnectFailure> {
     let mut error: Option<&(dyn Error + 'static)> = status.source();
     while let Some(at) = error {
@@ -98,7 +99,7 @@ fn connect_failure(status: &Status) -> Option<&ConnectFailure> {
     None
 }
 
-/// One line for an operator: what is wrong with the connection, and what to do.
+/// Returns one line that tells an operator what is wrong with the connection and what to do.
 pub(crate) fn explain(failure: &ConnectFailure, tls: Option<&TlsFiles>) -> String {
     let ConnectFailure::Tls(io) = failure else {
         return match failure {

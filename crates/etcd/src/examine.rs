@@ -1,6 +1,5 @@
-//! One look at every endpoint for `doctor`: does it answer, what is it, how fast is it. Changes nothing in the store: the
-//! timed transaction compares what can never be, but has a write in it, so that it goes through the cluster's log to disk
-//! like every record of a vote.
+//! Reads the status and measures the latency of every endpoint, for `doctor`. The timed transaction changes nothing,
+//! because its compare never holds. But it contains a write, so it goes through etcd's log to disk as a vote does.
 
 use {
     crate::{
@@ -18,11 +17,11 @@ use {
     tokio::time,
 };
 
-/// What was found at one endpoint.
+/// The result of examining one etcd endpoint.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Examination {
     pub endpoint: String,
-    /// Err: why it cannot be used, in words.
+    /// The member's status and latencies, or the reason why it cannot be used.
     pub found: Result<MemberFacts, String>,
 }
 
@@ -31,7 +30,7 @@ pub struct MemberFacts {
     pub store_id: u64,
     /// The member's status, or `None` if etcd shows it only to root, as recent releases do with authentication.
     pub status: Option<MemberStatus>,
-    /// As `NOSPACE`.
+    /// The names of the active etcd alarms, such as `NOSPACE`.
     pub alarms: Vec<String>,
     /// The number of members of the etcd cluster, or `None` if etcd lists them only for root.
     pub members: Option<usize>,
@@ -54,7 +53,7 @@ pub struct Latency {
 }
 
 impl EtcdKv {
-    /// Asks one endpoint after the other; `deadline` is for each single call.
+    /// Examines the endpoints one after the other. `deadline` applies to each call.
     pub fn examine(&self, deadline: Duration) -> Vec<Examination> {
         let mut found = Vec::new();
         for member in self.core.members().to_vec() {
@@ -104,7 +103,7 @@ async fn examine(core: &Core, member: &Arc<Member>, deadline: Duration) -> Resul
         let answer = time::timeout(deadline, kv.txn(impossible())).await.map_err(late)?;
         match answer {
             Ok(_) => transactions.push(started.elapsed()),
-            // A cluster out of space refuses every write; the alarm says so better.
+            // A cluster that is out of space refuses every write, and its alarm is the clearer report.
             Err(error) => match core.classify(&error) {
                 Failure::Refused(_) if !alarms.is_empty() => break,
                 Failure::Refused(reason) | Failure::NotDone(reason) | Failure::Unknown(reason) => return Err(reason),
@@ -131,7 +130,7 @@ fn unless_refused<T>(answer: Result<T, etcd_client::Error>) -> Result<Option<T>,
     answer.map(Some).or_else(|error| if is_kept_from_us(&error) { Ok(None) } else { Err(error) })
 }
 
-/// Nothing has been changed at the last revision there can ever be.
+/// Returns a write whose compare always fails, because no key reaches the highest possible revision.
 fn impossible() -> Txn {
     Txn::new()
         .when([Compare::mod_revision(PROBE_KEY, CompareOp::Equal, i64::MAX)])

@@ -1,8 +1,8 @@
-//! `EtcdKv`: transactions over the members, from any thread.
+//! Sends transactions to etcd's members from any thread.
 //!
 //! A read is hedged: the next member is asked when the first is slow. A write goes to one member at a time, and to the
-//! next only when it surely did not happen. A write without an answer is `Unknown`, and only the caller, who reads
-//! back under its compare, can know whether it counts. It is not sent again unless the caller allows that (`repeat.rs`).
+//! next only if it certainly was not applied. An unanswered write is `Unknown`, which the caller resolves by reading
+//! back under its compare. It is sent again only if the caller allows that (`repeat.rs`).
 
 use {
     crate::{
@@ -33,16 +33,16 @@ use {
     },
 };
 
-/// A store in etcd. Clones share the connections and the lease.
+/// A key-value store in etcd. Clones share the connections and the lease.
 #[derive(Clone)]
 pub struct EtcdKv {
     pub(crate) core: Arc<Core>,
     pub(crate) threads: Arc<Threads>,
-    /// See [`EtcdKv::repeating`].
+    /// Whether an overdue transaction is sent again. See [`EtcdKv::repeating`].
     pub(crate) repeats: bool,
 }
 
-/// What the tasks share.
+/// The state that all tasks of the etcd client share.
 pub(crate) struct Core {
     pub options: EtcdOptions,
     members: RwLock<Arc<[Arc<Member>]>>,
@@ -54,11 +54,11 @@ pub(crate) struct Core {
     best: AtomicUsize,
 }
 
-/// The runtime of the client, apart from the node's own: a busy RPC must not delay a vote's record.
+/// The etcd client's own tokio runtime, so that a busy RPC server cannot delay the recording of a vote.
 pub(crate) struct Threads(Option<Runtime>);
 
 impl EtcdKv {
-    /// Reads the certificate files and starts the client; connections are made when needed. See `check` for a preflight.
+    /// Reads the certificate files and starts the client. It connects lazily, so use `check` to test the endpoints.
     pub fn open(options: EtcdOptions) -> Result<Self, OpenError> {
         Self::open_on(options, Arc::new(Tcp))
     }
@@ -81,13 +81,12 @@ impl EtcdKv {
         Ok(Self { core: Arc::new(core), threads: Arc::new(threads), repeats: false })
     }
 
-    /// Calls `read` with the figures of each endpoint.
+    /// Calls `read` with the metrics of each endpoint.
     pub fn with_endpoints<T>(&self, read: impl FnOnce(&[EndpointFigures<'_>]) -> T) -> T {
         read(&self.core.members().iter().map(|member| member.figures()).collect::<Vec<_>>())
     }
 
-    /// Reads the certificate files now, and logs what is wrong with them. Each new connection does so by itself; connections
-    /// that are open go on with what they began with.
+    /// Reads the certificate files now and logs their problems, as each new connection does. Open ones are unaffected.
     pub fn reload_certificates(&self) {
         if let Some(tls) = &self.core.tls {
             tls.config();
@@ -120,7 +119,7 @@ impl EtcdKv {
         let call = async move {
             if repeats { core.repeated_txn(store, &txn, end).await } else { core.txn(store, &txn, end).await }
         };
-        // The task keeps its own deadline; the slack is for a machine too busy to run it.
+        // The task enforces the deadline itself. The slack is for a machine that is too busy to run it.
         self.threads.run(deadline + SLACK, call).unwrap_or_else(|| {
             Err(KvError::Unknown {
                 endpoint: self.describe(),
@@ -131,7 +130,7 @@ impl EtcdKv {
 }
 
 impl Threads {
-    /// Runs on the client's own threads and waits, from any thread, inside another runtime or not.
+    /// Runs `future` on the client's threads and blocks for up to `at_most`. It also works inside another runtime.
     pub(crate) fn run<T: Send + 'static>(
         &self,
         at_most: Duration,
@@ -152,14 +151,14 @@ impl Threads {
 impl Drop for Threads {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
-            // Not `drop`, which waits, and panics inside another runtime.
+            // Dropping a runtime would block, and panics inside another runtime.
             runtime.shutdown_background();
         }
     }
 }
 
 impl Core {
-    /// Must be called on the runtime that is to drive the connections.
+    /// Creates the client's state. It must be called on the runtime that will drive the connections.
     pub(crate) async fn new(
         options: EtcdOptions,
         addresses: Vec<Address>,
@@ -208,7 +207,7 @@ impl Core {
         members.get(self.best.load(Ordering::Relaxed)).unwrap_or(&members[0]).clone()
     }
 
-    /// A transaction without a word to the caller's thread: a read is hedged, a write goes to one member at a time.
+    /// Performs a transaction. A read is hedged, and a write goes to one member at a time.
     pub(crate) async fn txn(self: Arc<Self>, store: Option<u64>, txn: &Txn, end: Instant) -> Result<TxnReply, KvError> {
         self.measure_if_due();
         if only_reads(txn) { self.read(store, txn, end).await } else { self.write(store, txn, end).await }
@@ -254,7 +253,7 @@ impl Core {
         let mut asked = JoinSet::new();
         let mut failed = KvError::Unavailable { endpoint: "etcd".into(), reason: "no member answered in time".into() };
         loop {
-            // One more: the first, or the last one asked has failed, or is slow.
+            // Ask one more member: at the start, and whenever the last one has failed or is slow.
             if let Some(member) = waiting.next() {
                 let (core, request) = (self.clone(), request.clone());
                 asked.spawn(async move {
@@ -287,7 +286,7 @@ impl Core {
                         .map_err(|reason| KvError::Unavailable { endpoint: endpoint(), reason: reason.into() });
                 }
                 Err(Failure::Refused(reason)) => return Err(KvError::Refused { endpoint: endpoint(), reason }),
-                // A read has no outcome to be unsure of.
+                // A read changes nothing, so an unknown outcome is a plain failure.
                 Err(Failure::NotDone(reason) | Failure::Unknown(reason)) => {
                     member.failed();
                     failed = KvError::Unavailable { endpoint: endpoint(), reason };
@@ -316,7 +315,7 @@ impl Core {
 
 enum Read {
     Answer(TxnResponse),
-    /// The store that was meant has its id, and its data from a backup.
+    /// The cluster has the expected id, but its data was restored from a backup.
     Restored(u64),
 }
 

@@ -1,5 +1,5 @@
-//! The one lease of this process: granted with the first `PutLeased`, renewed while the process lives.
-//! For hints only (a heartbeat that disappears by itself); nothing that must be safe depends on it.
+//! Manages this process's only lease, which is granted at the first `PutLeased` and renewed while the process runs. It
+//! serves hints such as the heartbeat, and safety never depends on it.
 
 use {
     crate::{classify::Failure, kv::Core},
@@ -37,7 +37,7 @@ impl Core {
     pub(crate) async fn lease_id(self: &Arc<Self>, end: Instant) -> Result<i64, KvError> {
         let late =
             || KvError::Unavailable { endpoint: "etcd".into(), reason: "no time was left to ask for a lease".into() };
-        // Another call may be asking for one, with more time than this one has.
+        // Another call with a later deadline may hold the lock while it requests a lease.
         let mut held = time::timeout_at(end, self.lease.id.lock()).await.map_err(|_elapsed| late())?;
         if let Some(id) = *held {
             return Ok(id);
@@ -48,7 +48,7 @@ impl Core {
         for member in self.order() {
             let left = end.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                // Nobody was asked, and so nobody has failed.
+                // This member was not asked, so it is not marked as failed.
                 return Err(late());
             }
             // Half of the time is kept for the next member, unless the store is too distant to answer in half.
@@ -63,7 +63,7 @@ impl Core {
                 }
                 Ok(Err(error)) => match self.classify(&error) {
                     Failure::Refused(reason) => return Err(KvError::Refused { endpoint: endpoint(), reason }),
-                    // A lease that was granted unseen holds nothing and expires by itself.
+                    // A lease whose reply was lost holds no keys and expires by itself.
                     Failure::NotDone(reason) | Failure::Unknown(reason) => reason,
                     Failure::LeaseGone => "it does not know the lease it grants".to_owned(),
                 },
@@ -76,7 +76,7 @@ impl Core {
     }
 }
 
-/// Renews until the lease is another, or gone, or nobody holds the store.
+/// Renews the lease until it is replaced or gone, or the client is dropped.
 async fn renew(core: Weak<Core>, id: i64, every: Duration) {
     loop {
         time::sleep(every).await;

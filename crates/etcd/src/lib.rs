@@ -1,8 +1,8 @@
-//! The store protocol's key-value port over a real etcd cluster.
-//! Owns: endpoints, deadlines, TLS with reload, unknown outcomes, leases, watches.   Never knows: what the keys mean.
-//! In: `Txn` from any thread.  Out: `TxnReply`, or an error that says whether it may have happened.
-//! Read first: `kv.rs`, `write.rs`, then `classify.rs` (what an error means for a write), `member.rs` (one endpoint).
-//! Must match: etcd 3.4 and 3.5 (gRPC v3 API), the flags of agave 2.3's etcd tower store.
+//! Implements the vote store's key-value interface over etcd: endpoints, deadlines, TLS with reload, leases and
+//! watches. It does not interpret the keys. An error reports a write as not applied only if that is certain.
+//!
+//! Read `kv.rs` and `write.rs` first, then `classify.rs` and `member.rs`. The client must match the gRPC v3 API of etcd
+//! 3.4 and 3.5, and the flags of agave 2.3's etcd tower storage.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod authority;

@@ -1,8 +1,8 @@
-//! Whether what a member has is still what was there, or was restored from a backup since.
+//! Detects that etcd was restored from a backup.
 //!
-//! A restored cluster has another id only where the operator has given it another token. But etcd numbers two things: the
-//! entries of the log that its members agree on, and, as revisions, those entries that change keys. So the log's lead over the
-//! revisions never shrinks; and a restore keeps the revisions, and begins a new log.
+//! A restored cluster gets a new id only if the operator gives it a new token. But etcd counts all entries of its Raft
+//! log, and counts those that change keys as revisions. So the log index's lead over the revision never shrinks, except
+//! in a restore, which keeps the revision and starts a new log.
 
 use {
     crate::classify::{Failure, classify},
@@ -14,23 +14,23 @@ use {
     tonic::Code,
 };
 
-/// What was seen of each cluster since a person last said that what is there is right.
+/// The Raft log positions seen of each etcd cluster since an operator last accepted the store's data.
 #[derive(Default)]
 pub(crate) struct Lineage(Mutex<Seen>);
 
 #[derive(Default)]
 struct Seen {
     round: u32,
-    /// By cluster id. Never more than the lead was.
+    /// A lower bound of the Raft index minus the revision, by cluster id.
     leads: BTreeMap<u64, i128>,
 }
 
-/// Whose data is behind a connection.
+/// The etcd cluster behind a connection, and whether it was restored from a backup.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin {
     /// etcd's cluster id.
     pub store_id: u64,
-    /// Its log is not the one that was known in this round.
+    /// The round in which the cluster was found restored. Each `Lineage::begin_anew` starts a new round.
     restored: Option<u32>,
 }
 
@@ -46,7 +46,7 @@ impl Lineage {
             };
             let header = status.header().ok_or_else(nameless)?;
             let store_id = header.cluster_id();
-            // What is read in between can only make the first too large, and the second too small.
+            // Writes between these readings can only make `at_most` too large and `at_least` too small.
             let at_most = i128::from(status.raft_index()) - i128::from(header.revision());
             let at_least = i128::from(status.raft_applied_index()) - i128::from(revision(&mut client).await?);
             let restored = {
@@ -62,7 +62,7 @@ impl Lineage {
             if restored.is_none() || caught_up {
                 return Ok(Origin { store_id, restored });
             }
-            // A member that lags is at an earlier place of the log. After this read it has all that was ever answered.
+            // The member may just be lagging. After a linearizable read it has every acknowledged write.
             client.get(PROBE_KEY, None).await?;
             caught_up = true;
         }
@@ -72,7 +72,7 @@ impl Lineage {
         origin.restored == Some(self.seen().round)
     }
 
-    /// What is there from now on is right.
+    /// Forgets the known log positions, so that the cluster's current data is accepted.
     pub(crate) fn begin_anew(&self) {
         let mut seen = self.seen();
         *seen = Seen { round: seen.round.wrapping_add(1), leads: BTreeMap::new() };
@@ -101,7 +101,7 @@ fn nameless() -> Error {
     Error::EndpointError("its answer has no header".into())
 }
 
-/// What the member is at now; more than that where it may not be asked.
+/// Returns the member's current revision, or `i64::MAX` if it refuses to tell.
 async fn revision(client: &mut Client) -> Result<i64, Error> {
     match client.get(PROBE_KEY, Some(probe())).await {
         Ok(answer) => Ok(answer.header().map_or(i64::MAX, |header| header.revision())),
@@ -114,5 +114,5 @@ fn probe() -> GetOptions {
     GetOptions::new().with_serializable().with_count_only()
 }
 
-/// Never written: reading it asks only whether the member answers and has a leader.
+/// A key that is never written. Reading it tests whether a member answers and has a leader.
 pub(crate) const PROBE_KEY: &str = "/tandem/probe";

@@ -1,10 +1,10 @@
-//! One endpoint: its connection, and what is known about its health.
+//! Manages the connection to one endpoint and tracks its health.
 //!
-//! Each member has a channel of its own, because the client library's balancer keeps sending to dead members. The
-//! connector is ours too: only so are certificates read anew, deadlines kept, and failures told apart.
+//! Each member has its own channel, because the client library's balancer keeps sending to dead members. Our own
+//! connector reloads certificates, enforces deadlines and tells failures apart.
 //!
-//! A channel here is one connection and never a second: behind it is one process of etcd, and so one store. Restored from
-//! a backup, a member is another process, and what was meant for the store of before cannot slip into the new one.
+//! A channel never reconnects, so it reaches exactly one etcd process and one store. A member that was restored from a
+//! backup is a new process, so a write meant for the old store cannot reach the restored one.
 
 use {
     crate::{
@@ -39,7 +39,7 @@ use {
 };
 
 pub(crate) struct Member {
-    /// As the operator wrote it, with scheme and port.
+    /// The endpoint's URL, with scheme and port.
     pub name: String,
     pub round_trips: RoundTrips,
     endpoint: Endpoint,
@@ -51,7 +51,7 @@ pub(crate) struct Member {
     failures: AtomicU64,
 }
 
-/// One connection to a member: made when it is first needed, and never made again.
+/// One connection to a member. It is made on first use and never reconnects.
 pub(crate) struct Session {
     pub client: Client,
     wire: Arc<Wire>,
@@ -64,17 +64,17 @@ struct Wire {
     ended: AtomicBool,
 }
 
-/// What this process has seen of one endpoint since it started.
+/// The metrics of one etcd endpoint since this process started.
 pub struct EndpointFigures<'a> {
-    /// As the operator wrote it, with scheme and port.
+    /// The endpoint's URL, with scheme and port.
     pub endpoint: &'a str,
-    /// How long transactions took that it answered.
+    /// The durations of the transactions that the endpoint has answered.
     pub answers: &'a Histogram,
-    /// Calls that it did not answer, or answered by not being able to.
+    /// The number of calls that failed or got no answer.
     pub failures: u64,
 }
 
-/// Milliseconds count from the member's birth; zero means never.
+/// A member's recent health. Times are milliseconds since the `Member` was created, and zero means never.
 #[derive(Default)]
 struct Health {
     open: AtomicU64,
@@ -113,12 +113,12 @@ impl Session {
         Ok(Self { client, wire, origin: OnceCell::new() })
     }
 
-    /// Whose data is behind it, if that was asked.
+    /// Returns the cluster behind this connection, if `ask_origin` has found it.
     pub(crate) fn origin(&self) -> Option<Origin> {
         self.origin.get().copied()
     }
 
-    /// Asks once.
+    /// Finds out which cluster is behind this connection, and caches the answer.
     pub(crate) async fn ask_origin(&self, lineage: &Lineage) -> Result<Origin, etcd_client::Error> {
         self.origin.get_or_try_init(|| lineage.ask(&self.client)).await.copied()
     }
@@ -129,7 +129,7 @@ impl Session {
 }
 
 impl Member {
-    /// Connects lazily. Must be called on the runtime that is to drive the connection.
+    /// Creates a member that connects lazily. It must be called on the runtime that will drive the connection.
     pub(crate) async fn new(
         address: &Address,
         options: &EtcdOptions,
@@ -138,7 +138,7 @@ impl Member {
     ) -> Result<Self, etcd_client::Error> {
         let health = Arc::new(Health::default());
         let name = address.to_string();
-        // TLS is made by our connector: to the library the endpoint is plain, with the true name as its origin.
+        // Our connector does the TLS, so the library gets a plain endpoint with the real URL as its origin.
         let authority = name.trim_start_matches("https://").trim_start_matches("http://");
         let endpoint = Endpoint::from_shared(format!("http://{authority}"))
             .map_err(etcd_client::Error::from)?
@@ -161,13 +161,13 @@ impl Member {
         Ok(Self { name, round_trips, endpoint, dial, session, health, born: Instant::now(), answers, failures })
     }
 
-    /// The connection that is there, or the next one.
+    /// Returns the current connection, or a new one if it has ended.
     pub(crate) async fn session(&self) -> Arc<Session> {
         let present = self.present().clone();
         if !present.has_ended() {
             return present;
         }
-        // Only a password can be refused here, and none is given.
+        // This can only fail on a wrong password, and we use none.
         let Ok(next) = Session::new(&self.endpoint, &self.dial).await else { return present };
         let mut present = self.present();
         if present.has_ended() {
@@ -211,17 +211,17 @@ impl Member {
         self.health.failed_ms.store(self.now_ms(), Ordering::Relaxed);
     }
 
-    /// How its last write went: done, but not soon enough to stay with it while there are others.
+    /// Notes whether the member's last write was so slow that other members should be preferred.
     pub(crate) fn wrote(&self, was_slow: bool) {
         self.health.slow_ms.store(if was_slow { self.now_ms() } else { 0 }, Ordering::Relaxed);
     }
 
-    /// Failed since it last answered, and not so long ago that it deserves another chance.
+    /// Returns whether the member has failed within the last `SUSPECT_MS` and not answered since.
     pub(crate) fn is_suspect(&self) -> bool {
         self.is_lately(&self.health.failed_ms)
     }
 
-    /// The same for slowness.
+    /// Returns whether the member's last write was slow and is less than `SUSPECT_MS` old.
     pub(crate) fn is_slow(&self) -> bool {
         self.is_lately(&self.health.slow_ms)
     }
@@ -231,8 +231,8 @@ impl Member {
         at != 0 && self.now_ms().saturating_sub(at) < SUSPECT_MS
     }
 
-    /// Connected, and answered just now. What is not fresh is probed with a read before it gets a write: a read that
-    /// fails leaves no doubt about what happened.
+    /// Returns whether the member is connected and has just answered. Otherwise it is probed with a read before it gets
+    /// a write, because a failed read leaves no unknown outcome.
     pub(crate) fn is_fresh(&self) -> bool {
         let answered = self.health.answered_ms.load(Ordering::Relaxed);
         self.health.open.load(Ordering::Relaxed) > 0
@@ -246,7 +246,7 @@ impl Member {
     }
 }
 
-/// Where byte streams to members come from: a port, so that a test can have members without sockets.
+/// The source of byte streams to etcd members. Tests implement it without sockets.
 pub(crate) trait Network: Send + Sync {
     fn connect<'a>(&'a self, address: &'a Address) -> Connecting<'a>;
 }
@@ -304,8 +304,8 @@ impl Dial {
             self.health.certificate.get_or_init(|| certificate.to_vec());
         }
         let mut stream = BufReader::new(stream);
-        // In TLS 1.3 our handshake is done before the server has judged our certificate; but an HTTP/2 server speaks
-        // first. Its first byte says that we are in, a refusal comes instead of it: then no request was ever sent.
+        // In TLS 1.3 our handshake ends before the server has verified our certificate. But an HTTP/2 server sends
+        // first, so waiting for its first byte reveals a refusal before any request is sent.
         if let Ok(first) = time::timeout(FIRST_BYTE_WAIT, stream.fill_buf()).await
             && first.map_err(ConnectFailure::Tls)?.is_empty()
         {
@@ -319,7 +319,7 @@ impl Dial {
 pub(crate) trait Io: AsyncRead + AsyncWrite + Send {}
 impl<T: AsyncRead + AsyncWrite + Send> Io for T {}
 
-/// A connection that is counted while it exists.
+/// A byte stream that counts in `Health::open` until it is dropped.
 struct Connection {
     io: Pin<Box<dyn Io>>,
     health: Arc<Health>,
@@ -364,11 +364,11 @@ fn human(span: &Duration) -> String {
     format!("{} ms", span.as_millis())
 }
 
-/// Not below etcd's --grpc-keepalive-min-time (5 s): a server may cut off clients that ping more often.
+/// The ping interval. etcd may disconnect clients that ping faster than its `--grpc-keepalive-min-time` of 5 s.
 const KEEP_ALIVE: Duration = Duration::from_secs(6);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A proxy may wait for us to speak first: then go on without knowing.
+/// The longest wait for the server's first byte, because a proxy may wait for us to send first.
 const FIRST_BYTE_WAIT: Duration = Duration::from_millis(300);
-/// Votes come several times a second; after a second of silence a member is asked before it is trusted with a write.
+/// The idle time after which a member is probed before a write. An owner votes several times a second.
 const FRESH_MS: u64 = 1000;
 const SUSPECT_MS: u64 = 5000;

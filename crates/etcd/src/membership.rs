@@ -39,7 +39,7 @@ pub enum MemberChange {
     Remove(u64),
     /// Gives a member another peer URL.
     SetPeerUrl(u64, String),
-    /// Only the leader accepts this.
+    /// Makes the member with this id etcd's leader. Only the current leader accepts the request.
     MoveLeader(u64),
 }
 

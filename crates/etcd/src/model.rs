@@ -1,5 +1,5 @@
-//! The whole client over modelled members, by seed: gRPC, HTTP/2 and the classification of errors are the real ones, the wires are in
-//! memory, and time passes only when everybody waits. Judged by what truly happened in the store.
+//! Runs the whole client against simulated members, from a seed. gRPC, HTTP/2 and error classification are real, while
+//! the network and the clock are simulated. Each result is compared with what really happened in the store.
 
 mod cluster;
 mod distance;
@@ -34,7 +34,7 @@ struct World {
     client: Arc<Core>,
 }
 
-/// One write, what was said of it, and how long that took.
+/// One write, with the result that the client reported and its duration.
 struct Call {
     value: Vec<u8>,
     said: Result<TxnReply, KvError>,
@@ -47,7 +47,7 @@ impl World {
         Self::with(true).await
     }
 
-    /// Whether the members say where their log is.
+    /// Creates a cluster and a client. `tells_status` is whether the members answer status requests.
     async fn with(tells_status: bool) -> Self {
         let cluster = cluster::cluster();
         let mut links = Vec::new();
@@ -75,7 +75,7 @@ impl World {
         (said, began.elapsed())
     }
 
-    /// Writes `value` if the key is as it was at `before`.
+    /// Writes `value` if the key's revision is still `before`.
     async fn write(&self, value: u64, before: Revision, deadline: Duration) -> Call {
         let value = value.to_string().into_bytes();
         let txn = Txn {
@@ -87,7 +87,7 @@ impl World {
         Call { value, said, took, deadline }
     }
 
-    /// A sign of life, on a lease: from another thread than the votes, and with little time.
+    /// Writes a leased heartbeat on a separate task, concurrently with the votes.
     fn beat(&self, value: u64, deadline: Duration) -> JoinHandle<Call> {
         let (client, value) = (self.client.clone(), format!("beat {value}").into_bytes());
         let put = Op::PutLeased { key: "alive".into(), value: value.clone() };
@@ -99,7 +99,7 @@ impl World {
         })
     }
 
-    /// `Err`: what was said is not true.
+    /// Checks a call's result against the store and its duration against the deadline. Returns the kind of outcome.
     fn judge(&self, call: &Call) -> Result<&'static str, String> {
         let truth = truth(&self.cluster);
         let written = truth.written.get(&call.value).map_or(&[][..], Vec::as_slice);
@@ -107,7 +107,7 @@ impl World {
             Ok(reply) if reply.store_id != STORE_ID => false,
             Ok(reply) if reply.succeeded => written == [reply.revision] && reply.reads[1][0].value == call.value,
             Ok(_) | Err(KvError::Unavailable { .. } | KvError::Refused { .. }) => written.is_empty(),
-            // Sent once only, whatever became of it.
+            // The write must not have been applied twice.
             Err(KvError::Unknown { .. }) => written.len() < 2,
         };
         if !is_true {
@@ -127,7 +127,7 @@ impl World {
     }
 }
 
-/// Writes and reads while members come and go. Returns what was said, how often; `Err`: what was wrong.
+/// Writes and reads while members fail and recover. Returns the count of each outcome, or the first violation.
 async fn history(seed: u64, states: &'static [State]) -> Result<BTreeMap<&'static str, u32>, String> {
     let mut rng = SmallRng::seed_from_u64(seed);
     let world = World::new().await;
@@ -135,7 +135,7 @@ async fn history(seed: u64, states: &'static [State]) -> Result<BTreeMap<&'stati
     for value in 0..CALLS {
         if rng.random_ratio(1, 4) {
             let link = world.links.choose(&mut rng).expect("there are members");
-            // Well as often as all the rest.
+            // `Well` is as likely as all other states together.
             link.set(if rng.random() { State::Well } else { *states.choose(&mut rng).expect("there are states") });
         }
         let space = truth(&world.cluster).space;
@@ -168,7 +168,7 @@ async fn history(seed: u64, states: &'static [State]) -> Result<BTreeMap<&'stati
             before = reply.reads.iter().flatten().next_back().map_or(0, |kv| kv.mod_revision);
         }
     }
-    // Whatever is still on its way arrives.
+    // Let all delayed requests arrive.
     world.links.iter().for_each(|link| link.set(State::Well));
     time::sleep(Duration::from_secs(60)).await;
     for beat in beats {
@@ -181,7 +181,7 @@ async fn history(seed: u64, states: &'static [State]) -> Result<BTreeMap<&'stati
     Ok(said)
 }
 
-/// On a clock that jumps to the next event whenever everybody waits.
+/// Runs a test on a clock that jumps to the next timer whenever all tasks wait.
 fn play<T>(story: impl Future<Output = T>) -> T {
     runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(story)
 }
@@ -198,7 +198,7 @@ fn what_is_said_of_a_write_is_true() {
         said.into_iter().for_each(|(what, count)| *all.entry(what).or_insert(0) += count);
     }
     println!("{all:?}");
-    // Only a history in which all of it happens says something.
+    // The test is only meaningful if every kind of outcome occurs.
     assert_eq!(all.len(), 5, "{all:?}");
 }
 
@@ -215,7 +215,7 @@ fn a_member_that_lies_is_found_out() {
     assert!(found.is_some_and(|wrong| wrong.contains("was said, and it was written at")));
 }
 
-/// The owner of an identity writes at each slot. Whatever becomes of one member, it costs one write, and the next ones are as fast as before.
+/// An owner writes in every slot. Any fault of one member may delay or fail at most one of those writes.
 #[test]
 fn one_bad_member_of_three_is_left_behind() {
     for (state, bad) in State::REAL.into_iter().flat_map(|state| (0..usize::from(MEMBERS)).map(move |bad| (state, bad)))
@@ -225,7 +225,7 @@ fn one_bad_member_of_three_is_left_behind() {
     }
 }
 
-/// The writes that were slow, or of which it is not known whether they happened.
+/// Puts one member into `state`, and returns the writes that were slow or failed.
 async fn one_bad_member(state: State, bad: usize) -> Vec<String> {
     let (world, mut before, mut marred) = (World::new().await, 0, Vec::new());
     for slot in 0..100 {
@@ -250,5 +250,5 @@ const KEY: &str = "k";
 const MEMBERS: u16 = 3;
 const CALLS: u64 = 200;
 const SEEDS: u64 = 300;
-/// Timers are kept by the millisecond, and the next turn of the runtime is one.
+/// The tolerance for deadlines: 1 ms of timer resolution, and 1 ms for the runtime's next turn.
 const TIMER: Duration = Duration::from_millis(2);

@@ -1,26 +1,25 @@
-//! What an operator says about the store, checked once.
+//! Defines and validates the settings of the etcd client.
 
 use {
     crate::pem::FileError,
     std::{path::PathBuf, time::Duration},
 };
 
-/// The flags are agave 2.3's: `--etcd-endpoints`, `--etcd-cacert-file`, `--etcd-cert-file`, `--etcd-key-file`,
-/// `--etcd-domain-name`.
+/// The etcd client's settings. The first five are agave 2.3's `--etcd-*` flags of the same names.
 #[derive(Clone, Debug)]
 pub struct EtcdOptions {
-    /// `https://host:port` each; `http://` only for a store on this machine. Without a scheme: https.
+    /// The members as `https://host:port`. The default scheme is https, and http is meant for a local etcd only.
     pub endpoints: Vec<String>,
     pub cacert_file: Option<PathBuf>,
     pub cert_file: Option<PathBuf>,
     pub key_file: Option<PathBuf>,
     /// The name verified in the servers' certificates, instead of each endpoint's host.
     pub domain_name: Option<String>,
-    /// For TCP and TLS together, for each endpoint.
+    /// The time limit for the TCP and TLS handshakes with one endpoint together.
     pub connect_timeout: Duration,
     /// The shortest time that a read waits for one endpoint before it asks the next too. A distant store gets longer.
     pub hedge_after: Duration,
-    /// Lifetime of what `PutLeased` wrote, without renewal.
+    /// The time for which a key written by `PutLeased` lives without renewal.
     pub lease_ttl: Duration,
     /// Is true if the first endpoint is the member on this machine, and the owner may make it etcd's leader.
     pub leader_follows_owner: bool,
@@ -69,7 +68,7 @@ pub enum OpenError {
     Runtime(#[from] std::io::Error),
 }
 
-/// Where one member listens.
+/// The client address of one etcd member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Address {
     pub https: bool,

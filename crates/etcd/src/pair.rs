@@ -1,5 +1,5 @@
-//! TLS between the machines of a pair, with the certificates they have for etcd. Each shows its own, and takes only one that the same authority made
-//! for a client. Names in them are not looked at: a client's need not say where it can be reached.
+//! Configures mutual TLS between the machines of a pair, with their etcd certificates. Each accepts only a client
+//! certificate of the same authority. Names are not checked, because a client certificate need not have an address.
 
 use {
     crate::{
@@ -17,7 +17,7 @@ use {
     std::{path::PathBuf, sync::Arc},
 };
 
-/// The files, which are read anew for each connection: certificates are renewed while a validator runs.
+/// The paths of the TLS files. They are read for each connection, as certificates are renewed while a validator runs.
 #[derive(Clone, Debug)]
 pub struct PairTls {
     authority: PathBuf,
@@ -32,13 +32,13 @@ struct Contents {
 }
 
 impl PairTls {
-    /// `None`: this machine has no certificate to show.
+    /// Takes the paths from the etcd options. Returns `None` if one of the three is not set.
     pub fn of(options: &EtcdOptions) -> Option<Self> {
         let EtcdOptions { cacert_file, cert_file, key_file, .. } = options;
         Some(Self { authority: cacert_file.clone()?, certificate: cert_file.clone()?, key: key_file.clone()? })
     }
 
-    /// For who listens.
+    /// Returns the TLS configuration for accepting connections from the other machine.
     pub fn server(&self) -> Result<Arc<ServerConfig>, FileError> {
         let Contents { verifier, chain, key } = self.read()?;
         let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -48,7 +48,7 @@ impl PairTls {
         config.map(Arc::new).map_err(|error| self.no_pair(&error))
     }
 
-    /// For who connects.
+    /// Returns the TLS configuration for connecting to the other machine.
     pub fn client(&self) -> Result<Arc<ClientConfig>, FileError> {
         let Contents { verifier, chain, key } = self.read()?;
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -82,7 +82,7 @@ impl PairTls {
     }
 }
 
-/// Who listens is a client of etcd's as well, and is judged as one.
+/// A verifier that checks the server's certificate as a client certificate, because the peer is an etcd client too.
 #[derive(Debug)]
 struct OfOurAuthority(Arc<dyn ClientCertVerifier>);
 

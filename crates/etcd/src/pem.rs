@@ -1,4 +1,4 @@
-//! Certificates and keys as people save them: read, put in order, and what is wrong with them in words.
+//! Reads certificates and keys from PEM files, orders the chain, and explains common mistakes.
 
 use {
     rustls::{RootCertStore, crypto::ring::sign::any_supported_type},
@@ -7,7 +7,7 @@ use {
     x509_parser::prelude::{FromDer, X509Certificate, X509Version},
 };
 
-/// A certificate or key file that cannot be used: which, why, and what to do.
+/// An unusable certificate or key file, with the reason and the remedy.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{}: {reason}: {remedy}", path.display())]
 pub struct FileError {
@@ -16,7 +16,7 @@ pub struct FileError {
     pub remedy: String,
 }
 
-/// A file and what it holds.
+/// A file's path and contents.
 pub(crate) type Content<'a> = (&'a Path, &'a [u8]);
 
 pub(crate) fn read_one(path: &Path, flag: &str) -> Result<Vec<u8>, FileError> {
@@ -25,11 +25,11 @@ pub(crate) fn read_one(path: &Path, flag: &str) -> Result<Vec<u8>, FileError> {
         reason: format!("cannot be read ({error})"),
         remedy: format!("check the path given with {flag}, and that this user may read the file"),
     })?;
-    // Editors of Windows put it before the text.
+    // Windows editors put a byte order mark before the text.
     Ok(content.strip_prefix(b"\xef\xbb\xbf").map(<[u8]>::to_vec).unwrap_or(content))
 }
 
-/// One that cannot be an authority does not stand in the way of the others.
+/// Parses the trusted authorities. Unusable certificates are skipped, unless no other is left.
 pub(crate) fn authorities(path: &Path, pem: &[u8]) -> Result<RootCertStore, FileError> {
     let mut roots = RootCertStore::empty();
     let mut refused = None;
@@ -63,7 +63,7 @@ pub(crate) fn certificates(path: &Path, pem: &[u8], flag: &str) -> Result<Vec<Ce
     }
 }
 
-/// A client's certificate with what stands between it and its authority, in whatever order they were saved, and its key.
+/// Parses a client's certificate chain and key. It orders the chain from the leaf up, whatever the file's order is.
 pub(crate) fn pair(
     certificate: Content<'_>,
     key: Content<'_>,
@@ -80,7 +80,7 @@ pub(crate) fn pair(
         let found = X509Certificate::from_der(der).ok();
         public.as_ref().zip(found).is_some_and(|(public, (_, found))| found.public_key().raw == public.as_ref())
     };
-    // Without a leaf the first one is taken for it, and the library says what does not fit.
+    // If no certificate matches the key, the first one is used, and rustls reports the mismatch.
     let mut chain = vec![rest.remove(rest.iter().position(is_leaf).unwrap_or(0))];
     if let Some((_, leaf)) =
         X509Certificate::from_der(&chain[0]).ok().filter(|(_, leaf)| leaf.version() == X509Version::V1)
@@ -110,7 +110,7 @@ pub(crate) fn does_not_fit(certificate: &Path, key: &Path, error: &rustls::Error
     }
 }
 
-/// By its name.
+/// Returns whether `certificate` names `issuer` as its issuer. The signature is not checked.
 fn has_signed(issuer: &CertificateDer<'_>, certificate: Option<&CertificateDer<'_>>) -> bool {
     let issuer = X509Certificate::from_der(issuer).ok();
     let certificate = certificate.and_then(|der| X509Certificate::from_der(der).ok());
@@ -143,7 +143,7 @@ fn private_key((path, pem): Content<'_>) -> Result<PrivateKeyDer<'static>, FileE
     Err(FileError { path: path.to_owned(), reason, remedy })
 }
 
-/// A sequence of more than 127 bytes.
+/// Returns whether the content starts like a DER sequence of more than 127 bytes.
 fn is_der(content: &[u8]) -> bool {
     matches!(content, [0x30, 0x81..=0x84, ..])
 }

@@ -99,8 +99,8 @@ impl Core {
     }
 }
 
-/// After an election, etcd holds all reads back for up to a second. A transaction that could write goes through its log
-/// instead, so a plain read gets a deletion in the branch that is never taken.
+/// Makes a read go through the Raft log, by adding a deletion to the branch that is never taken. After an election,
+/// etcd holds plain reads back for up to a second.
 fn through_log(txn: &Txn) -> Txn {
     let mut logged = txn.clone();
     if let (true, Some(Op::Get { key })) = (txn.compares.is_empty() && only_reads(txn), txn.then.first()) {

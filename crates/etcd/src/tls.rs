@@ -1,4 +1,4 @@
-//! The certificate files: read, judged, and read again when their content changes.
+//! Reads and validates the certificate files, and reloads them when their content changes.
 
 use {
     crate::{
@@ -14,7 +14,7 @@ use {
     x509_parser::prelude::{ASN1Time, FromDer, X509Certificate},
 };
 
-/// The files of a store with https endpoints, and the TLS configuration made of what they last held.
+/// The TLS files for https endpoints, and the configuration built from their last valid content.
 pub(crate) struct TlsFiles {
     authority: PathBuf,
     pair: Option<(PathBuf, PathBuf)>,
@@ -24,7 +24,7 @@ pub(crate) struct TlsFiles {
 struct Current {
     digest: u64,
     config: Arc<ClientConfig>,
-    /// What is wrong with the files as they are now, while an older content is still used. Said once.
+    /// The last reload error, which is kept so that it is logged only once.
     complained: Option<FileError>,
 }
 
@@ -34,7 +34,7 @@ struct Contents {
 }
 
 impl TlsFiles {
-    /// None: no endpoint needs TLS.
+    /// Reads the files. Returns `None` if no endpoint needs TLS.
     pub(crate) fn open(options: &EtcdOptions, https: Option<&str>) -> Result<Option<Arc<Self>>, OpenError> {
         let Some(endpoint) = https else { return Ok(None) };
         let Some(authority) = options.cacert_file.clone() else {
@@ -56,8 +56,8 @@ impl TlsFiles {
         Ok(Some(Arc::new(Self { authority, pair, current })))
     }
 
-    /// The configuration for a new connection. Reads the files: etcd certificates are short-lived, and a validator is
-    /// not restarted for a new one. Content that cannot be used (half written) leaves the last one that could.
+    /// Returns the configuration for a new connection. It reads the files again, so that a renewed certificate needs no
+    /// restart. If they are unusable, for example half written, the last valid configuration stays.
     pub(crate) fn config(&self) -> Arc<ClientConfig> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         let read = read(&self.authority, self.pair.as_ref());
@@ -84,7 +84,7 @@ impl TlsFiles {
         Arc::clone(&current.config)
     }
 
-    /// Judges the files as they are now. Ok: warnings about what will go wrong soon.
+    /// Validates the files as they are now, and returns warnings about expiry.
     pub(crate) fn check(&self) -> Result<Vec<String>, FileError> {
         let contents = read(&self.authority, self.pair.as_ref())?;
         build(&self.authority, self.pair.as_ref(), &contents)?;
@@ -149,7 +149,7 @@ fn build(
     Ok(Arc::new(config))
 }
 
-/// How many certificates of a file have to be good: of a chain each, of authorities any, for one may be on its way out.
+/// The certificates of a file that must be valid: all of a chain, but only one authority, as another may be retiring.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Needed {
     All,
@@ -187,7 +187,7 @@ fn check_dates(
     }
 }
 
-/// `Ok`: good now, and perhaps not for long. `Err`: why it is not.
+/// Checks that a certificate is valid now, and returns a warning if it expires within 30 days.
 fn expiry(der: &[u8]) -> Result<Option<String>, String> {
     let (_, certificate) = X509Certificate::from_der(der)
         .map_err(|error| format!("holds a certificate that cannot be parsed ({error})"))?;

@@ -1,6 +1,5 @@
-//! Watches: changes as they happen, on a channel. They make things fast, never safe, and say so when they may have
-//! missed something: after every interruption there is a `Gap`, sent when the new watch is already in place, so that a
-//! reader who reads again then misses nothing.
+//! Delivers changes of keys on a channel. Watches only speed things up, and safety never depends on them. After an
+//! interruption a `Gap` is sent once the new watch is in place, so a reader that then reads again misses nothing.
 
 use {
     crate::kv::{Core, EtcdKv, key_value},
@@ -15,9 +14,8 @@ use {
 };
 
 impl EtcdKv {
-    /// Watches all keys that start with `prefix`. Returns when the watch is in place, so that what is read afterwards
-    /// and what is seen overlap; if no member answers in time, the first event is a `Gap` when one does. It ends when
-    /// the receiver or the store is dropped.
+    /// Watches all keys that start with `prefix`, until the receiver or the store is dropped. Returns once the watch is
+    /// in place, so no change after a later read is missed. If no member answers in time, the first event is a `Gap`.
     pub fn watch(&self, prefix: &str) -> Receiver<WatchEvent> {
         let (events, receiver) = bounded(EVENTS_MAX);
         let (placed, in_place) = mpsc::sync_channel(1);
@@ -31,17 +29,17 @@ impl EtcdKv {
 struct Watch {
     prefix: String,
     out: Out,
-    /// Told once, when the first watch is in place.
+    /// The channel that wakes the caller once the first watch is in place.
     placed: Option<mpsc::SyncSender<()>>,
 }
 
 struct Out {
     events: Sender<WatchEvent>,
-    /// Something could not be delivered: a gap is owed.
+    /// Whether events may have been lost, so that a `Gap` must be sent next.
     missed: bool,
 }
 
-/// Nobody reads any more.
+/// The error that the receiver of the watch events was dropped.
 struct Closed;
 
 impl Watch {
@@ -78,7 +76,7 @@ impl Watch {
         (first.created() && !first.canceled()).then_some(stream)
     }
 
-    /// Ok: the watch was lost.
+    /// Delivers the stream's events, and returns `Ok` when the stream is lost.
     async fn follow(&mut self, stream: &mut etcd_client::WatchStream) -> Result<(), Closed> {
         let mut silent = 0;
         loop {
@@ -93,7 +91,7 @@ impl Watch {
                 }
                 Ok(Ok(None) | Err(_)) => return Ok(()),
                 Err(_elapsed) => {
-                    // A member that is paused or cut off looks like one with nothing to say: ask.
+                    // A member that is paused or cut off looks like one without changes, so request a progress report.
                     silent += 1;
                     if silent > SILENT_MAX || stream.request_progress().await.is_err() {
                         return Ok(());
@@ -131,7 +129,7 @@ impl Out {
         }
     }
 
-    /// Sends the gap that is owed, if there is room for it.
+    /// Sends the pending `Gap`, if the channel has room for it.
     fn settle(&mut self) -> Result<(), Closed> {
         if self.missed {
             match self.events.try_send(WatchEvent::Gap) {
@@ -148,7 +146,7 @@ const EVENTS_MAX: usize = 1024;
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 const PROBE_EVERY: Duration = Duration::from_millis(500);
-/// Probes without any answer before the watch is given up: two seconds.
+/// The number of unanswered probes after which the watch is reopened, which takes two seconds.
 const SILENT_MAX: u32 = 3;
 
 #[cfg(test)]

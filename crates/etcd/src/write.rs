@@ -1,5 +1,5 @@
-//! A write goes to one member at a time. One that is meant for a store goes over a connection on which that store has
-//! answered, as it was known (`lineage.rs`), and over no other.
+//! Sends a write to one member at a time. A write meant for a certain store only uses a connection on which that store
+//! has answered and was not found restored (`lineage.rs`).
 
 use {
     crate::{
@@ -28,7 +28,7 @@ impl Core {
                 Ok(reply) => return Ok(reply),
                 Err(WriteError::Kv(error)) => return Err(error),
                 Err(WriteError::LeaseGone(endpoint)) => {
-                    // Another call may hold it while it asks for the next one.
+                    // Another call may hold the lease's lock while it requests a new lease.
                     let _the_next_round_sees = time::timeout_at(end, self.lease.forget(lease)).await;
                     leases_lost += 1;
                     if leases_lost > 2 {
@@ -80,10 +80,10 @@ impl Core {
             let error = match time::timeout_at(end, member.txn(&session, request.clone())).await {
                 Ok(Ok(response)) => {
                     self.answered(&member);
-                    // As a read would have gone to the next one too. A write cannot; the next write can.
+                    // A write cannot be hedged like a read, but the next write can avoid a slow member.
                     member.wrote(self.was_slow(&member, asked.elapsed()));
                     return to_reply(&response, txn).map_err(|reason| {
-                        // It answered, but not as etcd does: what it did with the write is anyone's guess.
+                        // The reply is malformed, so the write's outcome is unknown.
                         WriteError::Kv(KvError::Unknown { endpoint: endpoint(), reason: reason.into() })
                     });
                 }
@@ -113,8 +113,8 @@ impl Core {
         Err(WriteError::Kv(not_done))
     }
 
-    /// Asks a member that was not heard of lately, or not over this connection, for a sign of life, with a read. It has a
-    /// part of the time that is left, so that a hanging one leaves enough for the next.
+    /// Probes a member with a read, unless it has just answered on this connection. The probe gets only a part of the
+    /// remaining time, so that a hanging member leaves enough for the next.
     async fn probe(&self, member: &Arc<Member>, end: Instant) -> Result<Arc<Session>, String> {
         let session = member.session().await;
         if member.is_fresh() && session.origin().is_some() {
@@ -138,7 +138,7 @@ impl Core {
                 return Ok(session);
             }
             Ok(Err(error)) => match self.classify(&error) {
-                // It spoke, and so it lives: whether it allows the write, the write will show.
+                // A refusal proves that the member is up. The write itself will show whether it is allowed.
                 Failure::Refused(_) => return Ok(session),
                 Failure::NotDone(reason) | Failure::Unknown(reason) => reason,
                 Failure::LeaseGone => "it speaks of leases when asked for a key".to_owned(),

@@ -20,7 +20,7 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// Is shorter than etcd's own request timeout, and long enough for a busy machine. The model tests the exact deadlines.
 const GIVES_UP_WITHIN: Duration = Duration::from_secs(3);
 
-/// The only member, with its data.
+/// Restarts the cluster's only member, which keeps its data.
 fn restart(cluster: &mut Etcd) {
     cluster.kill(0);
     cluster.revive().expect("etcd starts again");
@@ -30,7 +30,7 @@ fn pki(cluster: &Etcd) -> Arc<Pki> {
     cluster.plan().pki.clone().unwrap()
 }
 
-/// Files as a client's options have them.
+/// Sets the client certificate and key in `options`.
 fn show(options: &mut EtcdOptions, pair: &Pair) {
     (options.cert_file, options.key_file) = (Some(pair.cert.clone()), Some(pair.key.clone()));
 }
@@ -101,7 +101,7 @@ fn transactions_compare_write_and_read_at_once() {
     let twice = Txn { then: vec![put("/t/x", "1"), put("/t/x", "2")], ..Txn::default() };
     assert!(matches!(kv.txn(&twice, DEADLINE), Err(KvError::Refused { .. })));
 
-    // From inside another runtime, and from a clone.
+    // The client also works inside another runtime, and as a clone.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async move {
         let mut clone = kv.clone();
@@ -116,12 +116,12 @@ fn a_hanging_member_costs_no_more_than_the_deadline() {
     let mut kv = EtcdKv::open(cluster.options()).unwrap();
     try_write(&mut kv, "/k", "1", DEADLINE).unwrap();
     cluster.signal(0, Signal::STOP);
-    // Just heard of: the write is sent, and nobody knows what became of it.
+    // The member has just answered, so the write is sent and its outcome is unknown.
     let start = Instant::now();
     let error = try_write(&mut kv, "/k", "2", Duration::from_millis(400)).unwrap_err();
     assert!(matches!(error, KvError::Unknown { .. }), "{error}");
     assert!(start.elapsed() < GIVES_UP_WITHIN, "{:?}", start.elapsed());
-    // Now it is suspect: it is asked first, and so nothing was sent.
+    // Now the member is suspect and gets a probe first, so the write is not sent.
     let start = Instant::now();
     let error = try_write(&mut kv, "/k", "3", Duration::from_millis(400)).unwrap_err();
     assert!(matches!(error, KvError::Unavailable { .. }), "{error}");
@@ -180,7 +180,7 @@ fn wrong_files_are_named_with_the_remedy() {
         parts.iter().for_each(|part| assert!(text.contains(part), "{part:?} is not in: {text}"));
     };
 
-    // Judged when the store is opened.
+    // `open` finds these mistakes.
     has(opened(&|o| o.cacert_file = Some("/no/such.pem".into())), &["/no/such.pem", "--etcd-cacert-file"]);
     has(opened(&|o| o.cert_file = Some(empty.clone())), &["empty.pem", "no certificate", "--etcd-cert-file"]);
     has(
@@ -190,7 +190,7 @@ fn wrong_files_are_named_with_the_remedy() {
     has(opened(&|o| o.key_file = None), &["--etcd-cert-file needs --etcd-key-file"]);
     has(opened(&|o| o.cacert_file = None), &["--etcd-cacert-file"]);
 
-    // Judged by the preflight.
+    // `check` finds these mistakes.
     let wrong_ca = |o: &mut EtcdOptions| o.cacert_file = Some(other.ca.clone());
     has(checked(&wrong_ca), &["other/ca.pem", "not signed by", "--etcd-cacert-file"]);
     let expired = |o: &mut EtcdOptions| show(o, &pki.expired);
@@ -200,7 +200,7 @@ fn wrong_files_are_named_with_the_remedy() {
     has(checked(&|o| (o.cert_file, o.key_file) = (None, None)), &["refused our certificate", "no certificate"]);
     has(checked(&|o| o.domain_name = Some("elsewhere.test".into())), &["elsewhere.test", "--etcd-domain-name"]);
 
-    // None of them ever leaves a write in doubt: no connection, no request.
+    // None of them leaves a write's outcome unknown, because no connection is made.
     for change in [&wrong_ca as &dyn Fn(&mut EtcdOptions), &expired, &foreign] {
         let error = try_write(&mut open(change).unwrap(), "/k", "1", DEADLINE).unwrap_err();
         assert!(matches!(error, KvError::Unavailable { .. }), "{error}");
@@ -242,8 +242,7 @@ fn new_certificate_files_are_used_without_a_restart() {
     assert!(error.contains("mine/validator.pem"), "{error}");
 }
 
-/// Certificates expire under a running node: one whose files were renewed in time goes on over new connections, one whose
-/// files were not does not, and says why.
+/// A node whose certificate files were renewed in time can reconnect after the expiry. Another one reports the cause.
 #[test]
 fn an_expired_certificate_matters_only_to_who_did_not_renew_it() {
     let mut cluster = Etcd::alone(1).unwrap();
@@ -310,7 +309,7 @@ fn three_members_go_on_without_their_leader() {
         }
     }
 
-    // One member hangs now: the cluster has no quorum, and says so within the deadline.
+    // With a second member paused there is no quorum, and the write fails within its deadline.
     let other = (0..3).find(|n| *n != leader).unwrap();
     cluster.signal(other, Signal::STOP);
     let start = Instant::now();
@@ -346,7 +345,7 @@ fn watches_see_changes_and_survive_a_restart() {
     while try_write(&mut kv, "/w/b", "2", DEADLINE).is_err() {}
     assert!(matches!(next(), WatchEvent::Put(kv) if kv.key == "/w/b"));
 
-    // A member that is paused does not close anything: only silence tells.
+    // A paused member closes no connection, so only its silence reveals it.
     cluster.signal(0, Signal::STOP);
     std::thread::sleep(Duration::from_millis(2500));
     cluster.signal(0, Signal::CONT);
@@ -365,7 +364,7 @@ fn a_leased_key_lives_while_it_is_renewed() {
     std::thread::sleep(Duration::from_millis(2500));
     assert!(read(&mut observer, "/beat").is_some(), "renewed, it outlives its time to live");
 
-    // The lease is taken away behind our back: the next beat brings a new one.
+    // After the lease is revoked, the next heartbeat gets a new one.
     let leases = cluster.ctl(None, &["lease", "list"]).unwrap();
     let id = leases.lines().last().unwrap().trim().to_owned();
     cluster.ctl(None, &["lease", "revoke", &id]).unwrap();

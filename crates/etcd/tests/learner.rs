@@ -1,4 +1,4 @@
-//! A member that is being added, and is among the endpoints already. Where no etcd is installed the test prints a line and passes.
+//! Tests the client with an endpoint that is still a learner, as while a member is being added.
 #![allow(clippy::unwrap_used)]
 
 use {

@@ -1,5 +1,5 @@
-//! A pair of this software and agave 2.3 over a real etcd. Agave's side sends the transactions that its source has
-//! (solana-core 2.3, EtcdTowerStorage): a condition on the instance key's value, none at all for taking it.
+//! Tests a pair of Tandem and agave 2.3 over a real etcd. The agave side follows `EtcdTowerStorage` in solana-core 2.3:
+//! it takes the instance key unconditionally, and compares that key's value in all other transactions.
 #![allow(clippy::unwrap_used)]
 
 use {
@@ -64,7 +64,7 @@ fn claim(store: &mut PromiseStore) -> StoreSnapshot {
     seen
 }
 
-/// Consecutive slots only: each vote confirms all before it once more.
+/// Records a vote. Slots must be consecutive, because each vote adds a confirmation to all earlier ones.
 fn vote(store: &mut PromiseStore, slot: Slot) -> Result<PromisedTowerVote, RecordError> {
     let mut votes: Vec<(Slot, u32)> = store.tower().map(|tower| tower.tower().votes.clone()).unwrap_or_default();
     votes.iter_mut().for_each(|(_, count)| *count += 1);
@@ -84,7 +84,7 @@ fn vote(store: &mut PromiseStore, slot: Slot) -> Result<PromisedTowerVote, Recor
     store.record(decision, &key())
 }
 
-/// Agave's client, on a plain connection of its own.
+/// A stand-in for agave's etcd tower storage, with its own plain connection.
 struct Agave {
     client: etcd_client::Client,
     runtime: tokio::runtime::Runtime,
@@ -112,7 +112,7 @@ impl Agave {
         vec![Compare::value(Self::names().0, CompareOp::Equal, self.instance)]
     }
 
-    /// None: fenced, or no tower.
+    /// Takes the instance key and loads the tower. Returns `None` if it is fenced or there is no tower.
     fn load(&mut self) -> Option<StoredTower> {
         let (instance, tower) = Self::names();
         let take = etcd_client::Txn::new().and_then(vec![TxnOp::put(instance, self.instance, None)]);
@@ -126,7 +126,7 @@ impl Agave {
         Some(StoredTower::decode(found, &key().identity()).expect("agave can read it"))
     }
 
-    /// False: "lost instance lock", and agave's process ends before it sends the vote.
+    /// Stores a tower. Returns false if the instance lock is lost, in which case agave exits without voting.
     fn store(&mut self, tower: &StoredTower) -> bool {
         let put = TxnOp::put(Self::names().1, tower.bytes(), None);
         let write = etcd_client::Txn::new().when(self.is_mine()).and_then(vec![put]);
@@ -159,7 +159,7 @@ fn agave_and_we_fence_each_other_and_hand_the_tower_on() {
     let _ = vote(&mut other, 5).unwrap();
     assert!(other.claim_leader_slot(9).is_ok());
 
-    // Agave again, after a restart; a tower of a time long past, written by hand, changes nothing for the better.
+    // agave restarts and stores an outdated tower. The next claim must still get the newer one.
     let mut agave = Agave::start(&cluster, 1_700_000_111_000);
     assert_eq!(agave.load().and_then(|tower| tower.last_slot()), Some(5));
     assert!(matches!(other.claim_leader_slot(10), Err(RecordError::Fenced { .. })));

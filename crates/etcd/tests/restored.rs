@@ -1,4 +1,4 @@
-//! A real etcd that is restored from a backup. Where none is installed the test prints a line and passes.
+//! Tests the client against a real etcd that is restored from a backup.
 #![allow(clippy::unwrap_used)]
 
 use {
@@ -18,27 +18,27 @@ fn put(value: &str) -> Op {
     Op::Put { key: KEY.into(), value: value.into() }
 }
 
-/// An owner that slept while its store was exchanged for a backup that names it.
+/// The owner is paused while its store is replaced by a backup that still names it as the owner.
 #[test]
 fn a_write_for_the_store_of_before_does_not_happen_in_the_restored_one() {
     let (before, reply) = restored_with("another");
     assert!(reply.store_id != before.store_id, "{reply:?}");
 }
 
-/// The same where the operator has kept the cluster's token, and with it its id.
+/// The write must also fail if the restore keeps the cluster's token, and therefore its id.
 #[test]
 fn nor_does_it_when_the_restored_one_has_the_id_of_before() {
     let (before, reply) = restored_with("tandem-dev");
     assert!(reply.store_id == before.store_id && reply.revision < before.revision, "{reply:?}");
 }
 
-/// The last answer before, and the first to a write after it.
+/// Restores etcd with `token`. Returns the last reply before that, and the reply to the first write after it.
 fn restored_with(token: &str) -> (TxnReply, TxnReply) {
     let mut cluster = Etcd::alone(1).unwrap();
     let mut kv = EtcdKv::open(cluster.options()).unwrap();
     let before = (0..20).map(|_| kv.txn(&Txn { then: vec![put("1")], ..Txn::default() }, DEADLINE).unwrap());
     let before = before.last().unwrap();
-    // A connection that ends is no reason for mistrust.
+    // A plain restart of etcd must not be mistaken for a restore.
     cluster.kill(0);
     cluster.start_members().unwrap();
     let read = Txn { then: vec![Op::Get { key: KEY.into() }], ..Txn::default() };
@@ -62,7 +62,7 @@ fn restored_with(token: &str) -> (TxnReply, TxnReply) {
     let reply = answered(&mut kv, before.store_id, &late);
     assert!(!reply.succeeded, "{reply:?}");
     assert_eq!(kv.txn(&read, DEADLINE).unwrap().reads[0][0].value, b"1");
-    // A person has said that it is right as it is.
+    // An operator accepts the restored store.
     kv.adopt();
     assert!(kv.txn_in(reply.store_id, &late, DEADLINE).unwrap().succeeded, "who knows where he writes may do so");
     (before, reply)

@@ -10,7 +10,7 @@ use {
 
 const DEADLINE: Duration = Duration::from_secs(3);
 
-/// The user is the common name of our certificate, `validator`.
+/// The etcd user is the common name of our certificate, `validator`.
 #[test]
 fn who_may_not_write_under_our_prefix_is_told_who_he_is_and_what_he_lacks() {
     let cluster = Etcd::alone(1).unwrap();
@@ -43,7 +43,7 @@ fn who_may_not_write_under_our_prefix_is_told_who_he_is_and_what_he_lacks() {
     told(kv.txn(&write, DEADLINE).unwrap_err().to_string());
     told(kv.examine(DEADLINE).remove(0).found.unwrap_err());
 
-    // As the book has it.
+    // This is the command that the book gives.
     ctl("role grant-permission tandem --prefix=true readwrite /tandem/");
     let written = kv.txn(&write, DEADLINE).unwrap();
     assert!(kv.txn_in(written.store_id, &write, DEADLINE).unwrap().succeeded);

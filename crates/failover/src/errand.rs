@@ -1,5 +1,5 @@
-//! Store calls that inform automatic failover and never decide who may sign. They run beside the promise store, so
-//! that no vote waits for them.
+//! Defines the background store calls that inform automatic failover and never decide who may sign. They bypass the
+//! vote store's queue, so that no vote waits for them.
 
 use {
     crate::orders::FailoverInput,
@@ -14,7 +14,7 @@ use {
     tandem_types::{InstanceId, Term, Tick, UnixMillis},
 };
 
-/// One call to the store. `asked` is when the role shell asked for it.
+/// One call to the store. `asked` is when the role driver asked for it.
 pub enum Errand {
     /// Writes the owner's heartbeat.
     Beat { asked: Tick, deadline: Duration, beater: Beater, sign: SignOfLife },
@@ -30,7 +30,7 @@ pub enum Errand {
 const PRESENCE_DEADLINE: Duration = Duration::from_secs(2);
 
 impl Errand {
-    /// Blocks until the store has answered or the deadline has passed. Returns what the role shell is to be told.
+    /// Blocks until the store has answered or the deadline has passed. Returns what the role driver is to be told.
     pub fn run(self, kv: &mut dyn Kv, keys: &Keys, instance: InstanceId, wall: UnixMillis) -> Option<FailoverInput> {
         match self {
             Errand::Beat { asked, deadline, beater, sign } => {

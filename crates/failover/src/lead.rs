@@ -1,4 +1,4 @@
-//! The lead shell drives block production. It reports the identity's upcoming leader slots so that they are claimed
+//! The leader driver runs block production. It reports the identity's upcoming leader slots so that they are claimed
 //! ahead, lets a block begin only with the signer that its slot's claim yields, and gives unused claims back.
 
 use {
@@ -19,50 +19,50 @@ use {
     tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Tick},
 };
 
-/// What the lead shell needs of the node, or of the world, around it: who makes the blocks. An error ends the node.
+/// The leader driver's interface to block production in the node or the simulator. An error ends the node.
 pub trait LeadPort {
-    /// Sends an input to the promise shell. `ClaimSlot` is answered by `LeadShell::claimed` or `Event::SlotRefused`.
+    /// Sends an input to the voting driver. `LeadShell::claimed` or `Event::SlotRefused` answers a `ClaimSlot`.
     fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure>;
-    /// Whether nothing of this slot is here.
+    /// Returns whether the blockstore has no shred of the slot yet.
     fn is_free(&self, slot: Slot) -> bool;
-    /// Begin the block, and take transactions. Its end is told by `Event::Frozen` or `Event::Broken`.
+    /// Begins the block and starts taking transactions. `Event::Frozen` or `Event::Broken` reports its end.
     fn begin(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure>;
-    /// Make it no further.
+    /// Abandons the block that is being produced.
     fn give_up(&mut self, now: Tick, slot: Slot, why: Why) -> Result<(), Failure>;
     /// Counts a leader slot that stays without a block.
     fn missed(&mut self, slot: Slot, why: Why);
-    /// No slot is in production, and none will be until the role machine lets us lead again.
+    /// Reports that block production has stopped until the role machine allows it again.
     fn halted(&mut self) -> Result<(), Failure>;
 
-    /// Alpenglow: what is known here of the window that begins with `first`, for who leads as `identity`.
+    /// Describes the Alpenglow leader window that begins with `first`, including whether `identity` leads it.
     fn ready(&self, identity: Option<&Pubkey>, first: Slot, parent: Block) -> Ready;
-    /// Alpenglow: blocks of this window that are frozen here.
+    /// Returns this node's frozen blocks in the Alpenglow leader window that begins with `first`.
     fn frozen(&self, first: Slot) -> Vec<Block>;
-    /// Alpenglow: whether a block of `slot` on the frozen `parent` may carry an UpdateParent marker.
+    /// Returns whether an Alpenglow block of `slot` on the frozen `parent` may carry an UpdateParent marker.
     fn allows_update_parent(&self, parent: Block, slot: Slot) -> bool;
-    /// Alpenglow: like `begin`, on a parent that `ParentReady` has not named yet.
+    /// Begins an Alpenglow block on a parent that `ParentReady` has not named yet.
     fn begin_early(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure>;
-    /// Alpenglow: the block that was begun early keeps its parent.
+    /// Confirms the parent of the Alpenglow block that was begun early.
     fn confirm_parent(&mut self) -> Result<(), Failure>;
-    /// Alpenglow: send the UpdateParent marker and restart the block that was begun early on `parent`. The port keeps
-    /// the signer that it has, because the slot's claim is used up.
+    /// Sends the UpdateParent marker and restarts the early Alpenglow block on `parent`. The block keeps its signer,
+    /// because the slot's claim is used up.
     fn update_parent(&mut self, now: Tick, parent: Block) -> Result<(), Failure>;
-    /// Alpenglow: send the end of the block.
+    /// Completes the Alpenglow block and sends its last shreds.
     fn end(&mut self, now: Tick, slot: Slot) -> Result<(), Failure>;
 
-    /// Tower BFT: the block that the voter has named last to be built on, if it has, for who leads as `identity`.
+    /// Returns the block that Tower BFT's fork choice has last reset to, with the next leader slots of `identity`.
     fn reset(&self, identity: Option<&Pubkey>, propagated: bool) -> Option<Reset>;
-    /// Tower BFT: the next leader slots of `identity` from `from` on, on the fork of `parent`.
+    /// Returns the next leader slots of `identity` from `from` on, on the fork of `parent`. Tower BFT only.
     fn run(&self, identity: Option<&Pubkey>, parent: Slot, from: Slot) -> Run;
-    /// Tower BFT: proof of history starts again at this block.
+    /// Resets PoH to this blockhash and tick height. Tower BFT only.
     fn anchor(&mut self, at: Tick, blockhash: Hash, tick_height: u64, params: BlockParams);
 }
 
-/// The same under both consensuses, but for how it hears what to build on: `parent_ready`, or `reset`.
+/// The driver of block production. `parent_ready` gives it the parent under Alpenglow, and `reset` under Tower BFT.
 pub struct LeadShell {
     rights: Rights,
     leader: Leader,
-    /// What the newest window may be built on, for who becomes its leader while it runs.
+    /// The ready parents of the newest leader window, kept in case this node takes over during that window.
     parents: Vec<(Slot, Block)>,
     /// No further slot will begin, so none is claimed ahead.
     is_halting: bool,
@@ -72,7 +72,7 @@ pub struct LeadShell {
 }
 
 impl LeadShell {
-    /// Makes nothing before `allow`.
+    /// Creates a driver that produces no block until `allow` is called.
     pub fn new(keys: BlockKeys, leader: Leader) -> Self {
         Self {
             rights: Rights::new(keys),
@@ -84,12 +84,12 @@ impl LeadShell {
         }
     }
 
-    /// When `Event::Timer` is wanted, if nothing else happens before.
+    /// Returns when `Event::Timer` is due.
     pub fn next_deadline(&self) -> Option<Tick> {
         self.leader.next_deadline()
     }
 
-    /// Blocks, refusals, the time.
+    /// Passes an event to the leader state machine and performs its effects.
     pub fn event(&mut self, now: Tick, event: Event, port: &mut impl LeadPort) -> Result<(), Failure> {
         let frozen = if let Event::Frozen(block) = event { Some(block) } else { None };
         self.leader.handle(now, event, &mut self.effects);
@@ -104,7 +104,7 @@ impl LeadShell {
         Ok(())
     }
 
-    /// The votes allow the window that begins with `first` to be built on `parent`.
+    /// Handles Votor's report that the leader window beginning with `first` may be built on `parent`.
     pub fn parent_ready(
         &mut self,
         now: Tick,
@@ -121,11 +121,11 @@ impl LeadShell {
         self.parents.retain(|(known, block)| *known == first && *block != parent);
         self.parents.push((first, parent));
         self.tell_ready(now, first, parent, port)?;
-        // Others may have had its blocks before we had what allows them.
+        // Blocks of this window may have been frozen here before its parent became ready.
         port.frozen(first).into_iter().try_for_each(|block| self.event(now, Event::Frozen(block), port))
     }
 
-    /// The voter has named a block to build on, and the port has it. `propagated`: enough of the cluster has seen the last block of ours below it.
+    /// Handles a reset by fork choice. `propagated` is whether enough stake has seen our last block on that fork.
     pub fn reset(&mut self, now: Tick, propagated: bool, port: &mut impl LeadPort) -> Result<(), Failure> {
         let Some(reset) = port.reset(self.rights.identity(), propagated) else { return Ok(()) };
         if let Some((first, last)) = reset.mine {
@@ -138,7 +138,7 @@ impl LeadShell {
         self.event(now, Event::Reset(reset), port)
     }
 
-    /// The promise shell's answer: the watermark stands at this slot, in our term.
+    /// Accepts the claim of a leader slot from the voting driver, or gives it back if this node no longer leads.
     pub fn claimed(&mut self, now: Tick, claim: LeaderSlotClaim, port: &mut impl LeadPort) -> Result<(), Failure> {
         if self.rights.identity().is_none() {
             return port.tell_promise(PromiseInput::ReturnClaims(vec![claim]));
@@ -168,14 +168,14 @@ impl LeadShell {
         self.reset(now, true, port)
     }
 
-    /// Answered by `LeadPort::halted`.
+    /// Stops block production, at once if `abandon` is set and otherwise after this slot. `LeadPort::halted` follows.
     pub fn halt(&mut self, now: Tick, abandon: bool, port: &mut impl LeadPort) -> Result<(), Failure> {
         self.is_halting = true;
         self.event(now, Event::Halt(if abandon { Halt::Now } else { Halt::AfterSlot }), port)
     }
 
-    /// This process did not run for a while. To be told before anything is signed: the role machine may hear only later that another
-    /// machine has taken over.
+    /// Gives all slot claims back after this process was paused. Call it before anything is signed, because the role
+    /// machine may learn only later that another machine has taken over.
     pub fn slept(&mut self, now: Tick, port: &mut impl LeadPort) -> Result<(), Failure> {
         self.return_claims(port)?;
         self.event(now, Event::Slept, port)
@@ -258,7 +258,7 @@ impl LeadShell {
                 port.missed(slot, why);
             }
             Effect::Halted => {
-                // The claims must reach the promise shell before the role shell releases the identity.
+                // The claims must reach the voting driver before the role driver releases the identity.
                 self.return_claims(port)?;
                 self.rights.end();
                 port.halted()?;

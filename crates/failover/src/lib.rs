@@ -1,9 +1,8 @@
-//! The shells that perform the decisions of the role machine, the voter and the producer, in the order that is safe.
-//! Owns: record, then sign, then send.   Never knows: banks, sockets, etcd's wire format, JSON-RPC.
-//! In: `orders.rs`, `voter.rs`.  Out: calls of a port, which the node and the simulator each implement.
-//! Invariant: a vote is signed only after the store has recorded it, under the permit of the present term.
-//! Read first: `promise.rs`, then `store_worker.rs`, `role.rs`, `lead.rs`, and `votor.rs` or `tower.rs`.
-//! Must match: docs/failover.md, sections 1-5.
+//! The drivers in this crate perform the decisions of the role machine, the voter and the producer in a safe order:
+//! record, sign, send. A vote is signed only after the store has recorded it, under the current term's permit. Each
+//! driver does its I/O through a trait that the node and the simulator implement.
+//!
+//! Read `voting.rs` first, then `store_worker.rs` and `role.rs`. The rules are in docs/failover.md.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,4 +1,4 @@
-//! What the shells are told: the same orders in a running node and in the simulator.
+//! Defines the drivers' inputs, which are the same in a running node and in the simulator.
 
 use {
     crate::{
@@ -19,7 +19,7 @@ use {
     tandem_vote::Decision,
 };
 
-/// An input for the promise shell.
+/// An input for the voting driver.
 pub enum PromiseInput {
     /// Asks to record and send a Tower vote. `frozen_at` is when its bank was frozen, and `None` for a refreshed vote.
     TowerVote { decision: Box<Decision>, frozen_at: Option<Tick> },
@@ -33,7 +33,7 @@ pub enum PromiseInput {
     ClaimSlot(Slot),
     /// The producer will not use these claims, nor any that were made ahead. They are given back to the store.
     ReturnClaims(Vec<LeaderSlotClaim>),
-    /// Holds a command of the role shell.
+    /// Holds a command of the role driver.
     Store(StoreCommand),
     /// Holds the store worker's result for the request in flight.
     Completed(Box<StoreResult>),
@@ -51,9 +51,9 @@ pub struct VoteRequest {
     pub frozen_at: Option<Tick>,
 }
 
-/// What the role shell wants of the store; each is answered by a role event.
+/// A command of the role driver for the vote store. Results come back as events for the role machine.
 pub enum StoreCommand {
-    /// From now on the store of this identity is meant; the one before is let go first. Answered by `StoreOpened` or `StoreNotOpened`.
+    /// Closes the open store and opens this identity's. `StoreOpened` or `StoreNotOpened` is the answer.
     Open {
         identity: Pubkey,
     },
@@ -75,60 +75,59 @@ pub enum StoreCommand {
         slot: Slot,
         options: ClaimOptions,
     },
-    /// No tower in the store: votes are checked against the chain's.
+    /// Sets the on-chain tower that votes are checked against while the store has no tower.
     AdoptChainTower {
         tower: Tower,
     },
     Release {
         reason: String,
     },
-    /// A person vouches for the store.
+    /// Applies an operator's `failover recover` to the store.
     Vouch {
         vouch: Vouch,
-        /// Whether the store's records stay as they are.
+        /// The reply, which is true if the store's records were left unchanged.
         reply: Reply<Result<bool, NotVouched>>,
     },
     /// Writes or imports agave's vote history or tower file.
     File(FileCommand),
-    /// Votes and leader slots are refused from now on until `Resume`; answered when none is in flight.
+    /// Refuses votes and leader slot claims until `Resume`. It is answered once none is in flight.
     HaltVotes,
     Resume {
         permit: Permit,
     },
 }
 
-/// What a person says of a store that is not believed.
+/// An operator's statement about a quarantined or lost vote store, given with `failover recover`.
 pub enum Vouch {
-    /// It is the identity's own, and has lost nothing.
+    /// The store is the identity's own and has lost nothing.
     Store,
-    /// It may have lost votes for slots up to this one. Tower votes bind no more by then, and no Alpenglow vote is ever
-    /// cast there again.
+    /// The store may have lost votes up to `slot`. Their Tower lockouts have expired by then, and no Alpenglow vote is
+    /// ever cast in those slots again.
     NoTower {
         slot: Slot,
-        /// See [`PromiseStore::forget_tower`](tandem_tower_storage::PromiseStore::forget_tower).
+        /// A vote newer than any lost one. If the store has recorded it, the store's records are kept.
         voted_since: Option<Slot>,
     },
-    /// It has lost what the vote account has said, and the last slot of that was this one.
+    /// The store has lost the vote history, and the last vote was for this slot.
     LastVote(Slot),
 }
 
-/// Why a person's word changed nothing.
+/// The reason why `failover recover` changed nothing.
 #[derive(Debug)]
 pub enum NotVouched {
-    /// No store is open here.
     NoStore,
     Store(StoreError),
     Tower(NotForgotten),
 }
 
-/// Answers whoever asked, who may have gone. Dropped, it says that there will be no answer.
+/// A callback that answers a requester, who may have left. Dropping it signals that no answer will come.
 pub type Reply<T> = Box<dyn FnOnce(T) + Send>;
 
-/// What was seen of the owner and of the other machines, for automatic failover.
+/// An observation about the owner or the other machines, for automatic failover.
 pub enum FailoverInput {
-    /// The store changed at this revision, by the owner's hand: a beat, a tower, a leader slot.
+    /// The owner wrote a heartbeat, a tower or a leader slot claim at this revision.
     Sign(Revision),
-    /// What an owner that may vote says of itself.
+    /// The heartbeat of an owner that may vote.
     Beat(BeatRecord),
     Owner {
         record: Box<OwnerRecord>,
@@ -167,15 +166,15 @@ pub enum FailoverInput {
     },
 }
 
-/// What the vote shell found in a tower that is to be adopted.
+/// The voter's summary of the tower or vote history that a new owner is about to adopt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Prepared {
-    /// Of the claim it was asked for: a late answer must not pass for one to a later claim.
+    /// The term of the claim, so that a late answer is not mistaken for that of a later claim.
     pub term: Term,
     pub last_vote: Option<Slot>,
-    /// Its block, where nothing may be voted before that is here.
+    /// The block of the last Tower vote, which must be replayed before voting starts.
     pub block: Option<BlockKey>,
     pub last_vote_replayed: bool,
-    /// From this slot on none of its lockouts binds.
+    /// The first slot in which all lockouts of the tower have expired.
     pub free_from: Slot,
 }

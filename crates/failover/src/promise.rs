@@ -1,4 +1,4 @@
-//! The promise shell turns the voter's decisions and the producer's leader slots into store requests, and the results
+//! The voting driver turns the voter's decisions and the producer's leader slots into store requests, and the results
 //! into signed votes and slot claims. It never waits for the store.
 //!
 //! ```text
@@ -51,7 +51,7 @@ pub struct PromiseShell<P> {
     latency: StoreLatency,
 }
 
-/// What the shell remembers of a request until its result arrives.
+/// The context of a store request, which is kept until its result arrives.
 enum InFlight {
     Write { slots: Vec<Slot>, votes: Vec<QueuedVotes>, hashed: HashedVotes },
     TowerVote { id: VoteRequestId, slot: Slot, timing: VoteTiming },
@@ -66,7 +66,7 @@ struct VoteTiming {
     queued_at: Tick,
 }
 
-/// The shell's settings.
+/// The driver's settings.
 pub struct PromiseSetup {
     pub keys: VoteKeys,
     pub vote_account: Option<Pubkey>,
@@ -75,7 +75,7 @@ pub struct PromiseSetup {
 }
 
 impl<P: PromisePort> PromiseShell<P> {
-    /// Creates a shell that signs nothing until the role shell sends `StoreCommand::Resume`.
+    /// Creates a driver that signs nothing until the role driver sends `StoreCommand::Resume`.
     pub fn new(port: P, setup: PromiseSetup) -> Self {
         let PromiseSetup { keys, vote_account, shred_version } = setup;
         Self {
@@ -255,7 +255,7 @@ impl<P: PromisePort> PromiseShell<P> {
         self.claims.return_reserved();
     }
 
-    /// Logs a refusal of the store. If it ends this node's term, nothing more is signed and the role shell is told.
+    /// Logs a refusal of the store. If it ends this node's term, nothing more is signed and the role driver is told.
     fn report(&mut self, error: &RecordError) -> Result<(), Failure> {
         self.port.refused(error);
         // After a planned handover, the leader slots that are already claimed stay with this node.

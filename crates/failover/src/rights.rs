@@ -1,4 +1,4 @@
-//! What entitles this node to make a block: the identity that the role machine lets it lead for, and the claim of the slot.
+//! Holds what this node needs to sign a block: the identity's permit from the role machine, and the slot's claim.
 
 use {
     std::collections::BTreeMap,
@@ -14,26 +14,26 @@ pub struct Rights {
     claims: BTreeMap<Slot, LeaderSlotClaim>,
 }
 
-/// Claims are of the next slots; what is older than this was never used.
+/// Claims are for upcoming slots, so one that is this many slots old was never used and is dropped.
 const CLAIMS_KEPT_SLOTS: u64 = 64;
 
 impl Rights {
-    /// For nobody yet.
+    /// Creates an instance that may not lead for any identity yet.
     pub fn new(keys: BlockKeys) -> Self {
         Self { keys, identity: None, claims: BTreeMap::new() }
     }
 
-    /// Whose leader slots are made.
+    /// Returns the identity that this node produces blocks for, if any.
     pub fn identity(&self) -> Option<&Pubkey> {
         self.identity.as_ref().map(|(identity, _)| identity)
     }
 
-    /// The role machine lets this node lead for `identity`, as long as the permit holds.
+    /// Lets this node lead for `identity` as long as the permit is valid.
     pub fn give(&mut self, identity: Pubkey, permit: Permit) {
         self.identity = Some((identity, permit));
     }
 
-    /// Takes a claim in, and says of which slot it is.
+    /// Stores a leader slot claim and returns its slot.
     pub fn keep(&mut self, claim: LeaderSlotClaim) -> Slot {
         let slot = claim.slot();
         self.claims.retain(|known, _| known.saturating_add(CLAIMS_KEPT_SLOTS) > slot);
@@ -51,7 +51,8 @@ impl Rights {
         self.identity = None;
     }
 
-    /// Uses the claim up: whatever becomes of the block, there is no second one. `is_free`: the slot can be made as far as the ledger shows.
+    /// Exchanges the slot's claim for its only signer. `is_free` is whether the blockstore has nothing of the slot. The
+    /// claim is consumed even on failure, so the slot never gets a second block.
     pub fn signer(&mut self, slot: Slot, is_free: bool) -> Result<BlockSigner, Why> {
         let claim = self.claims.remove(&slot).ok_or(Why::Unclaimed)?;
         let (_, permit) = self.identity.as_ref().ok_or(Why::Halted)?;

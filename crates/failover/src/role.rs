@@ -1,5 +1,5 @@
-//! The role shell: brings what happens to the role machine and performs what it says, in its order. It holds the identity's key while a
-//! takeover is under way, and the claim while the identity is ours.
+//! The role driver feeds events to the role machine and performs its effects in order. It holds the identity's key
+//! during a takeover, and the claim while this node is the owner.
 
 mod auto;
 mod keys;
@@ -37,9 +37,9 @@ pub use {
 /// The flags of `set-identity`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct IdentityFlags {
-    /// `--require-tower`.
+    /// Whether `--require-tower` was given.
     pub require_tower: bool,
-    /// `--do-not-require-vote-history`.
+    /// Whether `--do-not-require-vote-history` was given.
     pub may_adopt: bool,
 }
 
@@ -50,9 +50,9 @@ pub struct RoleShell {
     effects: Vec<Effect>,
     requests: u64,
     unanswered: BTreeSet<RequestId>,
-    /// Keys that operators named to stand by under, until their requests are answered.
+    /// The unstaked keypairs of `set-identity` requests that are not answered yet.
     standby_keys: BTreeMap<RequestId, Keypair>,
-    /// The wish under way whose key the vault holds, and the key that was there before, if there was one.
+    /// The pending request whose key is in the keyring, and the key that it replaced, if any.
     brought: Option<(RequestId, Option<HeldKey>)>,
     claim: Option<Claim>,
     /// The block of the adopted tower's last vote.
@@ -61,14 +61,14 @@ pub struct RoleShell {
     chain: ChainStatus,
     /// The reason for the quarantine that was last logged, without its numbers.
     quarantine_cause: Option<String>,
-    /// What the vote account says against this node, and whom it named when that was said.
+    /// The reason why this node cannot vote for its vote account, and the identity that the account named then.
     objection: Option<(String, Option<Pubkey>)>,
     auto: Auto,
     votes: VoteLog,
 }
 
 impl RoleShell {
-    /// `auto`: only with a store that several machines share.
+    /// Creates the driver. `auto` is set only for a store that several machines share.
     pub fn new(vault: Arc<Vault>, machine: Machine, consensus: Consensus, auto: Option<AutoSetup>) -> Self {
         Self {
             vault,
@@ -90,50 +90,52 @@ impl RoleShell {
         }
     }
 
+    /// Returns the role state machine.
     pub fn machine(&self) -> &Machine {
         &self.machine
     }
 
-    /// As of the last look.
+    /// Returns the most recently reported status of the chain.
     pub fn chain_status(&self) -> ChainStatus {
         self.chain
     }
 
+    /// Returns the block of the adopted tower's last vote.
     pub fn adopted_vote(&self) -> Option<BlockKey> {
         self.adopted_vote
     }
 
-    /// The newest vote that was recorded here, or adopted.
+    /// Returns the slot of the newest vote that this process has recorded or adopted.
     pub fn last_vote(&self) -> Option<Slot> {
         self.last_vote
     }
 
-    /// Why this node may not claim, by what the chain's root says of its vote account.
+    /// Returns why the vote account's rooted state forbids this node to claim the identity.
     pub fn objection(&self) -> Option<&str> {
         self.objection.as_ref().map(|(reason, _)| reason.as_str())
     }
 
-    /// The identity's last claim by this process.
+    /// Returns this process's latest claim of the identity.
     pub fn claim(&self) -> Option<&Claim> {
         self.claim.as_ref()
     }
 
-    /// Keys that came with wishes and are not the vault's yet: none when nobody waits for an answer.
+    /// Returns the number of keypairs that wait for their `set-identity` request to be answered.
     pub fn keys_in_hand(&self) -> usize {
         self.standby_keys.len()
     }
 
+    /// Returns whether a `set-identity` request is still unanswered.
     pub fn is_asked(&self) -> bool {
         !self.unanswered.is_empty()
     }
 
+    /// Returns when the role machine's timer or the next step of automatic failover is due.
     pub fn next_deadline(&self, now: Tick) -> Option<Tick> {
         [self.machine.next_deadline(), self.auto_deadline(now)].into_iter().flatten().min()
     }
 
-    // What happens.
-
-    /// Where the chain is; often.
+    /// Passes the chain's current status to the role machine. It must be called often.
     pub fn look(&mut self, now: Tick, status: ChainStatus, port: &mut impl RolePort) -> Result<(), Failure> {
         self.chain = status;
         self.event(now, Event::Chain(status), port)
@@ -149,7 +151,7 @@ impl RoleShell {
         &self.votes
     }
 
-    /// To be called when the machine's deadline has come.
+    /// Fires the role machine's timer if its deadline has passed.
     pub fn timer(&mut self, now: Tick, port: &mut impl RolePort) -> Result<(), Failure> {
         if self.machine.next_deadline().is_some_and(|deadline| deadline <= now) {
             self.event(now, Event::Timer, port)?;
@@ -157,7 +159,7 @@ impl RoleShell {
         Ok(())
     }
 
-    /// The store answered a claim: its tower and watermark, for adoption.
+    /// Handles a successful claim of the identity, whose tower and watermark are adopted next.
     pub fn claimed(&mut self, now: Tick, claim: Claim, port: &mut impl RolePort) -> Result<(), Failure> {
         let facts = claim.facts();
         self.last_vote = facts.last_vote;
@@ -165,7 +167,7 @@ impl RoleShell {
         self.event(now, Event::ClaimDone(Box::new(facts)), port)
     }
 
-    /// The vote shell looked at the tower to adopt.
+    /// Handles the voter's report on the vote history to adopt. A report for another term is ignored.
     pub fn prepared(&mut self, now: Tick, prepared: Prepared, port: &mut impl RolePort) -> Result<(), Failure> {
         let Prepared { term, last_vote, block, last_vote_replayed, free_from } = prepared;
         if self.machine.term() != Some(term) {
@@ -175,13 +177,13 @@ impl RoleShell {
         self.event(now, Event::TowerAdopted { last_vote, last_vote_replayed, free_from }, port)
     }
 
-    /// For the next wish: whoever waits for its answer must be known before it is made.
+    /// Allocates an id for `set_identity`, so that the caller can register for the answer first.
     pub fn next_request(&mut self) -> RequestId {
         self.requests += 1;
         RequestId(self.requests)
     }
 
-    /// An operator wants this node to be `keypair`'s: to take the identity over, or to stand by under another key.
+    /// Handles `set-identity`: takes the staked identity over, or stands by under an unstaked `keypair`.
     pub fn set_identity(
         &mut self,
         now: Tick,
@@ -200,6 +202,7 @@ impl RoleShell {
         Ok(())
     }
 
+    /// Passes an event to the role machine and performs its effects in order.
     pub fn event(&mut self, now: Tick, event: Event, port: &mut impl RolePort) -> Result<(), Failure> {
         if let Event::Recorded { slot } = &event {
             // A vote for a block that came late is recorded after those that skip the rest of its window.
@@ -211,7 +214,7 @@ impl RoleShell {
         self.machine.handle(now, event, &mut self.effects);
         self.tell_quarantine(port);
         self.tell_objection();
-        // Effects may answer themselves (switching the name): those answers are events of their own.
+        // Some effects, such as a switch of the gossip identity, complete at once and yield a new event.
         while !self.effects.is_empty() {
             for effect in std::mem::take(&mut self.effects) {
                 if let Some(answer) = self.perform(now, effect, port)? {
@@ -222,9 +225,7 @@ impl RoleShell {
         Ok(())
     }
 
-    // What is to be said.
-
-    /// A standby that could not take over must not look like one that can.
+    /// Logs changes of the quarantine, so that a standby that cannot take over does not look ready.
     fn tell_quarantine(&mut self, port: &mut impl RolePort) {
         // A reason may name the identity's newest vote, which changes while another client still votes.
         let cause = self.machine.reported_quarantine().map(|reason| reason.replace(|it: char| it.is_ascii_digit(), ""));
@@ -244,7 +245,7 @@ impl RoleShell {
         }
     }
 
-    /// A mistaken `--vote-account` is to be found by who looks at the log, and not said at each root again.
+    /// Logs a problem with `--vote-account` when it appears or changes, and not again at each root.
     fn tell_objection(&mut self) {
         if !self.machine.is_near_the_tip() {
             return;
@@ -259,8 +260,6 @@ impl RoleShell {
         }
         self.objection = objection.map(|reason| (reason, named));
     }
-
-    // What the machine wants.
 
     fn perform(&mut self, now: Tick, effect: Effect, port: &mut impl RolePort) -> Result<Option<Event>, Failure> {
         match effect {

@@ -1,5 +1,5 @@
-//! The store worker performs one request at a time on the promise store, and blocks until its outcome is known. It
-//! runs on a thread of its own, so that the promise shell can sign and answer meanwhile.
+//! The store worker performs one request at a time on the vote store, and blocks until its outcome is known. It
+//! runs on a thread of its own, so that the voting driver can sign and answer meanwhile.
 
 mod commands;
 mod files;
@@ -21,7 +21,7 @@ use {
     tandem_vote::{Decision, DecisionKind},
 };
 
-/// Opens the store of an identity.
+/// A function that opens the vote store of an identity.
 pub type OpenStore = Box<dyn FnMut(&Pubkey) -> Result<(PromiseStore, Box<dyn Keeper>), Failure> + Send>;
 
 /// Saves what this machine has seen of a store, for its next run.
@@ -48,7 +48,7 @@ pub struct OwnerInfo {
     pub require_tower: bool,
 }
 
-/// One request of the promise shell.
+/// One request of the voting driver.
 pub struct StoreRequest {
     /// Holds unused claims, which the store takes back before it does the task.
     pub(crate) returned_claims: Vec<LeaderSlotClaim>,
@@ -103,13 +103,13 @@ pub enum StoreResult {
     HistoryOpened { term: Term, recorded: Recorded },
     /// This machine owns the identity now.
     Claimed(Claim),
-    /// Answers a command of the role shell.
+    /// Answers a command of the role driver.
     Event(RoleEvent),
-    /// Ends an operator's command. `answer` tells the operator, and is called after the role shell has `event`.
+    /// Ends an operator's command. `answer` tells the operator, and is called after the role driver has `event`.
     Answered { event: Option<RoleEvent>, answer: Box<dyn FnOnce() + Send> },
     /// The store has refused something that nobody waits for.
     Failed(RecordError),
-    /// There is nothing to report.
+    /// The request has completed and has no result.
     Done,
 }
 
@@ -124,7 +124,7 @@ impl StoreResult {
         }
     }
 
-    /// Returns the term under which the store has accepted a write for this request. A request that wrote nothing has none.
+    /// Returns the term under which the store accepted this request's write, or `None` if nothing was written.
     pub fn written_under(&self) -> Option<Term> {
         match self {
             Self::Written { batch: Ok(RecordedBatch { claims, votes }), .. } => {
@@ -150,7 +150,7 @@ pub struct StoreSetup {
     pub wall_clock: fn() -> UnixMillis,
 }
 
-/// Owns the open promise store.
+/// Owns the open vote store.
 pub struct StoreWorker {
     setup: StoreSetup,
     open: Option<OpenedStore>,
@@ -161,7 +161,7 @@ struct OpenedStore {
     identity: Pubkey,
     store: PromiseStore,
     keeper: Box<dyn Keeper>,
-    /// The value that the keeper was given last.
+    /// The last-seen state that was saved most recently.
     kept: Option<Known>,
 }
 
@@ -243,8 +243,8 @@ impl StoreWorker {
         Ok(())
     }
 
-    /// Saves what is known of the store. A quarantine, an operator's decision and the first sight of a store are
-    /// durable before anybody hears of them.
+    /// Saves the store's last-seen state. A quarantine, an operator's decision and a new store id are durable before
+    /// they are reported.
     fn keep(&mut self) -> Result<(), Failure> {
         let Some(OpenedStore { store, keeper, kept, .. }) = &mut self.open else { return Ok(()) };
         let known = store.known();

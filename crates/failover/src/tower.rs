@@ -1,5 +1,5 @@
-//! The Tower shell runs the Tower BFT voter. It feeds blocks and votes to the voter, passes its decisions to the
-//! promise shell, and adopts the claimed tower when this machine takes over.
+//! The Tower driver runs the Tower BFT voter. It feeds blocks and votes to the voter, passes its decisions to the
+//! voting driver, and adopts the claimed tower when this machine takes over.
 
 use {
     crate::{
@@ -16,24 +16,24 @@ use {
     },
 };
 
-/// What the vote shell needs of the node, or of the world, around it. An error ends the node.
+/// The Tower driver's interface to the node or the simulator. An error ends the node.
 pub trait TowerPort {
-    /// Whether this very block was replayed here, and is not below the root.
+    /// Returns whether this exact block was replayed here and is not below the root.
     fn is_replayed(&self, block: &BlockKey) -> bool;
-    /// A vote of our vote account was seen on its way.
+    /// Reports that a vote of our own vote account was observed in the cluster.
     fn saw_own_vote(&mut self, slot: Slot);
-    /// Asks the promise shell, which answers with `VoterInput::Answered`. A refreshed vote has no `frozen_at`.
+    /// Asks the voting driver to record a vote. `VoterInput::Answered` follows. A refresh has no `frozen_at`.
     fn record(&mut self, decision: Decision, frozen_at: Option<Tick>) -> Result<(), Failure>;
     fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure>;
     fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
-    /// The block to build on. `may_lead`: enough of the cluster has seen the last block of ours below it.
+    /// Sets the block to build on. `may_lead` is whether enough stake has seen our last block on that fork.
     fn reset(&mut self, to: BlockKey, may_lead: bool) -> Result<(), Failure>;
-    /// Our root. `majority`: what two thirds of the stake have rooted.
+    /// Sets this node's root. `majority` is the slot that two thirds of the stake have rooted.
     fn root(&mut self, block: BlockKey, majority: Option<Slot>) -> Result<(), Failure>;
     fn majority_root(&mut self, slot: Slot);
     fn confirmed(&mut self, block: BlockKey);
     fn duplicate_confirmed(&mut self, block: BlockKey) -> Result<(), Failure>;
-    /// No vote for now, and why.
+    /// Reports why the voter withholds its vote for now.
     fn held(&mut self, hold: &Hold);
     fn ignored(&mut self, what: &Ignored);
 }
@@ -41,20 +41,20 @@ pub trait TowerPort {
 pub struct TowerShell {
     voter: Voter,
     vote_account: Option<Pubkey>,
-    /// Claimed and looked at, in use from `activate` on.
+    /// The claimed tower, which the voter adopts on `VoterInput::Activate`.
     prepared: Option<Adopted>,
-    /// When the newest blocks were frozen, for the vote path's timing.
+    /// The times at which the newest blocks were frozen, for measuring vote latency.
     frozen_at: BTreeMap<Slot, Tick>,
     effects: Vec<Effect>,
 }
 
 const FROZEN_SLOTS_KEPT: u64 = 64;
-/// A vote of ours so far ahead of the root was never cast by a validator (agave: MAX_VOTE_SLOT_DISTANCE_FROM_ROOT); to believe it would
-/// make every store look too old for ever.
+/// A vote of our account further ahead of the root is ignored (agave: `MAX_VOTE_SLOT_DISTANCE_FROM_ROOT`). No validator
+/// has cast it, and accepting it would make every store look outdated for ever.
 const OWN_VOTE_DISTANCE_MAX: u64 = 50_000;
 
 impl TowerShell {
-    /// `root` is frozen: the genesis block, or the ledger's root.
+    /// Creates the driver. `root` is the frozen genesis block or the blockstore's root.
     pub fn new(config: Config, root: FrozenBlock, vote_account: Option<Pubkey>) -> Self {
         Self {
             voter: Voter::new(config, root, []),
@@ -82,7 +82,7 @@ impl TowerShell {
         self.event(now, Event::Frozen(block), port)
     }
 
-    /// Votes seen in gossip, on the vote port or in blocks; signatures checked.
+    /// Handles votes from gossip, the vote port or blocks, whose signatures are already verified.
     pub fn seen(&mut self, now: Now, votes: Vec<(Pubkey, BlockKey)>, port: &mut impl TowerPort) -> Result<(), Failure> {
         for (vote_account, block) in votes {
             let sane = block.slot <= self.voter.view().root.slot.saturating_add(OWN_VOTE_DISTANCE_MAX);
@@ -94,13 +94,13 @@ impl TowerShell {
         self.perform(port)
     }
 
-    /// What the voter is told besides: a block that replay has dropped, another version of one.
+    /// Passes an event, such as a dropped or duplicate block, to the voter and performs its effects.
     pub fn event(&mut self, now: Now, event: Event, port: &mut impl TowerPort) -> Result<(), Failure> {
         self.voter.handle(now, event, &mut self.effects);
         self.perform(port)
     }
 
-    /// Handles an input of the role shell or the promise shell.
+    /// Handles an input of the role driver or the voting driver.
     pub fn take(&mut self, now: Now, input: VoterInput, port: &mut impl TowerPort) -> Result<(), Failure> {
         match input {
             VoterInput::Prepare(takeover) => self.prepare(*takeover, port),
@@ -133,8 +133,7 @@ impl TowerShell {
         port.prepared(Prepared { term, last_vote, block, last_vote_replayed, free_from })
     }
 
-    /// To be called when `next_deadline` has come. False: nothing can be done about it now, and there is no use in asking again before
-    /// something else has happened.
+    /// Fires the voter's timer. Returns false if nothing changed, so that another call is useless before a new event.
     pub fn timer(&mut self, now: Now, port: &mut impl TowerPort) -> Result<bool, Failure> {
         let deadline = self.voter.next_deadline();
         self.voter.handle(now, Event::Timer, &mut self.effects);
@@ -163,7 +162,7 @@ impl TowerShell {
                     let reason = format!("{quarantine:?}");
                     tracing::warn!("the voter stops: {reason}");
                     port.tell_role(match quarantine {
-                        // Whoever did that has our keys, and has not asked our store.
+                        // Another process has voted with our keys and bypassed our store.
                         Quarantine::ChainAhead { on_chain: slot, .. }
                         | Quarantine::GossipAhead { seen: BlockKey { slot, .. }, .. } => {
                             RoleEvent::VoteElsewhere { slot, voter_stopped: true }

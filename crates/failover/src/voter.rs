@@ -1,4 +1,4 @@
-//! The one interface of a voter. The role shell and the promise shell send the same inputs under Alpenglow and under
+//! The one interface of a voter. The role driver and the voting driver send the same inputs under Alpenglow and under
 //! Tower BFT, and the wiring decides once which voter reads them.
 
 use {

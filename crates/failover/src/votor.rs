@@ -1,5 +1,5 @@
-//! The Votor shell runs the Alpenglow voter. It feeds blocks, votes and certificates to Votor, passes Votor's decisions
-//! to the promise shell, and loads the vote history when this machine takes over.
+//! The Votor driver runs the Alpenglow voter. It feeds blocks, votes and certificates to Votor, passes Votor's
+//! decisions to the voting driver, and loads the vote history when this machine takes over.
 
 use {
     crate::{
@@ -14,13 +14,13 @@ use {
     tandem_votor::{Block, Certificate, Effect, Event, Fault, Ignored, Proposal, Record, RecordId, Start, Voter},
 };
 
-/// Performs the effects of the Votor shell. An error ends the node.
+/// Performs the effects of the Votor driver. An error ends the node.
 pub trait VotorPort {
-    /// Sends an input to the promise shell, which answers with a `VoterInput`.
+    /// Sends an input to the voting driver, which answers with a `VoterInput`.
     fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure>;
-    /// Tells the role shell that the vote history is loaded.
+    /// Tells the role driver that the vote history is loaded.
     fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure>;
-    /// Sends an event to the role shell.
+    /// Sends an event to the role driver.
     fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
     /// Sends a certificate to all other voters.
     fn pass_on(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure>;
@@ -47,7 +47,7 @@ pub struct VotorShell {
 }
 
 impl VotorShell {
-    /// Creates a shell that follows the cluster and does not vote yet.
+    /// Creates a driver that follows the cluster and does not vote yet.
     pub fn new(now: Tick, start: Start) -> Self {
         let mut effects = vec![];
         let voter = Voter::new(now, start, &mut effects);
@@ -105,7 +105,7 @@ impl VotorShell {
         told
     }
 
-    /// Handles an input of the role shell or the promise shell. The caller counts `VoterInput::Signed` itself, because
+    /// Handles an input of the role driver or the voting driver. The caller counts `VoterInput::Signed` itself, because
     /// that takes our rank in the epoch.
     pub fn take(&mut self, now: Tick, input: VoterInput, port: &mut impl VotorPort) -> Result<(), Failure> {
         match input {

@@ -1,4 +1,4 @@
-//! What a change in the store means to the role shell. Hints that make a handover fast: nothing hangs on one that is lost.
+//! Turns changes in the store into hints for the role driver. They speed up a handover, and losing one is harmless.
 
 use {
     crate::orders::FailoverInput,
@@ -11,13 +11,13 @@ use {
     tandem_role::event::Event,
 };
 
-/// For the role shell.
+/// An input for the role driver that results from a change in the store.
 pub enum Hint {
     Failover(FailoverInput),
     Event(Box<Event>),
 }
 
-/// The keys of one identity that are looked at.
+/// The store keys of one identity whose changes matter to the role driver.
 pub struct Watched {
     owner: String,
     intent: String,
@@ -25,13 +25,14 @@ pub struct Watched {
     alive: String,
     /// The prefix of the audit entries.
     logs: String,
-    /// Whatever only the owner writes.
+    /// The keys that only the owner writes: the heartbeat, the tower and the leader slot watermark.
     signs: [String; 3],
-    /// An agave node takes the identity by this key alone.
+    /// agave's instance key, which is all that an agave node writes when it takes the identity.
     agave: Option<String>,
 }
 
 impl Watched {
+    /// Selects the keys to watch from an identity's keys.
     pub fn new(keys: &Keys) -> Self {
         Self {
             owner: keys.owner(),
@@ -44,6 +45,7 @@ impl Watched {
         }
     }
 
+    /// Converts a watch event into inputs for the role driver.
     pub fn hints(&self, event: WatchEvent) -> Vec<Hint> {
         let mut hints = Vec::new();
         if let WatchEvent::Put(entry) = &event {
@@ -54,7 +56,7 @@ impl Watched {
         hints
     }
 
-    /// An owner that may vote, by its own word. One that cannot holds nobody off.
+    /// Decodes a heartbeat. That of an owner that cannot vote is ignored, as it must not delay a takeover.
     fn beat(&self, entry: &KeyValue) -> Option<BeatRecord> {
         (entry.key == self.alive).then(|| BeatRecord::decode(&entry.value).ok())?.filter(|beat| beat.may_vote)
     }

@@ -1,13 +1,11 @@
-//! The keys of agave 2.3's etcd tower store, kept in step so that an agave node can be the other half of a pair while
-//! it migrates.
+//! Mirrors the keys of agave 2.3's etcd tower storage, so that an agave node can be half of a pair during a migration.
 //!
-//! Agave's side (solana-core 2.3, consensus/tower_storage.rs:EtcdTowerStorage): a load puts eight bytes, the node's
-//! start in Unix milliseconds, into `<identity>/instance` with no condition at all, then reads `<identity>/tower` if the
-//! instance is still its own; each vote's tower is put there under the condition that the instance's *value* is its own.
+//! To load its tower, agave puts its start time (8 bytes, Unix milliseconds) into `<identity>/instance` without a
+//! condition. It reads and writes `<identity>/tower` only while that key still has this value (solana-core 2.3,
+//! consensus/tower_storage.rs:EtcdTowerStorage).
 //!
-//! So the instance key is agave's whole fence. Our claim puts a value of ours there in the same transaction that takes
-//! the owner record, and everything an owner writes compares that it still is the one of that transaction. No new
-//! number is to be remembered for that: the instance of our own claim has the revision of our owner record.
+//! So the instance key is agave's only fence. Our claim overwrites it in the same transaction as the owner record,
+//! which gives both keys the same revision. Every write of the owner compares that revision on both.
 
 use {
     crate::{
@@ -18,7 +16,7 @@ use {
     tandem_types::{InstanceId, Pubkey, Term, UnixMillis},
 };
 
-/// What they are called: flat, without the genesis hash.
+/// The etcd keys of agave's tower storage. Unlike ours, they do not contain the genesis hash.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AgaveKeys {
     pub instance: String,
@@ -26,20 +24,21 @@ pub struct AgaveKeys {
 }
 
 impl AgaveKeys {
+    /// Returns the keys that agave uses for `identity`.
     pub fn new(identity: &Pubkey) -> Self {
         Self { instance: format!("{identity}/instance"), tower: format!("{identity}/tower") }
     }
 }
 
-/// What agave's keys hold.
+/// The values of agave's instance key and tower key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AgaveView {
     pub instance: Option<Versioned<Vec<u8>>>,
     pub tower: Option<Versioned<Vec<u8>>>,
 }
 
-/// Our claim's value of the instance key. Agave's are milliseconds since 1970, far below 2^63: the highest bit keeps
-/// ours apart from every one of them, so no agave node can take our claim for its own.
+/// Returns the value that our claim puts into agave's instance key. Its highest bit is set, so no agave node can
+/// mistake it for its own value, which is a time in Unix milliseconds.
 pub fn instance_value(instance: &InstanceId) -> Vec<u8> {
     let mut value = [0u8; 8];
     value.copy_from_slice(&instance.0[..8]);
@@ -47,8 +46,8 @@ pub fn instance_value(instance: &InstanceId) -> Vec<u8> {
     value.to_vec()
 }
 
-/// The owner as everybody should see it: an agave node that loaded the tower after the last claim or release owns the
-/// identity, though no owner record says so. Its revision stays the owner record's, which a claim compares.
+/// Returns the effective owner. An agave node that loaded the tower after the last claim or release owns the identity
+/// without an owner record. The revision stays that of the owner record, because a claim compares it.
 pub(crate) fn true_owner(
     owner: Option<Versioned<OwnerRecord>>,
     agave: Option<&AgaveView>,
@@ -87,12 +86,12 @@ fn agave_owner(instance: &[u8], term: Term) -> OwnerRecord {
     }
 }
 
-/// Whether an agave node, and not this software, owns the identity.
+/// Returns whether the owner is an agave node.
 pub fn is_agave(owner: &OwnerRecord) -> bool {
     owner.host == AGAVE_HOST
 }
 
-/// The instance under our own claim was written by that claim, and by nobody since.
+/// Returns whether agave's instance key is unchanged since our claim.
 pub(crate) fn is_ours(agave: &AgaveView, owner_revision: Revision) -> bool {
     agave.instance.as_ref().is_some_and(|instance| instance.mod_revision == owner_revision)
 }

@@ -1,5 +1,5 @@
-//! Records that inform and never decide: who is alive, who stands by, whether automatic failover is held. Whoever
-//! loses or forges them can cost liveness, never safety.
+//! Defines the advisory records: heartbeats, presence, and the hold on automatic failover. Losing or forging one can
+//! cost liveness, but never safety.
 
 use {
     crate::records::{LogRecord, Record},
@@ -7,30 +7,30 @@ use {
     tandem_types::{Slot, Term, UnixMillis},
 };
 
-/// The owner's sign of life.
+/// The heartbeat that the identity's owner writes to the store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BeatRecord {
     pub term: Term,
     pub beat: u64,
     #[serde(default)]
     pub tip: Slot,
-    /// It signs, or is on its way to it. One that has claimed and still cannot vote after a while is there, and counts for nothing.
+    /// Whether the owner votes or is about to. Standbys ignore the heartbeat of one that stays unable to vote.
     #[serde(default = "yes")]
     pub may_vote: bool,
-    /// It sees blocks become final: with its votes, since it owns the identity.
+    /// Whether the owner sees blocks being finalized.
     #[serde(default)]
     pub finalizes: bool,
-    /// Wall clock of the owner; only for people.
+    /// The owner's wall clock time, for display only.
     #[serde(default)]
     pub at: UnixMillis,
 }
 
-/// What a beat of the first version meant.
+/// Returns the default of `may_vote` for heartbeats from versions without that field.
 fn yes() -> bool {
     true
 }
 
-/// `failover hold`: no standby promotes itself.
+/// The state of `failover hold`. While it is on, no standby promotes itself.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HoldRecord {
     pub on: bool,
@@ -38,27 +38,28 @@ pub struct HoldRecord {
     #[serde(deserialize_with = "one_line")]
     pub reason: String,
     pub at: UnixMillis,
-    /// Off by itself from then on, by the wall clock of whoever asks.
+    /// The time at which the hold expires, by the reader's wall clock.
     #[serde(default)]
     pub until: Option<UnixMillis>,
-    /// How many times the hold was changed; numbers the audit entries.
+    /// The number of changes to the hold so far, which numbers their audit entries.
     #[serde(default)]
     pub count: u64,
 }
 
 impl HoldRecord {
+    /// Returns whether the hold is on and has not expired.
     pub fn holds(&self, now: UnixMillis) -> bool {
         self.on && self.until.is_none_or(|until| now < until)
     }
 
-    /// Of a record that cannot be read: somebody wanted to say something, and doing nothing is the safe reading.
+    /// Returns the hold that stands in for an unreadable record. It is on, because not failing over is the safe choice.
     pub fn unreadable() -> Self {
         let reason = "the hold record in the store cannot be read".to_owned();
         Self { on: true, by: String::new(), reason, at: UnixMillis(0), until: None, count: 0 }
     }
 }
 
-/// One line of the audit that is not a change of owner.
+/// An audit entry for something other than a change of owner.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NoteRecord {
     pub at: UnixMillis,
@@ -77,7 +78,7 @@ fn one_line<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {
     String::deserialize(input).map(|text| printable(&text))
 }
 
-/// A machine that has the store open, by its own word, on a lease.
+/// The status that each machine publishes about itself while it has the store open. It expires with its lease.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PresenceRecord {
     pub host: String,
@@ -86,10 +87,10 @@ pub struct PresenceRecord {
     pub identity: String,
     pub tip: Slot,
     pub caught_up: bool,
-    /// What its watchdog says; nothing when automatic failover is off there.
+    /// The text that says whether the machine would promote itself, or `None` if automatic failover is off there.
     #[serde(default)]
     pub auto: Option<String>,
-    /// Wall clock of that machine; only for people.
+    /// The machine's wall clock time, for display only.
     pub at: UnixMillis,
     /// The machine's current problems, each as "what; remedy".
     #[serde(default)]
@@ -129,7 +130,7 @@ pub struct PresenceRecord {
     pub has_multicast_route: Option<bool>,
 }
 
-/// Only the health verdict reads this value, so a change of its form cannot make a presence record unreadable.
+/// A machine's health report. It is untyped here, so that a new format cannot make a presence record unreadable.
 pub type SharedHealth = serde_json::Value;
 
 impl PresenceRecord {
@@ -193,15 +194,15 @@ impl ReleaseCause {
     }
 }
 
-/// Where a machine answers the other of its pair, which lacks the genesis or a snapshot.
+/// The address at which a machine serves the genesis and snapshots to the other machine of its pair.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FilesRecord {
     pub host: String,
-    /// `IP:PORT`.
+    /// The server's address as `IP:PORT`.
     pub address: String,
-    /// Base58.
+    /// The genesis hash in base58.
     pub genesis_hash: String,
-    /// Wall clock of that machine; only for people.
+    /// The machine's wall clock time, for display only.
     pub at: UnixMillis,
 }
 

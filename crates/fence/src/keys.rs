@@ -1,29 +1,29 @@
-//! What the keys of the store are called. The genesis hash is part of the name, so that one identity used on two
-//! clusters can never mix them up.
+//! Names the store's keys. They contain the genesis hash, so one identity's records for two clusters never mix.
 
 use {
     crate::{agave_keys::AgaveKeys, records::ChainKey},
     tandem_types::{Hash, InstanceId, Pubkey, Term},
 };
 
-/// Names below `/tandem/v1/<genesis hash>/<identity>/`, and that of the vote account, which no identity's prefix has: it outlives a
-/// change of identity.
+/// The store keys of an identity, below `/tandem/v1/<genesis hash>/<identity>/`. The vote account's keys lie outside
+/// that prefix, because they outlive a change of identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keys {
-    /// `/tandem/v1/<genesis hash>/`
+    /// The prefix `/tandem/v1/<genesis hash>/`.
     cluster: String,
     prefix: String,
-    /// Kept in step too, when that is asked for.
+    /// agave's keys, if `--etcd-mirror-agave-keys` is set.
     agave: Option<AgaveKeys>,
-    /// With the name of its key: every transaction of an owner has it.
+    /// The vote account and its store key, which is cached because every transaction of an owner needs it.
     account: Option<Box<(Pubkey, String)>>,
-    /// The identity that speaks for the vote account instead, and its keys: what is taken over from it.
+    /// The other identity that last claimed the vote account, and its keys. A claim takes over from it.
     before: Option<Box<(Pubkey, Keys)>>,
-    /// See [`Keys::of_chain`].
+    /// The hard fork whose votes and leader slots these keys address.
     chain: ChainKey,
 }
 
 impl Keys {
+    /// Returns the keys of `identity` in the cluster with this genesis hash.
     pub fn new(genesis_hash: &Hash, identity: &Pubkey) -> Self {
         Self::in_cluster(format!("/tandem/v1/{genesis_hash}/"), identity)
     }
@@ -39,13 +39,13 @@ impl Keys {
         }
     }
 
-    /// The same keys, for the votes of this account: claims and records compare its key too.
+    /// Adds the vote account, whose key all claims and recorded votes then compare too.
     pub fn for_account(self, vote_account: &Pubkey) -> Self {
         let name = format!("{}account/{vote_account}", self.cluster);
         Self { account: Some(Box::new((*vote_account, name))), ..self }
     }
 
-    /// The same keys, with those of the identity that speaks for the vote account instead, if one does.
+    /// Sets the other identity that last claimed the vote account, so that its records are read too.
     pub fn after(self, speaker: Option<Pubkey>) -> Self {
         let before = speaker.map(|speaker| {
             let keys = Self::in_cluster(self.cluster.clone(), &speaker);
@@ -74,31 +74,32 @@ impl Keys {
         }
     }
 
-    /// The vote account and its key: who speaks for it.
+    /// Returns the vote account and the key of its `AccountRecord`.
     pub fn account(&self) -> Option<(&Pubkey, String)> {
         self.account.as_ref().map(|named| (&named.0, named.1.clone()))
     }
 
+    /// Returns the other identity that last claimed the vote account, and its keys.
     pub fn before(&self) -> Option<(Pubkey, &Keys)> {
         self.before.as_ref().map(|before| (before.0, &before.1))
     }
 
-    /// The same keys with agave's beside them (`--etcd-mirror-agave-keys`).
+    /// Adds agave's tower storage keys, for `--etcd-mirror-agave-keys`.
     pub fn mirror_agave(self, identity: &Pubkey) -> Self {
         Self { agave: Some(AgaveKeys::new(identity)), ..self }
     }
 
-    /// Agave's keys, if they are to be kept in step.
+    /// Returns agave's keys if they are mirrored.
     pub fn agave(&self) -> Option<&AgaveKeys> {
         self.agave.as_ref()
     }
 
-    /// The same keys for a rehearsal: nothing written there can touch the real ones, agave's included.
+    /// Returns keys for `failover rehearse`, which overlap with neither the real keys nor agave's.
     pub fn rehearsal(&self) -> Self {
         self.shadow(format!("{}{REHEARSAL}", self.prefix))
     }
 
-    /// A rehearsal under a shadow identity, apart from any other.
+    /// Returns rehearsal keys under the throwaway identity `shadow`, separate from those of any other rehearsal.
     pub fn rehearsal_of(&self, shadow: &Pubkey) -> Self {
         self.shadow(format!("{}{REHEARSAL}{shadow}/", self.prefix))
     }
@@ -114,59 +115,67 @@ impl Keys {
         }
     }
 
+    /// Returns whether these keys belong to `failover rehearse`.
     pub fn is_rehearsal(&self) -> bool {
         self.prefix.contains(&format!("/{REHEARSAL}"))
     }
 
+    /// Returns the common prefix of the identity's keys.
     pub fn prefix(&self) -> &str {
         &self.prefix
     }
 
+    /// Returns the key of the `OwnerRecord`.
     pub fn owner(&self) -> String {
         format!("{}owner", self.prefix)
     }
 
-    /// Written by the claims of this process alone.
+    /// Returns the key that only the claims of process `instance` write.
     pub fn claim(&self, instance: InstanceId) -> String {
         format!("{}claim/{instance}", self.prefix)
     }
 
+    /// Returns the key of the signed tower.
     pub fn tower(&self) -> String {
         format!("{}tower", self.prefix)
     }
 
+    /// Returns the key of the leader slot watermark in this chain.
     pub fn window(&self) -> String {
         format!("{}{}", self.prefix, self.in_chain("window"))
     }
 
+    /// Returns the key of the `IntentRecord`, which asks the owner to release the identity.
     pub fn intent(&self) -> String {
         format!("{}intent", self.prefix)
     }
 
-    /// The owner's sign of life, on a lease.
+    /// Returns the key of the owner's leased heartbeat.
     pub fn alive(&self) -> String {
         format!("{}alive", self.prefix)
     }
 
-    /// `failover hold`.
+    /// Returns the key of the record that `failover hold` writes.
     pub fn hold(&self) -> String {
         format!("{}hold", self.prefix)
     }
 
-    /// The machines that have the store open, each on its lease.
+    /// Returns the prefix of all machines' leased presence records.
     pub fn machines(&self) -> String {
         format!("{}machine/", self.prefix)
     }
 
+    /// Returns the key of one process's presence record.
     pub fn machine(&self, instance: InstanceId) -> String {
         format!("{}machine/{instance}", self.prefix)
     }
 
-    /// Audit entries that are no changes of owner.
+    /// Returns the prefix of the audit entries that are not changes of owner.
     pub fn notes(&self) -> String {
         format!("{}note/", self.prefix)
     }
 
+    /// Returns the key of one `NoteRecord`. The number is padded, so that keys sort by it.
     pub fn note(&self, number: u64) -> String {
         format!("{}note/{number:020}", self.prefix)
     }
@@ -181,21 +190,22 @@ impl Keys {
         format!("{}{term:020}/{name}", self.reports())
     }
 
+    /// Returns the prefix of the terms' audit entries.
     pub fn logs(&self) -> String {
         format!("{}log/", self.prefix)
     }
 
-    /// The head of the vote account's votes. Not the identity's: what was said binds whoever speaks for the account next.
+    /// Returns the key of the vote history's head. It belongs to the vote account, as votes bind its next identity too.
     pub fn votes(&self) -> String {
         format!("{}/head", self.votes_of())
     }
 
-    /// What the keys of its windows begin with.
+    /// Returns the prefix of the vote history's leader windows.
     pub fn vote_windows(&self) -> String {
         format!("{}/window/", self.votes_of())
     }
 
-    /// Padded, so that the order of keys is the order of windows.
+    /// Returns the key of one leader window's votes. The number is padded, so that keys sort by it.
     pub fn vote_window(&self, number: u64) -> String {
         format!("{}{number:020}", self.vote_windows())
     }
@@ -203,19 +213,18 @@ impl Keys {
     fn votes_of(&self) -> String {
         match self.account() {
             Some((_, account)) => format!("{account}/{}", self.in_chain("ballots")),
-            // A rehearsal's.
+            // A rehearsal has no vote account.
             None => format!("{}ballots", self.prefix),
         }
     }
 
-    /// Padded, so that the order of keys is the order of terms.
+    /// Returns the key of a term's audit entry. The term is padded, so that keys sort by it.
     pub fn log(&self, term: Term) -> String {
         format!("{}log/{:020}", self.prefix, term.0)
     }
 }
 
-/// Where the machines that may speak for a vote account have files for each other, by host. Without the genesis hash: whoever looks may have no
-/// genesis yet.
+/// Returns the prefix of each host's `FilesRecord`. It has no genesis hash, as the reader may lack the genesis yet.
 pub fn files(vote_account: &Pubkey) -> String {
     format!("/tandem/v1/files/{vote_account}/")
 }

@@ -1,12 +1,12 @@
-//! The port to a store of keys that the store protocol needs: etcd in production, a locked folder on one machine, a
-//! model in simulation. Only transactions decide; plain reads may be stale and are hints.
+//! Defines the key-value interface under the vote store, which etcd, a locked folder and the simulator implement. Only
+//! transactions decide anything, because plain reads may be stale.
 
 use {std::time::Duration, thiserror::Error};
 
-/// Revision of the store at which something was last changed. Zero: never (the key does not exist).
+/// The store's revision at which a key was last changed, or 0 if the key does not exist.
 pub type Revision = u64;
 
-/// One condition of a transaction: `key` was last modified at exactly `revision` (0: it does not exist).
+/// A transaction's condition that `key` was last changed at `mod_revision`, or does not exist if that is 0.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Compare {
     pub key: String,
@@ -19,7 +19,7 @@ pub enum Op {
         key: String,
         value: Vec<u8>,
     },
-    /// Like `Put`, bound to a lease: gone when the holder stops renewing it. For hints only, never for safety.
+    /// Writes a key that disappears when this process stops renewing its lease. Safety must never depend on it.
     PutLeased {
         key: String,
         value: Vec<u8>,
@@ -30,14 +30,14 @@ pub enum Op {
     Get {
         key: String,
     },
-    /// All keys that start with `prefix`, in order of key, at most `limit`.
+    /// Reads up to `limit` keys that start with `prefix`, in key order.
     GetPrefix {
         prefix: String,
         limit: u32,
     },
 }
 
-/// When every compare holds, `then` happens atomically; else `otherwise` does (reads only).
+/// An atomic transaction. It runs `then` if every compare holds, and else `otherwise`, which only reads.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Txn {
     pub compares: Vec<Compare>,
@@ -57,19 +57,19 @@ pub struct TxnReply {
     pub succeeded: bool,
     /// The store's revision after this transaction. A `Put` of a succeeded transaction has this as its `mod_revision`.
     pub revision: Revision,
-    /// Identifies the store itself (etcd's cluster id): a change means that another store answers at this address.
+    /// The store's id, such as etcd's cluster id. If it changes, another store answers at this address.
     pub store_id: u64,
     /// One entry for each op of the branch taken, in order; empty for puts and deletes.
     pub reads: Vec<Vec<KeyValue>>,
 }
 
 impl TxnReply {
-    /// To a write that was meant for another store than the one that is there: it did not happen.
+    /// Returns the reply to a write that was not sent because the store has the unexpected id `found`.
     pub fn of_another_store(found: u64) -> Self {
         Self { succeeded: false, revision: 0, store_id: found, reads: Vec::new() }
     }
 
-    /// To whoever knew the store before its data was replaced by a backup's: nothing happened.
+    /// Returns the reply to a transaction that was not sent because the store was restored from a backup.
     pub fn of_a_restored_store(store_id: u64) -> Self {
         Self { succeeded: false, revision: 0, store_id, reads: Vec::new() }
     }
@@ -83,12 +83,12 @@ pub enum KvError {
     /// The transaction did not happen.
     #[error("{endpoint} cannot be reached: {reason}")]
     Unavailable { endpoint: String, reason: String },
-    /// The store answered that it will not do this (no space, permission, malformed): the transaction did not happen.
+    /// The store rejected the transaction, for lack of space or permission or as malformed, and did not apply it.
     #[error("{endpoint} refused: {reason}")]
     Refused { endpoint: String, reason: String },
 }
 
-/// A change seen by a watch. Watches lose events: they make things fast, never safe.
+/// A change seen by a watch. Watches can lose events, so safety must never depend on them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchEvent {
     Put(KeyValue),
@@ -100,19 +100,19 @@ pub enum WatchEvent {
     Gap,
 }
 
-/// Blocking: callers run on a thread of their own. No call takes longer than its deadline.
+/// A transactional key-value store. Calls block until their deadline at most, so callers use their own thread.
 pub trait Kv: Send {
     fn txn(&mut self, txn: &Txn, deadline: Duration) -> Result<TxnReply, KvError>;
 
-    /// The same, and a write happens in the store of this id or nowhere. Any store that can be exchanged while a process has it
-    /// open must see to that: an owner who slept through it would write on the strength of claims that a backup brought back.
+    /// Performs a transaction that writes only to the store with this id. A store that can be replaced while it is open
+    /// must implement this, or a paused owner could write under a claim that a backup has brought back.
     fn txn_in(&mut self, _store: u64, txn: &Txn, deadline: Duration) -> Result<TxnReply, KvError> {
         self.txn(txn, deadline)
     }
 
-    /// A person has said that what is there now is right: whoever remembers more of a store than its id begins anew.
+    /// Accepts the store's current data on an operator's command, and resets the detection of restores.
     fn adopt(&mut self) {}
 
-    /// Human name of the store for messages, as `etcd https://10.0.0.1:2379,…` or `folder /var/lib/…`.
+    /// Returns the store's name for messages, such as `etcd https://10.0.0.1:2379,…` or `folder /var/lib/…`.
     fn describe(&self) -> String;
 }

@@ -1,8 +1,8 @@
-//! The store protocol: what is written about an identity, under which compare, so that of two machines one at most may speak for it.
-//! Owns: keys and records of the store, terms, claims, the fence that every write compares.   Never knows: slots' contents, etcd's wire.
-//! In: `TxnReply`.  Out: `Txn`.  Invariant: every deciding write changes a revision it compares, so it happens once at most.
-//! Read first: `records.rs`, `protocol.rs`, then `protocol/claim.rs`; all orders of events: `tower-storage/src/store/model.rs`.
-//! Must match: docs/failover.md, sections 2-4.
+//! Defines the vote store's keys, records and transactions, which let at most one machine sign for an identity. It does
+//! no I/O. Every deciding write changes a revision that it compares, so it is applied at most once.
+//!
+//! Read `records.rs` first, then `protocol.rs` and `protocol/claim.rs`. The rules are in docs/failover.md, and
+//! `tower-storage/src/store/model.rs` checks all orders of events.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,5 +1,5 @@
-//! What a store means by a transaction, in the least code that says it. The file store keeps this state on disk; the
-//! model checks run against it; an etcd that behaved otherwise would be a bug of that backend.
+//! Implements the store's transactions in memory, as the reference that the etcd backend must match. The file store
+//! saves this state to disk, and the model checks run against it.
 
 use {
     crate::kv::{KeyValue, Op, Revision, Txn, TxnReply},
@@ -10,16 +10,17 @@ use {
 pub struct Memory {
     pub store_id: u64,
     pub revision: Revision,
-    /// Key to (value, revision of its last change).
+    /// The value of each key, and the revision of its last change.
     pub entries: BTreeMap<String, (Vec<u8>, Revision)>,
 }
 
 impl Memory {
-    /// Revision 1 is the empty store's, as in etcd: 0 stays "never".
+    /// Creates an empty store at revision 1, as etcd does, so that 0 can mean "never written".
     pub fn new(store_id: u64) -> Self {
         Self { store_id, revision: 1, entries: BTreeMap::new() }
     }
 
+    /// Applies a transaction atomically. Leased keys never expire here.
     pub fn apply(&mut self, txn: &Txn) -> TxnReply {
         let succeeded = txn.compares.iter().all(|compare| self.mod_revision(&compare.key) == compare.mod_revision);
         let ops = if succeeded { &txn.then } else { &txn.otherwise };

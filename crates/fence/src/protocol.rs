@@ -1,28 +1,24 @@
-//! The store protocol: what is written under which compare, and what a reply, or the lack of one, means.
+//! Defines each store operation's compares and writes, and what its reply or the lack of one means.
 //!
-//! Every operation is one transaction that is sent again, unchanged, until its outcome is known. That is safe because
-//! each write changes the very revision it compares: of all copies of one transaction, delayed ones included, at most
-//! one can ever succeed. It is also the resolution of an unknown outcome: the copy either succeeds (then the write
-//! is ours now), or its `otherwise` branch reads, *inside the same transaction*, who wrote instead. Plain reads are
-//! not used for that: a stale member may answer them.
+//! An operation is one transaction that is resent unchanged until its outcome is known. That is safe because each write
+//! changes a revision that it compares, so at most one copy can succeed, however late. A resent copy either succeeds,
+//! or reads in its `otherwise` branch who wrote instead. A plain read would not do, as a stale member may answer it.
 //!
 //! ```text
 //!   operation   compare                                   write
 //!   claim       owner, account == what was read           owner(term+1), account, log;  read tower, window
 //!   vote        owner, account == my claim, tower == mine tower
-//!   slot        owner, account == my claim, window == mine window (W only up)
-//!   votes     owner, account == my claim, head == mine   head, windows of votes (see `votes.rs`)
+//!   slot        owner, account == my claim, window == mine window (the watermark only rises)
+//!   votes       owner, account == my claim, head == mine   head, windows of votes (see `votes.rs`)
 //!   release     owner == my claim                         owner(released), log
 //!   intent      owner == what was read                    intent
 //! ```
 //!
-//! "My claim" is one revision in two places: `owner`, and a key that only this process writes (`claim/<instance>`).
+//! "My claim" is one revision of two keys: `owner`, and `claim/<instance>`, which only this process writes. `account`
+//! names the identity that last claimed the vote account (see `succession.rs`).
 //!
-//! `account` is the vote account's own record (see `succession.rs`): it says which identity speaks for it, and a claim under another
-//! identity takes over from that one in the same transaction.
-//!
-//! With agave's keys kept in step (see `agave_keys.rs`) a claim also puts its instance there, every write of the owner
-//! also compares it, and a vote's tower goes into both places.
+//! If agave's keys are mirrored (see `agave_keys.rs`), a claim also writes agave's instance key, every write of the
+//! owner compares it, and each tower goes to both places.
 
 #[cfg(test)]
 mod cases;
@@ -56,7 +52,6 @@ use {
     thiserror::Error,
 };
 
-/// A value and the revision that wrote it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Versioned<T> {
     pub value: T,
@@ -70,26 +65,26 @@ pub struct StoreView {
     pub tower: Option<Versioned<Vec<u8>>>,
     pub window: Option<Versioned<WindowRecord>>,
     pub intent: Option<Versioned<IntentRecord>>,
-    /// What the vote account said under Alpenglow.
+    /// The head of the vote account's Alpenglow vote history.
     pub votes: Option<Versioned<HistoryHead>>,
-    /// None: agave's keys are not kept in step.
     pub agave: Option<AgaveView>,
-    /// Who speaks for the vote account; nothing also where the keys name none.
+    /// The record of the identity that last claimed the vote account, if the keys name an account.
     pub account: Option<Versioned<AccountRecord>>,
-    /// The records of the identity that the keys take to speak for it instead.
+    /// The records of the other identity that last claimed the vote account, if the keys name one.
     pub before: Option<Before>,
-    /// Of the newest beat of its owner, or of that other identity's; 0 if none is kept.
+    /// The revision of the newest heartbeat of this identity or its predecessor, or 0 if there is none.
     pub beat: Revision,
     pub revision: Revision,
     pub store_id: u64,
 }
 
 impl StoreView {
-    /// What a claim on the strength of this view must compare.
+    /// Returns the owner record's revision, which a claim based on this view must compare.
     pub fn owner_revision(&self) -> Revision {
         revision_of(self.owner.as_ref())
     }
 
+    /// Returns the owner record's term, or 0 if the identity was never claimed.
     pub fn term(&self) -> Term {
         self.owner.as_ref().map_or(Term(0), |owner| owner.value.term)
     }
@@ -116,7 +111,7 @@ fn revision_of<T>(found: Option<&Versioned<T>>) -> Revision {
     found.map_or(0, |found| found.mod_revision)
 }
 
-/// What every write of an owner compares: nobody has claimed since.
+/// The claim that every write of an owner compares, so that the write fails after a newer claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fence {
     pub term: Term,
@@ -124,7 +119,7 @@ pub struct Fence {
     pub owner_revision: Revision,
 }
 
-/// What an owner knows about the records it alone may write.
+/// An owner's fence, and the current revisions of the records that only it may write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Held {
     pub fence: Fence,
@@ -133,7 +128,7 @@ pub struct Held {
     pub watermark: Option<Slot>,
 }
 
-/// The newest state of the store that this process has seen (I6). A store that shows less was restored or replaced.
+/// The newest store revision that this process has seen. A store that shows less was restored or replaced (I6).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Knowledge {
     pub store_id: Option<u64>,
@@ -141,6 +136,7 @@ pub struct Knowledge {
 }
 
 impl Knowledge {
+    /// Notes a reply's revision. Fails if the store's id has changed or its revision has gone back.
     pub fn observe(&mut self, reply: &TxnReply) -> Result<(), Quarantine> {
         match self.store_id {
             Some(known) if known != reply.store_id => {
@@ -156,7 +152,7 @@ impl Knowledge {
     }
 }
 
-/// The store contradicts what we know: nothing is signed on its word until a person has looked.
+/// A reason to distrust the vote store. Nothing is signed until an operator has recovered it.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Quarantine {
     #[error("another store answers: its id was {known:016x} and is {found:016x} (a new or restored cluster)")]
@@ -180,10 +176,10 @@ fn went_back(known: Revision, found: Revision) -> String {
     }
 }
 
-/// Why an operation can never succeed.
+/// The reason why a store operation can never succeed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Fault {
-    /// Somebody else owns the identity, or nobody does: stop signing at once.
+    /// This process no longer owns the identity, and must stop signing at once.
     #[error("fenced: {}", describe_owner(.owner.as_deref()))]
     Fenced { owner: Option<Box<OwnerRecord>> },
     #[error(transparent)]
@@ -196,9 +192,10 @@ impl From<BadRecord> for Fault {
     }
 }
 
+/// Describes the identity's current owner for an error message.
 pub fn describe_owner(owner: Option<&OwnerRecord>) -> String {
     match owner {
-        // No machine deletes the owner's record: it is written anew with each claim, and marked when it is released.
+        // No machine deletes the owner record. A claim rewrites it, and a release marks it.
         None => "the store names no owner any more: its data was lost or replaced; bring its own data back, or see `validator \
                  failover recover`"
             .into(),
@@ -212,28 +209,27 @@ pub fn describe_owner(owner: Option<&OwnerRecord>) -> String {
     }
 }
 
-/// What to do after a reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step<T> {
     Done(T),
-    /// Send the same transaction again. It did not happen, or (see [`Operation::unresolved`]) nobody knows yet.
+    /// The transaction must be sent again. It was not applied, or its outcome is unknown ([`InFlight::unresolved`]).
     Again(KvError),
 }
 
-/// One transaction and the reading of its outcome.
+/// One store transaction, with the code that interprets its reply.
 pub trait Operation {
     type Output;
 
     fn txn(&self) -> &Txn;
 
-    /// Reads a reply that is known to be no older than anything seen before.
+    /// Interprets a reply that is known to be no older than any earlier one.
     fn interpret(&self, reply: &TxnReply) -> Result<Self::Output, Fault>;
 
-    /// Whether this operation writes: only then can an unanswered copy have changed anything.
+    /// Returns whether the operation writes. Only then can an unanswered attempt have changed anything.
     fn writes(&self) -> bool;
 }
 
-/// An operation in flight: remembers whether a copy of it may have happened unseen.
+/// An operation in progress, and whether an unanswered attempt may have been applied.
 #[derive(Clone, Debug)]
 pub struct InFlight<O> {
     operation: O,
@@ -241,14 +237,17 @@ pub struct InFlight<O> {
 }
 
 impl<O: Operation> InFlight<O> {
+    /// Wraps an operation that has not been sent yet.
     pub fn new(operation: O) -> Self {
         Self { operation, unresolved: false }
     }
 
+    /// Returns the transaction to send, which is the same for every attempt.
     pub fn txn(&self) -> &Txn {
         self.operation.txn()
     }
 
+    /// Handles the result of one attempt. Fails if this process is fenced or the store cannot be trusted.
     pub fn handle(
         &mut self,
         knowledge: &mut Knowledge,
@@ -268,14 +267,14 @@ impl<O: Operation> InFlight<O> {
         }
     }
 
-    /// Asks whether a copy has happened, without writing: a store that takes no writes any more (no space) still answers it.
+    /// Returns a read that shows whether an attempt was applied. Even a store that is out of space answers it.
     pub fn read_back(&self) -> Txn {
         let Txn { compares, otherwise, .. } = self.operation.txn();
         Txn { compares: compares.clone(), then: Vec::new(), otherwise: otherwise.clone() }
     }
 
-    /// `Some`: a copy has happened, or never will. The compares of an outstanding write hold until it happens, so that they hold
-    /// says nothing.
+    /// Handles the reply to `read_back`. Returns `Some` if the write was applied or never will be. While the compares
+    /// still hold, a delayed attempt may yet be applied.
     pub fn handle_read_back(
         &mut self,
         knowledge: &mut Knowledge,
@@ -291,7 +290,7 @@ impl<O: Operation> InFlight<O> {
         Ok(Some(output))
     }
 
-    /// A copy was sent and not answered: it may have happened, or may still happen.
+    /// Returns whether an unanswered attempt may have been applied, or still may be.
     pub fn unresolved(&self) -> bool {
         self.unresolved
     }
@@ -305,7 +304,7 @@ fn unchanged(key: String, mod_revision: Revision) -> Compare {
     Compare { key, mod_revision }
 }
 
-/// Reads everything: the `otherwise` branch of each write, so that a refusal explains itself.
+/// Returns the reads of all records. They are each write's `otherwise` branch, so that a refusal shows its cause.
 fn get_all(keys: &Keys) -> Vec<Op> {
     let keys_of_all = [keys.owner(), keys.tower(), keys.window(), keys.intent(), keys.votes(), keys.alive()];
     let mut reads: Vec<Op> = keys_of_all.into_iter().map(get).collect();
@@ -319,7 +318,7 @@ fn get_all(keys: &Keys) -> Vec<Op> {
     reads
 }
 
-/// Which reads [`get_all`] asks for.
+/// The optional reads that [`get_all`] includes, which determine the layout of its reply.
 #[derive(Clone, Copy, Debug)]
 struct Shape {
     mirrored: bool,
@@ -335,12 +334,13 @@ impl Shape {
     }
 }
 
-/// The claim is ours. A store from a backup counts its revisions anew, and may give somebody else's claim the very one that ours had: there our own key is missing.
+/// Returns the compares that prove our claim. A restored store reuses revisions, and may give ours to another machine's
+/// claim, but it then lacks this process's own claim key.
 fn claimed(keys: &Keys, fence: &Fence) -> [Compare; 2] {
     [keys.owner(), keys.claim(fence.instance)].map(|key| unchanged(key, fence.owner_revision))
 }
 
-/// What every write of an owner compares: nobody has claimed since, be it with this software or with agave's.
+/// Returns the compares of every write of an owner, which fail once a Tandem or agave node has claimed since.
 fn owned(keys: &Keys, fence: &Fence) -> Vec<Compare> {
     let mut compares = claimed(keys, fence).to_vec();
     if let Some(agave) = keys.agave() {
@@ -352,7 +352,7 @@ fn owned(keys: &Keys, fence: &Fence) -> Vec<Compare> {
     compares
 }
 
-/// The view out of a branch made by [`get_all`].
+/// Decodes the reply to the reads of [`get_all`].
 fn view_of(shape: Shape, reply: &TxnReply) -> Result<StoreView, Fault> {
     let mut reads = Reads(reply.reads.iter());
     let [owner, tower, window] = [reads.next()?, reads.next()?, reads.next()?];
@@ -369,7 +369,7 @@ fn view_of(shape: Shape, reply: &TxnReply) -> Result<StoreView, Fault> {
         owner: true_owner(record(owner)?, agave.as_ref()),
         tower: raw(tower)?,
         window: record(window)?,
-        // A hint: what cannot be read is no wish, and no reason to distrust the store.
+        // An intent is only a hint, so an unreadable one is ignored and causes no quarantine.
         intent: record(intent).ok().flatten(),
         votes: record(votes)?,
         agave,
@@ -381,7 +381,7 @@ fn view_of(shape: Shape, reply: &TxnReply) -> Result<StoreView, Fault> {
     })
 }
 
-/// The owner read inside a succeeded write must be us. The compares say so already: this is the last line.
+/// Checks that the owner record read by a successful write is ours, as a second defense behind the compares.
 fn insist_on_own(fence: &Fence, read: &[KeyValue]) -> Result<(), Fault> {
     let owner = record::<OwnerRecord>(read)?;
     match &owner {
@@ -397,7 +397,7 @@ fn is_own(fence: &Fence, owner: &Versioned<OwnerRecord>) -> bool {
         && !owner.value.released
 }
 
-/// A refused write: `Ok` if the owner is still us (then the caller looks at its own key), else fenced.
+/// Checks after a refused write that we are still the owner. If so, the caller examines the key that it wrote.
 fn still_own(fence: &Fence, view: &StoreView) -> Result<(), Fault> {
     match &view.owner {
         Some(owner) if is_own(fence, owner) => match &view.agave {
@@ -411,7 +411,7 @@ fn still_own(fence: &Fence, view: &StoreView) -> Result<(), Fault> {
     }
 }
 
-/// A claim for the account under another identity changes the owner record too. So whoever changed the account alone is none of ours.
+/// Fails if only the vote account's record has changed. Every real claim changes our owner record too.
 fn account_still_own(fence: &Fence, view: &StoreView) -> Result<(), Fault> {
     match &view.account {
         Some(account) if account.mod_revision != fence.owner_revision => {

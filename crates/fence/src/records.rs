@@ -1,5 +1,4 @@
-//! The values in the store, as JSON: an operator can read them with `etcdctl get`, and a field added by a later
-//! version does not disturb an earlier one.
+//! Defines the store's values. They are JSON, so `etcdctl get` shows them and older versions ignore new fields.
 
 mod chain;
 
@@ -12,38 +11,38 @@ use {
     thiserror::Error,
 };
 
-/// Who owns the identity. Its `mod_revision` is the fence: every write of the owner compares it.
+/// The record of the process that owns the identity. Its `mod_revision` is the fence that all its writes compare.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OwnerRecord {
     pub term: Term,
     #[serde(with = "instance_hex")]
     pub instance: InstanceId,
-    /// Name of the machine, for people, and to tell "our own earlier run" from "another machine". Two nodes of a pair
-    /// that share one computer must be given different names.
+    /// The machine's name, which also tells its own earlier run from another machine. Two nodes of a pair need
+    /// different names even on one computer.
     pub host: String,
     pub version: String,
     /// The identity this machine uses while it is standby (base58).
     pub standby_identity: String,
-    /// Highest slot the claimant had replayed.
+    /// The highest slot that the claimant had replayed.
     pub slot_at_claim: Slot,
-    /// The owner gave the identity back: anyone may claim at once.
+    /// Whether the owner has released the identity, so that any machine may claim it at once.
     #[serde(default)]
     pub released: bool,
-    /// Lease that carries the owner's heartbeat; a hint, never the fence.
+    /// A place for the id of the heartbeat's lease. This version never sets it, and it is no part of the fence.
     #[serde(default)]
     pub lease: Option<u64>,
     pub preference: Preference,
-    /// Wall clock of the claimant; information only, nothing compares it.
+    /// The claimant's wall clock time, for information only.
     #[serde(default)]
     pub claimed_at: UnixMillis,
-    /// Drawn for this one attempt, so that a read-back proves whose it was: a process that was cloned or set back with its
-    /// machine has everything else equal. 0 in records of the first version, which nobody takes for their own.
+    /// A random number that proves in a read-back whose claim succeeded, as a cloned or rolled-back process has all
+    /// other fields equal. It is 0 in records of the first version, which no process takes for its own.
     #[serde(default)]
     pub nonce: Nonce,
-    /// Whose votes are recorded under this claim. Not told by the first version.
+    /// The vote account whose votes are recorded under this claim. The first version omits it.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub vote_account: Option<Pubkey>,
-    /// Written by a claim of this identity, which now speaks for the vote account in our stead.
+    /// The identity that has taken the vote account over, and whose claim wrote this record.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub moved_to: Option<Pubkey>,
     /// A release copies [`LogRecord::ended`] here, so that one read shows its cause. Versions up to 0.2.0 do not.
@@ -69,11 +68,11 @@ impl OwnerRecord {
     }
 }
 
-/// Who speaks for a vote account: the last claim for it, under whatever identity. Written by claims alone, in the transaction that
-/// writes the owner record, so that both have one `mod_revision`.
+/// The latest claim of a vote account, under any identity. Only claims write it, together with the owner record, so
+/// both get the same `mod_revision`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AccountRecord {
-    /// [`ACCOUNT_SHAPE`]. What a later software writes may bind us in ways that we cannot know.
+    /// The format version, such as [`ACCOUNT_SHAPE`]. An unknown one is refused, as it may imply unknown rules.
     pub shape: u32,
     #[serde(with = "address")]
     pub identity: Pubkey,
@@ -81,25 +80,24 @@ pub struct AccountRecord {
     #[serde(with = "instance_hex")]
     pub instance: InstanceId,
     pub nonce: Nonce,
-    /// Who signed the tower that this claim left under the identity's key, where it was taken over from another identity. The first vote
-    /// replaces it by one of the identity's own.
+    /// The other identity that signed the tower which this claim inherited. The first vote replaces that tower.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub tower_of: Option<Pubkey>,
-    /// The last hard fork of each chain in which it was claimed, in that order. The first one's votes have the keys without a fork.
+    /// The last hard fork of each chain that the account was claimed in, in order. The first one's keys have no suffix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forks: Vec<Option<Slot>>,
-    /// The same chains in more detail. An older version drops this field when it claims. That is correct, because it
-    /// may then add votes of any shred version to a history.
+    /// The chains of `forks` in more detail. An older version drops this field when it claims. That is correct, because
+    /// it may then add votes of any shred version to a history.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chains: Vec<ChainRecord>,
 }
 
 pub const ACCOUNT_SHAPE: u32 = 1;
-/// Of an account that has a record for more than one chain: a version that does not know of that would look into the wrong one.
+/// Marks an account with vote histories for several chains. Older versions would read the wrong one, and refuse it.
 pub const FORKED_ACCOUNT_SHAPE: u32 = 2;
 /// Marks an account with two chains at one hard fork slot. Older versions would confuse them, and refuse this shape.
 pub const REPEATED_FORK_ACCOUNT_SHAPE: u32 = 3;
-/// Marks an account whose votes were exported for good. Older versions ignore new keys and fields, but refuse this shape.
+/// Marks an account whose votes were exported for good. Older versions ignore new keys and fields, but refuse this.
 pub const SEALED_ACCOUNT_SHAPE: u32 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -109,12 +107,12 @@ pub enum Preference {
     Secondary,
 }
 
-/// Highest leader slot ever claimed for the identity.
+/// The watermark, which is the highest leader slot ever claimed for the identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WindowRecord {
     pub term: Term,
     pub watermark: Slot,
-    /// See [`OwnerRecord::nonce`].
+    /// A random number that identifies this write in a read-back.
     #[serde(default)]
     pub nonce: Nonce,
     /// Is set by a release: the owner of `term` began no block above this slot, so the next term may claim those slots
@@ -123,27 +121,27 @@ pub struct WindowRecord {
     pub given_back_above: Option<Slot>,
 }
 
-/// A random number of one attempt to write.
+/// A random number that identifies one write, so that its author can recognize it after a lost reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Nonce(pub u64);
 
-/// A wish to take over, addressed to the owner of `term_seen`.
+/// A claimant's request that the owner of `term_seen` release the identity.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct IntentRecord {
-    /// Host of the owner as the claimant saw it.
+    /// The owner's host name, as the claimant read it.
     pub from: String,
-    /// Host of the claimant.
+    /// The claimant's host name.
     pub to: String,
-    /// The claimant.
+    /// The claimant's process.
     #[serde(with = "instance_hex")]
     pub instance: InstanceId,
-    /// How long the claimant waits, counted by each side from when it writes or sees the record: no clock is shared.
+    /// The time that the claimant waits. Each side counts from when it writes or sees the record, on its own clock.
     pub deadline_ms: u64,
     pub reason: String,
     pub term_seen: Term,
 }
 
-/// One audit entry a term.
+/// The audit entry of one term of ownership.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LogRecord {
     pub term: Term,
@@ -151,7 +149,7 @@ pub struct LogRecord {
     pub instance: InstanceId,
     pub host: String,
     pub version: String,
-    /// Operator, restart, automatic: in words.
+    /// The reason for the claim, such as an operator's command, a restart or an automatic failover.
     pub reason: String,
     pub slot_at_claim: Slot,
     pub claimed_at: UnixMillis,
@@ -163,7 +161,7 @@ pub struct LogRecord {
     pub watermark: Option<Slot>,
     #[serde(default)]
     pub previous_host: Option<String>,
-    /// Why the term ended. Earlier versions wrote it over `reason`.
+    /// The reason why the term ended. Earlier versions wrote it over `reason`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<String>,
 }
@@ -177,7 +175,7 @@ pub struct BadRecord {
     pub reason: String,
 }
 
-/// A record with one encoding.
+/// A value that is stored as JSON.
 pub trait Record: Serialize + DeserializeOwned {
     const KIND: &'static str;
 
@@ -217,17 +215,18 @@ impl Record for LogRecord {
     const KIND: &'static str = "log";
 }
 
-/// An address in base58, as it is printed everywhere else.
 mod address {
     use {
         serde::{Deserialize, Deserializer, Serializer, de::Error},
         tandem_types::Pubkey,
     };
 
+    /// Writes an address in base58.
     pub fn serialize<S: Serializer>(address: &Pubkey, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(address)
     }
 
+    /// Reads an address in base58.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Pubkey, D::Error> {
         let text = String::deserialize(deserializer)?;
         text.parse().map_err(|_| D::Error::custom(format!("`{text}` is not an address in base58")))
@@ -243,26 +242,29 @@ mod address_or_none {
     #[derive(Serialize, Deserialize)]
     struct Address(#[serde(with = "super::address")] Pubkey);
 
+    /// Writes an optional address in base58.
     pub fn serialize<S: Serializer>(address: &Option<Pubkey>, serializer: S) -> Result<S::Ok, S::Error> {
         address.map(Address).serialize(serializer)
     }
 
+    /// Reads an optional address in base58.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Pubkey>, D::Error> {
         Ok(Option::<Address>::deserialize(deserializer)?.map(|Address(address)| address))
     }
 }
 
-/// An instance as 32 hexadecimal digits, as it is printed everywhere else.
 mod instance_hex {
     use {
         serde::{Deserialize, Deserializer, Serializer, de::Error},
         tandem_types::InstanceId,
     };
 
+    /// Writes an instance id as 32 hexadecimal digits.
     pub fn serialize<S: Serializer>(id: &InstanceId, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(id)
     }
 
+    /// Reads an instance id of 32 hexadecimal digits.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<InstanceId, D::Error> {
         let text = String::deserialize(deserializer)?;
         parse(&text).ok_or_else(|| D::Error::custom(format!("`{text}` is not an instance id of 32 hexadecimal digits")))

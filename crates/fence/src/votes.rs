@@ -1,7 +1,7 @@
-//! What a vote account has said under Alpenglow, as it lies in the store: for each slot a set of votes, in words that an operator can read.
+//! Defines how a vote account's Alpenglow vote history is stored: a set of votes for each slot, as readable text.
 //!
-//! There are no lockouts any more: a promise is a fact about one slot. So the record is no stack that each vote rewrites, but a key for each
-//! leader window, and a head that every write changes, which is what is compared.
+//! Alpenglow has no lockouts, so a vote concerns only its own slot. The history therefore has one key for each leader
+//! window, and a head that every write changes and compares.
 
 use {
     crate::records::{BadRecord, Nonce, Record},
@@ -11,18 +11,18 @@ use {
     tandem_types::{BlockId, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Term},
 };
 
-/// Changed by each write of votes, and compared by the next one.
+/// The summary of a vote history. Each write of votes changes it, and the next write compares its revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HistoryHead {
-    /// [`VOTES_SHAPE`]. What a later software writes may bind us in ways that we cannot know.
+    /// The format version, [`VOTES_SHAPE`]. An unknown one is refused, as it may imply unknown rules.
     pub shape: u32,
     pub term: Term,
-    /// See [`crate::records::OwnerRecord::nonce`].
+    /// A random number that identifies this write in a read-back.
     pub nonce: Nonce,
-    /// No vote is cast any more for slots up to this one: they are rooted, or nobody knows what was said there. A window without a key is
-    /// closed below, and empty above.
+    /// No new vote is cast up to this slot, because those slots are rooted or their votes are unknown. Above it, a
+    /// leader window without a key has no votes.
     pub closed: Slot,
-    /// The highest slot that was ever voted in. Where a person has begun the record: the last in which a lost owner may have made a block.
+    /// The highest slot ever voted in. After a recovery, the last slot in which the lost owner may have made a block.
     pub newest: Option<Slot>,
 }
 
@@ -54,7 +54,7 @@ impl Record for WindowVotes {
     const KIND: &'static str = "window of ballots";
 }
 
-/// Windows are counted from slot 0.
+/// Returns the number of the slot's leader window, counted from slot 0.
 pub fn window_of(slot: Slot) -> u64 {
     slot / NUM_CONSECUTIVE_LEADER_SLOTS
 }

@@ -1,4 +1,4 @@
-//! Signing the shreds of one block. A [`BlockSigner`] exists for one claimed slot, and signs each set of it once.
+//! Signs the shreds of one block. A [`BlockSigner`] exists for one claimed slot, and signs each FEC set once.
 
 use {
     crate::{key::SecretKey, permit::Permit, refusal::Refusal, vault::Vault},
@@ -15,26 +15,28 @@ pub struct BlockSigner {
     key: Arc<SecretKey>,
     claim: LeaderSlotClaim,
     permit: Permit,
-    /// No set below this may be signed: a second root for a set would be a second block.
+    /// The lowest FEC set index that may still be signed. A second Merkle root for a set would be a duplicate block.
     next_set: u32,
     cranks_left: u8,
 }
 
 impl BlockSigner {
+    /// Returns the slot whose shreds this signer signs.
     pub fn slot(&self) -> Slot {
         self.claim.slot()
     }
 
+    /// Returns the term in which the slot was claimed.
     pub fn term(&self) -> Term {
         self.claim.term()
     }
 
-    /// Where the claim of the slot stands.
+    /// Returns the position of the slot's claim in the vote store.
     pub fn at(&self) -> PromisedAt {
         self.claim.at()
     }
 
-    /// Signs the merkle root of the set that begins at data index `set`. Sets come in order, each once.
+    /// Signs the Merkle root of the FEC set with index `set`. It refuses a set that is repeated or out of order.
     pub fn sign_shred_root(&mut self, set: u32, root: &Hash) -> Result<Signature, Refusal> {
         self.permit.admits(self.claim.term())?;
         if set < self.next_set {
@@ -68,5 +70,5 @@ impl fmt::Debug for BlockSigner {
     }
 }
 
-/// A builder can be refused or change within a block, and a service that keeps changing it gets no more than this.
+/// The most tip cranks in one block. Several are allowed because the block builder can be refused or change.
 const CRANKS_MAX: u8 = 4;

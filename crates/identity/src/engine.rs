@@ -1,4 +1,4 @@
-//! Signs the login to a block engine or a BAM node. The challenge comes from a stranger, so it is never signed as it is.
+//! Signs the login to a block engine or a BAM node. The challenge is untrusted, so it is never signed as it is.
 
 use {
     crate::{Permit, Refusal, Vault},

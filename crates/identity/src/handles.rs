@@ -1,5 +1,5 @@
-//! The keys by purpose: each part of the node gets the handle for what it has to sign, and can sign nothing else. The [`Vault`] itself, which
-//! locks, unlocks and exchanges keys, is for the role shell and for operators' commands.
+//! Gives each part of the node a handle that can sign only what that part needs. The [`Vault`] itself, which locks,
+//! unlocks and replaces keys, is for the role driver and for operators' commands.
 
 use {
     crate::{BlockSigner, HashedVotes, NodeKey, Permit, Refusal, SignedTowerVote, Signing, Vault, VoteSigner},
@@ -10,11 +10,11 @@ use {
     tandem_wire::tower_file::SavedTower,
 };
 
-/// Signs votes that are promised, and the towers that promise them.
+/// The handle that signs recorded votes, and the towers in which the vote store records them.
 #[derive(Clone)]
 pub struct VoteKeys(Arc<Vault>);
 
-/// Makes the signers of blocks whose slots are claimed.
+/// The handle that creates a block signer for each claimed leader slot.
 #[derive(Clone)]
 pub struct BlockKeys(Arc<Vault>);
 
@@ -22,15 +22,17 @@ pub struct BlockKeys(Arc<Vault>);
 #[derive(Clone)]
 pub struct AuthorizedVoters(Arc<Vault>);
 
-/// Who this node is to others, and whether it speaks for the contested identity.
+/// The handle that provides the node's current gossip key, and tells whether it owns the staked identity.
 #[derive(Clone)]
 pub struct Speaker(Arc<Vault>);
 
 impl Vault {
+    /// Returns the handle for signing votes.
     pub fn vote_keys(self: &Arc<Self>) -> VoteKeys {
         VoteKeys(self.clone())
     }
 
+    /// Returns the handle for signing blocks.
     pub fn block_keys(self: &Arc<Self>) -> BlockKeys {
         BlockKeys(self.clone())
     }
@@ -40,13 +42,14 @@ impl Vault {
         AuthorizedVoters(self.clone())
     }
 
+    /// Returns the handle for signing gossip, repair and TLS messages.
     pub fn speaker(self: &Arc<Self>) -> Speaker {
         Speaker(self.clone())
     }
 }
 
 impl VoteKeys {
-    /// `authorized_voter` is who may vote for the account in the vote's epoch.
+    /// Signs the transaction of a recorded Tower vote. `authorized_voter` is the one of the vote's epoch.
     pub fn sign_tower_vote(
         &self,
         promised: PromisedTowerVote,
@@ -78,14 +81,14 @@ impl VoteKeys {
         Some(history.write(|data| key.sign_message(data)))
     }
 
-    /// The key this node stands by under.
+    /// Returns the unstaked identity that this node uses as a standby.
     pub fn standby(&self) -> Pubkey {
         self.0.standby()
     }
 }
 
 impl TowerSigner for VoteKeys {
-    /// All zeros if there is no key: no store is opened for that identity.
+    /// Returns the staked identity. Without a key it returns all zeros, for which no store is ever opened.
     fn identity(&self) -> Pubkey {
         self.0.identity().unwrap_or_default()
     }
@@ -97,7 +100,7 @@ impl TowerSigner for VoteKeys {
 }
 
 impl BlockKeys {
-    /// Binds the identity's key to a claimed slot. The claim is used up: there is one signer for a slot, ever.
+    /// Creates the signer for a claimed slot. It consumes the claim, so a slot never has a second signer.
     pub fn block_signer(&self, claim: LeaderSlotClaim, permit: &Permit) -> Result<BlockSigner, Refusal> {
         self.0.block_signer(claim, permit)
     }
@@ -126,12 +129,12 @@ impl AuthorizedVoters {
 }
 
 impl Speaker {
-    /// The key that gossip, repair and TLS speak under now. Take it anew for each message.
+    /// Returns the current key for gossip, repair and TLS. It can change, so call this for each message.
     pub fn key(&self) -> NodeKey {
         self.0.node()
     }
 
-    /// Whether this process may vote and lead for the identity now.
+    /// Returns whether this process may vote and lead for the staked identity now.
     pub fn is_owner(&self) -> bool {
         self.0.is_unlocked()
     }

@@ -1,11 +1,11 @@
-//! What an identity has said under Alpenglow, as a file that agave takes from it.
+//! Exports an identity's Alpenglow votes as agave's signed vote history file.
 
 use {
     tandem_bls::VoteHistory,
     tandem_types::{Keypair, Signer},
 };
 
-/// The bytes of `vote_history-<identity>.bin`. It promises nothing: all that is in it was said before.
+/// Returns the bytes of `vote_history-<identity>.bin`. It needs no permit, because the file only lists earlier votes.
 pub fn signed_history(identity: &Keypair, history: &VoteHistory) -> Vec<u8> {
     history.write(|data| identity.sign_message(data))
 }

@@ -1,4 +1,4 @@
-//! A secret key, and the one for votes that follows from it.
+//! Holds an Ed25519 keypair and the BLS key that is derived from it.
 
 use {
     std::{ops::Deref, sync::OnceLock},
@@ -6,15 +6,15 @@ use {
     tandem_types::Keypair,
 };
 
-/// Both are there as long as somebody holds the key, and wiped together: whoever takes a voter's key away takes its votes, too.
+/// A keypair with its derived BLS key. They are wiped together, so removing a voter also stops its BLS votes.
 pub(crate) struct SecretKey {
     key: Keypair,
-    /// Deriving it takes 0.3 times as long as signing a vote.
+    /// The cached BLS key. Deriving it takes 0.3 times as long as signing a vote.
     votes: OnceLock<Option<BlsSecretKey>>,
 }
 
 impl SecretKey {
-    /// `None`: the key cannot sign.
+    /// Returns the derived BLS key, or `None` if the derivation fails.
     pub fn bls_key(&self) -> Option<&BlsSecretKey> {
         self.votes.get_or_init(|| BlsSecretKey::derive(&self.key)).as_ref()
     }

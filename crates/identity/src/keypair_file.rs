@@ -1,4 +1,4 @@
-//! Key files as agave writes them: a JSON array of 64 numbers, the secret half and the public half.
+//! Reads and writes agave's keypair files: a JSON array of 64 numbers, the secret key and then the public key.
 
 use {
     std::{
@@ -107,10 +107,10 @@ fn is_seed_phrase(text: &[u8]) -> bool {
     words.clone().flatten().all(u8::is_ascii_lowercase) && matches!(words.count(), 12 | 15 | 18 | 21 | 24)
 }
 
-/// Reads a key from anything; `name` is for messages.
+/// Reads a keypair from `input`. `name` identifies the source in error messages.
 pub fn read_keypair(input: &mut dyn Read, name: &str) -> Result<Keypair, KeypairFileError> {
     let name = name.to_string();
-    // Room enough that nothing is reallocated: a reallocation would leave a copy of the secret behind.
+    // The buffer must never grow, because a reallocation would leave a copy of the secret behind.
     let mut text = Zeroizing::new(Vec::with_capacity(FILE_BYTES_MAX + 1));
     let limit = FILE_BYTES_MAX as u64 + 1;
     if let Err(source) = input.take(limit).read_to_end(&mut text) {
@@ -119,7 +119,7 @@ pub fn read_keypair(input: &mut dyn Read, name: &str) -> Result<Keypair, Keypair
     if text.len() > FILE_BYTES_MAX {
         return Err(KeypairFileError::NotAKeypair { name });
     }
-    // Parsed by hand into a fixed place: a JSON parser grows a vector, and each growth leaves a copy behind.
+    // A JSON parser would grow a vector and leave copies behind, so the text is parsed by hand into an array.
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&text[..]).trim_ascii();
     if let Some(key) = wallet_export(text) {
         return Ok(key);
@@ -148,7 +148,7 @@ pub fn read_keypair(input: &mut dyn Read, name: &str) -> Result<Keypair, Keypair
     Keypair::try_from(&bytes[..]).map_err(|_| KeypairFileError::Mismatch { name })
 }
 
-/// As wallets show a key: the same 64 bytes as one word in base58.
+/// Parses a keypair in the form that wallets export, which is its 64 bytes in base58.
 fn wallet_export(text: &[u8]) -> Option<Keypair> {
     let text = std::str::from_utf8(text).ok().filter(|text| !text.starts_with('['))?;
     Keypair::try_from_base58_string(text).ok()
@@ -186,15 +186,15 @@ pub fn write_keypair_file(key: &Keypair, path: &Path) -> Result<Pubkey, KeypairF
     Ok(key.pubkey())
 }
 
-/// Whether others than the owner may read the file: worth a warning, as ssh gives one.
+/// Returns whether users other than the owner have access to the file, which deserves a warning.
 pub fn is_readable_by_others(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o077 != 0)
 }
 
-/// Editors of Windows put it before the text.
+/// The UTF-8 byte order mark that Windows editors put before the text.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 const KEY_BYTES: usize = 64;
-/// 64 numbers of three digits with generous blanks.
+/// The size limit of a keypair file, which leaves plenty of room for whitespace around its 64 numbers.
 const FILE_BYTES_MAX: usize = 4096;
 
 #[cfg(test)]
@@ -210,7 +210,7 @@ mod tests {
         assert_eq!(read_keypair_file(&path).unwrap().pubkey(), key.pubkey());
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert!(!is_readable_by_others(&path));
-        // Agave's own reader takes it, and ours takes agave's writing.
+        // The file is a plain JSON array, as agave expects.
         let text = fs::read_to_string(&path).unwrap();
         assert_eq!(serde_json::from_str::<Vec<u8>>(&text).unwrap(), key.to_bytes().to_vec());
         let error = write_keypair_file(&Keypair::new_from_array([4; 32]), &path).expect_err("never overwritten");

@@ -1,10 +1,8 @@
-//! The keys, and the few things that may be signed with them.
-//! Owns: every secret key of the node; the permit that locks them at once; key files.   Never knows: what a good vote is.
-//! In: `PromisedVotes`, `PromisedTowerVote`, `LeaderSlotClaim`, a tip crank, a login challenge, gossip and repair messages.
-//! Out: signatures.
-//! Invariant: no vote and no block is signed without the store's proof and a valid permit.
-//! Read first: `handles.rs` (who may sign what), `vote.rs`, `block.rs`, then `permit.rs` and `vault.rs`.
-//! Must match: agave 4.4.0 replay_stage.rs:generate_vote_tx, solana-keypair's JSON files.
+//! Holds all secret keys of the node, and signs votes, blocks, tip cranks, logins and messages to peers. No vote or
+//! block is signed without the vote store's proof and a valid permit. This crate does not judge the votes themselves.
+//!
+//! Read `handles.rs` first, then `vote.rs`, `block.rs` and `permit.rs`. Vote transactions must match agave 4.4.0
+//! (replay_stage.rs:generate_vote_tx), and key files those of solana-keypair.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -8,7 +8,7 @@ use {
     tandem_wire::NodeMessage,
 };
 
-/// The key the node speaks under, as of when it was taken from the vault.
+/// The node's key for gossip, repair and TLS, as it was when it was taken from the keyring.
 #[derive(Clone)]
 pub struct NodeKey {
     key: Arc<SecretKey>,
@@ -19,16 +19,18 @@ impl NodeKey {
         Self { key }
     }
 
+    /// Returns the identity that peers see.
     pub fn pubkey(&self) -> Pubkey {
         self.key.pubkey()
     }
 
-    /// Gossip and repair.
+    /// Signs a gossip or repair message.
     pub fn sign(&self, message: &NodeMessage<'_>) -> Signature {
         self.key.sign_message(message)
     }
 
-    /// TLS 1.3 signs 64 spaces, a name, a zero and a hash (RFC 8446, 4.4.3).
+    /// Signs a TLS 1.3 handshake, which is 64 spaces, a name, a zero and a hash (RFC 8446, 4.4.3), and refuses all
+    /// else.
     pub fn sign_handshake(&self, message: &[u8]) -> Result<Signature, Refusal> {
         let is_tls = message.strip_prefix(&[b' '; 64]).is_some_and(|rest| rest.starts_with(b"TLS 1.3, "));
         if is_tls { Ok(self.key.sign_message(message)) } else { Err(Refusal::NotAHandshake) }

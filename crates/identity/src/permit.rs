@@ -1,4 +1,4 @@
-//! Leave to sign for the identity, until it is taken back.
+//! Implements the revocable permission to sign for the staked identity.
 
 use {
     crate::refusal::Refusal,
@@ -9,31 +9,34 @@ use {
     tandem_types::Term,
 };
 
-/// Counts how often the keys were unlocked and locked: odd is unlocked. A permit is good for one odd number only, so
-/// that one store here makes every permit ever given worthless, wherever its copies are.
+/// A counter of unlocks and locks, which is odd while the keys are unlocked. A permit is valid for one odd value, so a
+/// single increment revokes all copies of all permits.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Gate(Arc<AtomicU64>);
 
 impl Gate {
+    /// Revokes all earlier permits and returns one for `term`.
     pub fn unlock(&self, term: Term) -> Permit {
         self.lock();
         let epoch = self.0.fetch_add(1, Ordering::SeqCst) + 1;
         Permit { term, epoch, gate: self.clone() }
     }
 
+    /// Revokes all permits.
     pub fn lock(&self) {
-        // Only the role stage locks and unlocks, so nothing changes between the look and the step.
+        // Only the role stage locks and unlocks, so the counter cannot change between the load and the increment.
         if self.0.load(Ordering::SeqCst) % 2 == 1 {
             self.0.fetch_add(1, Ordering::SeqCst);
         }
     }
 
+    /// Returns whether a valid permit exists.
     pub fn is_unlocked(&self) -> bool {
         self.0.load(Ordering::SeqCst) % 2 == 1
     }
 }
 
-/// Given by `Vault::unlock` when the role machine says so; worthless from the next `Vault::lock` on.
+/// The permission to sign in one term. `Vault::unlock` issues it, and the next `Vault::lock` revokes it.
 #[derive(Clone, Debug)]
 pub struct Permit {
     term: Term,
@@ -42,15 +45,17 @@ pub struct Permit {
 }
 
 impl Permit {
+    /// Returns the term that the permit was issued for.
     pub fn term(&self) -> Term {
         self.term
     }
 
+    /// Returns whether the permit has not been revoked.
     pub fn valid(&self) -> bool {
         self.gate.0.load(Ordering::SeqCst) == self.epoch
     }
 
-    /// Whether something promised under `promised` may be signed now.
+    /// Checks that a vote or slot claim recorded in the given term may be signed now.
     pub(crate) fn admits(&self, promised: Term) -> Result<(), Refusal> {
         if !self.valid() {
             return Err(Refusal::Locked);

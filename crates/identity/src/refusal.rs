@@ -1,4 +1,4 @@
-//! Why something was not signed.
+//! Lists the reasons for refusing a signature.
 
 use {
     tandem_types::{Pubkey, Slot, Term},

@@ -1,4 +1,4 @@
-//! Votes and blocks from promise to signature, and everything that must not be signed.
+//! Tests the signing of recorded votes and claimed blocks, and everything that must not be signed.
 
 mod domains;
 
@@ -57,7 +57,7 @@ fn vault() -> Vault {
     vault
 }
 
-/// A store that this identity owns under `term`.
+/// Returns a vote store that the test identity owns in `term`.
 fn store(term: u64) -> PromiseStore {
     let opening = Opening {
         genesis_hash: Hash::default(),
@@ -254,7 +254,7 @@ fn a_lock_ends_every_permit_at_once() {
     assert_eq!(block.sign_shred_root(32, &Hash::default()), Err(Refusal::Locked));
     assert_eq!(vault.block_signer(claimed(&mut store, 8), &permit).err(), Some(Refusal::Locked));
 
-    // A new term, a new permit; the old ones stay dead.
+    // A new term gets a new permit, and the old ones stay revoked.
     let second = vault.unlock(Term(2));
     assert!(second.valid() && !permit.valid());
     assert_eq!(block.sign_shred_root(32, &Hash::default()), Err(Refusal::Locked));
@@ -300,14 +300,14 @@ fn without_the_key_nothing_is_signed() {
     vault.add_voter(key(VOTER));
     vault.add_voter(key(VOTER));
     assert_eq!(vault.voters(), [voter]);
-    // Taking in the same key again disturbs nothing; another identity's key ends the permit.
+    // Setting the same key again keeps the permit, and another identity's key revokes it.
     vault.hold_identity(key(IDENTITY));
     assert!(permit.valid());
     vault.hold_identity(key(77));
     assert!(!permit.valid());
 }
 
-/// A refused `set-identity` on a machine with `--failover auto` once cost a primary its own key.
+/// A refused `set-identity` must not cost a primary with `--failover auto` its own key.
 #[test]
 fn the_first_identitys_key_is_never_given_up() {
     let vault = vault();
@@ -368,7 +368,7 @@ fn each_handle_signs_what_it_is_for_and_nothing_else() {
     let (identity, other) = (key(IDENTITY).pubkey(), Pubkey::new_from_array([4; 32]));
     vault.speak_as_identity(&identity).unwrap();
     let node = vault.speaker().key();
-    // A message of a node's own says what it is: a signed ping is no signed merkle root, though both are 32 bytes.
+    // A ping token ends in zeros, so its signature cannot pass for that of a Merkle root of the same length.
     let ping = Ping::signed(identity, [7; 8], |message| node.sign(message));
     assert!(ping.verify() && ping.token[8..] == [0; 24]);
 

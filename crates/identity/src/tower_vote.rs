@@ -14,7 +14,7 @@ use {
     tandem_types::{Hash, Pubkey, Signature, Signer, Slot, Term, VersionedTransaction},
 };
 
-/// A vote that may be sent.
+/// A recorded and signed vote transaction, which is ready to send.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SignedTowerVote {
     transaction: VersionedTransaction,
@@ -23,32 +23,37 @@ pub struct SignedTowerVote {
 }
 
 impl SignedTowerVote {
+    /// Returns the signed vote transaction.
     pub fn transaction(&self) -> &VersionedTransaction {
         &self.transaction
     }
 
+    /// Converts the vote into its signed transaction.
     pub fn into_transaction(self) -> VersionedTransaction {
         self.transaction
     }
 
+    /// Returns the transaction's first signature, which is the identity's.
     pub fn signature(&self) -> Signature {
         self.transaction.signatures.first().copied().unwrap_or_default()
     }
 
+    /// Returns the slot voted for.
     pub fn slot(&self) -> Slot {
         self.slot
     }
 
+    /// Returns the term in which the vote was recorded.
     pub fn term(&self) -> Term {
         self.at.term
     }
 
-    /// Where its promise stands.
+    /// Returns the position of the vote's record in the vote store.
     pub fn at(&self) -> PromisedAt {
         self.at
     }
 
-    /// As it goes over the wire.
+    /// Returns the transaction in its wire format.
     pub fn bytes(&self) -> Vec<u8> {
         bincode::serialize(&self.transaction).expect("invariant: a transaction of our own making serializes")
     }

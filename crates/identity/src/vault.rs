@@ -1,7 +1,6 @@
-//! Where the secret keys are. They leave it as signatures only.
+//! Holds the secret keys, and hands out only signatures.
 //!
-//! `Keypair` wipes its secret when dropped (ed25519-dalek's `zeroize`), is never cloned here but shared by `Arc`, and
-//! nothing in this crate prints one.
+//! A `Keypair` wipes its secret when dropped (ed25519-dalek's `zeroize`). This crate never clones or prints one.
 
 use {
     crate::{
@@ -21,26 +20,26 @@ use {
     tandem_types::{Keypair, Pubkey, Signer, Term},
 };
 
-/// All keys of the node. What signs are its handles (`handles.rs`).
+/// All secret keys of the node. Signing goes through the handles in `handles.rs`.
 pub struct Vault {
-    /// The key this node stands by under.
+    /// The unstaked key that this node uses as a standby.
     standby: ArcSwap<SecretKey>,
-    /// The contested identity's, if it was given.
+    /// The staked identity's key, if the node has it.
     identity: ArcSwapOption<SecretKey>,
-    /// The first of them. A node may be asked to be another's for a while, and comes back to it.
+    /// The first staked key that the node was given, kept so that it can return to it after using another identity.
     first: OnceLock<Arc<SecretKey>>,
-    /// Keys that may vote for the vote account in some epoch.
+    /// The keys of the authorized voters, for any epoch.
     voters: ArcSwap<Vec<Arc<SecretKey>>>,
-    /// Nobody has removed all voters since the identity's key was brought.
+    /// Whether the identity's key may sign votes. It is false after all authorized voters were removed.
     identity_votes: AtomicBool,
-    /// Under which of the first two gossip, repair and TLS speak.
+    /// The key that gossip, repair and TLS use now, which is the standby key or the staked identity's.
     speaker: ArcSwap<SecretKey>,
     gate: Gate,
     pub(crate) leaves_votes_blank: bool,
 }
 
 impl Vault {
-    /// Locked, and speaking as the standby key.
+    /// Creates a locked keyring that uses `standby` in gossip.
     pub fn new(standby: Keypair) -> Self {
         let standby = Arc::new(SecretKey::from(standby));
         Self {
@@ -55,19 +54,18 @@ impl Vault {
         }
     }
 
-    /// For the simulator, where nobody reads a vote's signature and making it costs more than all else: it refuses what any other refuses, and
-    /// gives zeros where that would sign.
+    /// Creates a keyring for the simulator, which makes all checks but returns zeros in place of costly BLS signatures.
     pub fn with_blank_votes(standby: Keypair) -> Self {
         Self { leaves_votes_blank: true, ..Self::new(standby) }
     }
 
-    /// Takes in the contested identity's key: at start, or with `set-identity`. Holding it gives no right to sign.
+    /// Stores the staked identity's key, at start or for `set-identity`. Signing with it still needs a permit.
     pub fn hold_identity(&self, key: Keypair) -> Pubkey {
         let pubkey = key.pubkey();
         self.identity_votes.store(true, Relaxed);
         let known = self.identity.load().as_ref().is_some_and(|held| held.pubkey() == pubkey);
         if !known {
-            // Another identity than the one a permit may be out for: whatever was unlocked was not this.
+            // Any permit that exists was issued for another identity.
             self.gate.lock();
             let key = Arc::new(SecretKey::from(key));
             self.first.get_or_init(|| key.clone());
@@ -76,20 +74,21 @@ impl Vault {
         pubkey
     }
 
-    /// Another identity's key takes the place of the one held, which is returned: a request that is refused puts it back.
+    /// Locks the keys and replaces the identity's key. Returns the old one, to restore if the request is refused.
     pub fn exchange_identity(&self, key: Keypair) -> Option<HeldKey> {
         self.gate.lock();
         self.identity_votes.store(true, Relaxed);
         self.identity.swap(Some(Arc::new(key.into()))).map(HeldKey)
     }
 
-    /// Nothing: none was held before.
+    /// Locks the keys and restores the identity's key that `exchange_identity` has returned.
     pub fn put_back_identity(&self, key: Option<HeldKey>) {
         self.gate.lock();
         self.identity.store(key.map(|key| key.0));
     }
 
-    /// Of the keys that this node has from its start, or for voting, one may be the identity's own. False: none of them is.
+    /// Makes `identity` the staked identity, using a start-up key or an authorized voter. Returns false if none
+    /// matches.
     pub fn take_up_identity(&self, identity: &Pubkey) -> bool {
         let Some(key) = self.known_key(identity) else { return false };
         if self.identity() != Some(*identity) {
@@ -98,11 +97,12 @@ impl Vault {
         true
     }
 
-    /// Whether `take_up_identity` would find its key.
+    /// Returns whether the key of `identity` is here, as an identity or as an authorized voter.
     pub fn knows_identity(&self, identity: &Pubkey) -> bool {
         self.known_key(identity).is_some()
     }
 
+    /// Adds an authorized voter and returns its public key.
     pub fn add_voter(&self, key: Keypair) -> Pubkey {
         let pubkey = key.pubkey();
         let key = Arc::new(SecretKey::from(key));
@@ -113,54 +113,59 @@ impl Vault {
         pubkey
     }
 
-    /// From now on nothing signs votes, until a voter is added or the identity's key is brought again.
+    /// Removes all authorized voters. No vote is signed until one is added or the identity's key is set again.
     pub fn remove_voters(&self) {
         self.identity_votes.store(false, Relaxed);
         self.voters.store(Arc::default());
     }
 
+    /// Returns the public keys of the authorized voters.
     pub fn voters(&self) -> Vec<Pubkey> {
         self.voters.load().iter().map(|voter| voter.pubkey()).collect()
     }
 
-    /// The identity's own key may vote too, as agave has it when no voter is named.
+    /// Returns whether votes can be signed as `voter`. The identity's key counts, as it does by default in agave.
     pub fn holds_voter(&self, voter: &Pubkey) -> bool {
         self.voter(voter).is_ok()
     }
 
+    /// Returns the staked identity, if its key is here.
     pub fn identity(&self) -> Option<Pubkey> {
         self.identity.load().as_ref().map(|key| key.pubkey())
     }
 
+    /// Returns the unstaked identity that this node uses as a standby.
     pub fn standby(&self) -> Pubkey {
         self.standby.load().pubkey()
     }
 
-    /// Lets the identity's keys sign what is promised under `term`. Permits given before are worthless.
+    /// Returns a permit to sign what is recorded in `term`, and revokes all earlier permits.
     pub fn unlock(&self, term: Term) -> Permit {
         self.gate.unlock(term)
     }
 
-    /// From now on every permit is worthless.
+    /// Revokes all permits, so that no more votes or blocks are signed.
     pub fn lock(&self) {
         self.gate.lock();
     }
 
+    /// Returns whether votes and blocks may be signed now.
     pub fn is_unlocked(&self) -> bool {
         self.gate.is_unlocked()
     }
 
-    /// Gossip, repair and TLS speak as the contested identity.
+    /// Switches gossip, repair and TLS to the staked identity. Fails if its key is not here.
     pub fn speak_as_identity(&self, identity: &Pubkey) -> Result<(), Refusal> {
         self.speaker.store(self.identity_key(identity)?);
         Ok(())
     }
 
+    /// Switches gossip, repair and TLS to the standby key.
     pub fn speak_as_standby(&self) {
         self.speaker.store(self.standby.load_full());
     }
 
-    /// Takes another key to stand by under, and speaks as it.
+    /// Replaces the standby key, and switches gossip, repair and TLS to it.
     pub fn stand_by_as(&self, key: Keypair) -> Pubkey {
         let pubkey = key.pubkey();
         let key = Arc::new(SecretKey::from(key));
@@ -169,7 +174,7 @@ impl Vault {
         pubkey
     }
 
-    /// The key gossip, repair and TLS speak under now.
+    /// Returns the key that gossip, repair and TLS use now.
     pub fn node(&self) -> NodeKey {
         NodeKey::new(self.speaker.load_full())
     }
@@ -184,7 +189,7 @@ impl Vault {
         self.identity_key(identity).ok().or_else(voting)
     }
 
-    /// All that may sign votes: those that were named for it, and the identity's own.
+    /// Returns all keys that may sign votes: the authorized voters and the identity's own.
     pub(crate) fn voting_keys(&self) -> Vec<Arc<SecretKey>> {
         let own = self.identity.load_full().into_iter().chain(self.first.get().cloned());
         let own = own.filter(|_| self.identity_votes.load(Relaxed));
@@ -198,10 +203,11 @@ impl Vault {
     }
 }
 
-/// An identity's key, while another has its place.
+/// An identity's key that was replaced in the keyring and can be put back.
 pub struct HeldKey(Arc<SecretKey>);
 
 impl HeldKey {
+    /// Returns the public key of the replaced identity.
     pub fn pubkey(&self) -> Pubkey {
         self.0.pubkey()
     }

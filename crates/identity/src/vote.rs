@@ -9,16 +9,17 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// By what the key is known that signs a vote account's votes in some slot.
+/// Identifies the key that must sign a vote account's Alpenglow votes in a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VoteSigner {
-    /// The BLS key that the slot's epoch counts the account by. It may be that of an earlier voter, or of the identity: others look at nothing else.
+    /// The account's BLS key in the slot's epoch, which is all that peers check. It may be derived from an earlier
+    /// voter or from the identity.
     Key([u8; 48]),
-    /// Nobody counts the account then. This is who may vote for it.
+    /// The authorized voter, for an epoch in which the account's votes are not counted.
     Authorized(Pubkey),
 }
 
-/// Votes that may be sent, and counted by ourselves.
+/// Recorded and signed Alpenglow votes, ready to be sent and added to our own consensus pool.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SignedVotes {
     votes: Vec<(Vote, [u8; 192])>,
@@ -26,23 +27,23 @@ pub struct SignedVotes {
 }
 
 impl SignedVotes {
-    /// Each with its signature.
+    /// Returns each vote with its uncompressed BLS signature.
     pub fn votes(&self) -> &[(Vote, [u8; 192])] {
         &self.votes
     }
 
-    /// Where their promise stands.
+    /// Returns the position of the votes' record in the vote store.
     pub fn at(&self) -> PromisedAt {
         self.at
     }
 
-    /// Whether none of the promised ones could be signed.
+    /// Returns whether none of the recorded votes could be signed.
     pub fn is_empty(&self) -> bool {
         self.votes.is_empty()
     }
 }
 
-/// The account may have another voter in each epoch: a slot whose key is missing does not keep back the others.
+/// The votes that were and were not signed. Each epoch may need another key, and a missing one blocks only its votes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Signing {
     pub signed: SignedVotes,
@@ -64,7 +65,7 @@ impl Vault {
         HashedVotes { votes: votes.map(|vote| (vote, HashedVote::new(vote, shred_version))).collect(), shred_version }
     }
 
-    /// Whether votes can be signed here that are checked with this BLS key.
+    /// Returns whether this node can sign votes for this BLS public key.
     pub fn holds_bls_key(&self, public: &[u8; 48]) -> bool {
         self.bls_key(public).is_some()
     }
@@ -82,7 +83,7 @@ impl Vault {
         hashed: &HashedVotes,
     ) -> Result<Signing, Refusal> {
         permit.admits(promised.term())?;
-        // A vote names nobody: who receives it goes by the connection, which is the identity's.
+        // A vote does not name its sender. Peers take that from the connection, which needs the identity's key.
         self.identity_key(promised.identity())?;
         let mut sign = |vote: Vote| {
             let voter = voter_of(vote.slot()).ok_or(Refusal::NoVoter(vote.slot()))?;

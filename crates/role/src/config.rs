@@ -1,4 +1,4 @@
-//! What an operator decides about roles. No defaults here: the flags own them.
+//! Defines the role machine's settings. Their defaults belong to the flags.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ pub enum ConfiguredRole {
     Secondary,
 }
 
-/// What a primary does when it comes up and another machine owns the identity.
+/// The behavior of a primary that starts while another machine owns the identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failback {
     /// Takes it back by a planned hand-over.
@@ -28,20 +28,20 @@ pub enum OnRestart {
     Resume,
 }
 
-/// What a node does when it must stop speaking for the identity.
+/// The behavior of a node that must stop signing for the identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OnLoss {
     Exit,
     Standby,
 }
 
-/// How long nothing is signed where only the chain's tower is known. Votes that the chain has never seen may be out. A voter that is
-/// alone on its fork stacks no more than eight of them: the ninth needs two thirds of the stake at its depth (agave
-/// consensus.rs: VOTE_THRESHOLD_DEPTH). The deepest of eight is locked for 2^8 = 256 slots; twice that is beyond doubt.
+/// The slots to wait before signing when only the on-chain tower is known, as votes may exist that never landed. A
+/// voter alone on its fork stacks at most eight, because the ninth needs two thirds of the stake (agave consensus.rs:
+/// VOTE_THRESHOLD_DEPTH). The deepest is locked out for 2^8 = 256 slots, and this is twice that.
 pub const CHAIN_TOWER_HOLD_SLOTS: u64 = 512;
 
-/// How long a new owner listens where no record says what its identity has said: a vote is in the chain eight slots later (Alpenglow pays it there), so
-/// whoever spoke when we claimed has been seen by then.
+/// The slots for which a new owner without a vote history watches for another voter. Alpenglow rewards a vote on chain
+/// eight slots later, so any vote from the time of the claim is visible by then.
 pub const LISTEN_SLOTS: u64 = 10;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -73,8 +73,8 @@ pub struct Config {
     /// Without any tower but with votes on chain: do not vote before the tip has moved this far past where it was at
     /// the claim, or past any newer vote that lands meanwhile. See [`CHAIN_TOWER_HOLD_SLOTS`].
     pub chain_tower_hold_slots: u64,
-    /// Without any tower, and without votes on chain: not before the tip has moved this far past where the cluster was at the claim. Somebody may have
-    /// begun to vote just before. See [`LISTEN_SLOTS`].
+    /// The slots that the tip must advance past the cluster's tip at the claim, if neither the store nor the chain has
+    /// a vote. Another process may have just begun to vote. See [`LISTEN_SLOTS`].
     pub listen_slots: u64,
     /// How often a standby looks at the store, and how long it waits after a failure.
     pub standby_poll: Duration,

@@ -84,7 +84,7 @@ pub enum Event {
     ReleaseFailed { reason: String },
     /// Gossip shows the identity at another address with a later start. `alive` says that this is no stale record.
     SeenElsewhere { alive: bool },
-    /// Another process has signed a vote of the vote account. `voter_stopped` says that the voter has therefore stopped.
+    /// Another process has signed a vote of the vote account. `voter_stopped` is whether our voter stopped for that.
     VoteElsewhere { slot: Slot, voter_stopped: bool },
     /// An operator has told this node to exit. No standby takes over by itself.
     Shutdown,
@@ -104,7 +104,7 @@ pub enum StoreCall {
     Claim,
 }
 
-/// A request to become `identity`. The role shell holds the keypair.
+/// A request to become `identity`. The role driver holds the keypair.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SetIdentity {
     pub request: RequestId,
@@ -115,7 +115,7 @@ pub struct SetIdentity {
     pub candidate: Candidate,
 }
 
-/// Something that the role shell must do. Effects are performed in order.
+/// Something that the role driver must do. Effects are performed in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Closes the open store, and then opens this identity's. A file store has one lock, so two are never open at once.

@@ -36,7 +36,7 @@ pub struct ChainStatus {
     pub stands_still: bool,
     /// An Alpenglow cluster stands still although this node has peers, so it needs every voter, however small.
     pub is_halted: bool,
-    /// The identity has a third of the stake, so the root waits for its votes, and this node is near enough to cast them.
+    /// The root waits for this identity's third of the stake, and this node is near enough to the tip to vote.
     pub root_needs_us: bool,
     /// The identity's newest vote in any replayed block.
     pub own_vote_on_chain: Option<Slot>,

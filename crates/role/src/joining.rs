@@ -1,18 +1,17 @@
-//! JOINING: what a node may believe about the cluster it comes to, before it claims an identity and votes.
+//! Decides whether a node has caught up with the cluster, before it claims an identity and votes.
 //!
-//! A joiner that votes before it has the others' blocks votes on a fork of its own, and the lockouts of those votes keep it
-//! there for minutes. So it must have heard where the cluster is, have replayed what its ledger held, and then either see
-//! finality move (what it replays is what two thirds vote for), or, where nothing can become final without its own votes,
-//! have followed the cluster's tip for a while.
+//! A node that votes without the others' blocks creates its own fork, where lockouts keep it for minutes. So it must
+//! know the cluster's tip and have replayed its blockstore. It must then see finality advance, or, if finality needs
+//! its own votes, have followed the tip for a while.
 //!
 //! ```text
 //!   nobody heard ── peers speak ───────> tip known ── tips come in on time for a while ──> follows
 //!        └───────── peers stay silent ──────┐  └── near for longer, or nothing moves at all ──┘
-//!                                           └─> silence: no tip is known, and who has no record of what it has said says nothing
+//!                                           └─> silence: no tip is known, so voting needs a vote history
 //! ```
 //!
-//! *Knowing nothing* is not *knowing that there is nothing*. A cluster that stands still for want of this node's votes is as silent as one that has
-//! not begun. But it has blocks, and gives them to whoever asks: a cluster begins only where others were asked, and have none that is final.
+//! Silence does not prove that the cluster is new, because one that has stalled without this node's votes is silent
+//! too. But that one serves its blocks, so a cluster counts as new only if peers were asked and have no final block.
 
 mod since;
 
@@ -22,17 +21,17 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
 };
 
-/// What does not change while the node runs.
+/// The inputs of the catch-up check that are fixed at start-up.
 #[derive(Clone, Copy, Debug)]
 pub struct Start {
     pub cluster: Cluster,
-    /// What the ledger held at the start has to be replayed first.
+    /// The highest slot in the blockstore at start-up, which must be replayed first.
     pub replay_until: Slot,
     /// So many slots behind is near the tip.
     pub near_slots_max: u64,
 }
 
-/// What the operator has said of the cluster.
+/// The way in which this node enters the cluster, according to its flags.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cluster {
     /// Entrypoints were named: there is one to join.
@@ -41,12 +40,12 @@ pub enum Cluster {
     Begun,
     /// Nothing. This node may be its first voter that comes again, and may have lost all that it knew.
     Unsaid,
-    /// All its voters begin anew after this block, which is the newest one here. They may have done so before this node came.
+    /// The cluster restarts after this slot, the newest one here. The other voters may have restarted already.
     Restarted(Slot),
 }
 
 impl Cluster {
-    /// What everybody begins with.
+    /// Returns the slot that all voters start from.
     fn first(self) -> Slot {
         match self {
             Self::Restarted(slot) => slot,
@@ -55,7 +54,7 @@ impl Cluster {
     }
 }
 
-/// What the node sees at one moment.
+/// The node's view of the cluster at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sight {
     /// Highest slot replayed on the fork this node prefers.
@@ -63,17 +62,17 @@ pub struct Sight {
     pub root: Slot,
     /// Newest block that two thirds of the stake voted for, and that is replayed here.
     pub confirmed: Slot,
-    /// The slot that voters with a third of the stake have reached (`reach.rs`), or this identity's own owner. 0 while that is not known.
+    /// The slot reached by a third of the stake or by this identity's owner, or 0 while that is unknown.
     pub cluster_tip: Slot,
     /// Others than this node's own vote account have said where they are.
     pub others_heard: bool,
-    /// The newest slot that a shred has come of. It is a single leader's word: it can hold us off for a while, and lets nobody in.
+    /// The newest slot with a received shred. It comes from one leader, so it can delay a claim but never allow one.
     pub newest_shred: Slot,
     /// Gossip knows somebody.
     pub has_peers: bool,
     /// Others with a third of the stake were asked for what comes after our blocks, and have heard the question.
     pub others_asked: bool,
-    /// Voters with the stake for it have certified something, and be it that a slot is skipped: then the cluster has begun.
+    /// Whether any certificate was seen, even a skip certificate, which proves that the cluster has begun.
     pub has_certificate: bool,
     /// Is true if the cluster votes by Alpenglow.
     pub under_alpenglow: bool,
@@ -81,26 +80,26 @@ pub struct Sight {
     pub holds_third: bool,
 }
 
-/// What follows from it, for the role machine.
+/// The node's progress in catching up with the cluster, for the role machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Judgement {
-    /// Slots between our tip and the cluster's; `u64::MAX` while the cluster's tip is not known or replay has not begun.
+    /// The slots between our tip and the cluster's, or `u64::MAX` while that is unknown or replay has not begun.
     pub slots_behind: u64,
     /// Nobody has said where the cluster is, and this node has waited for it long enough.
     pub is_silent: bool,
     /// Nothing has come from anybody for a while: where the cluster is now, `slots_behind` does not say.
     pub is_deaf: bool,
-    /// Since its start it has not come as near to the tip as it can: whoever votes on the way comes too late for the slots between.
+    /// Whether the node is still closing in on the tip after its start. Its votes would come too late until then.
     pub arrives: bool,
     /// Nothing was ever final, and nobody has more than this node.
     pub begins: bool,
     /// The root, or the confirmed block, moved lately.
     pub root_advancing: bool,
-    /// Nothing has become final for a while, and this node was there to see it. Before that, every cluster seems to stand still.
+    /// Whether this node has watched for a while without seeing anything finalized. A new node cannot tell yet.
     pub stands_still: bool,
     /// An Alpenglow cluster stands still although this node has peers. They may all be waiting for each other's votes.
     pub is_halted: bool,
-    /// Nothing becomes final without this node's votes, or nothing ever was, and it is close enough to the others to cast them.
+    /// Whether finality needs this node's votes or has never begun, and the node is near enough to cast them.
     pub root_needs_us: bool,
 }
 
@@ -142,7 +141,7 @@ pub struct Joining {
     awake_since: Tick,
 }
 
-/// What a node has heard of where the cluster is.
+/// The state of this node's search for the cluster's tip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum News {
     /// Not enough, so far.
@@ -153,6 +152,7 @@ enum News {
 }
 
 impl Joining {
+    /// Creates a tracker that has heard nothing from the cluster yet.
     pub fn new(start: Start) -> Self {
         Self {
             start,
@@ -220,7 +220,7 @@ impl Joining {
         }
     }
 
-    /// After a pause all that the node sees is of before, its own tip and the cluster's alike; and so is what has waited in its sockets.
+    /// Detects a pause of the process, after which both tips and the packets waiting in its sockets are stale.
     fn note_pause(&mut self, now: Tick, sight: &Sight) {
         let looked_at = self.looked_at.replace(now);
         if now.since(looked_at.unwrap_or(Tick::ZERO)) >= PAUSE_MIN {
@@ -241,7 +241,7 @@ impl Joining {
 
     fn note(&mut self, now: Tick, sight: &Sight) {
         let before = std::mem::replace(&mut self.seen, *sight);
-        // A third of the stake is a little behind the newest leader at most. Before anybody is heard, each shred is more than what we know.
+        // A third of the stake trails the newest leader only slightly. Before any vote is heard, each new shred counts.
         let ahead = if sight.others_heard { NEWEST_AHEAD } else { 0 };
         let told = sight.cluster_tip.max(sight.tip).saturating_add(ahead);
         let held = *self.held.get_or_insert(sight.newest_shred.max(sight.tip));
@@ -281,16 +281,15 @@ impl Joining {
         }
     }
 
-    /// Whether what becomes final here says something of the cluster. What the ledger held does not: a node that is cut off from everybody
-    /// replays it, too. Nor do blocks that come in before others were heard, unless our own votes can have made them final: the
-    /// others may be far ahead.
+    /// Returns whether local finality reflects the cluster. Replaying the blockstore does not, as an isolated node does
+    /// that too. Nor do blocks from before other voters were heard, unless our own votes can have finalized them.
     fn hears_finality(&self, now: Tick) -> bool {
         let is_ours = (!self.joins() || self.seen.holds_third) && self.seen.tip >= self.start.replay_until;
         self.news(now) != News::None && (self.seen.others_heard || is_ours)
     }
 
-    /// A node that joins must not take silence for "the cluster is at slot 0". So it waits for a sign of the tip. What it is told first may be old: a
-    /// vote that is cast while it listens is not, and old blocks that repair brings, with the certificates of their time, are outrun by a shred of today.
+    /// Returns whether the cluster's tip is known, since silence must not pass for slot 0. The first data may be stale,
+    /// but a vote cast while this node listens is not, and a current shred exposes repaired blocks as old.
     fn news(&self, now: Tick) -> News {
         if !self.joins() || self.has_met {
             return News::Tip;
@@ -312,8 +311,8 @@ impl Joining {
         self.outrun.0.is_some() && !self.outrun.lasts(now, OUTRUN_MAX)
     }
 
-    /// Whoever is there was asked for what comes after the genesis, or the restart, and has nothing. All look for a cluster's first voter where it was: while the cluster
-    /// lives, they come by themselves. But those who come may be waiting for the first block, so they are not waited for without end.
+    /// Returns whether no peer has a block after the genesis or the restart. A live cluster's nodes contact its first
+    /// voter by themselves. But they may be waiting for the first block, so the wait for their answer is bounded.
     fn finds_nothing(&self, now: Tick) -> bool {
         let Sight { tip, newest_shred, has_peers, others_asked, .. } = self.seen;
         let is_answered = others_asked || !has_peers;
@@ -322,8 +321,8 @@ impl Joining {
         tip == first && newest_shred <= first && self.awake_for(now, Tick::ZERO) >= patience
     }
 
-    /// Whether the cluster has yet to make its first block final, and nobody can have voted for this identity before. Then all its voters are waited for,
-    /// however little each of them has.
+    /// Returns whether the cluster has finalized no block yet, so that this identity cannot have voted before. Every
+    /// voter is needed then, however small its stake.
     fn begins(&self, now: Tick, news: News) -> bool {
         let Sight { tip, root, confirmed, others_asked, has_certificate, under_alpenglow, .. } = self.seen;
         // After the first leader window, a leader needs certificates to complete a block. Such a block proves that
@@ -362,17 +361,17 @@ impl Joining {
     }
 }
 
-/// Finality that has not moved for so long is not advancing. A leader's window lost by two voters in a row is under 4 s.
+/// The time without finality after which the root counts as stalled. Two lost leader windows take under 4 s.
 const FINALITY_STALE: Duration = Duration::from_secs(15);
 /// The cluster's tip is known once peers have had this long to send shreds and votes.
 const HEARD_FOR: Duration = Duration::from_millis(1_500);
-/// What peers had in store when they were asked has come in by then, in whatever order.
+/// The time within which the data that peers already had arrives, in any order.
 const FIRST_NEWS_FOR: Duration = Duration::from_millis(250);
-/// What is older is further from the cluster's tip than counts as near, with slots of 200 ms.
+/// The shortest pause after which the node is no longer near the tip, with slots of 200 ms.
 const PAUSE_MIN: Duration = Duration::from_millis(1_500);
 /// Peers that have not said anything by then have nothing to say, or cannot be heard.
 const ALONE_AFTER: Duration = Duration::from_secs(6);
-/// The same where they were asked, and have heard the question.
+/// The shorter wait that replaces `ALONE_AFTER` once peers have received our repair requests.
 const ASKED_FOR: Duration = Duration::from_secs(3);
 /// Repair has brought what it was asked for by then.
 const QUIET_FOR: Duration = Duration::from_secs(2);

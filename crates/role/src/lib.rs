@@ -1,6 +1,6 @@
 //! Decides which machine votes and leads for an identity. The policy chooses, and the role machine hands over safely.
-//! This crate has no clock and does no I/O: an `Event` goes in, and `Effect`s come out. It unlocks the keys only under a
-//! claim that the store has confirmed.
+//! This crate has no clock and does no I/O: an `Event` goes in, and `Effect`s come out. It unlocks the keys only under
+//! a claim that the store has confirmed.
 //!
 //! Read `policy.rs`, `event.rs` and `machine.rs` first. The tests in `machine/cases/` list events and their effects as
 //! text. The rules are in docs/failover.md.

@@ -175,7 +175,7 @@ fn fail_over(situation: &Situation<'_>, seen: &Observation) -> Decision {
     }
 }
 
-/// Returns how long the old owner waits for a sign of life from the machine that it has handed the identity to.
+/// Returns how long the old owner waits for a first write of the machine that it has handed the identity to.
 pub(crate) fn resume_delay(latency: Duration) -> Duration {
     RESUME_AFTER + HANDOVER_CALLS * latency
 }

@@ -1,19 +1,19 @@
-//! How far the cluster is: the highest slot that voters with at least a third of the stake have reached.
+//! Estimates the cluster's tip as the highest slot that voters with at least a third of the stake have reached.
 //!
 //! ```text
 //!   stake   10      25        25       40
-//!   said    900     41        40       38        a third of 100 is reached at 41: 10 + 25
+//!   voted   900     41        40       38        a third of 100 is reached at 41: 10 + 25
 //! ```
-//! One voter's word is its own stake's, whatever slot it names: a vote for a slot of its choice costs a voter nothing, and a
-//! node that took the largest for the cluster's tip could be made to think itself behind for as long as somebody liked.
-//! So it is computed anew from what each voter said last, and never from what the tip was before.
+//!
+//! A voter can name any slot at no cost, so trusting the highest one would let it keep this node behind for ever. The
+//! tip is therefore computed from each voter's latest vote and stake, and never from an earlier result.
 
 use {
     std::{collections::BTreeMap, time::Duration},
     tandem_types::{Pubkey, Slot, Tick},
 };
 
-/// What each vote account was last seen to have voted for. Fed with votes whose signature and authorized voter were checked.
+/// The latest voted slot of each vote account, from votes whose signature and authorized voter were verified.
 #[derive(Debug, Default)]
 pub struct Reach {
     said: BTreeMap<Pubkey, Said>,
@@ -27,8 +27,7 @@ struct Said {
 }
 
 impl Reach {
-    /// Votes overtake each other on their way, so a lower slot does not count at once. But a voter that has not spoken of its
-    /// higher slot for a while, and goes on with lower ones, has taken it back.
+    /// Notes a vote. Votes arrive out of order, so a lower slot only replaces one that has not been seen for a while.
     pub fn note(&mut self, now: Tick, vote_account: Pubkey, slot: Slot) {
         let said = self.said.entry(vote_account).or_insert(Said { slot, at: now });
         if slot >= said.slot || now.since(said.at) >= TAKEN_BACK_AFTER {
@@ -42,8 +41,8 @@ impl Reach {
         self.reached(stake_of, total)
     }
 
-    /// The same by the word of the others alone. Whoever measures itself by the cluster must not be measured by itself: with a third of
-    /// the stake its own votes of before would be all it takes.
+    /// Returns the slot that a third of the stake has reached without `own`. Otherwise a node with that much stake
+    /// would measure itself against its own old votes.
     pub fn slot_of_others(&self, own: Option<&Pubkey>, stake_of: impl Fn(&Pubkey) -> u64, total: u64) -> Slot {
         self.reached(|vote_account| if Some(vote_account) == own { 0 } else { stake_of(vote_account) }, total)
     }
@@ -67,7 +66,7 @@ impl Reach {
     }
 }
 
-/// Gossip keeps a voter's votes for 15 s, but shows each again only to those who lack it; a vote is seconds old at most.
+/// The age at which a vote yields to a lower one. Gossip keeps votes for 15 s, but resends only missing ones.
 const TAKEN_BACK_AFTER: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

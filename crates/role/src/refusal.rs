@@ -1,4 +1,4 @@
-//! What a node says that does not become what it was told to be.
+//! Describes why a node refuses `set-identity` or a takeover.
 
 use {crate::ExitStatus, std::fmt};
 
@@ -7,7 +7,7 @@ use {crate::ExitStatus, std::fmt};
 pub struct Refused {
     pub kind: RefusedKind,
     pub reason: String,
-    /// What to do about it.
+    /// The advice for the operator.
     pub remedy: String,
 }
 
@@ -18,7 +18,7 @@ pub enum RefusedKind {
     WrongVoteAccount,
     NoAuthorizedVoter,
     TowerMissing,
-    /// What the identity has said last is recorded nowhere, and the cluster does not tell.
+    /// Neither the store nor the cluster shows the identity's last votes.
     NoRecord,
     Quarantined,
     /// The identity's store could not be opened.
@@ -34,6 +34,7 @@ pub enum RefusedKind {
 }
 
 impl RefusedKind {
+    /// Returns the exit status that reports this refusal.
     pub fn exit_status(self) -> ExitStatus {
         match self {
             Self::TowerMissing => ExitStatus::TowerMissing,

@@ -1,4 +1,4 @@
-//! What the file store asks of a disk, step by step, so that a test can cut the power between any two.
+//! Abstracts the file store's disk operations, so that a test can cut the power between any two.
 
 use {
     rustix::fs::{FlockOperation, flock},
@@ -10,9 +10,9 @@ use {
 };
 
 pub trait Disk: Send {
-    /// Makes the folder, and what is missing above it.
+    /// Creates the folder and its missing ancestors.
     fn make_folder(&mut self, folder: &Path) -> io::Result<()>;
-    /// Takes the folder for this process alone, as long as the disk lives. `WouldBlock`: another has it.
+    /// Locks the folder until this value is dropped. Fails with `WouldBlock` if another process has the lock.
     fn enter(&mut self, folder: &Path) -> io::Result<()>;
     fn read(&mut self, path: &Path) -> io::Result<Vec<u8>>;
     /// Creates or empties the file and writes all of it.
@@ -31,10 +31,10 @@ pub struct RealDisk {
 
 struct Entered {
     path: PathBuf,
-    /// Opened once. When the files that a process may open have run out, the steps before the rename fail without harm; after it there is no
-    /// way back, so that this last step must not need to open anything.
+    /// The open folder, so that the sync after a rename needs no new file descriptor. Running out of descriptors is
+    /// harmless only before the rename.
     folder: File,
-    /// The kernel drops it with the process, however that ends.
+    /// The lock file. The kernel releases the lock however the process ends.
     _lock: File,
 }
 
@@ -60,7 +60,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_file(&mut self, path: &Path) -> io::Result<()> {
-        // fsync is a matter of the file, not of the handle it was written through.
+        // fsync covers the whole file, whichever handle wrote to it.
         File::options().write(true).open(path)?.sync_all()
     }
 

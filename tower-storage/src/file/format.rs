@@ -1,4 +1,4 @@
-//! The one file of the file store. All integers little-endian:
+//! Encodes the file store's only file. All integers are little-endian:
 //!
 //! ```text
 //!   8  "TNDMTWR1"      8  store id     8  revision     4  number of entries
@@ -31,6 +31,7 @@ pub enum FormatError {
     RevisionTooLarge(u64),
 }
 
+/// Serializes the whole store, followed by its checksum.
 pub fn encode(store: &Memory) -> Vec<u8> {
     let size = store.entries.iter().map(|(key, (value, _))| key.len() + value.len() + 16).sum::<usize>();
     let mut out = Vec::with_capacity(size + 60);
@@ -48,6 +49,7 @@ pub fn encode(store: &Memory) -> Vec<u8> {
     out
 }
 
+/// Parses a store file. Fails if it is truncated, damaged or of another format.
 pub fn decode(bytes: &[u8]) -> Result<Memory, FormatError> {
     if !bytes.starts_with(MAGIC) {
         return Err(FormatError::Foreign);

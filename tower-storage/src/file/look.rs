@@ -1,5 +1,4 @@
-//! Reading a file store while its validator runs: the file is replaced whole by a rename, so that whoever reads it sees
-//! one state or the next. Takes no lock, makes no folder, writes nothing.
+//! Reads a file store while its validator runs, without locking or writing. A rename replaces the file atomically.
 
 use {
     super::{FileKvError, STATE, format},
@@ -15,6 +14,7 @@ pub struct FileLook {
 }
 
 impl FileLook {
+    /// Creates a read-only view of the store in `folder`. A missing store reads as empty.
     pub fn new(folder: impl Into<PathBuf>) -> Self {
         Self { folder: folder.into() }
     }

@@ -1,6 +1,6 @@
-//! The power fails at every step of everything the promise store does with its file, on a disk that keeps any part of what was not
-//! synced: some names and not others, half of a file, zeros where its content should be. Then the next process begins, and the power fails
-//! again. What was promised must be there; and where the disk was honest, the store must open.
+//! Cuts the power at every step of the file store, over several runs in a row. The simulated disk keeps any part of the
+//! unsynced data: some directory entries, half of a file, or zeros. Every recorded vote must survive, and the store
+//! must open again if the disk honors syncs.
 
 use {
     super::{Disk, FileKv},
@@ -21,11 +21,11 @@ use {
     tandem_types::{Hash, InstanceId, Slot, Term, UnixMillis},
 };
 
-/// What lies on the disk, and what only the kernel knows of.
+/// The simulated disk's durable data, and the changes that are only in the kernel's cache.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Debug)]
 struct Platter {
     names: BTreeMap<PathBuf, Thing>,
-    /// Changes of names since they were synced. Of these the disk keeps whichever it likes.
+    /// The unsynced changes of directory entries. Any subset of them may survive a power cut.
     changes: Vec<Change>,
     files: Vec<Content>,
 }
@@ -33,17 +33,17 @@ struct Platter {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Thing {
     Folder,
-    /// Its place in `files`.
+    /// A file, given by its index in `files`.
     File(usize),
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Change {
-    /// Moved from there.
+    /// The old path, if the change is a rename.
     from: Option<PathBuf>,
     to: PathBuf,
     thing: Thing,
-    /// A sync has failed: the kernel reports that once, and later syncs leave it out.
+    /// Whether a sync of this change has failed. The kernel reports that once, and later syncs skip the change.
     is_lost: bool,
 }
 
@@ -75,14 +75,14 @@ impl Platter {
         }
     }
 
-    /// Everything that may be there when the power comes back.
+    /// Returns every state that the disk may be in after a power cut.
     fn after_power_cut(&self) -> HashSet<Platter> {
         let mut found = HashSet::new();
         for kept in 0u32..1 << self.changes.len() {
             let mut names = self.names.clone();
             let changes = self.changes.iter().enumerate();
             changes.filter(|(at, _)| kept & (1 << at) != 0).for_each(|(_, change)| change.apply(&mut names));
-            // What lies in a folder without a name cannot be found.
+            // The contents of a folder are lost with its directory entry.
             let all = names.clone();
             names.retain(|path, _| {
                 path.ancestors().skip(1).all(|above| above == Path::new("/") || all.contains_key(above))
@@ -136,11 +136,10 @@ impl Content {
     }
 }
 
-/// What is done wrong on purpose, to show that it is noticed.
+/// The disk's handling of syncs. The faulty variants show that the test detects data loss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Disks {
     Honest,
-    /// Says that a file is safe, and does nothing.
     IgnoresSyncOfFiles,
     IgnoresSyncOfFolders,
 }
@@ -152,14 +151,14 @@ struct Machine {
     platter: Platter,
     disks: Disks,
     steps: usize,
-    /// The power fails, or the process is killed, before this step.
+    /// The step before which the power fails or the process is killed.
     ends_at: usize,
-    /// This step fails, and the machine goes on.
+    /// The step that returns an I/O error while the machine keeps running.
     fails_at: Option<usize>,
 }
 
 impl Machine {
-    /// `Ok(true)`: this step fails, having done something or nothing.
+    /// Counts a disk operation and returns whether it must fail. Returns an error if the power is off.
     fn step(&mut self) -> io::Result<bool> {
         if self.is_off() {
             return Err(io::Error::other("the power is off"));
@@ -268,7 +267,7 @@ impl Disk for ModelDisk {
     }
 }
 
-/// What was given out, and can be used by somebody from then on.
+/// The newest term, vote and leader slot that the store has confirmed, which must survive any crash.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Debug)]
 struct Given {
     term: Term,
@@ -276,7 +275,7 @@ struct Given {
     leader_slot: Slot,
 }
 
-/// One process: opens the store, looks whether everything is there, takes over, votes, leads, gives back.
+/// Runs one process: it opens the store, checks that nothing is lost, claims, votes, leads and releases.
 fn live(disk: &ModelDisk, life: u8, given: &mut Given) -> Result<(), String> {
     let kv = match FileKv::open_on(Box::new(disk.clone()), FOLDER.into(), life.into()) {
         Ok(kv) => kv,
@@ -314,7 +313,7 @@ fn live(disk: &ModelDisk, life: u8, given: &mut Given) -> Result<(), String> {
     Ok(())
 }
 
-/// Plays lives one after the other, each from everything that the one before may have left. Returns how many there were, and what was wrong.
+/// Runs `lives` processes in a row, each from every state that the last may leave. Returns the run count and errors.
 fn explore(disks: Disks, lives: u8, with_errors: bool) -> (usize, HashSet<String>) {
     let (mut played, mut wrong) = (0, HashSet::new());
     let mut begin = HashSet::from([(Platter::default(), Given::default())]);
@@ -330,7 +329,7 @@ fn explore(disks: Disks, lives: u8, with_errors: bool) -> (usize, HashSet<String
                 let machine = disk.machine();
                 let after = machine.platter.after_power_cut();
                 next.extend(after.into_iter().map(|platter| (platter, given.clone())));
-                // Only the process has ended: the kernel still knows everything.
+                // If only the process has died, the kernel's cache survives.
                 next.insert((machine.platter.clone(), given));
                 machine.steps
             };
@@ -368,7 +367,7 @@ fn no_failed_step_before_a_power_cut_does_either() {
 fn a_disk_that_ignores_syncs_is_noticed() {
     let wrong = explored(Disks::IgnoresSyncOfFolders, 2, false);
     assert!(!wrong.is_empty() && wrong.iter().all(|wrong| wrong.starts_with("forgot")), "{wrong:?}");
-    // Half a file is told from a whole one, and a person is asked.
+    // A partly written file is detected, and the operator is told to recover.
     let wrong = explored(Disks::IgnoresSyncOfFiles, 2, false);
     assert!(wrong.iter().any(|wrong| wrong.starts_with("refused") && wrong.contains("failover recover")), "{wrong:?}");
 }
@@ -390,7 +389,7 @@ impl Pace for Counted {
     }
 }
 
-/// Older ones have reached the disk by themselves: the kernel does not wait for ever.
+/// The most unsynced directory changes. The kernel has written older ones back by itself.
 const UNSYNCED_MAX: usize = 6;
 
 const FOLDER: &str = "/var/ledger/tower";

@@ -1,4 +1,4 @@
-//! Crashes at every step, and files that are not ours.
+//! Tests the file store with crashes at every step, and with foreign files.
 
 use {
     super::*,
@@ -9,17 +9,17 @@ use {
     tandem_fence::kv::{Compare, Op},
 };
 
-/// Does the first `steps` steps of the disk, cuts the step after that, and fails for good.
+/// A disk that performs `steps_left` operations, interrupts the next, and fails from then on.
 struct FaultyDisk {
     real: RealDisk,
     steps_left: Arc<Mutex<usize>>,
-    /// How many bytes of a failing write get through.
+    /// The number of bytes of a failing write that reach the file.
     torn: usize,
 }
 
 impl FaultyDisk {
     fn open(folder: &Path, steps_left: Arc<Mutex<usize>>, torn: usize) -> FileKv {
-        // They are counted from when the store is open.
+        // Steps count only once the store is open.
         let steps = std::mem::replace(&mut *steps_left.lock().unwrap(), usize::MAX);
         let disk = Self { real: RealDisk::default(), steps_left: steps_left.clone(), torn };
         let kv = FileKv::open_on(Box::new(disk), folder.into(), 1).unwrap();
@@ -113,7 +113,7 @@ fn a_crash_at_any_step_leaves_the_old_state_or_the_new() {
                 (3, Err(KvError::Unknown { .. })) => assert_eq!(found, "new"),
                 (steps, answer) => panic!("step {steps}: {answer:?}"),
             }
-            // And it goes on from there.
+            // The store accepts further writes.
             let reply = kv.txn(&put("next", revision), SECOND).unwrap();
             assert!(reply.succeeded && reply.revision > revision);
         }
@@ -186,8 +186,7 @@ fn revisions_and_id_survive_and_reads_write_nothing() {
     assert_ne!(FileKv::open(other.path()).unwrap().state.store_id, first.store_id, "another store has another id");
 }
 
-/// As when the files that a process may open have run out: what was renamed must still be made durable, or the vote is neither
-/// recorded nor not recorded.
+/// The sync after the rename must work without a free file descriptor, or the vote's outcome would be unknown.
 #[test]
 fn the_last_step_of_a_record_opens_nothing() {
     let place = tempfile::tempdir().unwrap();

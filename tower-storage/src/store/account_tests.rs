@@ -1,4 +1,4 @@
-//! One vote account under several identities: handed over, never doubled.
+//! Tests that a vote account moves between identities, and that no two of them can vote for it at once.
 
 use {
     super::*,
@@ -42,7 +42,7 @@ fn open_for(kv: &SharedKv, node: u8, letter: u8, vote_account: Pubkey) -> Promis
     PromiseStore::open(Box::new(kv.clone()), Box::new(FakePace::default()), opening(node, letter, vote_account))
 }
 
-/// The first version's transactions are ours without the vote account's key.
+/// Opens a store that acts like the first version, whose transactions lack the vote account's key.
 fn first_version(kv: &SharedKv, node: u8, letter: u8) -> PromiseStore {
     open_for(kv, node, letter, Pubkey::default())
 }
@@ -96,7 +96,7 @@ fn a_new_identity_takes_the_tower_over_and_the_old_one_promises_nothing_more() {
     let mut also_old = owner(&SharedKv::new(), 1, A, &[]);
     assert!(also_old.claim_leader_slot(5).is_ok());
 
-    // Not below what the old identity promised.
+    // The old identity's votes bind the new one.
     assert!(matches!(record(&mut new, 3, B), Err(RecordError::Violation(_))));
     let mut other_fork = decision(&new, 4, B);
     other_fork.tower = Tower { votes: vec![(4, 1)], root: None };
@@ -107,7 +107,7 @@ fn a_new_identity_takes_the_tower_over_and_the_old_one_promises_nothing_more() {
     // From its first vote on the tower is the new identity's own.
     let read = open(&kv, 3, B).read().unwrap();
     assert_eq!((read.speaker, read.tower.unwrap().last_slot()), (None, Some(4)));
-    // The old one's machines see where it went.
+    // The old identity's machines see which identity has the account now.
     let seen = open(&kv, 4, A).read().unwrap();
     let text = protocol::describe_owner(seen.owner.as_ref());
     assert!(text.contains(&key(B).identity().to_string()) && text.contains("term 2"), "{text}");
@@ -200,7 +200,7 @@ fn the_wish_goes_to_whoever_speaks_for_the_account() {
     assert!(wish.reason.contains(&key(B).identity().to_string()), "{wish:?}");
     let _ = record(&mut old, 2, A).unwrap();
     old.release(UnixMillis(9)).unwrap();
-    // What the claimant waits for, and what it then takes over.
+    // The claimant sees the release, and then inherits the latest tower.
     let changed = new.write_intent(seen.owner_revision, intent).unwrap().expect("it let go");
     assert!(changed.owner.as_ref().is_some_and(|owner| owner.released && owner.instance == InstanceId([1; 16])));
     assert_eq!(last(&new.claim(request(&changed)).unwrap()), Some(2));
@@ -214,7 +214,7 @@ fn a_claim_on_an_old_look_does_not_pass_by_a_speaker_it_has_not_seen() {
     let seen = new.read().unwrap();
     old.release(UnixMillis(1)).unwrap();
     let mut again = owner(&kv, 3, A, &[2]);
-    // It has looked since, for somebody else's sake, and claims on the strength of the old look.
+    // The store is read again for another purpose, but the claim is still based on the old read.
     new.read().unwrap();
     let Err(ClaimError::Refused(now)) = new.claim(request(&seen)) else { panic!("another owner is there by now") };
     assert_eq!(now.owner.as_ref().unwrap().term, Term(2));
@@ -421,7 +421,7 @@ fn an_agave_node_under_the_old_identity_is_fenced_and_its_tower_taken() {
     assert_eq!(kv.memory().entries[&own.tower].0, kv.memory().entries[&new.keys.tower()].0);
 }
 
-// Random lives.
+// Random sequences of actions.
 
 #[derive(Clone, Debug)]
 enum Act {
@@ -444,7 +444,7 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// Two votes of one account, in the order of their records, by a code of its own.
+/// Returns how `new` contradicts the earlier vote `old`, without using the code under test.
 fn contradiction(old: &TowerVoteDecision, new: &TowerVoteDecision) -> Option<String> {
     if new.slot <= old.slot && (old.slot, old.hash) != (new.slot, new.hash) {
         return Some(format!("slot {} after slot {}", new.slot, old.slot));
@@ -459,7 +459,7 @@ fn contradiction(old: &TowerVoteDecision, new: &TowerVoteDecision) -> Option<Str
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
-    /// Two machines of one identity and one each of two others, over one account.
+    /// Four machines with three identities compete for one vote account.
     #[test]
     fn identities_of_one_account_never_contradict_each_other(
         acts in proptest::collection::vec((0usize..4, act(), network()), 1..60),
@@ -510,7 +510,7 @@ proptest! {
     }
 }
 
-/// Slots 1 and 2, signed by A, as the first version wrote it.
+/// Returns a tower of slots 1 and 2, signed by A, as the first version wrote it.
 fn first_tower() -> Vec<u8> {
     let hex: String = FIRST_TOWER.split_whitespace().collect();
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()

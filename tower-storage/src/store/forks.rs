@@ -55,7 +55,7 @@ pub struct StoredChain {
     pub is_current: bool,
 }
 
-/// Who opened the store, and what they know about their chain.
+/// The kind of program that opened the store, with the hard fork that it expects.
 #[derive(Clone, Copy, Debug, Default)]
 enum User {
     Validator(ChainFork),

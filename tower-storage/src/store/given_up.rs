@@ -1,4 +1,4 @@
-//! What a person says of a store that has lost something, or seems to: it is right as it is, or its record is given up, or begins anew.
+//! Implements `failover recover`, with which an operator accepts a store, discards its votes or restarts its history.
 
 use {
     super::{PromiseStore, StoreSnapshot},
@@ -11,8 +11,8 @@ use {
 };
 
 impl PromiseStore {
-    /// A person says that this is the identity's store, whatever its id and revision: etcd was moved without a loss. Believed if
-    /// it holds everything that was ever seen here; else all stays as it was.
+    /// Accepts the store whatever its id and revision are, as after a move of etcd. It fails and changes nothing unless
+    /// the store has everything that this machine has ever seen.
     pub fn trust(&mut self) -> Result<StoreSnapshot, StoreError> {
         let before = self.known();
         self.quarantine = None;
@@ -25,7 +25,7 @@ impl PromiseStore {
         read
     }
 
-    /// What was known before a person's word counts again, and what the same store has shown since.
+    /// Restores the last-seen state after a failed recovery, and adds what the same store has shown since.
     fn take_back(&mut self, before: &Known) {
         let since = self.known();
         self.recall(before);
@@ -35,7 +35,7 @@ impl PromiseStore {
         }
     }
 
-    /// Exactly this is known, and no more.
+    /// Replaces the last-seen state with `known`, even if that is older.
     pub(super) fn recall(&mut self, known: &Known) {
         self.seen = None;
         self.knowledge = Knowledge { store_id: known.store_id, revision: known.revision };
@@ -45,11 +45,11 @@ impl PromiseStore {
         self.keys = self.keys.clone().of_chain(known.chain());
     }
 
-    /// A person says that the chain has passed `slot`, and with it the lockouts of every vote that this store may have
-    /// lost. Its tower goes, and what was seen of it; the next owner takes the chain's. No vote is cast up to that slot any more.
+    /// Discards the tower and the last-seen state, once an operator states that all lost lockouts have expired by
+    /// `slot`. The next owner adopts the on-chain tower, and no vote is cast up to `slot`. An error changes nothing.
     ///
-    /// True: another owner went on with this store, so that stays as it is, and only what was seen of it goes. That owner is at work, or the store
-    /// has its vote for `voted_since`, which is newer than anything that was lost. `Err`: all stays as it was.
+    /// Returns true if the store's records were kept because another owner has continued with them. That owner is still
+    /// active, or the store has its vote for `voted_since`, which is newer than any lost vote.
     pub fn forget_tower(
         &mut self,
         slot: Slot,
@@ -61,10 +61,9 @@ impl PromiseStore {
         Ok(forgotten)
     }
 
-    /// Of votes, where no other owner is at work: a person knows the last slot that the vote account has spoken of, and this store does not, or is older. Its
-    /// record begins behind that slot.
+    /// Restarts the vote history after `slot`, the last vote according to an operator. Fails beside an active owner.
     pub fn begin_after(&mut self, slot: Slot, note: &NoteRecord) -> Result<(), NotForgotten> {
-        // What this machine has seen recorded may have been sent, though nobody has heard of it.
+        // A vote that this machine has seen recorded may have been sent without the operator knowing it.
         let slot = slot.max(self.newest_vote.unwrap_or(0));
         self.anew(|store| {
             let owners = store.idle_owners()?.ok_or(NotForgotten::Owned)?;
@@ -73,7 +72,7 @@ impl PromiseStore {
         })
     }
 
-    /// What is known of the store begins anew, if that goes through.
+    /// Runs `act` with an empty last-seen state, and restores the old state if it fails.
     fn anew<T>(&mut self, act: impl FnOnce(&mut Self) -> Result<T, NotForgotten>) -> Result<T, NotForgotten> {
         let before = self.known();
         self.recall(&Known::default());
@@ -87,7 +86,7 @@ impl PromiseStore {
     }
 
     fn give_up(&mut self, slot: Slot, voted_since: Option<Slot>, note: &NoteRecord) -> Result<bool, NotForgotten> {
-        // One at work would find its records changed, and stop. Whoever takes them over is bound by them and by `accepted`.
+        // An active owner would stop if its records changed. Its successor is bound by them and by `accepted`.
         let Some(owners) = self.idle_owners()? else { return Ok(true) };
         if voted_since.is_some() {
             if self.read().is_ok_and(|found| found.facts().last_vote >= voted_since) {
@@ -96,7 +95,7 @@ impl PromiseStore {
             self.recall(&Known::default());
             self.select_chain()?;
         }
-        // Votes first: to have given up slots for nothing does no harm.
+        // The slots are closed first, because that does no harm if the second step fails.
         let done = self.close_votes(&owners, slot)? && self.drop_tower(&owners, note)?;
         if done { Ok(false) } else { Err(NotForgotten::Changed) }
     }

@@ -1,4 +1,4 @@
-//! What a person says of a store that has lost something binds whoever owns the identity next.
+//! Tests that an operator's recovery of a store binds the identity's next owner.
 
 use {
     super::{
@@ -15,7 +15,7 @@ use {
     tandem_fence::{hints::NoteRecord, records::Nonce},
 };
 
-/// A person gives up what a lost store had, while an owner is at work whose record never knew of it.
+/// An operator closes the slots of lost votes beside an active owner whose history never had them.
 #[test]
 fn slots_that_were_given_up_beside_an_owner_at_work_are_closed_for_the_next_one() {
     let kv = SharedKv::new();
@@ -38,7 +38,7 @@ fn slots_that_were_given_up_beside_an_owner_at_work_are_closed_for_the_next_one(
     assert_eq!(active.open_history(0).unwrap().closed, 20);
 }
 
-/// Both machines and their store were replaced, and somebody knows the last vote.
+/// Both machines and their store were replaced, and the operator knows the last vote.
 #[test]
 fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     let kv = SharedKv::new();
@@ -49,13 +49,13 @@ fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     assert_eq!((facts.has_record, facts.last_vote, facts.accepted), (true, Some(23), false));
     claim(&mut one);
     assert_eq!(one.open_history(90), Ok(Recorded { closed: 20, newest: Some(23), votes: vec![] }));
-    // Who leads makes its blocks before it votes for them.
+    // A leader produces its blocks before it votes for them.
     assert!(matches!(one.claim_leader_slot(23), Err(RecordError::SlotNotAboveWatermark { watermark: 23, .. })));
     let _ = one.claim_leader_slot(24).unwrap();
     refused(&mut one, &[Skip { slot: 20 }]);
     let _ = one.record_votes(decision(&[Notarize { slot: 24, block: A }], 0)).unwrap();
 
-    // Said once more on the other machine, it takes nothing back, and it closes what it names.
+    // Repeating the recovery on the other machine undoes nothing, and closes the slots that it names.
     let mut other = open(&kv, 2);
     assert_eq!(other.begin_after(20, &note), Ok(()));
     assert_eq!(one.record_votes(decision(&[Finalize { slot: 24 }], 0)).map(drop), Ok(()));
@@ -68,7 +68,7 @@ fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     assert_eq!(other.begin_after(40, &note), Err(NotForgotten::Owned));
 }
 
-/// The cluster may stand still there for want of it.
+/// The cluster may be stalled in a closed slot until that vote is sent again.
 #[test]
 fn what_is_on_record_may_be_said_again_in_a_closed_slot() {
     let kv = SharedKv::new();
@@ -85,7 +85,7 @@ fn what_is_on_record_may_be_said_again_in_a_closed_slot() {
     assert_eq!(again.votes(), [said[1], Skip { slot: 6 }]);
 }
 
-/// Something happens while a store waits.
+/// A test clock that runs a closure whenever the store pauses.
 struct Meanwhile<F>(F);
 
 impl<F: FnMut() + Send> Pace for Meanwhile<F> {
@@ -102,13 +102,13 @@ impl<F: FnMut() + Send> Pace for Meanwhile<F> {
     }
 }
 
-/// That owner gives a sign of life whenever a store waits.
+/// Returns a clock that writes an owner's heartbeat whenever the store pauses.
 pub(super) fn beating(kv: &SharedKv, beater: Beater) -> Box<dyn Pace> {
     let (mut kv, sign) = (kv.clone(), SignOfLife { beat: 1, tip: 8, may_vote: true, finalizes: true });
     Box::new(Meanwhile(move || beater.beat(&mut kv, Duration::from_secs(1), sign, UnixMillis(9)).unwrap()))
 }
 
-/// Taken for that of an owner at work, it would leave the record open to any machine that has not heard the person's word.
+/// If a restored heartbeat passed for an active owner, the slots would stay open to machines that were not recovered.
 #[test]
 fn a_sign_of_life_that_a_backup_has_brought_back_is_none() {
     let kv = SharedKv::new();
@@ -127,7 +127,7 @@ fn a_sign_of_life_that_a_backup_has_brought_back_is_none() {
     refused(&mut newcomer, &[Skip { slot: 8 }]);
 }
 
-/// It has given no sign of life yet, and would take a changed record for a store that cannot be trusted.
+/// A new owner has no heartbeat yet, and would quarantine the store if its records changed.
 #[test]
 fn an_owner_that_has_just_claimed_is_at_work() {
     let kv = SharedKv::new();
@@ -140,7 +140,7 @@ fn an_owner_that_has_just_claimed_is_at_work() {
     assert_eq!(owner.open_history(0), Ok(Recorded { closed: 0, newest: None, votes: vec![] }));
 }
 
-/// A store from a backup, and a person who says that what it lacks lies below slot 40: what is in it binds there no more than what is not.
+/// After a restore, an operator closes the slots up to 40, whether or not the store still has votes for them.
 #[test]
 fn what_a_person_gives_up_is_never_voted_on_again() {
     let kv = SharedKv::new();
@@ -158,7 +158,7 @@ fn what_a_person_gives_up_is_never_voted_on_again() {
     assert_eq!(next.open_history(0), Ok(Recorded { closed: 40, newest: Some(40), votes: vec![] }));
     assert!(matches!(refused(&mut next, &[Skip { slot: 9 }]), Contradicts::Closed { .. }));
     assert!(next.record_votes(decision(&[Skip { slot: 41 }], 0)).is_ok());
-    // The same is said on each machine.
+    // The operator repeats the recovery on each machine.
     open(&kv, 3).forget_tower(40, None, &note).unwrap();
     assert!(next.record_votes(decision(&[Skip { slot: 42 }], 0)).is_ok());
 }

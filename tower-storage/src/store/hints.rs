@@ -1,4 +1,4 @@
-//! The promise store's hints: beats, looks at the owner, hold, and the rehearsal's end. None of them decides who may sign.
+//! Reads and writes heartbeats, presence records and holds, and cleans up rehearsals. None of it decides who may sign.
 
 use {
     super::{Ended, PromiseStore, Tenure},
@@ -17,33 +17,33 @@ use {
     tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
 };
 
-/// An owner's first sign of life follows its claim by one answer of the store, and there are six in a second from then on.
+/// The time within which a live owner writes a heartbeat. It starts right after its claim, and writes six a second.
 const BEAT_WITHIN: Duration = Duration::from_secs(1);
 
-/// Beats for one term of ours, from any thread: the record of a vote must not wait for a beat.
+/// The writer of one term's heartbeats. It works on any thread, so that no vote waits for a heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Beater {
     keys: Keys,
     fence: Fence,
 }
 
-/// What an owner says of itself with each beat.
+/// The status that an owner reports in each heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SignOfLife {
-    /// Changes each time, so that a watch sees it.
+    /// The heartbeat's sequence number. It changes each time, so that a watch sees it.
     pub beat: u64,
     pub tip: Slot,
     pub may_vote: bool,
-    /// Blocks become final where it is.
+    /// Whether the owner sees blocks being finalized.
     pub finalizes: bool,
 }
 
-/// Why a beat was not taken.
+/// The reason why a heartbeat was not written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Skipped {
     /// Another process owns the identity. `successor` is its record if its claim was a planned handover.
     Fenced { by: String, successor: Option<Box<OwnerRecord>> },
-    /// The next one comes soon.
+    /// The store gave no usable answer. There is no retry, because the next heartbeat comes soon.
     NoAnswer { reason: String },
 }
 
@@ -52,11 +52,12 @@ impl Beater {
         Self { keys: keys.clone(), fence: tenure.held.fence }
     }
 
+    /// Returns the term that the heartbeats belong to.
     pub fn term(&self) -> Term {
         self.fence.term
     }
 
-    /// Tried once.
+    /// Writes one heartbeat, without retries.
     pub fn beat(&self, kv: &mut dyn Kv, deadline: Duration, sign: SignOfLife, at: UnixMillis) -> Result<(), Skipped> {
         let SignOfLife { beat, tip, may_vote, finalizes } = sign;
         let record = BeatRecord { term: self.fence.term, beat, tip, may_vote, finalizes, at };
@@ -71,7 +72,7 @@ impl Beater {
     }
 }
 
-/// "I am here", of a machine that owns nothing. Tried once; `false` when it was not taken.
+/// Writes this machine's presence record, without retries. Returns whether it succeeded.
 pub fn announce(
     kv: &mut dyn Kv,
     keys: &Keys,
@@ -82,8 +83,7 @@ pub fn announce(
     once(kv, Announce::new(keys, instance, presence), deadline).is_ok()
 }
 
-/// One look at the owner, tried once. For a standby's watchdog; it holds no knowledge to compare with, and decides
-/// nothing that a claim would not check again.
+/// Polls the owner's activity for a standby, without retries. It does not detect a restored store, but a claim does.
 pub fn look(kv: &mut dyn Kv, keys: &Keys, deadline: Duration) -> Option<Pulse> {
     once(kv, ReadPulse::new(keys), deadline).ok()
 }
@@ -103,7 +103,7 @@ fn once<O: Operation>(kv: &mut dyn Kv, operation: O, deadline: Duration) -> Resu
     }
 }
 
-/// As of when nobody was at work under these keys.
+/// The revisions of an identity's records at a time when it had no active owner on another machine.
 pub(super) struct IdleOwner {
     pub keys: Keys,
     pub revision: Revision,
@@ -111,31 +111,32 @@ pub(super) struct IdleOwner {
 }
 
 impl PromiseStore {
-    /// Works on shadow keys under a shadow identity instead: `failover rehearse`. Only before anything was read.
+    /// Switches to separate keys and the identity `shadow`, for `failover rehearse`. Call it before the first read.
     pub fn rehearsal(mut self, shadow: Pubkey) -> Self {
         self.keys = self.keys.rehearsal_of(&shadow);
         self.identity = shadow;
         self
     }
 
-    /// Deletes what the rehearsal wrote.
+    /// Deletes the records that `failover rehearse` has written.
     pub fn forget_rehearsal(&mut self, last_term: Term) -> Result<(), StoreError> {
         let forget = Forget::new(&self.keys, self.instance, last_term);
         self.answered(forget)
     }
 
+    /// Reads the owner, its heartbeat, the hold and all presence records.
     pub fn pulse(&mut self) -> Result<Pulse, StoreError> {
         let read = ReadPulse::new(&self.keys);
         self.answered(read)
     }
 
-    /// The audit entries that are no changes of owner, oldest first.
+    /// Reads the audit entries that are not changes of owner, oldest first.
     pub fn notes(&mut self) -> Result<Vec<NoteRecord>, StoreError> {
         let read = ReadNotes::new(&self.keys);
         self.answered(read)
     }
 
-    /// Forbids automatic failover, or allows it again. Answers what the store holds then.
+    /// Forbids automatic failover or allows it again, and returns the stored record.
     pub fn set_hold(&mut self, wish: HoldRecord) -> Result<HoldRecord, StoreError> {
         loop {
             let before = self.pulse()?.hold;
@@ -148,16 +149,16 @@ impl PromiseStore {
         }
     }
 
-    /// Forgets the stored tower, with an audit entry: the next owner takes the chain's and waits. For `failover recover`,
-    /// after the lockouts of every vote that may be missing have passed. `false`: somebody wrote meanwhile.
+    /// Deletes the stored tower with an audit entry, once all lost lockouts have expired. The next owner adopts the
+    /// on-chain tower and waits. Returns false if another process has written meanwhile.
     pub(super) fn drop_tower(&mut self, owners: &[IdleOwner], note: &NoteRecord) -> Result<bool, StoreError> {
-        // The tower that binds us may lie with another identity, which spoke for the vote account before us.
+        // The binding tower may be stored under the vote account's previous identity.
         let Some(IdleOwner { keys, revision, tower_revision }) = owners.last() else { return Ok(false) };
         self.answered(DropTower::new(keys, *revision, *tower_revision, note))
     }
 
-    /// The owners of the identity and of the one before it. Nothing: one is at work on another machine. That takes a beat that is given while we watch: a backup
-    /// brings the last one of its time back, for as long as a lease lasts.
+    /// Returns the owners of this identity and its predecessor, or `None` if one is active on another machine. Only a
+    /// heartbeat written during this call counts, because a backup brings an old one back until its lease ends.
     pub(super) fn idle_owners(&mut self) -> Result<Option<Vec<IdleOwner>>, StoreError> {
         let before = self.keys.before().map(|(_, keys)| keys.clone());
         let mut found = vec![];

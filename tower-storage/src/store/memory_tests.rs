@@ -1,4 +1,4 @@
-//! What a restart must not forget, and who may say that it may be forgotten.
+//! Tests that a store's last-seen state survives a restart, and that only an operator can reset it.
 
 use {
     super::{
@@ -10,7 +10,7 @@ use {
     tandem_fence::{hints::NoteRecord, memory::Memory},
 };
 
-/// Another process of the same machine: it has what the first one kept, through its bytes.
+/// Returns the store of a restarted process, which loads the serialized last-seen state of `before`.
 fn restarted(kv: &SharedKv, before: &PromiseStore) -> PromiseStore {
     let mut store = open(kv, 9);
     store.remember(&Known::decode(&before.known().encode()).unwrap());
@@ -28,7 +28,7 @@ fn note() -> NoteRecord {
     NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() }
 }
 
-/// The same content under another cluster id, as `etcdctl snapshot restore` leaves it.
+/// Gives the store a new cluster id and keeps its content, as `etcdctl snapshot restore` does.
 fn moved(kv: &SharedKv) {
     let mut memory = kv.memory();
     memory.store_id += 1;
@@ -62,7 +62,7 @@ fn a_restart_does_not_believe_a_store_that_was_wiped_moved_or_restored() {
     let truth = kv.memory();
     kv.restore(backup.clone());
     assert!(is_quarantined(&mut restarted(&kv, &store)).contains("went back in time"));
-    // Written on until its revision is newer than all that was seen.
+    // The restored store is written to until its revision is newer than any that was seen.
     for (key, why) in [("tower", "was there before"), ("window", "went down"), ("owner", "at term")] {
         let mut patched = truth.clone();
         patched.revision += 50;
@@ -94,7 +94,7 @@ fn a_quarantine_outlives_a_restart_and_the_stores_return() {
     let mut next = restarted(&kv, &store);
     assert_eq!(is_quarantined(&mut next), reason, "it ends by a person's word alone");
     assert!(matches!(next.claim(request_of_nobody()), Err(ClaimError::Quarantined { .. })));
-    // Which is true this time: the store has all that was ever seen.
+    // The operator is right this time, because the store has everything that was ever seen.
     assert!(next.trust().is_ok());
     assert_eq!(next.quarantine(), None);
     assert!(restarted(&kv, &next).read().is_ok(), "and stays true");
@@ -132,7 +132,7 @@ fn a_store_that_was_moved_without_a_loss_is_believed_again_and_one_with_a_loss_i
     assert_eq!(store.known(), before);
 }
 
-/// Seed 72385 of the simulator: the owner had slept, and all it ever saw of the next one's votes was the refusal of its own.
+/// A paused owner sees its successor's votes only in the refusal of its own write (simulator seed 72385).
 #[test]
 fn what_a_refusal_has_shown_is_missed_when_the_store_has_lost_it() {
     let kv = SharedKv::new();
@@ -164,7 +164,7 @@ fn a_lost_tower_is_forgotten_by_a_persons_word_and_the_word_outlives_a_restart()
     assert!(facts.accepted && !facts.has_record);
     claim(&mut next);
     assert!(next.adopt_chain_tower(Tower { votes: vec![(1, 1)], root: None }).is_ok());
-    // From the first vote on there is a tower again, and its loss would be one.
+    // The first vote stores a tower again, and losing that one causes a new quarantine.
     let base = Tower { votes: vec![(1, 1)], root: None };
     let vote = crate::testing::vote(&base, 700, 0);
     let _ = next.record(vote, &crate::testing::TestSigner::new()).unwrap();
@@ -173,14 +173,14 @@ fn a_lost_tower_is_forgotten_by_a_persons_word_and_the_word_outlives_a_restart()
     is_quarantined(&mut restarted(&kv, &next));
 }
 
-/// A person goes from machine to machine, and the first has taken over already.
+/// An operator recovers one machine after the other, and the first has already taken over.
 #[test]
 fn the_tower_of_an_owner_at_work_is_not_forgotten() {
     let kv = SharedKv::new();
     let mut active = open(&kv, 1);
     let claimed = claim(&mut active);
     let _ = record(&mut active, 1).unwrap();
-    // It has seen more than the store has now, in another one.
+    // This machine has seen newer votes in another store.
     let mut other = open(&kv, 2);
     other.pace = beating(&kv, claimed.beater);
     other.remember(&Known { store_id: Some(1), term: Term(8), newest_vote: Some(90), ..Known::default() });
@@ -193,7 +193,7 @@ fn the_tower_of_an_owner_at_work_is_not_forgotten() {
     assert_eq!(seen.tower.as_ref().and_then(StoredTower::last_slot), Some(2));
     claim(&mut other);
     assert!(record(&mut other, 3).is_ok());
-    // That of one who gave it back stays only if it has what was voted since.
+    // After a release, the tower stays only if it has the votes that were cast since the loss.
     other.release(UnixMillis(10)).unwrap();
     assert_eq!(active.forget_tower(600, Some(3), &note()), Ok(true));
     assert!(active.read().unwrap().tower.is_some());

@@ -1,4 +1,4 @@
-//! A pair of this software and agave 2.3: agave's side of the store is played as its source has it.
+//! Tests a pair of Tandem and agave 2.3, with a model of agave's etcd tower storage.
 
 use {
     super::*,
@@ -36,12 +36,12 @@ impl Agave {
         Self { instance: at_ms.to_le_bytes(), tower: None }
     }
 
-    /// The first half of a load: no condition at all.
+    /// Takes the instance key unconditionally, which is the first step of agave's tower load.
     fn acquire(&self, kv: &SharedKv) {
         put(kv, flat().instance, self.instance.to_vec());
     }
 
-    /// The second half. False: the instance is another's by now, or there is no tower.
+    /// Reads the tower. Returns false if another process has the instance key, or there is no tower.
     fn load(&mut self, kv: &SharedKv) -> bool {
         if value(kv, &flat().instance).as_deref() != Some(&self.instance) {
             return false;
@@ -53,7 +53,7 @@ impl Agave {
         self.tower.is_some()
     }
 
-    /// Stores a vote's tower; true when the vote may then be sent.
+    /// Stores the tower of a new vote, and returns the vote if it may be sent.
     fn vote(&mut self, kv: &SharedKv, gap: u64) -> Option<crate::TowerVoteDecision> {
         if value(kv, &flat().instance).as_deref() != Some(&self.instance) {
             self.tower = None;
@@ -110,7 +110,7 @@ fn our_claim_fences_agave_and_agaves_load_fences_us() {
     assert_eq!(value(&kv, &keys.tower()), value(&kv, &flat().tower), "both keys are in step before the first vote");
     cast(&mut other, 1).expect("on top of agave's votes");
 
-    // Given back: nobody has it, whatever the old instance says; then agave loads again.
+    // After the release there is no owner, whatever the instance key holds, until agave loads again.
     other.release(UnixMillis(5)).expect("released");
     assert!(mirrored(&kv, 3).read().unwrap().owner.unwrap().released);
     agave.acquire(&kv);
@@ -118,7 +118,7 @@ fn our_claim_fences_agave_and_agaves_load_fences_us() {
     assert!(is_agave(&mirrored(&kv, 3).read().unwrap().owner.unwrap()));
 }
 
-/// An owner that has not noticed yet gives the identity back: the store must go on saying that agave has it.
+/// An owner releases before it notices agave's takeover. The store must still show agave as the owner.
 #[test]
 fn who_lets_go_too_late_does_not_hide_the_agave_node() {
     let kv = SharedKv::new();
@@ -207,7 +207,7 @@ fn act() -> impl Strategy<Value = Act> {
 }
 
 proptest! {
-    /// Two nodes of ours and two of agave's: every vote that may be sent follows from the one sent before it.
+    /// Among two Tandem and two agave nodes, every vote that may be sent legally follows the previous one.
     #[test]
     fn any_order_of_takeovers_keeps_one_line_of_votes(acts in prop::collection::vec(act(), 1..60)) {
         let kv = SharedKv::new();

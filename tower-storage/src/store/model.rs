@@ -1,6 +1,5 @@
-//! The promise store, model-checked: every order in which two or three nodes can act over a store that loses requests and answers and
-//! delivers late, up to a bound. The code that runs is the product's, from `PromiseStore` down to the transaction; `process.rs` says how
-//! code that blocks is taken apart into steps.
+//! Model-checks the real vote store code. Up to a bound, it tries every order in which two or three nodes can act while
+//! requests and replies are lost or delayed. `process.rs` explains how blocking code is split into steps.
 
 mod agave;
 mod bound;
@@ -16,7 +15,7 @@ use {
     world::{Plant, Protocol},
 };
 
-/// Nothing is wrong in any order of events, and what should be possible is.
+/// Asserts that no order of events within `bound` breaks a property, and that the expected states are reachable.
 fn holds(bound: Bound) {
     println!("{bound:?}");
     explore(Protocol::new(bound, Plant::Nothing));
@@ -30,7 +29,7 @@ fn explore(protocol: Protocol) {
     checker.assert_properties();
 }
 
-/// With this mistake in the port, each of these properties has a counterexample.
+/// Asserts that the planted bug yields a counterexample for each of these properties.
 fn breaks(plant: Plant, properties: &[&'static str]) {
     let nodes = vec![wishes(1, 2, 2, 0), wishes(1, 1, 1, 0)];
     breaks_within(Bound { nodes, agaves: 0, faults: 1, crashes: 0 }, plant, properties);
@@ -49,7 +48,7 @@ fn wishes(claims: u8, votes: u8, slots: u8, releases: u8) -> Wishes {
     Wishes { identity: 0, claims, votes, slots, releases, seals: 0, claims_ahead: false, hands_over: false }
 }
 
-/// The same under another identity of the vote account.
+/// Returns the same action budget under another identity of the vote account.
 fn under(identity: usize, wishes: Wishes) -> Wishes {
     Wishes { identity, ..wishes }
 }
@@ -60,7 +59,7 @@ fn two_nodes() {
     holds(Bound { nodes: vec![wishes(1, 2, 1, 1), wishes(1, 1, 1, 0)], agaves: 0, faults: 2, crashes: 0 });
 }
 
-/// Whatever is lost, late or crashes, a slot is claimed a second time only after its first claim was destroyed unused.
+/// Despite losses, delays and crashes, a slot is claimed again only after its first claim was destroyed unused.
 #[test]
 fn leader_slots_are_claimed_ahead_and_given_back() {
     let ahead = |claims, slots, releases| Wishes { claims_ahead: true, ..wishes(claims, 0, slots, releases) };
@@ -85,7 +84,7 @@ fn three_nodes() {
     });
 }
 
-/// The vote account is given from one identity to the next, and back: whatever is lost or late, nobody contradicts what was promised under another.
+/// The vote account moves between identities and back, and none may contradict the votes of another.
 #[test]
 fn identities_of_one_vote_account() {
     let nodes = vec![wishes(2, 2, 0, 0), under(1, wishes(1, 2, 0, 0))];
@@ -96,7 +95,7 @@ fn identities_of_one_vote_account() {
     holds(Bound { nodes: pair, agaves: 0, faults: 1, crashes: 0 });
 }
 
-/// Both hold the same term and the same watermark, and ask for the same next slot: only a random number tells whose claim went through.
+/// A machine and its clone claim the same slot in the same term, so only the nonce tells whose claim succeeded.
 #[test]
 fn a_machine_and_its_copy_lead_no_slot_both() {
     let nodes = vec![wishes(1, 0, 2, 0), wishes(1, 0, 1, 0)];
@@ -104,7 +103,7 @@ fn a_machine_and_its_copy_lead_no_slot_both() {
     explore(Protocol::new(bound, Plant::Nothing).with_a_copy());
 }
 
-/// An agave 2.3 node is the other half of the pair (`--etcd-mirror-agave-keys`): neither overwrites what the other has recorded.
+/// With `--etcd-mirror-agave-keys`, neither Tandem nor an agave 2.3 node overwrites the other's votes.
 #[test]
 fn beside_an_agave_node() {
     holds(Bound { nodes: vec![wishes(2, 2, 2, 0)], agaves: 1, faults: 1, crashes: 0 });

@@ -1,9 +1,9 @@
-//! How long an operation goes on asking the store.
+//! Limits how long a store operation is retried.
 
 use {super::Limits, std::time::Duration};
 
-/// `Limits::write_timeout` of time in which this process ran. While it is stopped (SIGSTOP, a virtual machine that stands still) it asks
-/// nobody, so the store has not failed to answer: an owner that wakes up after a takeover has to learn of it, not that etcd is lost.
+/// The time left of `Limits::write_timeout`. A pause of the process or its virtual machine does not count, so that an
+/// owner that resumes after a takeover learns that it is fenced, instead of reporting etcd as lost.
 pub(super) struct Patience {
     until: Duration,
     call_deadline: Duration,
@@ -11,8 +11,8 @@ pub(super) struct Patience {
 }
 
 impl Patience {
-    /// Of an operation that begins now, by the clock of `Pace`. `gave_up_at`: when the one before it did. One that has waited behind that has had its time, and
-    /// gets one call: else an owner would outstay the write timeout by as much again for each read that is ahead of its vote.
+    /// Starts an operation's budget. If the previous one has just timed out, at `gave_up_at`, this one has waited
+    /// behind it and gets only one call. Otherwise each read queued before a vote would add a whole write timeout.
     pub fn from(now: Duration, limits: Limits, gave_up_at: Option<Duration>) -> Self {
         let Limits { call_deadline, write_timeout } = limits;
         let has_waited = gave_up_at.is_some_and(|at| now < at + call_deadline);
@@ -20,22 +20,22 @@ impl Patience {
         Self { until: now + span, call_deadline, was_stopped: false }
     }
 
-    /// What one transaction gets that is sent now.
+    /// Returns the time limit for a transaction that is sent now.
     pub fn deadline(&self, now: Duration) -> Duration {
         self.call_deadline.min(self.until.saturating_sub(now))
     }
 
-    /// Something that should have taken `at_most` has ended.
+    /// Extends the budget if a step took so much longer than `at_most` that the process must have been paused.
     pub fn ran(&mut self, began: Duration, at_most: Duration, now: Duration) {
         let beyond = now.saturating_sub(began + at_most);
-        // Once: a disk that is slow to fail looks the same, and is to be given up.
+        // It is extended only once, because a disk that fails slowly looks the same and must time out.
         if beyond > self.call_deadline && !self.was_stopped {
             self.was_stopped = true;
             self.until += beyond;
         }
     }
 
-    /// Whether there is time left to ask after it.
+    /// Returns whether time is left for another attempt after `pause`.
     pub fn outlasts(&self, pause: Duration, now: Duration) -> bool {
         now + pause < self.until
     }

@@ -1,6 +1,6 @@
-//! The values that allow a Tower vote or a block to be signed. Nothing outside this file can create a [`PromisedTowerVote`] or a
-//! [`LeaderSlotClaim`]: their fields are private, they are neither `Clone` nor `Default`, and each is built in exactly
-//! one place, after the store has confirmed the write under our term.
+//! Defines the proofs that allow a Tower vote or a block to be signed. Only this file can create a
+//! [`PromisedTowerVote`] or a [`LeaderSlotClaim`]: their fields are private, they are neither `Clone` nor `Default`,
+//! and each is built in exactly one place, after the store has confirmed the write under our term.
 
 use {
     super::{PromiseStore, Tenure},
@@ -14,7 +14,7 @@ use {
     tandem_types::{Pubkey, Slot, Term},
 };
 
-/// Where a promise stands among all others of its store: by term, then by revision.
+/// The position of a recorded vote or leader slot claim in its store, ordered by term and then by revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PromisedAt {
     pub store_id: u64,
@@ -31,14 +31,17 @@ pub struct PromisedTowerVote {
 }
 
 impl PromisedTowerVote {
+    /// Returns the vote that was recorded.
     pub fn decision(&self) -> &TowerVoteDecision {
         &self.decision
     }
 
+    /// Returns the term in which the vote was recorded.
     pub fn term(&self) -> Term {
         self.at.term
     }
 
+    /// Returns the position of the vote's record in the store.
     pub fn at(&self) -> PromisedAt {
         self.at
     }
@@ -54,25 +57,29 @@ pub struct LeaderSlotClaim {
 }
 
 impl LeaderSlotClaim {
+    /// Returns the identity that leads the slot.
     pub fn identity(&self) -> &Pubkey {
         &self.identity
     }
 
+    /// Returns the claimed leader slot.
     pub fn slot(&self) -> Slot {
         self.slot
     }
 
+    /// Returns the term in which the slot was claimed.
     pub fn term(&self) -> Term {
         self.at.term
     }
 
+    /// Returns the position of the claim's record in the store.
     pub fn at(&self) -> PromisedAt {
         self.at
     }
 }
 
 impl PromiseStore {
-    /// Checks a vote with code of our own, writes it under our term, and only then promises it.
+    /// Checks a Tower vote independently of the voter, writes it under our term, and returns the proof for signing.
     pub fn record(
         &mut self,
         decision: TowerVoteDecision,
@@ -100,7 +107,7 @@ impl PromiseStore {
         tenure.held.tower_revision = revision;
         tenure.tower = Some(next);
         self.newest_vote = self.newest_vote.max(Some(decision.slot));
-        // There is a tower again: to be without one would be a loss.
+        // The store has a tower again, so from now on a missing one is a new loss.
         self.accepted = None;
         Ok(PromisedTowerVote { decision, at: self.place(term, revision) })
     }

@@ -1,4 +1,4 @@
-//! Random lives of two owners over one store with a bad network: no two contradicting votes, no leader slot twice.
+//! Runs two owners at random over a faulty network. No votes may contradict, and no leader slot is claimed twice.
 
 use {
     super::*,
@@ -12,9 +12,9 @@ use {
 
 #[derive(Clone, Debug)]
 enum Act {
-    /// Read, and claim on the strength of it at once.
+    /// Reads the store and claims at once.
     Claim,
-    /// Read now, claim with it at a later act.
+    /// Reads the store and keeps the result for a later claim.
     Look,
     ClaimOnOldLook,
     Vote {
@@ -39,7 +39,7 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// What was released, judged without the code under test.
+/// A checker of all confirmed votes, slots and terms, which is independent of the code under test.
 #[derive(Default)]
 struct Judge {
     votes: Vec<TowerVoteDecision>,

@@ -1,4 +1,4 @@
-//! Writes whose outcome has to be found out.
+//! Tests how the unknown outcome of a write is resolved.
 
 use {
     super::{
@@ -20,7 +20,7 @@ fn the_write_that_crosses_the_quota_is_found_done_though_nothing_can_be_written_
     kv.plan(&[Network::NoSpace]);
     let promised = record(&mut store, 2).expect("it is in the store, and a look shows it");
     assert_eq!(promised.decision().slot, 2);
-    // The next one is not.
+    // The next vote does not fit into the store.
     let lost = record(&mut store, 3);
     assert!(matches!(lost, Err(RecordError::StoreLost { .. })), "{lost:?}");
     assert_eq!(open(&kv, 2).read().unwrap().tower.unwrap().last_slot(), Some(2));
@@ -47,7 +47,7 @@ fn what_a_clone_of_this_process_wrote_is_not_ours() {
     let refused = store.claim(crate::testing::request(&seen));
     assert!(matches!(refused, Err(ClaimError::Refused(_))), "{refused:?}");
 
-    // Two owners of one term, as a clone in the middle of it makes them: a leader slot goes to one of them.
+    // A clone made during a term shares that term, but only one of the two gets a leader slot.
     let kv = SharedKv::new();
     let mut store = owner(&kv, 1, &[1]);
     let mut clone = open(&kv, 1);
@@ -68,7 +68,7 @@ fn what_a_clone_of_this_process_wrote_is_not_ours() {
     assert!(matches!(refused, Err(RecordError::Quarantined { .. })), "{refused:?}");
 }
 
-/// A clock that a stopped process finds changed when it goes on.
+/// A shared clock that the test advances to simulate a paused process.
 #[derive(Clone, Default)]
 struct Clock(Arc<Mutex<FakePace>>);
 
@@ -86,7 +86,7 @@ impl Pace for Clock {
     }
 }
 
-/// The answers of the next calls are lost, each after this time.
+/// A store that loses the replies to the next calls, each after the time given in `spans`.
 struct Stopped {
     kv: SharedKv,
     clock: Clock,
@@ -105,7 +105,7 @@ impl Kv for Stopped {
     }
 }
 
-/// An owner under term 1 whose next calls take that long, and the store without that.
+/// Returns an owner of term 1 whose next calls take these times, and an undelayed handle to its store.
 fn owner_whose_calls_take(seconds: &[u64]) -> (PromiseStore, SharedKv) {
     let (kv, clock, spans) = (SharedKv::new(), Clock::default(), Arc::new(Mutex::new(Vec::new())));
     let stopped = Stopped { kv: kv.clone(), clock: clock.clone(), spans: spans.clone() };
@@ -123,7 +123,7 @@ fn an_owner_that_was_stopped_in_a_write_learns_who_took_over() {
     let fenced = record(&mut store, 1);
     assert!(matches!(fenced, Err(RecordError::Fenced { .. })), "{fenced:?}");
 
-    // Nobody took over: it goes on.
+    // Without a takeover, the owner continues after the pause.
     let (mut store, _) = owner_whose_calls_take(&[60]);
     assert!(record(&mut store, 1).is_ok());
 }
@@ -135,7 +135,7 @@ fn a_store_that_is_slow_to_fail_is_given_up_all_the_same() {
     assert!(matches!(lost, Err(RecordError::StoreLost { .. })), "{lost:?}");
 }
 
-/// Each break of its watch makes it read.
+/// Reads queue up during an outage, because each interruption of the watch causes one.
 #[test]
 fn reads_ahead_of_a_vote_do_not_make_an_owner_outstay_the_write_timeout() {
     let kv = SharedKv::new();

@@ -1,4 +1,4 @@
-//! What a refusal shows of the store in passing. It counts like a look: a person who later says that nothing is missing is held to it (I6).
+//! Adds the records in a refused write's reply to the last-seen state, so that a later recovery checks them too (I6).
 
 use {
     super::{PromiseStore, patience::Patience},
@@ -53,7 +53,7 @@ impl PromiseStore {
         answer
     }
 
-    /// Nothing, if this is no refusal. What cannot be read is passed over: the next look says so.
+    /// Extracts the last vote, watermark and term from a refusal. Unreadable records are left for the next full read.
     fn shown_by(&self, answer: &Result<TxnReply, KvError>) -> Shown {
         let Some(refusal) = answer.as_ref().ok().filter(|reply| !reply.succeeded) else { return Shown::default() };
         let value = |key: String| Some(&refusal.reads.iter().flatten().find(|entry| entry.key == key)?.value);
@@ -74,7 +74,7 @@ impl PromiseStore {
         }
     }
 
-    /// Remembers it, unless the store is not believed.
+    /// Adds a refusal's contents to the last-seen state, unless the fault is a quarantine.
     pub(super) fn refused(&mut self, fault: Fault, shown: Shown) -> Fault {
         if let Fault::Fenced { .. } = &fault {
             self.newest_vote = self.newest_vote.max(shown.last_vote);

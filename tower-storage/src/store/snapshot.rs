@@ -1,4 +1,4 @@
-//! What one look at the store has shown.
+//! Defines the decoded result of one read of the vote store.
 
 use {
     crate::tower::StoredTower,
@@ -11,57 +11,57 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// What a vote account has promised. A cluster has one consensus after the other.
+/// A vote account's recorded votes, under the consensus protocol that it used last.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Record<'a> {
-    /// Tower BFT: the last votes, each with its lockout.
+    /// The Tower BFT votes with their lockouts.
     Tower(&'a StoredTower),
-    /// Alpenglow: votes of slots that are still open.
+    /// The head of the Alpenglow vote history.
     Votes(&'a HistoryHead),
 }
 
-/// Everything in the store, decoded and checked.
+/// All of an identity's records in the vote store, decoded and checked.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoreSnapshot {
-    /// Who has to let go before a claim: the identity's owner, or that of the identity that speaks for the vote account instead.
+    /// The owner that a claim replaces: that of this identity, or that of the vote account's previous identity.
     pub owner: Option<OwnerRecord>,
-    /// What a claim compares: the revision of the identity's own owner record.
+    /// The revision of this identity's own owner record, which a claim compares.
     pub owner_revision: Revision,
     /// The vote account's last tower, under whatever identity.
     pub tower: Option<StoredTower>,
-    /// Who signed it: another identity, where it was taken over and not voted on yet, or where the account is that one's now.
+    /// The tower's signer. It is another identity if the tower was just inherited, or if the account has moved.
     pub signed_by: Option<Pubkey>,
-    /// The other identity that speaks for the vote account.
+    /// The identity that last claimed the vote account, if that is not this one.
     pub speaker: Option<Pubkey>,
     pub window: Option<WindowRecord>,
-    /// Where the vote account's votes stand, if it ever voted under Alpenglow.
+    /// The head of the vote account's Alpenglow vote history, if it has one.
     pub votes: Option<HistoryHead>,
-    /// As [`StoreFacts::has_earlier_chain`].
+    /// Whether the account used this store before the last cluster restart, so that an empty history is expected.
     pub has_earlier_chain: bool,
     pub intent: Option<IntentRecord>,
-    /// When the owner last beat.
+    /// The revision of the owner's last heartbeat.
     pub beat: Revision,
     pub revision: Revision,
     pub store_id: u64,
-    /// That there is no tower is known, and was said to be right.
+    /// Whether an operator has accepted the loss of the tower with `failover recover`.
     pub accepted: bool,
     /// The votes were exported with `--seal`, so every claim is refused.
     pub is_sealed: bool,
 }
 
 impl StoreSnapshot {
-    /// What binds the vote account now. A tower that it voted by before Alpenglow stays in the store, and binds nobody any more.
+    /// Returns the votes that bind the account now. A tower from before Alpenglow stays stored, but no longer binds.
     pub fn record(&self) -> Option<Record<'_>> {
         let votes = self.votes.as_ref().map(Record::Votes);
         votes.or_else(|| self.tower.as_ref().map(Record::Tower))
     }
 
-    /// The newest slot that was ever voted in.
+    /// Returns the highest slot that was ever voted in.
     pub fn last_vote(&self) -> Option<Slot> {
         last_vote(self.tower.as_ref(), self.votes.as_ref())
     }
 
-    /// What the role machine wants to know of it.
+    /// Summarizes the store's state for the role machine.
     pub fn facts(&self) -> StoreFacts {
         StoreFacts {
             owner: self.owner.clone(),
@@ -80,7 +80,7 @@ impl StoreSnapshot {
     }
 }
 
-/// The highest slot that was ever voted in, by either consensus: a cluster has one after the other.
+/// Returns the highest slot that was ever voted in, under Tower BFT or Alpenglow.
 pub(super) fn last_vote(tower: Option<&StoredTower>, votes: Option<&HistoryHead>) -> Option<Slot> {
     tower.and_then(StoredTower::last_slot).max(votes.and_then(|votes| votes.newest))
 }

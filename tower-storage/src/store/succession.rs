@@ -1,4 +1,4 @@
-//! The vote account's last promises, under whatever identity they were made: found, waited for, and taken over by a claim.
+//! Finds the vote account's latest tower and owner under any identity, so that a claim can take over from them.
 
 use {
     super::{ClaimRequest, PromiseStore, StoreError, StoreView, claim_error, seal::Purpose},
@@ -12,23 +12,23 @@ use {
     tandem_types::{InstanceId, Pubkey, Term},
 };
 
-/// One look at the store, as far as a claim takes over from it.
+/// One read of the store, with the owner and the tower that a claim would take over.
 #[derive(Clone)]
 pub(super) struct Seen {
     view: StoreView,
-    /// As [`super::StoreSnapshot::owner`].
+    /// The owner that a claim replaces.
     pub owner: Option<OwnerRecord>,
-    /// It is the owner of the other identity.
+    /// Whether `owner` belongs to the vote account's previous identity.
     asks_speaker: bool,
-    /// What binds the vote account.
+    /// The vote account's latest tower, under any identity.
     pub tower: Option<StoredTower>,
     pub signed_by: Option<Pubkey>,
-    /// It lies under the other identity's key.
+    /// Whether `tower` is stored under the previous identity's key.
     is_inherited: bool,
 }
 
 impl Seen {
-    /// The other identity that speaks for the vote account.
+    /// Returns the identity that last claimed the vote account, if that is not ours.
     pub fn speaker(&self) -> Option<Pubkey> {
         self.view.before.as_ref().map(|before| before.identity)
     }
@@ -38,12 +38,12 @@ impl Seen {
         self.view.account.as_ref().is_some_and(|account| account.value.shape == SEALED_ACCOUNT_SHAPE)
     }
 
-    /// Whom the identity's own owner record names.
+    /// Returns the process that this identity's own owner record names.
     pub fn previous(&self) -> Option<InstanceId> {
         self.view.owner.as_ref().map(|owner| owner.value.instance)
     }
 
-    /// The same owners as in `earlier`, and another tower: whoever speaks for the account went on meanwhile.
+    /// Returns whether only a tower has changed since `earlier`, because the account's previous identity has voted.
     pub fn is_only_a_vote_later(&self, earlier: &Self) -> bool {
         let owners = |seen: &Self| {
             let before = seen.view.before.as_ref();
@@ -59,7 +59,7 @@ impl Seen {
         self.view.before.is_some() && owners(self) == owners(earlier) && towers(self) != towers(earlier)
     }
 
-    /// What a claim does about the vote account. `Err`: why it must not be made.
+    /// Returns the claim's changes to the vote account. Fails if they would overwrite another account's tower.
     pub fn succession(&self, keys: &Keys, identity: Pubkey) -> Result<Option<Succession>, String> {
         let Some((account, _)) = keys.account() else { return Ok(None) };
         let view = &self.view;
@@ -83,7 +83,7 @@ fn owner_revision(before: &Before) -> Revision {
 }
 
 impl PromiseStore {
-    /// Everything, with the records of the identity that the vote account's record names.
+    /// Reads all records, including those of the identity that last claimed the vote account.
     pub(super) fn look_at_all(&mut self) -> Result<StoreView, StoreError> {
         loop {
             let view = self.drive(ReadAll::new(&self.keys)).map_err(|ended| self.store_error(ended))?;
@@ -100,7 +100,8 @@ impl PromiseStore {
         }
     }
 
-    /// Whether the view has the records of the identity that the vote account's record names, and of our chain; if not, the next one will.
+    /// Returns whether `view` covers our chain and the account's last identity, and sets the keys so the next read
+    /// does.
     pub(super) fn follow(&mut self, view: &StoreView) -> bool {
         let is_of_chain = self.is_of_chain(view);
         let named = view.account.as_ref().map(|account| account.value.identity).filter(|named| *named != self.identity);
@@ -109,13 +110,13 @@ impl PromiseStore {
         is_of_chain && named == looked_at
     }
 
-    /// The look that the claimant goes by. Nothing: somebody has claimed since, and it does not know.
+    /// Returns the read that a claim is based on, or `None` if another identity has claimed since the request's term.
     pub(super) fn seen_by(&mut self, request: &ClaimRequest) -> Result<Option<Seen>, ClaimError> {
         if self.seen.is_none() {
             self.read().map_err(claim_error)?;
         }
         let term = |seen: &Seen| seen.owner.as_ref().map_or(Term(0), |owner| owner.term);
-        // Of our own identity's owner the transaction decides.
+        // The transaction itself detects a new owner of our own identity.
         Ok(self.seen.clone().filter(|seen| seen.speaker().is_none() || term(seen) == request.term_seen))
     }
 
@@ -170,7 +171,7 @@ impl PromiseStore {
         }
     }
 
-    /// Reads a view for a claim: whose turn it is, and what binds.
+    /// Finds the owner to replace and the binding tower in `view`.
     pub(super) fn seen_in(&self, view: &StoreView) -> Result<Seen, String> {
         let account = view.account.as_ref().map(|account| &account.value);
         let signers = |identity: Pubkey| {
@@ -192,7 +193,7 @@ impl PromiseStore {
     }
 }
 
-/// Who has to let go. Our own identity's owner first; then whoever speaks for the vote account under another identity.
+/// Returns the owner that must release, and whether it is another identity's. Our own identity's owner comes first.
 fn asked(view: &StoreView) -> (Option<OwnerRecord>, bool) {
     let own = view.owner.as_ref().map(|owner| &owner.value);
     let speaker = view.before.as_ref().and_then(|before| Some((before.identity, before.speaker()?)));
@@ -202,7 +203,7 @@ fn asked(view: &StoreView) -> (Option<OwnerRecord>, bool) {
     }
 }
 
-/// Of the tower under an identity's key, and the one under agave's key for it, the one that was voted last, and who signed it.
+/// Returns the newer of the towers under our key and agave's, with its signer.
 fn newest(
     tower: Option<&Versioned<Vec<u8>>>,
     agave: Option<&Versioned<Vec<u8>>>,
@@ -211,11 +212,11 @@ fn newest(
     let tower = tower.map(|tower| decode(tower, signers)).transpose()?;
     let Some(agave) = agave else { return Ok(tower) };
     let agave = decode(agave, signers).map_err(|error| format!("agave's key {}/tower: {error}", signers.0))?;
-    // Whoever voted last, voted on top of the other's tower: the claim of either brings the other's up.
+    // The newer tower builds on the other, because each takeover starts from the latest one.
     Ok(Some(tower.filter(|(tower, _)| tower.last_slot() >= agave.0.last_slot()).unwrap_or(agave)))
 }
 
-/// By the identity itself, or by the one that its claim took the tower over from.
+/// Decodes a tower signed by the identity or by the one that it inherited from, and returns the signer too.
 fn decode(
     tower: &Versioned<Vec<u8>>,
     (identity, inherited): (Pubkey, Option<Pubkey>),

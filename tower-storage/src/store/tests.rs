@@ -1,4 +1,4 @@
-//! One store and its life, then what goes wrong with it.
+//! Tests the vote store in normal use and under faults.
 
 use {
     super::*,
@@ -22,7 +22,7 @@ pub(super) fn claim(store: &mut PromiseStore) -> Claim {
     store.claim(request(&snapshot)).unwrap()
 }
 
-/// Claims and records votes for these slots.
+/// Claims the identity and records votes for these slots.
 pub(super) fn owner(kv: &SharedKv, node: u8, slots: &[Slot]) -> PromiseStore {
     let mut store = open(kv, node);
     claim(&mut store);
@@ -102,7 +102,7 @@ fn a_refresh_is_the_same_vote_again() {
     };
     let promised = store.record(refresh.clone(), &TestSigner::new()).unwrap();
     assert_eq!(promised.decision().kind, TowerVoteKind::Refresh);
-    // Not even a byte may differ; the write is still made, for the fence's sake.
+    // An identical refresh is still written, because the write checks the fence.
     assert!(store.record(refresh.clone(), &TestSigner::new()).is_ok());
     let other = TowerVoteDecision { hash: Hash::new_from_array([1; 32]), ..refresh };
     assert!(matches!(store.record(other, &TestSigner::new()), Err(RecordError::Violation(Violation::RefreshBlock(2)))));
@@ -204,7 +204,6 @@ fn a_paused_owner_is_fenced_even_before_the_new_one_has_voted() {
 
 #[test]
 fn a_paused_owner_cannot_claim_a_leader_slot_either() {
-    // Hole 1 of the old design: votes were fenced, blocks were not.
     let kv = SharedKv::new();
     let mut old = owner(&kv, 1, &[1]);
     let mut new = owner(&kv, 2, &[]);
@@ -249,7 +248,7 @@ fn require_tower_refuses_before_anything_is_claimed() {
     assert!(store.claim(ClaimRequest { require_tower: true, ..request(&snapshot) }).is_ok());
 }
 
-// I6.
+// A store that has gone back is quarantined (I6).
 
 #[test]
 fn a_restored_store_is_not_believed() {
@@ -277,7 +276,7 @@ fn another_store_at_the_same_address_is_not_believed() {
 
 #[test]
 fn a_tower_or_watermark_that_went_back_under_a_newer_revision_is_not_believed() {
-    // Restored, then written on until its revision is newer than all we saw: a standby that watched notices.
+    // A standby notices a restore even after the revision has passed all that it has seen.
     for key in ["tower", "window"] {
         let kv = SharedKv::new();
         let mut active = owner(&kv, 1, &[1]);
@@ -336,7 +335,7 @@ fn a_claim_that_finds_a_bad_tower_gives_the_identity_back() {
     assert_eq!(store.term(), None);
 }
 
-// The rest of the life of a store.
+// Other operations.
 
 #[test]
 fn two_clusters_never_mix() {
@@ -434,7 +433,7 @@ fn on_disk_and_back_and_out_to_agave() {
     assert_eq!((claimed.term, claimed.facts().last_vote, claimed.facts().watermark), (Term(2), Some(5), Some(8)));
     assert!(matches!(record(&mut store, 5), Err(RecordError::Violation(_))));
 
-    // Into another, empty store: a migration.
+    // The tower migrates into another, empty store.
     let kv = SharedKv::new();
     let mut other = open(&kv, 3);
     claim(&mut other);
@@ -535,7 +534,7 @@ fn a_tower_that_was_dropped_stops_its_owner_and_the_next_one_finds_none() {
     let mut next = open(&kv, 3);
     assert_eq!(claim(&mut next).tower, None);
 
-    // An owner that votes between the look and the write is not overruled.
+    // An owner that votes between the read and the write keeps its tower.
     let mut active = owner(&kv, 4, &[5]);
     let pulse = open(&kv, 2).pulse().unwrap();
     let _ = record(&mut active, 6).unwrap();

@@ -1,4 +1,4 @@
-//! Votes of one vote account, by one owner after the other: whatever is lost or late, no two of them contradict each other.
+//! Tests that the Alpenglow votes of successive owners never contradict each other, despite lost or late messages.
 
 use {
     super::{tests::claim, votes::PromisedVotes, *},
@@ -16,13 +16,13 @@ pub(super) const A: BlockId = BlockId(Hash::new_from_array([1; 32]));
 const B: BlockId = BlockId(Hash::new_from_array([2; 32]));
 
 pub(super) fn decision(votes: &[Vote], root: Slot) -> VoteDecision {
-    // Each is built on block A of the slot before.
+    // Each block's parent is block A of the previous slot.
     let cast = |vote: &Vote| Cast { vote: *vote, parent: Some((vote.slot().saturating_sub(1), A)) };
     let votes = votes.iter().map(cast).collect();
     VoteDecision { identity: TestSigner::new().identity(), vote_account: vote_account(), votes, root }
 }
 
-/// An owner whose account never voted before.
+/// Returns an owner with an empty vote history.
 pub(super) fn beginner(kv: &SharedKv, node: u8, closed: Slot) -> PromiseStore {
     let mut store = open(kv, node);
     claim(&mut store);
@@ -76,7 +76,7 @@ fn what_other_software_has_said_binds_and_comes_whole_or_not_at_all() {
     claim(&mut owner);
     assert_eq!(owner.open_history(90), Ok(Recorded { closed: 7, newest: Some(9), votes: said.to_vec() }));
     refused(&mut owner, &[Notarize { slot: 9, block: A }]);
-    // It comes back with what it has said since.
+    // The identity comes back with the votes that it has cast since.
     let _ = owner.record_votes(decision(&[Skip { slot: 10 }], 0)).unwrap();
     claim(&mut tool);
     assert_eq!(tool.import_votes(9, &[Skip { slot: 9 }, Skip { slot: 10 }, Skip { slot: 11 }]), Ok(()));
@@ -177,7 +177,7 @@ fn what_is_rooted_is_closed_and_soon_forgotten() {
     }
     assert_eq!(windows(), 24);
     for _ in 0..3 {
-        // In the middle of its window: the next block is built on 97.
+        // The root is in the middle of a window, which stays because the next block builds on 97.
         let _ = store.record_votes(decision(&[], 97)).unwrap();
     }
     assert_eq!(windows(), 1);
@@ -205,7 +205,7 @@ fn lost_replies_are_resolved() {
     }
 }
 
-/// A copy of an older write that arrives after a newer one would take back what was said since.
+/// A delayed copy of an older write must not erase the votes that were recorded since.
 #[test]
 fn a_late_copy_takes_nothing_back() {
     let kv = SharedKv::new();
@@ -220,7 +220,7 @@ fn a_late_copy_takes_nothing_back() {
 #[derive(Clone, Debug)]
 enum Act {
     Claim,
-    /// Kind, slot from 8 on, one of two blocks.
+    /// Records votes, each given by its kind, a slot from 8 on, and one of two blocks.
     Say(Vec<(u8, Slot, bool)>),
     Repeat,
     Release,
@@ -238,7 +238,7 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// All that was released, judged without the code under test: stake that is counted twice or on both sides.
+/// Checks independently of the code under test that no confirmed votes count stake twice or on both sides.
 fn judge(released: &[Vote]) -> Result<(), String> {
     for one in released {
         let of_slot = released.iter().filter(|other| other.slot() == one.slot());
@@ -278,7 +278,7 @@ proptest! {
                     if let Ok(snapshot) = node.read()
                         && node.claim(request(&snapshot)).is_ok()
                     {
-                        // That it fails is another way to lose a term.
+                        // A failure here is just another way to lose the term.
                         let _ = node.open_history(0);
                     }
                 }

@@ -1,4 +1,4 @@
-//! Votes of Alpenglow: read after a claim, checked, recorded under the term, and only then promised.
+//! Reads the Alpenglow vote history after a claim, and checks and records new votes before they may be signed.
 
 use {
     super::{PromiseStore, PromisedAt, Tenure, hints::IdleOwner},
@@ -21,7 +21,7 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Term},
 };
 
-/// Proof that votes contradict nothing that was ever said, are durable, and were recorded while the term was ours.
+/// Proof that votes contradict no earlier vote, are durable, and were recorded while the term was ours.
 #[derive(PartialEq, Eq, Debug)]
 #[must_use = "a recorded vote that is not sent is a vote lost"]
 pub struct PromisedVotes {
@@ -31,43 +31,43 @@ pub struct PromisedVotes {
 }
 
 impl PromisedVotes {
-    /// Under whose identity they go out.
+    /// Returns the identity that sends the votes.
     pub fn identity(&self) -> &Pubkey {
         &self.identity
     }
 
-    /// In the order of the decision.
+    /// Returns the votes in the order in which the voter decided them.
     pub fn votes(&self) -> &[Vote] {
         &self.votes
     }
 
-    /// The term they were recorded under.
+    /// Returns the term in which the votes were recorded.
     pub fn term(&self) -> Term {
         self.at.term
     }
 
-    /// Where they stand among all promises of the store.
+    /// Returns the position of the votes' record in the store.
     pub fn at(&self) -> PromisedAt {
         self.at
     }
 }
 
-/// What an owner finds.
+/// The part of the stored vote history that binds a new owner.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Recorded {
     /// No vote may be cast up to this slot.
     pub closed: Slot,
     /// The highest slot that was ever voted in.
     pub newest: Option<Slot>,
-    /// Of that slot, and of those after it, which may be sent again: whoever recorded them may not have come to it.
+    /// The votes from slot `closed` on. They may be sent again, as the previous owner may not have sent them.
     pub votes: Vec<Vote>,
 }
 
-/// The record while we own it.
+/// The owner's in-memory copy of the vote history.
 #[derive(Clone, Debug)]
 pub(super) struct Votes {
     book: Book,
-    /// Of the head, which the next write compares.
+    /// The revision of the history's head, which the next write compares.
     revision: Revision,
 }
 
@@ -93,7 +93,7 @@ impl HistoryUpdate {
 }
 
 impl Tenure {
-    /// By either consensus.
+    /// Returns the highest slot voted in, under Tower BFT or Alpenglow.
     pub(super) fn last_vote(&self) -> Option<Slot> {
         let tower = self.tower.as_ref().and_then(StoredTower::last_slot);
         tower.max(self.votes.as_ref().and_then(|votes| votes.book.newest))
@@ -101,13 +101,13 @@ impl Tenure {
 }
 
 impl PromiseStore {
-    /// Whose votes are recorded, if that is known.
+    /// Returns the vote account whose votes are recorded, if it is known.
     pub fn vote_account(&self) -> Option<&Pubkey> {
         self.keys.account().map(|(account, _)| account)
     }
 
-    /// After a claim, before the first vote. `floor`: where there is no record, nobody knows what was said, and no vote will ever be cast for slots
-    /// up to this one.
+    /// Loads the vote history after a claim. If there is none, earlier votes are unknown, so it starts one that forbids
+    /// all votes up to `floor`.
     pub fn open_history(&mut self, floor: Slot) -> Result<Recorded, RecordError> {
         let held = self.tenure()?.held;
         let votes = match self.read_history(&held)? {
@@ -118,7 +118,7 @@ impl PromiseStore {
             }
         };
         let Book { closed, newest, .. } = votes.book;
-        // Nor is a block made for them: where a record was lost, so was the watermark.
+        // Those slots get no block either, because the watermark is lost together with a history.
         self.tenure_mut()?.leader_slots.close_through(Some(closed).filter(|closed| *closed > 0).max(newest));
         let recorded = Recorded { closed, newest, votes: votes.book.open().collect() };
         self.tenure_mut()?.votes = Some(votes);
@@ -132,7 +132,7 @@ impl PromiseStore {
             None => self.write(ReadHistory::new(&self.keys, &held.fence))?,
         };
         let HistoryView { head, windows } = view;
-        // What a person gave up here while another owner was at work: its record may know nothing of what was lost. The first write keeps it.
+        // A recovery beside an active owner closed slots on this machine only. The first write stores them.
         Ok(head.map(|Versioned { value: HistoryHead { closed, newest, .. }, mod_revision }| {
             let (closed, newest) = (closed.max(self.accepted.unwrap_or(0)), newest.max(self.accepted));
             Votes { book: Book { closed, newest, windows }, revision: mod_revision }
@@ -201,7 +201,7 @@ impl PromiseStore {
         self.tenure().map(|_| PromisedVotes { identity: self.identity, votes, at })
     }
 
-    /// All that is on record and open, whoever owns the identity. `None`: nobody ever voted by votes here.
+    /// Reads the open vote history without owning the identity. Returns `None` if the store has none.
     pub fn inspect_history(&mut self) -> Result<Option<Recorded>, StoreError> {
         self.inspect_history_at(&self.keys.clone())
     }
@@ -214,8 +214,8 @@ impl PromiseStore {
         }))
     }
 
-    /// What the identity has said through other software, with everything up to `root` behind it: on record from now on, beside what is there. In one
-    /// write: a record that has begun without these votes would let them be contradicted.
+    /// Adds votes that other software has cast, and closes the slots up to `root`. It uses a single write, because a
+    /// history that lacked some of these votes would allow contradicting them.
     pub fn import_votes(&mut self, root: Slot, said: &[Vote]) -> Result<(), RecordError> {
         let held = self.tenure()?.held;
         let found = self.read_history(&held)?;
@@ -237,19 +237,19 @@ impl PromiseStore {
         self.write_history(&held, HistoryUpdate::new(revision, book), None).map(drop)
     }
 
-    /// Whatever was said of slots up to this one, and may be missing here, is never contradicted. Nothing to do where there is no record: the next owner
-    /// begins one. `false`: somebody wrote meanwhile.
+    /// Forbids new votes up to `slot`, so that no lost vote is contradicted. A missing history is left for the next
+    /// owner to start. Returns false if another process has written meanwhile.
     pub(super) fn close_votes(&mut self, owners: &[IdleOwner], slot: Slot) -> Result<bool, StoreError> {
         let Some(found) = self.answered(ReadHistoryHead::new(&self.keys))? else { return Ok(true) };
         self.close_from(owners, (slot, Some(slot)), found.value, found.mod_revision)
     }
 
-    /// The same, and where there is no record it begins one.
+    /// Forbids new votes up to `slot` like `close_votes`, but starts a history if there is none.
     pub(super) fn begin_votes(&mut self, owners: &[IdleOwner], slot: Slot) -> Result<bool, StoreError> {
         let none = HistoryHead { shape: VOTES_SHAPE, term: Term(0), nonce: self.pace.nonce(), closed: 0, newest: None };
         let found = self.answered(ReadHistoryHead::new(&self.keys))?;
         let (before, revision) = found.map_or((none, 0), |found| (found.value, found.mod_revision));
-        // Who led then has made blocks before it voted for them.
+        // The lost owner may have produced the blocks of its leader window before it voted for them.
         let led = (slot > 0).then_some((slot + 1) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1));
         self.close_from(owners, (slot, led), before, revision)
     }
@@ -288,5 +288,5 @@ impl PromiseStore {
     }
 }
 
-/// Windows: etcd takes 128 operations in one transaction, unless it is told otherwise.
+/// The most leader windows in one import. By default, etcd allows 128 operations in a transaction.
 const IMPORTED_MAX: usize = 100;

@@ -1,8 +1,8 @@
-//! May this vote be cast after everything that was said before? Written without a look at `tandem_votor`, from the rules alone (Alpenglow white
-//! paper, section 2; agave-bls-sigverify 4.4.0 vote_pool.rs has the table by which peers judge), so that one mistake does not pass both.
+//! Checks an Alpenglow vote against the vote history, independently of `tandem_votor` so that one mistake cannot pass
+//! both. The rules are in the Alpenglow white paper, section 2, and agave-bls-sigverify 4.4.0 vote_pool.rs.
 //!
-//! What is safe is a property of a set, without order: no two votes of a slot contradict each other. On top come the conditions that can be seen
-//! without certificates. Those that need certificates (is the parent ready, is a fallback safe) are the voter's alone.
+//! Safety means that no two votes of a slot contradict each other, in any order. Preconditions are checked too, except
+//! those that need certificates: only the voter knows whether a parent is ready or a fallback is safe.
 
 use {
     super::{Book, Cast},
@@ -11,7 +11,7 @@ use {
     thiserror::Error,
 };
 
-/// Why a vote is not recorded. Any of these is a bug, here or in the voter: nothing is signed.
+/// The reason why an Alpenglow vote is not recorded or signed. Each one means a bug in this check or in the voter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum Contradicts {
     #[error("slot {slot} is closed: no vote is cast up to slot {closed}")]
@@ -28,11 +28,11 @@ pub enum Contradicts {
     Parent(Slot),
 }
 
-/// `false`: it was cast before.
+/// Checks that a vote is legal. Returns false if it is already recorded.
 pub(super) fn admissible(book: &Book, cast: &Cast) -> Result<bool, Contradicts> {
     let (new, slot) = (cast.vote, cast.vote.slot());
     let said = book.said(slot);
-    // A cluster that stands still in a slot that a person has closed may be waiting for what we have said there.
+    // A recorded vote may be repeated, because the cluster may be stalled in a slot that an operator has closed.
     if slot <= book.closed && !said.contains(&new) {
         return Err(Contradicts::Closed { slot, closed: book.closed });
     }
@@ -50,7 +50,7 @@ pub(super) fn admissible(book: &Book, cast: &Cast) -> Result<bool, Contradicts> 
             let fallbacks = said.iter().filter(|vote| matches!(vote, NotarizeFallback { .. })).count();
             if fallbacks < FALLBACKS_MAX { Ok(true) } else { Err(Contradicts::Fallbacks(slot)) }
         }
-        // The first block of a window is built on one that certificates name; slot 1 has nothing but the genesis below it.
+        // Certificates determine the parent of a window's first block, and slot 1 builds on the genesis.
         Notarize { .. } if slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) || slot == 1 => Ok(true),
         Notarize { .. } => {
             let parent = cast.parent.map(|(slot, block)| (slot, Notarize { slot, block }));
@@ -60,7 +60,7 @@ pub(super) fn admissible(book: &Book, cast: &Cast) -> Result<bool, Contradicts> 
     }
 }
 
-/// Whether it is new to what was said of its slot. Refused, if it contradicts that.
+/// Returns whether `new` is not yet among its slot's votes. Fails if it contradicts one of them.
 pub(super) fn stands_with(said: &[Vote], new: Vote) -> Result<bool, Contradicts> {
     if said.contains(&new) {
         return Ok(false);
@@ -69,7 +69,7 @@ pub(super) fn stands_with(said: &[Vote], new: Vote) -> Result<bool, Contradicts>
     before.map_or(Ok(true), |before| Err(Contradicts::Said { before: *before, new }))
 }
 
-/// Of the same slot, and not equal. What breaks otherwise, by pair: docs/failover.md, section 1.
+/// Returns whether two different votes of one slot conflict. docs/failover.md gives the reason for each pair.
 fn contradict(one: Vote, other: Vote) -> bool {
     let either_way = |one, other| match (one, other) {
         (Notarize { .. }, Notarize { .. } | Skip { .. }) => true,
@@ -81,5 +81,6 @@ fn contradict(one: Vote, other: Vote) -> bool {
     either_way(one, other) || either_way(other, one)
 }
 
-/// The proof of safety counts on it (SIMD-0326); a fifth certified block of a slot ends an agave node.
+/// The most NotarizeFallback votes in a slot. The safety proof needs this limit (SIMD-0326), and an agave node exits on
+/// a slot's fifth certified block.
 const FALLBACKS_MAX: usize = 3;

@@ -1,4 +1,4 @@
-//! Three modelled members of etcd behind the real gRPC server code: what each does with a transaction, and what truly became of it.
+//! Simulates three etcd members behind the real gRPC server code, and records each transaction's true outcome.
 
 use {
     super::{leases::Leases, wires::Link},
@@ -22,30 +22,30 @@ use {
     tonic::{Request, Response, Status, codegen::BoxStream},
 };
 
-/// What is wrong with a member.
+/// The fault that a simulated etcd member has, if any.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum State {
     Well,
     Slow,
-    /// Its process is gone: connections break, new ones are refused.
+    /// The member's process has exited. Connections break, and new ones are refused.
     Dead,
-    /// Packets to and from it are dropped.
+    /// Packets to and from the member are dropped.
     Unreachable,
-    /// Its process is stopped: the kernel takes connections and bytes, and nobody reads them before it goes on.
+    /// The member's process is paused. The kernel accepts connections and bytes, which wait until it resumes.
     Stopped,
     /// Requests arrive, answers do not.
     Mute,
-    /// It knows that it has no leader.
+    /// The member answers that it has no leader.
     Leaderless,
-    /// It has lost the others and does not know yet: what it is given waits, and is committed if they come back in time.
+    /// The member is cut off from the others without knowing it. Requests commit if it reconnects in time.
     Isolated,
     Overloaded,
-    /// Commits, and then says that it timed out.
+    /// The member commits, and then reports a timeout.
     TimesOut,
-    /// Dies before it has committed, or after.
+    /// The member crashes before it commits a transaction.
     DiesBefore,
     DiesAfter,
-    /// Commits, and then says that it has no leader. No etcd does: the judge must see it.
+    /// The member commits, and then reports that it has no leader. No real etcd does, and the test must catch it.
     Lies,
 }
 
@@ -66,10 +66,10 @@ impl State {
     ];
 }
 
-/// What truly happened to the transactions that write a value, by that value.
+/// The simulated cluster's real state, with the revisions at which each value was written.
 pub struct Truth {
     store: Memory,
-    /// The newest entry of the members' log.
+    /// The index of the newest entry in the Raft log.
     index: u64,
     restores: u32,
     pub written: BTreeMap<Vec<u8>, Vec<Revision>>,
@@ -77,7 +77,7 @@ pub struct Truth {
     pub leases: Leases,
 }
 
-/// `--initial-cluster-token` of a restore: the cluster's id is made of it.
+/// The `--initial-cluster-token` of a restore, from which etcd derives the cluster id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Token {
     Another,
@@ -87,13 +87,14 @@ pub enum Token {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Space {
     Enough,
-    /// The next write crosses the quota: it is applied, and answered as if there were no space.
+    /// The next write crosses the quota. It is applied, and still gets the error for lack of space.
     LastWrite,
     Exceeded,
 }
 
 pub type Cluster = Arc<Mutex<Truth>>;
 
+/// Creates an empty simulated cluster.
 pub fn cluster() -> Cluster {
     let (store, leases) = (Memory::new(STORE_ID), Leases::default());
     Arc::new(Mutex::new(Truth {
@@ -106,18 +107,20 @@ pub fn cluster() -> Cluster {
     }))
 }
 
+/// Locks the cluster's state.
 pub fn truth(cluster: &Cluster) -> MutexGuard<'_, Truth> {
     cluster.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Truth {
-    /// From a backup of just now, as a new cluster: its members agree on a log that begins anew.
+    /// Restores the cluster from a backup of its current data, which starts a new Raft log.
     pub fn restore(&mut self, token: Token) {
         self.store.store_id += u64::from(token == Token::Another);
         (self.index, self.restores) = (FIRST_ENTRIES, self.restores + 1);
         self.written.clear();
     }
 
+    /// Returns the answer to a status request.
     pub fn status(&self) -> PbStatusResponse {
         PbStatusResponse {
             header: Some(header(self.store.store_id, self.store.revision.cast_signed())),
@@ -181,7 +184,7 @@ impl Member {
         }
         time::sleep(COMMIT + self.link.quorum_delay()).await;
         if truth(&self.cluster).restores != asked {
-            // The process that was asked is gone, and what it had not decided with it.
+            // A restore has ended the process that got the request, so the request is lost.
             return future::pending().await;
         }
         let reply = truth(&self.cluster).commit(&txn, &leases);
@@ -207,13 +210,13 @@ impl PbKvService for Member {
         let (txn, leases) = (from_wire(&request), leases_of(&request));
         let (done, answer) = oneshot::channel();
         let member = self.clone();
-        // On its own: what was proposed goes on when the client hangs up.
+        // A proposed transaction continues when the client disconnects, so it gets its own task.
         tokio::spawn(async move { done.send(Member::txn(member, txn, leases).await) });
         let reply = answer.await.map_err(|_gone| Status::internal("the member has ended"))??;
         Ok(Response::new(to_wire(&reply)))
     }
 
-    /// Only ever asked with `serializable`: whether it is there and has a leader.
+    /// Answers the client's probe, which only tests whether the member is up and has a leader.
     async fn range(&self, _: Request<PbRangeRequest>) -> Result<Response<PbRangeResponse>, Status> {
         match self.link.state() {
             State::Leaderless => return Err(Status::unavailable("etcdserver: no leader")),
@@ -241,6 +244,7 @@ impl PbKvService for Member {
     }
 }
 
+/// Returns the error for a request that the client never sends.
 pub fn not_used() -> Status {
     Status::unimplemented("the client is not known to ask this")
 }
@@ -249,7 +253,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Those that the keys it writes are bound to.
+/// Returns the leases that the transaction's puts are bound to.
 fn leases_of(txn: &PbTxnRequest) -> Vec<i64> {
     let lease = |op: &PbTxnRequestOp| match &op.request {
         Some(PbTxnOpRequest::RequestPut(put)) => Some(put.lease).filter(|id| *id != 0),
@@ -283,7 +287,7 @@ fn to_wire(reply: &TxnReply) -> PbTxnResponse {
         mod_revision: signed(kv.mod_revision),
         ..PbKeyValue::default()
     };
-    // A write is answered like a read that found nothing: the client looks at neither.
+    // A write is answered like an empty read, because the client treats both alike.
     let responses = reply.reads.iter().map(|read| {
         let range = PbRangeResponse { kvs: read.iter().map(key_value).collect(), ..PbRangeResponse::default() };
         PbResponseOp { response: Some(PbTxnOpResponse::ResponseRange(range)) }
@@ -297,9 +301,9 @@ fn header(cluster_id: u64, revision: i64) -> PbResponseHeader {
 }
 
 pub const STORE_ID: u64 = 0xe7cd;
-/// What members agree on before anybody writes: who they are.
+/// The number of Raft entries that set up the membership before the first write.
 const FIRST_ENTRIES: u64 = 5;
 const COMMIT: Duration = Duration::from_millis(2);
 const SLOW: Duration = Duration::from_millis(170);
-/// etcd's own: 5 s and two election timeouts.
+/// etcd's request timeout, which is 5 s plus two election timeouts.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);

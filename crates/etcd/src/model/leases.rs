@@ -1,4 +1,4 @@
-//! Leases of the modelled members: granted, renewed, and gone when nobody renews them.
+//! Simulates the granting, renewal and expiry of etcd leases.
 
 use {
     super::cluster::{Member, State, not_used, truth},
@@ -15,11 +15,12 @@ use {
     },
 };
 
-/// When each lease ends.
+/// The expiry time of each lease, by id.
 #[derive(Default)]
 pub struct Leases(BTreeMap<i64, Instant>);
 
 impl Leases {
+    /// Returns whether the lease exists and has not expired.
     pub fn lives(&self, id: i64) -> bool {
         self.0.get(&id).is_some_and(|end| Instant::now() < *end)
     }
@@ -30,7 +31,7 @@ impl Leases {
         id
     }
 
-    /// How many seconds it has now; none: it is gone.
+    /// Renews a lease. Returns its time to live in seconds, or 0 if it has expired.
     fn renew(&mut self, id: i64) -> i64 {
         if !self.lives(id) {
             return 0;
@@ -92,7 +93,7 @@ impl PbLeaseService for Member {
 }
 
 impl Member {
-    /// Grants and renewals go through the cluster's log, as writes do.
+    /// Waits until the member has a quorum, which lease requests need as writes do.
     async fn ready(&self) -> Result<(), Status> {
         match self.link.state() {
             State::Leaderless => Err(Status::unavailable("etcdserver: no leader")),

@@ -1,4 +1,4 @@
-//! What the modelled members say of themselves.
+//! Simulates etcd's maintenance service, which answers status requests.
 
 use {
     super::cluster::{Member, not_used, truth},
@@ -15,7 +15,7 @@ use {
 impl PbMaintenanceService for Member {
     type SnapshotStream = BoxStream<PbSnapshotResponse>;
 
-    /// With a leader or without.
+    /// Returns the member's status, even if it has no leader.
     async fn status(&self, _: Request<PbStatusRequest>) -> Result<Response<PbStatusResponse>, Status> {
         Ok(Response::new(truth(&self.cluster).status()))
     }

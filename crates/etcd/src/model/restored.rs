@@ -1,4 +1,4 @@
-//! etcd is restored from a backup while an owner is at work, which knows nothing of it.
+//! Tests a restore of etcd from a backup while an owner keeps writing, unaware of it.
 
 use super::{
     CALLS, KEY, SEEDS, World,
@@ -12,11 +12,11 @@ use {
     tokio::time::{self, Instant},
 };
 
-/// How many of the writes that were meant for the store of before happened in the one that was restored.
+/// Returns how many writes meant for the original store were applied in the restored one.
 async fn slipped_through(seed: u64, meant_for: Option<u64>, token: Token) -> usize {
     let mut rng = SmallRng::seed_from_u64(seed);
     let world = World::new().await;
-    // Of a store that nobody has written to, nobody can tell.
+    // A restore can only be detected after a first write.
     let first = world.write(CALLS, 0, Duration::from_secs(5)).await.said.expect("all are well");
     let (cluster, links) = (world.cluster.clone(), world.links.clone());
     let restored_after = Duration::from_micros(rng.random_range(0..1_000_000));
@@ -48,7 +48,7 @@ async fn slipped_through(seed: u64, meant_for: Option<u64>, token: Token) -> usi
         time::sleep(Duration::from_millis(rng.random_range(0..20))).await;
     }
     restore.await.expect("it was restored");
-    // Whatever is still on its way arrives.
+    // Let all delayed requests arrive.
     world.links.iter().for_each(|link| link.set(State::Well));
     time::sleep(Duration::from_secs(60)).await;
     truth(&world.cluster).written.len()
@@ -65,7 +65,7 @@ fn what_is_meant_for_one_store_happens_in_no_other() {
     }
 }
 
-/// A proxy, say. It is known by its id alone.
+/// An endpoint without status requests, such as a proxy, is identified by its cluster id alone.
 #[test]
 fn who_does_not_tell_where_its_log_is_gets_writes_all_the_same() {
     let put = Txn { then: vec![Op::Put { key: KEY.into(), value: b"1".into() }], ..Txn::default() };

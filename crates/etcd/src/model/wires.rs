@@ -1,4 +1,4 @@
-//! Byte streams to the modelled members, in memory. Bytes that are held up come late and not never, as TCP has it.
+//! Provides in-memory byte streams to the simulated members. As in TCP, blocked bytes are delayed and not lost.
 
 use {
     super::cluster::State,
@@ -22,10 +22,10 @@ use {
     },
 };
 
-/// The way to one member, and the state it is in.
+/// The network path to one simulated member, and that member's state.
 pub struct Link {
     state: watch::Sender<State>,
-    /// Counts how often all connections broke.
+    /// The number of times that all connections were broken.
     breaks: watch::Sender<u64>,
     /// The one-way delay to the member, and the time that the member needs to reach a quorum.
     distance: watch::Sender<(Duration, Duration)>,
@@ -34,7 +34,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// The receiver gets the server's end of each connection.
+    /// Creates a link, and a receiver that gets the server's end of each connection.
     pub fn new() -> (Arc<Self>, mpsc::UnboundedReceiver<io::Result<DuplexStream>>) {
         let (accepted, incoming) = mpsc::unbounded_channel();
         let (state, breaks) = (watch::Sender::new(State::Well), watch::Sender::new(0));
@@ -42,6 +42,7 @@ impl Link {
         (Arc::new(Self { state, breaks, distance, transactions, accepted }), incoming)
     }
 
+    /// Sets the one-way delay to the member, and the time that it needs to reach a quorum.
     pub fn set_distance(&self, one_way: Duration, quorum: Duration) {
         self.distance.send_replace((one_way, quorum));
     }
@@ -50,10 +51,12 @@ impl Link {
         self.distance.borrow().0
     }
 
+    /// Returns the time that the member needs to reach a quorum.
     pub fn quorum_delay(&self) -> Duration {
         self.distance.borrow().1
     }
 
+    /// Counts a transaction that the member has received.
     pub fn count_transaction(&self) {
         self.transactions.fetch_add(1, Relaxed);
     }
@@ -63,10 +66,12 @@ impl Link {
         self.transactions.load(Relaxed)
     }
 
+    /// Returns the member's current fault state.
     pub fn state(&self) -> State {
         *self.state.borrow()
     }
 
+    /// Sets the member's state. `Dead` also breaks its connections.
     pub fn set(&self, state: State) {
         self.state.send_replace(state);
         if state == State::Dead {
@@ -74,10 +79,12 @@ impl Link {
         }
     }
 
+    /// Closes all open connections to the member.
     pub fn break_connections(&self) {
         self.breaks.send_modify(|breaks| *breaks += 1);
     }
 
+    /// Waits until the member's state satisfies the predicate.
     pub async fn until(&self, is_so: impl Fn(State) -> bool) {
         let mut state = self.state.subscribe();
         let _the_link_lives = state.wait_for(|state| is_so(*state)).await;
@@ -126,7 +133,7 @@ impl Link {
     }
 }
 
-/// The members by port, from 1 on.
+/// The simulated network, in which port `n` reaches the member at index `n - 1`.
 pub struct Wires(pub Vec<Arc<Link>>);
 
 impl Network for Wires {

@@ -10,7 +10,7 @@ use {
     std::fs,
 };
 
-/// Made by `openssl x509 -req` without extensions; good for a hundred years.
+/// An X.509 version 1 certificate from `openssl x509 -req` without extensions, valid for a hundred years.
 const VERSION_1: &str = "-----BEGIN CERTIFICATE-----
 MIIBHTCBxAIUPCimsC3Xe+iVAcS59vwzJBvkMFQwCgYIKoZIzj0EAwIwDTELMAkG
 A1UEAwwCY2EwIBcNMjYxMjI0MDIzMjE1WhgPMjEyNjExMzAwMjMyMTVaMBQxEjAQ
@@ -21,7 +21,7 @@ srRQ1NjisE9dEpfKcEICIQD7p6gV4WtlSRw/swCDTq4B51X0lBm4oq7h+J05Sf4X
 +g==
 -----END CERTIFICATE-----
 ";
-/// Signs nothing else.
+/// The private key of `VERSION_1`, which is used nowhere else.
 const VERSION_1_KEY: &str = "-----BEGIN PRIVATE KEY-----
 MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg+MFvOb9Ssxo5HeYq
 goo805WgUMvWXEug2ot4YyZvGuShRANCAATODUpJLUR/Xd9S+DXol5BPeKRTzWTJ
@@ -33,7 +33,7 @@ fn leaf() -> Leaf {
     Leaf { common_name: "validator".into(), names: vec![], server: false, valid: Validity::days(9) }
 }
 
-/// The authority's certificate, one that it has made an authority, and a client's that this one has signed.
+/// Returns a root certificate, an intermediate one, and a client certificate that the intermediate has signed.
 fn chain() -> (String, String, crate::authority::Issued) {
     let named = |name: &str| {
         let mut params = CertificateParams::default();
@@ -101,7 +101,7 @@ fn what_cannot_be_used_is_named_with_the_line_that_mends_it() {
     }
 }
 
-/// As while an authority is being replaced, and as in a system's bundle.
+/// Such mixed files occur while an authority is being replaced, and in a system's CA bundle.
 #[test]
 fn one_bad_authority_does_not_stand_in_the_way_of_a_good_one() {
     let (good, _) = Authority::create("new", 9).unwrap();

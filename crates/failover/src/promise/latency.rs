@@ -32,5 +32,5 @@ impl StoreLatency {
     }
 }
 
-/// With two writes in each slot, this covers four leader windows.
+/// The number of write durations kept. With two writes in each slot, they cover four leader windows.
 const SAMPLES: usize = 32;

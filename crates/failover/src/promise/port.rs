@@ -1,4 +1,4 @@
-//! The interface through which the promise shell reaches the node or the simulator.
+//! The interface through which the voting driver reaches the node or the simulator.
 
 use {
     crate::{store_worker::StoreRequest, voter::VoterInput},
@@ -21,7 +21,7 @@ pub enum MissedVote<'a> {
     NotSigned,
 }
 
-/// Performs the promise shell's effects. No method waits for the store. An error ends the node.
+/// Performs the voting driver's effects. No method waits for the store. An error ends the node.
 pub trait PromisePort {
     /// Reads the monotonic clock.
     fn now(&mut self) -> Tick;
@@ -35,9 +35,9 @@ pub trait PromisePort {
     fn send_tower_vote(&mut self, vote: SignedTowerVote) -> Result<(), Failure>;
     /// Writes Alpenglow votes to the release log, then sends them to all voters.
     fn send_votes(&mut self, votes: &SignedVotes) -> Result<(), Failure>;
-    /// Sends an event to the role shell.
+    /// Sends an event to the role driver.
     fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
-    /// Gives the role shell the store's answer to a successful claim of the identity.
+    /// Gives the role driver the store's answer to a successful claim of the identity.
     fn claimed(&mut self, claim: Claim) -> Result<(), Failure>;
     /// Sends an input to the voter. Each vote request with an id is answered exactly once.
     fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure>;

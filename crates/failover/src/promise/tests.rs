@@ -1,4 +1,4 @@
-//! The promise shell with a real store worker, which the test runs one request at a time.
+//! The voting driver with a real store worker, which the test runs one request at a time.
 
 mod rig;
 

@@ -10,7 +10,7 @@ use {
     tandem_types::{Slot, Tick},
 };
 
-/// What all vote requests of one successful write have in common.
+/// The data that all vote requests of one successful write share.
 pub(super) struct CompletedWrite {
     pub hashed: HashedVotes,
     /// The highest slot in the vote history after the write.
@@ -110,7 +110,7 @@ impl<P: PromisePort> PromiseShell<P> {
 
     /// Answers a vote request that the store has refused. [`Self::report`] has been called for `error`.
     pub(super) fn refuse_for(&mut self, id: Option<VoteRequestId>, error: &RecordError) -> Result<(), Failure> {
-        // Without a permit the role shell already knows that the term has ended.
+        // Without a permit the role driver already knows that the term has ended.
         if self.permit.is_some() {
             self.port.tell_role(RoleEvent::VoteUnreleased { reason: error.to_string() })?;
         }
@@ -124,7 +124,7 @@ impl<P: PromisePort> PromiseShell<P> {
         self.port.tell_voter(VoterInput::Answered { id, recorded: false })
     }
 
-    /// Tells the role shell whether a recorded vote has gone out. `unsigned` is the reason if it has not.
+    /// Tells the role driver whether a recorded vote has gone out. `unsigned` is the reason if it has not.
     fn tell_outcome(&mut self, unsigned: Option<String>, is_new: bool) -> Result<(), Failure> {
         let Some(reason) = unsigned else { return self.port.tell_role(RoleEvent::VoteReleased) };
         if is_new {

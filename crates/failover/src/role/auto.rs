@@ -19,22 +19,22 @@ use {
     tandem_types::{Slot, Tick, UnixMillis},
 };
 
-/// What it takes. Nothing with a store that no other machine shares, or without an identity to be owner of.
+/// The settings for heartbeats and automatic failover. They exist only with a shared store and a known identity.
 pub struct AutoSetup {
-    /// Name of this machine in the store.
+    /// This machine's name in the store.
     pub host: String,
     pub version: String,
-    /// `--failover auto`.
+    /// The settings of `--failover auto`, or `None` if it is off.
     pub config: Option<AutoConfig>,
 }
 
-/// What a standby thinks of promoting itself.
+/// A standby's assessment of whether it would take over automatically.
 pub struct Outlook {
-    /// "would promote …" or "would not promote: …".
+    /// The decision as text: "would promote …" or "would not promote: …".
     pub explained: String,
-    /// Of the hour's budget.
+    /// The number of automatic promotions left in the hourly budget.
     pub promotions_left: usize,
-    /// For how long the owner has been silent, as of the last look at the store.
+    /// The time for which the owner had written nothing at the last read of the store.
     pub owner_silent_for: Option<Duration>,
 }
 
@@ -49,14 +49,14 @@ pub struct Fitness {
     pub asks_for_handover: bool,
     /// Describes the tip flags, which both machines should share.
     pub tip_flags: String,
-    /// These two are published as they are in `PresenceRecord`.
+    /// The round trip to the BAM node that this machine would use.
     pub bam_round_trip_us: Option<u64>,
     pub has_multicast_route: Option<bool>,
     /// Names the kind of each entry of `problems`.
     pub problem_kinds: Vec<String>,
     /// Says why this standby would refuse to take over, as "what; remedy".
     pub objection: Option<String>,
-    /// Identify the binary and the process.
+    /// The commit that the binary was built from.
     pub commit: Option<String>,
     pub started_at: UnixMillis,
     pub health: Option<SharedHealth>,
@@ -77,7 +77,7 @@ pub(super) struct Auto {
     others_latency: Duration,
     /// The larger of this machine's latency and the others'.
     latency: Duration,
-    /// The newest beat that the watch has seen, and when.
+    /// The newest heartbeat that the watch has delivered, with its time of arrival.
     beat: Option<(Tick, OwnerSign)>,
     /// The number of this owner's last heartbeat, and when the next one is due.
     heart: Option<(u64, Tick)>,
@@ -85,9 +85,9 @@ pub(super) struct Auto {
     presence_as: Option<RoleState>,
 }
 
-/// How often a machine says that it is there; its lease outlives two of these.
+/// The interval between a machine's presence records. Their lease outlasts two intervals.
 const PRESENCE_EVERY: Duration = Duration::from_secs(1);
-/// With a slow store the interval grows up to this, so that calls do not queue up and distort the measured latency.
+/// The longest presence interval. It grows with a slow store, so that calls do not queue up and distort the latency.
 const PRESENCE_EVERY_MAX: Duration = Duration::from_millis(2_500);
 /// How long the content of a heartbeat is believed, with a store that has no latency.
 const BEAT_FRESH: Duration = Duration::from_secs(2);
@@ -128,7 +128,7 @@ impl Auto {
 }
 
 impl RoleShell {
-    /// What an owner said of itself just now.
+    /// Returns the content of the owner's last heartbeat, if that is recent.
     pub fn owner_sign(&self, now: Tick) -> Option<OwnerSign> {
         let fresh_for = BEAT_FRESH + 2 * self.auto.latency;
         self.auto.beat.filter(|(at, _)| now.since(*at) < fresh_for).map(|(_, sign)| sign)
@@ -155,7 +155,7 @@ impl RoleShell {
             && self.decide(now, self.hold(wall).is_some()).0 == Decision::Wait(Wait::BudgetSpent)
     }
 
-    /// From the store's watch, or from an errand.
+    /// Handles an observation from the store's watch or from a background request.
     pub fn hint(&mut self, now: Tick, input: FailoverInput, port: &mut impl RolePort) -> Result<(), Failure> {
         match input {
             FailoverInput::Sign(revision) => self.auto.tell(|monitor| monitor.note_write(now, revision)),
@@ -176,7 +176,7 @@ impl RoleShell {
                 pulse.iter().for_each(|pulse| self.auto.note_pulse(asked, pulse));
                 self.auto.tell(|monitor| monitor.note_probe(asked, now, pulse.as_deref()));
             }
-            // A beat of an earlier term of ours proves nothing about this one.
+            // A refused heartbeat of an earlier term proves nothing about the current one.
             FailoverInput::BeatFenced { term, by, successor } if self.machine.term() == Some(term) => {
                 if successor.is_some() {
                     self.event(now, Event::OwnerChanged(successor), port)?;
@@ -284,7 +284,7 @@ impl RoleShell {
         }
     }
 
-    /// Nobody brings the identity's key with an automatic failover.
+    /// Returns an objection if the identity's key is missing, because no operator supplies it in an automatic failover.
     fn lacks_key(&self) -> Option<String> {
         let identity = self.machine.identity()?;
         let said =
@@ -292,7 +292,7 @@ impl RoleShell {
         (!self.vault.knows_identity(&identity)).then(said)
     }
 
-    /// Nothing without `--failover auto`.
+    /// Returns whether and why this node would promote itself, or `None` without `--failover auto`.
     pub fn outlook(&self, now: Tick, port: &impl RolePort) -> Option<Outlook> {
         let monitor = self.auto.monitor.as_ref()?;
         let is_held = self.hold(port.wall_clock()).is_some();
@@ -351,7 +351,7 @@ impl RoleShell {
         self.machine.role() == RoleState::Active && self.pulse().is_some_and(|(_, it)| it.machines.iter().any(is_ahead))
     }
 
-    /// Replay is at the cluster's tip, and the cluster goes on (or cannot without us).
+    /// Returns whether replay is near the cluster's tip, and the root either advances or needs our votes.
     pub fn is_caught_up(&self) -> bool {
         let status = &self.chain;
         status.slots_behind <= self.machine.caught_up_slots_max() && (status.root_advancing || status.root_needs_us)

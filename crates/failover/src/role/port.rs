@@ -1,4 +1,4 @@
-//! What the role shell wants of its surroundings.
+//! Defines the role driver's I/O.
 
 use {
     super::AutoSetup,
@@ -14,43 +14,43 @@ use {
     tandem_vote::Adopted,
 };
 
-/// What the role shell needs of the node, or of the world, around it. An error ends the node.
+/// The role driver's interface to the node or the simulator. An error ends the node.
 pub trait RolePort {
     fn wall_clock(&self) -> UnixMillis;
-    /// The block that the next one is built on.
+    /// Returns the slot of the block that the next one builds on.
     fn tip(&self) -> Slot;
-    /// What the chain says of this node's vote account. `with`: a key that is about to be given to this node.
+    /// Returns whether this node could vote for its vote account, counting `with` as one of its keys.
     fn candidate(&self, with: Option<&Keypair>) -> Candidate;
-    /// A stored tower as the voter takes it.
+    /// Converts a stored tower into the voter's type.
     fn adopted(&self, stored: &StoredTower) -> Adopted;
-    /// The vote account's own tower, for the voter and for the store. `Err`: why it cannot be used.
+    /// Returns the on-chain tower in the voter's and the store's types, or why it cannot be used.
     fn chain_tower(&self) -> Result<(Adopted, Tower), String>;
 
-    /// Makes ready for another identity: its watch, its hints. Nothing with a store that no other machine shares.
+    /// Sets up the store watch and background requests for `identity`. Returns `None` if the store is not shared.
     fn meet(&mut self, identity: Pubkey) -> Result<Option<AutoSetup>, Failure>;
-    /// To the promise shell; answered by an event.
+    /// Sends a vote store command to the voting driver, which answers with an event.
     fn store(&mut self, command: StoreCommand) -> Result<(), Failure>;
-    /// False: the errands before are not done yet, and this one was dropped.
+    /// Starts a background request. Returns false if it was dropped because earlier ones are still pending.
     fn errand(&mut self, errand: Errand) -> bool;
 
     /// Sends an input to the voter.
     fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure>;
     /// Starts block production. The previous owner makes the blocks up to the slot `after`.
     fn allow_lead(&mut self, identity: Pubkey, permit: Permit, after: Option<Slot>) -> Result<(), Failure>;
-    /// Answered by `Event::LeaderSlotDone`.
+    /// Stops block production. `Event::LeaderSlotDone` reports when it has stopped.
     fn halt_lead(&mut self, abandon: bool) -> Result<(), Failure>;
 
-    /// The vault has another key for the node now: everybody is to see it.
+    /// Tells the other stages that the node's gossip identity has changed to `node`.
     fn speaks_as(&mut self, node: Pubkey) -> Result<(), Failure>;
-    /// Gossip shows us as started now.
+    /// Announces this node in gossip as an instance that has just started.
     fn announce(&mut self) -> Result<(), Failure>;
 
-    /// A phase of a takeover has ended.
+    /// Records the end of one phase of a takeover.
     fn phase(&mut self, name: &'static str);
     fn transition(&mut self, transition: Transition);
     fn alarm(&mut self, now: Tick, reason: String);
     fn count(&mut self, what: &'static str);
-    /// Each request is answered once.
+    /// Answers a `set-identity` request. It is called once for each request.
     fn answer(&mut self, request: RequestId, outcome: Result<HandoverReport, Refused>);
     fn end(&mut self, status: ExitStatus, reason: String);
 }

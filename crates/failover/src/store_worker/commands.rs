@@ -1,4 +1,4 @@
-//! Performs the role shell's commands on the promise store.
+//! Performs the role driver's commands on the vote store.
 
 use {
     super::{OpenedStore, StoreResult, StoreWorker},

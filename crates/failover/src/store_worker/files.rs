@@ -1,4 +1,4 @@
-//! The store worker's port to agave's vote history or tower file in the ledger folder.
+//! The store worker's interface to agave's vote history or tower file in the ledger folder.
 
 use {
     crate::orders::Reply,

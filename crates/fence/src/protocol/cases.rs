@@ -1,4 +1,4 @@
-//! What a reply means, case by case. All orders of events are tried where the promise store is: tower-storage/src/store/model.rs.
+//! Tests how replies are interpreted. `tower-storage/src/store/model.rs` checks all orders of events.
 
 use {
     super::*,
@@ -42,7 +42,7 @@ fn tower(slot: u64, id: u8) -> Vec<u8> {
     format!("{slot}/{id}").into_bytes()
 }
 
-/// Node `id` becomes the owner on the strength of `view`.
+/// Makes node `id` the owner with a claim based on `view`.
 fn claim(store: &mut Memory, id: u8, view: &StoreView) -> Held {
     let claim = Claim::new(&keys(), request(id, view));
     match claim.interpret(&store.apply(claim.txn())).unwrap() {
@@ -51,7 +51,7 @@ fn claim(store: &mut Memory, id: u8, view: &StoreView) -> Held {
     }
 }
 
-/// A pause past the takeover: the old owner wakes up and can do nothing.
+/// An owner that was paused during a takeover can write nothing when it resumes.
 #[test]
 fn a_paused_owner_wakes_up_fenced() {
     let mut store = Memory::new(1);
@@ -78,7 +78,7 @@ fn a_paused_owner_wakes_up_fenced() {
     assert_eq!([8, 9, 10].map(|slot| ClaimLeaderSlot::new(&keys(), &held, slot, Nonce(2)).watermark()), [9, 9, 10]);
 }
 
-/// etcd restored from a backup, then written on until the revisions match by chance.
+/// etcd is restored from a backup, and then written to until the revisions match by chance.
 #[test]
 fn revisions_reused_by_a_restored_store_do_not_pass_for_ours() {
     let mut store = Memory::new(1);

@@ -1,4 +1,4 @@
-//! Becoming the owner, and giving the identity back.
+//! Defines the transactions that claim and release an identity.
 
 use {
     super::{
@@ -19,14 +19,14 @@ use {
 /// Audit entries older than this many terms are deleted by the claim, so that a store of many restarts stays small.
 const LOG_TERMS_KEPT: u64 = 64;
 
-/// Everything a claim says about the claimant.
+/// The inputs of a claim of the identity: the owner that was read, and a description of the claimant.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClaimRequest {
     /// The owner's revision and term as they were read; the claim is for the next term.
     pub owner_revision: Revision,
     pub term_seen: Term,
     pub previous_host: Option<String>,
-    /// Whom the owner record names.
+    /// The process that the current owner record names.
     pub previous: Option<InstanceId>,
     pub instance: InstanceId,
     pub host: String,
@@ -38,7 +38,7 @@ pub struct ClaimRequest {
     pub claimed_at: UnixMillis,
     pub lease: Option<u64>,
     pub nonce: Nonce,
-    /// What becomes of the vote account that the keys are for; nothing where they are for none.
+    /// The claim's changes to the vote account's records, or `None` if the keys name no vote account.
     pub succession: Option<Succession>,
     pub options: ClaimOptions,
 }
@@ -61,7 +61,7 @@ pub enum ClaimOutcome {
     Refused(Box<StoreView>),
 }
 
-/// What the claim found: the records as they are from now on, since nobody else can write them any more.
+/// The result of a successful claim: the fence, and the records that only the new owner can now change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claimed {
     pub held: Held,
@@ -73,7 +73,7 @@ pub struct Found {
     pub tower: Option<Versioned<Vec<u8>>>,
     pub window: Option<Versioned<WindowRecord>>,
     pub votes: Option<Versioned<HistoryHead>>,
-    /// The tower in agave's key: what an agave node may have voted meanwhile.
+    /// The tower in agave's key, which has any votes that an agave node has cast meanwhile.
     pub agave_tower: Option<Versioned<Vec<u8>>>,
     /// The whole Alpenglow vote history, which saves the new owner a round trip. It is `None` if the claim's own reply
     /// was lost or the history is damaged; a separate read then gets it, or reports the damage.
@@ -89,13 +89,14 @@ pub struct Claim {
     account: Option<AccountRecord>,
     log: LogRecord,
     shape: Shape,
-    /// Where in the reply its reads begin.
+    /// The index of the first read in the transaction's reply.
     reads_at: usize,
     /// The prefix of the vote history's windows.
     windows: String,
 }
 
 impl Claim {
+    /// Builds the claim of the next term, which succeeds only if the owner record is unchanged since it was read.
     pub fn new(keys: &Keys, request: ClaimRequest) -> Self {
         let seen =
             request.succession.as_ref().map_or(request.term_seen, |taken| taken.term_seen.max(request.term_seen));
@@ -138,7 +139,7 @@ impl Claim {
             Op::Put { key: keys.log(term), value: log.encode() },
             Op::Put { key: keys.claim(instance), value: term.to_string().into_bytes() },
         ];
-        // Whoever died as the owner has left one behind.
+        // An owner that crashed has left its claim key behind.
         let previous = request.previous.filter(|previous| *previous != instance);
         then.extend(previous.map(|previous| Op::Delete { key: keys.claim(previous) }));
         let mut compares = vec![unchanged(keys.owner(), request.owner_revision)];
@@ -172,17 +173,17 @@ impl Claim {
         }
     }
 
-    /// The term this claim is for.
+    /// Returns the term that this claim starts.
     pub fn term(&self) -> Term {
         self.term
     }
 
-    /// The records this claim writes; the release writes them once more, completed.
+    /// Returns the records that this claim writes. The release completes and rewrites them.
     pub fn records(&self) -> (OwnerRecord, LogRecord) {
         (self.owner.clone(), self.log.clone())
     }
 
-    /// The vote account's record as this claim leaves it.
+    /// Returns the vote account's record as this claim writes it.
     pub fn account(&self) -> Option<&AccountRecord> {
         self.account.as_ref()
     }
@@ -231,7 +232,7 @@ impl Operation for Claim {
         }
         let view = view_of(self.shape, reply)?;
         match &view.owner {
-            // An earlier copy of this claim went through: the nonce is of this attempt, and of no clone of this process.
+            // An earlier attempt of this claim succeeded. The nonce rules out a clone of this process.
             Some(owner)
                 if owner.value.instance == self.instance
                     && owner.value.nonce == self.owner.nonce
@@ -249,7 +250,7 @@ impl Operation for Claim {
     }
 }
 
-/// Gives the identity back under its term. The keys must be locked before.
+/// The transaction that releases the identity. The signing keys must be locked before it is sent.
 #[derive(Clone, Debug)]
 pub struct Release {
     txn: Txn,
@@ -258,10 +259,10 @@ pub struct Release {
 }
 
 impl Release {
-    /// `owner` and `log` are the records this process wrote with its claim, the log completed by what happened since.
+    /// Builds the release from the records of this process's claim, with `log` brought up to date.
     pub fn new(keys: &Keys, fence: Fence, owner: &OwnerRecord, log: &LogRecord) -> Self {
-        // The vote account is not compared: who takes that writes our owner record too. An agave node that takes over writes only its
-        // instance; a release after that would say that nobody owns the identity, while agave votes.
+        // The vote account is not compared, because a claim of it rewrites our owner record too. agave's instance key
+        // is, or a late release would show the identity as free while an agave node votes.
         let released = OwnerRecord { released: true, lease: None, ended: log.ended.clone(), ..owner.clone() };
         let compares = claimed(keys, &fence);
         let agave = keys.agave().map(|agave| unchanged(agave.instance.clone(), fence.owner_revision));
@@ -277,7 +278,7 @@ impl Release {
         Self { txn, fence, shape: Shape::of(keys) }
     }
 
-    /// Also gives back the claimed leader slots above `highest_used`, if there are any.
+    /// Makes the release also give back the claimed leader slots above `highest_used`, if there are any.
     pub fn giving_back(mut self, keys: &Keys, held: &Held, highest_used: Slot, nonce: Nonce) -> Self {
         if let Some(watermark) = held.watermark.filter(|watermark| *watermark > highest_used) {
             let window = WindowRecord { term: held.fence.term, watermark, nonce, given_back_above: Some(highest_used) };

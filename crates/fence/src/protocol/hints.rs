@@ -1,4 +1,4 @@
-//! Reading and writing the hints: nothing here decides who may sign.
+//! Defines the transactions on advisory records, none of which decides who may sign.
 
 use {
     super::{Fault, Operation, Quarantine, Versioned, get, raw, record, unchanged},
@@ -11,7 +11,7 @@ use {
     tandem_types::{InstanceId, Term},
 };
 
-/// Everything a standby watches, in one transaction.
+/// The records that a standby polls to judge whether the owner is alive, read in one transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Pulse {
     pub owner: Option<Versioned<OwnerRecord>>,
@@ -23,7 +23,7 @@ pub struct Pulse {
     pub tower_revision: Revision,
     /// The revision of the heartbeat key, also if its value cannot be read.
     pub beat_revision: Revision,
-    /// Revision of the newest change that only an owner makes.
+    /// The revision of the newest write that only an owner can have made.
     pub newest_sign: Revision,
     pub revision: Revision,
     /// Why the owner released the identity. Only [`ReadPulse::probe`] reads it.
@@ -40,6 +40,7 @@ pub struct ReadPulse {
 }
 
 impl ReadPulse {
+    /// Builds the read of the owner, its latest writes, the hold and all presence records.
     pub fn new(keys: &Keys) -> Self {
         let machines = Op::GetPrefix { prefix: keys.machines(), limit: MACHINES_MAX };
         let mut then = [keys.owner(), keys.tower(), keys.window(), keys.alive(), keys.hold()].map(get).to_vec();
@@ -47,8 +48,8 @@ impl ReadPulse {
         Self { txn: Txn { compares: vec![], then, otherwise: vec![] }, probed_term: None }
     }
 
-    /// Also reads the audit entry of `term` and the vote record, and writes this machine's presence record, so that an
-    /// answer proves that the store commits writes.
+    /// Builds a read that also covers the audit entry of `term` and the vote history. It writes this machine's presence
+    /// record too, so that an answer proves that the store commits writes.
     pub fn probe(keys: &Keys, instance: InstanceId, presence: &PresenceRecord, term: Term) -> Self {
         // The account's first chain has no suffix, and only a repeated restart has the shred version in it. The standby
         // does not know which of the three applies, so it reads all of them.
@@ -99,7 +100,7 @@ impl Operation for ReadPulse {
             owner,
             release_cause,
             vote_revision: rest.iter().skip(1).take(3).map(|head| revision_of(head)).max().unwrap_or(0),
-            // A beat of a later version may look different; that it changes is what counts.
+            // A later version's heartbeat may be unreadable, but its revision still counts.
             beat,
             hold,
             machines: machines.iter().filter_map(|entry| PresenceRecord::decode(&entry.value).ok()).collect(),
@@ -111,7 +112,7 @@ impl Operation for ReadPulse {
     }
 }
 
-/// Changes the hold, unless somebody else has meanwhile; with an audit entry.
+/// The transaction that changes `failover hold` and adds an audit entry, unless the hold has changed meanwhile.
 #[derive(Clone, Debug)]
 pub struct SetHold {
     txn: Txn,
@@ -119,7 +120,7 @@ pub struct SetHold {
 }
 
 impl SetHold {
-    /// `before`: the revision of the hold as it was read.
+    /// Builds the write. `before` is the revision at which the hold was read.
     pub fn new(keys: &Keys, before: Revision, hold: &HoldRecord) -> Self {
         let what = match (hold.on, hold.until) {
             (true, Some(until)) => format!("hold on until {} ms: {}", until.0, hold.reason),
@@ -140,7 +141,7 @@ impl SetHold {
 }
 
 impl Operation for SetHold {
-    /// False: somebody else changed it meanwhile.
+    /// Whether the hold was set. It is false if another process changed it first.
     type Output = bool;
 
     fn txn(&self) -> &Txn {
@@ -156,18 +157,19 @@ impl Operation for SetHold {
             return Ok(true);
         }
         let found = reply.reads.first().ok_or(Quarantine::MalformedReply("the hold was asked for"))?;
-        // An earlier copy of this very transaction may have done it.
+        // An earlier attempt of this transaction may have succeeded.
         Ok(record::<HoldRecord>(found).ok().flatten().is_some_and(|found| found.value == self.hold))
     }
 }
 
-/// "I am here", from a machine that owns nothing. Compares nothing: nobody else writes its key.
+/// The write of a machine's presence record. It needs no compare, because no other process writes that key.
 #[derive(Clone, Debug)]
 pub struct Announce {
     txn: Txn,
 }
 
 impl Announce {
+    /// Builds the leased write of the presence record of process `instance`.
     pub fn new(keys: &Keys, instance: InstanceId, presence: &PresenceRecord) -> Self {
         let put = Op::PutLeased { key: keys.machine(instance), value: presence.encode() };
         Self { txn: Txn { compares: vec![], then: vec![put], otherwise: vec![] } }
@@ -190,13 +192,14 @@ impl Operation for Announce {
     }
 }
 
-/// The audit entries that are no changes of owner, oldest first.
+/// The read of the audit entries that are not changes of owner, oldest first.
 #[derive(Clone, Debug)]
 pub struct ReadNotes {
     txn: Txn,
 }
 
 impl ReadNotes {
+    /// Builds the read of the identity's audit notes.
     pub fn new(keys: &Keys) -> Self {
         let then = vec![Op::GetPrefix { prefix: keys.notes(), limit: 2 * NOTES_KEPT as u32 }];
         Self { txn: Txn { compares: vec![], then, otherwise: vec![] } }
@@ -220,15 +223,15 @@ impl Operation for ReadNotes {
     }
 }
 
-/// Forgets the tower of a store that lost promises, so that the next owner takes the chain's. Compares the owner and the
-/// tower that were looked at: whoever wrote meanwhile is not overruled, and an owner that is still there finds its
-/// tower gone at its next record, and stops.
+/// The transaction that deletes the tower of a store that has lost votes, so that the next owner adopts the on-chain
+/// tower. An owner that is still running finds its tower gone at its next vote, and stops.
 #[derive(Clone, Debug)]
 pub struct DropTower {
     txn: Txn,
 }
 
 impl DropTower {
+    /// Builds the deletion, which succeeds only if the owner record and the tower are still at these revisions.
     pub fn new(keys: &Keys, owner: Revision, tower: Revision, note: &NoteRecord) -> Self {
         let compares = vec![unchanged(keys.owner(), owner), unchanged(keys.tower(), tower)];
         let then = vec![
@@ -241,7 +244,7 @@ impl DropTower {
 }
 
 impl Operation for DropTower {
-    /// False: the owner or the tower changed since they were looked at.
+    /// Whether the tower is gone. It is false if the owner or the tower changed since they were read.
     type Output = bool;
 
     fn txn(&self) -> &Txn {
@@ -258,14 +261,14 @@ impl Operation for DropTower {
     }
 }
 
-/// Deletes what a rehearsal wrote. `keys` must be a rehearsal's.
+/// The transaction that deletes the records of `failover rehearse`.
 #[derive(Clone, Debug)]
 pub struct Forget {
     txn: Txn,
 }
 
 impl Forget {
-    /// `instance`: who has rehearsed.
+    /// Builds the deletion of what process `instance` wrote. Panics unless `keys` belong to a rehearsal.
     pub fn new(keys: &Keys, instance: InstanceId, last_term: Term) -> Self {
         assert!(keys.is_rehearsal(), "only a rehearsal may be forgotten");
         let mut names =
@@ -292,8 +295,8 @@ impl Operation for Forget {
     }
 }
 
-/// A pair has two machines, and restarts leave some until their leases end.
+/// The most presence records to read. A pair has two, and each restart leaves one behind until its lease ends.
 const MACHINES_MAX: u32 = 32;
 const NOTES_KEPT: u64 = 64;
-/// etcd takes 128 operations in one transaction; claims delete older entries themselves.
+/// The most audit entries to delete at once. etcd allows 128 operations, and claims delete the older entries.
 const TERMS_FORGOTTEN_MAX: u64 = 64;

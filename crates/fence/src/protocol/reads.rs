@@ -1,26 +1,26 @@
-//! What a reply has read, one key after the other.
+//! Decodes the reads in a transaction's reply.
 
 use {
     super::{Fault, Quarantine, Versioned},
     crate::{agave_keys::AgaveView, kv::KeyValue, records::Record},
 };
 
-/// In the order in which they were asked for.
+/// A cursor over a reply's reads, in the order in which they were requested.
 pub(super) struct Reads<'a>(pub(super) std::slice::Iter<'a, Vec<KeyValue>>);
 
 impl<'a> Reads<'a> {
-    /// What the next key holds: one value, or none.
+    /// Returns the next key's value, or an empty slice if the key does not exist.
     pub fn next(&mut self) -> Result<&'a [KeyValue], Fault> {
         let read = self.0.next().ok_or(Quarantine::MalformedReply("it has fewer reads than were asked for"))?;
         Ok(read.as_slice())
     }
 
-    /// Both of agave's keys.
+    /// Takes the next two reads as agave's instance key and tower key.
     pub fn agave(&mut self) -> Result<AgaveView, Fault> {
         Ok(AgaveView { instance: raw(self.next()?)?, tower: raw(self.next()?)? })
     }
 
-    /// Nothing was read that was not asked for.
+    /// Checks that the reply has no further reads.
     pub fn end(mut self) -> Result<(), Fault> {
         match self.0.next() {
             None => Ok(()),
@@ -29,7 +29,7 @@ impl<'a> Reads<'a> {
     }
 }
 
-/// A key's value as it is.
+/// Returns a key's undecoded value, if the key exists.
 pub(super) fn raw(read: &[KeyValue]) -> Result<Option<Versioned<Vec<u8>>>, Fault> {
     match read {
         [] => Ok(None),
@@ -38,7 +38,7 @@ pub(super) fn raw(read: &[KeyValue]) -> Result<Option<Versioned<Vec<u8>>>, Fault
     }
 }
 
-/// A key's value, decoded.
+/// Decodes a key's value, if the key exists.
 pub(super) fn record<R: Record>(read: &[KeyValue]) -> Result<Option<Versioned<R>>, Fault> {
     match raw(read)? {
         None => Ok(None),

@@ -1,17 +1,17 @@
-//! One vote account, and the identities that have spoken for it. `vote-update-validator` gives a vote account to another identity; the
-//! promises stay the account's. So a claim under the new identity takes over from the old one, in its one transaction:
+//! Moves a vote account between identities. After `vote-update-validator` the recorded votes still bind the account, so
+//! a claim under the new identity takes over from the old one in a single transaction:
 //!
 //! ```text
-//!   compare   owner, account == what was read;  of the identity that spoke: owner, tower == what was read
-//!   write     owner, account, log;  tower := what was read of the other;  of the other: owner(moved to us), log
+//!   compare   owner, account == what was read;  of the old identity: owner, tower == what was read
+//!   write     owner, account, log;  tower := the old tower;  of the old identity: owner(moved to us), log
 //! ```
 //!
-//! That the other's owner record is written too fences those of its machines that do not know of accounts (the first version), fences its
-//! leader slots, and tells its watch at once. That its tower is compared, and written under our own key, leaves no moment in which the
-//! account's last tower could be anywhere but under the key of the identity that speaks for it.
+//! Writing the old owner record fences that identity's leader slots and its machines of the first version, which ignore
+//! the account's record, and notifies its watch at once. Comparing and copying the tower keeps the account's latest
+//! tower under the key of its current identity at all times.
 //!
-//! An identity may have left the account for another one: then its owner record names that one. Its tower still has everything it ever
-//! voted for ours, and more; it is taken, and its owner left alone.
+//! If the old identity has moved to another vote account, its tower still has all its votes for ours. The claim then
+//! copies the tower and leaves that owner alone.
 
 use {
     super::{Fault, Reads, StoreView, Versioned, get, raw, record, revision_of, unchanged},
@@ -27,20 +27,20 @@ use {
     tandem_types::{Pubkey, Slot, Term},
 };
 
-/// The records of the identity that speaks for the vote account instead of the one the keys are for.
+/// The records of the other identity that last claimed the vote account.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Before {
     pub identity: Pubkey,
     pub owner: Option<Versioned<OwnerRecord>>,
     pub tower: Option<Versioned<Vec<u8>>>,
     pub agave: Option<AgaveView>,
-    /// Its owner votes for another account by now.
+    /// Whether that identity now votes for another vote account.
     pub elsewhere: bool,
-    /// As of [`StoreView::beat`].
+    /// The revision of that identity's newest heartbeat, or 0 if there is none.
     pub beat: Revision,
 }
 
-/// What [`Before::read`] reads.
+/// Returns the reads of the vote account's previous identity, which [`Before::read`] decodes.
 pub(super) fn reads(before: &Keys) -> Vec<Op> {
     let mut reads = vec![get(before.owner()), get(before.tower()), get(before.alive())];
     if let Some(agave) = before.agave() {
@@ -64,12 +64,12 @@ impl Before {
         Ok(Self { identity, owner, tower, agave, elsewhere, beat })
     }
 
-    /// Who has to let go of the account, or has.
+    /// Returns the previous identity's owner record, unless it now votes for another account.
     pub fn speaker(&self) -> Option<&OwnerRecord> {
         self.owner.as_ref().map(|owner| &owner.value).filter(|_| !self.elsewhere)
     }
 
-    /// The tower that an agave node may have written under it.
+    /// Returns the tower that an agave node may have written under the previous identity.
     pub fn agave_tower(&self) -> Option<&Versioned<Vec<u8>>> {
         self.agave.as_ref()?.tower.as_ref()
     }
@@ -109,17 +109,16 @@ impl Before {
     }
 }
 
-/// What a claim does about the vote account.
+/// The part of a claim that assigns the vote account and its tower to the claiming identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Succession {
-    /// Whose claim it is.
     pub identity: Pubkey,
     account: Revision,
-    /// The greatest term of any record in it: the claim's is greater.
+    /// The highest term in any record that was read. The claim's term is higher.
     pub(super) term_seen: Term,
     tower: Inherited,
     before: Option<Before>,
-    /// As [`AccountRecord::forks`].
+    /// The new value of [`AccountRecord::forks`].
     forks: Vec<Option<Slot>>,
     chains: Vec<ChainRecord>,
     seals: bool,
@@ -129,17 +128,17 @@ pub struct Succession {
 enum Inherited {
     /// The tower under our own key stays, whoever signed it.
     Own { signed_by: Option<Pubkey> },
-    /// This one takes its place.
+    /// Another identity's tower replaces the one under our key.
     Other { tower: Vec<u8>, signed_by: Pubkey, replaces: Revision },
 }
 
 impl Succession {
-    /// A claim of `identity` after `view`. `signed_by`: who signed the tower under its own key, if that is not itself.
+    /// Keeps the tower under the identity's own key. `signed_by` is its signer, which may be an earlier identity.
     pub fn own(view: &StoreView, identity: Pubkey, signed_by: Option<Pubkey>) -> Self {
         Self::new(view, identity, Inherited::Own { signed_by })
     }
 
-    /// The same, with the tower that binds the account: another identity's.
+    /// Takes over the vote account's `tower` from another identity's key.
     pub fn inherits(view: &StoreView, identity: Pubkey, tower: Vec<u8>, signed_by: Pubkey) -> Self {
         let replaces = revision_of(view.tower.as_ref());
         Self::new(view, identity, Inherited::Other { tower, signed_by, replaces })
@@ -161,7 +160,7 @@ impl Succession {
         Self { seals: true, ..self }
     }
 
-    /// The same claim, for an account that has a record for each of these chains.
+    /// Sets the chains for which the vote account's record lists a vote history.
     pub fn among(self, chains: Vec<ChainRecord>) -> Self {
         Self { forks: chains.iter().map(|chain| chain.fork).collect(), chains, ..self }
     }
@@ -178,7 +177,7 @@ impl Succession {
         compares
     }
 
-    /// In front of the claim's reads, which find the tower that is put here.
+    /// Returns the writes. They must precede the claim's reads, so that those find an inherited tower.
     pub(super) fn writes(&self, keys: &Keys, owner: &OwnerRecord, log: &LogRecord) -> Vec<Op> {
         let Some((_, account)) = keys.account() else { return Vec::new() };
         let mut writes = vec![Op::Put { key: account, value: self.record(owner).encode() }];

@@ -1,11 +1,11 @@
-//! The votes of Alpenglow: read once after a claim, then written by the owner alone.
+//! Defines the transactions on the Alpenglow vote history, which the owner reads once and then writes alone.
 //!
 //! ```text
 //!   read     owner, account == my claim                       read head, windows
-//!   record   owner, account == my claim, head == mine         head, the windows it touches;  delete windows that are closed
+//!   record   owner, account == my claim, head == mine         head, changed windows;  delete closed windows
 //! ```
 //!
-//! After a claim no earlier owner can write any more, so one read under its compares is the whole truth.
+//! No earlier owner can write after a claim, so one fenced read returns the complete history.
 
 use {
     super::{
@@ -21,10 +21,10 @@ use {
     std::collections::BTreeMap,
 };
 
-/// Everything that was said and is not closed.
+/// The stored Alpenglow vote history: its head, and the votes of each leader window.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HistoryView {
-    /// `None`: this vote account never cast a vote from this store.
+    /// The history's head, or `None` if the store has no history for the vote account.
     pub head: Option<Versioned<HistoryHead>>,
     pub windows: BTreeMap<u64, WindowVotes>,
 }
@@ -36,7 +36,7 @@ pub struct ReadHistory {
     prefix: String,
 }
 
-/// The same, whoever owns the identity: an owner at work has said more a moment later.
+/// An unfenced read of the vote history. An active owner may add votes right after it.
 #[derive(Clone, Debug)]
 pub struct InspectHistory {
     txn: Txn,
@@ -44,7 +44,7 @@ pub struct InspectHistory {
 }
 
 impl ReadHistory {
-    /// Only the owner asks: of anybody else's answer it is not known what was written a moment later.
+    /// Builds the owner's fenced read of the vote history, which no other process can change afterwards.
     pub fn new(keys: &Keys, fence: &Fence) -> Self {
         let txn = Txn {
             compares: owned(keys, fence),
@@ -56,14 +56,14 @@ impl ReadHistory {
 }
 
 impl InspectHistory {
-    /// Of the vote account that the keys are for.
+    /// Builds the read for the vote account that `keys` name.
     pub fn new(keys: &Keys) -> Self {
         let then = vec![get(keys.votes()), all_windows(keys)];
         Self { txn: Txn { compares: vec![], then, otherwise: vec![] }, prefix: keys.vote_windows() }
     }
 }
 
-/// One more than there may be, so that one too many is seen.
+/// Returns the read of all leader windows. It asks for one more than the maximum, to detect an excess.
 pub(super) fn all_windows(keys: &Keys) -> Op {
     Op::GetPrefix { prefix: keys.vote_windows(), limit: WINDOWS_MAX as u32 + 1 }
 }
@@ -136,8 +136,8 @@ pub struct RecordVotes {
 }
 
 impl RecordVotes {
-    /// `before`: the head's revision, 0 for the first. `changed`: whole windows, as they are from now on. `closed`: windows that are in the store
-    /// and need not be.
+    /// Builds the write. `before` is the head's revision, or 0 at first. `changed` has the full new content of each
+    /// window to write, and `closed` the windows to delete.
     pub fn new<'a>(
         keys: &Keys,
         fence: Fence,
@@ -187,7 +187,7 @@ impl Operation for RecordVotes {
         let view = view_of(self.shape, reply)?;
         still_own(&self.fence, &view)?;
         match view.votes {
-            // The nonce is of this attempt, and of no clone of this process.
+            // An earlier attempt succeeded. The nonce rules out a clone of this process.
             Some(found) if found.mod_revision > self.before && found.value == self.head => Ok(found.mod_revision),
             found => {
                 let revision = found.map_or(reply.revision, |found| found.mod_revision);
@@ -197,12 +197,12 @@ impl Operation for RecordVotes {
     }
 }
 
-/// Looks at the head of the votes, whoever owns the identity.
+/// An unfenced read of the vote history's head.
 #[derive(Clone, Debug)]
 pub struct ReadHistoryHead(Txn);
 
 impl ReadHistoryHead {
-    /// Of the vote account that the keys are for.
+    /// Builds the read for the vote account that `keys` name.
     pub fn new(keys: &Keys) -> Self {
         Self(Txn { compares: vec![], then: vec![get(keys.votes())], otherwise: vec![] })
     }
@@ -224,7 +224,7 @@ impl Operation for ReadHistoryHead {
     }
 }
 
-/// A person gives up what this store may have lost: the head, put in the place of the one that was looked at, closes those slots.
+/// The recovery transaction that replaces the history's head, to forbid votes in slots whose records may be lost.
 #[derive(Clone, Debug)]
 pub struct CloseSlots {
     txn: Txn,
@@ -232,7 +232,7 @@ pub struct CloseSlots {
 }
 
 impl CloseSlots {
-    /// `owners`: who owned the vote account's identities then, each by its key. `before`: the revision of the head that was looked at.
+    /// Builds the write, which fails unless the head is still at `before` and each owner key at its given revision.
     pub fn new(
         keys: &Keys,
         owners: impl Iterator<Item = (String, Revision)>,
@@ -247,7 +247,7 @@ impl CloseSlots {
 }
 
 impl Operation for CloseSlots {
-    /// False: somebody wrote since it was looked at.
+    /// Whether the slots were closed. It is false if another process has written since the read.
     type Output = bool;
 
     fn txn(&self) -> &Txn {
@@ -259,12 +259,12 @@ impl Operation for CloseSlots {
     }
 
     fn interpret(&self, reply: &TxnReply) -> Result<bool, Fault> {
-        // An earlier copy of this transaction has succeeded: the nonce is of this attempt.
+        // A head with our nonce shows that an earlier attempt succeeded.
         let found = || record::<HistoryHead>(reply.reads.first().map_or(&[], Vec::as_slice));
         Ok(reply.succeeded || found()?.is_some_and(|found| found.value == self.head))
     }
 }
 
-/// Agave takes certificates of up to 30,000 slots past its root (agave-bls-sigverify 4.4.0: bls_sigverifier.rs): a cluster that stood still for
-/// longer does not go on by itself. All of them fit one answer of etcd.
+/// The most leader windows in a vote history, which all fit into one etcd reply. agave accepts certificates up to
+/// 30,000 slots past its root (agave-bls-sigverify 4.4.0: bls_sigverifier.rs), so a longer stall never ends by itself.
 pub const WINDOWS_MAX: usize = 7_500;

@@ -1,4 +1,4 @@
-//! Reading everything, and asking the owner to let go. Both decide nothing.
+//! Defines the reads of all records, and the intent that asks an owner to release. Neither decides who may sign.
 
 use {
     super::{Fault, Operation, Quarantine, Shape, StoreView, get_all, unchanged, view_of},
@@ -9,7 +9,7 @@ use {
     },
 };
 
-/// All records in one transaction.
+/// The read of all records of an identity in one transaction.
 #[derive(Clone, Debug)]
 pub struct ReadAll {
     txn: Txn,
@@ -17,6 +17,7 @@ pub struct ReadAll {
 }
 
 impl ReadAll {
+    /// Builds the read of all records that `keys` name.
     pub fn new(keys: &Keys) -> Self {
         Self { txn: Txn { compares: vec![], then: get_all(keys), otherwise: vec![] }, shape: Shape::of(keys) }
     }
@@ -41,11 +42,11 @@ impl Operation for ReadAll {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum IntentOutcome {
     Written,
-    /// The owner changed meanwhile: look again whom to ask.
+    /// The intent was not written, because the owner has changed since it was read.
     OwnerChanged(Box<StoreView>),
 }
 
-/// Writes a wish to take over, addressed to the owner that was read.
+/// The transaction that asks the current owner to release the identity.
 #[derive(Clone, Debug)]
 pub struct WriteIntent {
     txn: Txn,
@@ -53,11 +54,12 @@ pub struct WriteIntent {
 }
 
 impl WriteIntent {
+    /// Builds the write, which succeeds only if the owner record is still at `owner_revision`.
     pub fn new(keys: &Keys, owner_revision: Revision, intent: IntentRecord) -> Self {
         Self::to(keys, keys, vec![unchanged(keys.owner(), owner_revision)], intent)
     }
 
-    /// To the owner of the identity that speaks for the vote account instead of ours, as it was read; its watch is on its own keys.
+    /// Builds an intent for the owner of the vote account's previous identity, under the keys that it watches.
     pub fn to_speaker(keys: &Keys, owner_revision: Revision, speaker: Revision, intent: IntentRecord) -> Self {
         let Some((_, before)) = keys.before() else { return Self::new(keys, owner_revision, intent) };
         let compares = vec![unchanged(keys.owner(), owner_revision), unchanged(before.owner(), speaker)];
@@ -91,13 +93,14 @@ impl Operation for WriteIntent {
     }
 }
 
-/// The audit entries, oldest first.
+/// The read of the terms' audit entries, oldest first.
 #[derive(Clone, Debug)]
 pub struct ReadLogs {
     txn: Txn,
 }
 
 impl ReadLogs {
+    /// Builds the read of the identity's audit entries.
     pub fn new(keys: &Keys) -> Self {
         let then = vec![Op::GetPrefix { prefix: keys.logs(), limit: LOG_ENTRIES_MAX }];
         Self { txn: Txn { compares: vec![], then, otherwise: vec![] } }
@@ -121,5 +124,5 @@ impl Operation for ReadLogs {
     }
 }
 
-/// More than a claim ever leaves.
+/// The most audit entries to read, which is more than claims ever keep.
 const LOG_ENTRIES_MAX: u32 = 128;

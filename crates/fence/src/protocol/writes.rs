@@ -1,4 +1,4 @@
-//! The two writes an owner makes while it is active: a vote's tower, and the watermark of leader slots.
+//! Defines an active owner's writes of its tower, its leader slot watermark and its heartbeat.
 
 use {
     super::{
@@ -14,7 +14,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Writes a tower. Its output is the revision the next one must compare.
+/// The fenced write of a tower. Its output is the revision that the next such write must compare.
 #[derive(Clone, Debug)]
 pub struct RecordTowerVote {
     txn: Txn,
@@ -25,6 +25,7 @@ pub struct RecordTowerVote {
 }
 
 impl RecordTowerVote {
+    /// Builds the write, which succeeds only if the claim and the stored tower are as `held` has them.
     pub fn new(keys: &Keys, held: &Held, tower: Vec<u8>) -> Self {
         let mut compares = owned(keys, &held.fence);
         // Owner and vote account: a claim writes both, so either alone still refuses what is older.
@@ -129,8 +130,8 @@ impl Operation for ClaimLeaderSlot {
     }
 }
 
-/// The owner's sign of life, for standbys with automatic failover. Bound to a lease and to nothing else: it says that
-/// somebody is there, never who may sign. It does find out early that we were fenced.
+/// The leased write of the owner's heartbeat, for standbys with automatic failover. It never decides who may sign, but
+/// it compares the fence, so the owner learns early of a takeover.
 #[derive(Clone, Debug)]
 pub struct Beat {
     txn: Txn,
@@ -139,7 +140,7 @@ pub struct Beat {
 }
 
 impl Beat {
-    /// The beat's number changes each time, so that a watch sees it.
+    /// Builds the write. The heartbeat's number changes each time, so that a watch sees it.
     pub fn new(keys: &Keys, fence: Fence, beat: &BeatRecord) -> Self {
         let value = beat.encode();
         let txn = Txn {

@@ -20,7 +20,7 @@ pub struct ChainRecord {
     /// No validator has claimed in this chain, so any votes in it were imported.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub is_import_only: bool,
-    /// It holds votes from an import that did not know its chain, so they may belong to another one.
+    /// Whether the history has votes from an import that did not name its chain, which may belong to another one.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub is_unconfirmed: bool,
 }
@@ -29,7 +29,7 @@ pub struct ChainRecord {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ChainKey {
     pub fork: Option<Slot>,
-    /// Only the second and later chains at one slot have their shred version in the key.
+    /// The shred version, which is in the key only for the second and later chains at one hard fork slot.
     pub shred_version: Option<u16>,
 }
 

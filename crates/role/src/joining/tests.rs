@@ -1,9 +1,9 @@
-//! What a node that joins believes, moment by moment.
+//! Tests a joining node's catch-up status over time.
 
 use super::*;
 
-/// Lines: `ms key=value … flag … => judgement`. What a line says holds from its time on, and the node looks every 20 ms until the
-/// next line's time. `from..to` runs evenly until that time. The judgement is the one at the line's own time.
+/// Runs lines of the form `ms key=value … flag … => status`, where the status is expected at time `ms`. A line's values
+/// hold until the next line and are polled every 20 ms. `from..to` rises evenly over that time.
 pub(super) fn check(start: &str, lines: &str) {
     let number = |word: &str| word.parse::<u64>().unwrap();
     let mut joining = Joining::new(Start {
@@ -286,7 +286,7 @@ fn a_block_that_is_late_begins_the_watch_anew() {
 
 #[test]
 fn the_first_blocks_of_the_first_voter_are_not_passed_over() {
-    // What forked: the first voter is at slot 8 of eight short slots, nothing of it came, and eight slots counted as near.
+    // The first voter is at slot 8 and none of its blocks has arrived. Counting that as near would cause a fork.
     check(
         "joins",
         "0     peers third heard=1..9 => unknown

@@ -1,4 +1,4 @@
-//! What can be said of the cluster only after it was watched for a while.
+//! Tests the conclusions that require watching the cluster for a while.
 
 use super::{tests::check, *};
 
@@ -28,7 +28,7 @@ fn an_owner_that_goes_on_is_no_silence() {
     );
 }
 
-/// Whoever has just come has seen nothing become final, wherever the cluster is.
+/// A node that has just started has seen nothing finalized, whatever the cluster's state is.
 #[test]
 fn a_cluster_stands_still_for_whom_has_watched_it() {
     let mut joining = Joining::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
@@ -43,7 +43,7 @@ fn a_cluster_stands_still_for_whom_has_watched_it() {
     assert_eq!(stands_still_from, Some(25_000));
 }
 
-/// Who claimed by what it saw before a pause would take its predecessor's last votes for a twin's, and hold for too short a time.
+/// A claim based on a view from before a pause would mistake the last owner's votes for a twin's, and wait too briefly.
 #[test]
 fn after_a_pause_nobody_knows_where_the_cluster_is() {
     let known_again = |pause_ms: u64, cluster_tip: fn(u64) -> Slot| {

@@ -37,6 +37,7 @@ pub(super) enum Doubt {
 }
 
 impl Active {
+    /// Creates the state of an owner that has just become active.
     pub fn new(term: Term, identity: Pubkey, last_vote: Option<Slot>, inherited_until: Option<Slot>) -> Self {
         Self {
             term,

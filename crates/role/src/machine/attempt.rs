@@ -71,6 +71,7 @@ enum Step {
 }
 
 impl Attempt {
+    /// Returns when the current step times out or must poll the store.
     pub fn next_deadline(&self) -> Option<Tick> {
         match self.step {
             Step::AwaitingRelease { until, poll_at, read: None, .. } => Some(until.min(poll_at)),
@@ -88,14 +89,17 @@ impl Attempt {
             && (is_early || self.require_tower || !request.require_tower)
     }
 
+    /// Returns whether this node's start has triggered the attempt.
     pub fn is_restart(&self) -> bool {
         matches!(self.trigger, Trigger::Policy(Reason::Restart, _))
     }
 
+    /// Returns whether the claim has been sent to the store.
     pub fn is_claiming(&self) -> bool {
         matches!(self.step, Step::Claiming)
     }
 
+    /// Returns the reason for the claim, for the audit entry.
     pub fn reason(&self) -> &'static str {
         match self.trigger {
             Trigger::Operator => "set-identity",

@@ -1,9 +1,9 @@
 //! The old owner's side of a planned handover.
 //!
 //! The new owner's claim is the whole handover, so the identity always has an owner. The old owner votes until that
-//! claim fences it. Its claimed leader slots lie below the watermark, where nobody else can make a block, so it finishes
-//! them. It watches the successor until those blocks are made and the successor has voted, and takes the identity back
-//! if the successor dies before.
+//! claim fences it. Its claimed leader slots lie below the watermark, where nobody else can make a block, so it
+//! finishes them. It watches the successor until those blocks are made and the successor has voted, and takes the
+//! identity back if the successor dies before.
 
 use {
     super::{

@@ -15,6 +15,7 @@ pub(super) struct Objection {
 }
 
 impl Objection {
+    /// Creates an objection with its reason and the operator's remedy.
     pub fn new(kind: RefusedKind, reason: impl Into<String>, remedy: &'static str) -> Self {
         Self { kind, reason: reason.into(), remedy }
     }

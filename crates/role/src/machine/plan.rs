@@ -95,7 +95,8 @@ impl Recovery {
 /// A voter skips the rest of a window at once, and another window may have begun that this node has not seen.
 const VOTED_AHEAD_MAX: Slot = 8;
 
-/// While a cluster stands still, its voters skip the slots that would have passed; this node may know of fewer blocks than there are.
+/// The most slots that an operator's stated last vote may be ahead of this node. Voters in a stalled cluster skip
+/// further slots, and this node may lack some blocks.
 const STATED_AHEAD_MAX: Slot = 4_096;
 
 impl Machine {

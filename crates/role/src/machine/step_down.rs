@@ -72,6 +72,7 @@ pub(super) enum Loss {
 }
 
 impl StepDown {
+    /// Creates a step-down that begins in LOCKED, with a failure as its cause.
     pub fn new(term: Term, end: End) -> Self {
         Self {
             role: RoleState::Locked,
@@ -113,7 +114,7 @@ impl Machine {
         }
     }
 
-    /// Enters HALT_LEAD. Completing a block, abandoning it, the last vote and the release each get a quarter of `budget`.
+    /// Enters HALT_LEAD. Completing a block, abandoning it, the last vote and the release each get `budget / 4`.
     pub(super) fn begin_step_down(&mut self, budget: Duration, end: End, cause: ReleaseCause, reason: &str) {
         let State::Active(active) = &self.state else { return };
         let down = StepDown {

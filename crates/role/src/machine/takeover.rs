@@ -43,6 +43,7 @@ pub(super) struct Takeover {
 }
 
 impl Takeover {
+    /// Returns when the wait for replay or the whole takeover times out.
     pub fn next_deadline(&self) -> Option<Tick> {
         let replay = self.replay_until.filter(|_| self.role == RoleState::Recovered && !self.is_last_vote_replayed);
         replay.into_iter().chain((self.role != RoleState::CaughtUp).then_some(self.give_up_at)).min()

@@ -100,7 +100,7 @@ impl Machine {
         if self.config.store_is_exclusive {
             down.end = End::Exit(ExitStatus::Twin, with_remedy(evidence));
         } else if down.refusal.is_none() {
-            // No operator waits for an answer, so only an alarm tells of the twin.
+            // No operator waits for an answer, so only an alarm reports the twin.
             self.out.push(Effect::Alarm { reason: with_remedy(evidence) });
         }
     }

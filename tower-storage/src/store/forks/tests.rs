@@ -1,4 +1,4 @@
-//! One record of votes for each chain, and one owner for all of them.
+//! Tests that each hard fork has its own vote history, while all share one owner.
 
 use {
     super::stored_data_tests::stored_by_5d4af12,
@@ -24,7 +24,7 @@ fn voter(kv: &SharedKv, node: u8, chain: ChainFork) -> PromiseStore {
     open(kv, node).in_chain(chain)
 }
 
-/// An owner in the first chain, which has voted up to slot 30 and led slot 29.
+/// Returns an owner from before the hard fork, which has voted up to slot 30 and led slot 29.
 fn owner_before(kv: &SharedKv) -> PromiseStore {
     let mut owner = voter(kv, 1, BEFORE);
     claim(&mut owner);
@@ -48,7 +48,7 @@ fn after_a_restart_of_the_cluster_nothing_binds_that_was_said_before() {
     assert!(owner.claim_leader_slot(21).is_ok() && owner.record_votes(decision(&[Skip { slot: 22 }], 20)).is_ok());
     assert!(before.record_votes(decision(&[Skip { slot: 31 }], 0)).is_err(), "fenced as by any claim");
 
-    // Whoever comes later needs no flag, and is bound.
+    // A later owner needs no flag, and the new chain's votes bind it.
     let mut next = voter(&kv, 3, ChainFork { is_new: false, ..RESTARTED });
     claim(&mut next);
     assert_eq!(next.open_history(0).unwrap().newest, Some(22));

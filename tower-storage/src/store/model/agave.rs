@@ -1,6 +1,5 @@
-//! The other half of a pair that migrates: an agave 2.3 node, by its own rules (solana-core 2.3, consensus/tower_storage.rs:EtcdTowerStorage).
-//! A load puts the time of its start into the instance key, with no condition, then reads the tower if that value is still there; each vote's
-//! tower is put there if it is. A call that fails ends the process.
+//! Models an agave 2.3 node (solana-core 2.3, consensus/tower_storage.rs:EtcdTowerStorage). It puts its start time into
+//! the instance key, and reads and writes the tower only while that value is there. A failed call ends the process.
 
 use {
     super::{judge::RECORDS, process::Who},
@@ -18,7 +17,7 @@ use {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Agave {
-    /// How many processes there were, and how many more there may be.
+    /// The number of agave processes started so far.
     life: u8,
     lives_left: u8,
     stage: Stage,
@@ -28,50 +27,56 @@ pub struct Agave {
 enum Stage {
     Gone,
     Acquired,
-    /// With this tower, and so many votes it still wants to cast.
+    /// The agave node has loaded this tower, and will cast `votes_left` more votes.
     Owns {
         tower: Vec<u8>,
         votes_left: u8,
     },
 }
 
-/// What it sends next.
+/// The next etcd request of the modelled agave node.
 pub struct Request {
-    /// Done only where the instance key has this value.
+    /// The value that agave's instance key must have for the request to be applied.
     pub only_at: Option<[u8; 8]>,
     pub txn: Txn,
-    /// The slot it votes for when this is done.
+    /// The slot that agave votes for if the request succeeds.
     pub votes: Option<Slot>,
 }
 
 impl Agave {
+    /// Creates a stopped agave node that may start `lives_left` times.
     pub fn new(lives_left: u8) -> Self {
         Self { life: 0, lives_left, stage: Stage::Gone }
     }
 
+    /// Returns the id of the current agave process.
     pub fn who(&self) -> Who {
         Who { node: AGAVE, life: self.life }
     }
 
+    /// Returns whether another agave process may start.
     pub fn can_begin(&self) -> bool {
         self.lives_left > 0
     }
 
+    /// Returns whether the agave node has loaded the tower and considers itself the owner.
     pub fn owns(&self) -> bool {
         matches!(self.stage, Stage::Owns { .. })
     }
 
+    /// Returns whether the running agave process has cast a vote.
     pub fn has_voted(&self) -> bool {
         matches!(self.stage, Stage::Owns { votes_left, .. } if votes_left < VOTES)
     }
 
-    /// A new process takes the instance, whatever the one before was doing.
+    /// Restarts the agave node, and returns the request that takes the instance key.
     pub fn begin(&mut self) -> Request {
         *self = Self { life: self.life + 1, lives_left: self.lives_left - 1, stage: Stage::Acquired };
         let put = Op::Put { key: RECORDS.instance.clone(), value: self.instance().to_vec() };
         Request { only_at: None, txn: Txn { then: vec![put], ..Txn::default() }, votes: None }
     }
 
+    /// Returns the agave process's next request, if it has one.
     pub fn next(&self) -> Option<Request> {
         let key = RECORDS.agave_tower.clone();
         let (op, votes) = match &self.stage {
@@ -85,12 +90,12 @@ impl Agave {
         Some(Request { only_at: Some(self.instance()), txn: Txn { then: vec![op], ..Txn::default() }, votes })
     }
 
-    /// What it makes of the answer; nothing: the condition did not hold, or there was none.
+    /// Handles the reply to `request`. `None` means a failed compare or no answer, and ends the process.
     pub fn take(&mut self, request: &Request, reply: Option<&TxnReply>) {
         let found = reply.and_then(|reply| reply.reads.iter().flatten().next());
         self.stage = match (&self.stage, reply, request.txn.then.as_slice()) {
             (Stage::Acquired, Some(_), [Op::Put { .. }]) => Stage::Acquired,
-            // Without a tower it does not start.
+            // agave does not start without a tower.
             (Stage::Acquired, Some(_), _) => {
                 found.map_or(Stage::Gone, |found| Stage::Owns { tower: found.value.clone(), votes_left: VOTES })
             }
@@ -106,7 +111,7 @@ impl Agave {
     }
 }
 
-/// The tower with one more vote, and its slot. Kept, because signatures take longer than all the rest.
+/// Returns the tower with one more vote, and that vote's slot. It is cached, because signing dominates the run time.
 fn after(tower: &[u8]) -> Voted {
     static KEPT: Mutex<BTreeMap<Vec<u8>, Voted>> = Mutex::new(BTreeMap::new());
     let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
@@ -122,6 +127,6 @@ fn after(tower: &[u8]) -> Voted {
 
 type Voted = (Vec<u8>, Slot);
 
-/// The nodes of ours count from one.
+/// The node number of the agave node. Tandem's nodes count from 1.
 pub const AGAVE: u8 = 0;
 const VOTES: u8 = 2;

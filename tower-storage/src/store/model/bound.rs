@@ -1,21 +1,21 @@
-//! How far the exploration goes.
+//! Limits the states that the model checker explores.
 
 use super::process::Deed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Bound {
-    /// What each node may do, in all its lives together.
+    /// The action budget of each node, over all its restarts.
     pub nodes: Vec<Wishes>,
-    /// How many processes of an agave 2.3 node there may be beside them, one after the other.
+    /// The number of times that an agave 2.3 node may start beside the Tandem nodes.
     pub agaves: u8,
-    /// Answers lost, requests lost or delayed, members that cannot be reached.
+    /// The total number of lost replies, lost or delayed requests, and unreachable members.
     pub faults: u8,
     pub crashes: u8,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Wishes {
-    /// Under which identity: all of them are the vote account's, one after the other.
+    /// The index of the node's identity. All identities share one vote account.
     pub identity: usize,
     pub claims: u8,
     pub votes: u8,
@@ -29,7 +29,7 @@ pub struct Wishes {
 }
 
 impl Wishes {
-    /// What a node may do next that owns the identity, or does not.
+    /// Returns the commands that a node may run next, depending on whether it owns the identity.
     pub fn possible(self, owns: bool) -> Vec<Deed> {
         let all = [
             (Deed::TakeOver, self.claims, !owns && !self.hands_over),
@@ -44,6 +44,7 @@ impl Wishes {
         all.into_iter().filter(|(_, left, may)| *left > 0 && *may).map(|(deed, _, _)| deed).collect()
     }
 
+    /// Returns the budget that is left after this command.
     pub fn less(mut self, deed: Deed) -> Self {
         match deed {
             Deed::TakeOver | Deed::HandOver => self.claims -= 1,

@@ -1,4 +1,4 @@
-//! What must hold, judged from outside: by who sent which transaction, not by what the records say of themselves.
+//! Checks the model's invariants by who sent each transaction, without trusting the records' contents.
 
 use {
     super::{
@@ -34,7 +34,7 @@ pub enum Breach {
     UsedAfterSeal,
 }
 
-/// Whose transaction it is, and for which term it was meant.
+/// The process that sent a transaction, and its term at that time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Sender {
     pub who: Who,
@@ -43,9 +43,9 @@ pub struct Sender {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Judge {
-    /// Whose claim stands.
+    /// The process whose claim is current.
     holder: Option<Sender>,
-    /// The newest vote that anybody was promised, and for each identity the highest leader slot that anybody was given.
+    /// The slot of the newest vote that any process was allowed to sign.
     pub voted: Slot,
     pub led: [Slot; IDENTITIES],
     /// The newest slot whose claim was destroyed unused, and whether such a slot was claimed again.
@@ -53,16 +53,18 @@ pub struct Judge {
     pub has_reused_a_slot: bool,
     /// A seal has succeeded, so another validator may be voting.
     pub is_sealed: bool,
-    /// Somebody writes as us, so doubts are right.
+    /// Whether a process was cloned, in which case a quarantine is justified.
     pub has_copies: bool,
     found: BTreeSet<Breach>,
 }
 
 impl Judge {
+    /// Returns whether this invariant was broken.
     pub fn has_found(&self, breach: Breach) -> bool {
         self.found.contains(&breach)
     }
 
+    /// Returns whether any invariant was broken.
     pub fn has_found_something(&self) -> bool {
         !self.found.is_empty()
     }
@@ -73,7 +75,7 @@ impl Judge {
         }
     }
 
-    /// A transaction of `sender` has made `after` of `before`. `keys`: as the product has them, where there is one identity.
+    /// Checks a transaction that changed the store from `before` to `after`. `keys` is set if there is one identity.
     pub fn write(&mut self, sender: Sender, before: &Memory, after: &Memory, keys: Option<&Keys>) {
         let changed = |key: &str| revision(before, key) != revision(after, key);
         let has_voted = RECORDS.towers().any(|key| changed(key));
@@ -87,7 +89,7 @@ impl Judge {
             self.write_owner(sender, before, after);
             keys.iter().for_each(|keys| self.look(after, keys));
         } else if changed(&RECORDS.instance) {
-            // Agave takes it from whoever has it, and asks nobody.
+            // agave takes the identity unconditionally.
             self.holder = Some(sender);
             keys.iter().for_each(|keys| self.look(after, keys));
         }
@@ -105,7 +107,7 @@ impl Judge {
         let newest = |store| RECORDS.identities.iter().filter_map(|names| Some(owner(store, names)?.term)).max();
         match speaker(after).filter(|(_, new)| Some(new.term) > newest(before)) {
             Some((_, new)) => self.holder = Some(Sender { term: Some(new.term), ..sender }),
-            // Given back, then.
+            // Without a new term, the write must be a release.
             None => {
                 self.insist(speaker(after).is_none() && newest(after) == newest(before), Breach::TermNotGrown);
                 self.insist(self.may_write(sender), Breach::WriteWithoutTerm);
@@ -114,13 +116,13 @@ impl Judge {
         }
     }
 
-    /// A claim may write on before it counts as one, and so without a term.
+    /// Returns whether `sender` holds the current claim. It has no term yet while it completes that claim.
     fn may_write(&self, sender: Sender) -> bool {
         self.holder
             .is_some_and(|holder| holder.who == sender.who && (sender.term.is_none() || holder.term == sender.term))
     }
 
-    /// Whoever looks at the store is told by the product who owns the identity.
+    /// Checks that a read of the store reports the real owner.
     fn look(&mut self, store: &Memory, keys: &Keys) {
         let look = ReadAll::new(keys);
         let view = look.interpret(&store.clone().apply(look.txn()));
@@ -142,13 +144,13 @@ impl Judge {
         }
     }
 
-    /// An agave node has sent a vote.
+    /// Checks that a vote sent by the agave node is newer than all earlier votes.
     pub fn agave_voted(&mut self, slot: Slot) {
         self.insist(slot > self.voted, Breach::VoteTwice);
         self.voted = slot;
     }
 
-    /// What a process makes of the last answer, which is as new as `store`.
+    /// Checks the outcome of a process's command against the store's state at its last reply.
     pub fn outcome(&mut self, who: Who, outcome: &Outcome, process: &Process, store: &Memory) {
         let holds = |judge: &Self, term| judge.holder == Some(Sender { who, term: Some(term) });
         let names = &RECORDS.identities[process.identity];
@@ -181,7 +183,7 @@ impl Judge {
     }
 }
 
-/// What the records of one identity are called.
+/// The store keys of one identity's records.
 struct Names {
     owner: String,
     tower: String,
@@ -209,6 +211,7 @@ impl Records {
     }
 }
 
+/// Returns the store keys of the test identity with this index.
 pub fn keys(identity: usize, is_mirrored: bool) -> Keys {
     let identity = signer(identity).identity();
     let keys = Keys::new(&Hash::default(), &identity).for_account(&vote_account());
@@ -227,7 +230,7 @@ fn owner(store: &Memory, names: &Names) -> Option<OwnerRecord> {
     Some(OwnerRecord::decode(value(store, &names.owner)?).expect("only the product writes here"))
 }
 
-/// The newest owner that has neither given back nor lost the vote account to another identity.
+/// Returns the newest owner that has neither released nor lost the vote account to another identity.
 fn speaker(store: &Memory) -> Option<(&'static Names, OwnerRecord)> {
     let owners = RECORDS.identities.iter().filter_map(|names| Some((names, owner(store, names)?)));
     owners.filter(|(_, owner)| !owner.released && owner.moved_to.is_none()).max_by_key(|(_, owner)| owner.term)
@@ -243,7 +246,7 @@ fn last_vote(store: &Memory, key: &str) -> Option<Slot> {
     tower.tower.last_vote.last_slot()
 }
 
-/// Whether the owner, the second one or a later one, has voted and led under the claim that stands.
+/// Returns whether an owner after the first has voted, and whether it has led, under the current claim.
 pub fn second_owner_did(store: &Memory) -> [bool; 2] {
     let Some((names, _)) = speaker(store).filter(|(_, owner)| owner.term > Term(1)) else { return [false; 2] };
     [&names.tower, &names.window].map(|key| revision(store, key) > revision(store, &names.owner))

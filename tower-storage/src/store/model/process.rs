@@ -1,6 +1,5 @@
-//! A process of the product as a value. The promise store blocks on its port, so it cannot be stopped in the middle and copied;
-//! but it is a function of the answers it gets. Where it stands in the middle of a call is the list of answers so far: run it again
-//! with these, and it asks the next question.
+//! Represents a process as a value. The vote store blocks on I/O, so it cannot be copied in the middle of a call. But
+//! it is deterministic: running the call again with the replies so far yields its next request.
 
 use {
     super::super::{PromiseStore, Tenure},
@@ -29,14 +28,14 @@ use {
 
 pub type Answer = Result<TxnReply, KvError>;
 
-/// Every run so far. Most steps of the exploration differ in what the others did, and meet a node that was at the same place before.
+/// A cache of each process's progress. Most explored states differ only in what the other nodes did.
 #[derive(Default)]
 pub struct Runs(Mutex<HashMap<u64, Progress>>);
 
-/// What a process can be told to do: one or several transactions, and what lies between them.
+/// A command that a modelled process runs, which takes one or several transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Deed {
-    /// Looks at the store and claims on the strength of that look, however old it is by then.
+    /// Reads the store and claims based on that read, however stale it is by then.
     TakeOver,
     /// Takes over by a planned handover, so that the old owner's release completes its audit entry.
     HandOver,
@@ -51,38 +50,38 @@ pub enum Deed {
     Seal,
 }
 
-/// Who a process is.
+/// The id of a process in the model.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Who {
     pub node: u8,
-    /// How many processes this node had before.
+    /// The number of times that this node has restarted.
     pub life: u8,
 }
 
-/// A process between two deeds.
+/// The state of a modelled process between two commands.
 pub struct Process {
-    /// Which identity it speaks under, of those that the vote account has one after the other.
+    /// The index of the process's identity among those that share the vote account.
     pub identity: usize,
-    // Locked for the sake of `Sync` alone: it is copied, never changed.
+    // The mutex only provides `Sync`. The store is copied and never changed.
     store: Mutex<PromiseStore>,
     /// The claim of a slot that is not begun yet. It may be begun at any time, until it is given back.
     pub unused: Option<LeaderSlotClaim>,
-    /// Stands for all that decides what it will do; reasons given to people do not.
+    /// A hash of all state that affects the process's behavior, which excludes error texts.
     digest: u64,
 }
 
-/// A process at one place of a deed.
+/// A point in the middle of a command, given by the store's replies so far.
 pub struct Place<'a> {
     pub who: Who,
-    /// Before the deed.
+    /// The process as it was before the command.
     pub process: &'a Process,
     pub deed: Deed,
-    /// Where its random numbers begin: no other deed draws them.
+    /// The first nonce of this command. No other command draws from its range.
     pub nonces: u64,
     pub answers: &'a [Arc<Answer>],
 }
 
-/// How far a deed came with the answers there were.
+/// The result of running a command with the replies so far: its next request, or its outcome.
 #[derive(Clone)]
 pub enum Progress {
     Asks(Arc<Txn>),
@@ -103,14 +102,14 @@ pub enum Outcome {
     },
     /// The store is sealed, and the exported tower ends with this slot.
     Sealed(Slot),
-    /// Refused, fenced, given up, or given back.
+    /// The command was refused, was fenced, timed out, or released the identity.
     Nothing,
-    /// It takes the store for damaged or restored.
+    /// The process has quarantined the store as damaged or restored.
     Doubts(String),
 }
 
 impl Process {
-    /// `is_mirrored`: it keeps agave's keys in step.
+    /// Starts a process. `is_mirrored` is whether it mirrors agave's keys.
     pub fn start(instance: InstanceId, identity: usize, known: Option<&Known>, is_mirrored: bool) -> Self {
         let opening = Opening {
             genesis_hash: BankHash::default(),
@@ -137,23 +136,24 @@ impl Process {
         self.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the term that the process believes it owns.
     pub fn term(&self) -> Option<Term> {
         self.store().term()
     }
 
-    /// What it would find on its disk after a crash.
+    /// Returns the last-seen state that the process would find on disk after a crash.
     pub fn known(&self) -> Known {
         self.store().known()
     }
 
-    /// The tower it will vote on top of.
+    /// Returns the serialized tower that the process's next vote builds on.
     pub fn tower(&self) -> Option<Vec<u8>> {
         self.store().tower().map(|tower| tower.bytes().to_vec())
     }
 }
 
 impl Runs {
-    /// Runs the product's code from before the deed: with the answers there are, then as far as it gets without one.
+    /// Runs the command from its start with the replies so far, until it ends or needs another reply.
     pub fn run(&self, place: &Place) -> Progress {
         let Place { who, process, deed, nonces, answers } = place;
         let mut hasher = DefaultHasher::new();
@@ -170,7 +170,7 @@ fn run(Place { who, process, deed, nonces, answers }: &Place) -> Progress {
     let mut unused = process.unused.as_ref().map(LeaderSlotClaim::copy);
     let outcome = perform(&mut store, &mut unused, *who, signer(process.identity), *deed);
     match tape.recording().asks.take() {
-        // What it made of a store that did not answer never happened.
+        // Everything that the process did after the unanswered request is discarded.
         Some(txn) => Progress::Asks(Arc::new(txn)),
         None => Progress::Did(Arc::new(Process::of(store, process.identity, unused)), Arc::new(outcome)),
     }
@@ -264,7 +264,7 @@ fn not_recorded(error: RecordError) -> Outcome {
     }
 }
 
-/// The same process on other ports. Spelled out, so that a new field of the product cannot be forgotten here.
+/// Copies a vote store onto another backend and clock. It lists every field, so that a new one cannot be forgotten.
 fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseStore {
     let tenure = store.tenure.as_ref().map_err(String::clone).map(|tenure| Tenure {
         held: tenure.held,
@@ -292,12 +292,12 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
         highest_watermark: store.highest_watermark,
         quarantine: store.quarantine.clone(),
         accepted: store.accepted,
-        // Only a claim goes by it, and each deed that claims looks first.
+        // Only a claim uses this, and each command that claims reads first.
         seen: None,
         tenure,
         // A process that knows of the fence releases nothing in this model.
         handed_over: None,
-        // Each deed has a clock of its own.
+        // Each command has its own clock.
         gave_up_at: None,
     }
 }
@@ -315,7 +315,7 @@ fn digest(store: &PromiseStore, unused: Option<&LeaderSlotClaim>) -> u64 {
     hasher.finish()
 }
 
-/// Both ports: plays the answers there are, and takes down the first question that has none. Time passes only in pauses.
+/// A backend and clock that replays given replies and saves the first request without one. Time passes only in pauses.
 #[derive(Clone, Default)]
 struct Tape(Arc<Mutex<Recording>>);
 
@@ -367,12 +367,12 @@ impl Pace for Tape {
     }
 }
 
-/// Long enough for each transaction, its reading back, and one more try; then the process gives up.
+/// Time limits that allow each transaction one read-back and one retry.
 const LIMITS: Limits = Limits { call_deadline: Duration::from_millis(1), write_timeout: Duration::from_millis(12) };
 
 pub const IDENTITIES: usize = 3;
 
-/// The first one is the key that all tests here have.
+/// Returns the signer of the identity with this index. Index 0 is the key that the other tests use.
 pub fn signer(identity: usize) -> &'static TestSigner {
     static SIGNERS: LazyLock<[TestSigner; IDENTITIES]> =
         LazyLock::new(|| [42, 43, 44].map(|seed| TestSigner(Keypair::new_from_array([seed; 32]))));

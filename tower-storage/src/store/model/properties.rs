@@ -30,7 +30,7 @@ pub fn of(bound: &Bound, has_copies: bool, is_one_identity: bool) -> Vec<Propert
             !world.judge.has_found(Breach::UsedAfterSeal)
         }),
     ];
-    // That nothing is wrong says something only where something happens.
+    // The invariants only mean something if the interesting states are reached.
     if bound.nodes.iter().any(|wishes| wishes.seals > 0) {
         properties.push(Property::sometimes("votes are sealed", |_, w: &World| w.judge.is_sealed && w.judge.voted > 0));
         return properties;

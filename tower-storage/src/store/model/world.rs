@@ -1,4 +1,4 @@
-//! The world around the processes, as `stateright` explores it: one store, a network that loses and delays, crashes.
+//! Defines the model that `stateright` explores: one store, a network that loses and delays messages, and crashes.
 
 use {
     super::{
@@ -18,22 +18,22 @@ use {
     tandem_types::InstanceId,
 };
 
-/// What is done wrong on purpose, to show that the properties can fail.
+/// A planted bug, which shows that the properties can fail.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Plant {
     Nothing,
-    /// The port leaves out the compares of these keys.
+    /// Transactions omit the compares of these keys.
     Ignores(&'static [&'static str]),
-    /// All nodes are clones of one machine: same instance, and random numbers from memory that was cloned with it.
+    /// All nodes are clones of one machine, with the same instance id and the same nonces.
     Clones,
 }
 
 pub struct Protocol {
     bound: Bound,
     plant: Plant,
-    /// A machine may be copied while it owns the identity, as a snapshot of a running virtual machine does.
+    /// Whether an owner may be cloned, as by a snapshot of a running virtual machine.
     copies: bool,
-    /// Where there is one identity.
+    /// The store keys, if all nodes have the same identity.
     keys: Option<Keys>,
     runs: Runs,
 }
@@ -53,7 +53,7 @@ pub struct World {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Node {
     pub who: Who,
-    /// Of another one, and the same to the store; only the random numbers that it draws from now on are its own.
+    /// Whether this node is a clone of another. The store can tell them apart only by their nonces.
     is_copy: bool,
     pub process: Arc<Process>,
     doing: Option<Doing>,
@@ -64,15 +64,15 @@ pub struct Node {
 struct Late {
     sender: Sender,
     txn: Arc<Txn>,
-    /// See [`super::agave::Request::only_at`].
+    /// The value that agave's instance key must have for the request to be applied.
     only_at: Option<[u8; 8]>,
 }
 
-/// In the middle of a deed.
+/// A command that a node has begun and not finished.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Doing {
     deed: Deed,
-    /// Where the random numbers of this deed begin.
+    /// The first nonce of this command.
     nonces: u64,
     answers: Vec<Arc<Answer>>,
     asks: Arc<Txn>,
@@ -80,43 +80,44 @@ struct Doing {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// The node's next transaction, if need be the first of a new deed, meets this fate. That a node can be stopped for any time
-    /// between two steps needs no action: the others act meanwhile. What it makes of an answer touches nobody until it
-    /// asks again, so that it may as well do so at once.
+    /// The node sends its next transaction, starting a new command if necessary. A pause needs no action, because other
+    /// nodes can act between any two steps. The reply is handled at once, as that affects no other node.
     Step { node: usize, deed: Deed, fate: Fate },
-    /// The same for the agave node: its next call, or the first one of a new process.
+    /// The agave node sends its next request, or the first one of a new process.
     Agave { begins: bool, fate: Fate },
     /// A delayed request arrives.
     Arrives { nth: usize },
-    /// The node and its copy both go on from here. Between two deeds: in the middle of one both have its random number.
+    /// The node is cloned. That happens only between commands, because within one both would have the same nonce.
     Copy { node: usize },
-    /// The node's process dies, and a new one starts, with what the old one had seen on its disk, or without.
+    /// The node's process restarts, with or without its saved last-seen state.
     Crash { node: usize, remembers: bool },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
     Answered,
-    /// It surely did not happen.
+    /// The transaction is not applied, and the sender knows that.
     NotSent,
-    /// It happened, and nobody is told.
+    /// The transaction is applied, but its reply is lost.
     AnswerLost,
-    /// It has not happened, and may at any later time, or never.
+    /// The transaction may be applied at any later time, or never.
     Delayed,
 }
 
 impl Protocol {
+    /// Creates the model within `bound`, with an optional planted bug.
     pub fn new(bound: Bound, plant: Plant) -> Self {
         let is_alone = bound.nodes.iter().all(|wishes| wishes.identity == 0);
         let keys = is_alone.then(|| keys(0, bound.agaves > 0));
         Self { bound, plant, copies: false, keys, runs: Runs::default() }
     }
 
+    /// Allows one owner to be cloned.
     pub fn with_a_copy(self) -> Self {
         Self { copies: true, ..self }
     }
 
-    /// What the product sends, through a port with the planted fault.
+    /// Applies the planted bug to a transaction that the vote store sends.
     fn port(&self, txn: Arc<Txn>) -> Arc<Txn> {
         let Plant::Ignores(keys) = self.plant else { return txn };
         let mut txn = Txn::clone(&txn);
@@ -131,7 +132,7 @@ impl Protocol {
         }
     }
 
-    /// Apart for each deed of each process.
+    /// Returns the start of a nonce range that is distinct for each command of each process.
     fn nonces(&self, node: &Node) -> u64 {
         let Wishes { claims, votes, slots, releases, seals, .. } = node.left;
         let deeds_left = u64::from(claims + votes + slots + releases + seals);
@@ -144,7 +145,7 @@ impl Protocol {
         }
     }
 
-    /// What the node will ask next, if it goes on, or begins.
+    /// Returns the node's next request as it continues or begins this command.
     fn next(&self, node: &Node, deed: Deed) -> Option<Doing> {
         if let Some(doing) = &node.doing {
             return (doing.deed == deed).then(|| doing.clone());
@@ -204,7 +205,7 @@ impl Protocol {
             }
             Fate::Answered | Fate::AnswerLost | Fate::NotSent => None,
         };
-        // Whatever goes wrong ends it.
+        // Any failure ends the agave process.
         let reply = reply.filter(|_| fate == Fate::Answered);
         world.agave.take(&request, reply.as_ref());
         if let Some(slot) = request.votes.filter(|_| reply.is_some()) {
@@ -272,7 +273,7 @@ impl Model for Protocol {
                 None => node.left.possible(node.process.term().is_some()),
             };
             for deed in deeds {
-                // The first transaction of a takeover is a look; so is each that writes nothing.
+                // The first transaction of a takeover only reads.
                 let writes = match &node.doing {
                     Some(doing) => writes(&doing.asks),
                     None => !matches!(deed, Deed::TakeOver | Deed::HandOver | Deed::Seal),

@@ -1,4 +1,4 @@
-//! A promise shell, a store worker and a store in memory.
+//! A voting driver, a store worker and a store in memory.
 
 use {
     crate::{

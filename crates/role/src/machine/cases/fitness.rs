@@ -17,7 +17,7 @@ fn a_restart_claims_only_what_it_could_use() {
     }
 }
 
-/// Eight slots are near enough for a machine that is always a little late, and too far for one that will be there in a moment.
+/// Eight slots behind is near enough for a machine that always lags, but not for one that is about to catch up.
 #[test]
 fn who_is_still_closing_in_does_not_claim_yet() {
     check(

@@ -59,7 +59,7 @@ fn the_old_owner_sees_the_change_by_its_watch() {
     );
     // What was read before our claim says nothing about now.
     active_primary("", "stale-store owner=none");
-    // A wish that the watch missed is found by the same look.
+    // The same read finds an intent that the watch has missed.
     active_primary(
         "",
         "owner-changed => read\n store owner=me term=1 rev=5 tower=99 intent=1 => ACTIVE->HALT_LEAD; halt-lead",
@@ -205,7 +205,6 @@ fn store_loss_ends_the_process_or_the_role() {
 
 #[test]
 fn stepping_down_with_another_key_does_not_kill_the_process() {
-    // Hole 4 of the old design.
     active_primary(
         "",
         "set-identity junk            => ACTIVE->HALT_LEAD; halt-lead
@@ -259,7 +258,7 @@ fn an_owner_whose_voter_doubts_its_tower_asks_the_store_and_stops() {
 
 #[test]
 fn gossip_is_a_hint() {
-    // Hole 11: nobody is killed by a clock.
+    // A newer start time in gossip does not stop an owner that the store confirms.
     active_primary("", "seen-elsewhere => read\n store owner=me term=1 rev=5 tower=99 => reannounce");
     active_primary(
         "",

@@ -1,4 +1,4 @@
-//! Whatever happens in whatever order: the oracle of `text.rs` judges.
+//! Feeds events in random order, and lets the oracle in `text.rs` check the invariants.
 
 use {super::text::run, proptest::prelude::*};
 

@@ -1,4 +1,4 @@
-//! Who claims at its start, and who waits (section 5 of the failover design).
+//! Tests which nodes claim the identity at start-up, and which wait.
 
 use super::text::check;
 

@@ -1,4 +1,4 @@
-//! `set-identity`, from the wish to the first signature, and what it is refused for.
+//! Tests `set-identity` from the request to the first signature, and its refusals.
 
 use super::{
     states::{active_secondary, secondary},
@@ -133,7 +133,7 @@ fn set_identity_is_refused_and_the_node_is_unchanged() {
     secondary("set-identity junk => refuse 1 WrongVoteAccount");
     secondary("set-identity no-vote-account => refuse 1 WrongVoteAccount");
     secondary("set-identity no-voter => refuse 1 NoAuthorizedVoter");
-    // Hole 3: --require-tower refuses before anything is claimed.
+    // `--require-tower` refuses before anything is claimed.
     secondary(
         "set-identity require-tower => read\n store owner=alpha term=1 rev=5 tower=none => refuse 1 TowerMissing",
     );
@@ -211,7 +211,7 @@ fn set_identity_asked_again_joins_the_takeover_under_way() {
          claim-refused owner=gamma term=2 rev=8 tower=99  => refuse 1 TakenMeanwhile; refuse 2 TakenMeanwhile; refuse 3 TakenMeanwhile
          set-identity                                     => read",
     );
-    // Another identity is another wish, and so is a tower that was not insisted on.
+    // A request is not a repeat if it names another identity, or requires a tower where the first did not.
     secondary("set-identity => read\n set-identity junk => refuse 2 WrongVoteAccount");
     secondary(
         "set-identity => read\n store owner=none => claim over term=0 rev=0\n set-identity require-tower => refuse 2 Busy",

@@ -60,7 +60,7 @@ struct Harness {
     oracle: Oracle,
 }
 
-/// What must hold whatever happens.
+/// The checker of the invariants that must hold after any sequence of events.
 #[derive(Default)]
 struct Oracle {
     unlocked: bool,

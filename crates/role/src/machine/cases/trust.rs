@@ -113,7 +113,7 @@ fn a_store_that_was_lost_before_any_vote_is_known_can_be_recovered() {
     );
 }
 
-/// The cluster sounds the same to a node with an empty ledger whether it has not begun or stands still for want of this identity's votes.
+/// With an empty ledger, a node cannot tell a new cluster from one that has stalled without this identity's votes.
 #[test]
 fn without_a_record_nobody_speaks_into_silence() {
     // Who has one is bound by it wherever the cluster is.
@@ -152,7 +152,7 @@ fn without_a_record_nobody_speaks_into_silence() {
     }
 }
 
-/// A tower's lockouts pass while blocks are made. Alpenglow votes bind for ever, and the slots that the cluster waits in are those that may be taken.
+/// Tower lockouts expire, but Alpenglow votes bind for ever, and lost ones may be for the slots of the stall.
 #[test]
 fn a_cluster_that_waits_for_a_lost_record_gets_no_votes() {
     check(
@@ -205,7 +205,7 @@ fn a_cluster_that_turns_out_to_have_begun_gets_no_votes() {
     );
 }
 
-/// As if it had seen that a moment sooner, before its claim. A secondary is asked again.
+/// The primary acts as if it had noticed the missing history before its claim. A secondary needs a new command.
 #[test]
 fn a_primary_that_gave_back_for_want_of_a_record_claims_once_blocks_become_final() {
     check(

@@ -287,7 +287,7 @@ fn an_identity_that_was_never_heard_of_listens_before_it_speaks() {
     );
 }
 
-/// Nothing is made of the chain's votes there: the slots that may have them are passed over. What is waited for is a twin.
+/// Under Alpenglow the slots that may have lost votes are passed over, so the owner only waits to detect a twin.
 #[test]
 fn under_alpenglow_a_lost_record_is_outwaited_in_moments() {
     let before = "node primary adopts listens
@@ -305,7 +305,7 @@ fn under_alpenglow_a_lost_record_is_outwaited_in_moments() {
     ));
 }
 
-/// With a folder it has the owner's name in gossip, and with it the owner's blocks: an owner that is hardly heard for that is waited for.
+/// A node with a file store shares the owner's gossip identity and diverts its shreds, so the owner is hard to hear.
 #[test]
 fn who_goes_by_the_owners_name_listens_for_longer() {
     let before = "node primary file-store adopts listens

@@ -1,4 +1,4 @@
-//! What the machine says, as a case has it.
+//! Formats the role machine's effects as the test cases write them.
 
 use {
     super::other_key,
