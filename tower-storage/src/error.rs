@@ -29,7 +29,7 @@ pub enum StoreError {
 pub enum NotForgotten {
     #[error("somebody wrote to the store at the same moment")]
     Changed,
-    #[error("another machine owns the identity and is at work: its record goes on")]
+    #[error("another machine owns the identity and is active, so its vote history stays")]
     Owned,
     #[error(transparent)]
     Store(#[from] StoreError),

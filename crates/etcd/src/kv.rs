@@ -356,7 +356,7 @@ pub(crate) fn to_reply(response: &TxnResponse, txn: &Txn) -> Result<TxnReply, &'
     let branch = if response.succeeded() { &txn.then } else { &txn.otherwise };
     let answers = response.op_responses();
     if answers.len() != branch.len() {
-        return Err("its answer has another number of parts than the question");
+        return Err("its answer does not have one result for each operation");
     }
     let reads = answers
         .iter()

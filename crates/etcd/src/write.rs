@@ -32,7 +32,7 @@ impl Core {
                     let _the_next_round_sees = time::timeout_at(end, self.lease.forget(lease)).await;
                     leases_lost += 1;
                     if leases_lost > 2 {
-                        return Err(KvError::Refused { endpoint, reason: "the lease is gone again and again".into() });
+                        return Err(KvError::Refused { endpoint, reason: "the lease was lost three times".into() });
                     }
                 }
             }
@@ -69,7 +69,7 @@ impl Core {
                     return Ok(TxnReply::of_a_restored_store(meant));
                 }
                 (Some(_), None) => {
-                    let reason = "it does not say which cluster it is of".to_owned();
+                    let reason = "it does not report its cluster id".to_owned();
                     not_done = KvError::Unavailable { endpoint: member.name.clone(), reason };
                     continue;
                 }
@@ -141,7 +141,7 @@ impl Core {
                 // A refusal proves that the member is up. The write itself will show whether it is allowed.
                 Failure::Refused(_) => return Ok(session),
                 Failure::NotDone(reason) | Failure::Unknown(reason) => reason,
-                Failure::LeaseGone => "it speaks of leases when asked for a key".to_owned(),
+                Failure::LeaseGone => "it answered a read with a lease error".to_owned(),
             },
             Err(_elapsed) => format!("no answer within {} ms", share.as_millis()),
         };

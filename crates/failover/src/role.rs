@@ -241,7 +241,7 @@ impl RoleShell {
                     "QUARANTINE: {reason}; this node signs nothing and cannot take over until `validator failover recover`"
                 );
             }
-            None => tracing::info!("the store is believed again"),
+            None => tracing::info!("the store is trusted again"),
         }
     }
 

@@ -168,7 +168,7 @@ pub struct LogRecord {
 
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error(
-    "the store's {kind} record cannot be read: {reason}; it was not written by this software: do not delete it before you know what is"
+    "the store's {kind} record cannot be read: {reason}; it was not written by this software: do not delete it before you know what wrote it"
 )]
 pub struct BadRecord {
     pub kind: &'static str,

@@ -29,7 +29,7 @@ pub struct HistoryHead {
 pub const VOTES_SHAPE: u32 = 1;
 
 impl Record for HistoryHead {
-    const KIND: &'static str = "ballots";
+    const KIND: &'static str = "vote history";
 
     fn decode(bytes: &[u8]) -> Result<Self, BadRecord> {
         let bad = |reason| BadRecord { kind: Self::KIND, reason };
@@ -51,7 +51,7 @@ pub struct WindowVotes(pub BTreeMap<Slot, Vec<Vote>>);
 type Words = BTreeMap<Slot, Vec<String>>;
 
 impl Record for WindowVotes {
-    const KIND: &'static str = "window of ballots";
+    const KIND: &'static str = "vote window";
 }
 
 /// Returns the number of the slot's leader window, counted from slot 0.
@@ -95,7 +95,7 @@ fn heard(slot: Slot, word: &str) -> Result<Vote, String> {
         None if word == "finalize" => Ok(Vote::Finalize { slot }),
         None if word == "skip" => Ok(Vote::Skip { slot }),
         None if word == "skip-fallback" => Ok(Vote::SkipFallback { slot }),
-        Some(_) | None => Err(format!("`{word}` is not a ballot")),
+        Some(_) | None => Err(format!("`{word}` is not a vote")),
     }
 }
 

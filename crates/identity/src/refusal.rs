@@ -9,7 +9,7 @@ use {
 pub enum Refusal {
     #[error("the keys were locked, or unlocked for another term, since this permit was given")]
     Locked,
-    #[error("promised under term {promised}, but the permit is for term {permitted}")]
+    #[error("recorded under term {promised}, but the permit is for term {permitted}")]
     OtherTerm { promised: Term, permitted: Term },
     #[error("the key of identity {0} is not here")]
     NoIdentityKey(Pubkey),
@@ -21,9 +21,9 @@ pub enum Refusal {
         "no key here belongs to the BLS key that the vote account has for slot {0}: `validator doctor` says which does"
     )]
     NoBlsKey(Slot),
-    #[error("slot {slot}: set {set} does not come after the sets signed before it (next is {next})")]
+    #[error("slot {slot}: FEC set {set} does not come after the sets signed before it (next is {next})")]
     SetSignedBefore { slot: Slot, set: u32, next: u32 },
-    #[error("this is no TLS handshake")]
+    #[error("this is not a TLS handshake")]
     NotAHandshake,
     #[error("the block of slot {0} has had as many tip cranks as a block may have")]
     CrankSignedBefore(Slot),

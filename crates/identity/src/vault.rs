@@ -215,7 +215,7 @@ impl HeldKey {
 
 impl fmt::Debug for Vault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Vault")
+        f.debug_struct("Keyring")
             .field("standby", &self.standby())
             .field("identity", &self.identity())
             .field("voters", &self.voters())

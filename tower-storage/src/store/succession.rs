@@ -69,7 +69,7 @@ impl Seen {
         let promised = view.owner.as_ref().filter(|owner| view.tower.is_some() && owner.value.moved_to.is_none());
         if let Some(other) = promised.and_then(|owner| owner.value.vote_account).filter(|other| other != account) {
             return Err(format!(
-                "the tower of {identity} holds the promises of vote account {other}, and those of {account}, made by identity {}, would \
+                "the tower of {identity} holds the votes of vote account {other}, and those of {account}, made by identity {}, would \
                  take its place; give {account} an identity of its own, or move {other} to another one first",
                 self.speaker().unwrap_or_default()
             ));

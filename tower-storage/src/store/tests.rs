@@ -487,7 +487,7 @@ fn a_beat_is_seen_and_a_fenced_owner_learns_of_it() {
     assert!(matches!(beat(&claimed, &kv, 2), Err(Skipped::NoAnswer { .. })));
     assert!(record(&mut active, 2).is_ok(), "a lost beat is no loss");
     let voted = active.pulse().unwrap();
-    assert!(voted.newest_sign > pulse.newest_sign, "a vote is a sign of life too");
+    assert!(voted.newest_sign > pulse.newest_sign, "a vote counts as activity too");
     let _new = owner(&kv, 2, &[]);
     assert!(matches!(beat(&claimed, &kv, 3), Err(Skipped::Fenced { .. })));
     assert!(matches!(record(&mut active, 3), Err(RecordError::Fenced { .. })));

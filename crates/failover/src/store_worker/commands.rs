@@ -63,7 +63,7 @@ impl StoreWorker {
                 let (Some(open), Some(files)) = (&mut self.open, &mut self.files) else { return StoreResult::Done };
                 return StoreResult::Answered { event: None, answer: files.command(&mut open.store, command) };
             }
-            StoreCommand::HaltVotes | StoreCommand::Resume { .. } => unreachable!("the promise shell holds the permit"),
+            StoreCommand::HaltVotes | StoreCommand::Resume { .. } => unreachable!("the voting driver holds the permit"),
         };
         StoreResult::Event(event)
     }

@@ -89,7 +89,7 @@ fn revisions_reused_by_a_restored_store_do_not_pass_for_ours() {
     assert_eq!(ours.fence.owner_revision, theirs.fence.owner_revision, "the premise: revisions match by chance");
     let vote = RecordTowerVote::new(&keys(), &ours, tower(1, 1));
     let reply = store.apply(vote.txn());
-    assert!(!reply.succeeded, "it would write over their promises");
+    assert!(!reply.succeeded, "it would write over their votes");
     let fault = InFlight::new(vote).handle(&mut Knowledge::default(), Ok(reply)).expect_err("not ours");
     assert!(matches!(fault, Fault::Fenced { owner: Some(owner) } if owner.instance == instance(2)));
 }

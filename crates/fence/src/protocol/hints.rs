@@ -75,7 +75,7 @@ impl Operation for ReadPulse {
 
     fn interpret(&self, reply: &TxnReply) -> Result<Pulse, Fault> {
         let [owner, tower, window, alive, hold, machines, rest @ ..] = reply.reads.as_slice() else {
-            return Err(Quarantine::MalformedReply("a look at the owner has six reads").into());
+            return Err(Quarantine::MalformedReply("a poll of the owner has six reads").into());
         };
         let revision_of = |read: &[KeyValue]| read.first().map_or(0, |entry| entry.mod_revision);
         let beat: Option<Versioned<BeatRecord>> = record(alive).ok().flatten();

@@ -57,13 +57,13 @@ impl Recovery {
     /// then. An Alpenglow vote binds its slot for ever, and an earlier owner may have voted up to the cluster's tip.
     pub fn accepts(&self, slot: Slot) -> Result<Slot, String> {
         if self.is_indispensable {
-            return Err("the cluster makes no block final without this identity: it would wait for ever in the slots that are given up; say the last slot it has voted for \
-                 (--last-vote)"
+            return Err("the cluster finalizes no block without this identity, and would wait for ever in the \
+                 closed slots; give the last slot that the identity has voted for (--last-vote)"
                 .into());
         }
         let Some(safe_from) = self.safe_from else {
             return Err(
-                "the store is believed, and no vote of this identity is known: there is nothing to accept".into()
+                "the store is trusted, and no vote of this identity is known: there is nothing to accept".into()
             );
         };
         if slot < safe_from {
@@ -79,7 +79,7 @@ impl Recovery {
     /// Checks `--last-vote`. A cluster that waits for this identity waits in the slots that `accepts` would close.
     pub fn believes_last_vote(&self, slot: Slot) -> Result<(), String> {
         if !self.stands_still {
-            return Err("only a cluster of Alpenglow that stands still needs a word for the last vote, and this one goes on, or is none, or this node has not watched it for long enough (15 s)".into());
+            return Err("--last-vote is only for a stalled Alpenglow cluster; this one is advancing or runs Tower BFT, or this node has not watched it for long enough (15 s)".into());
         }
         if let Some(known) = self.newest_vote().filter(|known| slot < *known) {
             return Err(format!("slot {slot} was not the last: the identity has voted for {known}"));

@@ -23,7 +23,7 @@ pub fn of(bound: &Bound, has_copies: bool, is_one_identity: bool) -> Vec<Propert
         Property::always("the tower only grows", |_, world: &World| !world.judge.has_found(Breach::TowerNotGrown)),
         Property::always("a leader slot is given once", |_, world: &World| !world.judge.has_found(Breach::SlotTwice)),
         Property::always("a slot is voted for once", |_, world: &World| !world.judge.has_found(Breach::VoteTwice)),
-        Property::always("promised is what was written", |_, world: &World| !world.judge.has_found(Breach::NotWritten)),
+        Property::always("a proof matches its write", |_, world: &World| !world.judge.has_found(Breach::NotWritten)),
         Property::always("the store names its owner", |_, world: &World| !world.judge.has_found(Breach::WrongName)),
         Property::always("a sound store is believed", |_, world: &World| !world.judge.has_found(Breach::Doubt)),
         Property::always("a sealed store is not used", |_, world: &World| {
