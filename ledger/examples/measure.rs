@@ -1,4 +1,5 @@
-//! Insert rate and idle memory: `cargo run --release -p tandem-ledger --example measure -- [slots] [sets per slot]`.
+//! Measures the blockstore's insert rate and idle memory:
+//! `cargo run --release -p tandem-ledger --example measure -- [SLOTS] [FEC_SETS_PER_SLOT]`
 
 #[path = "../src/testing.rs"]
 mod testing;

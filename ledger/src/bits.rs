@@ -1,4 +1,4 @@
-//! A growing set of shred indices, a bit each.
+//! A growable bit set of shred indices.
 
 use std::ops::Range;
 
@@ -8,10 +8,12 @@ pub struct Bits {
 }
 
 impl Bits {
+    /// Returns whether `index` is in the set.
     pub fn contains(&self, index: u32) -> bool {
         self.words.get(word(index)).is_some_and(|word| word & bit(index) != 0)
     }
 
+    /// Adds `index`, growing the set if necessary.
     pub fn insert(&mut self, index: u32) {
         if self.words.len() <= word(index) {
             self.words.resize(word(index) + 1, 0);
@@ -19,26 +21,30 @@ impl Bits {
         self.words[word(index)] |= bit(index);
     }
 
+    /// Removes `index` if it is in the set.
     pub fn remove(&mut self, index: u32) {
         if let Some(word) = self.words.get_mut(word(index)) {
             *word &= !bit(index);
         }
     }
 
+    /// Returns how many indices in `range` are in the set.
     pub fn count(&self, range: Range<u32>) -> usize {
         self.ones(range).count()
     }
 
+    /// Returns the indices in `range` that are in the set, ascending.
     pub fn ones(&self, range: Range<u32>) -> impl Iterator<Item = u32> + '_ {
         let end = range.end.min(self.limit());
         (range.start..end).filter(|index| self.contains(*index))
     }
 
+    /// Returns the indices in `range` that are not in the set, ascending.
     pub fn zeros(&self, range: Range<u32>) -> impl Iterator<Item = u32> + '_ {
         range.filter(|index| !self.contains(*index))
     }
 
-    /// The first index from `start` on that is not in the set.
+    /// Returns the first index from `start` on that is not in the set.
     pub fn first_zero(&self, start: u32) -> u32 {
         let mut index = start;
         while index < self.limit() {
@@ -53,7 +59,7 @@ impl Bits {
         index.max(start)
     }
 
-    /// One more than the highest index in the set.
+    /// Returns the highest index plus one, or 0 if the set is empty.
     pub fn end(&self) -> u32 {
         let last = self.words.iter().rposition(|word| *word != 0);
         last.map_or(0, |at| at as u32 * 64 + 64 - self.words[at].leading_zeros())

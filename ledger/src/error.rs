@@ -1,4 +1,4 @@
-//! What stops the ledger's writer. Nonsense from peers is not here: it is counted in `InsertReport`.
+//! The errors of the blockstore's writer. Bad shreds from peers are no errors, and are counted in `InsertReport`.
 
 use {
     std::{io, path::PathBuf},
@@ -27,7 +27,7 @@ pub enum LedgerError {
     },
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Two versions of one block are what slashing is about.
+    /// Producing a block for this slot could make a duplicate block, which is slashable.
     #[error("slot {slot} already has {what} in this ledger; another version of our block for it must not be made")]
     OwnSlotTaken { slot: Slot, what: &'static str },
     #[error("it is too late for slot {slot}, because the root has passed it and is at {root}")]

@@ -1,11 +1,9 @@
-//! Whether a shred fits what the slot already has, and what it completes. Works on one slot, which the caller has locked.
+//! Checks verified shreds against those that their slot already has, and recovers FEC sets. The rules follow agave
+//! 4.4.0's blockstore.rs (check_insert_{data,coding}_shred, should_insert_data_shred and
+//! check_*_chained_merkle_root_consistency).
 //!
-//! The rules are those of protocol.md 1.4 (agave ledger/src/blockstore.rs: check_insert_data_shred, check_insert_coding_shred,
-//! should_insert_data_shred, check_*_chained_merkle_root_consistency, v4.4.0). Signatures were verified before.
-//!
-//! Sets that are not chained to each other are kept, as agave keeps them: what that makes of the block hangs on features, which
-//! are not known here (`ShredForm::unchained_set`). Refused, they would be asked for again for ever, of a block that a
-//! cluster without those features votes for.
+//! Like agave, we keep FEC sets that do not chain, because feature gates decide whether the block is valid
+//! (`ShredForm::unchained_set`). If we rejected them, repair would forever request a block that the cluster may accept.
 
 use {
     crate::{
@@ -22,7 +20,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Inserts into one slot; what it accepts is to be written before the slot's lock is released.
+/// An insert into one locked slot. The caller must store `writes` before it releases the slot's lock.
 pub(crate) struct SlotInsert<'a> {
     pub state: &'a mut SlotState,
     pub root: Slot,
@@ -31,7 +29,7 @@ pub(crate) struct SlotInsert<'a> {
     /// The slot is fetched again, so its shreds are kept even if they name different parents.
     pub is_refetched: bool,
     pub told: &'a mut BTreeSet<(Slot, ConflictKind)>,
-    /// Data shreds of this slot that memory does not have any more.
+    /// Reads a data shred of this slot from disk, for those that are no longer cached.
     pub read: &'a dyn Fn(u32) -> Option<Shred>,
     pub report: &'a mut InsertReport,
     pub writes: BTreeMap<u32, (Shred, Source)>,
@@ -45,11 +43,12 @@ enum Refusal {
     Reject(Rejection),
     /// The shred shows that its set breaks SIMD-0504.
     Invalid(Violation),
-    /// With a shred that the ledger holds, if it can still be found.
+    /// The shred conflicts with a stored one, which is included if it can still be read.
     Conflict(ConflictKind, Option<Box<Shred>>),
 }
 
 impl SlotInsert<'_> {
+    /// Checks one shred and accepts it, or counts the refusal in the report.
     pub fn insert(&mut self, shred: Shred, source: Source) {
         match self.check(&shred) {
             Ok(()) => {
@@ -81,8 +80,7 @@ impl SlotInsert<'_> {
         Ok(())
     }
 
-    /// Whether the first shred of its set shows that the set does not fit the one before it, or the one after it. The set's
-    /// other shreds have its root, and so would show nothing else.
+    /// Returns whether `shred` is the first of a FEC set that does not chain to a neighbour. Later ones add nothing.
     fn breaks_chain(&self, shred: &Shred) -> bool {
         let sets = &self.state.sets;
         let first = shred.fec_set_index();
@@ -213,11 +211,11 @@ impl SlotInsert<'_> {
         }
     }
 
-    /// The set's code shreds leave it.
+    /// Returns the available shreds of the FEC set at `first`, and takes its coding shreds out of the slot's state.
     fn present(&mut self, first: u32) -> Vec<Shred> {
         let mut present = self.state.sets.get_mut(&first).map(|set| std::mem::take(&mut set.code)).unwrap_or_default();
         assert!(present.len() <= CODE_SHREDS_PER_SET, "a set holds each code shred once");
-        // A shred that cannot be read any more is missing; the rest may still do, now or later.
+        // An unreadable shred counts as missing. The others may still suffice, now or later.
         present.extend(self.state.present.ones(range_of_set(first)).filter_map(|index| self.find(index)));
         present
     }
@@ -229,7 +227,7 @@ impl SlotInsert<'_> {
                     self.keep_recovered(&shred);
                     self.report.recovered.push(shred);
                 }
-                // Some did not fit the slot (beyond its last index, say): no second attempt will differ.
+                // If recovered shreds did not fit the slot, for example beyond its last index, a retry cannot help.
                 let whole = self.state.data_count(first) == DATA_SHREDS_PER_SET;
                 if let Some(set) = self.state.sets.get_mut(&first) {
                     set.unrecoverable = !whole;
@@ -262,7 +260,7 @@ impl SlotInsert<'_> {
             return;
         }
         match self.check(shred) {
-            // A copy: the recovered shreds share one allocation, which would live as long as any of them.
+            // Copy the shred, or it would keep the allocation of its whole FEC set alive.
             Ok(()) => self.accept(shred.copy(), Source::Recovered),
             Err(refusal) => self.refuse(refusal, shred.clone()),
         }

@@ -1,4 +1,4 @@
-//! What a slot's file holds, record by record: for whoever looks for damage.
+//! Checks a slot's file for damage, record by record.
 
 use {
     crate::{
@@ -15,11 +15,11 @@ use {
 pub struct Inspection {
     pub path: PathBuf,
     pub bytes: u64,
-    /// How many of the slot's data shreds came in which way.
+    /// The number of the slot's data shreds from each source.
     pub shreds: BTreeMap<Source, u32>,
-    /// Indices of shreds that are not what was written. They count as missing.
+    /// The indices of corrupt shreds, which count as missing.
     pub damaged: Vec<u32>,
-    /// Is true if the slot is rooted and its file does not hold the whole block.
+    /// Whether the slot is rooted and its file does not hold the whole block.
     pub is_incomplete_root: bool,
 }
 
@@ -31,7 +31,7 @@ impl Inspection {
 }
 
 impl LedgerReader {
-    /// Reads all of it; `None`: there is no file of this slot.
+    /// Reads and checks every record of the slot's file. Returns `None` if the slot has no file.
     pub fn inspect(&self, slot: Slot) -> Result<Option<Inspection>, LedgerError> {
         let path = self.path_of(slot);
         let file = match File::open(&path) {

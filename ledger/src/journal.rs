@@ -1,9 +1,8 @@
-//! Facts about slots that do not follow from their shreds: roots, dead slots, bank hashes, block times, our own slots.
+//! The journal of slot metadata that does not follow from shreds: roots, dead slots, bank hashes and our own slots.
 //!
-//! A file that is only appended to, fixed-size records with checksums. Half a record at its end (a process killed while
-//! writing) is cut off at opening. A damaged record is reported and skipped, and a commit file beside the journal shows
-//! when records are missing at its end. Whoever syncs the journal also compacts it when most of it is out of
-//! date, and the writer goes on meanwhile.
+//! It is an append-only file of fixed-size records with checksums. Opening it cuts off a torn last record, and reports
+//! and skips damaged ones. A commit file reveals records that are missing at the end. A sync also compacts the journal
+//! when most of it is obsolete, while the writer continues.
 
 use {
     crate::{checksum::checksum, error::LedgerError},
@@ -23,16 +22,16 @@ use {
 pub enum Fact {
     Root(Slot),
     Dead(Slot),
-    /// The slot's shreds were thrown away to be fetched anew: nothing is known of it any more.
+    /// The slot was purged so that it can be fetched again. This clears its dead mark, bank hash, time and height.
     Forgotten(Slot),
     BankHash(Slot, Hash),
     BlockTime(Slot, UnixTimestamp),
     BlockHeight(Slot, u64),
-    /// We began a block for this slot.
+    /// This node began to produce a block for this slot.
     Own(Slot),
-    /// Everything below is gone.
+    /// All slots below this one were purged.
     PurgedBelow(Slot),
-    /// What was there was another chain's, our own block too.
+    /// A cluster restart discarded the slot. This also clears its marks as a root and as our own slot.
     Abandoned(Slot),
 }
 
@@ -48,6 +47,7 @@ pub struct Facts {
 }
 
 impl Facts {
+    /// Returns the highest root, or 0 if there is none.
     pub fn root(&self) -> Slot {
         self.roots.last().copied().unwrap_or(0)
     }
@@ -74,7 +74,7 @@ impl Facts {
             }
             Fact::BankHash(slot, hash) => {
                 self.bank_hashes.insert(slot, hash);
-                // It was not valid on another parent.
+                // A dead mark came from an attempt on another parent.
                 self.dead.remove(&slot);
             }
             Fact::BlockTime(slot, time) => {
@@ -88,7 +88,7 @@ impl Facts {
             }
             Fact::PurgedBelow(slot) => {
                 self.purged_below = self.purged_below.max(slot);
-                // The newest root stays even if it is below: it is where the ledger stands.
+                // The highest root is always kept, because the blockstore resumes from it.
                 let root = self.roots.last().copied();
                 // Splitting a tree would count all that stays, which takes milliseconds in a full ledger.
                 self.roots.extract_if(..slot, |old| Some(*old) != root).for_each(drop);
@@ -96,7 +96,7 @@ impl Facts {
                 self.bank_hashes.extract_if(..slot, |_, _| true).for_each(drop);
                 self.block_times.extract_if(..slot, |_, _| true).for_each(drop);
                 self.block_heights.extract_if(..slot, |_, _| true).for_each(drop);
-                // Nothing is begun below `purged_below` any more, so these marks have done their duty.
+                // No block can be begun below `purged_below`, so these marks are no longer needed.
                 self.own.extract_if(..slot, |_| true).for_each(drop);
             }
         }
@@ -107,7 +107,7 @@ impl Facts {
         purged
             .into_iter()
             .chain(self.roots.iter().map(|slot| Fact::Root(*slot)))
-            // In this order: of a slot with both the mark is the newer one.
+            // A bank hash clears a dead mark, so dead marks must be written after the hashes.
             .chain(self.bank_hashes.iter().map(|(slot, hash)| Fact::BankHash(*slot, *hash)))
             .chain(self.dead.iter().map(|slot| Fact::Dead(*slot)))
             .chain(self.block_times.iter().map(|(slot, time)| Fact::BlockTime(*slot, *time)))
@@ -255,7 +255,7 @@ fn commit_path(journal: &Path) -> PathBuf {
     journal.with_extension("committed")
 }
 
-/// Makes the names in the folder durable.
+/// Syncs the folder that contains `path`, which makes its file names durable.
 pub fn sync_folder_of(path: &Path) -> Result<(), LedgerError> {
     let Some(folder) = path.parent() else { return Ok(()) };
     File::open(folder).and_then(|folder| folder.sync_all()).map_err(LedgerError::io("syncing", folder))
@@ -314,9 +314,9 @@ fn decode(record: &[u8]) -> Option<Fact> {
 
 pub const FILE_NAME: &str = "facts";
 const LOG_ID: LogId = *b"ledger facts v1 ";
-/// crc 4, kind 1, slot 8, value 32.
+/// The size of a record: 4 bytes of CRC, 1 of kind, 8 of slot and 32 of value.
 const RECORD_BYTES: usize = 45;
-/// Out-of-date records that are not worth a rewrite: 190 KB.
+/// The number of obsolete records, about 190 KB, that never trigger a compaction.
 const RECORDS_SPARE: usize = 4096;
 
 #[cfg(test)]

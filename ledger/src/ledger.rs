@@ -1,4 +1,4 @@
-//! The one writer: inserts shreds, records facts about slots, purges.
+//! The blockstore's only writer. It inserts shreds, records slot metadata, and purges slots.
 
 pub(crate) mod folder;
 mod purge;
@@ -36,16 +36,16 @@ pub struct Ledger {
     shared: Arc<Shared>,
     options: Options,
     journal: Arc<Journal>,
-    /// Conflicts told already.
+    /// The duplicate-block conflicts that have already been reported.
     told: BTreeSet<(Slot, ConflictKind)>,
-    /// Files of the slots written last; opening one for every batch would cost more than writing it.
+    /// The open files of recently written slots. Reopening one for each batch would cost more than the write.
     files: BTreeMap<Slot, File>,
-    /// Shreds in memory by slot, for the two bounds of `Options`.
+    /// The number of cached data shreds per slot. `code` counts coding shreds, and `Options` limits both.
     recent: BTreeMap<Slot, usize>,
     code: BTreeMap<Slot, usize>,
-    /// Slots begun as our own by this process.
+    /// The leader slots that this process has opened with `begin_own_slot`.
     own_open: BTreeSet<Slot>,
-    /// With a limit: what counts towards it.
+    /// The tracker of the blockstore's size, if `Options::limit` is set.
     pub(crate) kept: Option<Kept>,
     pool: Option<Arc<ThreadPool>>,
     strict_from: Option<Slot>,
@@ -56,8 +56,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Opens the ledger in `dir`, or makes one. Slots from the root on are read, so this takes longer the further the root
-    /// is behind.
+    /// Opens or creates the blockstore in `dir`. It reads all slots from the root on, so an old root makes it slower.
     pub fn open(dir: &Path, options: Options) -> Result<(Ledger, LedgerReader), LedgerError> {
         let slots_dir = dir.join("slots");
         fs::create_dir_all(&slots_dir).map_err(LedgerError::io("creating", &slots_dir))?;
@@ -92,13 +91,13 @@ impl Ledger {
         Ok((ledger, reader))
     }
 
-    /// Where one insert completes several sets, these threads recover them.
+    /// Sets the thread pool for inserts that recover several FEC sets.
     pub fn recover_on(&mut self, pool: Arc<ThreadPool>) {
         self.pool = Some(pool);
     }
 
-    /// Inserts verified shreds that passed `tandem_shred::Policy`. When it returns, a killed process does not lose what it
-    /// accepted (a machine that loses power may, without a sync).
+    /// Inserts verified shreds that passed `tandem_shred::Policy`. Accepted data shreds survive a kill of the process
+    /// once this returns, and a power cut only after a sync.
     pub fn insert(&mut self, shreds: Vec<Shred>, source: Source, now: UnixMillis) -> Result<InsertReport, LedgerError> {
         let mut report = InsertReport::default();
         let mut by_slot: BTreeMap<Slot, Vec<Shred>> = BTreeMap::new();
@@ -117,9 +116,8 @@ impl Ledger {
         Ok(report)
     }
 
-    /// Marks `slot` as one we make the block of. Refused where the slot has shreds already, whoever made them, and where it was
-    /// begun before, also by an earlier process that was killed. A machine that loses power may forget the mark; whoever calls
-    /// this has made durable elsewhere that the slot is used up (the promise store's watermark), and does not wait here.
+    /// Marks `slot` as one that this node produces. Fails if the slot has any shred or was begun before, even by an
+    /// earlier process. The mark is not synced, because the vote store's watermark already covers a power cut.
     pub fn begin_own_slot(&mut self, slot: Slot) -> Result<(), LedgerError> {
         let root = self.shared.facts().root();
         // The rest of a late block looks like a second block once the root has passed it.
@@ -141,12 +139,12 @@ impl Ledger {
         Ok(())
     }
 
-    /// Inserts shreds of a slot that `begin_own_slot` opened. All of them must fit, or none of the block is to be sent on.
+    /// Inserts our shreds of a slot that `begin_own_slot` opened. On an error, the block must not be broadcast.
     pub fn insert_own(&mut self, slot: Slot, shreds: Vec<Shred>, now: UnixMillis) -> Result<InsertReport, LedgerError> {
         if !self.own_open.contains(&slot) || shreds.iter().any(|shred| shred.slot() != slot) {
             return Err(LedgerError::OwnSlotNotBegun { slot });
         }
-        // Code shreds are of no use here, and one that came before its set's last data shred would recover that shred.
+        // Coding shreds are not needed here, and could trigger the recovery of data shreds that are about to follow.
         let (data, code): (Vec<_>, Vec<_>) = shreds.into_iter().partition(Shred::is_data);
         let mut report = self.insert(data, Source::Own, now)?;
         report.unneeded += code.len();
@@ -166,13 +164,13 @@ impl Ledger {
         self.syncer().sync(self.shared.settled()..)
     }
 
-    /// From a root before the ledger's: of the blocks between, a power cut or damage may have taken shreds. They are accepted again, until
-    /// `mark_root` comes by once more; what is known of these blocks stays known.
+    /// Accepts shreds above the older `root` again, until `mark_root` passes them, because a power cut or damage may
+    /// have lost some. The metadata of these slots is kept.
     pub fn replay_from(&mut self, root: Slot) {
         self.shared.unsettle(root);
     }
 
-    /// Each slot of the rooted chain is to be marked, ascending, also again by a node that replays its ledger.
+    /// Marks `slot` as rooted. Call it for each rooted slot in ascending order, also when replaying old roots.
     pub fn mark_root(&mut self, slot: Slot) -> Result<(), LedgerError> {
         let settled = self.shared.settle(slot);
         let is_new = self.shared.facts().roots.last().is_none_or(|root| slot > *root);
@@ -189,10 +187,12 @@ impl Ledger {
         if is_new { self.keep_within_limit(slot) } else { Ok(()) }
     }
 
+    /// Records that the slot's block is invalid.
     pub fn mark_dead(&mut self, slot: Slot) -> Result<(), LedgerError> {
         self.add(Fact::Dead(slot))
     }
 
+    /// Records the slot's bank hash, and clears any dead mark.
     pub fn set_bank_hash(&mut self, slot: Slot, hash: Hash) -> Result<(), LedgerError> {
         self.add(Fact::BankHash(slot, hash))
     }
@@ -240,7 +240,7 @@ impl Ledger {
         if wrote > 0
             && let Err(error) = self.write(slot, &path, &writes, now)
         {
-            // Only the disk knows now what is there.
+            // After a failed write, the slot's state must be reloaded from disk.
             *guard = None;
             return Err(error);
         }
@@ -265,7 +265,7 @@ impl Ledger {
             report.slots.push(progress);
         }
         if nothing && !path.exists() {
-            // Everything was refused; nobody shall make us remember slots by that.
+            // All shreds were refused. Drop the slot, so that bad shreds cannot fill our memory.
             self.shared.remove(slot);
         } else {
             self.shared.note_cold(slot);
@@ -292,7 +292,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// The oldest slots leave memory first: replay reads upwards.
+    /// Evicts cached data shreds down to the limit, lowest slots first, because replay reads upwards.
     fn trim_recent(&mut self) {
         let mut total: usize = self.recent.values().sum();
         while total * DATA_PAYLOAD_BYTES > self.options.recent_bytes_max {
@@ -302,7 +302,7 @@ impl Ledger {
         }
     }
 
-    /// The furthest slots lose theirs first: they can still be repaired, and what comes next matters more.
+    /// Evicts coding shreds down to the limit, highest slots first, because those have the most time for repair.
     fn trim_code(&mut self) {
         let mut total: usize = self.code.values().sum();
         while total * CODE_PAYLOAD_BYTES > self.options.code_bytes_max {

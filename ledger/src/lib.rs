@@ -1,11 +1,9 @@
-//! Shreds on disk, and which blocks are complete: the node's memory of what the cluster sent.
-//! Owns: slot files, facts about slots (roots, dead slots, bank hashes), FEC recovery on insert.   Never knows: networks, votes, identities, banks.
-//! In: verified shreds, facts.  Out: `InsertReport`; `LedgerReader` answers everybody.  Invariant: nothing is said to be there that is not.
-//! Read first: `slot_file.rs` (what is on disk), then `insert.rs` (the rules), `ledger.rs`, `reader.rs`.
-//! Must match: agave ledger/src/blockstore.rs (v4.4.0) in what it accepts and when a slot is full; not in its format.
+//! The blockstore. It stores verified shreds and slot metadata, recovers FEC sets, and tracks which blocks are
+//! complete. A slot's state is derived from its data shreds, so no index can disagree with them, and a shred becomes
+//! visible only after it is written. There is one writer, and a reader waits at most for one batch of one slot.
 //!
-//! Everything about a slot follows from its data shreds, so there is no index that could disagree with them. One writer; readers
-//! wait at most for one slot's batch to be written.
+//! Read `slot_file.rs` first, then `insert.rs`, `blockstore.rs` and `reader.rs`. The format is our own, but which
+//! shreds are accepted and when a slot is full must match agave 4.4.0's ledger/src/blockstore.rs.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -70,7 +70,7 @@ impl Kept {
         first
     }
 
-    /// Starts to remove the files of slots that the ledger has forgotten. What a kill leaves is found at the next start.
+    /// Removes the files of purged slots on another thread. The next start finds any that a kill leaves behind.
     pub fn remove_files(&mut self, slots: Vec<Slot>) -> std::io::Result<()> {
         let dir = self.dir.clone();
         let remove = move || {
@@ -113,7 +113,7 @@ mod tests {
             let open = || Ledger::open(dir.path(), options).unwrap();
             let (mut ledger, mut reader) = open();
             for slot in 1..40 {
-                // Each has 32 shreds.
+                // Each slot has 32 data shreds.
                 let made = testing::slot(slot, slot - 1, 1);
                 ledger.insert(made.data, Source::Turbine, UnixMillis(1)).unwrap();
                 ledger.mark_root(slot).unwrap();

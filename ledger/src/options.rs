@@ -1,14 +1,14 @@
-//! What whoever opens a ledger decides.
+//! The blockstore's memory and disk limits.
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Newest data shreds kept in memory besides the disk.
+    /// The size limit of the in-memory cache of recent data shreds.
     pub recent_bytes_max: usize,
-    /// Code shreds of sets that are not whole yet; they are in memory only.
+    /// The size limit for coding shreds of incomplete FEC sets, which are kept only in memory.
     pub code_bytes_max: usize,
-    /// Files of slots kept open for writing.
+    /// The most slot files that stay open for writing.
     pub files_open_max: usize,
-    /// `None`: everything is kept.
+    /// The limit on stored rooted slots, or `None` to keep all.
     pub limit: Option<Limit>,
 }
 
@@ -18,10 +18,10 @@ impl Default for Options {
     }
 }
 
-/// How much of the past is kept.
+/// The size above which the blockstore purges its oldest rooted slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
     pub shreds_max: u64,
-    /// So many of the newest rooted slots stay, whatever they hold: a start may need them, and so may others.
+    /// The number of newest rooted slots that are kept regardless of size, because a restart or peers may need them.
     pub slots_min: usize,
 }

@@ -34,6 +34,7 @@ impl ReadOnlyLedger {
         Ok(Self { reader, journal_damage: damage, _lock: lock })
     }
 
+    /// Returns a reader of this blockstore.
     pub fn reader(&self) -> LedgerReader {
         self.reader.clone()
     }

@@ -1,4 +1,4 @@
-//! What everybody else may ask. Cheap to clone, usable from any thread; never fails: what cannot be read is missing.
+//! Read access to the blockstore from any thread. Readers are cheap to clone, and treat unreadable data as missing.
 
 use {
     crate::{
@@ -28,21 +28,23 @@ impl LedgerReader {
         slot_file::path(&self.shared.dir, slot)
     }
 
-    /// Those that have a file, ascending.
+    /// Returns all slots that the blockstore tracks, ascending.
     pub fn slots(&self) -> Vec<Slot> {
         self.shared.slots_in(..)
     }
 
-    /// `None`: there is nothing of this slot.
+    /// Returns the slot's metadata, or `None` if it has no shreds.
     pub fn slot_meta(&self, slot: Slot) -> Option<SlotMeta> {
         let meta = self.shared.with(slot, |state| state.is_known().then(|| state.meta(Vec::new())))??;
         Some(SlotMeta { next_slots: self.shared.children(slot), ..meta })
     }
 
+    /// Returns whether all data shreds of the slot are stored.
     pub fn is_complete(&self, slot: Slot) -> bool {
         self.shared.with(slot, SlotState::is_complete).unwrap_or(false)
     }
 
+    /// Returns whether the slot has at least one data shred.
     pub fn has_shreds(&self, slot: Slot) -> bool {
         self.shared.with(slot, |state| state.received() > 0).unwrap_or(false)
     }
@@ -77,7 +79,7 @@ impl LedgerReader {
             let Some(shreds) = self.shared.read(slot, range.clone()) else { break };
             let mut deshredder = Deshredder::starting_at(range.start);
             let joined = shreds.iter().find_map(|shred| deshredder.push(shred).transpose());
-            // The range ends where a shred says so; anything else would be a gap, which `read` excludes.
+            // The range has no gaps and ends with a data-complete shred, so this yields a component.
             match joined {
                 Some(Ok(component)) => components.push(component),
                 Some(Err(_)) | None => break,
@@ -108,7 +110,7 @@ impl LedgerReader {
         Some(Ok(entries))
     }
 
-    /// Of a complete block: the root of its last set (blockstore.rs: get_block_id).
+    /// Returns the Merkle root of a complete block's last FEC set, its Tower BFT id (blockstore.rs: get_block_id).
     pub fn block_id(&self, slot: Slot) -> Option<BlockId> {
         self.shared.with(slot, |state| {
             let last = state.last_index.filter(|_| state.is_complete())?;
@@ -116,101 +118,111 @@ impl LedgerReader {
         })?
     }
 
-    /// Of a complete block: the roots of its sets, in their order.
+    /// Returns the Merkle roots of a complete block's FEC sets, in order.
     pub fn set_roots(&self, slot: Slot) -> Option<Vec<Hash>> {
         self.shared.with(slot, |state| Some(state.block_sets()?.map(|(_, set)| set.root).collect()))?
     }
 
-    /// What the block is chained to, once a shred of its first set is here.
+    /// Returns the chained Merkle root of the slot's first FEC set, once a shred of that set has arrived.
     pub fn parent_block_id(&self, slot: Slot) -> Option<BlockId> {
         self.shared.with(slot, |state| state.sets.get(&0).map(|set| BlockId(set.chained)))?
     }
 
+    /// Returns a data shred, or `None` if it is missing or unreadable.
     pub fn shred(&self, slot: Slot, index: u32) -> Option<Shred> {
         self.shared.read(slot, index..index.checked_add(1)?)?.pop()
     }
 
-    /// The slot's highest data shred.
+    /// Returns the slot's data shred with the highest index.
     pub fn highest_shred(&self, slot: Slot) -> Option<Shred> {
         let highest = self.shared.with(slot, |state| state.received().checked_sub(1))??;
         self.shred(slot, highest)
     }
 
-    /// Data shreds missing below the highest one there is, lowest first.
+    /// Returns the first `limit` missing data shred indices below the highest stored one.
     pub fn missing(&self, slot: Slot, limit: usize) -> Vec<u32> {
         self.shared.with(slot, |state| state.missing(limit)).unwrap_or_default()
     }
 
-    /// Slots above `slot` that have data shreds, ascending.
+    /// Returns the slots above `slot` that have data shreds, ascending.
     pub fn slots_from(&self, slot: Slot) -> impl Iterator<Item = Slot> + '_ {
         let slots = slot.checked_add(1).map(|above| self.shared.slots_in(above..)).unwrap_or_default();
         slots.into_iter().filter(|slot| self.has_shreds(*slot))
     }
 
-    /// Slots that have `slot` as their parent; complete from the root on.
+    /// Returns the children of `slot`. The list may be incomplete below the root.
     pub fn next_slots(&self, slot: Slot) -> Vec<Slot> {
         self.shared.children(slot)
     }
 
+    /// Returns the lowest slot that has a data shred.
     pub fn lowest_slot(&self) -> Option<Slot> {
         let from = |slot: Slot| self.shared.ends_of(slot..).map(|(first, _)| first);
         std::iter::successors(from(0), |slot| from(slot.checked_add(1)?)).find(|slot| self.has_shreds(*slot))
     }
 
+    /// Returns the highest slot that has a data shred.
     pub fn highest_slot(&self) -> Option<Slot> {
         let up_to = |slot: Slot| self.shared.ends_of(..=slot).map(|(_, last)| last);
         std::iter::successors(up_to(Slot::MAX), |slot| up_to(slot.checked_sub(1)?)).find(|slot| self.has_shreds(*slot))
     }
 
-    /// Everything below was dropped, by `Ledger::purge_below`.
+    /// Returns the slot below which all slots have been purged.
     pub fn purged_below(&self) -> Slot {
         self.shared.facts().purged_below
     }
 
+    /// Returns the highest root, or 0 if there is none.
     pub fn root(&self) -> Slot {
         self.shared.facts().root()
     }
 
-    /// Shreds of blocks up to here are not taken any more. The root, but while a node replays what it had rooted before: see `Ledger::replay_from`.
+    /// Returns the slot up to which shreds are rejected. It is the root, unless `Blockstore::replay_from` lowered it.
     pub fn settled(&self) -> Slot {
         self.shared.settled()
     }
 
+    /// Returns whether `slot` is marked as rooted.
     pub fn is_root(&self, slot: Slot) -> bool {
         self.shared.facts().roots.contains(&slot)
     }
 
-    /// Rooted slots from `from` on, ascending, at most `limit`.
+    /// Returns up to `limit` rooted slots from `from` on, ascending.
     pub fn roots_from(&self, from: Slot, limit: usize) -> Vec<Slot> {
         self.shared.facts().roots.range(from..).take(limit).copied().collect()
     }
 
+    /// Returns whether `slot` is marked dead.
     pub fn is_dead(&self, slot: Slot) -> bool {
         self.shared.facts().dead.contains(&slot)
     }
 
-    /// We began a block for this slot, in this process or an earlier one.
+    /// Returns whether this node began a block for `slot`, in this process or an earlier one.
     pub fn is_own(&self, slot: Slot) -> bool {
         self.shared.facts().own.contains(&slot)
     }
 
+    /// Returns the bank hash that was recorded for `slot`.
     pub fn bank_hash(&self, slot: Slot) -> Option<Hash> {
         self.shared.facts().bank_hashes.get(&slot).copied()
     }
 
+    /// Returns the block's Unix time in seconds, if the journal has it.
     pub fn block_time(&self, slot: Slot) -> Option<UnixTimestamp> {
         self.shared.facts().block_times.get(&slot).copied()
     }
 
+    /// Returns the block's height, if the journal has it.
     pub fn block_height(&self, slot: Slot) -> Option<u64> {
         self.shared.facts().block_heights.get(&slot).copied()
     }
 
-    /// Records found damaged since the start. More than a few mean a failing disk.
+    /// Returns the number of corrupt shred records found since opening. More than a few indicate a failing disk.
     pub fn corrupt_records(&self) -> u64 {
         self.shared.corrupt_records()
     }
 
+    /// Returns the number of failed reads since opening.
     pub fn read_errors(&self) -> u64 {
         self.shared.read_errors()
     }

@@ -1,4 +1,4 @@
-//! What came of an insert.
+//! The results of inserting shreds into the blockstore.
 
 use {
     crate::strict::InvalidFecSet,
@@ -9,14 +9,14 @@ use {
 
 #[derive(Clone, Debug, Default)]
 pub struct InsertReport {
-    /// Shreds that were new and are kept (data on disk, code in memory), recovered ones not counted.
+    /// The number of new data and coding shreds that were accepted, not counting recovered ones.
     pub accepted: usize,
     pub duplicates: usize,
-    /// Code shreds of sets whose data is all there.
+    /// The number of coding shreds that their FEC set no longer needs.
     pub unneeded: usize,
-    /// Rebuilt from their sets, data and code: to be sent on. The data shreds among them are kept already.
+    /// The recovered data and coding shreds, for retransmission. The data shreds are already stored.
     pub recovered: Vec<Shred>,
-    /// Slots that got data shreds, ascending.
+    /// The progress of each slot that got new data shreds, ascending.
     pub slots: Vec<Progress>,
     pub conflicts: Vec<DuplicateEvidence>,
     /// Slots with a set that is not chained to its neighbour. The set is kept, and replay judges the block.
@@ -33,40 +33,40 @@ pub struct Progress {
     pub parent: Slot,
     /// The number of components that can be read, from the UpdateParent marker if there is one.
     pub components: usize,
-    /// The last shred's index, once all shreds are there.
+    /// The index of the last data shred, once the slot is complete.
     pub complete: Option<u32>,
 }
 
-/// The leader made two versions of a block. Told once a slot and kind while the process lives.
+/// Two conflicting shreds that prove a duplicate block. It is reported once per slot, kind and process.
 #[derive(Clone, Debug)]
 pub struct DuplicateEvidence {
     pub slot: Slot,
     pub kind: ConflictKind,
-    /// What the ledger holds.
+    /// The shred that the blockstore already had.
     pub shred1: Shred,
-    /// What came later, and is not kept.
+    /// The conflicting shred, which was not stored.
     pub shred2: Shred,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ConflictKind {
-    /// Two roots for one set (or two contents for one index).
+    /// Two shreds of one FEC set have different Merkle roots.
     Root,
-    /// A shred behind the last one, or a last one before others.
+    /// One shred has a higher index than another that is flagged as the last in the slot.
     LastIndex,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Rejection {
-    /// At or below the root, or on a parent below it.
+    /// The shred's slot is at or below the root, or its parent is below the root.
     Rooted,
-    /// Below what was purged.
+    /// The shred's slot has been purged as old.
     Purged,
-    /// Another parent than the slot's other shreds name.
+    /// The shred names a different parent than the slot's other shreds.
     Parent,
     ConflictRoot,
     ConflictLastIndex,
-    /// A whole set whose code does not fit its data; counted once a set.
+    /// A FEC set's coding shreds do not match its data. This is counted once per set.
     Unrecoverable,
 }
 
@@ -75,6 +75,7 @@ impl InsertReport {
         *self.rejected.entry(why).or_default() += 1;
     }
 
+    /// Returns the number of rejections of all kinds.
     pub fn rejected_count(&self) -> usize {
         self.rejected.values().sum()
     }

@@ -1,7 +1,7 @@
-//! What the writer and the readers have in common: slots by number, each behind a lock of its own, and the facts.
+//! The state that the blockstore's writer and readers share: the slots, each with its own lock, and the journal's data.
 //!
-//! Lock order: `slots` or `children` or `facts` for a look-up only, never while a slot's lock is taken inside it; a slot's
-//! lock is held while its file is read or written, so that nothing is visible before it is written.
+//! Never take a slot's lock while holding `slots`, `children` or `facts`. A slot's lock is held while its file is
+//! loaded or written, so that no shred is visible before it is written.
 
 use {
     crate::{
@@ -27,26 +27,27 @@ use {
 };
 
 pub(crate) struct Shared {
-    /// Of the slot files.
+    /// The folder that holds the slot files.
     pub dir: PathBuf,
     slots: RwLock<BTreeMap<Slot, Arc<Cell>>>,
-    /// Known for slots from the root on, and for every slot that was loaded since.
+    /// The children of each slot. It covers the slots from the root on, and older ones that have been loaded.
     children: RwLock<BTreeMap<Slot, BTreeSet<Slot>>>,
     facts: RwLock<Facts>,
-    /// Blocks up to here are settled: the root, or where a node is that replays what it had rooted before.
+    /// The slot up to which shreds are rejected: the root, or an older one while rooted blocks are replayed again.
     settled: AtomicU64,
     corrupt_records: AtomicU64,
     read_errors: AtomicU64,
-    /// Loaded slots that are settled, oldest first: they are unloaded when there are too many.
+    /// The loaded slots below `settled`, in the order in which they will be unloaded.
     cold: Mutex<VecDeque<Slot>>,
 }
 
-/// `None`: what is known of the slot must be read from its file first.
+/// One slot's state behind its lock. `None` means that it must first be loaded from the slot's file.
 pub(crate) struct Cell {
     state: RwLock<Option<Box<SlotState>>>,
 }
 
 impl Cell {
+    /// Locks the slot's state for writing.
     pub fn write(&self) -> RwLockWriteGuard<'_, Option<Box<SlotState>>> {
         unpoisoned(self.state.write())
     }
@@ -84,33 +85,37 @@ impl Shared {
         }
     }
 
+    /// Locks the journal's slot metadata for reading.
     pub fn facts(&self) -> RwLockReadGuard<'_, Facts> {
         unpoisoned(self.facts.read())
     }
 
+    /// Locks the journal's slot metadata for writing.
     pub fn facts_mut(&self) -> RwLockWriteGuard<'_, Facts> {
         unpoisoned(self.facts.write())
     }
 
-    /// The last block of which no shred is taken any more.
+    /// Returns the slot up to which shreds are rejected, which is normally the root.
     pub fn settled(&self) -> Slot {
         self.settled.load(Ordering::Relaxed)
     }
 
-    /// Returns what was settled before.
+    /// Raises the slot up to which shreds are rejected, and returns its previous value.
     pub fn settle(&self, slot: Slot) -> Slot {
         self.settled.fetch_max(slot, Ordering::Relaxed)
     }
 
-    /// Blocks after `slot` are open again.
+    /// Makes the blockstore accept shreds above `slot` again.
     pub fn unsettle(&self, slot: Slot) {
         self.settled.fetch_min(slot, Ordering::Relaxed);
     }
 
+    /// Returns the lockable state of `slot`, if the slot is known.
     pub fn cell(&self, slot: Slot) -> Option<Arc<Cell>> {
         unpoisoned(self.slots.read()).get(&slot).cloned()
     }
 
+    /// Returns the lockable state of `slot`. A new slot gets `now` as the time of its first shred.
     pub fn cell_or_new(&self, slot: Slot, now: UnixMillis) -> Arc<Cell> {
         if let Some(cell) = self.cell(slot) {
             return cell;
@@ -120,6 +125,7 @@ impl Shared {
         cell
     }
 
+    /// Returns the known slots in `range`, ascending.
     pub fn slots_in(&self, range: impl std::ops::RangeBounds<Slot>) -> Vec<Slot> {
         unpoisoned(self.slots.read()).range(range).map(|(slot, _)| *slot).collect()
     }
@@ -130,6 +136,7 @@ impl Shared {
         Some((*slots.range(range.clone()).next()?.0, *slots.range(range).next_back()?.0))
     }
 
+    /// Removes `slot` from memory and from its parent's children, but leaves its file.
     pub fn remove(&self, slot: Slot) {
         let removed = unpoisoned(self.slots.write()).remove(&slot);
         if let Some(parent) = removed.and_then(|cell| cell.read().as_deref().and_then(SlotState::replay_parent)) {
@@ -148,11 +155,13 @@ impl Shared {
         }
     }
 
+    /// Drops the child lists of all parents below `slot`.
     pub fn forget_children_below(&self, slot: Slot) {
         let mut children = unpoisoned(self.children.write());
         *children = children.split_off(&slot);
     }
 
+    /// Records `child` as a child of `parent`.
     pub fn add_child(&self, parent: Slot, child: Slot) {
         // Slot 0 is its own parent and nobody's child.
         if parent != child && !unpoisoned(self.children.read()).get(&parent).is_some_and(|of| of.contains(&child)) {
@@ -160,6 +169,7 @@ impl Shared {
         }
     }
 
+    /// Returns the known children of `slot`, ascending.
     pub fn children(&self, slot: Slot) -> Vec<Slot> {
         unpoisoned(self.children.read())
             .get(&slot)
@@ -167,7 +177,7 @@ impl Shared {
             .unwrap_or_default()
     }
 
-    /// Runs `look` on what is known of the slot; reads its file first where needed.
+    /// Calls `look` with the slot's state, loading it if necessary. Returns `None` if it is unknown or unreadable.
     pub fn with<R>(&self, slot: Slot, look: impl FnOnce(&SlotState) -> R) -> Option<R> {
         let cell = self.cell(slot)?;
         if let Some(state) = cell.read().as_ref() {
@@ -185,7 +195,7 @@ impl Shared {
         Some(result)
     }
 
-    /// What the slot's file says.
+    /// Rebuilds a slot's state from its file. A missing file gives an empty state.
     pub fn load(&self, slot: Slot) -> Result<SlotState, LedgerError> {
         let path = slot_file::path(&self.dir, slot);
         let failed = |error| LedgerError::io("reading", &path)(error);
@@ -210,7 +220,7 @@ impl Shared {
         Ok(state)
     }
 
-    /// The data shreds of a range, all of them or none. Those that turn out to be damaged are missing from then on.
+    /// Returns the data shreds in `range`, or `None` if any is missing. Corrupt ones are marked as missing.
     pub fn read(&self, slot: Slot, range: Range<u32>) -> Option<Vec<Shred>> {
         let (mut found, roots) = self.with(slot, |state| {
             let all = range.clone().all(|index| state.present.contains(index));
@@ -224,7 +234,7 @@ impl Shared {
         }
         let file = match File::open(slot_file::path(&self.dir, slot)) {
             Ok(file) => file,
-            // Purged since.
+            // The slot was purged in the meantime.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             Err(error) => return self.report_error(slot, Err(error)),
         };
@@ -234,7 +244,7 @@ impl Shared {
         let done = slot_file::read(&file, slot, first..end, |index, record| {
             let place = &mut found[(index - range.start) as usize];
             match record {
-                // Another root: the slot was thrown away and is being filled with another version just now.
+                // A different Merkle root means that the slot is just being replaced by another version.
                 Record::Shred(shred, _) if roots.get(&shred.fec_set_index()) == Some(&shred.merkle_root()) => {
                     place.get_or_insert(*shred);
                 }
@@ -260,15 +270,17 @@ impl Shared {
         self.report_corrupt(slot, indices.len() as u64);
     }
 
+    /// Returns the number of corrupt shred records found since opening.
     pub fn corrupt_records(&self) -> u64 {
         self.corrupt_records.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of failed reads since opening.
     pub fn read_errors(&self) -> u64 {
         self.read_errors.load(Ordering::Relaxed)
     }
 
-    /// Makes room when too many settled slots are loaded; the newest loaded stay.
+    /// Notes that a slot below the root is loaded, and unloads the earliest loaded one beyond `COLD_SLOTS_MAX`.
     pub fn note_cold(&self, slot: Slot) {
         if slot >= self.settled() {
             return;
@@ -298,7 +310,7 @@ impl Shared {
         }
     }
 
-    /// A reader cannot stop the node; what it could not read is missing, and somebody should look at the disk.
+    /// Logs and counts a read error, and turns it into `None`, because a reader must not stop the node.
     fn report_error<T, E: std::error::Error>(&self, slot: Slot, result: Result<T, E>) -> Option<T> {
         result
             .inspect_err(|error| {
@@ -309,7 +321,7 @@ impl Shared {
     }
 }
 
-/// A panic elsewhere stops the node; until it does, what the lock guards is whole: it is changed by plain assignments.
+/// Ignores lock poisoning. A panic stops the node anyway, and plain assignments leave the guarded data consistent.
 fn unpoisoned<G>(result: Result<G, PoisonError<G>>) -> G {
     result.unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,15 +1,14 @@
-//! One slot's data shreds on disk: a file of equal records, shred `i` at place `i`, holes where none has come yet.
+//! Stores a slot's data shreds in one file of fixed-size records, by index, with holes for missing shreds.
 //!
 //! ```text
 //!   0        64                64 + 1208          64 + 2 * 1208
 //!   | header | record of shred 0 | (hole: zeros)   | record of shred 2 | ...
 //!   record = crc32 of the rest (4) | source (1) | payload (1203)
 //! ```
-//! Why files of our own and not a store of keys: shreds are written once, read by (slot, range), and deleted by slot. Places
-//! need no index, a slot is deleted by one `unlink`, nothing is ever compacted, and nothing is kept in memory. Measured beside
-//! fjall 3.1 (1,000 slots of 128 shreds; `examples/measure.rs`): as fast, 3 MB of memory when opened against 34, 40 MB while
-//! writing (16 of them our own cache) against 143.
-//! A process killed at any moment leaves whole records, or one whose checksum does not hold, which counts as missing.
+//! Shreds are written once, read by range and deleted by slot, so plain files need no index or compaction. With 1,000
+//! slots of 128 shreds (`examples/measure.rs`) they were as fast as the key-value store fjall 3.1. They used 3 MB of
+//! memory against 34 when opened, and 40 MB (16 of them our cache) against 143 while writing.
+//! A record that a kill has torn fails its checksum, and counts as missing.
 
 use {
     crate::{checksum::checksum, error::LedgerError, source::Source},
@@ -26,7 +25,7 @@ use {
     tandem_types::{Slot, UnixMillis},
 };
 
-/// What lies at one place.
+/// The content of a slot file at one shred index.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Record {
     Missing,
@@ -34,12 +33,12 @@ pub enum Record {
     Shred(Box<Shred>, Source),
 }
 
-/// `<dir>/<slot / 1000>/<slot>.shreds`, so that no folder gets more than 1,000 files.
+/// Returns `<dir>/<slot / 1000>/<slot>.shreds`, so that no folder gets more than 1,000 files.
 pub fn path(dir: &Path, slot: Slot) -> PathBuf {
     dir.join((slot / SLOTS_PER_FOLDER).to_string()).join(format!("{slot}.{EXTENSION}"))
 }
 
-/// About how many data shreds the slot has on disk: holes count.
+/// Estimates the slot's data shred count from its file size, which includes holes.
 pub fn shreds(dir: &Path, slot: Slot) -> u64 {
     let bytes = fs::metadata(path(dir, slot)).map_or(0, |file| file.len());
     bytes.saturating_sub(HEADER_BYTES as u64) / RECORD_BYTES as u64
@@ -57,7 +56,7 @@ pub fn remove(dir: &Path, slot: Slot) -> Result<(), LedgerError> {
     Ok(())
 }
 
-/// Slots that have a file below `dir`.
+/// Returns the slots that have a file below `dir`, ascending.
 pub fn list(dir: &Path) -> Result<Vec<Slot>, LedgerError> {
     let names = |path: &Path| -> Result<Vec<OsString>, LedgerError> {
         let read = || fs::read_dir(path)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>();
@@ -79,7 +78,7 @@ pub fn list(dir: &Path) -> Result<Vec<Slot>, LedgerError> {
     Ok(slots)
 }
 
-/// For writing; a new file gets its header.
+/// Opens or creates a slot's file, and writes its header if it has no valid one.
 pub fn open_for_writing(path: &Path, slot: Slot, now: UnixMillis) -> Result<File, LedgerError> {
     let failed = |doing| LedgerError::io(doing, path);
     if let Some(folder) = path.parent() {
@@ -93,7 +92,7 @@ pub fn open_for_writing(path: &Path, slot: Slot, now: UnixMillis) -> Result<File
     Ok(file)
 }
 
-/// When the slot's first shred came; `None`: there is no header that holds.
+/// Returns the arrival time of the slot's first shred, or `None` if the file has no valid header.
 pub fn header(file: &File, slot: Slot) -> Option<UnixMillis> {
     let mut bytes = [0; HEADER_BYTES];
     file.read_exact_at(&mut bytes, 0).ok()?;
@@ -101,7 +100,7 @@ pub fn header(file: &File, slot: Slot) -> Option<UnixMillis> {
     (bytes == encode_header(slot, first_shred_at)).then_some(first_shred_at)
 }
 
-/// Neighbours go out in one write. The shreds must be data shreds of one slot, in ascending order.
+/// Writes data shreds of one slot, which must be in ascending order. Consecutive shreds share one system call.
 pub fn write(file: &File, shreds: &[(Shred, Source)]) -> io::Result<()> {
     let mut buffer = Vec::new();
     for run in shreds.chunk_by(|left, right| left.0.index() + 1 == right.0.index()) {
@@ -114,13 +113,13 @@ pub fn write(file: &File, shreds: &[(Shred, Source)]) -> io::Result<()> {
     Ok(())
 }
 
-/// One more than the highest index the file has a place for.
+/// Returns the number of records that the file spans, including holes.
 pub fn end(file: &File) -> io::Result<u32> {
     let records = file.metadata()?.len().saturating_sub(HEADER_BYTES as u64).div_ceil(RECORD_BYTES as u64);
     Ok(u32::try_from(records).unwrap_or(u32::MAX).min(SHREDS_PER_SLOT_MAX))
 }
 
-/// The records of `range`, each handed to `take` with its index. Places beyond the end of the file are missing.
+/// Passes each record in `range` to `take` with its index. Those beyond the end of the file are `Missing`.
 pub fn read(file: &File, slot: Slot, range: Range<u32>, mut take: impl FnMut(u32, Record)) -> io::Result<()> {
     let mut buffer = Vec::new();
     let mut start = range.start;
@@ -197,7 +196,7 @@ const SLOTS_PER_FOLDER: u64 = 1000;
 const HEADER_BYTES: usize = 64;
 const CRC_BYTES: usize = 4;
 const RECORD_BYTES: usize = CRC_BYTES + 1 + DATA_PAYLOAD_BYTES;
-/// 77 KB at a time: a slot can be read without holding it whole.
+/// The number of records per read, 77 KB, so that a whole slot need not be in memory.
 const RECORDS_PER_READ: u32 = 64;
 
 #[cfg(test)]
@@ -244,11 +243,11 @@ mod tests {
             assert_eq!(kinds, [true, false, true], "byte {at}");
             file.write_all_at(&byte, place(1) + at).unwrap();
         }
-        // A record that is whole but lies in another slot's file, or at another place.
+        // An intact record in another slot's file counts as corrupt.
         let mut other = Vec::new();
         read(&file, 8, 0..3, |_, record| other.push(record)).unwrap();
         assert!(other.iter().all(|record| *record == Record::Corrupt));
-        // The last record torn in the middle.
+        // The last record is torn in the middle.
         file.set_len(place(2) + 500).unwrap();
         let mut last = Vec::new();
         read(&file, 7, 2..3, |_, record| last.push(record)).unwrap();

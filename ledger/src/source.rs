@@ -1,17 +1,17 @@
-//! How a shred came to us.
+//! The ways in which a shred reaches the blockstore.
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Source {
     Turbine,
     Repair,
-    /// Rebuilt from the other shreds of its set.
+    /// The shred was recovered from the other shreds of its FEC set.
     Recovered,
-    /// We made the block.
+    /// This node produced the shred as the leader.
     Own,
 }
 
 impl Source {
-    /// As a person says it.
+    /// Returns the lower-case name that is shown to operators.
     pub fn name(self) -> &'static str {
         match self {
             Source::Turbine => "turbine",
@@ -21,7 +21,7 @@ impl Source {
         }
     }
 
-    /// Never zero: a record of zeros is one that was never written.
+    /// Returns the byte that slot files store. It is never zero, because an all-zero record is a hole.
     pub(crate) fn code(self) -> u8 {
         match self {
             Source::Turbine => 1,

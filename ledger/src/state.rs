@@ -1,4 +1,4 @@
-//! What is known of one slot: it follows from the data shreds that are there, and from nothing else.
+//! The in-memory state of one slot, which can be rebuilt from its stored data shreds.
 
 use {
     crate::{
@@ -16,9 +16,9 @@ pub struct SlotMeta {
     pub slot: Slot,
     /// The parent that an UpdateParent marker names, or else the shreds. It is unknown while only code shreds came.
     pub parent: Option<Slot>,
-    /// One more than the highest data shred there is.
+    /// The highest stored data shred index plus one.
     pub received: u32,
-    /// The first data shred that is missing.
+    /// The index of the first missing data shred.
     pub consumed: u32,
     pub last_index: Option<u32>,
     pub first_shred_at: UnixMillis,
@@ -30,6 +30,7 @@ pub struct SlotMeta {
 }
 
 impl SlotMeta {
+    /// Returns whether all data shreds of the slot are stored.
     pub fn is_complete(&self) -> bool {
         self.last_index.is_some_and(|last| self.consumed > last)
     }
@@ -57,29 +58,30 @@ pub(crate) struct SlotState {
     has_several_parents: bool,
     pub first_shred_at: UnixMillis,
     pub present: Bits,
-    /// Shreds that end a component.
+    /// The indices of the shreds with the data-complete flag.
     ends: Bits,
     pub consumed: u32,
     pub last_index: Option<u32>,
     pub sets: BTreeMap<u32, SetState>,
-    /// Shreds of which memory still has a copy.
+    /// The data shreds that are cached in memory, by index.
     pub recent: BTreeMap<u32, Shred>,
 }
 
-/// An FEC set, named by its first data shred.
+/// The Merkle roots and the recovery state of one FEC set.
 #[derive(Clone, Debug)]
 pub(crate) struct SetState {
     pub root: Hash,
     pub chained: Hash,
-    /// Kept in memory only, and only until the set is whole: they are worth nothing after that.
+    /// The coding shreds, which are kept only in memory and only until all data shreds are present.
     pub code: Vec<Shred>,
-    /// The leader signed a set that does not fit together; trying again is useless.
+    /// Whether recovery has failed for good, because the leader signed an inconsistent FEC set.
     pub unrecoverable: bool,
     /// The set has passed the checks of SIMD-0504 in this process.
     pub is_checked: bool,
 }
 
 impl SlotState {
+    /// Creates the state of a slot without shreds.
     pub fn new(slot: Slot, first_shred_at: UnixMillis) -> Self {
         Self {
             slot,
@@ -97,20 +99,22 @@ impl SlotState {
         }
     }
 
+    /// Returns the highest stored data shred index plus one.
     pub fn received(&self) -> u32 {
         self.present.end()
     }
 
+    /// Returns whether all data shreds of the slot are stored.
     pub fn is_complete(&self) -> bool {
         self.last_index.is_some_and(|last| self.consumed > last)
     }
 
-    /// Any shred of it is here, if only a code shred.
+    /// Returns whether any data or coding shred of the slot has arrived.
     pub fn is_known(&self) -> bool {
         self.received() > 0 || !self.sets.is_empty()
     }
 
-    /// Takes note of a data shred that is (or is about to be) on disk.
+    /// Records a data shred that is on disk or about to be written.
     pub fn add(&mut self, shred: &Shred) {
         let index = shred.index();
         self.present.insert(index);
@@ -130,7 +134,7 @@ impl SlotState {
         self.set_of(shred);
     }
 
-    /// A data shred turned out not to be there after all.
+    /// Marks a data shred as missing, after its record turned out to be damaged.
     pub fn forget(&mut self, index: u32) {
         self.present.remove(index);
         self.ends.remove(index);
@@ -146,6 +150,7 @@ impl SlotState {
         }
     }
 
+    /// Returns the state of the shred's FEC set, creating it if necessary.
     pub fn set_of(&mut self, shred: &Shred) -> &mut SetState {
         self.sets.entry(shred.fec_set_index()).or_insert_with(|| SetState {
             root: shred.merkle_root(),
@@ -156,7 +161,7 @@ impl SlotState {
         })
     }
 
-    /// Data shreds there are of the set.
+    /// Returns the number of stored data shreds in the FEC set that begins at index `first`.
     pub fn data_count(&self, first: u32) -> usize {
         self.present.count(range_of_set(first))
     }
@@ -216,10 +221,12 @@ impl SlotState {
         })
     }
 
+    /// Returns the first `limit` missing data shred indices below the highest stored one.
     pub fn missing(&self, limit: usize) -> Vec<u32> {
         self.present.zeros(self.consumed..self.received()).take(limit).collect()
     }
 
+    /// Returns the slot's public metadata, with `next_slots` as its children.
     pub fn meta(&self, next_slots: Vec<Slot>) -> SlotMeta {
         SlotMeta {
             slot: self.slot,

@@ -9,24 +9,27 @@ use {
 
 pub const VERSION: u16 = 4242;
 
+/// Returns the test leader's keypair.
 pub fn leader() -> Keypair {
     Keypair::new_from_array([42; 32])
 }
 
+/// Signs a Merkle root as the test leader.
 pub fn sign(root: &Hash) -> Result<Signature, Infallible> {
     Ok(leader().sign_message(root.as_ref()))
 }
 
-/// A whole block of `batches` batches of ticks, one set or more each, chained to a made-up parent.
+/// Shreds a complete block with `batches` batches of ticks, chained to a made-up parent.
 pub fn slot(slot: Slot, parent: Slot, batches: u32) -> Shredded {
     version_of(slot, parent, batches, 0)
 }
 
-/// Another `flavour` is another block of the same slot.
+/// Shreds a block like `slot` does. Each `flavour` gives a different block for the same slot.
 pub fn version_of(slot: Slot, parent: Slot, batches: u32, flavour: u8) -> Shredded {
     chained(slot, parent, batches, flavour, BlockId(Hash::new_from_array([flavour; 32])))
 }
 
+/// Shreds a complete block of ticks that is chained to `parent_id`.
 pub fn chained(slot: Slot, parent: Slot, batches: u32, flavour: u8, parent_id: BlockId) -> Shredded {
     let mut all = Shredded { data: vec![], code: vec![], next: Cursor::start(parent_id) };
     for batch in 0..batches {
@@ -40,6 +43,7 @@ pub fn chained(slot: Slot, parent: Slot, batches: u32, flavour: u8, parent_id: B
     all
 }
 
+/// Returns 20 ticks that are unique to this slot, batch and flavour.
 pub fn entries(slot: Slot, batch: u32, flavour: u8) -> Vec<Entry> {
     let mut start = [flavour; 32];
     start[..8].copy_from_slice(&slot.to_le_bytes());
@@ -47,6 +51,7 @@ pub fn entries(slot: Slot, batch: u32, flavour: u8) -> Vec<Entry> {
     create_ticks(20, 2, Hash::new_from_array(start))
 }
 
+/// Returns the data shreds followed by the coding shreds.
 #[allow(dead_code)] // Not everybody who includes this file needs it.
 pub fn all(made: &Shredded) -> Vec<Shred> {
     made.data.iter().chain(&made.code).cloned().collect()

@@ -1,4 +1,4 @@
-//! The ledger as its users see it.
+//! Tests the blockstore through its public interface.
 
 use {
     crate::{
@@ -21,7 +21,7 @@ const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
 
 struct Run {
     dir: tempfile::TempDir,
-    /// `None` only while it is being opened again: two at once are refused.
+    /// The open blockstore. It is `None` only during a reopen, because the folder cannot be opened twice.
     open: Option<(Ledger, LedgerReader)>,
 }
 
@@ -180,7 +180,7 @@ fn a_set_that_is_not_chained_to_its_neighbours_is_kept_and_told() {
         assert_eq!(report.chain_broken, BTreeSet::from([10]));
         assert!(report.conflicts.is_empty(), "there is no proof of this in gossip");
     }
-    // Such a block becomes whole: nothing of it is asked for again and again.
+    // Such a block still completes, so repair does not request it forever.
     let mixed = [&one.data[..32], &two.data[32..]].concat();
     let mut run = Run::new();
     assert!(run.insert(mixed[..40].to_vec()).chain_broken.contains(&10));
@@ -244,7 +244,7 @@ fn our_own_slot_is_begun_once_and_never_over_foreign_shreds() {
         assert!(run.reader().is_own(10));
         run.reopen();
     }
-    // Even when its shreds are gone: they may have been sent.
+    // The slot stays taken after a purge, because its shreds may have been broadcast.
     run.ledger().purge_slot(10).unwrap();
     assert!(matches!(run.ledger().begin_own_slot(10), Err(LedgerError::OwnSlotTaken { .. })));
     run.insert([testing::slot(11, 10, 1).data[0].clone()]);
@@ -351,7 +351,7 @@ fn readers_read_while_the_writer_writes() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
 
-    /// Any order, any loss, any duplication: what the ledger says is what a set of shreds would say, before and after a restart.
+    /// The blockstore agrees with a plain set of shreds under reordering, loss and duplication, also after a restart.
     #[test]
     fn agrees_with_a_model(
         picks in proptest::collection::vec((0usize..3, 0usize..128), 1..400),

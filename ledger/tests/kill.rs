@@ -1,4 +1,4 @@
-//! Killed at any moment, the ledger opens again and says nothing that is not so.
+//! Tests that the blockstore reopens after a kill at any moment, and reports only data that it has.
 
 #[path = "../src/testing.rs"]
 mod testing;
@@ -27,7 +27,7 @@ fn child() {
     for slot in first.. {
         let made = testing::slot(slot, slot - 1, 2);
         if slot % 3 == 0 {
-            // The process before may have died between beginning the slot and its first shred: it is lost to us.
+            // The previous process may have died before the slot's first shred. The slot cannot be begun again.
             if reader.is_own(slot) {
                 continue;
             }
@@ -37,7 +37,7 @@ fn child() {
                 ledger.insert_own(slot, part.to_vec(), NOW).expect("fits");
             }
         } else {
-            // Every seventh shred is lost; the code makes up for it.
+            // Every seventh shred is lost, and erasure recovery replaces it.
             let shreds = testing::all(&made).into_iter().rev().enumerate();
             let shreds: Vec<_> = shreds.filter(|(at, _)| at % 7 != 0).map(|(_, shred)| shred).collect();
             for part in shreds.chunks(11) {
@@ -84,7 +84,7 @@ fn run_and_kill(dir: &Path, after: Duration) -> Told {
         .spawn()
         .expect("starts");
     let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
-    // The time runs from its first word, so that a slow start is not the end.
+    // The timer starts at the child's first complete slot, so that a slow start does not use it up.
     let first = lines.by_ref().map_while(Result::ok).find(|line| line.starts_with("full"));
     let kill = std::thread::spawn(move || kill_after(child, after));
     let mut told = Told::default();

@@ -1,4 +1,4 @@
-//! Downloads one file over HTTP. It leaves a server that stalls or is too slow, and another one can continue the file.
+//! Downloads one file over HTTP. If a server stalls or is too slow, the download can resume from another one.
 
 use {
     crate::{Observer, Server, part::Part},
@@ -23,11 +23,11 @@ pub struct Download<'a> {
     pub from: &'a Server,
     /// The name of the file on the server.
     pub name: &'a str,
-    /// The download is given up if it has fewer bytes a second during `MEASURED_OVER`.
+    /// The lowest acceptable speed in bytes per second, averaged over `MEASURED_OVER`.
     pub speed_min: u64,
     /// A larger file is refused, whether or not the server announces its size.
     pub bytes_max: u64,
-    /// Is true if a part from any server may be continued.
+    /// Whether a partial file may be resumed, even if another server supplied it.
     pub may_go_on: bool,
     pub observer: &'a dyn Observer,
 }
@@ -52,15 +52,15 @@ pub enum DownloadError {
     },
 }
 
-/// A file that is whole, and on disk.
+/// A completely downloaded file.
 pub struct Whole {
-    /// Where it is; not yet its place.
+    /// The temporary path of the file. The caller moves it to its final name.
     pub path: PathBuf,
-    /// It did not come in one piece, and so may be two halves of different files.
+    /// Whether the download was resumed, in which case the pieces may come from different files.
     pub in_pieces: bool,
 }
 
-/// Fetches what is to be `target`, or what is missing of it.
+/// Downloads the file for `target` into a partial file beside it, resuming an earlier download if allowed.
 pub async fn get(download: &Download<'_>, target: &Path) -> Result<Whole, DownloadError> {
     let Download { from, name, may_go_on, .. } = *download;
     let write = |source| DownloadError::Write { name: name.to_owned(), source };
@@ -73,7 +73,7 @@ pub async fn get(download: &Download<'_>, target: &Path) -> Result<Whole, Downlo
     let mut response = ask(from, name, begun.as_ref().map(|part| part.bytes)).await?;
     let goes_on = begun.as_ref().is_some_and(|part| is_rest_of(part, &response));
     if !goes_on && [StatusCode::PARTIAL_CONTENT, StatusCode::RANGE_NOT_SATISFIABLE].contains(&response.status()) {
-        // Under the same name it has other bytes than we have begun with.
+        // The server's file of this name differs from our partial one, so start over.
         response = ask(from, name, None).await?;
     }
     let (part, file) = match begun.filter(|_| goes_on) {
@@ -135,7 +135,7 @@ async fn receive(
     }
 }
 
-/// RFC 9110, 14.4: `bytes FIRST-LAST/LENGTH`.
+/// Returns whether the response's `Content-Range` (RFC 9110, 14.4) is exactly the missing rest of `part`.
 fn is_rest_of(part: &Part, response: &Response<Incoming>) -> bool {
     let Some(of) = part.of.filter(|_| response.status() == StatusCode::PARTIAL_CONTENT) else { return false };
     header(response, "content-range") == Some(&format!("bytes {}-{}/{of}", part.bytes, of - 1))
@@ -145,7 +145,7 @@ fn header<'a>(response: &'a Response<Incoming>, name: &str) -> Option<&'a str> {
     response.headers().get(name)?.to_str().ok()
 }
 
-/// Where `name` leads to, if the server has something there.
+/// Returns the location to which the server redirects a request for `name`, if it redirects.
 pub async fn location(from: &Server, name: &str) -> Result<Option<String>, DownloadError> {
     let response = ask(from, name, None).await?;
     Ok(header(&response, "location").filter(|_| response.status().is_redirection()).map(str::to_owned))
@@ -169,13 +169,13 @@ pub async fn probe(
     Err(refusal.expect("invariant: a probe asks for at least one name"))
 }
 
-/// `first`: what is wanted begins with this byte.
+/// Sends a GET request for `name`, as a range request from byte `first` if that is given.
 async fn ask(from: &Server, name: &str, first: Option<u64>) -> Result<Response<Incoming>, DownloadError> {
     let unreachable = |reason: &dyn fmt::Display| DownloadError::Unreachable(reason.to_string());
     let stream = timeout(ANSWER_WITHIN, from.connect()).await;
     let stream = stream.map_err(|late| unreachable(&late))?.map_err(|error| unreachable(&error))?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| unreachable(&error))?;
-    // Ends with the response; its errors are the body's.
+    // This task ends with the response, and its errors surface when the body is read.
     tokio::spawn(connection);
     let (host, path) = from.locate(name);
     let request = Request::get(path).header("host", host);
@@ -200,7 +200,7 @@ mod tests {
         },
     };
 
-    /// Answers each connection with the next of these, and closes it. Returns what was asked.
+    /// Starts a server that gives each connection the next of `answers`. Its thread returns the requests.
     fn server(answers: Vec<Vec<u8>>) -> (SocketAddr, thread::JoinHandle<Vec<String>>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -224,10 +224,10 @@ mod tests {
         fn full_archive_ended(&self) {}
     }
 
-    /// The content, and whether it came in pieces.
+    /// The downloaded bytes, and whether the download was resumed.
     type Fetched = Result<(Vec<u8>, bool), DownloadError>;
 
-    /// What is in the folder of `to` is gone on with. Returns what was asked, too.
+    /// Downloads to `to`, resuming any partial file. Also returns the requests that the server received.
     fn fetch(to: &Path, answers: &[&str]) -> (Fetched, Vec<String>) {
         let (address, asked) = server(answers.iter().map(|answer| answer.as_bytes().to_vec()).collect());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -273,7 +273,7 @@ mod tests {
             matches!(done, Err(DownloadError::Broken { bytes: 6, .. })) && !asked[0].contains("range"),
             "{asked:?}"
         );
-        // One that has no such file, or is not there, costs nothing of what has come.
+        // A server that lacks the file does not cost us the partial download.
         let (done, _) = fetch(&to, &["HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n"]);
         assert!(matches!(done, Err(DownloadError::Refused { .. })), "{done:?}");
         let rest = "HTTP/1.1 206 Partial Content\r\ncontent-range: bytes 6-10/11\r\ncontent-length: 5\r\n\r\nworld";
@@ -288,7 +288,7 @@ mod tests {
         let other_length =
             "HTTP/1.1 206 Partial Content\r\ncontent-range: bytes 6-11/12\r\ncontent-length: 6\r\n\r\nworld!";
         let shorter = "HTTP/1.1 416 Range Not Satisfiable\r\ncontent-range: bytes */4\r\ncontent-length: 0\r\n\r\n";
-        // The last one knows no ranges.
+        // The last server does not support range requests.
         for answers in [&[other_length, whole][..], &[shorter, whole], &[whole]] {
             let folder = tempfile::tempdir().unwrap();
             let to = folder.path().join("file");

@@ -327,5 +327,5 @@ const GRACE: Duration = Duration::from_millis(300);
 const LIST_EVERY: Duration = Duration::from_secs(3);
 const SAY_EVERY: Duration = Duration::from_secs(10);
 const REASONS_MAX: usize = 5;
-/// This is several times the size of mainnet's full snapshot.
+/// The size limit of an archive, which is several times the size of mainnet's full snapshot.
 const ARCHIVE_BYTES_MAX: u64 = 1 << 40;

@@ -45,13 +45,13 @@ use {
 /// The operator's rules for downloads.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Fetch {
-    /// Is true if a missing genesis is downloaded.
+    /// Whether a missing genesis is downloaded.
     pub genesis: bool,
-    /// Is true if a snapshot is downloaded when the local state is missing or too old.
+    /// Whether a snapshot is downloaded when the local state is missing or too old.
     pub snapshots: bool,
     /// If there are any, only a snapshot that one of them announces is accepted.
     pub known_validators: Vec<Pubkey>,
-    /// Is true if no other node of the cluster may serve it either.
+    /// Whether only known validators may serve the snapshot.
     pub only_known: bool,
     /// The number of slots by which the local state may be behind the cluster's newest snapshot.
     pub local_age_max: u64,
@@ -75,18 +75,18 @@ pub struct Network {
     /// Lists the addresses of the pair's other machine, which is asked first.
     pub pair: Vec<Server>,
     pub allow_private_addresses: bool,
-    /// Without it, the shred version of an entrypoint is used.
+    /// The expected shred version, or `None` to use that of an entrypoint.
     pub shred_version: Option<u16>,
 }
 
-/// Says where files belong, and what the node has already.
+/// The node's folders and stored state, and its requirements for a download.
 pub struct Here<'a> {
     /// The ledger folder, which also holds the genesis.
     pub folder: &'a Path,
     pub ledger: &'a LedgerReader,
     /// The folder of the archives. It is `None` if the node must not start from an archive.
     pub snapshots: Option<&'a Path>,
-    /// The last run's root, and its age.
+    /// The root slot that the previous run stored, and its age.
     pub kept: Option<(Slot, Duration)>,
     /// The hash that the operator expects.
     pub genesis_hash: Option<Hash>,

@@ -122,7 +122,7 @@ impl Listener {
         Self::spawn(Gossip::new(config, contact, random_seed()), key, socket, Vec::new())
     }
 
-    /// Announces a TVU socket, and returns it. Peers may still send the shreds for the node's identity to that port too.
+    /// Binds and announces a TVU socket. Peers may also still send shreds for the node's identity to that port.
     fn join_turbine(&self, network: &Network) -> Result<UdpSocket, Failure> {
         let ((socket, port), mut contact) = (bind(network, network.ports.clone())?, Box::new(self.contact.clone()));
         let ip = contact.gossip().map_or(network.bind, |gossip| gossip.ip());

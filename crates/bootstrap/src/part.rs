@@ -1,5 +1,5 @@
-//! A file that is on its way. What has come of it stands beside its place, under a name that says how long the whole is: `NAME.12345.part`. So another
-//! process, and another server, can go on with it.
+//! Partial downloads. Each is stored beside its target as `NAME.LENGTH.part`, where `LENGTH` is the full size, so that
+//! a later process can resume it from any server.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -9,14 +9,14 @@ use std::{
 
 pub struct Part {
     pub path: PathBuf,
-    /// What has come.
+    /// The number of bytes downloaded so far.
     pub bytes: u64,
-    /// The whole; `None`: the server did not say, and nobody can go on with it.
+    /// The full size in bytes. If the server did not announce it, the download cannot be resumed.
     pub of: Option<u64>,
 }
 
 impl Part {
-    /// What has come of `target` before.
+    /// Returns the largest resumable partial download of `target`.
     pub fn find(target: &Path) -> Option<Self> {
         let name = target.file_name()?.to_str()?;
         let parts = parts(target.parent()?).into_iter().filter(|(of, _)| of == name);
@@ -28,7 +28,7 @@ impl Part {
         found.max_by_key(|part| part.bytes)
     }
 
-    /// An empty one in place of all that has come of `target` before.
+    /// Creates an empty partial file for `target`, and removes earlier ones.
     pub fn begin(target: &Path, of: Option<u64>) -> io::Result<(Self, File)> {
         Self::forget(target);
         let length = of.map_or_else(|| "x".to_owned(), |of| of.to_string());
@@ -39,31 +39,31 @@ impl Part {
         Ok((Self { path, bytes: 0, of }, file))
     }
 
-    /// To write behind what has come.
+    /// Opens the partial file for appending.
     pub fn go_on(&self) -> io::Result<File> {
         OpenOptions::new().append(true).open(&self.path)
     }
 
-    /// Removes what has come of `target`.
+    /// Removes all partial downloads of `target`.
     pub fn forget(target: &Path) {
         let name = target.file_name().unwrap_or_default();
         remove(target.parent().unwrap_or(Path::new(".")), |of| name == of);
     }
 }
 
-/// Removes what has come of files whose names `is_wanted` does not know: nobody has them any more.
+/// Removes the partial downloads in `folder` whose target name `is_wanted` rejects.
 pub fn remove_unless(folder: &Path, is_wanted: impl Fn(&str) -> bool) {
     remove(folder, |of| !is_wanted(of));
 }
 
 fn remove(folder: &Path, is_meant: impl Fn(&str) -> bool) {
     for (_, path) in parts(folder).into_iter().filter(|(of, _)| is_meant(of)) {
-        // If it stays, it costs space, and the next start tries again.
+        // A file that cannot be removed only costs space, and the next start tries again.
         let _ = fs::remove_file(path);
     }
 }
 
-/// All that are there, each with the name of the whole.
+/// Returns the target name and the path of each partial download in `folder`.
 fn parts(folder: &Path) -> Vec<(String, PathBuf)> {
     let paths = fs::read_dir(folder).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
     let parts = paths.filter_map(|path| {
@@ -91,7 +91,7 @@ mod tests {
         found.go_on().unwrap().write_all(b"56").unwrap();
         assert_eq!(fs::read(&part.path).unwrap(), b"123456");
         assert!(Part::find(&folder.path().join("b.tar.zst")).is_none());
-        // Of unknown length.
+        // A download of unknown length cannot be resumed.
         let (_, mut file) = Part::begin(&target, None).unwrap();
         file.write_all(b"1234").unwrap();
         assert!(Part::find(&target).is_none() && !part.path.exists());

@@ -23,17 +23,17 @@ use {
 /// Describes the root, snapshot archives and blockstore that the node has before any download.
 #[derive(Clone, Debug, Default)]
 pub struct Local {
-    /// The newest slot that its root, its archives or its blockstore lead to.
+    /// The newest slot that the node can reach from its own root, archives or blockstore.
     pub slot: Option<Slot>,
     /// The root of its accounts, if an incremental archive can be applied to them.
     pub root: Option<Slot>,
     pub full_archives: Vec<Snapshot>,
     pub wants_only_increment: bool,
-    /// Is true if the node cannot go on from `slot`, however near the cluster is.
+    /// Whether the node cannot go on from `slot`, however near the cluster is.
     pub is_stuck: bool,
     /// The slot of a cluster restart whose snapshot the node lacks.
     pub restart_slot: Option<Slot>,
-    /// Is true for a public cluster, which no node could catch up with from the genesis.
+    /// Whether this is a public cluster, which no node could catch up with from the genesis.
     pub is_public: bool,
 }
 
@@ -49,7 +49,7 @@ pub struct Search<'a> {
     /// The archive of which a part has come, and the most bytes that any part has had.
     begun: Option<(Archive, u64)>,
     full_downloads: u32,
-    /// Is true if the last download was a full archive.
+    /// Whether the last download was a full archive.
     lacks_increment: bool,
     progress_at: Duration,
 }
@@ -80,7 +80,7 @@ pub enum Next {
 #[derive(Clone, Copy, Debug)]
 pub enum Outcome {
     Whole,
-    /// `bytes` counts all that is here of the archive.
+    /// The attempt failed. `bytes` counts everything downloaded of the archive so far.
     Failed {
         bytes: u64,
     },
@@ -284,7 +284,7 @@ const FULL_DOWNLOADS_MAX: u32 = 2;
 const INCREMENT_PATIENCE: Duration = Duration::from_secs(20);
 /// agave writes a full snapshot every 200,000 slots.
 const AHEAD_MAX: Slot = 400_000;
-/// After the switches that the operator allows, a server that is eight times too slow is left this many more times.
+/// The extra server switches, beyond the operator's limit, for servers that are eight times too slow.
 const EXTRA_SWITCHES_MAX: u32 = 32;
 const LARGE_CLUSTER: usize = 8;
 const VOUCHED_MAX: usize = 4_096;

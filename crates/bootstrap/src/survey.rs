@@ -29,7 +29,7 @@ pub struct Survey {
     pub snapshot_bytes: Option<u64>,
 }
 
-/// Listens to gossip until a snapshot is on offer or clearly none is, and for `patience` at most.
+/// Listens to gossip until a snapshot is on offer or clearly none is, and for `timeout` at most.
 pub fn survey(network: &Network, rules: &Fetch, patience: Duration, runtime: &Runtime) -> Result<Survey, Failure> {
     let (listening, mut search, began) =
         (Listening::default(), Search::new(rules, Local::default(), 0), Instant::now());

@@ -22,9 +22,9 @@ pub type Snapshot = (Slot, Hash);
 /// Holds the snapshot hashes that one node announces in gossip, or that one server reports over HTTP.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peer {
-    /// Is `None` for a server that is not in gossip.
+    /// The node's identity, or `None` for a server that is not in gossip.
     pub identity: Option<Pubkey>,
-    /// Is `None` for a node without a public JSON-RPC port.
+    /// The server to download from, or `None` for a node without a public JSON-RPC port.
     pub source: Option<Source>,
     pub full: Option<Snapshot>,
     /// The newest incremental snapshot on top of `full`.
@@ -34,7 +34,7 @@ pub struct Peer {
 #[derive(Clone, Debug, Default)]
 pub struct Table {
     pub peers: Vec<Peer>,
-    /// Is `None` if the node has no entrypoint.
+    /// The progress of gossip discovery, or `None` if the node has no entrypoint.
     pub gossip: Option<Heard>,
 }
 
@@ -42,12 +42,12 @@ pub struct Table {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Heard {
     pub since_start: Duration,
-    /// Is `None` until a node has been heard.
+    /// The time since the first node appeared in gossip, if one has.
     pub since_first_node: Option<Duration>,
     pub since_last_new_node: Duration,
 }
 
-/// An archive in either compression.
+/// A full or incremental snapshot archive, regardless of its compression format.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Archive {
     pub snapshot: Snapshot,

@@ -1,7 +1,7 @@
-//! Joins a cluster's gossip and prints the contacts it learns:
+//! Joins a cluster's gossip and prints the contact infos that it learns:
 //! `cargo run -p tandem-gossip --example spy -- ENTRYPOINT SHRED_VERSION [SECONDS] [GOSSIP_PORT]`
-//! Shred version 0 asks the entrypoint's ip-echo server first. With a gossip port it offers gossip, tvu and tpu sockets
-//! (ports behind it, where nobody listens) and so counts as a full peer; without, as a spy.
+//! With shred version 0, it asks the entrypoint's ip echo server for the version. With a gossip port, it also announces
+//! unused TVU and TPU ports above that one, and so counts as a full peer instead of a spy.
 
 use {
     solana_keypair::Keypair,

@@ -1,4 +1,4 @@
-//! To whom we push, by how much stake is behind a record, and which origins each of them has declined.
+//! The push active set: the peers that we push CRDS values to, and the origins that each has pruned.
 
 use {
     crate::config::{ACTIVE_SET, FANOUT},
@@ -8,23 +8,24 @@ use {
     tandem_types::Pubkey,
 };
 
-/// push_active_set.rs: one set for each power of two of the smaller stake of sender and origin.
+/// Push peers, in one bucket per power of two of min(our stake, origin's stake), as in agave's push_active_set.rs.
 pub struct ActiveSet {
     buckets: [Vec<Peer>; BUCKETS],
 }
 
 struct Peer {
     node: Pubkey,
-    /// Origins it does not want from us.
+    /// The origins that this peer has pruned.
     declined: BTreeSet<Pubkey>,
 }
 
 impl ActiveSet {
+    /// Creates an active set without peers.
     pub fn new() -> Self {
         Self { buckets: std::array::from_fn(|_| Vec::new()) }
     }
 
-    /// The peers that get a record of `origin` from us. Our own records are never declined.
+    /// Returns the peers to which we push a value of `origin`. Our own values cannot be pruned.
     pub fn targets(
         &self,
         me: &Pubkey,
@@ -39,7 +40,7 @@ impl ActiveSet {
             .take(FANOUT)
     }
 
-    /// `peer` declines these origins.
+    /// Stops pushing the values of `origins` to `peer`.
     pub fn prune(&mut self, me: &Pubkey, peer: &Pubkey, origins: &[Pubkey], stakes: &HashMap<Pubkey, u64>) {
         for origin in origins.iter().filter(|origin| *origin != me) {
             let bucket = &mut self.buckets[bucket_of(me, origin, stakes)];
@@ -88,18 +89,19 @@ impl ActiveSet {
         }
     }
 
+    /// Returns whether `node` is in any bucket.
     pub fn contains(&self, node: &Pubkey) -> bool {
         self.buckets.iter().any(|bucket| bucket.iter().any(|peer| peer.node == *node))
     }
 }
 
-/// Candidates in random order, weighted by the square of their stake's bucket (as far as this bucket sees it).
+/// Shuffles the candidates, weighting each by (b + 1)², where b is its stake bucket capped at `rank`.
 fn shuffled(rng: &mut ChaChaRng, candidates: &[(Pubkey, u64)], rank: usize) -> Vec<Pubkey> {
     let mut keyed: Vec<_> = candidates
         .iter()
         .map(|(node, stake)| {
             let weight = (bucket_of_stake(*stake).min(rank) + 1).pow(2) as f64;
-            // Efraimidis and Spirakis: the order of u^(1/w) is a weighted shuffle.
+            // Sorting by u^(1/w) gives a weighted shuffle (Efraimidis and Spirakis).
             let key = rng.random::<f64>().ln() / weight;
             (key, *node)
         })
@@ -113,14 +115,14 @@ fn bucket_of(me: &Pubkey, origin: &Pubkey, stakes: &HashMap<Pubkey, u64>) -> usi
     bucket_of_stake(stake_of(me).min(stake_of(origin)))
 }
 
-/// push_active_set.rs:get_stake_bucket: bits of the stake in SOL.
+/// Returns the bit length of the stake in SOL, capped at the last bucket (push_active_set.rs:get_stake_bucket).
 fn bucket_of_stake(stake: u64) -> usize {
     let sol = stake / 1_000_000_000;
     ((u64::BITS - sol.leading_zeros()) as usize).min(BUCKETS - 1)
 }
 
 const BUCKETS: usize = 25;
-/// Beyond that a peer's wishes are forgotten and it may repeat them.
+/// The most pruned origins per peer. At this size they are cleared, and the peer may prune again.
 const DECLINED_MAX: usize = 1_024;
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Which addresses may be believed and sent to.
+//! Decides which socket addresses gossip accepts and sends to.
 
 use std::net::{IpAddr, SocketAddr};
 
-/// contact_info.rs:is_valid_address with socket_addr_space.rs:SocketAddrSpace::check.
+/// Returns whether gossip may send to `addr` (agave's `is_valid_address` and `SocketAddrSpace::check`).
 pub fn is_sendable(addr: &SocketAddr, allow_private: bool) -> bool {
     let IpAddr::V4(ip) = addr.ip() else { return false };
     let public = !ip.is_private() && !ip.is_loopback();

@@ -1,22 +1,24 @@
-//! How much work and how many bytes pull requests may cost us.
+//! Limits the table scans and the response bytes that pull requests may cost.
 
 use {
     std::{collections::BTreeMap, net::IpAddr},
     tandem_types::Tick,
 };
 
-/// Bytes of pull responses (cluster_info.rs:update_data_budget): so much per staked node and tenth of a second,
-/// saved up for at most half a second.
+/// The byte budget for pull responses (cluster_info.rs:update_data_budget). It grows every 100 ms in proportion to the
+/// number of staked nodes, and accumulates for at most half a second.
 pub struct SendBudget {
     bytes: u64,
     filled_at: Tick,
 }
 
 impl SendBudget {
+    /// Creates an empty budget.
     pub fn new() -> Self {
         Self { bytes: 0, filled_at: Tick::ZERO }
     }
 
+    /// Adds the bytes that have accrued since the last refill.
     pub fn refill(&mut self, now: Tick, staked_nodes: usize) {
         let per_interval = SEND_BYTES_PER_NODE * (staked_nodes as u64).max(STAKED_NODES_ASSUMED_MIN);
         let intervals = now.as_millis().saturating_sub(self.filled_at.as_millis()) / SEND_INTERVAL_MS;
@@ -27,6 +29,7 @@ impl SendBudget {
         }
     }
 
+    /// Spends `bytes`, or returns false if fewer are left.
     pub fn take(&mut self, bytes: usize) -> bool {
         match self.bytes.checked_sub(bytes as u64) {
             Some(rest) => {
@@ -38,16 +41,17 @@ impl SendBudget {
     }
 }
 
-/// Records looked at, by address of the asker (cluster_info.rs:try_consume_pull_request_scan_budget).
+/// The budget for CRDS scans per requesting IP address (cluster_info.rs:try_consume_pull_request_scan_budget).
 #[derive(Default)]
 pub struct ScanBudget {
     askers: BTreeMap<IpAddr, (u64, Tick)>,
 }
 
 impl ScanBudget {
+    /// Charges `cost` to an address. Returns false if its budget is too small or too many addresses are tracked.
     pub fn take(&mut self, now: Tick, asker: IpAddr, cost: u64) -> bool {
         if self.askers.len() >= ASKERS_MAX && !self.askers.contains_key(&asker) {
-            // Whoever has not asked for long has its full budget again and needs no entry.
+            // An address that has been idle this long has a full budget again, and needs no entry.
             self.askers.retain(|_, (_, at)| now.since(*at).as_millis() < SCAN_FULL_AFTER_MS);
             if self.askers.len() >= ASKERS_MAX {
                 return false;
@@ -68,7 +72,7 @@ impl ScanBudget {
     }
 }
 
-/// What a filter costs: records in its part of the hash space, times its keys (cluster_info.rs:pull_request_scan_cost).
+/// Returns a pull filter's cost: the values under its mask times its keys (cluster_info.rs:pull_request_scan_cost).
 pub fn scan_cost(records: usize, mask_bits: u32, keys: usize) -> u64 {
     let scanned = (records >> mask_bits.min(12)).max(1) as u64;
     scanned.saturating_mul(keys.max(8) as u64)
@@ -77,7 +81,7 @@ pub fn scan_cost(records: usize, mask_bits: u32, keys: usize) -> u64 {
 const SEND_BYTES_PER_NODE: u64 = 1024;
 const SEND_INTERVAL_MS: u64 = 100;
 const SEND_INTERVALS_SAVED: u64 = 5;
-/// Agave assumes two: on a small cluster a node that joins then waits long for its first full picture.
+/// The budget assumes at least this many staked nodes. agave's two make joining a small cluster slow.
 const STAKED_NODES_ASSUMED_MIN: u64 = 16;
 const SCAN_CAPACITY: u64 = 16 * 65_536;
 const SCAN_PER_MS: u64 = 4 * 65_536 / 1000;

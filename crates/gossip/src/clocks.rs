@@ -1,5 +1,5 @@
-//! How far the clocks of others are from ours. Whoever is 15 seconds off is refused by all, and no message says so: a node whose clock jumps
-//! hears less and less. What its peers tell of themselves at first hand still comes, and has their time in it.
+//! Estimates the offset between our wall clock and the cluster's. Peers silently reject a node whose clock is 15 s off.
+//! It still receives the contact infos that peers push themselves, and those carry their time.
 
 use {
     crate::config::{ACTIVE_MS, TIMEOUT_MS},
@@ -9,12 +9,12 @@ use {
 
 #[derive(Default)]
 pub struct Clocks {
-    /// When a node was last heard, and the milliseconds that it was ahead of us then.
+    /// The time of each node's last sample, and how many milliseconds its clock was ahead of ours.
     heard: BTreeMap<Pubkey, (Tick, i64)>,
 }
 
 impl Clocks {
-    /// `theirs` is the time in a record that `node` has brought itself; it was written up to 7.5 seconds before.
+    /// Records a clock sample. `theirs` is the wallclock of a contact info that `node` pushed, up to 7.5 s old.
     pub fn hear(&mut self, now: Tick, ours: UnixMillis, node: Pubkey, theirs: UnixMillis) {
         if self.heard.len() >= NODES_MAX && !self.heard.contains_key(&node) {
             self.heard.retain(|_, (at, _)| is_recent(now, *at));
@@ -26,12 +26,13 @@ impl Clocks {
         self.heard.insert(node, (now, ahead));
     }
 
-    /// By how many milliseconds the others are ahead of us, if that is too much for gossip: the median, so that it takes half of them to mislead us.
+    /// Returns how many milliseconds the peers' clocks are ahead of ours, if that exceeds gossip's tolerance. The
+    /// result is a median, so it takes half of the peers to mislead us.
     pub fn apart(&self, now: Tick) -> Option<i64> {
         let mut ahead: Vec<i64> =
             self.heard.values().filter(|(at, _)| is_recent(now, *at)).map(|(_, ahead)| *ahead).collect();
         ahead.sort_unstable();
-        // Of two that disagree the one that is nearer to us.
+        // With two middle samples, use the smaller offset.
         let middle = [ahead.get(ahead.len().saturating_sub(1) / 2)?, ahead.get(ahead.len() / 2)?];
         middle
             .into_iter()
@@ -45,7 +46,7 @@ fn is_recent(now: Tick, at: Tick) -> bool {
     now.since(at) <= Duration::from_millis(ACTIVE_MS)
 }
 
-/// Enough for a median.
+/// The most nodes whose clocks are sampled, which is enough for a median.
 const NODES_MAX: usize = 256;
 
 #[cfg(test)]

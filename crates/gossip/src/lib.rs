@@ -1,8 +1,8 @@
-//! Gossip: what every node of the cluster says about itself, replicated by push and pull.
-//! Owns: the CRDS table; whom to ask, to tell and to believe.   Never knows: sockets, clocks, keys (it asks a `Signer`), what votes mean.
-//! In: `Event`.  Out: `Effect`.  Invariant: nothing enters the table unverified, and the table and every cache are bounded.
-//! Read first: `ports.rs`, then `machine.rs`; tables in `table.rs`.
-//! Must match: agave 4.4.0 solana-gossip (cluster_info.rs, crds.rs, crds_gossip_{push,pull}.rs), protocol.md 4.
+//! Solana's gossip protocol as a state machine: it keeps the CRDS table and decides on pushes, pulls and prunes. It
+//! turns each `Event` into `Effect`s, and has no sockets, clocks or keys. No value enters the table unverified, and the
+//! table and all caches are bounded. Read `events.rs` first, then `machine.rs` and `crds.rs`.
+//!
+//! It must match solana-gossip 4.4.0 (cluster_info.rs, crds.rs, crds_gossip_{push,pull}.rs).
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod active_set;

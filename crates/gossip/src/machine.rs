@@ -1,7 +1,5 @@
-//! The machine: its state, its one entrance, and what can be read from it.
-//!
-//! `impl Gossip` is spread over files by what starts the work: a packet (`receive`, and `serve` for pull requests),
-//! the clock (`tick`), or our own node (`originate`).
+//! The gossip state machine, its event handler and its queries. The submodules handle packets (`receive`), pull
+//! requests (`serve`), timers (`timer`), and the values that this node publishes (`originate`).
 
 mod announce;
 mod originate;
@@ -46,7 +44,7 @@ use {
 pub struct Gossip {
     config: Config,
     me: ContactInfo,
-    /// Identities we had before, and the instance as which we had them: their old records are not news.
+    /// Our former identities, each with the outset that we used. Their contact infos up to that outset are ignored.
     former: BTreeMap<Pubkey, u64>,
     stakes: Arc<HashMap<Pubkey, u64>>,
     any_stake: bool,
@@ -63,20 +61,20 @@ pub struct Gossip {
     proofs: Proofs,
     send_budget: SendBudget,
     scan_budget: ScanBudget,
-    /// Slots of the epoch-slots record being filled, and its index.
+    /// The index of the `EpochSlots` value that is being filled, and its slots.
     epoch_slots: (u8, Vec<Slot>),
-    /// Everything that arrived before has been pushed.
+    /// All CRDS entries with a lower arrival number have been pushed.
     pushed_until: u64,
-    /// Parts of the hash space still to be asked about in this turn, with the number of mask bits they are cut by.
+    /// The number of mask bits, and the partitions of the hash space that this pull cycle has yet to request.
     parts: (u32, Vec<u64>),
-    /// Rounds so far that asked about all of it (see `config::FIRST_PULLS`).
+    /// The number of initial full pull rounds done so far (see `config::FIRST_PULLS`).
     first_pulls: usize,
     /// Addresses that get our contact info soon (see `config::GREET_AFTER`).
     greetings: VecDeque<(Tick, SocketAddr)>,
     announcement: Announcement,
     at: Deadlines,
     elsewhere: Option<Elsewhere>,
-    /// The wall clock of the last event, for readers.
+    /// The wall clock at the last event, which queries use as the current time.
     wall: UnixMillis,
 }
 
@@ -84,26 +82,26 @@ pub struct Gossip {
 #[derive(Clone, Copy)]
 struct Elsewhere {
     outset: u64,
-    /// The time of its record when it was first seen.
+    /// The wallclock of the first contact info that we saw from this instance.
     first: UnixMillis,
     alive: bool,
     told_at: Tick,
 }
 
-/// When each regular duty is due.
+/// The times at which the periodic tasks are next due.
 struct Deadlines {
     refresh: Tick,
     pull: Tick,
     purge: Tick,
     push: Option<Tick>,
     fill_push_set: Option<Tick>,
-    /// When to ask an entrypoint about everything, and when we last did.
+    /// The time of the next pull of the whole hash space from an entrypoint. `swept` is that of the last one.
     sweep: Tick,
     swept: Option<Tick>,
     entrypoint: Tick,
 }
 
-/// What every step works with.
+/// The clocks, signer and effect list for handling one event.
 struct Step<'a> {
     now: Tick,
     wall: UnixMillis,
@@ -112,7 +110,7 @@ struct Step<'a> {
 }
 
 impl Gossip {
-    /// `contact` is our own, unsigned; its shred version is 0 if the entrypoints shall tell it.
+    /// Creates the state machine with our own `contact`. A shred version of 0 is replaced by an entrypoint's.
     pub fn new(config: Config, contact: ContactInfo, seed: [u8; 32]) -> Self {
         Self {
             config,
@@ -144,7 +142,7 @@ impl Gossip {
                 purge: Tick::ZERO,
                 push: None,
                 fill_push_set: None,
-                // Until then an entrypoint that does not know us has time to ping.
+                // This gives an entrypoint that does not know us time to ping first.
                 sweep: Tick::from_millis(1_000),
                 swept: None,
                 entrypoint: Tick::ZERO,
@@ -154,7 +152,7 @@ impl Gossip {
         }
     }
 
-    /// Handles one event. Never blocks, never fails: what is dropped is an `Effect::Counted`.
+    /// Handles one event without blocking. Dropped input is reported as `Effect::Counted`.
     pub fn handle(&mut self, now: Tick, wall: UnixMillis, event: Event, signer: &dyn Signer, out: &mut Vec<Effect>) {
         self.wall = wall;
         let mut step = Step { now, wall, signer, out };
@@ -174,6 +172,7 @@ impl Gossip {
         }
     }
 
+    /// Returns the time at which the caller must send `Event::Timer`.
     pub fn next_deadline(&self) -> Option<Tick> {
         let regular = [self.at.refresh, self.at.pull, self.at.purge];
         let greeting = self.greetings.front().map(|(at, _)| *at);
@@ -186,7 +185,7 @@ impl Gossip {
             .min()
     }
 
-    /// Ourselves, as we announce it.
+    /// Returns the contact info that this node announces.
     pub fn me(&self) -> &ContactInfo {
         &self.me
     }
@@ -196,7 +195,7 @@ impl Gossip {
         self.others().filter(|(_, entry)| self.is_active(entry)).map(|(info, _)| info)
     }
 
-    /// Returns one of `peers`.
+    /// Returns the contact info of `node` if it is an active peer of our shred version.
     pub fn peer(&self, node: &Pubkey) -> Option<&ContactInfo> {
         let entry = self.table.contact_entry(node).filter(|entry| self.is_active(entry))?;
         entry.value.contact_info().filter(|info| self.is_other(info))
@@ -210,21 +209,22 @@ impl Gossip {
         Some(peer)
     }
 
-    /// By how many milliseconds the others' clocks are ahead of ours, if that is more than gossip allows.
+    /// Returns how many milliseconds the peers' clocks are ahead of ours, if that exceeds gossip's tolerance.
     pub fn clock_apart(&self, now: Tick) -> Option<i64> {
         self.clocks.apart(now)
     }
 
-    /// The other nodes of our shred version, also those long silent (staked nodes are kept for two days).
+    /// Returns all other nodes of our shred version, including staked ones that were silent for up to two days.
     pub fn contacts(&self) -> impl Iterator<Item = &ContactInfo> {
         self.others().map(|(info, _)| info)
     }
 
+    /// Returns the stored contact info of `node`, even if it is inactive.
     pub fn contact(&self, node: &Pubkey) -> Option<&ContactInfo> {
         self.table.contact(node)
     }
 
-    /// The first slot a node says it can serve.
+    /// Returns the lowest slot that `node` advertises for repair.
     pub fn lowest_slot(&self, node: &Pubkey) -> Option<Slot> {
         match self.table.get(&Label { origin: *node, kind: Kind::LowestSlot })?.value.data() {
             CrdsData::LowestSlot(lowest) => Some(lowest.lowest),
@@ -232,7 +232,7 @@ impl Gossip {
         }
     }
 
-    /// The slots a node says it has, not below `slot_min`; unordered, may repeat.
+    /// Returns the slots from `slot_min` on in the `EpochSlots` of `node`, unordered and possibly repeated.
     pub fn epoch_slots(&self, node: &Pubkey, slot_min: Slot) -> impl Iterator<Item = Slot> {
         self.table.of_origin(node).flat_map(move |(_, entry)| match entry.value.data() {
             CrdsData::EpochSlots(_, slots) => slots.slots(slot_min),
@@ -252,7 +252,7 @@ impl Gossip {
         complete.chain(snapshots.map(|(slot, _)| *slot)).max()
     }
 
-    /// Newest snapshots a node offers: slot and hash of the full one, and of those on top of it.
+    /// Returns the full and incremental snapshot hashes that `node` advertises.
     pub fn snapshot_hashes(&self, node: &Pubkey) -> Option<&tandem_wire::crds::SnapshotHashes> {
         match self.table.get(&Label { origin: *node, kind: Kind::SnapshotHashes })?.value.data() {
             CrdsData::SnapshotHashes(hashes) => Some(hashes),
@@ -260,7 +260,7 @@ impl Gossip {
         }
     }
 
-    /// Number of records in the table, for metrics.
+    /// Returns the number of values in the CRDS table.
     pub fn records(&self) -> usize {
         self.table.len()
     }
@@ -277,8 +277,8 @@ impl Gossip {
         entry.heard_at.0 >= self.wall.0.saturating_sub(ACTIVE_MS)
     }
 
-    /// Nodes to gossip with: alive, of our shred version, at an address of their own, and verified.
-    /// Those not verified are pinged. Of several at one address the one with most stake counts.
+    /// Returns the identity, address and stake of each active peer that has answered a ping, and pings the others. If
+    /// several nodes share an address, only the one with the most stake counts.
     fn verified_peers(&mut self, step: &mut Step) -> Vec<(Pubkey, SocketAddr, u64)> {
         let allow_private = self.config.allow_private_addresses;
         let mut peers: BTreeMap<SocketAddr, (u64, Pubkey)> = BTreeMap::new();
@@ -288,7 +288,7 @@ impl Gossip {
             let best = peers.entry(addr).or_insert((stake, info.pubkey));
             *best = (*best).max((stake, info.pubkey));
         }
-        // Who has our own address is ourselves under a former name.
+        // A node at our own address is this node under a former identity.
         peers.retain(|addr, _| Some(*addr) != self.me.gossip());
         peers
             .into_iter()
@@ -308,7 +308,7 @@ impl Gossip {
         check.verified
     }
 
-    /// The signer, if it is ours. While an identity changes hands the shell may hold another key for a moment.
+    /// Returns the signer if it holds our identity's key. During an identity change it may briefly hold another.
     fn signer<'a>(&self, step: &mut Step<'a>) -> Option<&'a dyn Signer> {
         if step.signer.pubkey() == self.me.pubkey {
             return Some(step.signer);

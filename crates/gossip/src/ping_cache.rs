@@ -1,4 +1,4 @@
-//! Who has shown that it reads what is sent to its address.
+//! Tracks which nodes have verified their address by answering a ping.
 
 use {
     rand::Rng,
@@ -10,23 +10,22 @@ use {
 
 type Node = (Pubkey, SocketAddr);
 
-/// Strangers and proven nodes are kept apart, so that a flood of strangers displaces strangers only.
+/// Pinged and verified nodes, in separate maps so that a flood of unverified nodes cannot evict verified ones.
 #[derive(Default)]
 pub struct PingCache {
-    /// When we last pinged, and the hash the pong must have.
+    /// The time of the last ping to each node, and the hash that its pong must carry.
     pinged: BTreeMap<Node, (Tick, Hash)>,
     ponged: BTreeMap<Node, Tick>,
 }
 
-/// What `check` found.
 pub struct Check {
     pub verified: bool,
-    /// Send a ping drawn from this.
+    /// The random bytes for the token of a ping, if the caller should send one.
     pub ping: Option<[u8; 8]>,
 }
 
 impl PingCache {
-    /// ping_pong.rs:PingCache::check. A verification is renewed when a quarter of its life has passed.
+    /// Returns whether `node` is verified, and asks for a ping after a quarter of `TTL` (agave's `PingCache::check`).
     pub fn check(&mut self, rng: &mut ChaChaRng, now: Tick, node: Node) -> Check {
         let age = self.ponged.get(&node).map(|at| now.since(*at));
         let verified = age.is_some_and(|age| age <= TTL);
@@ -43,7 +42,7 @@ impl PingCache {
         Check { verified, ping }
     }
 
-    /// Whether the pong (its signature is verified) answers our last ping to this node.
+    /// Marks the sender as verified and returns true if `pong` matches our last ping. The caller checks the signature.
     pub fn receive(&mut self, rng: &mut ChaChaRng, now: Tick, pong: &Pong, from: SocketAddr) -> bool {
         let node = (pong.from, from);
         let answers = self.pinged.get(&node).is_some_and(|(_, hash)| *hash == pong.hash);
@@ -55,7 +54,7 @@ impl PingCache {
     }
 }
 
-/// When full, some other node goes by lot.
+/// Inserts an entry, and evicts a random other one if the map is full.
 fn insert_bounded<V>(map: &mut BTreeMap<Node, V>, rng: &mut ChaChaRng, node: Node, value: V) {
     map.insert(node, value);
     if map.len() > CAPACITY {
@@ -66,11 +65,11 @@ fn insert_bounded<V>(map: &mut BTreeMap<Node, V>, rng: &mut ChaChaRng, node: Nod
     }
 }
 
-/// GOSSIP_PING_CACHE_TTL.
+/// The time for which a pong is valid (agave's `GOSSIP_PING_CACHE_TTL`).
 const TTL: Duration = Duration::from_secs(1280);
-/// Agave waits 20 s in gossip and 2 s in repair; a lost pong should not keep a node out for long.
+/// The least time between pings to a node. agave has 20 s in gossip and 2 s in repair, but a lost pong must be cheap.
 const PING_AGAIN_AFTER: Duration = Duration::from_secs(2);
-/// Twice the origins the table takes: a node may move.
+/// The size limit of each map. It is twice the CRDS origin limit, because a node may change its address.
 const CAPACITY: usize = 16_384;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What goes into the machine and what comes out of it.
+//! The events that the gossip state machine handles, and the effects that it returns.
 
 use {
     std::{collections::HashMap, net::SocketAddr, sync::Arc},
@@ -8,7 +8,7 @@ use {
     },
 };
 
-/// The holder of the identity's key. It signs for one identity; if that is not ours, nothing is signed.
+/// Signs gossip messages with the identity key. Gossip signs nothing while `pubkey` differs from its own identity.
 pub trait Signer {
     fn pubkey(&self) -> Pubkey;
     fn sign(&self, message: &NodeMessage<'_>) -> Signature;
@@ -19,9 +19,9 @@ pub enum Event {
         from: SocketAddr,
         bytes: Vec<u8>,
     },
-    /// Send it when `Gossip::next_deadline` has come.
+    /// The time of `Gossip::next_deadline` has come.
     Timer,
-    /// We are another node from now on: pubkey, outset and sockets are taken from `contact`.
+    /// Switches this node to the pubkey, outset and sockets of `contact`.
     SetIdentity {
         contact: Box<ContactInfo>,
     },
@@ -31,7 +31,7 @@ pub enum Event {
     Announce {
         leaders: Vec<Pubkey>,
     },
-    /// A vote of ours, as sent to the leaders. `slot` is the newest slot it votes for; a refreshed vote has the same.
+    /// Publishes one of our vote transactions. `slot` is its last voted slot, which a refresh does not change.
     PublishVote {
         slot: Slot,
         transaction: VersionedTransaction,
@@ -44,9 +44,9 @@ pub enum Event {
     FullAlpenglowEpoch,
 }
 
-/// What else we originate.
+/// A CRDS value for this node to publish, other than a vote or its contact info.
 pub enum Publication {
-    /// The first slot we can serve.
+    /// The lowest slot for which we can serve repair requests.
     LowestSlot(Slot),
     /// Slots that have become complete, ascending.
     EpochSlots(Vec<Slot>),
@@ -66,7 +66,7 @@ pub enum Effect {
         to: SocketAddr,
         bytes: Vec<u8>,
     },
-    /// Votes that others published, new to us; under our own name too. The gossip records are verified; the transactions inside are not.
+    /// New votes from other machines, even with our identity. The CRDS signatures are verified, the transactions not.
     Votes(Vec<GossipVote>),
     /// This node has appeared, left, or changed its contact info.
     ContactChanged(Pubkey),
@@ -76,14 +76,14 @@ pub enum Effect {
         slot: Slot,
         proof: DuplicateProof,
     },
-    /// Our identity runs elsewhere and began later than we did. A hint: the owner is decided elsewhere. `alive`: it has
-    /// renewed its record since it was first seen.
+    /// A later instance of our identity runs elsewhere. This is only a hint, because gossip does not decide ownership.
+    /// `alive` is true if the instance has renewed its contact info since we first saw it.
     IdentityElsewhere {
         outset: u64,
         alive: bool,
         contact: Box<ContactInfo>,
     },
-    /// The shred version was 0 and an entrypoint has told it.
+    /// Our shred version was 0, and has been taken from an entrypoint.
     ShredVersionLearned(u16),
     Counted(Reason),
 }
@@ -95,25 +95,23 @@ pub struct GossipVote {
     pub vote: ParsedVote,
 }
 
-/// Why something was dropped or not done.
+/// The reason why gossip dropped a message or did not publish a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reason {
     Rejected(Reject),
     BadSignature,
-    /// Not an address we may send to.
     BadAddress,
     OtherShredVersion,
-    /// Only staked nodes may send this in a large cluster.
+    /// The origin lacks the stake that this kind of value needs in a large cluster.
     Unstaked,
-    /// A record of a node that has not introduced itself.
+    /// The value's origin is not in the CRDS table yet.
     UnknownOrigin,
-    /// Pushed values or callers whose clock is off, or prunes that come late.
+    /// The wallclock of a pushed value, pull request or prune is too far from ours.
     WrongTime,
-    /// The sender has not yet shown that it reads its address.
+    /// The sender's address has not answered a ping yet.
     UnverifiedAddress,
-    /// A pong nobody asked for.
     UnexpectedPong,
-    /// A request or prune of our own making, or one meant for another node.
+    /// The message is a pull request with our own identity, or a prune for another node.
     NotForUs,
     ScanBudget,
     SendBudget,
@@ -122,12 +120,12 @@ pub enum Reason {
     /// Gossip holds a newer vote of this identity: publishing an older one would look like a second voter.
     OlderVoteThanInGossip,
     NotAVote,
-    /// The signer holds another key than ours: nothing was signed.
+    /// Nothing was signed, because the signer's key is not our current identity.
     SignerIsAnother,
 }
 
 impl Reason {
-    /// A name with few values, for counters.
+    /// Returns the metric label for this reason.
     pub fn label(&self) -> &'static str {
         match self {
             Reason::Rejected(reject) => reject.label(),

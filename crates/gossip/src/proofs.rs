@@ -18,7 +18,7 @@ struct Partial {
 }
 
 impl Proofs {
-    /// The proof, once its last chunk is here. Each origin proves each slot once.
+    /// Adds a chunk, and returns the proof if it is now complete. That happens once per origin and slot.
     pub fn add(&mut self, chunk: &DuplicateShred) -> Option<DuplicateProof> {
         if chunk.num_chunks == 0 || chunk.num_chunks > CHUNKS_MAX {
             return None;
@@ -38,7 +38,7 @@ impl Proofs {
         DuplicateProof::join(chunk.num_chunks, &chunks).ok()
     }
 
-    /// An origin's lowest slot goes first; if all origins are few, whoever has the lowest slot of all.
+    /// Evicts the lowest slot of `from` if that origin is at its limit, or the lowest of all if the map is full.
     fn make_room(&mut self, from: Pubkey, slot: Slot) {
         if self.partial.contains_key(&(from, slot)) {
             return;
@@ -55,7 +55,7 @@ impl Proofs {
     }
 }
 
-/// Two shreds of one packet each are three chunks; agave's handler takes as few (duplicate_shred_handler.rs).
+/// The most chunks in one proof. Two shreds need three, and agave's duplicate_shred_handler.rs has a similar limit.
 const CHUNKS_MAX: u8 = 4;
 const SLOTS_PER_ORIGIN_MAX: usize = 8;
 const SLOTS_MAX: usize = 1_024;

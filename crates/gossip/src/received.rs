@@ -1,4 +1,4 @@
-//! Who brings us the records of whom first: what to base prunes on.
+//! Scores peers by how early they push each origin's values, in order to decide which to prune.
 
 use {
     rand::Rng,
@@ -17,13 +17,13 @@ pub struct Received {
 
 #[derive(Default)]
 struct Links {
-    /// How often each sender was in time.
+    /// The number of values that each sender delivered first or second.
     scores: BTreeMap<Pubkey, u32>,
     upserts: u32,
 }
 
 impl Received {
-    /// `earlier` counts the senders that brought this value before; 0 means it was news.
+    /// Records that `sender` pushed a value of `origin` that we had already received `earlier` times.
     pub fn record(&mut self, rng: &mut ChaChaRng, origin: Pubkey, sender: Pubkey, earlier: u8) {
         if !self.origins.contains_key(&origin) && self.origins.len() >= ORIGINS_MAX {
             let place = Pubkey::new_from_array(rng.random());
@@ -39,7 +39,7 @@ impl Received {
         }
     }
 
-    /// After enough news of an origin: the senders we can do without (received_cache.rs:prune). The count starts anew.
+    /// Returns the senders to prune for `origin` and resets its scores, after 20 new values (received_cache.rs:prune).
     pub fn prune(&mut self, me: &Pubkey, origin: &Pubkey, stakes: &HashMap<Pubkey, u64>) -> Vec<Pubkey> {
         let Some(links) = self.origins.get_mut(origin).filter(|links| links.upserts >= UPSERTS_MIN) else {
             return Vec::new();
@@ -66,7 +66,7 @@ const UPSERTS_MIN: u32 = 20;
 const EARLIER_IN_TIME_MAX: u8 = 2;
 const SENDERS_MAX: usize = 50;
 const ORIGINS_MAX: usize = 8_192;
-/// CRDS_GOSSIP_PRUNE_MIN_INGRESS_NODES, CRDS_GOSSIP_PRUNE_STAKE_THRESHOLD_PCT.
+/// Pruning keeps this many senders and `STAKE_SHARE` (CRDS_GOSSIP_PRUNE_{MIN_INGRESS_NODES,STAKE_THRESHOLD_PCT}).
 const SENDERS_KEPT_MIN: usize = 2;
 const STAKE_SHARE: f64 = 0.15;
 
@@ -74,7 +74,7 @@ const STAKE_SHARE: f64 = 0.15;
 mod tests {
     use {super::*, rand::SeedableRng};
 
-    /// `senders` bring every value of the origin, in this order.
+    /// Returns the pruned senders after `senders` have pushed `rounds` values, always in this order.
     fn prunes(
         senders: &[Pubkey],
         rounds: u32,

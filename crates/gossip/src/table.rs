@@ -1,4 +1,4 @@
-//! The table: one record per label, and the orders in which it is read.
+//! The CRDS table, which holds one value per label, and its indexes.
 
 use {
     crate::config::PURGED_MS,
@@ -18,14 +18,14 @@ use {
 #[derive(Default)]
 pub struct Table {
     entries: BTreeMap<Label, Entry>,
-    /// In order of arrival: what has to be pushed on.
+    /// The labels by arrival number, for finding the values that have not been pushed yet.
     arrivals: BTreeMap<u64, Label>,
-    /// By the bits that pull filters select by; the arrival number keeps equal prefixes apart.
+    /// The labels by hash prefix, for pull filters. The arrival number separates equal prefixes.
     by_hash: BTreeMap<(u64, u64), Label>,
     contacts: BTreeSet<Pubkey>,
-    /// Number of records of each origin.
+    /// The number of values of each origin.
     origins: BTreeMap<Pubkey, usize>,
-    /// Hashes of what was replaced, removed or came too late: others need not send it again.
+    /// Hashes of replaced, removed and outdated values. Pull filters include them, so that peers do not resend them.
     purged: VecDeque<(Hash, UnixMillis)>,
     next_arrival: u64,
 }
@@ -33,11 +33,11 @@ pub struct Table {
 pub struct Entry {
     pub value: Arc<CrdsValue>,
     pub arrival: u64,
-    /// When we last heard of it, by our wall clock.
+    /// Our wall clock when the value was inserted or its origin was last heard from.
     pub heard_at: UnixMillis,
-    /// Who pushed it first.
+    /// The first peer that pushed this value to us.
     pub pushed_by: Option<Pubkey>,
-    /// How often it was pushed to us.
+    /// The number of times that this value was pushed to us.
     pushes: u8,
 }
 
@@ -50,15 +50,16 @@ pub enum Route {
 
 #[derive(PartialEq, Debug)]
 pub enum Inserted {
-    /// News; what it replaced.
+    /// The value was inserted. The field is the value that it replaced.
     Yes(Option<Arc<CrdsValue>>),
-    /// We had exactly this; that many pushes brought it before.
+    /// The table already has this value. The field counts its earlier pushes.
     Duplicate(u8),
-    /// We have something newer.
+    /// The table has a newer value under this label.
     Outdated,
 }
 
 impl Table {
+    /// Inserts `value` unless the table has the same or a newer one under its label.
     pub fn insert(&mut self, value: Arc<CrdsValue>, now: UnixMillis, route: Route) -> Inserted {
         let label = value.label();
         let (pushes, pushed_by) = match route {
@@ -98,11 +99,12 @@ impl Table {
         }
     }
 
-    /// Whether `insert` would take it.
+    /// Returns whether `insert` would accept `value`.
     pub fn would_insert(&self, value: &CrdsValue) -> bool {
         self.entries.get(&value.label()).is_none_or(|known| overrides(value, &known.value))
     }
 
+    /// Removes the value under `label`, and remembers its hash as purged.
     pub fn remove(&mut self, label: &Label, now: UnixMillis) -> Option<Arc<CrdsValue>> {
         let old = self.entries.remove(label)?;
         self.arrivals.remove(&old.arrival);
@@ -120,18 +122,22 @@ impl Table {
         Some(old.value)
     }
 
+    /// Returns the entry under `label`.
     pub fn get(&self, label: &Label) -> Option<&Entry> {
         self.entries.get(label)
     }
 
+    /// Returns the contact info of `node`.
     pub fn contact(&self, node: &Pubkey) -> Option<&ContactInfo> {
         self.contact_entry(node)?.value.contact_info()
     }
 
+    /// Returns the entry that holds the contact info of `node`.
     pub fn contact_entry(&self, node: &Pubkey) -> Option<&Entry> {
         self.entries.get(&Label { origin: *node, kind: Kind::ContactInfo })
     }
 
+    /// Returns all contact infos, including ours, with their entries.
     pub fn contacts(&self) -> impl Iterator<Item = (&ContactInfo, &Entry)> {
         self.contacts.iter().filter_map(|node| {
             let entry = self.contact_entry(node)?;
@@ -139,46 +145,53 @@ impl Table {
         })
     }
 
+    /// Returns all entries that `origin` has signed.
     pub fn of_origin(&self, origin: &Pubkey) -> impl Iterator<Item = (&Label, &Entry)> {
         self.entries.range(labels_of(origin))
     }
 
+    /// Returns whether the table has any value of `origin`.
     pub fn knows(&self, origin: &Pubkey) -> bool {
         self.origins.contains_key(origin)
     }
 
+    /// Returns the number of values of `origin`.
     pub fn count_of(&self, origin: &Pubkey) -> usize {
         self.origins.get(origin).copied().unwrap_or(0)
     }
 
+    /// Returns the number of values.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
+    /// Returns the number of purged hashes, at most `PURGED_MAX`.
     pub fn purged_len(&self) -> usize {
         self.purged.len()
     }
 
-    /// What arrived from this number on.
+    /// Returns the entries from arrival number `arrival` on, oldest first.
     pub fn since(&self, arrival: u64) -> impl Iterator<Item = &Entry> {
         self.arrivals.range(arrival..).filter_map(|(_, label)| self.entries.get(label))
     }
 
+    /// Returns the arrival number that the next inserted value gets.
     pub fn next_arrival(&self) -> u64 {
         self.next_arrival
     }
 
-    /// Records in one part of the hash space.
+    /// Returns the entries whose hash prefix is in `prefixes`.
     pub fn in_part(&self, prefixes: RangeInclusive<u64>) -> impl Iterator<Item = &Entry> {
         let range = (*prefixes.start(), 0)..=(*prefixes.end(), u64::MAX);
         self.by_hash.range(range).filter_map(|(_, label)| self.entries.get(label))
     }
 
-    /// Every hash nobody needs to send us.
+    /// Returns the hashes of all stored and purged values, for building pull filters.
     pub fn known_hashes(&self) -> impl Iterator<Item = &Hash> {
         self.entries.values().map(|entry| entry.value.hash()).chain(self.purged.iter().map(|(hash, _)| hash))
     }
 
+    /// Adds a purged hash, and drops the oldest one if there are too many.
     pub fn remember_purged(&mut self, hash: Hash, now: UnixMillis) {
         if self.purged.len() >= PURGED_MAX {
             self.purged.pop_front();
@@ -186,15 +199,15 @@ impl Table {
         self.purged.push_back((hash, now));
     }
 
-    /// A sign of life of `origin` counts for all its records (crds.rs:update_record_timestamp).
+    /// Notes that `origin` is alive, which delays the expiry of all its values (crds.rs:update_record_timestamp).
     pub fn heard_of(&mut self, origin: &Pubkey, now: UnixMillis) {
         if let Some(entry) = self.entries.get_mut(&Label { origin: *origin, kind: Kind::ContactInfo }) {
             entry.heard_at = entry.heard_at.max(now);
         }
     }
 
-    /// Removes what has expired: records of an origin live as long as its contact info (crds.rs:find_old_labels).
-    /// Returns the removed contact infos.
+    /// Removes expired values, and returns the nodes whose contact info was removed. An origin's values live at least
+    /// as long as its contact info (crds.rs:find_old_labels).
     pub fn purge(&mut self, now: UnixMillis, timeout_ms: impl Fn(&Pubkey) -> u64) -> Vec<Pubkey> {
         while self.purged.front().is_some_and(|(_, at)| at.0.saturating_add(PURGED_MS) < now.0) {
             self.purged.pop_front();
@@ -213,7 +226,7 @@ impl Table {
         self.remove_all(dead, now)
     }
 
-    /// Keeps the table within its bounds: origins with the least stake go, and among equals those not heard of for longest.
+    /// Evicts origins down to `bounds`, by least stake and then longest silence. Returns the removed contacts.
     pub fn trim(
         &mut self,
         bounds: Bounds,
@@ -221,7 +234,7 @@ impl Table {
         stakes: &HashMap<Pubkey, u64>,
         now: UnixMillis,
     ) -> Vec<Pubkey> {
-        // A tenth of overshoot makes the sort rare.
+        // Allowing 10 % of overshoot makes the sort rare.
         if self.origins.len() * 10 <= bounds.origins_max * 11 && self.len() * 10 <= bounds.values_max * 11 {
             return Vec::new();
         }
@@ -262,8 +275,8 @@ pub struct Bounds {
     pub values_max: usize,
 }
 
-/// crds.rs:overrides. Contact infos go by instance first, so that the later instance of an identity is heard
-/// whatever the clocks say; everything else by wall clock, and by hash if two of one time were signed.
+/// Returns whether `new` replaces `old` (crds.rs:overrides). The later wallclock wins, and then the larger hash.
+/// Contact infos compare their outset first, so the later instance of an identity wins regardless of wallclocks.
 fn overrides(new: &CrdsValue, old: &CrdsValue) -> bool {
     if let (CrdsData::ContactInfo(new), CrdsData::ContactInfo(old)) = (new.data(), old.data())
         && let Some(answer) = new.overrides(old)
@@ -273,13 +286,13 @@ fn overrides(new: &CrdsValue, old: &CrdsValue) -> bool {
     (new.wallclock(), new.hash()) > (old.wallclock(), old.hash())
 }
 
-/// `Kind::ContactInfo` and `Kind::RestartHeaviestFork` are the first and last kind.
+/// Returns the range of all labels of `origin`. It relies on the order of the variants of `Kind`.
 fn labels_of(origin: &Pubkey) -> RangeInclusive<Label> {
     let label = |kind| Label { origin: *origin, kind };
     label(Kind::ContactInfo)..=label(Kind::RestartHeaviestFork)
 }
 
-/// At least a minute of a busy cluster's changes.
+/// The most purged hashes that are kept, which covers at least a minute of a busy cluster.
 const PURGED_MAX: usize = 65_536;
 
 #[cfg(test)]
@@ -313,7 +326,7 @@ mod tests {
         assert_eq!(table.insert(new.clone(), now, peer), Inserted::Duplicate(0));
         assert_eq!(table.insert(new, now, peer), Inserted::Duplicate(1));
         assert_eq!((table.len(), table.origins.len(), table.purged_len()), (1, 1, 2));
-        // Two of one time: the larger hash wins on every node.
+        // With equal wallclocks, the larger hash wins on every node.
         let (a, b) = (lowest(&key, 3, 70), lowest(&key, 4, 70));
         let winner = if a.hash() > b.hash() { &a } else { &b };
         table.insert(a.clone(), now, Route::Pull);

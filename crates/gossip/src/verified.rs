@@ -1,8 +1,8 @@
-//! Values whose signature we have already checked: the same contact info comes with each of sixteen pull requests.
+//! Caches which CRDS values have a valid signature, because a peer repeats its contact info in every pull request.
 
 use {std::collections::HashSet, tandem_types::Hash, tandem_wire::crds::CrdsValue};
 
-/// Two generations: when the young one is full it becomes the old one, and the old one is forgotten.
+/// The hashes of verified values, in two generations. When the young one is full, it replaces the old one.
 #[derive(Default)]
 pub struct Verified {
     young: HashSet<Hash>,
@@ -10,7 +10,7 @@ pub struct Verified {
 }
 
 impl Verified {
-    /// Whether all of them are. The hash covers signature and data, so an equal hash is an equal, verified value.
+    /// Returns whether all values are validly signed. A cached hash suffices, as it covers the signature and data.
     pub fn check<'a>(&mut self, values: impl IntoIterator<Item = &'a CrdsValue>) -> bool {
         let is_new = |value: &&CrdsValue| !self.young.contains(value.hash()) && !self.old.contains(value.hash());
         let new: Vec<&CrdsValue> = values.into_iter().filter(is_new).collect();

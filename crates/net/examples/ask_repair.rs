@@ -1,4 +1,4 @@
-//! Asks a real node for the shreds of a slot over our repair client, and for our address over ip echo:
+//! Requests a slot's shreds from a real node with our repair client, and our own address with ip echo:
 //! `cargo run -p tandem-net --example ask_repair -- SERVE_REPAIR_ADDRESS GOSSIP_ADDRESS IDENTITY SLOT`
 
 use {

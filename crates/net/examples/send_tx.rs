@@ -73,7 +73,7 @@ fn balance(rpc: SocketAddr, key: &Pubkey) -> Outcome<u64> {
     Ok(reply["value"].as_u64().ok_or("no balance")?)
 }
 
-/// One JSON-RPC call over plain HTTP/1.0, so that this example needs no HTTP library.
+/// Makes one JSON-RPC call over plain HTTP/1.0, so that this example needs no HTTP library.
 fn call(rpc: SocketAddr, method: &str, params: Value) -> Outcome<Value> {
     let body = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params}).to_string();
     let mut stream = TcpStream::connect(rpc)?;

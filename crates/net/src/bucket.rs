@@ -1,4 +1,4 @@
-//! How often something may happen. The time is an argument.
+//! A token bucket for rate limits. The caller passes in the time.
 
 use std::time::Instant;
 

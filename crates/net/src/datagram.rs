@@ -1,13 +1,13 @@
-//! What both ends of a connection between Alpenglow's voters agree on. Must match: agave-votor-transport-4.4.0 transport.rs, error.rs.
+//! QUIC settings and close codes for Alpenglow votes. They match agave-votor-transport 4.4.0 (transport.rs, error.rs).
 
 use {
     quinn::{Connection, IdleTimeout, TransportConfig, VarInt, VarIntBoundsExceeded},
     std::time::Duration,
 };
 
-/// What a voter may send to another: six a slot of 200 ms, and some.
+/// The rate at which one voter may send to another: six messages per 200 ms slot, plus a margin.
 pub(crate) const DATAGRAMS_PER_SECOND: f64 = 50.0;
-/// The least that QUIC goes by: a certificate of 2,000 voters fits.
+/// The fixed MTU of vote connections. A certificate of 2,000 voters fits into it.
 pub(crate) const MTU: u16 = 1280;
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -27,7 +27,7 @@ pub(crate) fn transport() -> Result<TransportConfig, VarIntBoundsExceeded> {
     Ok(transport)
 }
 
-/// Why a connection is closed, as the peer is told.
+/// The QUIC error code and reason with which a connection is closed.
 #[derive(Clone, Copy)]
 pub(crate) struct Close {
     pub code: VarInt,
@@ -39,7 +39,7 @@ impl Close {
         Self { code: VarInt::from_u32(code), reason }
     }
 
-    /// Closes all of these.
+    /// Closes `connections` with this code and reason.
     pub fn close(&self, connections: &[Connection]) {
         connections.iter().for_each(|connection| connection.close(self.code, self.reason));
     }

@@ -1,5 +1,5 @@
-//! Sends Alpenglow's votes: one connection to each voter, kept open, and every message goes to all of them. Nothing comes back this way: what others have
-//! to say they send over connections of their own (`datagram_server.rs`).
+//! Broadcasts Alpenglow votes and certificates over one persistent QUIC connection to each voter. The connections are
+//! one-way: peers send over their own connections to `datagram_server.rs`.
 
 mod pacer;
 mod recent;
@@ -37,7 +37,7 @@ use {
     },
 };
 
-/// Where each voter takes messages.
+/// The Alpenglow socket address of each voter, by identity.
 pub type Voters = HashMap<Pubkey, SocketAddr>;
 
 /// Sends to all voters at once. Clones share the connections; when the last one is gone, they are closed.
@@ -50,9 +50,9 @@ pub struct DatagramSender {
 
 #[derive(Debug, Default)]
 pub struct DatagramSenderCounters {
-    /// Connections now.
+    /// The number of currently open connections.
     pub open: AtomicU64,
-    /// One for each message and peer.
+    /// The number of datagrams sent, counting each message once per peer.
     pub sent: AtomicU64,
     pub dropped_full: AtomicU64,
     pub connections_failed: AtomicU64,
@@ -60,7 +60,7 @@ pub struct DatagramSenderCounters {
 }
 
 impl DatagramSender {
-    /// Starts the sender's task on `handle`. It connects to nobody at first.
+    /// Starts the sender's task on `handle`. It has no connections until `connect` is called.
     pub fn spawn(
         handle: &Handle,
         socket: UdpSocket,
@@ -90,7 +90,7 @@ impl DatagramSender {
         Ok(Self { queue, voters: Arc::new(voters), counters })
     }
 
-    /// Connections are kept to exactly these from now on.
+    /// Sets the voters to stay connected to. Connections to all others are closed.
     pub fn connect(&self, voters: Voters) {
         self.voters.send_if_modified(|known| {
             let is_news = *known != voters;
@@ -121,14 +121,14 @@ struct Sending {
     identity: TpuIdentity,
     links: HashMap<Pubkey, Link>,
     attempts: JoinSet<Attempt>,
-    /// What was sent lately: a vote is sent once, and whoever is reached a moment later is to have it too. A node that takes over has no connections yet.
+    /// Recent messages, repeated on new connections. A vote is sent only once, and a new owner starts unconnected.
     recent: Recent,
     counters: Arc<DatagramSenderCounters>,
 }
 
 struct Link {
     to: SocketAddr,
-    /// Nothing while it is being opened.
+    /// The connection, or `None` during its handshake.
     connection: Option<Connection>,
 }
 
@@ -147,10 +147,10 @@ impl Sending {
         loop {
             let delay = pacer.delay(Instant::now());
             tokio::select! {
-                // What comes after a change of identity is said under the new one.
+                // Messages queued after an identity change must go out under the new identity.
                 biased;
                 Ok(()) = identity.changed() => {
-                    // They know us by the old name.
+                    // The open connections are authenticated with the old identity.
                     self.recent = Recent::default();
                     pacer = Pacer::new(Instant::now());
                     quick_looks = QUICK_LOOKS;
@@ -172,7 +172,7 @@ impl Sending {
                     continue;
                 }
                 Some(attempt) = self.attempts.join_next() => {
-                    // An attempt that was given up has no result.
+                    // An aborted attempt has no result.
                     attempt.into_iter().for_each(|attempt| self.opened(attempt));
                     continue;
                 }
@@ -198,14 +198,14 @@ impl Sending {
     fn send(&mut self, kind: Kind, message: &Bytes) {
         self.recent.add(Instant::now(), kind, message.clone());
         for connection in self.links.values().filter_map(|link| link.connection.as_ref()) {
-            // One that is lost is opened anew at the next look.
+            // A lost connection is reopened at the next poll.
             if connection.send_datagram(message.clone()).is_ok() {
                 self.counters.sent.fetch_add(1, Relaxed);
             }
         }
     }
 
-    /// Closes what is not wanted any more, and opens what is missing.
+    /// Closes the connections that do not match `voters`, and opens the missing or lost ones.
     fn look(&mut self, voters: &Voters) {
         let gone = self.links.extract_if(|peer, link| voters.get(peer) != Some(&link.to));
         for (peer, link) in gone {
@@ -238,7 +238,7 @@ impl Sending {
                 self.counters.connections_failed.fetch_add(1, Relaxed);
                 self.links.remove(&peer);
             }
-            // Not wanted any more, or begun under another name.
+            // The peer is no longer wanted, or the attempt began under another identity.
             (None, connection) => {
                 connection.iter().for_each(|connection| NOT_ADMITTED.close(slice::from_ref(connection)))
             }
@@ -281,9 +281,9 @@ fn quinn_config(identity: &TpuIdentity) -> Result<ClientConfig, NetError> {
     Ok(config)
 }
 
-/// Two votes and some certificates a slot.
+/// The capacity of the send queue. A slot normally needs two votes and a few certificates.
 const QUEUE_MAX: usize = 1_024;
-/// For connections that were lost or failed.
+/// The interval at which lost and failed connections are retried.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// After a change of identity, a refused or failed connection is retried this often, so that no vote misses its reward.
 const QUICK_LOOK_EVERY: Duration = Duration::from_millis(200);

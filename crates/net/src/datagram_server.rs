@@ -1,5 +1,5 @@
-//! The QUIC front of Alpenglow's votes: takes connections of those on a list, and hands on each datagram with the key of who sent it.
-//! There are no streams, and nothing is sent back.
+//! The QUIC server for Alpenglow votes and certificates. It accepts connections from admitted peers, and forwards each
+//! datagram with its sender's identity. It allows no streams and sends no messages.
 
 mod admission;
 #[cfg(test)]
@@ -34,7 +34,7 @@ use {
     },
 };
 
-/// Whom a server takes connections from: nobody at first. Clones share it.
+/// The peers from which a server accepts connections, initially none. Clones share the list.
 #[derive(Clone)]
 pub struct DatagramPeers(Arc<Mutex<Admission<Connection>>>);
 
@@ -43,9 +43,9 @@ pub struct DatagramCounters {
     pub open: AtomicU64,
     pub received: AtomicU64,
     pub dropped_full: AtomicU64,
-    /// More than a peer may send.
+    /// Datagrams that were dropped because their sender exceeded its rate limit.
     pub dropped_rate: AtomicU64,
-    /// Peers that sent so much more that they were cut off.
+    /// The number of times that a peer was disconnected for flooding.
     pub floods: AtomicU64,
     pub handshakes_refused: AtomicU64,
     pub handshakes_failed: AtomicU64,
@@ -55,7 +55,6 @@ pub struct DatagramCounters {
     pub refused_too_many: AtomicU64,
 }
 
-/// What a server needs.
 pub struct DatagramServerSetup {
     pub socket: UdpSocket,
     pub identity: TpuIdentity,
@@ -64,7 +63,7 @@ pub struct DatagramServerSetup {
     pub counters: Arc<DatagramCounters>,
 }
 
-/// A running server. Dropping it closes all connections, and takes no more.
+/// A running QUIC server for Alpenglow datagrams. Dropping it closes all connections.
 pub struct DatagramServer(Endpoint);
 
 impl DatagramPeers {
@@ -72,13 +71,13 @@ impl DatagramPeers {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Exactly these may connect from now on; the connections of others are closed.
+    /// Replaces the set of admitted peers, and closes the connections of all others.
     pub fn admit(&self, peers: &HashSet<Pubkey>) {
         let closing = self.admission().admit(peers, Instant::now());
         NOT_ADMITTED.close(&closing);
     }
 
-    /// Cuts off who sent what no honest node sends, for ten seconds: it may have been an accident.
+    /// Disconnects and bans a misbehaving peer. The ban lasts only ten seconds, because it may have been an accident.
     pub fn ban(&self, peer: &Pubkey) {
         let closing = self.admission().ban(peer, Instant::now() + BAN);
         BANNED.close(&closing);
@@ -117,7 +116,7 @@ impl Drop for DatagramServer {
 
 struct Server {
     peers: DatagramPeers,
-    /// Room for those that have begun and not ended.
+    /// The permits that limit concurrent handshakes.
     handshakes: Arc<Semaphore>,
     identity: TpuIdentity,
     out: Outlet<PeerDatagram>,
@@ -162,7 +161,7 @@ async fn accept(server: Arc<Server>, endpoint: Endpoint) {
             }
             Ok(_) | Err(_) => {
                 bump(&server.counters.handshakes_refused);
-                // No answer: an answer to a forged address would be an attack on its owner.
+                // Do not respond, because the source address may be forged to reflect traffic at its owner.
                 incoming.ignore();
             }
         }
@@ -202,7 +201,7 @@ async fn serve(server: Arc<Server>, incoming: Incoming, room: OwnedSemaphorePerm
     }
 }
 
-/// Until the connection is closed, by whomever.
+/// Forwards the connection's datagrams, within the peer's rate limit, until either side closes it.
 async fn read(server: &Server, peer: Pubkey, connection: &Connection, admitted: &Admitted) {
     let counters = &server.counters;
     while let Ok(bytes) = connection.read_datagram().await {
@@ -233,5 +232,5 @@ const BAN: Duration = Duration::from_secs(10);
 /// How long connections that were opened to a former identity stay open. Peers close them sooner when they move.
 const OLD_IDENTITY_GRACE: Duration = Duration::from_secs(3);
 const HANDSHAKES_MAX: usize = 4_000;
-/// Attempts that wait to be looked at.
+/// The most connection attempts that quinn queues for `accept`.
 const INCOMING_MAX: usize = 400;

@@ -1,5 +1,5 @@
-//! ip echo, TCP on the gossip port: tells a node its public address and the cluster's shred version, and knocks at its
-//! ports so that it learns which are reachable (solana-net-utils-4.4.0/src/{ip_echo_server,ip_echo_client}.rs).
+//! The ip echo client and server, over TCP on the gossip port. The server reports the caller's public address and the
+//! shred version, and probes the caller's ports (solana-net-utils-4.4.0/src/{ip_echo_server,ip_echo_client}.rs).
 
 use {
     crate::NetError,
@@ -37,7 +37,7 @@ pub enum IpEchoError {
     Malformed { server: SocketAddr, reason: Reject },
 }
 
-/// Asks `server` who we are, from `bind` if given (the address we announce). Blocks for at most `IO_TIMEOUT` a step.
+/// Sends an ip echo request to `server`, from the address `bind` if given. Each step blocks for up to `IO_TIMEOUT`.
 pub fn ask(server: SocketAddr, bind: Option<IpAddr>, request: &Request) -> Result<Response, IpEchoError> {
     let mut reply = Vec::with_capacity(RESPONSE_BYTES);
     let mut talk = || -> io::Result<()> {
@@ -49,7 +49,7 @@ pub fn ask(server: SocketAddr, bind: Option<IpAddr>, request: &Request) -> Resul
     };
     match talk() {
         Ok(()) => {}
-        // A server that keeps the connection open after its answer runs into the read timeout: the answer is here.
+        // A server that keeps the connection open causes a read timeout, but its response is complete.
         Err(_) if reply.len() >= RESPONSE_BYTES => {}
         Err(source) => return Err(IpEchoError::Unreachable { server, source }),
     }
@@ -82,8 +82,8 @@ pub struct IpEchoServer {
 }
 
 impl IpEchoServer {
-    /// `shred_version` is asked for each answer: an entrypoint may learn it after it started. Each connection may take two
-    /// files: its own, and one to knock at the ports it names.
+    /// Starts the server on `handle`. `shred_version` is called for each response, because an entrypoint may learn it
+    /// late. Each connection may use two file descriptors: its own, and one to probe the caller's ports.
     pub fn spawn(
         handle: &Handle,
         listener: TcpListener,
@@ -104,6 +104,7 @@ impl IpEchoServer {
         Ok(Self { task: handle.spawn(accept(server, listener)), local })
     }
 
+    /// Returns the address that the server listens on.
     pub fn local_addr(&self) -> SocketAddr {
         self.local
     }
@@ -128,14 +129,14 @@ struct Busy {
     addresses: HashSet<IpAddr>,
 }
 
-/// One place in the table of busy addresses, given back when dropped.
+/// The permit for one ip echo connection, which is released on drop.
 struct Place {
     server: Arc<Server>,
     ip: IpAddr,
 }
 
 impl Place {
-    /// A bound for all, and one connection at a time for each address but loopback, where tests run many nodes.
+    /// Takes a permit unless the server is full or `ip` has one. Loopback may have several, for test clusters.
     fn take(server: &Arc<Server>, ip: IpAddr) -> Option<Self> {
         let mut busy = server.busy.lock().unwrap_or_else(PoisonError::into_inner);
         if busy.connections >= server.connections_max || (!ip.is_loopback() && !busy.addresses.insert(ip)) {
@@ -190,7 +191,7 @@ async fn answer(server: &Server, mut stream: tokio::net::TcpStream, from: Socket
         let any: IpAddr = if from.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         let socket = UdpSocket::bind(SocketAddr::new(any, 0))?;
         for port in request.udp_ports.into_iter().filter(|port| *port != 0) {
-            // Only ever to the address that asked, so that nobody can be flooded through us.
+            // Probes go only to the caller's address, so that nobody can be flooded through us.
             let _lost_if_closed = socket.send_to(&[0], SocketAddr::new(from.ip(), port));
         }
     }

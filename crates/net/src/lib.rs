@@ -1,8 +1,8 @@
-//! The sockets of a node: UDP ports with batches, the QUIC fronts of the TPU and of Alpenglow's votes, the clients that send to leaders and to voters, ip echo.
-//! Owns: sockets, TLS identity on the wire, connection limits, packet buffers.   Never knows: what a packet means.
-//! In: bytes for an address.  Out: `Packet`, `TpuPacket`, `PeerDatagram` into bounded links; a full link drops datagrams, and makes senders of transactions wait.
-//! Read first: `link.rs`, `udp.rs`, then `quic_server.rs`, `quic_client.rs`; `datagram_server.rs` and `datagram_client.rs`.
-//! Must match: solana-streamer, solana-tls-utils, solana-tpu-client-next, solana-net-utils and agave-votor-transport 4.4.0.
+//! The node's sockets: batched UDP, the QUIC servers and clients for the TPU and for Alpenglow votes, and ip echo. This
+//! crate enforces connection limits and never interprets a packet. All input goes into bounded links: a full link drops
+//! datagrams, and makes senders of transactions wait. Read `link.rs` first, then `udp.rs` and `quic_server.rs`.
+//!
+//! It must match solana-{streamer,tls-utils,tpu-client-next,net-utils} and agave-votor-transport 4.4.0.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod arrivals;
@@ -31,7 +31,7 @@ pub use {
     udp::{BindError, UdpCounters, UdpOptions, UdpPort, bind_in_range, spawn_receiver},
 };
 
-/// A socket or thread of the network could not be made. The text names what, why, and what to do.
+/// A failure to set up a socket, a network thread or TLS.
 #[derive(Debug, thiserror::Error)]
 pub enum NetError {
     #[error(transparent)]

@@ -1,4 +1,4 @@
-//! What leaves this crate: packets, into a bounded link that is never waited for.
+//! The received packets, and the bounded, non-blocking links that carry them to the node's stages.
 
 use {
     crossbeam_channel::{Sender, TrySendError},
@@ -6,17 +6,17 @@ use {
     tandem_types::Pubkey,
 };
 
-/// One datagram as it came.
+/// A received UDP datagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Packet {
     pub from: SocketAddr,
     pub bytes: Vec<u8>,
 }
 
-/// One transaction as it came over QUIC.
+/// An unparsed transaction that was received over QUIC.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TpuPacket {
-    /// The key of the peer's certificate, proven by the handshake. None: its certificate holds no Ed25519 key.
+    /// The sender's identity as proven by the TLS handshake, or `None` if its certificate has no Ed25519 key.
     pub peer: Option<Pubkey>,
     pub from: SocketAddr,
     pub bytes: bytes::Bytes,
@@ -24,10 +24,10 @@ pub struct TpuPacket {
     pub is_staked: bool,
 }
 
-/// One datagram as it came over QUIC.
+/// A QUIC datagram that was received from an Alpenglow voter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerDatagram {
-    /// The key of the peer's certificate, proven by the handshake.
+    /// The sender's identity, as proven by the TLS handshake.
     pub peer: Pubkey,
     pub bytes: bytes::Bytes,
     pub received_at: Instant,
@@ -40,12 +40,12 @@ impl PeerDatagram {
     }
 }
 
-/// The writing end of a link. Whoever has the other end says how it is written to.
+/// The sending end of a bounded queue. The consumer provides the implementation.
 pub trait Link<T>: Send + Sync {
-    /// Without waking who reads.
+    /// Tries to enqueue `item`, without blocking and without waking the consumer.
     fn offer(&self, item: T) -> Offered;
 
-    /// Called after something was put into it.
+    /// Wakes the consumer after one or more items were enqueued.
     fn wake(&self);
 
     /// Returns how full the link is. A QUIC server stops reading before it would have to drop a transaction.
@@ -62,26 +62,28 @@ impl<T> Clone for Outlet<T> {
     }
 }
 
-/// What became of an item offered to a link.
+/// The result of offering an item to a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Offered {
     Taken,
     /// The reader is too slow; the item is dropped.
     Full,
-    /// Nobody reads any more.
+    /// The consumer is gone.
     Closed,
 }
 
 impl<T> Outlet<T> {
+    /// Wraps `link` in a cloneable handle.
     pub fn over(link: impl Link<T> + 'static) -> Self {
         Self(Arc::new(link))
     }
 
-    /// Puts without waking; callers that put a batch call `wake` once behind it.
+    /// Tries to enqueue `item` without waking the consumer. Call `wake` once after a batch.
     pub fn offer(&self, item: T) -> Offered {
         self.0.offer(item)
     }
 
+    /// Wakes the link's consumer.
     pub fn wake(&self) {
         self.0.wake();
     }
@@ -97,7 +99,7 @@ impl<T: Send + 'static> From<Sender<T>> for Outlet<T> {
     }
 }
 
-/// Who reads it waits for it, and needs no waking.
+/// A channel wakes its blocked receiver by itself, so `wake` does nothing.
 impl<T: Send> Link<T> for Sender<T> {
     fn offer(&self, item: T) -> Offered {
         match self.try_send(item) {

@@ -1,5 +1,5 @@
-//! Many datagrams for one system call: recvmmsg and sendmmsg, the only unsafe code of this crate.
-//! A shred burst is thousands of packets in a few milliseconds; a call for each would be most of the cost.
+//! Wraps `recvmmsg` and `sendmmsg`. A burst of shreds has thousands of packets in a few milliseconds, and one system
+//! call for each would dominate the cost.
 
 use {
     socket2::SockAddr,
@@ -11,10 +11,10 @@ use {
     },
 };
 
-/// Messages for one call.
+/// The most messages in one system call.
 pub(crate) const BATCH: usize = 64;
 
-/// Room for one datagram: a little more than the protocol's largest, so that a longer one is seen as such.
+/// The buffer size for one datagram. It exceeds the largest valid packet, so that oversized ones are detected.
 const SLOT_BYTES: usize = 2048;
 
 /// Reusable buffers for `recv`.
@@ -30,8 +30,8 @@ impl RecvBatch {
         Self { bytes: vec![[0; SLOT_BYTES]; BATCH], names: vec![name; BATCH] }
     }
 
-    /// Waits for at least one datagram (as long as the socket's read timeout), takes what is there, and hands each to
-    /// `each` with its sender; datagrams of an unknown address family or cut off by the buffer come as `None`.
+    /// Waits for datagrams, up to the socket's read timeout, and passes each to `each` with its source address. A
+    /// truncated datagram, or one of an unknown address family, is passed as `None`.
     pub(crate) fn recv(
         &mut self,
         socket: &UdpSocket,
@@ -55,8 +55,8 @@ impl RecvBatch {
                 header
             })
             .collect();
-        // SAFETY: each header points to one iovec of `iovecs`, which points to one slot of `self.bytes`, and to one name
-        // of `self.names`; all of them outlive the call and none is aliased. BATCH headers are valid to write.
+        // SAFETY: each header points to one iovec of `iovecs`, which points to one slot of `self.bytes`, and to one
+        // name of `self.names`; all of them outlive the call and none is aliased. BATCH headers are valid to write.
         let count = unsafe {
             libc::recvmmsg(
                 socket.as_raw_fd(),
@@ -138,7 +138,7 @@ fn socket_addr(name: &libc::sockaddr_storage, length: libc::socklen_t) -> Option
     if length as usize > mem::size_of::<libc::sockaddr_storage>() {
         return None;
     }
-    // SAFETY: the storage has room for a whole sockaddr_storage; what is copied is what the kernel wrote, with its length.
+    // SAFETY: `storage` has room for a sockaddr_storage, and the copied address and length are the kernel's.
     let ((), address) = unsafe {
         SockAddr::try_init(|storage, len| {
             storage.cast::<libc::sockaddr_storage>().write(*name);

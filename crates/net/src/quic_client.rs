@@ -1,7 +1,7 @@
-//! Sends transactions to the TPUs of others: one connection for each address, kept alive and reopened, never waited for.
+//! Sends transactions to other nodes' TPUs, over one persistent QUIC connection per address.
 //!
-//! `send` puts bytes into a bounded queue and returns. A peer that cannot be reached loses what is queued for it; the
-//! caller sends its vote to the next leader instead. A change of identity closes every connection.
+//! `send` only enqueues, and never blocks. Transactions for an unreachable peer are dropped, and the caller relies on
+//! the next leader instead. A change of identity closes every connection.
 
 mod worker;
 
@@ -33,17 +33,17 @@ use {
 
 #[derive(Clone, Debug)]
 pub struct SenderOptions {
-    /// Sends waiting for all peers together.
+    /// The capacity of the send queue that all peers share.
     pub queue_max: usize,
-    /// Sends waiting for one peer.
+    /// The capacity of each peer's send queue.
     pub peer_queue_max: usize,
-    /// The longest unused connection goes when there are more.
+    /// The most open connections. Beyond it, the least recently used one is closed.
     pub connections_max: NonZeroUsize,
-    /// A connection nobody sends on is closed after this.
+    /// The time after which an unused connection is closed.
     pub idle_after: Duration,
     pub connect_timeout: Duration,
     pub send_timeout: Duration,
-    /// What waited longer than this is dropped: nobody wants an old transaction.
+    /// A transaction that has been queued for longer than this is dropped.
     pub age_max: Duration,
     /// A peer that cannot be reached is tried again after `backoff_min`, then twice that, up to `backoff_max`.
     pub backoff_min: Duration,
@@ -51,6 +51,7 @@ pub struct SenderOptions {
 }
 
 impl SenderOptions {
+    /// Returns the options that a validator uses.
     pub fn usual() -> Self {
         Self {
             queue_max: 8192,
@@ -61,7 +62,7 @@ impl SenderOptions {
             send_timeout: Duration::from_secs(2),
             age_max: Duration::from_secs(10),
             backoff_min: Duration::from_millis(100),
-            // Agave takes 8 connections a minute from one address: a steady retry stays below that.
+            // agave accepts 8 connections a minute from one address, and steady retries stay below that.
             backoff_max: Duration::from_secs(10),
         }
     }
@@ -70,7 +71,7 @@ impl SenderOptions {
 #[derive(Debug, Default)]
 pub struct SenderCounters {
     pub queued: AtomicU64,
-    /// Written to a stream that was finished; whether it arrived, QUIC knows, and the chain tells.
+    /// Transactions that were written to a finished stream. This does not prove that they arrived.
     pub sent: AtomicU64,
     pub dropped_full: AtomicU64,
     pub dropped_old: AtomicU64,
@@ -81,14 +82,14 @@ pub struct SenderCounters {
     pub closed_by_identity_change: AtomicU64,
 }
 
-/// Sends to TPUs. Clones share the connections; when the last clone is gone, what is queued is sent and all is closed.
+/// A QUIC client for TPUs. Clones share the connections, and dropping the last one flushes and closes them.
 #[derive(Clone)]
 pub struct TpuSender {
     queue: mpsc::Sender<(SocketAddr, Item)>,
     counters: Arc<SenderCounters>,
 }
 
-/// Bytes for a peer; none to only open the connection.
+/// A queued transaction. Without bytes, it only asks for the connection to be opened.
 struct Item {
     bytes: Option<Bytes>,
     at: Instant,
@@ -124,7 +125,7 @@ impl TpuSender {
         Ok((Self { queue, counters }, task))
     }
 
-    /// Queues bytes for the TPU at `to`. False: the queue is full and they are dropped (and counted).
+    /// Queues a transaction for the TPU at `to`. Returns false, and counts a drop, if the queue is full.
     pub fn send(&self, to: SocketAddr, bytes: impl Into<Bytes>) -> bool {
         let queued = self.put(to, Some(bytes.into()));
         let counter = if queued { &self.counters.queued } else { &self.counters.dropped_full };
@@ -132,7 +133,7 @@ impl TpuSender {
         queued
     }
 
-    /// Opens the connection ahead of time, so that the next `send` costs no handshake. May overlap a commit.
+    /// Opens the connection in the background, so that the next `send` needs no handshake.
     pub fn warm(&self, to: SocketAddr) {
         self.put(to, None);
     }
@@ -142,7 +143,7 @@ impl TpuSender {
     }
 }
 
-/// Hands each item to the worker of its peer, which exists as long as it is used.
+/// Routes each item to its peer's worker task, and starts that task if necessary.
 async fn dispatch(shared: Arc<Shared>, mut inbox: mpsc::Receiver<(SocketAddr, Item)>) {
     let mut peers: LruCache<SocketAddr, mpsc::Sender<Item>> = LruCache::new(shared.options.connections_max);
     let mut workers = JoinSet::new();
@@ -157,12 +158,12 @@ async fn dispatch(shared: Arc<Shared>, mut inbox: mpsc::Receiver<(SocketAddr, It
             Err(TrySendError::Full(_)) => {
                 shared.counters.dropped_full.fetch_add(1, Ordering::Relaxed);
             }
-            // Never seen, or idle for so long that its worker has ended.
+            // The peer is new, or was idle for so long that its worker has ended.
             Err(TrySendError::Closed(item)) => {
                 let (peer, inbox) = mpsc::channel(shared.options.peer_queue_max);
                 let taken = peer.try_send(item).is_ok();
                 assert!(taken, "a new queue has room");
-                // The peer this pushes out sends what it has and ends, as its queue is closed.
+                // If this evicts a peer, its queue closes, so its worker sends the rest and ends.
                 peers.push(to, peer);
                 workers.spawn(worker::run(Arc::clone(&shared), to, inbox));
             }
@@ -187,7 +188,7 @@ fn quinn_config(identity: &TpuIdentity) -> Result<ClientConfig, NetError> {
         .max_idle_timeout(Some(IdleTimeout::try_from(IDLE_TIMEOUT).map_err(|error| tls_error(error.to_string()))?))
         .keep_alive_interval(Some(KEEP_ALIVE))
         .datagram_receive_buffer_size(None)
-        // A transaction is of use when it is whole: finish one stream before the next.
+        // Only a complete transaction is useful, so finish one stream before the next.
         .send_fairness(false)
         .congestion_controller_factory(Arc::new(cubic));
     let mut config = ClientConfig::new(Arc::new(crypto));
@@ -195,9 +196,9 @@ fn quinn_config(identity: &TpuIdentity) -> Result<ClientConfig, NetError> {
     Ok(config)
 }
 
-/// solana-tpu-client-next-4.4.0/src/quic_networking.rs: QUIC_MAX_TIMEOUT, QUIC_KEEP_ALIVE, INITIAL_CONGESTION_WINDOW.
+/// This timeout and the next two constants are those of solana-tpu-client-next-4.4.0/src/quic_networking.rs.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 const INITIAL_WINDOW_BYTES: u64 = 128 * PACKET_BYTES_MAX as u64;
-/// How long a stopping sender goes on sending.
+/// The longest time for which a stopping sender flushes its queues.
 const DRAIN_MAX: Duration = Duration::from_secs(2);

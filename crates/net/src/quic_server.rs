@@ -1,7 +1,5 @@
-//! The QUIC front of the TPU: takes connections within the limits and hands on one transaction for each stream.
-//! A stream is one transaction; anything longer, empty or slow is dropped, and a peer that sends such is cut off.
-//!
-//! While the link to the node is full, streams stay unread, and QUIC's flow control makes their senders wait.
+//! The TPU's QUIC server. Each stream carries one transaction. A slow stream is dropped, and an empty or oversized one
+//! closes its connection. While the link to the node is full, QUIC's flow control makes senders wait.
 
 mod admission;
 mod throttle;
@@ -34,20 +32,19 @@ use {
     },
 };
 
-/// Limits of a server. `agave()` are those of a 4.4.0 validator (solana-streamer-4.4.0/src/quic.rs,
-/// nonblocking/stream_throttle.rs).
+/// The connection limits, stream limits and timeouts of a QUIC server.
 #[derive(Clone, Debug)]
 pub struct QuicServerOptions {
     pub staked_connections_max: usize,
     pub unstaked_connections_max: usize,
     pub connections_per_staked_peer: usize,
     pub connections_per_unstaked_peer: usize,
-    /// And ten times as many at once. All nodes of a local cluster share one address: raise it there.
+    /// The connection rate per IP address, with bursts of ten times as many. Local clusters need a higher one.
     pub connections_per_ip_per_minute: u32,
     pub handshakes_per_second: f64,
     pub handshake_burst: f64,
     pub streams_per_ms: u64,
-    /// Of one unstaked peer: while there is room, and while there is little.
+    /// The stream rate of one unstaked peer under normal load. The next field applies under high load.
     pub unstaked_streams_per_second: u64,
     pub unstaked_streams_per_second_crowded: u64,
     pub transaction_bytes_max: usize,
@@ -59,6 +56,7 @@ pub struct QuicServerOptions {
 }
 
 impl QuicServerOptions {
+    /// Returns agave's limits (solana-streamer-4.4.0/src/quic.rs and nonblocking/stream_throttle.rs).
     pub fn agave() -> Self {
         Self {
             staked_connections_max: 2000,
@@ -71,7 +69,7 @@ impl QuicServerOptions {
             streams_per_ms: 500,
             unstaked_streams_per_second: 400,
             unstaked_streams_per_second_crowded: 100,
-            // A transaction of version 1 (solana-message v1: MAX_TRANSACTION_SIZE); older ones fit a packet of 1232.
+            // This is solana-message's v1 MAX_TRANSACTION_SIZE. Older transaction versions fit into 1,232 bytes.
             transaction_bytes_max: 4096,
             handshake_timeout: Duration::from_secs(2),
             chunk_timeout: Duration::from_secs(2),
@@ -81,7 +79,7 @@ impl QuicServerOptions {
     }
 }
 
-/// What a peer weighs.
+/// A peer's stake and the cluster's total stake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stake {
     pub of_peer: u64,
@@ -110,13 +108,12 @@ pub struct QuicServerCounters {
     pub dropped_full: AtomicU64,
     pub stream_timeouts: AtomicU64,
     pub stream_errors: AtomicU64,
-    /// Too long or empty: the peer was cut off.
+    /// Oversized or empty streams, each of which closed its connection.
     pub streams_invalid: AtomicU64,
     pub open_staked: AtomicU64,
     pub open_unstaked: AtomicU64,
 }
 
-/// What a server needs.
 pub struct QuicServerSetup {
     pub socket: UdpSocket,
     pub identity: TpuIdentity,
@@ -157,15 +154,17 @@ impl QuicServer {
         Ok(Self { endpoint, local })
     }
 
+    /// Returns the address that the server listens on.
     pub fn local_addr(&self) -> SocketAddr {
         self.local
     }
 
-    /// Closes all connections and takes no more. Tasks end by themselves; `stopped` waits until peers were told.
+    /// Closes all connections and accepts no more. The tasks then end by themselves.
     pub fn stop(&self) {
         self.endpoint.close(VarInt::from_u32(0), b"stopped");
     }
 
+    /// Waits until all connections have closed after `stop`.
     pub async fn stopped(&self) {
         self.endpoint.wait_idle().await;
     }
@@ -189,7 +188,7 @@ struct Server {
 }
 
 impl Server {
-    /// Held for table look-ups only, never across an await.
+    /// Locks the connection table. The guard must never be held across an await.
     fn admission(&self) -> MutexGuard<'_, Admission<Connection>> {
         self.admission.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -255,14 +254,14 @@ fn quinn_config(identity: &TpuIdentity, options: &QuicServerOptions) -> Result<S
     transport
         .stream_receive_window(VarInt::from_u32(u32::try_from(options.transaction_bytes_max).unwrap_or(u32::MAX)))
         .receive_window(CONNECTION_WINDOW)
-        // None until the peer is admitted; its share comes then.
+        // A peer gets its stream limit only when it is admitted.
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
         .max_idle_timeout(Some(
             IdleTimeout::try_from(options.idle_timeout).map_err(|error| tls_error(error.to_string()))?,
         ))
-        // We only ever answer with acknowledgements: ten times less memory for each.
+        // We send only acknowledgements, and each needs a tenth of the memory without offload.
         .enable_segmentation_offload(false);
     config.transport_config(Arc::new(transport));
     Ok(config)
@@ -274,7 +273,7 @@ async fn accept(server: Arc<Server>, endpoint: Endpoint) {
         let may = server.admission().may_handshake(incoming.remote_address().ip(), Instant::now());
         if let Err(refusal) = may {
             server.count_refusal(refusal);
-            // No answer: an answer to a forged address would be an attack on its owner.
+            // Do not respond, because the source address may be forged to reflect traffic at its owner.
             incoming.ignore();
             continue;
         }
@@ -297,7 +296,7 @@ async fn serve(server: Arc<Server>, incoming: Incoming, _room: OwnedSemaphorePer
     let (mut peer, mut looked_up_at) = (Peer { pubkey, ip: from.ip(), stake: server.stake_of(pubkey) }, Instant::now());
     let Some(mut admitted) = server.admit(&connection, peer) else { return };
     bump(&server.counters.accepted);
-    // One stream at a time for each connection, as agave: a peer that stalls a stream stalls itself.
+    // Like agave, read one stream at a time per connection, so a peer that stalls a stream stalls only itself.
     while let Ok(mut stream) = connection.accept_uni().await {
         let now = Instant::now();
         if now.duration_since(looked_up_at) >= server.options.stake_lifetime {
@@ -393,7 +392,7 @@ fn bump(counter: &AtomicU64) {
 const CLOSE_DROPPED: (VarInt, &[u8]) = (VarInt::from_u32(1), b"dropped");
 const CLOSE_INVALID: (VarInt, &[u8]) = (VarInt::from_u32(5), b"invalid_stream");
 const CONNECTION_WINDOW: VarInt = VarInt::from_u32(8 * 1024 * 1024);
-/// The rest of the link is for the server's other threads, which may have seen the same room.
+/// Staked streams wait at this fill level of the link. The margin is for other threads that saw the same room.
 const STAKED_FILL_PERCENT: usize = 90;
 const UNSTAKED_FILL_PERCENT: usize = 50;
 const POLL_ROOM_EVERY: Duration = Duration::from_millis(1);

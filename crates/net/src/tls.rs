@@ -1,7 +1,7 @@
-//! Who we are on QUIC: the self-signed certificate that every Solana node presents, and TLS with it.
+//! The node's TLS identity for QUIC, with the self-signed certificate that every Solana node presents.
 //!
-//! The certificate is a fixed form in which only the Ed25519 key differs; its own signature is junk and nobody checks it.
-//! What proves the key is the handshake signature, which is checked here (solana-tls-utils-4.4.0).
+//! Certificates differ only in their Ed25519 key, and nobody checks their dummy signature. The handshake signature
+//! proves the key, and is verified here (solana-tls-utils-4.4.0).
 
 use {
     crate::NetError,
@@ -30,8 +30,8 @@ use {
 pub const ALPN_TPU: &[u8] = b"solana-tpu";
 pub(crate) const ALPN_ALPENGLOW: &[u8] = b"alpenglow-v1";
 
-/// The identity that our QUIC endpoints present. Clones share it: `set` changes it everywhere at once, for connections
-/// made from then on. `TpuSender` closes the older ones; the server keeps them, as agave's does: they sign nothing.
+/// The identity that our QUIC endpoints present. Clones share it, and a change applies to new connections. `TpuSender`
+/// closes its older ones. The server keeps them, like agave's, because they need no further signature.
 #[derive(Clone)]
 pub struct TpuIdentity {
     certified: Arc<ArcSwap<CertifiedKey>>,
@@ -39,6 +39,7 @@ pub struct TpuIdentity {
 }
 
 impl TpuIdentity {
+    /// Creates an identity that signs handshakes with `keypair`.
     pub fn new(keypair: &Keypair) -> Self {
         Self {
             certified: Arc::new(ArcSwap::from_pointee(certified_key(keypair))),
@@ -46,18 +47,20 @@ impl TpuIdentity {
         }
     }
 
+    /// Switches all endpoints to `keypair` for new connections.
     pub fn set(&self, keypair: &Keypair) {
         self.certified.store(Arc::new(certified_key(keypair)));
         self.pubkey.send_replace(keypair.pubkey());
     }
 
-    /// Like `set`, for a key that stays where it is: handshakes ask `sign`. When it answers nothing, the handshake fails.
+    /// Switches to a key that is held elsewhere. Handshakes call `sign`, and fail if it returns `None`.
     pub fn set_signer(&self, pubkey: Pubkey, sign: SignHandshake) {
         let key = CertifiedKey::new(vec![node_certificate(&pubkey)], Arc::new(RemoteKey(sign)));
         self.certified.store(Arc::new(key));
         self.pubkey.send_replace(pubkey);
     }
 
+    /// Returns the public key that new connections present.
     pub fn pubkey(&self) -> Pubkey {
         *self.pubkey.borrow()
     }
@@ -75,7 +78,7 @@ impl TpuIdentity {
             .with_custom_certificate_verifier(Arc::new(AnyKey(provider)))
             .with_client_cert_resolver(Arc::new(Resolver(self.certified.clone())));
         config.alpn_protocols = vec![protocol.to_vec()];
-        // A resumed session carries the certificate of the first one: after a change of identity that would be the old.
+        // A resumed session reuses its original certificate, which is stale after a change of identity.
         config.resumption = Resumption::disabled();
         Ok(config)
     }
@@ -99,7 +102,7 @@ impl std::fmt::Debug for TpuIdentity {
     }
 }
 
-/// Signs what a TLS handshake asks to be signed, or refuses.
+/// A callback that signs a TLS handshake message, or refuses with `None`.
 pub type SignHandshake = Arc<dyn Fn(&[u8]) -> Option<Signature> + Send + Sync>;
 
 /// An Ed25519 key that is held elsewhere.
@@ -134,7 +137,7 @@ impl TlsSigner for RemoteKey {
     }
 }
 
-/// The certificate of a key, as every Solana node makes it.
+/// Builds Solana's standard node certificate for `pubkey`.
 pub fn node_certificate(pubkey: &Pubkey) -> CertificateDer<'static> {
     let mut der = Vec::with_capacity(CERT_BEFORE_KEY.len() + 32 + CERT_AFTER_KEY.len() + 64);
     der.extend_from_slice(&CERT_BEFORE_KEY);
@@ -144,7 +147,7 @@ pub fn node_certificate(pubkey: &Pubkey) -> CertificateDer<'static> {
     CertificateDer::from(der)
 }
 
-/// The Ed25519 key of a certificate, if that is what it holds.
+/// Returns the certificate's public key, or `None` if it is malformed or not an Ed25519 key.
 pub fn certificate_pubkey(certificate: &CertificateDer<'_>) -> Option<Pubkey> {
     let (_, certificate) = X509Certificate::from_der(certificate.as_ref()).ok()?;
     let key = &certificate.tbs_certificate.subject_pki;
@@ -154,7 +157,7 @@ pub fn certificate_pubkey(certificate: &CertificateDer<'_>) -> Option<Pubkey> {
     Pubkey::try_from(key.subject_public_key.data.as_ref()).ok()
 }
 
-/// Who is at the other end. None unless it presented exactly one certificate with an Ed25519 key.
+/// Returns the peer's identity, if it presented exactly one certificate and that has an Ed25519 key.
 pub(crate) fn peer_pubkey(connection: &quinn::Connection) -> Option<Pubkey> {
     let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
     match chain.as_slice() {
@@ -163,7 +166,7 @@ pub(crate) fn peer_pubkey(connection: &quinn::Connection) -> Option<Pubkey> {
     }
 }
 
-/// The server name we ask for. Nobody checks it, but it keys the server's tokens (solana-tls-utils-4.4.0).
+/// Returns the TLS server name for `peer`. It is not verified, but keys the server's tokens (solana-tls-utils-4.4.0).
 pub(crate) fn server_name(peer: std::net::SocketAddr) -> String {
     // A colon is not allowed in a host name.
     format!("{}.{}.sol", peer.ip().to_string().replace(':', "-"), peer.port())
@@ -178,7 +181,7 @@ fn certified_key(keypair: &Keypair) -> CertifiedKey {
     CertifiedKey::new(vec![node_certificate(&keypair.pubkey())], signing_key)
 }
 
-/// ring, with X25519 as the only key exchange (solana-tls-utils-4.4.0/src/crypto_provider.rs).
+/// Returns ring's provider with X25519 as the only key exchange (solana-tls-utils-4.4.0/src/crypto_provider.rs).
 fn provider() -> CryptoProvider {
     let mut provider = ring::default_provider();
     provider.kx_groups.retain(|group| group.name() == NamedGroup::X25519);
@@ -204,7 +207,7 @@ impl ResolvesServerCert for Resolver {
     }
 }
 
-/// Takes any certificate, and checks that the peer holds its key.
+/// A TLS verifier that accepts any certificate, provided that the peer holds its key.
 #[derive(Debug)]
 struct AnyKey(Arc<CryptoProvider>);
 
@@ -297,12 +300,12 @@ impl ClientCertVerifier for AnyKey {
 
 const OID_ED25519: &str = "1.3.101.112";
 
-/// PKCS#8 version 1, algorithm Ed25519, a 32-byte key (RFC 8410, section 7).
+/// The PKCS#8 version 1 prefix of a 32-byte Ed25519 private key (RFC 8410, section 7).
 const PKCS8_BEFORE_SEED: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
-/// X.509 version 3, serial of eight 0x01, signed with Ed25519, issuer CN "Solana node", valid 1970 to 4096, no subject,
-/// up to the 32 bytes of the Ed25519 key (protocol.md 5.1).
+/// The certificate's bytes before the public key: X.509 version 3, a serial of eight 0x01 bytes, Ed25519, issuer CN
+/// "Solana node", validity from 1970 to 4096, and no subject.
 const CERT_BEFORE_KEY: [u8; 100] = [
     0x30, 0x81, 0xf6, 0x30, 0x81, 0xa9, 0xa0, 0x03, 0x02, 0x01, 0x02, 0x02, 0x08, 0x01, 0x01, 0x01, 0x01, 0x01, 0x01,
     0x01, 0x01, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x30, 0x16, 0x31, 0x14, 0x30, 0x12, 0x06, 0x03, 0x55, 0x04,
@@ -312,7 +315,7 @@ const CERT_BEFORE_KEY: [u8; 100] = [
     0x65, 0x70, 0x03, 0x21, 0x00,
 ];
 
-/// Critical subjectAltName dNSName "localhost", critical empty basicConstraints, then the header of the signature.
+/// The certificate's bytes after the key: subjectAltName "localhost", empty basicConstraints, the signature's header.
 const CERT_AFTER_KEY: [u8; 53] = [
     0xa3, 0x29, 0x30, 0x27, 0x30, 0x17, 0x06, 0x03, 0x55, 0x1d, 0x11, 0x01, 0x01, 0xff, 0x04, 0x0d, 0x30, 0x0b, 0x82,
     0x09, b'l', b'o', b'c', b'a', b'l', b'h', b'o', b's', b't', 0x30, 0x0c, 0x06, 0x03, 0x55, 0x1d, 0x13, 0x01, 0x01,

@@ -1,4 +1,4 @@
-//! UDP ports: binding with reasons, receiving in batches on a thread, sending in batches.
+//! Binds UDP ports, and sends and receives datagrams in batches.
 
 mod send;
 
@@ -28,19 +28,19 @@ use {
 
 #[derive(Clone, Debug)]
 pub struct UdpOptions {
-    /// Asked of the kernel for each direction; it grants at most net.core.rmem_max and wmem_max.
+    /// The requested size of each socket buffer. The kernel caps it at net.core.rmem_max and wmem_max.
     pub buffer_bytes: usize,
 }
 
 impl UdpOptions {
-    /// What agave asks for (solana-net-utils-4.4.0/src/lib.rs asks for the system's maximum of 128 MiB; a burst of a
-    /// whole slot of shreds is 20 MB).
+    /// Returns options with 64 MiB buffers. A whole slot of shreds is 20 MB, and agave asks for the system's maximum of
+    /// 128 MiB (solana-net-utils-4.4.0/src/lib.rs).
     pub fn big() -> Self {
         Self { buffer_bytes: 64 * 1024 * 1024 }
     }
 }
 
-/// A port could not be had.
+/// A failure to bind a UDP port.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
     #[error(
@@ -68,14 +68,14 @@ impl BindError {
     }
 }
 
-/// What a receiver counted. Relaxed atomics: read by metrics, never by decisions.
+/// The counters of a UDP receiver. Only metrics read them, so relaxed ordering is enough.
 #[derive(Debug, Default)]
 pub struct UdpCounters {
     pub packets: AtomicU64,
     pub bytes: AtomicU64,
-    /// Dropped because the link was full.
+    /// Packets that were dropped because the link was full.
     pub dropped_full: AtomicU64,
-    /// Dropped because longer than any packet of the protocol.
+    /// Packets that were dropped for exceeding `PACKET_BYTES_MAX`.
     pub dropped_oversize: AtomicU64,
     pub errors: AtomicU64,
 }
@@ -85,11 +85,12 @@ pub struct UdpCounters {
 pub struct UdpPort {
     pub(crate) socket: Arc<UdpSocket>,
     local: SocketAddr,
-    /// Is false once the route has refused a message with several datagrams.
+    /// Whether UDP segmentation offload is used. It is turned off once the route refuses it.
     has_offload: Arc<AtomicBool>,
 }
 
 impl UdpPort {
+    /// Binds a UDP socket to `addr`. Port 0 lets the system choose.
     pub fn bind(addr: SocketAddr, options: &UdpOptions) -> Result<Self, BindError> {
         Self::bind_socket(addr, options, false)
     }
@@ -116,21 +117,23 @@ impl UdpPort {
         bind().map_err(|source| BindError::new(addr, source))
     }
 
+    /// Returns the address that the socket is bound to.
     pub fn local_addr(&self) -> SocketAddr {
         self.local
     }
 
+    /// Sends one datagram to `to`.
     pub fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         self.socket.send_to(bytes, to).map(|_sent| ())
     }
 
-    /// A second handle of the same socket, for QUIC, which wants to own one.
+    /// Duplicates the socket's handle, for a QUIC endpoint that must own one.
     pub fn socket(&self) -> io::Result<UdpSocket> {
         self.socket.try_clone()
     }
 }
 
-/// `count` different free ports of `range`, lowest first.
+/// Binds the lowest `count` free ports in `range`, or fails if there are fewer.
 pub fn bind_in_range(
     ip: IpAddr,
     range: RangeInclusive<u16>,
@@ -155,8 +158,8 @@ pub fn bind_in_range(
     Ok(ports)
 }
 
-/// Starts a thread that puts every datagram of `port` into `out`. It ends within `STOP_POLL` of `stop`, or when nobody
-/// reads `out` any more. A full link drops and counts: a receiver never waits for a stage.
+/// Starts a thread that forwards the datagrams of `port` to `out`, and drops and counts them while that is full. The
+/// thread ends within `STOP_POLL` after `stop` is set, or when `out` is closed.
 pub fn spawn_receiver(
     port: &UdpPort,
     name: &str,
@@ -210,7 +213,7 @@ fn receive_until(
             Err(error) if is_quiet(&error) => {}
             Err(_) => {
                 counters.errors.fetch_add(1, Ordering::Relaxed);
-                // A port unreachable of an earlier send comes back here as an error; anything that persists must not spin.
+                // An ICMP error for an earlier send surfaces here. Pause, so that a lasting error does not spin.
                 thread::sleep(ERROR_PAUSE);
             }
         }
@@ -224,7 +227,7 @@ fn is_quiet(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut | io::ErrorKind::Interrupted)
 }
 
-/// How long a receiver may sleep before it looks at its stop flag.
+/// The longest time that a receiver blocks before it checks its stop flag.
 const STOP_POLL: Duration = Duration::from_millis(100);
 const ERROR_PAUSE: Duration = Duration::from_millis(1);
 

@@ -1,4 +1,4 @@
-//! Real QUIC over loopback, ports chosen by the system: our client to our server.
+//! Tests our TPU client against our TPU server, with real QUIC over loopback.
 #![allow(clippy::unwrap_used)]
 
 use {
@@ -227,13 +227,13 @@ fn an_address_over_its_rate_is_not_answered() {
     for (sender, _) in &senders {
         sender.send(server.addr(), vec![1]);
     }
-    // Ten at once, and eight of them for one unstaked address.
+    // The burst allows ten connections, and one unstaked address may keep eight.
     until("two are over the rate", || at(&server.counters.refused_rate_ip) >= 2);
     until("two are too many of one peer", || at(&server.counters.refused_peer) >= 2);
     assert_eq!(at(&server.counters.open_unstaked), 8);
 }
 
-/// A client of its own, to be rude in ways that `TpuSender` is not.
+/// Opens a raw QUIC connection, with which a test can misbehave in ways that `TpuSender` cannot.
 async fn rude(addr: SocketAddr) -> quinn::Connection {
     #[derive(Debug)]
     struct Anyone;

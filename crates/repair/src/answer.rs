@@ -1,18 +1,18 @@
-//! Does an answer answer the question? Looks at four fields of the shred; the shred stage checks the rest.
+//! Checks whether a repair response matches its request. The shred stage validates the rest of the shred.
 
 use {tandem_types::Slot, tandem_wire::repair::RequestKind};
 
-/// solana-core-4.4.0/src/repair/serve_repair.rs: ShredRepairType::verify_response. We only ever ask for data shreds.
+/// Returns the slot and index of a data shred that matches the request (agave's `ShredRepairType::verify_response`).
 pub(crate) fn answers(kind: &RequestKind, shred: &[u8]) -> Option<(Slot, u32)> {
     let (slot, index, is_last) = data_shred(shred)?;
     let fits = match *kind {
         RequestKind::WindowIndex { slot: asked, shred_index } => slot == asked && u64::from(index) == shred_index,
-        // A slot that ended before what was asked for has no higher one: that is an answer too.
+        // If the slot ends below the requested index, its last shred is a valid response.
         RequestKind::HighestWindowIndex { slot: asked, shred_index } => {
             slot == asked && (u64::from(index) >= shred_index || is_last)
         }
         RequestKind::Orphan { slot: asked } => slot <= asked,
-        // Asked for elsewhere (`by_id.rs`), or never.
+        // These requests are sent by `BlockFetcher`, or not at all.
         RequestKind::AncestorHashes { .. }
         | RequestKind::ParentAndFecSetCount { .. }
         | RequestKind::FecSetRoot { .. }
@@ -21,7 +21,7 @@ pub(crate) fn answers(kind: &RequestKind, shred: &[u8]) -> Option<(Slot, u32)> {
     fits.then_some((slot, index))
 }
 
-/// How many packets may answer one question.
+/// Returns how many response packets the repair client accepts for one request of this kind.
 pub(crate) fn answers_max(kind: &RequestKind) -> u32 {
     match kind {
         RequestKind::Orphan { .. } => ORPHAN_ANSWERS_MAX,
@@ -33,7 +33,7 @@ pub(crate) fn answers_max(kind: &RequestKind) -> u32 {
     }
 }
 
-/// Slot and index of a data shred, and whether the slot ends with it (protocol.md 1.1).
+/// Returns the slot, index and last-in-slot flag of a data shred, or `None` for any other packet.
 fn data_shred(shred: &[u8]) -> Option<(Slot, u32, bool)> {
     if shred.len() != DATA_SHRED_BYTES || !matches!(shred[64] & 0xf0, 0x90 | 0xb0) {
         return None;
@@ -43,7 +43,7 @@ fn data_shred(shred: &[u8]) -> Option<(Slot, u32, bool)> {
     Some((slot, index, shred[85] & LAST_IN_SLOT == LAST_IN_SLOT))
 }
 
-/// serve_repair.rs:MAX_ORPHAN_REPAIR_RESPONSES.
+/// The most shreds in response to one `Orphan` request (serve_repair.rs:MAX_ORPHAN_REPAIR_RESPONSES).
 pub(crate) const ORPHAN_ANSWERS_MAX: u32 = 11;
 pub(crate) const DATA_SHRED_BYTES: usize = 1203;
 const LAST_IN_SLOT: u8 = 0b1100_0000;

@@ -1,8 +1,8 @@
-//! How long an answer takes, and so after which time a question counts as unanswered: TCP's rule (RFC 6298).
+//! Derives the timeout of repair requests from measured response times, as TCP does (RFC 6298).
 
 use std::time::Duration;
 
-/// Karn's rule is not needed: a nonce says which of several questions an answer belongs to, so that late answers measure too.
+/// The smoothed response time. Nonces match even late responses to their request, so Karn's rule is not needed.
 #[derive(Default)]
 pub(crate) struct AnswerTime {
     measured: Option<Smoothed>,
@@ -15,7 +15,7 @@ struct Smoothed {
 
 impl AnswerTime {
     pub(crate) fn measure(&mut self, took: Duration) {
-        // The answer of a process that was stopped for a minute says nothing about the next one.
+        // Cap outliers, such as the response of a process that was stopped for a minute.
         let took = took.min(PATIENCE_MAX);
         let Some(Smoothed { mean, deviation }) = &mut self.measured else {
             self.measured = Some(Smoothed { mean: took, deviation: took / 2 });
@@ -25,7 +25,7 @@ impl AnswerTime {
         *mean = (*mean * (MEAN_WEIGHT - 1) + took) / MEAN_WEIGHT;
     }
 
-    /// How long to wait for the answer to a question that went unanswered `times` times before: twice as long each time.
+    /// Returns the timeout for a request that has timed out `times` times. It doubles each time, up to a limit.
     pub(crate) fn patience(&self, times: u32) -> Duration {
         let once = match &self.measured {
             Some(Smoothed { mean, deviation }) => *mean + 4 * *deviation,
@@ -35,13 +35,13 @@ impl AnswerTime {
     }
 }
 
-/// RFC 6298 has 8 and 4 for one measurement in each answer time. We have many, of peers near and far, and each counts less
-/// (RFC 7323, appendix G).
+/// The inverse weight of a new sample. RFC 6298 has 8 (and 4 for the deviation) with one sample per round trip. We take
+/// many, from near and far peers, so each counts less (RFC 7323, appendix G).
 const MEAN_WEIGHT: u32 = 32;
 const DEVIATION_WEIGHT: u32 = 16;
-/// repair_service.rs: REPAIR_REQUEST_TIMEOUT_MS.
+/// The shortest timeout (repair_service.rs: REPAIR_REQUEST_TIMEOUT_MS).
 const PATIENCE_MIN: Duration = Duration::from_millis(150);
-/// Longer than the way around the earth and back.
+/// The timeout before the first measurement, which exceeds any round trip on earth.
 const PATIENCE_AT_FIRST: Duration = Duration::from_millis(500);
 const PATIENCE_MAX: Duration = Duration::from_secs(4);
 const DOUBLINGS_MAX: u32 = 3;

@@ -1,4 +1,4 @@
-//! What is being asked for now, and what has come of late: neither is asked for.
+//! Tracks pending and recently answered repair requests, so that neither kind is repeated.
 
 use {
     std::{
@@ -9,7 +9,7 @@ use {
     tandem_wire::repair::{Nonce, RequestKind},
 };
 
-/// By what is asked, the question that counts: the last one.
+/// The latest attempt of each unanswered repair request.
 #[derive(Default)]
 pub(crate) struct Asked(BTreeMap<RequestKind, Asking>);
 
@@ -18,9 +18,9 @@ pub(crate) struct Asking {
     pub nonce: Nonce,
     pub peer: Pubkey,
     pub asked_at: Tick,
-    /// When it counts as unanswered. `None`: it does.
+    /// The time at which this attempt times out, or `None` if it already has.
     pub until: Option<Tick>,
-    /// How often it went unanswered before.
+    /// The number of times that this request has timed out.
     pub times: u32,
 }
 
@@ -33,17 +33,17 @@ impl Asked {
         self.0.get(kind).is_some_and(|asking| asking.until.is_some())
     }
 
-    /// Whom it was asked of last and how often in vain.
+    /// Returns the peer that last got this request, and how often the request has timed out.
     pub(crate) fn last(&self, kind: &RequestKind) -> (Option<Pubkey>, u32) {
         self.0.get(kind).map_or((None, 0), |asking| (Some(asking.peer), asking.times))
     }
 
-    /// Shreds on the way to us, as far as we know.
+    /// Returns the number of `WindowIndex` requests in flight.
     pub(crate) fn shreds_waiting(&self) -> usize {
         self.0.iter().filter(|(kind, asking)| is_shred(kind) && asking.until.is_some()).count()
     }
 
-    /// An answer has come. True: a shred, in time, and to the last question for it.
+    /// Removes an answered request. Returns whether it asked for a shred and its latest attempt was answered in time.
     pub(crate) fn answered(&mut self, kind: &RequestKind, nonce: Nonce) -> bool {
         let asking = self.0.remove(kind);
         is_shred(kind) && asking.is_some_and(|asking| asking.until.is_some() && asking.nonce == nonce)
@@ -59,14 +59,14 @@ impl Asked {
         for (kind, asking) in &mut self.0 {
             if asking.until.is_some_and(|until| until <= now) {
                 (asking.until, asking.times) = (None, asking.times + 1);
-                // Of a slot nobody can know whether it has a block: no answer to the other questions is an answer too.
+                // Other requests may be about a skipped slot, so their timeout is no sign of loss.
                 missed.extend(is_shred(kind).then_some(*asking));
             }
         }
         missed
     }
 
-    /// This peer will not answer what it was asked so far.
+    /// Stops waiting for all requests to `peer`, so that they can be sent again.
     pub(crate) fn give_up(&mut self, peer: &Pubkey) {
         self.0.values_mut().filter(|asking| asking.peer == *peer).for_each(|asking| asking.until = None);
     }
@@ -76,7 +76,7 @@ impl Asked {
         self.0.retain(|_, asking| asking.asked_at >= time);
     }
 
-    /// Forgets what is neither on its way nor missing any more.
+    /// Forgets timed-out requests for slots that are no longer missing.
     pub(crate) fn retain(&mut self, is_missing: impl Fn(Slot) -> bool) {
         self.0.retain(|kind, asking| asking.until.is_some() || is_missing(kind.slot()));
     }
@@ -86,8 +86,8 @@ fn is_shred(kind: &RequestKind) -> bool {
     matches!(kind, RequestKind::WindowIndex { .. })
 }
 
-/// Answers that went on and may not be in the ledger yet. What the ledger did not take after all is asked for again when it is
-/// forgotten here.
+/// Recently answered requests, whose shreds may not have reached the blockstore yet. A shred that the blockstore
+/// rejects is requested again when its entry here expires.
 #[derive(Default)]
 pub(crate) struct Taken {
     newer: BTreeSet<RequestKind>,
@@ -104,7 +104,7 @@ impl Taken {
         self.newer.contains(kind) || self.older.contains(kind)
     }
 
-    /// `unwritten`: how much waits on its way into the ledger.
+    /// Expires the older generation, but normally waits while many shreds (`unwritten`) are queued for the blockstore.
     pub(crate) fn forget_old(&mut self, now: Tick, unwritten: usize) {
         let is_old = now >= self.turn_at && unwritten < UNWRITTEN_FEW;
         if is_old || self.newer.len() >= TAKEN_MAX {
@@ -114,7 +114,7 @@ impl Taken {
     }
 }
 
-/// At least so long, at most twice.
+/// The length of one generation. An answered request is remembered for one to two generations.
 const TAKEN_FOR: Duration = Duration::from_millis(500);
 const UNWRITTEN_FEW: usize = 64;
 const TAKEN_MAX: usize = 1 << 15;

@@ -1,7 +1,7 @@
-//! Fetching the block with a certain id. A leader may make two for its slot, and turbine brings one of them; when the cluster agrees on the other, it has
-//! to come from whoever has it. Questions by slot would bring a mixture of both.
+//! Repairs a block by its id, as agave's core/src/repair/block_id_repair_service.rs does. If a leader makes two blocks
+//! for a slot, the cluster may certify the one that Turbine did not bring us, and repair by slot would mix the two.
 //!
-//! First comes how many sets it has, then their roots, then their shreds; each answer is proven by the id (core/src/repair/block_id_repair_service.rs).
+//! The fetcher requests the FEC set count, the FEC set roots and then the shreds, and verifies each against the id.
 
 use {
     crate::{Effect, Packet, Reason, RepairPeer, Signer, peers::Peers},
@@ -23,7 +23,7 @@ pub struct BlockFetcher {
     rng: ChaChaRng,
     peers: Peers,
     wanted: BTreeMap<(Slot, BlockId), Parts>,
-    /// What was asked, and is waited for.
+    /// The requests in flight, by nonce.
     asked: BTreeMap<Nonce, Question>,
     waiting: BTreeSet<RequestKind>,
     next_pass: Option<Tick>,
@@ -36,10 +36,10 @@ struct Question {
     at: Tick,
 }
 
-/// What is here of a block.
+/// The parts of a block that have been fetched so far.
 #[derive(Default)]
 struct Parts {
-    /// Of each of its sets, as far as it is known. Empty: not even their number is.
+    /// The Merkle root of each FEC set, if known. The list is empty until the FEC set count is known.
     roots: Vec<Option<SetRoot>>,
     shreds: BTreeMap<u32, Shred>,
     /// The reason why a shred that the block's id proves cannot be parsed.
@@ -62,7 +62,7 @@ impl Parts {
         !self.roots.is_empty() && self.shreds.len() == self.roots.len() * DATA_SHREDS_PER_SET
     }
 
-    /// What to ask for, in this order.
+    /// Returns the requests for the block's missing parts, in the order in which to send them.
     fn questions(&self, slot: Slot, block: BlockId) -> Vec<RequestKind> {
         if self.roots.is_empty() {
             return vec![RequestKind::ParentAndFecSetCount { slot, block }];
@@ -83,7 +83,7 @@ impl Parts {
 }
 
 impl BlockFetcher {
-    /// `seed`: for whom is asked what, and under which nonces.
+    /// Creates a fetcher. `seed` determines its choice of peers and nonces.
     pub fn new(seed: [u8; 32]) -> Self {
         Self {
             enforces_proof_length: false,
@@ -96,12 +96,12 @@ impl BlockFetcher {
         }
     }
 
-    /// Everybody who can be asked now.
+    /// Replaces the list of peers that requests may go to.
     pub fn set_peers(&mut self, peers: Vec<RepairPeer>) {
         self.peers.set(peers);
     }
 
-    /// It comes as an `Effect::Block`, once. Wanting it again meanwhile changes nothing.
+    /// Starts to fetch a block, unless `WANTED_MAX` are pending. It is delivered once, as `Effect::Block`.
     pub fn want(&mut self, now: Tick, slot: Slot, id: BlockId) {
         if self.wanted.len() < WANTED_MAX {
             self.wanted.entry((slot, id)).or_default();
@@ -114,19 +114,19 @@ impl BlockFetcher {
         self.wanted.iter().filter_map(|(&(slot, id), parts)| Some((Block { slot, id }, parts.unreadable?)))
     }
 
-    /// Of these slots nothing is wanted any more.
+    /// Stops fetching the blocks at or below `root`.
     pub fn forget(&mut self, root: Slot) {
         self.wanted.retain(|(slot, _), _| *slot > root);
         self.waiting.retain(|kind| kind.slot() > root);
         self.asked.retain(|_, question| question.kind.slot() > root);
     }
 
-    /// Whether the packet answers one of these questions. Pings are for `RepairClient`, whichever question they are about.
+    /// Returns whether the packet has the nonce of one of this fetcher's requests. `RepairClient` handles all pings.
     pub fn is_answer(&self, packet: &Packet) -> bool {
         split_nonce(&packet.bytes).is_some_and(|(_, nonce)| self.asked.contains_key(&nonce))
     }
 
-    /// Whoever pings takes no question before the pong, which is on its way: what it was asked is asked again.
+    /// Requeues the requests to a peer that has pinged us, because it drops requests until it has our pong.
     pub fn pinged(&mut self, from: SocketAddr) {
         for (_, question) in self.asked.extract_if(.., |_, question| question.to == from) {
             self.waiting.remove(&question.kind);
@@ -134,12 +134,12 @@ impl BlockFetcher {
         }
     }
 
-    /// When to call `ask`. `None`: nothing is wanted.
+    /// Returns when to call `ask` next, or `None` if no block is being fetched.
     pub fn next_deadline(&self) -> Option<Tick> {
         self.next_pass
     }
 
-    /// Asks for what is missing, and again for what did not come.
+    /// Requests the missing parts of the wanted blocks, and repeats requests that have timed out.
     pub fn ask(&mut self, now: Tick, wall: UnixMillis, signer: &dyn Signer, out: &mut Vec<Effect>) {
         if self.next_pass.is_none_or(|at| at > now) {
             return;
@@ -159,7 +159,7 @@ impl BlockFetcher {
             .collect();
         let me = signer.pubkey();
         for kind in questions {
-            // Who has been asked enough for now is asked again in a moment.
+            // If the peer is at its rate limit, the next pass continues.
             let Some(peer) = self.peers.choose(&mut self.rng, now, kind.slot(), &me, None) else { break };
             let nonce = self.rng.random();
             let header = RequestHeader { sender: me, recipient: peer.pubkey, timestamp: wall, nonce };
@@ -192,7 +192,7 @@ impl BlockFetcher {
         }
     }
 
-    /// `None`: it is not what was asked for, or nobody wants it any more.
+    /// Verifies and stores a response. Returns `None` if it is invalid or the block is no longer wanted.
     fn learn(&mut self, kind: RequestKind, answer: &[u8], is_signed: impl Fn(&Shred) -> bool) -> Option<()> {
         match kind {
             RequestKind::ParentAndFecSetCount { slot, block } => {
@@ -254,12 +254,12 @@ impl BlockFetcher {
 }
 
 const PASS_EVERY: Duration = Duration::from_millis(10);
-/// block_id_repair_service.rs asks again after twice DELTA (250 ms).
+/// The timeout of a request. agave's block_id_repair_service.rs also waits twice DELTA (250 ms).
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 const ASKED_MAX: usize = 256;
-/// The lowest slots first.
+/// The number of blocks that are fetched at a time, lowest slots first.
 const AT_ONCE: usize = 2;
-/// The largest block takes 40 MB, and one that was begun is kept while lower ones are asked for. Others are wanted again.
+/// The most pending blocks, each of which may hold 40 MB. The caller must ask again for further ones.
 const WANTED_MAX: usize = 8;
 
 #[cfg(test)]

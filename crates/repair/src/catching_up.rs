@@ -1,4 +1,4 @@
-//! A client that lacks many blocks, and peers that answer late, lose packets, are slow, or are gone: how much is asked for what came?
+//! Tests how many requests and how much time the repair client needs to catch up with slow, lossy or dead peers.
 
 use {
     crate::{
@@ -22,29 +22,29 @@ use {
 
 #[derive(Clone, Copy)]
 struct World {
-    /// From a question to its answer, in milliseconds.
+    /// The round-trip time in milliseconds.
     delay: u64,
-    /// Of a hundred answers so many are lost.
+    /// The percentage of responses that are lost.
     lost: u32,
-    /// How many of the four peers never answer, though they have their share of the stake.
+    /// The number of the four equally staked peers that never respond.
     dead: usize,
-    /// What a peer can answer in a second; the others wait in its queue.
+    /// The rate at which a peer serves requests. The rest wait in its queue.
     answers_per_second: u32,
     /// A peer drops a request that would wait for more than this many milliseconds.
     queue_ms: u64,
-    /// What our ledger can write in a second.
+    /// The rate at which our blockstore writes shreds.
     writes_per_second: u32,
 }
 
 const FAR_FROM_BUSY: u32 = 50_000;
 
 struct Outcome {
-    /// Questions for each shred that was missing.
+    /// The number of requests sent per missing shred.
     asked: f64,
     ms: u64,
 }
 
-/// 64 blocks of 128 shreds, of which nothing is here.
+/// The 64 slots that the client must repair completely.
 const SLOTS: std::ops::Range<Slot> = 10..74;
 const SHREDS: u32 = 128;
 
@@ -55,7 +55,6 @@ impl Signer for Me {
         Pubkey::new_from_array([9; 32])
     }
 
-    /// Nobody here checks it.
     fn sign(&self, _bytes: &NodeMessage<'_>) -> Signature {
         Signature::default()
     }
@@ -76,7 +75,7 @@ struct Run {
     has: BTreeMap<Slot, BTreeSet<u32>>,
     /// Packets on their way to us.
     coming: BTreeMap<(Tick, usize), Packet>,
-    /// Shreds on their way into the ledger, with the time at which they are there.
+    /// Shreds that are queued for the blockstore, with the time at which each is written.
     unwritten: VecDeque<(Tick, Slot, u32)>,
     asked: usize,
 }
@@ -112,7 +111,7 @@ impl Run {
                     let last = self.unwritten.back().map_or(now, |(at, ..)| now.max(*at));
                     self.unwritten.push_back((last + every(self.world.writes_per_second), slot, index));
                 }
-                // Nobody can be asked just now.
+                // The only reason that is counted here is that no peer is available.
                 Effect::Block { .. } | Effect::Counted(_) => {}
             }
         }
@@ -146,7 +145,7 @@ impl Run {
         self.coming.insert((at, self.asked), Packet { from: to, bytes: answer });
     }
 
-    /// As the repair stage finds it in the ledger.
+    /// Returns the missing shreds, as the repair stage would compute them from the blockstore.
     fn gaps(&self) -> Vec<SlotGap> {
         let mut holes_left = 2_048;
         let mut gap = |(slot, has): (&Slot, &BTreeSet<u32>)| {
@@ -192,7 +191,7 @@ impl Run {
     }
 }
 
-/// Plays it, and checks both figures.
+/// Runs the simulation, and checks the requests per shred and the time against their limits.
 fn check(world: World, asked_max: f64, ms_max: u64) {
     let Outcome { asked, ms } = Run::new(world).play();
     eprintln!("{asked:.3} questions a shred, {ms} ms");
@@ -234,7 +233,7 @@ fn a_distant_peer_on_a_line_with_heavy_steady_loss() {
     check(World { lost: 44, ..distant }, 2.0, 6_000);
 }
 
-/// These lines lose because they are full, with a long queue and with nearly none.
+/// These network paths lose packets from congestion, one with a long queue and one with almost none.
 #[test]
 fn a_full_line_is_not_flooded() {
     let narrow = World { delay: 150, dead: 3, answers_per_second: 500, ..GOOD };
@@ -245,17 +244,17 @@ fn a_full_line_is_not_flooded() {
 #[test]
 fn a_peer_that_never_answers() {
     check(World { dead: 1, ..GOOD }, 1.2, 3_000);
-    // One alone is asked for no more than it gives.
+    // A single live peer gets no more requests than it can serve.
     check(World { dead: 3, ..GOOD }, 1.2, 4_500);
 }
 
-/// More questions make these slower, and slower answers must not make more questions.
+/// More requests slow these peers down, and slower responses must not cause more requests.
 #[test]
 fn busy_peers() {
     check(World { answers_per_second: 500, ..GOOD }, 1.2, 10_000);
 }
 
-/// What is here and not yet written must not be asked for again.
+/// Shreds that have arrived but are not written yet must not be requested again.
 #[test]
 fn a_slow_disk() {
     check(World { writes_per_second: 500, ..GOOD }, 1.05, 18_000);

@@ -1,4 +1,4 @@
-//! The asking side: turns what is missing into questions, and takes only the answers to them.
+//! The repair client. It requests missing shreds, and accepts only responses that match a request.
 
 use {
     crate::{
@@ -23,14 +23,13 @@ use {
 pub struct RepairClient {
     rng: ChaChaRng,
     pub(crate) peers: Peers,
-    /// What is missing, lowest slot first: replay waits for the lowest.
+    /// The incomplete slots. The lowest is repaired first, because replay waits for it.
     gaps: BTreeMap<Slot, SlotGap>,
-    /// For each slot, when each of its FEC sets was first seen to have begun.
+    /// The time at which each FEC set of a slot was first known to exist.
     begun: BTreeMap<Slot, Vec<Tick>>,
-    /// What is being asked for, and what has just come.
     asked: Asked,
     taken: Taken,
-    /// Which answers are taken: also those to questions that have been asked again since.
+    /// The nonces whose responses are accepted, including those of requests that have been repeated since.
     outstanding: Outstanding,
     answer_time: AnswerTime,
     window: Window,
@@ -42,6 +41,7 @@ pub struct RepairClient {
 }
 
 impl RepairClient {
+    /// Creates a client. `seed` determines its choice of peers and nonces.
     pub fn new(seed: [u8; 32]) -> Self {
         Self {
             rng: ChaChaRng::from_seed(seed),
@@ -61,7 +61,7 @@ impl RepairClient {
         }
     }
 
-    /// Handles one event. Never blocks, never fails: what is wrong is `Effect::Counted`.
+    /// Handles one event without blocking. Dropped input is reported as `Effect::Counted`.
     pub fn handle(
         &mut self,
         now: Tick,
@@ -78,7 +78,7 @@ impl RepairClient {
             ClientEvent::Timer { unwritten } => self.unwritten = unwritten,
         }
         if let Some(at) = self.next_pass.filter(|at| *at <= now) {
-            // While we did not run, answers came that we have not seen yet.
+            // If this pass is late, responses may be waiting unread, so extend the timeouts.
             self.asked.wait_longer(now.since(at));
             self.ask(now, wall, signer, out);
             self.next_pass = (!self.gaps.is_empty()).then(|| now + PASS_EVERY);
@@ -90,11 +90,12 @@ impl RepairClient {
         self.is_eager = is_eager;
     }
 
+    /// Returns when to send `ClientEvent::Timer`, or `None` if nothing is missing.
     pub fn next_deadline(&self) -> Option<Tick> {
         self.next_pass
     }
 
-    /// This shred has come and went on a moment ago, so that the ledger may not have it yet.
+    /// Returns whether this shred was repaired so recently that the blockstore may not have it yet.
     pub fn has_taken(&self, slot: Slot, index: u32) -> bool {
         self.taken.contains(&shred_at(slot, index))
     }
@@ -121,7 +122,7 @@ impl RepairClient {
                 if begun.is_empty() && self.gaps.contains_key(&slot) {
                     begun.resize((index as usize / FEC_SET + 1).min(FEC_SETS_MAX), Tick::ZERO);
                 }
-                // The ledger will say so too, but its next word may come after our next question.
+                // The blockstore's next report of gaps may come only after our next pass.
                 self.taken.insert(shred_at(slot, index));
                 bytes.truncate(bytes.len() - size_of_val(&nonce));
                 out.push(Effect::Shred { bytes, from });
@@ -131,7 +132,7 @@ impl RepairClient {
         }
     }
 
-    /// A late answer is as good a shred, and says better than any other how long to wait.
+    /// Updates the timeout, peer statistics and window for a response. Late ones count too, and correct the timeout.
     fn note_answer(&mut self, now: Tick, nonce: Nonce, question: &Question) {
         let Question { kind, peer, asked_at } = question;
         if asked_at.since(std::mem::replace(&mut self.last_response_at, now)) >= OUTAGE_MIN {
@@ -147,7 +148,7 @@ impl RepairClient {
         self.taken.insert(*kind);
     }
 
-    /// The classic silent failure is not to answer: without a pong nobody ever sends us a shred.
+    /// Replies to a ping, because a repair server sends us no shreds until it has our pong.
     fn answer_ping(
         &mut self,
         now: Tick,
@@ -166,8 +167,8 @@ impl RepairClient {
         }
         let pong = Pong::answering(ping, signer.pubkey(), |bytes| signer.sign(bytes));
         out.push(Effect::Send { to: from, bytes: RepairRequest::Pong(pong).encode() });
-        // It pings instead of answering: what it was asked before the pong is to be asked again.
-        // An eager client has a new identity, which even a peer that has answered before must verify first.
+        // The peer pinged instead of responding, so the requests before the pong must be repeated. An eager client has
+        // a new identity, which even a peer that has responded before must verify first.
         if self.peers.pinged(&ping.from) || self.is_eager {
             self.asked.give_up(&ping.from);
         }
@@ -180,7 +181,7 @@ impl RepairClient {
         for gap in self.gaps.values() {
             let sets = (gap.received as usize).div_ceil(FEC_SET);
             let begun = self.begun.entry(gap.slot).or_default();
-            // A later set that has begun says that the earlier ones have, even when nothing of them came.
+            // A later FEC set implies that the earlier ones were sent, even if none of their shreds arrived.
             if begun.len() < sets {
                 begun.resize(sets, now);
             }
@@ -204,7 +205,7 @@ impl RepairClient {
         if left.shreds == 0 {
             self.window.filled();
         }
-        // While nobody has answered yet, or nobody does any more, the lowest slot has the few questions there are.
+        // While no peer responds, the few allowed requests go to the lowest slot.
         let room = self.peers.room(now);
         if room == 0 && !questions.is_empty() {
             out.push(Effect::Counted(Reason::NoPeer));
@@ -236,7 +237,7 @@ impl RepairClient {
         let (last, times) = self.asked.last(&kind);
         let peer = self.peers.choose(&mut self.rng, now, kind.slot(), &me, last)?;
         let nonce = self.outstanding.add(&mut self.rng, Question { kind, peer: peer.pubkey, asked_at: now });
-        // A shred that was lost twice is wanted no less. Whether a slot has a block at all we may ask in vain for ever.
+        // A lost shred stays urgent. Other requests may be for a skipped slot, so they back off further.
         let backoff = times.saturating_sub(if self.peers.is_responsive(&peer.pubkey, now) { QUICK_RETRIES } else { 0 });
         let doublings = if matches!(kind, RequestKind::WindowIndex { .. }) { backoff.min(1) } else { backoff };
         let until = Some(now + self.answer_time.patience(doublings));
@@ -252,10 +253,10 @@ impl RepairClient {
             self.question(RequestKind::Orphan { slot }, &mut left.orphans, questions);
         }
         let begun = self.begun.get(&slot).map_or(&[][..], Vec::as_slice);
-        // Turbine has a quarter of a second to bring the rest of a set, or enough of it to recover the others.
+        // Give Turbine time to deliver the rest of the FEC set, or enough of it for recovery.
         let delay = if self.is_eager { EAGER_REPAIR_DELAY } else { FEC_REPAIR_DELAY };
         let is_due = |at: Option<&Tick>| at.is_some_and(|at| now.since(*at) >= delay);
-        // With nothing received there is no set to wait for; with gaps, those are asked for first.
+        // An empty slot has no FEC set to wait for. Otherwise, known gaps are requested first.
         let quiet = gap.received == 0 || (gap.missing.is_empty() && is_due(begun.last()));
         if gap.unknown_last && quiet {
             let highest = RequestKind::HighestWindowIndex { slot, shred_index: u64::from(gap.received) };
@@ -283,7 +284,7 @@ fn shred_at(slot: Slot, index: u32) -> RequestKind {
     RequestKind::WindowIndex { slot, shred_index: u64::from(index) }
 }
 
-/// What may still be asked in this pass.
+/// The number of requests of each kind that this pass may still send.
 struct Left {
     orphans: usize,
     unknown_last: usize,
@@ -293,18 +294,18 @@ struct Left {
 const FEC_SET: usize = 32;
 /// A block has at most 32,768 data shreds, but the index in a response is not verified yet.
 const FEC_SETS_MAX: usize = 1_024;
-/// On a line with steady loss, a request is repeated this often before its timeout grows.
+/// Under steady packet loss, a request is repeated this often before its timeout grows.
 const QUICK_RETRIES: u32 = 5;
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
-/// repair_service.rs: FEC_REPAIR_DELAY, MAX_ORPHANS, MAX_UNKNOWN_LAST_INDEX_REPAIRS. Where agave asks for 512 shreds each time it
-/// looks, the window says how many.
+/// The time that Turbine gets to deliver a FEC set. It and the limits below are from repair_service.rs (MAX_ORPHANS,
+/// MAX_UNKNOWN_LAST_INDEX_REPAIRS). `Window` replaces agave's fixed limit of 512 shreds per pass.
 const FEC_REPAIR_DELAY: Duration = Duration::from_millis(250);
 const EAGER_REPAIR_DELAY: Duration = Duration::from_millis(30);
 const ORPHANS_MAX: usize = 5;
 const UNKNOWN_LAST_MAX: usize = 10;
-/// Agave looks every millisecond, at its database; we are told what is missing, and only time can make more due.
+/// The interval of request passes. agave polls its blockstore every millisecond, but we get the gaps as events.
 const PASS_EVERY: Duration = Duration::from_millis(10);
-/// A peer pings us once in two seconds.
+/// The rate limit for our pongs. Each peer pings at most once in two seconds.
 const PONGS_PER_SECOND: u64 = 2000;
 
 #[cfg(test)]

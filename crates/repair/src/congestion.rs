@@ -1,6 +1,6 @@
-//! Tells for one peer whether a lost request means a full line, or a line that loses packets at any rate.
+//! Decides for one peer whether a lost request means congestion or steady packet loss.
 //!
-//! A full line or a busy peer queues packets before it drops them, so its responses take longer than they can.
+//! A congested path or a busy peer queues packets before it drops them, so its response times rise.
 
 use {std::time::Duration, tandem_types::Tick};
 

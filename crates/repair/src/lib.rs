@@ -1,9 +1,8 @@
-//! Repair: asking peers for the shreds that did not arrive, and answering when they ask us.
-//! Owns: what is asked when and of whom, which answers are ours, who may be answered and how much.   Never knows: the storage
-//! engine, sockets, keys (asks for signatures).
-//! In: `ClientEvent`, `ServerEvent`.  Out: `Effect`.  Invariant: a shred goes on only if we asked for it and its nonce is ours.
-//! Read first: `ports.rs`, then `client.rs` and `server.rs`; `by_id.rs` for blocks of which there are two.
-//! Must match: agave 4.4.0 solana-core/src/repair/{serve_repair,repair_service,outstanding_requests}.rs.
+//! The repair protocol as state machines that request missing shreds and serve peers' requests. They have no sockets,
+//! storage or keys. A shred is passed on only if it matches one of our requests and its nonce. Read `events.rs` first,
+//! then `client.rs` and `server.rs`. `block_fetcher.rs` repairs by block id.
+//!
+//! It must match agave 4.4.0's solana-core/src/repair/{serve_repair,repair_service,outstanding_requests}.rs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod answer;

@@ -1,4 +1,4 @@
-//! The questions we asked and still wait for, by nonce (outstanding_requests.rs).
+//! Matches repair responses to outstanding requests by nonce, like agave's outstanding_requests.rs.
 
 use {
     crate::answer::{answers, answers_max},
@@ -15,7 +15,7 @@ use {
 #[derive(Default)]
 pub(crate) struct Outstanding {
     by_nonce: BTreeMap<Nonce, Waiting>,
-    /// Oldest first; nonces that were answered are skipped.
+    /// The nonces in the order of sending, for expiry. It may contain nonces that were already answered.
     order: VecDeque<(Tick, Nonce)>,
 }
 
@@ -33,11 +33,11 @@ pub(crate) struct Question {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Match {
-    /// Also when it comes late, and the same was asked again since.
+    /// The shred matches the request `to`, even if that has timed out and was repeated.
     Answer { slot: Slot, index: u32, to: Question },
-    /// Nothing is waiting under this nonce.
+    /// No outstanding request has this nonce.
     Unknown,
-    /// The nonce is spent now: who guesses gets one try.
+    /// The shred does not match the request. This spends the nonce, so a guesser gets one try.
     Wrong,
 }
 
@@ -70,7 +70,7 @@ impl Outstanding {
             if now.since(*asked_at) < EXPIRE_AFTER && self.order.len() < OUTSTANDING_MAX {
                 break;
             }
-            // A nonce that came back by chance belongs to a later question: only its own entry may go.
+            // A later request may have drawn the same nonce, and its entry must stay.
             if self.by_nonce.get(nonce).is_some_and(|waiting| waiting.question.asked_at == *asked_at) {
                 self.by_nonce.remove(nonce);
             }
@@ -79,7 +79,7 @@ impl Outstanding {
     }
 }
 
-/// outstanding_requests.rs:DEFAULT_REQUEST_EXPIRATION_MS and its capacity.
+/// The lifetime of a nonce (outstanding_requests.rs:DEFAULT_REQUEST_EXPIRATION_MS). The capacity is agave's too.
 const EXPIRE_AFTER: Duration = Duration::from_secs(60);
 const OUTSTANDING_MAX: usize = 16 * 1024;
 

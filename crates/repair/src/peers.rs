@@ -1,4 +1,4 @@
-//! Whom to ask: by lot, weighted by stake (serve_repair.rs:repair_request), among those who answer.
+//! Chooses repair peers at random, weighted by stake (serve_repair.rs:repair_request), among those that respond.
 
 use {
     crate::{
@@ -15,23 +15,22 @@ use {
 #[derive(Default)]
 pub(crate) struct Peers {
     peers: Vec<RepairPeer>,
-    /// Sum of the weights up to and with each peer.
+    /// The cumulative weights of `peers`.
     sums: Vec<u64>,
     standing: BTreeMap<Pubkey, Standing>,
 }
 
-/// What a peer has done with our questions. One that has not answered yet, or no longer does, is asked one thing at a time and
-/// ever more rarely: many are lost on a peer that is gone, and none is needed to notice that it is back.
+/// A peer's record of responses. A new or unresponsive peer gets one request at a time, at growing intervals. That
+/// wastes few requests on a dead peer, and still detects its return.
 #[derive(Clone, Copy)]
 struct Standing {
-    /// What it may be asked, so that it need not refuse.
+    /// The rate limit for our requests, which keeps them below what the peer can serve.
     questions: Tokens,
     answers: bool,
-    /// Questions in a row that it did not answer in time.
+    /// The number of consecutive requests that timed out.
     missed: u32,
-    /// While it does not answer: when it may be asked next.
+    /// The earliest time of the next request while the peer is unresponsive.
     next_at: Tick,
-    /// It has sent us a ping.
     has_pinged: bool,
     round_trips: RoundTrips,
     /// Holds the send time of the newest repair request that this peer has answered.
@@ -55,7 +54,7 @@ impl Standing {
         self.answers || now >= self.next_at
     }
 
-    /// How many questions it can be asked now.
+    /// Returns how many requests this peer may be sent now.
     fn room(mut self, now: Tick) -> u64 {
         let left = self.questions.left(now);
         if self.answers { left } else { left.min(u64::from(self.is_ready(now))) }
@@ -77,15 +76,15 @@ impl Peers {
         self.peers = peers;
     }
 
-    /// How many questions can be asked now at all.
+    /// Returns how many requests all peers together may be sent now.
     pub(crate) fn room(&self, now: Tick) -> usize {
         let room: u64 = self.standing.values().map(|standing| standing.room(now)).sum();
         usize::try_from(room).unwrap_or(usize::MAX)
     }
 
-    /// Someone other than `me` who has the slot, and rather not `last`, who left this question unanswered. `None`: nobody has it, or
-    /// the lot fell on one who has been asked enough for now. Then nobody else gets the question: the leader would, who is
-    /// weighted so low because it answers little.
+    /// Draws a peer other than `me` that has `slot`, avoiding `last`, which did not respond. Returns `None` if there is
+    /// none or the drawn peer is at its rate limit. A redraw would shift the load to the leader, which has a low weight
+    /// because it serves little.
     pub(crate) fn choose(
         &mut self,
         rng: &mut ChaChaRng,
@@ -146,7 +145,7 @@ impl Peers {
         })
     }
 
-    /// Notes that a request has timed out, and returns why. A silent peer says nothing about the line.
+    /// Notes that a request has timed out, and returns the kind of loss, or `None` if the peer is unresponsive.
     pub(crate) fn timed_out(&mut self, peer: &Pubkey, asked_at: Tick) -> Option<Loss> {
         let standing = self.standing.get(peer)?;
         let loss = standing.round_trips.loss();
@@ -154,8 +153,7 @@ impl Peers {
         (standing.answered_up_to >= Some(asked_at) || self.missed(peer)).then_some(loss)
     }
 
-    /// A shred that we asked it for did not come in time. True: it answers other questions, so this one was lost on the way or
-    /// is late, and not asked in vain.
+    /// Counts a failed request. Returns whether the peer was responsive, so that the cause is loss or delay.
     pub(crate) fn missed(&mut self, peer: &Pubkey) -> bool {
         let Some(standing) = self.standing.get_mut(peer) else { return false };
         let was_answering = standing.answers;
@@ -164,7 +162,7 @@ impl Peers {
         was_answering
     }
 
-    /// Its first ping says that it took none of our questions so far, and will from now on. True: this was that.
+    /// Notes a ping. Returns true for the first one of an unresponsive peer, which has dropped our requests so far.
     pub(crate) fn pinged(&mut self, peer: &Pubkey) -> bool {
         let Some(standing) = self.standing.get_mut(peer) else { return false };
         let is_first = !standing.has_pinged && !standing.answers;
@@ -177,7 +175,7 @@ impl Peers {
 }
 
 impl RepairClient {
-    /// Peers that live and hear what they are asked, whether they have it or not: they have answered, if only with a ping.
+    /// Returns the peers that are known to be reachable, because they respond or have sent a ping.
     pub fn reached(&self) -> impl Iterator<Item = &Pubkey> {
         let standing = self.peers.standing.iter();
         standing.filter(|(_, standing)| standing.has_pinged || standing.answers).map(|(peer, _)| peer)
@@ -187,10 +185,10 @@ impl RepairClient {
 const DRAWS: usize = 8;
 /// An idle server of either client answers about 10,000 requests a second.
 const QUESTIONS_PER_SECOND: u64 = 8_000;
-/// Even of a line that loses a third, nobody loses so many in a row.
+/// A peer is unresponsive after this many timeouts in a row, which is unlikely even if a third of packets are lost.
 const MISSED_MAX: u32 = 16;
 const SILENT_EVERY: Duration = Duration::from_millis(50);
-/// Up to 0.8 s: so late do we notice that a peer is back.
+/// The interval of requests to a silent peer doubles this often, up to 0.8 s.
 const DOUBLINGS_MAX: u32 = 4;
 
 #[cfg(test)]
@@ -205,7 +203,7 @@ mod tests {
         Pubkey::new_from_array([9; 32])
     }
 
-    /// The number of who is asked, who then answers.
+    /// Chooses a peer, lets it respond, and returns its number.
     fn choose(peers: &mut Peers, rng: &mut ChaChaRng, ms: u64) -> Option<u8> {
         let chosen = peers.choose(rng, Tick::from_millis(ms), 5, &me(), None)?.pubkey;
         peers.answered(&chosen);

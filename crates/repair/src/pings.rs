@@ -1,5 +1,5 @@
-//! Which askers have shown that they read their address. Without it we would flood whoever's address they forge.
-//! (solana-gossip-4.4.0/src/ping_pong.rs:PingCache with the figures of serve_repair.rs.)
+//! Tracks which requesters have answered a ping, so that a forged source address cannot make us flood its owner. It
+//! follows solana-gossip-4.4.0/src/ping_pong.rs:PingCache, with the constants of serve_repair.rs.
 
 use {
     rand::Rng,
@@ -11,7 +11,7 @@ use {
 
 type Node = (Pubkey, SocketAddr);
 
-/// Those waiting for a pong and those proven are kept apart: a flood of strangers displaces strangers only.
+/// Pinged and verified nodes, in separate maps so that a flood of unverified nodes cannot evict verified ones.
 #[derive(Default)]
 pub(crate) struct Pings {
     waiting: BTreeMap<Node, (Tick, Hash)>,
@@ -20,7 +20,7 @@ pub(crate) struct Pings {
 
 pub(crate) struct Check {
     pub proven: bool,
-    /// Send a ping drawn from this.
+    /// The random bytes for the token of a ping, if the caller should send one.
     pub ping: Option<[u8; 8]>,
 }
 
@@ -31,7 +31,7 @@ impl Pings {
         if !proven {
             self.proven.remove(&node);
         }
-        // Proof is renewed well before it ends, so that a steady asker is never refused.
+        // Ping again well before the pong expires, so that a regular requester is never refused.
         let wanted = !proven || age.is_some_and(|age| age > TTL / 4);
         let allowed = self.waiting.get(&node).is_none_or(|(at, _)| now.since(*at) >= PING_AGAIN_AFTER);
         let ping = (wanted && allowed).then(|| {
@@ -42,7 +42,7 @@ impl Pings {
         Check { proven, ping }
     }
 
-    /// True: the pong, whose signature is verified, answers our last ping to this node.
+    /// Marks the sender as verified and returns true if `pong` matches our last ping. The caller checks the signature.
     pub(crate) fn receive(&mut self, rng: &mut ChaChaRng, now: Tick, pong: &Pong, from: SocketAddr) -> bool {
         let node = (pong.from, from);
         let answers = self.waiting.get(&node).is_some_and(|(_, hash)| *hash == pong.hash);
@@ -54,7 +54,7 @@ impl Pings {
     }
 }
 
-/// When full, someone else goes by lot: nobody can choose whom.
+/// Inserts an entry. A full map evicts a random one, so that an attacker cannot choose the victim.
 fn insert_bounded<V>(map: &mut BTreeMap<Node, V>, rng: &mut ChaChaRng, node: Node, value: V) {
     if map.len() >= CAPACITY && !map.contains_key(&node) {
         let place = (Pubkey::new_from_array(rng.random()), node.1);
@@ -64,7 +64,7 @@ fn insert_bounded<V>(map: &mut BTreeMap<Node, V>, rng: &mut ChaChaRng, node: Nod
     map.insert(node, value);
 }
 
-/// serve_repair.rs: REPAIR_PING_CACHE_TTL, _RATE_LIMIT_DELAY, _CAPACITY.
+/// The time for which a pong is valid. These three constants are `REPAIR_PING_CACHE_*` in agave's serve_repair.rs.
 const TTL: Duration = Duration::from_secs(1280);
 const PING_AGAIN_AFTER: Duration = Duration::from_secs(2);
 const CAPACITY: usize = 65_536;

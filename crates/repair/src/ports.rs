@@ -1,4 +1,4 @@
-//! What goes into the two machines and what comes out of them.
+//! The events that the repair client and server handle, and the effects that they return.
 
 use {
     std::{collections::HashMap, net::SocketAddr, sync::Arc},
@@ -10,20 +10,19 @@ use {
     },
 };
 
-/// The holder of the identity's key. We are who it says we are: after a change of identity the next request is signed
-/// by the new one.
+/// Signs repair messages with the node's current identity, which may change between requests.
 pub trait Signer {
     fn pubkey(&self) -> Pubkey;
     fn sign(&self, message: &NodeMessage<'_>) -> Signature;
 }
 
-/// Where the server finds what it is asked for. A payload is a data shred's, 1203 bytes, without a nonce.
+/// The repair server's view of the blockstore. Shreds are data shred payloads of 1,203 bytes, without a nonce.
 pub trait ShredSource {
     fn shred(&mut self, slot: Slot, index: u64) -> Option<Vec<u8>>;
-    /// The slot's data shred with the highest index.
+    /// Returns the slot's data shred with the highest index.
     fn highest(&mut self, slot: Slot) -> Option<Vec<u8>>;
     fn parent(&mut self, slot: Slot) -> Option<Slot>;
-    /// Of a complete block of Alpenglow. Takes a while: it is kept for a moment.
+    /// Returns the block id's Merkle tree for a complete Alpenglow block. This is slow, so the server caches it.
     fn tree(&mut self, slot: Slot) -> Option<BlockTree>;
 }
 
@@ -34,49 +33,49 @@ pub struct Packet {
 }
 
 pub enum ClientEvent {
-    /// From the socket that our requests leave from: a shred we asked for, or a ping.
+    /// A packet from the repair socket, which should be a requested shred or a ping.
     Packet(Packet),
-    /// Everything that is missing now; replaces what was said before.
+    /// The complete list of gaps, which replaces the previous one.
     Missing(Vec<SlotGap>),
-    /// Everybody who can be asked now; replaces what was said before.
+    /// The complete list of repair peers, which replaces the previous one.
     Peers(Vec<RepairPeer>),
-    /// Send it when `next_deadline` has come.
+    /// The time of `RepairClient::next_deadline` has come.
     Timer {
-        /// Shreds that wait to be written: while there are many, few are asked for.
+        /// The number of shreds that are queued for the blockstore. They count against the request window.
         unwritten: usize,
     },
 }
 
 pub enum ServerEvent {
-    /// Requests that came together: they compete for what we may send, and the staked are first.
+    /// A batch of request packets, which are served in the order of their senders' stake.
     Requests(Vec<Packet>),
     /// Stakes of the current epoch by node identity.
     Stakes(Arc<HashMap<Pubkey, u64>>),
-    /// While we lead, the uplink belongs to our block: each byte costs ten times as much.
+    /// Whether this node is the leader. Response bytes then count tenfold, to leave bandwidth for our block.
     Leading(bool),
 }
 
-/// What a slot lacks.
+/// The shreds that the blockstore lacks of one slot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SlotGap {
     pub slot: Slot,
-    /// The highest data index received, plus one; 0: nothing at all.
+    /// The highest received data shred index plus one, or 0 if the slot is empty.
     pub received: u32,
     /// Data indexes below `received` that are missing, ascending.
     pub missing: Vec<u32>,
-    /// We have not seen the shred that says it is the last.
+    /// Whether the slot's last shred index is still unknown.
     pub unknown_last: bool,
-    /// We do not know the chain of its parents.
+    /// Whether the slot's ancestry is unknown.
     pub orphan: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RepairPeer {
     pub pubkey: Pubkey,
-    /// Its serve_repair socket.
+    /// The peer's serve_repair socket.
     pub addr: SocketAddr,
     pub stake: u64,
-    /// It has nothing below this slot (gossip's LowestSlot).
+    /// The lowest slot that the peer can serve, from its `LowestSlot` in gossip.
     pub lowest_slot: Slot,
 }
 
@@ -93,7 +92,7 @@ pub enum Effect {
         bytes: Vec<u8>,
         from: SocketAddr,
     },
-    /// All data shreds of the block that was wanted by its id, in their order; signatures are not checked here.
+    /// All data shreds of a block that was fetched by its id, in order and with verified leader signatures.
     Block {
         slot: Slot,
         id: BlockId,
@@ -117,37 +116,36 @@ impl Request {
     }
 }
 
-/// Why something was dropped or not done.
+/// The reason why repair dropped a packet or could not send a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reason {
     Rejected(Reject),
     BadSignature,
-    /// Not an address that can be answered.
+    /// The source address is unspecified or multicast, or has port 0.
     BadAddress,
-    /// A request for another node, or of our own making.
+    /// The request is addressed to another node, or comes from our own identity.
     NotForUs,
-    /// A request that was signed at another time than about now.
+    /// The request's timestamp is more than ten minutes from our clock.
     WrongTime,
-    /// The asker has not yet shown that it reads its address: it got a ping instead of an answer.
+    /// The requester's address has not answered a ping yet.
     UnverifiedAddress,
-    /// A pong nobody asked for.
     UnexpectedPong,
-    /// More requests than we look at or may answer; the least staked lose.
+    /// The overall budget of requests, bytes or pongs is exhausted.
     Overload,
-    /// More requests than one asker may send.
+    /// The requester's address has exceeded its own rate limit.
     TooMany,
-    /// We do not have what was asked for.
+    /// The blockstore does not have the requested data.
     NotHere,
-    /// An answer to a question we did not ask, or asked too long ago.
+    /// The response's nonce was never sent, or has expired.
     UnknownNonce,
-    /// An answer to another question than the one its nonce belongs to.
+    /// The response does not match the request with its nonce.
     WrongAnswer,
-    /// Nobody can be asked.
+    /// No peer can take a request now.
     NoPeer,
 }
 
 impl Reason {
-    /// A name with few values, for counters.
+    /// Returns the metric label for this reason.
     pub fn label(&self) -> &'static str {
         match self {
             Reason::Rejected(reject) => reject.label(),

@@ -1,4 +1,4 @@
-//! The answering side: who may be answered, and with what.
+//! The repair server. It verifies and rate-limits peers' requests, and responds from the blockstore.
 
 #[cfg(test)]
 mod tests;
@@ -35,9 +35,9 @@ pub struct RepairServer {
     leading: bool,
     pings: Pings,
     bytes: Tokens,
-    /// Requests that may still be looked at.
+    /// The rate limit for decoding and verifying requests, which all requesters share.
     looks: Tokens,
-    /// What each asker may still ask. Those that may ask all they ever may are not here.
+    /// The rate limit of each requesting address. Addresses with a full bucket are removed.
     askers: BTreeMap<SocketAddr, Tokens>,
     next_tidying: Tick,
     trees: Trees,
@@ -52,6 +52,7 @@ struct Asked {
 }
 
 impl RepairServer {
+    /// Creates a server. `seed` determines its ping tokens and cache evictions.
     pub fn new(seed: [u8; 32]) -> Self {
         Self {
             rng: ChaChaRng::from_seed(seed),
@@ -66,7 +67,7 @@ impl RepairServer {
         }
     }
 
-    /// Handles one event. There is no deadline to wait for: a server only answers.
+    /// Handles one event. The server only responds, so it needs no timer.
     pub fn handle(
         &mut self,
         now: Tick,
@@ -92,8 +93,8 @@ impl RepairServer {
         signer: &dyn Signer,
         out: &mut Vec<Effect>,
     ) {
-        // A signature costs more to check than most answers to send: look at no more than could be answered, twice over
-        // so that the staked can still be preferred.
+        // Verifying a signature costs more than sending most responses. So verify only twice as many requests as the
+        // byte budget could serve, which still leaves room to prefer staked ones.
         let affordable = 2 * self.bytes.left(now) / (PACKET_BYTES_MAX as u64 * self.cost_of_byte());
         let looked_at = affordable.min(LOOKED_AT_MAX);
         let me = signer.pubkey();
@@ -176,7 +177,7 @@ impl RepairServer {
             | RequestKind::FecSetRoot { .. }
             | RequestKind::WindowIndexForBlockId { .. } => 1,
         };
-        // Taken for the longest answer, and given back for what was not sent.
+        // Reserve the budget for the longest response, and refund the unused part afterwards.
         let reserved = packets_max * PACKET_BYTES_MAX as u64 * self.cost_of_byte();
         if !self.bytes.take(now, reserved) {
             return Err(Reason::Overload);
@@ -215,7 +216,7 @@ impl RepairServer {
         if sent == 0 { Err(Reason::NotHere) } else { Ok(()) }
     }
 
-    /// repair_handler.rs and standard_repair_handler.rs.
+    /// Returns the responses to a request, without nonces (repair_handler.rs, standard_repair_handler.rs).
     fn answers_to(&mut self, now: Tick, kind: RequestKind, source: &mut dyn ShredSource) -> Vec<Vec<u8>> {
         match kind {
             RequestKind::WindowIndex { slot, shred_index } => source.shred(slot, shred_index).into_iter().collect(),
@@ -223,8 +224,8 @@ impl RepairServer {
                 source.highest(slot).filter(|shred| answers(&kind, shred).is_some()).into_iter().collect()
             }
             RequestKind::Orphan { slot } => orphan_chain(slot, source),
-            // Agave answers these for slots the cluster has confirmed as duplicates, and an empty list for others; an asker
-            // asks several peers and lives without our word (protocol.md 3.3).
+            // agave returns hashes for duplicate-confirmed slots, and otherwise an empty list. A requester samples
+            // several peers, so it does not depend on our response.
             RequestKind::AncestorHashes { .. } => Vec::new(),
             RequestKind::ParentAndFecSetCount { slot, block }
             | RequestKind::FecSetRoot { slot, block, .. }
@@ -240,7 +241,7 @@ impl RepairServer {
     }
 }
 
-/// All but the signature (serve_repair.rs:decode_request and verify_signed_packet).
+/// Decodes a request and checks all but its signature (serve_repair.rs:decode_request, verify_signed_packet).
 fn read(wall: UnixMillis, me: &Pubkey, packet: &Packet) -> Result<RepairRequest, Reason> {
     let Packet { from, bytes } = packet;
     let unanswerable = from.port() == 0 || from.ip().is_unspecified() || from.ip().is_multicast();
@@ -259,7 +260,7 @@ fn read(wall: UnixMillis, me: &Pubkey, packet: &Packet) -> Result<RepairRequest,
     Ok(request)
 }
 
-/// The highest shred of the slot and of each ancestor, as far as we have them without a hole.
+/// Returns the highest shred of `slot` and of up to ten ancestors, stopping at the first slot that we lack.
 fn orphan_chain(slot: Slot, source: &mut dyn ShredSource) -> Vec<Vec<u8>> {
     let mut shreds = Vec::new();
     let mut next = Some(slot);
@@ -272,14 +273,14 @@ fn orphan_chain(slot: Slot, source: &mut dyn ShredSource) -> Vec<Vec<u8>> {
     shreds
 }
 
-/// serve_repair.rs: MAX_BYTES_PER_SECOND, LEADER_BYTE_COST_MULTIPLIER, SIGNED_REPAIR_TIME_WINDOW,
-/// MAX_REQUESTS_PER_ITERATION.
+/// The bandwidth limit for responses. This and the next three constants are from serve_repair.rs: MAX_BYTES_PER_SECOND,
+/// LEADER_BYTE_COST_MULTIPLIER, SIGNED_REPAIR_TIME_WINDOW and MAX_REQUESTS_PER_ITERATION.
 const BYTES_PER_SECOND: u64 = 12_000_000;
 const LEADING_COST: u64 = 10;
 const TIME_WINDOW_MS: u64 = 10 * 60 * 1000;
 const ANSWERED_MAX: usize = 1024;
 const LOOKED_AT_MAX: u64 = 2 * ANSWERED_MAX as u64;
-/// Requests looked at in a second, of whomever: as many as can be answered, and half a core's work.
+/// The most requests per second from all peers. It matches the bandwidth limit, and takes half a core.
 const REQUESTS_OF_ALL: u64 = 10_000;
 /// One address may send this many requests in a second, however busy the server is. agave has no such share.
 const REQUESTS_OF_ONE: u64 = 4_000;

@@ -1,4 +1,4 @@
-//! What the tests of both machines share.
+//! Helpers for the tests of the repair client and server.
 
 use {
     crate::{Signer, answer::DATA_SHRED_BYTES},
@@ -24,7 +24,7 @@ impl Signer for Key {
     }
 }
 
-/// Enough of a data shred for repair: kind, slot, index. Every slot ends with the 64th.
+/// Returns a fake data shred with only the fields that repair reads. Index 63 is the last in its slot.
 pub(crate) fn shred(slot: Slot, index: u32) -> Vec<u8> {
     let mut bytes = vec![0; DATA_SHRED_BYTES];
     bytes[64] = 0x96;

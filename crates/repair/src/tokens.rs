@@ -1,4 +1,4 @@
-//! A budget that refills with time.
+//! A token bucket for repair's rate limits.
 
 use tandem_types::Tick;
 
@@ -11,7 +11,7 @@ pub(crate) struct Tokens {
 }
 
 impl Tokens {
-    /// Full at the start; saves up at most a second's worth.
+    /// Creates a full bucket that holds at most one second's worth of tokens.
     pub(crate) fn per_second(per_second: u64) -> Self {
         Self { per_second, max: per_second, left: per_second, filled_at: None }
     }

@@ -1,4 +1,4 @@
-//! What the server says of blocks that are asked for by their id: they are few, and the same is asked many times.
+//! Serves repair requests by block id. Many requests concern the same few blocks, so their Merkle trees are cached.
 
 use {
     crate::{ShredSource, tokens::Tokens},
@@ -9,9 +9,9 @@ use {
 };
 
 pub(crate) struct Trees {
-    /// Since when it is known. `None`: there is no complete block.
+    /// Each cached tree with the time at which it was built. `None` means that the slot has no complete block.
     known: BTreeMap<Slot, (Tick, Option<BlockTree>)>,
-    /// Whoever asks for one slot after the other has us make a tree for each.
+    /// The rate limit for building trees, because a peer could request one slot after another.
     made: Tokens,
 }
 
@@ -22,7 +22,7 @@ impl Default for Trees {
 }
 
 impl Trees {
-    /// As it was a moment ago: another version may take its place.
+    /// Returns the slot's tree, if the rate limit allows. It is cached only briefly, as the block may be replaced.
     pub fn find(&mut self, now: Tick, slot: Slot, source: &mut dyn ShredSource) -> Option<&BlockTree> {
         self.known.retain(|_, (since, _)| now.since(*since) < KEPT_FOR);
         if !self.known.contains_key(&slot) {
@@ -35,7 +35,7 @@ impl Trees {
     }
 }
 
-/// The answer without its nonce. `None`: the block has no such part.
+/// Returns the response to a request by block id, without its nonce, or `None` if the block has no such part.
 pub(crate) fn about(tree: &BlockTree, kind: RequestKind, source: &mut dyn ShredSource) -> Option<Vec<u8>> {
     match kind {
         RequestKind::ParentAndFecSetCount { .. } => {

@@ -75,7 +75,7 @@ const CONGESTED_PERCENT_MAX: usize = 16;
 /// A rate limiter drops packets without queueing them, so heavy loss always counts as congestion.
 /// A line that loses 25 % in each direction loses 44 % of the requests.
 const LOST_PERCENT_MAX: usize = 55;
-/// In a shorter round, chance would decide the share of losses.
+/// The fewest requests after which the window is resized. With fewer, the loss rate would be mostly chance.
 const ROUND_MIN: usize = 64;
 const SIZE_AT_FIRST: usize = 256;
 const SIZE_MIN: usize = 16;

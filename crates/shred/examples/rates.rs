@@ -1,6 +1,6 @@
-//! Shreds a second on this machine: making them, checking them, getting lost ones back. One line each.
+//! Measures how many shreds per second this machine makes, verifies and recovers.
 //!
-//! cargo run --release -p tandem-shred --example rates
+//! Usage: `cargo run --release -p tandem-shred --example rates`
 
 use {
     std::{
@@ -61,7 +61,7 @@ fn main() {
 
     let first: Vec<Shred> = all.iter().filter(|shred| shred.fec_set_index() == 0).cloned().collect();
     for lost in [1, 8, 32] {
-        // Loses data shreds: the dearest case, as the matrix of the rest must be inverted.
+        // Losing data shreds is the most expensive case.
         rate(&format!("recover {lost} of a set (sets x 64)"), 64, || {
             assert_eq!(recover(&first[lost..]).expect("enough of them").len(), lost);
         });
@@ -110,7 +110,7 @@ fn thread_cpu_time() -> Option<Duration> {
     text.split(' ').next()?.parse().ok().map(Duration::from_nanos)
 }
 
-/// Repeats `work`, which handles `count` things, for a while and prints how many of them a second.
+/// Runs `work`, which handles `count` items, for 400 ms and prints the items per second.
 fn rate(what: &str, count: usize, mut work: impl FnMut()) {
     work(); // Tables and caches are made on first use.
     let (begin, mut rounds) = (Instant::now(), 0u32);

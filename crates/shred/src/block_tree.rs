@@ -1,5 +1,6 @@
-//! How Alpenglow names a block: the root of a tree over the roots of its sets, in their order, and its parent (ledger/src/blockstore.rs: get_block_id).
-//! Who asks for a block by its name can so check each answer by itself (core/src/repair/serve_repair.rs: BlockIdRepairType::verify_response).
+//! Alpenglow's block id, the root of a Merkle tree over a block's FEC set roots and its parent (agave's
+//! `get_block_id`). Its proofs let repair verify each response alone (serve_repair.rs:
+//! BlockIdRepairType::verify_response).
 
 use {
     crate::{
@@ -10,10 +11,10 @@ use {
     tandem_types::{BlockId, Hash, Slot},
 };
 
-/// As much of a set's root as the tree is made of.
+/// The first 20 bytes of a FEC set's Merkle root, which are all that the block id covers.
 pub type SetRoot = [u8; PROOF_NODE_BYTES];
 
-/// Of a complete block.
+/// The double Merkle tree of a complete block. Its root is the block id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BlockTree {
     /// The leaves, then each level up to the root.
@@ -22,46 +23,46 @@ pub struct BlockTree {
 }
 
 impl BlockTree {
-    /// `set_roots`: in their order, at least one. `parent_id`: as the block's header has it.
+    /// Builds the tree from the block's parent and its FEC set roots, which must be in order and not empty.
     pub fn new(set_roots: &[Hash], parent: Slot, parent_id: BlockId) -> Self {
         let mut leaves: Vec<Node> = set_roots.iter().map(Hash::to_bytes).collect();
         leaves.push(last_leaf((parent, parent_id), sets(leaves.len())));
         let mut levels = vec![leaves];
         while let Some(level) = levels.last().filter(|level| level.len() > 1) {
-            // One without a sibling is its own.
+            // A node without a sibling is paired with itself.
             let next = level.chunks(2).map(|pair| join(&pair[0], pair.last().unwrap_or(&pair[0]))).collect();
             levels.push(next);
         }
         Self { levels, parent: (parent, parent_id) }
     }
 
-    /// What votes and certificates call the block.
+    /// Returns the block id that votes and certificates use.
     pub fn id(&self) -> BlockId {
         BlockId(Hash::new_from_array(self.levels[self.levels.len() - 1][0]))
     }
 
-    /// As the header has it.
+    /// Returns the parent's slot and block id.
     pub fn parent(&self) -> (Slot, BlockId) {
         self.parent
     }
 
-    /// Each of 32 data shreds.
+    /// Returns the number of FEC sets in the block.
     pub fn set_count(&self) -> u32 {
         sets(self.levels[0].len() - 1)
     }
 
-    /// That the block has this parent and so many sets.
+    /// Returns the Merkle proof of the block's parent and FEC set count.
     pub fn parent_proof(&self) -> Vec<u8> {
         self.proof(self.levels[0].len() - 1)
     }
 
-    /// The root of the set with this number, and the proof that it is the block's. `None`: there is no such set.
+    /// Returns the root of FEC set number `set` with its Merkle proof, or `None` if there is no such set.
     pub fn set_root(&self, set: u32) -> Option<(SetRoot, Vec<u8>)> {
         let place = usize::try_from(set).ok().filter(|_| set < self.set_count())?;
         Some((*self.levels[0][place].first_chunk()?, self.proof(place)))
     }
 
-    /// The sibling of the leaf, and of each node above it.
+    /// Returns a leaf's Merkle proof: its sibling and that of each node above it.
     fn proof(&self, leaf: usize) -> Vec<u8> {
         let below_root = &self.levels[..self.levels.len() - 1];
         let siblings = below_root.iter().enumerate().flat_map(|(height, level)| {
@@ -72,17 +73,17 @@ impl BlockTree {
     }
 }
 
-/// `BlockTree::id` of a tree that nobody needs besides.
+/// Returns the Alpenglow block id for these FEC set roots and this parent.
 pub fn marked_block_id(set_roots: &[Hash], parent: Slot, parent_id: BlockId) -> BlockId {
     BlockTree::new(set_roots, parent, parent_id).id()
 }
 
-/// Whether `proof` shows that the block `id` has this parent, and `set_count` sets.
+/// Returns whether `proof` shows that block `id` has this parent and `set_count` FEC sets.
 pub fn proves_parent(id: BlockId, parent: (Slot, BlockId), set_count: u32, proof: &[u8]) -> bool {
     proves(id, &last_leaf(parent, set_count), set_count, set_count, proof)
 }
 
-/// Whether `proof` shows that set number `set` of the block `id`, which has `set_count` of them, has this root.
+/// Returns whether `proof` shows that FEC set number `set`, of the `set_count` in block `id`, has this root.
 pub fn proves_set_root(id: BlockId, root: &SetRoot, set: u32, set_count: u32, proof: &[u8]) -> bool {
     let mut leaf = Node::default();
     leaf[..PROOF_NODE_BYTES].copy_from_slice(root);
@@ -127,7 +128,7 @@ mod tests {
                 let (root, proof) = tree.set_root(set).unwrap();
                 assert_eq!(root, roots[set as usize].to_bytes()[..20]);
                 for other in 0..=count {
-                    // The last of an odd number is its own sibling, and so at two places.
+                    // The last leaf of an odd number is its own sibling, and so occupies two positions.
                     let holds = proves_set_root(id, &root, other, count, &proof);
                     assert_eq!(holds, other == set, "set {set} of {count} as {other}");
                 }

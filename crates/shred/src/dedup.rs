@@ -1,4 +1,4 @@
-//! Which shreds were already sent on (turbine/src/retransmit_stage.rs:ShredDeduper).
+//! Tracks which shreds have been retransmitted (turbine/src/retransmit_stage.rs:ShredDeduper).
 
 use {
     crate::{id::ShredId, shred::Shred},
@@ -6,8 +6,8 @@ use {
     tandem_types::Hash,
 };
 
-/// Remembers, for each name, the contents seen. A second content is let through once, so that everyone learns that the
-/// leader made two blocks; a third tells nobody anything. Bounded: the older half is forgotten when the newer is full.
+/// A filter that passes up to two versions of each shred id, which is enough to reveal a duplicate block. It keeps two
+/// generations, and drops the older one when the newer is full.
 #[derive(Debug)]
 pub struct Deduper {
     newer: HashMap<ShredId, Seen>,
@@ -15,7 +15,7 @@ pub struct Deduper {
     half: usize,
 }
 
-/// The root of its set says what a shred's content is; who sent it on last does not matter.
+/// The versions seen of one shred id. They are compared by Merkle root, which ignores the retransmitter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Seen {
     One(Hash),
@@ -23,13 +23,12 @@ enum Seen {
 }
 
 impl Deduper {
-    /// `capacity` shreds, about 100 bytes each.
+    /// Creates a filter for `capacity` shreds, at about 100 bytes each.
     pub fn new(capacity: usize) -> Self {
         Self { newer: HashMap::new(), older: HashMap::new(), half: capacity.div_ceil(2).max(1) }
     }
 
-    /// Whether to send the shred on: it, or its second content, is new. Give it verified shreds only, or forged ones
-    /// take the places of real ones.
+    /// Returns whether to retransmit the shred. It must be verified, or forged shreds would suppress real ones.
     pub fn admit(&mut self, shred: &Shred) -> bool {
         let (id, root) = (shred.id(), shred.merkle_root());
         let seen = match self.newer.get(&id).or_else(|| self.older.get(&id)) {

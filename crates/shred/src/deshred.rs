@@ -1,4 +1,4 @@
-//! Consecutive data shreds -> the entry batches of a block.
+//! Joins consecutive data shreds into the components of a block.
 
 use {
     crate::{layout::DATA_SHREDS_PER_SET, shred::Shred},
@@ -7,16 +7,17 @@ use {
     tandem_types::{BlockId, Slot},
 };
 
-/// What lies between two ends of batches: usually entries, see `tandem_entry::decode_entries`.
+/// The bytes of the data shreds up to a data-complete flag: an entry batch or a block marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Component {
     pub bytes: Vec<u8>,
-    /// Indices of the data shreds it came from.
+    /// The indices of the data shreds that hold this component.
     pub shreds: Range<u32>,
     pub last_in_slot: bool,
 }
 
 impl Component {
+    /// Decodes the component as an entry batch. Fails for a block marker or malformed bytes.
     pub fn entries(&self) -> Result<Vec<Entry>, DecodeError> {
         decode_entries(&self.bytes)
     }
@@ -38,7 +39,7 @@ pub enum DeshredError {
 #[derive(Clone, Debug, Default)]
 pub struct Deshredder {
     slot: Option<Slot>,
-    /// First shred of the component being joined.
+    /// The index of the first shred of the current component.
     start: u32,
     next: u32,
     bytes: Vec<u8>,
@@ -46,17 +47,17 @@ pub struct Deshredder {
 }
 
 impl Deshredder {
-    /// From the middle of a slot: `start` is the first index of a component.
+    /// Creates a deshredder that begins at shred index `start`, which must be the first of a component.
     pub fn starting_at(start: u32) -> Self {
         Self { start, next: start, ..Self::default() }
     }
 
-    /// The index wanted next.
+    /// Returns the shred index that `push` expects next.
     pub fn next_index(&self) -> u32 {
         self.next
     }
 
-    /// The component that this shred completes, if it completes one. An error leaves the state as it was.
+    /// Adds the next data shred, and returns the component that it completes, if any. A rejected shred is not added.
     pub fn push(&mut self, shred: &Shred) -> Result<Option<Component>, DeshredError> {
         let slot = *self.slot.get_or_insert(shred.slot());
         let got = shred.index();
@@ -91,7 +92,7 @@ impl Deshredder {
     }
 }
 
-/// The block id, known from the slot's last data shred.
+/// Returns the Tower BFT block id, which is the shred's Merkle root, if the shred is the last in its slot.
 pub fn block_id(last: &Shred) -> Option<BlockId> {
     last.last_in_slot().then(|| BlockId(last.merkle_root()))
 }

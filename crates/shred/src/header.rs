@@ -1,4 +1,4 @@
-//! A shred's headers, read from hostile bytes with every rule that needs no context.
+//! Parses shred headers from untrusted bytes, and checks every rule that needs no context.
 
 use {
     crate::{
@@ -8,7 +8,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Why bytes are not a shred anyone should keep. Counted and dropped.
+/// The reason why a packet is not a well-formed shred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 pub enum Reject {
     #[error("too short for its variant")]
@@ -35,7 +35,7 @@ pub enum Reject {
     Proof,
 }
 
-/// What both kinds of shred say of themselves.
+/// The common header of a shred, with its data or coding header in `body`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShredHeader {
     pub slot: Slot,
@@ -51,25 +51,25 @@ pub enum Body {
     Data {
         parent_offset: u16,
         flags: u8,
-        /// Headers and data used, from the payload's start.
+        /// The used length of the payload in bytes, including the headers.
         size: u16,
     },
     Code {
         num_data: u16,
         num_coding: u16,
-        /// Place among the set's code shreds.
+        /// The shred's position among the coding shreds of its FEC set.
         position: u16,
     },
 }
 
-/// What a packet says it is, if it could be a shred at all. Hashes nothing and verifies nothing.
+/// Returns the packet's shred header if it is well-formed, without hashing or verifying anything.
 pub fn peek(packet: &[u8]) -> Option<ShredHeader> {
     ShredHeader::parse(packet).ok()
 }
 
 impl ShredHeader {
-    /// The rules of agave's `sanitize` (ledger/src/shred/{shred_data,shred_code}.rs) and those of its packet filter
-    /// (filter.rs:should_discard_shred) that depend on nothing but the shred.
+    /// Parses the header. It applies agave's `sanitize` (ledger/src/shred/{shred_data,shred_code}.rs), and the rules of
+    /// filter.rs:should_discard_shred that depend only on the shred.
     pub fn parse(packet: &[u8]) -> Result<Self, Reject> {
         let layout = Layout::from_variant(*packet.get(AT_VARIANT).ok_or(Reject::Short)?).ok_or(Reject::Variant)?;
         let payload = packet.get(..layout.payload_bytes()).ok_or(Reject::Short)?;
@@ -85,24 +85,27 @@ impl ShredHeader {
         Ok(header)
     }
 
+    /// Returns whether this is a data or a coding shred.
     pub fn kind(&self) -> ShredKind {
         self.layout.kind
     }
 
+    /// Returns the slot, index and kind that identify the shred.
     pub fn id(&self) -> ShredId {
         ShredId { slot: self.slot, index: self.index, kind: self.layout.kind }
     }
 
+    /// Returns the id of the shred's FEC set.
     pub fn fec_set(&self) -> FecSetId {
         FecSetId { slot: self.slot, index: self.fec_set_index }
     }
 
-    /// Whether the shred has room for the signature of the node that sent it on.
+    /// Returns whether the shred has room for a retransmitter's signature.
     pub fn resigned(&self) -> bool {
         self.layout.resigned
     }
 
-    /// Only data shreds know their parent.
+    /// Returns the parent slot, or `None` for a coding shred.
     pub fn parent_slot(&self) -> Option<Slot> {
         match self.body {
             Body::Data { parent_offset, .. } => self.slot.checked_sub(u64::from(parent_offset)),
@@ -110,15 +113,17 @@ impl ShredHeader {
         }
     }
 
+    /// Returns whether this is the last data shred of a batch.
     pub fn data_complete(&self) -> bool {
         matches!(self.body, Body::Data { flags, .. } if flags & FLAG_DATA_COMPLETE != 0)
     }
 
+    /// Returns whether this is the last data shred of its slot.
     pub fn last_in_slot(&self) -> bool {
         matches!(self.body, Body::Data { flags, .. } if flags & FLAGS_LAST == FLAGS_LAST)
     }
 
-    /// Whether the merkle proof is that of a set with 64 leaves.
+    /// Returns whether the Merkle proof has the 6 nodes of a FEC set with 64 shreds.
     pub fn has_full_proof(&self) -> bool {
         self.layout.proof_len == PROOF_LEN
     }
@@ -128,7 +133,7 @@ impl ShredHeader {
         self.first_code_index().is_none_or(|first| first == self.fec_set_index)
     }
 
-    /// The leader's tick, within the slot, when it cut the batch up.
+    /// Returns the tick within the slot at which the leader shredded the batch, or `None` for a coding shred.
     pub fn reference_tick(&self) -> Option<u8> {
         match self.body {
             Body::Data { flags, .. } => Some(flags & REFERENCE_TICK_MAX),
@@ -136,7 +141,7 @@ impl ShredHeader {
         }
     }
 
-    /// Place among the leaves of the set's merkle tree: data first, then code.
+    /// Returns the shred's leaf index in its FEC set's Merkle tree, where data shreds precede coding shreds.
     pub(crate) fn leaf(&self) -> usize {
         match self.body {
             Body::Data { .. } => (self.index - self.fec_set_index) as usize,
@@ -144,7 +149,7 @@ impl ShredHeader {
         }
     }
 
-    /// The index of the set's first code shred.
+    /// Returns the index of the FEC set's first coding shred, or `None` for a data shred.
     pub(crate) fn first_code_index(&self) -> Option<u32> {
         match self.body {
             Body::Code { position, .. } => self.index.checked_sub(u32::from(position)),
@@ -176,8 +181,8 @@ impl ShredHeader {
         if self.index >= SHREDS_PER_SLOT_MAX {
             return Err(Reject::Index);
         }
-        // SIMD-0317: sets start at multiples of 32 and hold the indices up to the next multiple. Agave asks this of code
-        // shreds too (filter.rs:check_fixed_fec_set), although theirs is another numbering.
+        // Under SIMD-0317, a FEC set covers 32 indices from a multiple of 32. agave requires this of coding shreds too
+        // (filter.rs:check_fixed_fec_set), although they are numbered separately.
         let set_size = DATA_SHREDS_PER_SET as u32;
         if !self.fec_set_index.is_multiple_of(set_size) || self.index / set_size != self.fec_set_index / set_size {
             return Err(Reject::FecSet);
@@ -236,11 +241,11 @@ impl Body {
     }
 }
 
-/// Larger ticks are written as this one.
+/// The mask of the reference tick in the flags. Larger ticks saturate at this value.
 pub(crate) const REFERENCE_TICK_MAX: u8 = 0b0011_1111;
-/// End of an entry batch.
+/// The flag on the last data shred of a batch.
 pub(crate) const FLAG_DATA_COMPLETE: u8 = 0b0100_0000;
-/// End of the slot, which is the end of a batch as well; the upper bit alone means nothing.
+/// The flags on the last data shred of a slot. They include data-complete, and the upper bit alone is invalid.
 pub(crate) const FLAGS_LAST: u8 = 0b1100_0000;
 const FLAG_LAST_ALONE: u8 = 0b1000_0000;
 
@@ -248,7 +253,7 @@ const FLAG_LAST_ALONE: u8 = 0b1000_0000;
 mod tests {
     use {super::*, crate::testing, proptest::prelude::*};
 
-    /// A data and a code shred of the last set of slot 7, whose parent is slot 5.
+    /// Returns a data and a coding shred from the last FEC set of slot 7, whose parent is slot 5.
     fn pair() -> (Vec<u8>, Vec<u8>) {
         let made = testing::make(7, 5, &[1; 100], true);
         (made.data[31].payload().to_vec(), made.code[3].payload().to_vec())

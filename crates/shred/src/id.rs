@@ -1,4 +1,4 @@
-//! Names of shreds and of the sets they belong to.
+//! Identifiers of shreds and FEC sets.
 
 use {
     sha2::{Digest, Sha256},
@@ -11,7 +11,7 @@ pub enum ShredKind {
     Code,
 }
 
-/// Data and code shreds are numbered apart, both per slot.
+/// The identifier of a shred. Data and coding shreds are numbered separately within a slot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ShredId {
     pub slot: Slot,
@@ -20,9 +20,9 @@ pub struct ShredId {
 }
 
 impl ShredId {
-    /// What turbine shuffles the cluster with for this shred (ledger/src/shred.rs:ShredId::seed).
+    /// Returns the seed of this shred's Turbine shuffle (ledger/src/shred.rs:ShredId::seed).
     pub fn seed(&self, leader: &Pubkey) -> [u8; 32] {
-        // The type bytes of the shreds before merkle variants; they live on here only.
+        // The seed still uses the type bytes of legacy shreds.
         let kind: u8 = match self.kind {
             ShredKind::Data => 0xA5,
             ShredKind::Code => 0x5A,
@@ -36,7 +36,7 @@ impl ShredId {
     }
 }
 
-/// 32 data shreds and the 32 code shreds made from them; `index` is that of the first data shred.
+/// The identifier of a FEC set of 32 data and 32 coding shreds. `index` is that of its first data shred.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct FecSetId {
     pub slot: Slot,

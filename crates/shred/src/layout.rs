@@ -1,10 +1,10 @@
-//! Where things lie in a shred's bytes (agave: ledger/src/shred/{wire,merkle}.rs).
+//! The byte layout of a shred (agave: ledger/src/shred/{wire,merkle}.rs).
 //!
 //! ```text
 //! 0         64 65   73    77      79            83                     88 or 89
-//! |signature|v |slot|index|version|fec_set_index|data or code's own part|buffer|chained root|proof|retransmitter signature|
+//! |signature|v |slot|index|version|fec_set_index| data or coding header |buffer|chained root|proof|retransmitter sig|
 //!           '-- a data shred's erasure shard: from 64 to the buffer's end
-//!                        a code shred's erasure shard: its buffer -----'
+//!                      a coding shred's erasure shard: its buffer -----'
 //!           '-- the merkle leaf: from 64 to the proof -----------------------------------'
 //! ```
 
@@ -14,21 +14,21 @@ pub const DATA_SHREDS_PER_SET: usize = 32;
 pub const CODE_SHREDS_PER_SET: usize = 32;
 pub(crate) const SHREDS_PER_SET: usize = DATA_SHREDS_PER_SET + CODE_SHREDS_PER_SET;
 
-/// No slot has more shreds of a kind than this; a slot's parameters may allow fewer (`SlotRules`).
+/// The most data shreds, and the most coding shreds, in any slot. `SlotRules` may allow fewer.
 pub const SHREDS_PER_SLOT_MAX: u32 = 32_768;
 
 pub const DATA_PAYLOAD_BYTES: usize = 1203;
-/// A packet less the four bytes of a repair nonce.
+/// The size of a coding shred, which leaves four bytes of a packet for a repair nonce.
 pub const CODE_PAYLOAD_BYTES: usize = 1228;
 
-/// Entry bytes a full set carries, and a full last set of a slot.
+/// The entry bytes that a full FEC set carries. A slot's last set is resigned, and carries fewer.
 pub const SET_DATA_BYTES: usize = DATA_SHREDS_PER_SET * Layout::data(false).capacity();
 pub const SET_DATA_BYTES_LAST: usize = DATA_SHREDS_PER_SET * Layout::data(true).capacity();
 
 pub(crate) const SIGNATURE_BYTES: usize = 64;
 pub(crate) const ROOT_BYTES: usize = 32;
 pub(crate) const PROOF_NODE_BYTES: usize = 20;
-/// log2 of the leaves of a set.
+/// The number of nodes in the Merkle proof of a FEC set with 64 shreds.
 pub(crate) const PROOF_LEN: u8 = 6;
 
 pub(crate) const DATA_HEADERS_BYTES: usize = 88;
@@ -46,27 +46,29 @@ pub(crate) const AT_NUM_DATA: usize = 83;
 pub(crate) const AT_NUM_CODE: usize = 85;
 pub(crate) const AT_POSITION: usize = 87;
 
-/// What the variant byte says.
+/// The decoded variant byte of a shred, which determines the offsets of its fields.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Layout {
     pub kind: ShredKind,
-    /// Nodes in the proof. Every honest set has 64 leaves and so 6, but agave reads whatever the low nibble says, and a
-    /// data shred with another proof is good to it if the root is signed: it must be to us. Recovery insists on 6.
+    /// The number of Merkle proof nodes. Honest leaders use 6, which recovery requires. Before SIMD-0317 agave accepts
+    /// any length if the root is signed, so we must too.
     pub proof_len: u8,
-    /// Ends with the signature of the node that sent it on: the last set of a slot.
+    /// Whether the shred ends with a retransmitter's signature. That is usual, not required, in a slot's last FEC set.
     pub resigned: bool,
 }
 
 impl Layout {
+    /// Returns the layout of a data shred with a 6-node proof.
     pub const fn data(resigned: bool) -> Self {
         Self { kind: ShredKind::Data, proof_len: PROOF_LEN, resigned }
     }
 
+    /// Returns the layout of a coding shred with a 6-node proof.
     pub const fn code(resigned: bool) -> Self {
         Self { kind: ShredKind::Code, proof_len: PROOF_LEN, resigned }
     }
 
-    /// Legacy shreds (0xA5, 0x5A) and unchained ones (0x4p, 0x8p) are dead (SIMD-0313).
+    /// Decodes a variant byte. Legacy (0xA5, 0x5A) and unchained (0x4p, 0x8p) shreds are rejected (SIMD-0313).
     pub fn from_variant(variant: u8) -> Option<Self> {
         let (kind, resigned) = match variant & 0xF0 {
             0x60 => (ShredKind::Code, false),
@@ -78,6 +80,7 @@ impl Layout {
         Some(Self { kind, proof_len: variant & 0x0F, resigned })
     }
 
+    /// Encodes the layout as a variant byte.
     pub fn variant(self) -> u8 {
         let high = match (self.kind, self.resigned) {
             (ShredKind::Code, false) => 0x60,
@@ -88,6 +91,7 @@ impl Layout {
         high | self.proof_len
     }
 
+    /// Returns the size of the whole shred.
     pub const fn payload_bytes(self) -> usize {
         match self.kind {
             ShredKind::Data => DATA_PAYLOAD_BYTES,
@@ -95,6 +99,7 @@ impl Layout {
         }
     }
 
+    /// Returns the size of the headers, including the leader's signature.
     pub const fn headers_bytes(self) -> usize {
         match self.kind {
             ShredKind::Data => DATA_HEADERS_BYTES,
@@ -102,7 +107,7 @@ impl Layout {
         }
     }
 
-    /// Bytes between the headers and the chained root.
+    /// Returns the room for data or parity bytes, between the headers and the chained root.
     pub const fn capacity(self) -> usize {
         let signature = if self.resigned { SIGNATURE_BYTES } else { 0 };
         self.payload_bytes()
@@ -112,19 +117,22 @@ impl Layout {
             - signature
     }
 
+    /// Returns the offset of the chained Merkle root.
     pub const fn chained_root_at(self) -> usize {
         self.headers_bytes() + self.capacity()
     }
 
+    /// Returns the offset of the Merkle proof.
     pub const fn proof_at(self) -> usize {
         self.chained_root_at() + ROOT_BYTES
     }
 
+    /// Returns the offset after the proof, where a resigned shred has the retransmitter's signature.
     pub const fn retransmitter_at(self) -> usize {
         self.proof_at() + self.proof_len as usize * PROOF_NODE_BYTES
     }
 
-    /// The part that is erasure coded (data) or holds the code.
+    /// Returns the byte range of the shred's erasure shard.
     pub const fn shard(self) -> Range<usize> {
         match self.kind {
             ShredKind::Data => SIGNATURE_BYTES..self.chained_root_at(),
@@ -133,7 +141,7 @@ impl Layout {
     }
 }
 
-/// A repair response is a shred with the request's nonce behind it.
+/// Splits a repair response into the shred and the nonce that follows it.
 pub fn split_nonce(packet: &[u8]) -> Option<(&[u8], u32)> {
     let layout = Layout::from_variant(*packet.get(AT_VARIANT)?)?;
     let (shred, rest) = packet.split_at_checked(layout.payload_bytes())?;
@@ -141,7 +149,7 @@ pub fn split_nonce(packet: &[u8]) -> Option<(&[u8], u32)> {
     Some((shred, u32::from_le_bytes(*rest.last_chunk()?)))
 }
 
-/// `N` bytes at a constant offset of a payload whose length has been checked.
+/// Returns the `N` bytes at offset `at`. The caller must have checked the payload's length.
 pub(crate) fn bytes_at<const N: usize>(payload: &[u8], at: usize) -> [u8; N] {
     payload[at..at + N].try_into().expect("invariant: the slice is N long")
 }

@@ -1,8 +1,8 @@
-//! Shreds: how a block travels, in packets of which any 32 of 64 give the whole set back.
-//! Owns: the byte layout, merkle proofs, erasure coding, cutting our blocks up, putting others' together.   Never knows: where shreds come from, disks, sockets.
-//! In: packets of unknown honesty, or our own entries.  Out: validated shreds, recovered shreds, entry bytes, or a `Reject`.
-//! Read first: `layout.rs`, then `shred.rs`; `shredder.rs` is the leader's side, `recover.rs` and `deshred.rs` the receiver's.
-//! Must match: agave ledger/src/shred/*.rs and ledger/src/shredder.rs (v4.4.0); crates/capture tests it.
+//! Shreds: their layout, Merkle proofs and erasure coding, and the shredding and deshredding of blocks. This crate does
+//! no I/O. Every `Shred` is well-formed, and other bytes give a `Reject`. Read `layout.rs` first, then `shred.rs`.
+//! `shredder.rs` is the leader's side, and `recover.rs` and `deshred.rs` are the receiver's.
+//!
+//! It must match agave 4.4.0's ledger/src/shred/*.rs and ledger/src/shredder.rs, which `crates/capture` tests.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod block_tree;

@@ -1,4 +1,4 @@
-//! The merkle tree over the 64 shreds of a set; its root is what the leader signs (ledger/src/shred/merkle_tree.rs).
+//! The Merkle tree over the 64 shreds of a FEC set, whose root the leader signs (ledger/src/shred/merkle_tree.rs).
 
 use {
     crate::layout::{PROOF_LEN, PROOF_NODE_BYTES, SHREDS_PER_SET, SIGNATURE_BYTES},
@@ -6,11 +6,11 @@ use {
     tandem_types::Hash,
 };
 
-/// A node; parents and proofs use its first 20 bytes, only the root matters in full.
+/// A hash in the Merkle tree. Parents and proofs use its first 20 bytes, and only the root is used in full.
 pub(crate) type Node = [u8; 32];
 
-/// A leaf in the making, fed with everything up to the chained root. The chained root is the last thing in a leaf and
-/// the last thing to be known, so sets can be hashed this far in parallel.
+/// Hashes a leaf up to its chained root. Only that last field depends on the previous FEC set, so several sets can be
+/// hashed this far in parallel.
 pub(crate) fn start_leaf(payload: &[u8], chained_root_at: usize) -> Sha256 {
     Sha256::new().chain_update(LEAF_PREFIX).chain_update(&payload[SIGNATURE_BYTES..chained_root_at])
 }
@@ -23,7 +23,7 @@ pub(crate) fn leaf(payload: &[u8], proof_at: usize) -> Node {
     Sha256::new().chain_update(LEAF_PREFIX).chain_update(&payload[SIGNATURE_BYTES..proof_at]).finalize().into()
 }
 
-/// The root the proof leads to; `None` if it is too short for the leaf's place.
+/// Returns the root that the proof leads to, or `None` if the proof is too short for leaf `index`.
 pub(crate) fn root_of(index: usize, leaf: Node, proof: &[u8]) -> Option<Hash> {
     let (siblings, rest) = proof.as_chunks::<PROOF_NODE_BYTES>();
     debug_assert!(rest.is_empty());
@@ -36,18 +36,19 @@ pub(crate) fn root_of(index: usize, leaf: Node, proof: &[u8]) -> Option<Hash> {
     (index == 0).then(|| Hash::new_from_array(node))
 }
 
-/// The whole tree of a set.
+/// The complete Merkle tree of a FEC set.
 pub(crate) struct Tree {
     /// Leaves, then each level up to the root.
     nodes: Vec<Node>,
 }
 
 impl Tree {
+    /// Builds the tree. Panics unless there are exactly 64 leaves.
     pub fn new(leaves: impl Iterator<Item = Node>) -> Self {
         let mut nodes = Vec::with_capacity(2 * SHREDS_PER_SET - 1);
         nodes.extend(leaves);
         assert_eq!(nodes.len(), SHREDS_PER_SET, "every set has 64 leaves");
-        // Node pairs in order: the parents of level k follow it directly, so the pair to join next is always 2i, 2i+1.
+        // Each level directly follows the one below, so the next pair to join is always 2i and 2i+1.
         for i in 0..SHREDS_PER_SET - 1 {
             nodes.push(join(&nodes[2 * i], &nodes[2 * i + 1]));
         }
@@ -59,10 +60,12 @@ impl Tree {
         self.nodes[index]
     }
 
+    /// Returns the Merkle root, which the leader signs.
     pub fn root(&self) -> Hash {
         Hash::new_from_array(*self.nodes.last().expect("invariant: a tree has 127 nodes"))
     }
 
+    /// Writes the 6-node proof of leaf number `leaf` into `proof`.
     pub fn write_proof(&self, leaf: usize, proof: &mut [u8]) {
         let mut index = leaf;
         let mut level = 0;
@@ -95,7 +98,7 @@ pub(crate) fn join(left: &[u8], right: &[u8]) -> Node {
         .into()
 }
 
-/// The first byte keeps a leaf from being passed off as a node.
+/// The hash prefix of leaves. Its first byte keeps a leaf from being passed off as an inner node.
 const LEAF_PREFIX: &[u8] = b"\x00SOLANA_MERKLE_SHREDS_LEAF";
 const NODE_PREFIX: &[u8] = b"\x01SOLANA_MERKLE_SHREDS_NODE";
 

@@ -1,4 +1,4 @@
-//! Which well-formed shreds are worth looking at now (ledger/src/shred/filter.rs:should_discard_shred).
+//! Filters well-formed shreds by shred version, root and feature gates (agave's filter.rs:should_discard_shred).
 
 use {
     crate::{
@@ -8,7 +8,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Why a shred is dropped although it is well formed. Counted.
+/// The reason why a well-formed shred is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 pub enum Discard {
     #[error("other shred version")]
@@ -27,12 +27,12 @@ pub enum Discard {
     CodePosition,
 }
 
-/// What the protocol asks of shreds of a slot; changes with features, an epoch after their activation.
+/// The feature-gated rules for a slot's shreds. A feature applies from the epoch after its activation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlotRules {
     pub data_shreds_max: u32,
     pub code_shreds_max: u32,
-    /// Merkle proofs are those of sets with 64 leaves (SIMD-0317: enforce_correct_proof_size).
+    /// Whether Merkle proofs must have 6 nodes (SIMD-0317, `enforce_correct_proof_size`).
     pub enforce_proof_length: bool,
     /// A coding shred's position must match its index, and each FEC set must pass `check_and_recover` (SIMD-0504).
     pub strict: bool,
@@ -54,11 +54,12 @@ pub struct Policy {
     pub root: Slot,
     pub max_slot: Slot,
     pub shred_version: u16,
-    /// From which slot on which rules hold, ascending. Before the first of them the protocol's widest limits hold.
+    /// Each set of rules with its first slot, ascending. Earlier slots use the most permissive rules.
     pub rules: Vec<(Slot, SlotRules)>,
 }
 
 impl Policy {
+    /// Checks a shred against the shred version, the accepted slot range and its slot's rules.
     pub fn check(&self, shred: &ShredHeader) -> Result<(), Discard> {
         if shred.version != self.shred_version {
             return Err(Discard::Version);
@@ -101,13 +102,13 @@ impl Policy {
         self.rules.iter().find(|(_, rules)| rules.strict).map(|(from, _)| *from)
     }
 
+    /// Returns the rules that apply to `slot`.
     pub fn rules_at(&self, slot: Slot) -> SlotRules {
         self.rules.iter().rev().find(|(from, _)| *from <= slot).map(|(_, rules)| *rules).unwrap_or_default()
     }
 }
 
-/// The furthest slot whose shreds are kept: half an epoch ahead, for catching up, and never less than 500 slots
-/// (filter.rs:max_shred_slot).
+/// Returns the highest accepted slot: half an epoch above the root, or at least 500 slots (filter.rs:max_shred_slot).
 pub fn max_slot(root: Slot, slots_per_epoch: u64) -> Slot {
     root.saturating_add((slots_per_epoch / 2).max(AHEAD_MIN))
 }

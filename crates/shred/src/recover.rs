@@ -1,4 +1,4 @@
-//! Any 32 shreds of a set give back the other 32 (ledger/src/shred/merkle.rs:recover).
+//! Recovers the missing shreds of a FEC set from any 32 of its 64 (ledger/src/shred/merkle.rs:recover).
 
 use {
     crate::{
@@ -18,25 +18,24 @@ use {
 pub enum RecoverError {
     #[error("{0} of the 32 shreds needed")]
     TooFew(usize),
-    /// The headers of code shreds cannot be computed without one of them.
+    /// No coding shred is present, so the coding headers cannot be derived.
     #[error("no code shred")]
     NoCode,
     #[error("shreds of different sets or versions of a set")]
     Mixed,
     #[error("merkle proofs of another length than a 32:32 set's")]
     ProofLength,
-    /// The leader signed a root over code shreds that do not fit the data: nobody can recover this set.
+    /// The leader signed coding shreds that do not match the data, so no node can recover this FEC set.
     #[error("the set's code does not fit its data")]
     Inconsistent,
-    /// Only `check_and_recover` returns this.
+    /// The FEC set breaks SIMD-0504. Only `check_and_recover` returns this.
     #[error("the set breaks SIMD-0504: {0}")]
     Invalid(#[from] Violation),
 }
 
-/// The missing shreds of the set that `present` belong to, data before code, each in order of its index.
+/// Returns the shreds that `present` lacks of its FEC set, data before coding, each in index order.
 ///
-/// `present` must have been verified: the recovered shreds take over its signature, which holds for them because the
-/// whole tree is built again and must have the same root.
+/// `present` must be verified. Its signature is valid for the recovered shreds, as the rebuilt root must be equal.
 pub fn recover(present: &[Shred]) -> Result<Vec<Shred>, RecoverError> {
     let set = Set::of(present)?;
     let mut payloads = vec![0; SET_BYTES];
@@ -88,7 +87,7 @@ pub fn recover(present: &[Shred]) -> Result<Vec<Shred>, RecoverError> {
     Ok(missing)
 }
 
-/// What all shreds of the set have in common.
+/// The fields that all shreds of a FEC set share.
 struct Set {
     slot: u64,
     version: u16,
@@ -109,8 +108,7 @@ impl Set {
         else {
             return Err(RecoverError::NoCode);
         };
-        // Equal roots make equal slots, versions and so on: they are in the leaves. Except for shreds whose leaves an
-        // odd leader made to differ, and those do not get past `expect_header`.
+        // The leaves cover the slot, version and so on. If a leader made them differ, `expect_header` rejects the set.
         let same = |shred: &Shred| {
             shred.merkle_root() == code.merkle_root()
                 && shred.fec_set() == code.fec_set()
@@ -130,14 +128,14 @@ impl Set {
             root: code.merkle_root(),
             chained_root: code.chained_root(),
             signature: code.signature(),
-            // Whoever sent us this shred signed for the set; shreds are resigned as they come in.
+            // A retransmitter signs the Merkle root, so its signature holds for the whole FEC set.
             retransmitter_signature: code.retransmitter_signature(),
             data: Layout::data(code.resigned()),
             code: Layout::code(code.resigned()),
         })
     }
 
-    /// All that the erasure code does not cover, but the proof.
+    /// Writes the fields of a recovered shred that lie outside its erasure shard, except for the proof.
     fn write_around_shard(&self, leaf: usize, layout: Layout, payload: &mut [u8]) {
         if let Some(position) = leaf.checked_sub(DATA_SHREDS_PER_SET) {
             let header = ShredHeader {
@@ -161,7 +159,7 @@ impl Set {
         }
     }
 
-    /// The header of the shred at this place, if it is one this set can have there.
+    /// Parses the header of the shred at position `leaf`, and checks that it fits this FEC set and position.
     fn expect_header(&self, leaf: usize, payload: &[u8]) -> Result<ShredHeader, RecoverError> {
         let header = ShredHeader::parse(payload).map_err(|_| RecoverError::Inconsistent)?;
         let (layout, index) = match leaf.checked_sub(DATA_SHREDS_PER_SET) {
@@ -248,7 +246,7 @@ mod tests {
 
     #[test]
     fn code_that_does_not_fit_is_found_out() {
-        // A leader that signs a tree over wrong code: the proofs and the signature hold, the recovered set does not.
+        // The leader signs a tree over wrong parity. The proofs and the signature are valid, but recovery fails.
         let all = set(5000, false);
         let mut payloads: Vec<Vec<u8>> = all.iter().map(|shred| shred.payload().to_vec()).collect();
         payloads[40][500] ^= 1;

@@ -12,8 +12,7 @@ use {
     tandem_types::{Hash, Pubkey, Signature, Slot, verify_signature},
 };
 
-/// A shred whose fields obey every rule that needs no context and whose proof leads to `merkle_root`.
-/// Whether the leader signed that root is `verify`'s matter. Cloning shares the bytes.
+/// A well-formed shred whose proof leads to `merkle_root`. Only `verify` checks its signature. Clones share the bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Shred {
     payload: Bytes,
@@ -24,7 +23,7 @@ pub struct Shred {
 }
 
 impl Shred {
-    /// Bytes beyond the shred's own length are cut off, as agave does (a repair nonce lies there).
+    /// Parses a packet and computes its Merkle root. Like agave, it drops trailing bytes such as a repair nonce.
     pub fn parse(packet: impl Into<Bytes>) -> Result<Self, Reject> {
         let mut payload: Bytes = packet.into();
         let header = ShredHeader::parse(&payload)?;
@@ -36,8 +35,9 @@ impl Shred {
         Ok(Self { payload, header, merkle_root, leaf })
     }
 
+    /// Parses a borrowed packet, and copies it only if its header is valid.
     pub fn parse_slice(packet: &[u8]) -> Result<Self, Reject> {
-        ShredHeader::parse(packet)?; // Copy nothing that is not a shred.
+        ShredHeader::parse(packet)?;
         Self::parse(Bytes::copy_from_slice(packet))
     }
 
@@ -49,63 +49,73 @@ impl Shred {
         merkle::root_of(index as usize % DATA_SHREDS_PER_SET, merkle::leaf(payload, layout.proof_at()), proof)
     }
 
-    /// From parts that were made together: our own shreds and recovered ones.
+    /// Builds a shred from consistent parts without checking them, for the shredder and for recovery.
     pub(crate) fn assemble(payload: Bytes, header: ShredHeader, merkle_root: Hash, leaf: merkle::Node) -> Self {
         debug_assert_eq!(payload.len(), header.layout.payload_bytes());
         Self { payload, header, merkle_root, leaf }
     }
 
-    /// With bytes of its own.
+    /// Returns a deep copy, which does not keep a shared buffer alive.
     pub fn copy(&self) -> Self {
         Self { payload: Bytes::copy_from_slice(&self.payload), ..*self }
     }
 
+    /// Returns the parsed headers.
     pub fn header(&self) -> &ShredHeader {
         &self.header
     }
 
+    /// Returns the slot that the shred belongs to.
     pub fn slot(&self) -> Slot {
         self.header.slot
     }
 
+    /// Returns the index among the slot's shreds of the same kind.
     pub fn index(&self) -> u32 {
         self.header.index
     }
 
+    /// Returns the shred version.
     pub fn version(&self) -> u16 {
         self.header.version
     }
 
+    /// Returns the index of the first data shred in this shred's FEC set.
     pub fn fec_set_index(&self) -> u32 {
         self.header.fec_set_index
     }
 
+    /// Returns whether this is a data or a coding shred.
     pub fn kind(&self) -> ShredKind {
         self.header.kind()
     }
 
+    /// Returns whether this is a data shred.
     pub fn is_data(&self) -> bool {
         self.kind() == ShredKind::Data
     }
 
+    /// Returns the slot, index and kind that identify the shred.
     pub fn id(&self) -> ShredId {
         self.header.id()
     }
 
+    /// Returns the id of the shred's FEC set.
     pub fn fec_set(&self) -> FecSetId {
         self.header.fec_set()
     }
 
-    /// Whether the shred has room for the signature of the node that sent it on.
+    /// Returns whether the shred has room for a retransmitter's signature.
     pub fn resigned(&self) -> bool {
         self.header.resigned()
     }
 
-    /// Only data shreds know their parent.
+    /// Returns the parent slot, or `None` for a coding shred.
     pub fn parent_slot(&self) -> Option<Slot> {
         self.header.parent_slot()
     }
 
+    /// Returns the distance to the parent slot, or `None` for a coding shred.
     pub fn parent_offset(&self) -> Option<u16> {
         match self.header.body {
             Body::Data { parent_offset, .. } => Some(parent_offset),
@@ -113,19 +123,22 @@ impl Shred {
         }
     }
 
+    /// Returns the tick within the slot at which the leader shredded the batch, or `None` for a coding shred.
     pub fn reference_tick(&self) -> Option<u8> {
         self.header.reference_tick()
     }
 
+    /// Returns whether this is the last data shred of a batch.
     pub fn data_complete(&self) -> bool {
         self.header.data_complete()
     }
 
+    /// Returns whether this is the last data shred of its slot.
     pub fn last_in_slot(&self) -> bool {
         self.header.last_in_slot()
     }
 
-    /// The entry bytes it carries; none for a code shred.
+    /// Returns the entry bytes of a data shred, or an empty slice for a coding shred.
     pub fn data(&self) -> &[u8] {
         match self.header.body {
             Body::Data { size, .. } => &self.payload[DATA_HEADERS_BYTES..usize::from(size)],
@@ -133,31 +146,33 @@ impl Shred {
         }
     }
 
+    /// Returns the whole shred in its wire format.
     pub fn payload(&self) -> &Bytes {
         &self.payload
     }
 
-    /// Root of this shred's own set.
+    /// Returns the Merkle root of the shred's FEC set.
     pub fn merkle_root(&self) -> Hash {
         self.merkle_root
     }
 
-    /// Root of the set before it: of the same slot, or for the slot's first set of the parent's last (its block id).
+    /// Returns the Merkle root of the previous FEC set. For a slot's first set, that is the parent's last one.
     pub fn chained_root(&self) -> Hash {
         Hash::new_from_array(bytes_at(&self.payload, self.header.layout.chained_root_at()))
     }
 
+    /// Returns the leader's signature over the Merkle root.
     pub fn signature(&self) -> Signature {
         Signature::from(bytes_at::<SIGNATURE_BYTES>(&self.payload, 0))
     }
 
-    /// Strict ed25519 of the leader over the merkle root.
+    /// Returns whether `leader` has signed the Merkle root, by strict ed25519 verification.
     #[must_use]
     pub fn verify(&self, leader: &Pubkey) -> bool {
         verify_signature(&self.signature(), leader, self.merkle_root.as_ref())
     }
 
-    /// The signature, over the same root, of the node that sent the shred on.
+    /// Returns the retransmitter's signature over the Merkle root, if the shred has room for one.
     pub fn retransmitter_signature(&self) -> Option<Signature> {
         self.retransmitter_range().map(|range| Signature::from(bytes_at::<SIGNATURE_BYTES>(&self.payload, range.start)))
     }
@@ -171,15 +186,14 @@ impl Shred {
     /// Overwrites the retransmitter's signature. Returns false if this shred has no room for one.
     pub fn resign(&mut self, signature: &Signature) -> bool {
         let Some(range) = self.retransmitter_range() else { return false };
-        // No copy is made where these bytes are not shared.
+        // This copies the payload only if it is shared.
         let mut payload = Vec::from(std::mem::take(&mut self.payload));
         payload[range].copy_from_slice(signature.as_ref());
         self.payload = payload.into();
         true
     }
 
-    /// Two shreds of one name that differ: the leader made two versions of its block. The retransmitter's signature
-    /// is not the leader's doing and does not count.
+    /// Returns whether the shreds have the same id but different bytes, ignoring the retransmitter's signature.
     pub fn conflicts_with(&self, other: &Shred) -> bool {
         let own = |shred: &Shred| match shred.retransmitter_range() {
             Some(range) => shred.payload.slice(..range.start),

@@ -1,4 +1,4 @@
-//! The leader's side: entry bytes of one batch -> signed sets of shreds (ledger/src/shred/merkle.rs:make_shreds_from_data).
+//! Turns a leader's entry batches into signed FEC sets (ledger/src/shred/merkle.rs:make_shreds_from_data).
 
 #[cfg(test)]
 mod tests;
@@ -18,25 +18,23 @@ use {
     tandem_types::{BlockId, Hash, Signature, Slot},
 };
 
-/// Where in the slot the next batch goes, and what it is chained to.
+/// The shred index at which a slot's next batch begins, and the Merkle root that it chains to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cursor {
     pub chained_root: Hash,
-    /// Of the next data shred and of the next code shred: every set has 32 of each, and a code shred's index must lie in
-    /// the range its set has among data shreds (`ShredHeader::check`), so the two counts never part.
+    /// The index of the next data shred and of the next coding shred. Every FEC set has 32 of each.
     pub next_index: u32,
 }
 
 impl Cursor {
-    /// The start of a slot. The block id is that of the block actually built on, also across skipped slots; for slot 0
-    /// it is the genesis hash.
+    /// Returns the cursor for a slot's first batch. `parent` is the parent's block id, or the genesis hash for slot 0.
     pub fn start(parent: BlockId) -> Self {
         Self { chained_root: parent.0, next_index: 0 }
     }
 }
 
-/// The shreds of one batch, in order of their indices, and where the next one goes. After the slot's last batch
-/// `next.chained_root` is the block id.
+/// The shreds of one batch in index order, and the cursor for the next batch. After a slot's last batch,
+/// `next.chained_root` is the Tower BFT block id.
 #[derive(Clone, Debug)]
 pub struct Shredded {
     pub data: Vec<Shred>,
@@ -55,15 +53,15 @@ pub struct ParentError {
 pub enum MakeError<E> {
     #[error("encoding the batch")]
     Encode(#[from] EncodeError),
-    /// The caller let the slot grow beyond what any shred can name.
+    /// The batch would take the slot beyond `SHREDS_PER_SLOT_MAX`.
     #[error("{sets} sets from shred {} on do not fit the slot", cursor.next_index)]
     SlotFull { sets: usize, cursor: Cursor },
-    /// The signer refused; nothing of the batch may leave.
+    /// The signer refused, so no shred of the batch may be sent.
     #[error("signing the merkle root")]
     Sign(#[source] E),
 }
 
-/// Cuts the batches of one slot up. One per batch, as each has its reference tick.
+/// Makes the shreds for one slot and reference tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shredder {
     slot: Slot,
@@ -73,6 +71,7 @@ pub struct Shredder {
 }
 
 impl Shredder {
+    /// Creates a shredder. Fails unless `parent` is 1 to 65,535 slots before `slot`, or both are 0.
     pub fn new(slot: Slot, parent: Slot, version: u16, reference_tick: u8) -> Result<Self, ParentError> {
         let refused = ParentError { slot, parent };
         let offset = slot.checked_sub(parent).and_then(|offset| u16::try_from(offset).ok());
@@ -84,13 +83,12 @@ impl Shredder {
         }
     }
 
-    /// The same for a batch of another time in the slot.
+    /// Returns a shredder for the same slot with another reference tick.
     pub fn at_tick(self, reference_tick: u8) -> Self {
         Self { reference_tick: reference_tick.min(REFERENCE_TICK_MAX), ..self }
     }
 
-    /// Signed shreds of `batch`, the bytes of one component. `sign` is asked once per set, in order, for a signature of
-    /// the set's merkle root; the first refusal ends it.
+    /// Shreds one serialized component. `sign` is called for each FEC set's Merkle root in order, until it fails.
     pub fn make<E>(
         &self,
         sign: impl FnMut(&Hash) -> Result<Signature, E>,
@@ -104,7 +102,7 @@ impl Shredder {
         let Some(next_index) = u32::try_from(end).ok().filter(|end| *end <= SHREDS_PER_SLOT_MAX) else {
             return Err(MakeError::SlotFull { sets: plans.len(), cursor });
         };
-        // A set's root holds the root before it, so roots come one after the other; all that precedes them does not.
+        // Chained roots must be computed in order, but all the work before them can run in parallel.
         let prepare = |(number, plan): (usize, &Plan)| self.prepare(cursor, number as u32, plan);
         let prepared: Vec<Prepared> = if plans.len() < PARALLEL_SETS_MIN {
             plans.iter().enumerate().map(prepare).collect()
@@ -123,6 +121,7 @@ impl Shredder {
         Ok(Shredded { data, code, next: Cursor { chained_root, next_index } })
     }
 
+    /// Serializes `entries` and shreds them with `make`.
     pub fn make_entries<E>(
         &self,
         sign: impl FnMut(&Hash) -> Result<Signature, E>,
@@ -133,7 +132,7 @@ impl Shredder {
         self.make(sign, cursor, &encode_entries(entries)?, last_in_slot)
     }
 
-    /// A set with everything but what depends on the set before it.
+    /// Builds a FEC set as far as it does not depend on the previous set's Merkle root.
     fn prepare(&self, cursor: Cursor, number: u32, plan: &Plan) -> Prepared {
         let fec_set_index = cursor.next_index + number * SET;
         let common = |layout, index, body| ShredHeader {
@@ -175,17 +174,16 @@ impl Shredder {
     }
 }
 
-/// What one set carries.
+/// The bytes and flags that are assigned to one FEC set.
 struct Plan<'a> {
     bytes: &'a [u8],
-    /// The last set of a slot, or the last two, have room for the retransmitters' signatures.
+    /// Whether the shreds have room for a retransmitter's signature, as in a slot's last one or two FEC sets.
     resigned: bool,
     end_flags: u8,
 }
 
-/// Every set but the last is full; a batch fills whole sets, the rest is padding. If the slot ends here the last set is a resigned one,
-/// which holds less, and it is there even when nothing is left for it. What fits into a plain set but not into that one takes two resigned
-/// ones (solana-ledger-4.4.0/src/shred/merkle.rs: make_shreds_from_data).
+/// Splits a batch into FEC sets, of which only the last is padded. A slot always ends with a resigned set, which holds
+/// less. A remainder that fits only a plain set takes two resigned ones (agave 4.4.0's `make_shreds_from_data`).
 fn plan(batch: &[u8], last_in_slot: bool) -> Vec<Plan<'_>> {
     let (last_bytes, end_flags) =
         if last_in_slot { (SET_DATA_BYTES_LAST, FLAGS_LAST) } else { (SET_DATA_BYTES, FLAG_DATA_COMPLETE) };
@@ -232,7 +230,7 @@ impl Prepared {
     }
 }
 
-/// The 64 payloads of a set's buffer.
+/// Splits a FEC set's buffer into its 64 payloads.
 pub(crate) fn split(payloads: &mut [u8]) -> impl Iterator<Item = &mut [u8]> {
     let (data, code) = payloads.split_at_mut(SET_BYTES_DATA);
     data.chunks_exact_mut(DATA_PAYLOAD_BYTES).chain(code.chunks_exact_mut(CODE_PAYLOAD_BYTES))
@@ -251,5 +249,5 @@ const SET: u32 = DATA_SHREDS_PER_SET as u32;
 const SET_BYTES_DATA: usize = DATA_SHREDS_PER_SET * DATA_PAYLOAD_BYTES;
 pub(crate) const SET_BYTES: usize = SET_BYTES_DATA + CODE_SHREDS_PER_SET * CODE_PAYLOAD_BYTES;
 
-/// A set takes a good part of a millisecond at most; a single one is not worth another thread.
+/// The fewest FEC sets that are prepared in parallel. One takes under a millisecond, and is not worth a thread.
 const PARALLEL_SETS_MIN: usize = 2;

@@ -1,4 +1,4 @@
-//! 64 shreds share one signature: verify it once.
+//! Caches verified leader signatures, because the 64 shreds of a FEC set normally share one.
 
 use {
     crate::shred::Shred,
@@ -6,8 +6,7 @@ use {
     tandem_types::{Hash, Pubkey, Signature},
 };
 
-/// Remembers signatures that held, so that the other shreds of a set cost a look-up. Bounded: the older half is
-/// forgotten when the newer half is full.
+/// The verified signatures over Merkle roots, in two generations. When the newer is full, it replaces the older.
 #[derive(Debug)]
 pub struct VerifiedRoots {
     newer: HashSet<(Signature, Pubkey, Hash)>,
@@ -16,19 +15,19 @@ pub struct VerifiedRoots {
 }
 
 impl VerifiedRoots {
-    /// `capacity` sets; 128 bytes each.
+    /// Creates a cache for `capacity` FEC sets, at 128 bytes each.
     pub fn new(capacity: usize) -> Self {
         Self { newer: HashSet::new(), older: HashSet::new(), half: capacity.div_ceil(2).max(1) }
     }
 
-    /// Whether `Shred::verify` has held for another shred of its set.
+    /// Returns whether the shred's signature over its Merkle root is already verified for `leader`.
     #[must_use]
     pub fn knows(&self, shred: &Shred, leader: &Pubkey) -> bool {
         let key = (shred.signature(), *leader, shred.merkle_root());
         self.newer.contains(&key) || self.older.contains(&key)
     }
 
-    /// Of a signature that holds, and no other: so nobody fills the memory without the leader's key.
+    /// Caches the shred's signature, which the caller must have verified. Only leaders can thus fill the cache.
     pub fn remember(&mut self, shred: &Shred, leader: &Pubkey) {
         if self.newer.len() >= self.half {
             self.older = std::mem::take(&mut self.newer);

@@ -1,13 +1,12 @@
-//! The number that keeps the shreds of two clusters, or of two sides of a hard fork, apart.
+//! Computes the shred version, which separates clusters and the two sides of a hard fork.
 
 use {
     sha2::{Digest, Sha256},
     tandem_types::{Hash, Slot},
 };
 
-/// `hard_forks`: slot and how often it was registered, ascending (shred-version crate 3.0.1: compute_shred_version).
-///
-/// Slot 0 of a cluster is shredded with the version of its *last tick's hash* in place of the genesis hash.
+/// Returns the shred version (solana-shred-version 3.0.1). `hard_forks` holds slots and their counts, ascending. The
+/// shreds of slot 0 use a version computed from its last tick's hash instead of the genesis hash.
 pub fn shred_version(genesis_hash: &Hash, hard_forks: &[(Slot, u64)]) -> u16 {
     let hash = hard_forks.iter().fold(genesis_hash.to_bytes(), |hash, (slot, count)| {
         let mut hasher = Sha256::new();
@@ -26,7 +25,7 @@ pub fn shred_version(genesis_hash: &Hash, hard_forks: &[(Slot, u64)]) -> u16 {
 mod tests {
     use super::*;
 
-    /// Agave's own cases.
+    /// The expected values come from agave's tests.
     #[test]
     fn published_values() {
         let mut bytes = [0; 32];

@@ -1,4 +1,4 @@
-//! How many shreds a second one core finds the receivers of, in a cluster of many nodes:
+//! Measures for how many shreds per second one core computes the Turbine children in a large cluster:
 //! `cargo run --release --ignore-rust-version -p tandem-turbine --example children [NODES]`
 
 use {
@@ -13,7 +13,7 @@ use {
 
 fn main() {
     let count: u32 = std::env::args().nth(1).and_then(|count| count.parse().ok()).unwrap_or(4_500);
-    // The n-th has an n-th of the first one's stake, and more than half have none.
+    // Node n has 1/n of the first node's stake, and more than half of the nodes are unstaked.
     let voters = count * 4 / 9;
     let stakes: HashMap<Pubkey, u64> =
         (0..voters).map(|n| (key(n), 10_000_000_000_000_000 / u64::from(n + 1))).collect();
@@ -39,7 +39,7 @@ fn main() {
     }
 }
 
-/// As the node's workers do.
+/// The number of shreds per call, as in the node's retransmit workers.
 const AT_ONCE: u32 = 16;
 
 fn key(n: u32) -> Pubkey {

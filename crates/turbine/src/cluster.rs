@@ -1,4 +1,4 @@
-//! The cluster as turbine sees it in one epoch (turbine/src/cluster_nodes.rs).
+//! The nodes of one epoch from which Turbine trees are drawn (turbine/src/cluster_nodes.rs).
 
 use {
     crate::{
@@ -15,24 +15,24 @@ use {
     tandem_types::Pubkey,
 };
 
-/// How many nodes each node sends a shred on to.
+/// The most children of a node in the Turbine tree.
 pub const FANOUT: usize = 200;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Node {
     pub pubkey: Pubkey,
-    /// In the epoch of the shreds in question.
+    /// The node's stake in the epoch of the shreds.
     pub stake: u64,
-    /// Where it takes shreds; unknown for staked nodes that gossip does not know. They keep their place in the order.
+    /// The TVU address. A staked node without a known address keeps its position in the tree.
     pub tvu: Option<SocketAddr>,
 }
 
-/// How many nodes may share an address.
+/// The rule for nodes that share an IP address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AddressRule {
-    /// Clusters for development, where all nodes may be one machine.
+    /// Any number of nodes may share an IP address, as in development clusters on one machine.
     Any,
-    /// All others: the node with most stake of each IP address.
+    /// Only the node with the most stake at each IP address gets shreds.
     OnePerIp,
 }
 
@@ -44,17 +44,17 @@ fn ipv4(tvu: Option<SocketAddr>) -> Option<SocketAddrV4> {
     }
 }
 
-/// Room to draw orders in: whoever keeps it does not ask for a hundred kilobytes for each shred.
+/// Reusable memory for shuffles, which saves an allocation of about 100 KB per shred.
 #[derive(Default)]
 pub struct Room([[Order; IN_STEP]; 2]);
 
-/// A shred of our own came back.
+/// The error for an attempt to retransmit a shred of our own leader slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("we lead this slot ourselves")]
 pub struct Loopback;
 
-/// All nodes with stake or with a known address and ourselves, in the order every node agrees on.
-/// A clone shares everything but the addresses.
+/// This node, all staked nodes and all nodes with a TVU address, sorted by stake and then by key, descending. Clones
+/// share everything but the addresses.
 #[derive(Clone)]
 pub struct ClusterNodes {
     me: Pubkey,
@@ -63,17 +63,16 @@ pub struct ClusterNodes {
     /// Holds each node's identity and stake.
     nodes: Arc<Vec<(Pubkey, u64)>>,
     addresses: Vec<Option<SocketAddrV4>>,
-    /// So many of them have stake.
+    /// The number of staked nodes, which come first in `nodes`.
     staked: usize,
     places: Arc<HashMap<Pubkey, usize>>,
     shuffle: Arc<WeightedShuffle>,
-    /// Without us: a leader does not send to itself.
+    /// The shuffle for our own shreds, which leaves out this node.
     broadcast: Arc<WeightedShuffle>,
 }
 
 impl ClusterNodes {
-    /// `stakes`: by node, of the epoch of the shreds' slots. `contacts`: the nodes gossip knows, of our shred version,
-    /// with their TVU socket.
+    /// Builds the list from the stakes of the shreds' epoch, and the TVU addresses of gossip peers in our cluster.
     pub fn new(
         me: Pubkey,
         my_tvu: Option<SocketAddr>,
@@ -150,7 +149,7 @@ impl ClusterNodes {
         Node { pubkey, stake, tvu: self.addresses[index].map(SocketAddr::V4) }
     }
 
-    /// As leader: the one node a shred of ours goes to. It may have no address, then the shred goes to nobody.
+    /// Returns the root of the Turbine tree for one of our own shreds. That node may have no address.
     pub fn broadcast_peer(&self, seed: [u8; 32]) -> Option<Node> {
         let index = self.broadcast.first(&mut TurbineRng::new(self.cipher, seed))?;
         Some(self.node(index))
@@ -163,9 +162,9 @@ impl ClusterNodes {
         order.drawn.first().is_some_and(|root| self.nodes[*root].0 == self.me)
     }
 
-    /// Returns for each of these shreds of `leader` the indexes of our children. Several at once take less time.
+    /// Returns the node indexes of our Turbine children for each shred seed. Batching seeds is faster.
     ///
-    /// Each place that is looked at is a draw, and most nodes have no child: nothing is drawn behind the last node that has one, unless it is for children of ours.
+    /// Most nodes are leaves, so a shuffle stops after the last inner node unless this node has children.
     pub fn retransmit_children(
         &self,
         Room([waiting, fresh]): &mut Room,
@@ -179,7 +178,7 @@ impl ClusterNodes {
         let count = self.nodes.len() - usize::from(self.places.contains_key(leader));
         let parents = (0..count).take_while(|place| tree::has_children(fanout, *place, count)).count();
         let mut all = vec![Vec::new(); seeds.len()];
-        // Those without stake come last, and one of the others may be the leader.
+        // Unstaked nodes come after all staked ones, one of which may be the excluded leader.
         let can_be_parent = |me: &&usize| **me < self.staked || self.staked <= parents;
         let Some(me) = self.places.get(&self.me).filter(can_be_parent) else { return Ok(all) };
         let children = |place| tree::children(fanout, place).take_while(move |child| *child < count);
@@ -210,8 +209,8 @@ impl ClusterNodes {
         Ok(all)
     }
 
-    /// The node a shred of `leader`'s should have come to us from. `None` if that is the leader itself, or if nobody can
-    /// know: the places of nodes without stake depend on what each node has heard. What the tests hold the children against.
+    /// Returns our Turbine parent for a shred, so that tests can cross-check the children. Returns `None` if we are the
+    /// root, or if we are unstaked, because such positions depend on each node's view of gossip.
     #[cfg(test)]
     pub fn retransmit_parent(
         &self,
@@ -241,7 +240,7 @@ impl ClusterNodes {
     }
 }
 
-/// Later nodes of an address lose it; without one they only stay if they have stake (`nodes` is sorted by stake).
+/// Keeps each IP address for its first, most staked node. Unstaked nodes without an address are removed.
 fn keep_one_per_ip(nodes: &mut Vec<Node>) {
     let mut taken: HashSet<IpAddr> = HashSet::new();
     nodes.retain_mut(|node| {

@@ -1,4 +1,4 @@
-//! The random numbers all nodes draw alike from a shred's seed.
+//! The deterministic random numbers that every node derives from a shred's seed.
 
 use {
     rand::{RngCore, SeedableRng},
@@ -6,7 +6,7 @@ use {
     std::num::NonZero,
 };
 
-/// ChaCha8 from one epoch after switch_to_chacha8_turbine's activation on (SIMD-0332), by the epoch of the shred's slot.
+/// The shuffle's generator. Shreds use ChaCha8 from the epoch after `switch_to_chacha8_turbine` activates (SIMD-0332).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Cipher {
     ChaCha20,
@@ -39,6 +39,7 @@ enum Stream {
 const WORDS: usize = 128;
 
 impl TurbineRng {
+    /// Creates the generator for a shred's seed.
     pub fn new(cipher: Cipher, seed: [u8; 32]) -> Self {
         let stream = match cipher {
             Cipher::ChaCha20 => Stream::ChaCha20(ChaCha20Rng::from_seed(seed)),
@@ -47,8 +48,8 @@ impl TurbineRng {
         Self { stream, words: [[0; 8]; WORDS], taken: WORDS }
     }
 
-    /// Returns the same as `uniform`. Up to half of all words are rejected, which no branch predictor can guess, so this
-    /// tries three words without a branch.
+    /// Returns the same as `uniform`. Up to half of all words are rejected, which no branch predictor can guess, so
+    /// this tries three words without a branch.
     #[cfg(target_arch = "x86_64")]
     #[inline(always)]
     pub(crate) fn uniform_unpredictable(&mut self, end: NonZero<u64>) -> u64 {
@@ -91,8 +92,8 @@ impl Words for TurbineRng {
     }
 }
 
-/// A number below `end`, drawn as rand 0.8's `sample_single` did: the protocol froze that way of throwing the uneven
-/// rest away (random/src/range.rs:UniformU64Sampler::new_like_trait_sample).
+/// Returns a uniform number below `end`. The protocol fixes the rejection sampling of rand 0.8's `sample_single`
+/// (random/src/range.rs:UniformU64Sampler::new_like_trait_sample).
 #[inline(always)]
 pub fn uniform(rng: &mut impl Words, end: NonZero<u64>) -> u64 {
     loop {
@@ -102,7 +103,7 @@ pub fn uniform(rng: &mut impl Words, end: NonZero<u64>) -> u64 {
     }
 }
 
-/// One try of that, and whether it counts.
+/// Makes one attempt of `uniform`, and returns the number and whether it is accepted.
 #[inline(always)]
 fn uniform_once(rng: &mut impl Words, end: NonZero<u64>) -> (u64, bool) {
     let zone = (end.get() << end.leading_zeros()).wrapping_sub(1);
@@ -131,7 +132,7 @@ pub(crate) fn uniform_descending(rng: &mut impl Words, first_end: usize, numbers
 mod tests {
     use super::*;
 
-    /// Agave's own values (random/src/range.rs: test_uniform_sample_like_trait_sample_example).
+    /// The expected values are agave's (random/src/range.rs: test_uniform_sample_like_trait_sample_example).
     #[test]
     fn published_draws() {
         let mut rng = TurbineRng::new(Cipher::ChaCha20, [16; 32]);

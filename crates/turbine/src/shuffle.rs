@@ -10,20 +10,19 @@ use {
     std::num::NonZero,
 };
 
-/// Items are drawn by weight without replacement; those without weight come last, drawn evenly.
-///
-/// The sums are kept in a tree with eight branches, a cache line for each node: the way down takes few steps, and none that a processor has to guess.
+/// A shuffle that draws items by weight without replacement, and then the zero-weight items uniformly. The weight sums
+/// form an 8-ary tree with one cache line per node, so a draw takes few steps and no unpredictable branch.
 #[derive(Clone, Debug, Default)]
 pub struct WeightedShuffle {
-    /// Up to the last item that has one.
+    /// The items' weights, without trailing zeros.
     weights: Vec<u64>,
-    /// For each branch of a node the weight of the branches before it. The children of node `n` are `8n + 1` and on; those past the last level are items.
+    /// The prefix sums of each node's branches. Node `n` has the children from `8n + 1` on, and the leaves are items.
     nodes: Vec<Sums>,
     levels: u32,
-    /// The number that the first item would have as a node.
+    /// The tree index of the first leaf, which stands for item 0.
     first_item: usize,
     total: u64,
-    /// Items without weight, in an order the protocol fixes: each draw moves the last into the gap.
+    /// The zero-weight items. The protocol fixes their order: a draw moves the last one into the gap.
     zeros: Vec<usize>,
 }
 
@@ -31,7 +30,7 @@ pub struct WeightedShuffle {
 #[repr(C, align(64))]
 struct Sums([u64; BRANCHES]);
 
-/// A shuffle as far as it has been drawn, in memory that serves again and again.
+/// A partly drawn shuffle, whose buffers are reused from shred to shred.
 pub(crate) struct Order {
     shuffle: WeightedShuffle,
     rng: TurbineRng,
@@ -45,7 +44,7 @@ impl Default for Order {
 }
 
 impl Order {
-    /// Anew, of all items but one.
+    /// Restarts with all items of `of`, except for the item `without`.
     pub(crate) fn begin(&mut self, of: &WeightedShuffle, without: Option<usize>, rng: TurbineRng) {
         self.shuffle.copy(of);
         without.into_iter().for_each(|index| self.shuffle.remove(index));
@@ -53,7 +52,7 @@ impl Order {
         self.drawn.clear();
     }
 
-    /// Until so many are drawn, or all.
+    /// Draws items until `len` are drawn or none is left.
     pub(crate) fn draw_to(&mut self, len: usize) {
         self.shuffle.draw_to(&mut self.rng, &mut self.drawn, len);
     }
@@ -77,7 +76,7 @@ impl Order {
 }
 
 impl WeightedShuffle {
-    /// A weight that would overflow the sum counts as none.
+    /// Creates a shuffle over `weights`. A weight that would overflow the total counts as zero.
     pub fn new(weights: impl IntoIterator<Item = u64>) -> Self {
         let mut total = 0u64;
         let mut zeros = Vec::new();
@@ -102,7 +101,7 @@ impl WeightedShuffle {
         Self { weights: counted, nodes, levels, first_item, total, zeros }
     }
 
-    /// Becomes the same as `other`, in the memory that it has.
+    /// Copies `other` into this shuffle's existing allocations.
     fn copy(&mut self, other: &Self) {
         self.weights.clone_from(&other.weights);
         self.nodes.clone_from(&other.nodes);
@@ -124,7 +123,7 @@ impl WeightedShuffle {
         }
     }
 
-    /// The item the shuffle would begin with.
+    /// Returns the first item that the shuffle would draw, without removing it.
     pub fn first(&self, rng: &mut impl Words) -> Option<usize> {
         if let Some(total) = NonZero::new(self.total) {
             return Some(self.find(uniform(rng, total)));
@@ -133,7 +132,7 @@ impl WeightedShuffle {
         Some(self.zeros[uniform(rng, count) as usize])
     }
 
-    /// Takes items out, until `drawn` has `len` of them or none is left.
+    /// Draws and removes items until `drawn` has `len` of them or none is left.
     fn draw_to(&mut self, rng: &mut impl Words, drawn: &mut Vec<usize>, len: usize) {
         while drawn.len() < len
             && let Some(total) = NonZero::new(self.total)
@@ -154,7 +153,7 @@ impl WeightedShuffle {
         self.zeros.truncate(left);
     }
 
-    /// The first item up to which, itself included, the weights exceed `value`.
+    /// Returns the first item whose cumulative weight exceeds `value`.
     fn find(&self, value: u64) -> usize {
         let (mut rest, mut at) = (value, 0);
         for _ in 0..self.levels {
@@ -167,7 +166,7 @@ impl WeightedShuffle {
     }
 }
 
-/// The nodes above an item, each with the branch that leads to it.
+/// Returns the ancestors of a leaf from the bottom up, each with the branch that leads to the leaf.
 fn way_up(mut at: usize, levels: u32) -> impl Iterator<Item = (usize, usize)> {
     (0..levels).map(move |_| {
         let branch = (at - 1) % BRANCHES;
@@ -178,7 +177,7 @@ fn way_up(mut at: usize, levels: u32) -> impl Iterator<Item = (usize, usize)> {
 
 pub(crate) const IN_STEP: usize = 4;
 const BRANCHES: usize = 8;
-/// For each branch all bits of those behind it.
+/// The masks that select the later branches of a node: `BEHIND[i][j]` is all ones if `j > i`.
 const BEHIND: [[u64; BRANCHES]; BRANCHES] = {
     let (mut masks, mut at) = ([[0; BRANCHES]; BRANCHES], 0);
     while at < BRANCHES * BRANCHES {
@@ -261,7 +260,7 @@ mod tests {
         assert_eq!(order(Cipher::ChaCha20, 37, &[], &[]), []);
     }
 
-    /// Tens of thousands of weights each, the result known as a hash only.
+    /// Each case has tens of thousands of weights, and agave gives only a hash of the expected order.
     #[test]
     fn published_hashes_of_long_orders() {
         let cases = [
@@ -300,7 +299,7 @@ mod tests {
         assert_eq!(self::order(Cipher::ChaCha8, 1, &[5, u64::MAX, 7], &[1]).len(), 2);
     }
 
-    /// The same by looking at every weight in turn.
+    /// Computes the shuffle by linear search, as a reference.
     fn plain(rng: &mut impl Words, mut weights: Vec<u64>) -> Vec<usize> {
         let mut zeros: Vec<usize> = (0..weights.len()).filter(|i| weights[*i] == 0).collect();
         let mut order = Vec::new();
@@ -323,7 +322,7 @@ mod tests {
         order
     }
 
-    /// With each number of levels, sums that need all 64 bits, and ends before and behind the last item that has a weight.
+    /// The cases cover each tree depth, sums of 64 bits, and lengths below and above the number of weighted items.
     #[test]
     fn two_in_step_are_what_each_is_alone() {
         for count in [60, 500, 3_000, 5_000, 40_000] {

@@ -1,14 +1,14 @@
-//! The tree over a shuffled cluster, as arithmetic on places.
+//! Computes parents and children in the Turbine tree from positions in the shuffled cluster.
 //!
 //! ```text
 //! fanout 2:              0
 //!                1               2             1st layer
 //!            3       5       4       6         2nd: node 1 sends to 3 and 5, node 2 to 4 and 6
 //! ```
-//! The members of a neighbourhood of `fanout` nodes take turns: the k-th of it sends to the k-th of each neighbourhood
-//! below (turbine/src/cluster_nodes.rs:get_retransmit_peers).
+//! A neighbourhood has `fanout` nodes. Its k-th node sends to the k-th node of each neighbourhood below it
+//! (turbine/src/cluster_nodes.rs:get_retransmit_peers).
 
-/// The places a node sends to, ascending; some may lie beyond the cluster.
+/// Returns the positions of a node's children, ascending. Some may lie beyond the end of the cluster.
 pub(crate) fn children(fanout: usize, place: usize) -> impl Iterator<Item = usize> {
     let offset = place.saturating_sub(1) % fanout;
     let anchor = place - offset;
@@ -17,7 +17,7 @@ pub(crate) fn children(fanout: usize, place: usize) -> impl Iterator<Item = usiz
     (0..fanout).map(move |k| anchor * fanout + offset + 1 + k * step)
 }
 
-/// The place a node gets its shreds from; none for the root, which gets them from the leader.
+/// Returns the position of a node's parent, or `None` for the root, which gets shreds from the leader.
 #[cfg(test)]
 pub(crate) fn parent(fanout: usize, place: usize) -> Option<usize> {
     let above = place.checked_sub(1)?;
@@ -27,7 +27,7 @@ pub(crate) fn parent(fanout: usize, place: usize) -> Option<usize> {
     Some(if anchor == 0 { 0 } else { anchor + offset })
 }
 
-/// Whether a node at this place of a cluster of `count` has anybody to send to. Behind the first that has not nobody has.
+/// Returns whether this position has children among `count` nodes. If it has none, no later position has any.
 pub(crate) fn has_children(fanout: usize, place: usize, count: usize) -> bool {
     children(fanout, place).next().is_some_and(|first| first < count)
 }
@@ -41,7 +41,7 @@ mod tests {
         (0..size).map(within).filter(|children: &Vec<usize>| !children.is_empty()).collect()
     }
 
-    /// The trees of agave's test_get_retransmit_nodes, by place.
+    /// The expected trees are those of agave's `test_get_retransmit_nodes`, written as positions.
     #[test]
     fn published_trees() {
         let two = [

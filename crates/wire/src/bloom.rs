@@ -1,4 +1,4 @@
-//! Bloom filters of value hashes, and the filter of a pull request: "send me what I lack of this part of the hash space".
+//! The Bloom filters with which a pull request lists the known CRDS values in one partition of the hash space.
 
 use {
     crate::{
@@ -9,7 +9,7 @@ use {
     tandem_types::{Hash, PACKET_BYTES_MAX},
 };
 
-/// solana-bloom/src/bloom.rs:Bloom<Hash>.
+/// A Bloom filter of hashes, compatible with solana-bloom's `Bloom<Hash>`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Bloom {
     pub keys: Vec<u64>,
@@ -19,16 +19,18 @@ pub struct Bloom {
 }
 
 impl Bloom {
+    /// Creates an empty filter of `bits` bits, with one hash function per key.
     pub fn new(bits: u64, keys: Vec<u64>) -> Self {
         let blocks = vec![0; usize::try_from(bits.div_ceil(64)).expect("invariant: our filters fit in a packet")];
         Self { keys, blocks, bits, bits_set: 0 }
     }
 
-    /// The shape agave gives a filter for `items` values (bloom.rs:Bloom::random), with random keys.
+    /// Creates an empty filter of this shape with random keys (bloom.rs:Bloom::random).
     pub fn random(shape: BloomShape, rng: &mut impl Rng) -> Self {
         Self::new(shape.bits, (0..shape.keys).map(|_| rng.random()).collect())
     }
 
+    /// Adds `hash` to the filter.
     pub fn add(&mut self, hash: &Hash) {
         if self.bits == 0 {
             return;
@@ -42,7 +44,7 @@ impl Bloom {
         }
     }
 
-    /// False for a filter without keys or bits, as in agave: it then holds nothing.
+    /// Returns whether `hash` may have been added. As in agave, a filter without keys or bits contains nothing.
     pub fn contains(&self, hash: &Hash) -> bool {
         !self.keys.is_empty()
             && self.bits != 0
@@ -64,7 +66,7 @@ impl Bloom {
         } else {
             Vec::new()
         };
-        // wincode truncates a claimed length to the blocks that are there, bincode refuses it (bv): we refuse.
+        // We reject a bit count beyond the blocks, as bv does under bincode. wincode truncates it instead.
         let (bits, bits_set) = (input.u64()?, input.u64()?);
         if bits > blocks.len() as u64 * 64 {
             return Err(Reject::Inconsistent("bloom filter: bit count"));
@@ -82,7 +84,7 @@ impl Bloom {
     }
 }
 
-/// The bv crate's boxed blocks: none is written as an absent option.
+/// Writes a bit vector's blocks as the bv crate does: an optional list, which is `None` if empty.
 pub(crate) fn write_bit_blocks(count: usize, write: &mut dyn FnMut(&mut Writer), out: &mut Writer) {
     out.u8(u8::from(count != 0));
     if count != 0 {
@@ -91,7 +93,7 @@ pub(crate) fn write_bit_blocks(count: usize, write: &mut dyn FnMut(&mut Writer),
     }
 }
 
-/// How large a filter is and how many hashes each value sets.
+/// The number of bits and of hash functions in a Bloom filter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BloomShape {
     pub bits: u64,
@@ -99,7 +101,7 @@ pub struct BloomShape {
 }
 
 impl BloomShape {
-    /// bloom.rs:Bloom::random: the optimum for `items` at `FALSE_RATE`, cut at `bits_max`.
+    /// Returns the best shape for `items` values at `FALSE_RATE`, within `bits_max` (bloom.rs:Bloom::random).
     pub fn for_items(items: f64, bits_max: u64) -> Self {
         let optimum = ((items * FALSE_RATE.ln()) / (1.0 / 2f64.powf(2f64.ln())).ln()).ceil();
         let bits = (optimum as u64).min(bits_max).max(1);
@@ -108,34 +110,34 @@ impl BloomShape {
     }
 }
 
-/// crds_gossip_pull.rs:CrdsFilter.
+/// A pull request's filter, which covers one partition of the hash space (crds_gossip_pull.rs:CrdsFilter).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CrdsFilter {
     pub bloom: Bloom,
-    /// The top `mask_bits` bits select the part of the hash space; the others are one.
+    /// The top `mask_bits` bits select the partition of the hash space. All other bits are set.
     pub mask: u64,
     pub mask_bits: u32,
 }
 
 impl CrdsFilter {
+    /// Returns the mask that selects partition number `part`.
     pub fn mask_of(part: u64, mask_bits: u32) -> u64 {
         part.checked_shl(64 - mask_bits).unwrap_or(0) | low_ones(mask_bits)
     }
 
-    /// Whether a value with this hash is in the part of the hash space the filter speaks about.
+    /// Returns whether `hash` lies in this filter's partition of the hash space.
     pub fn covers(&self, hash: &Hash) -> bool {
         let ones = low_ones(self.mask_bits);
         (hash_prefix(hash) | ones) == (self.mask | ones)
     }
 
-    /// First and last hash prefix of the part.
+    /// Returns the range of hash prefixes that this filter covers.
     pub fn prefix_range(&self) -> std::ops::RangeInclusive<u64> {
         let ones = low_ones(self.mask_bits);
         (self.mask & !ones)..=(self.mask | ones)
     }
 
-    /// Filters that cover too much of the hash space are refused, however small the table of the asking node
-    /// (crds_gossip_pull.rs:CrdsFilter::sanitize).
+    /// Reads a filter, and rejects one that covers too much of the hash space (agave's `CrdsFilter::sanitize`).
     pub(crate) fn read(input: &mut Reader) -> Result<Self, Reject> {
         let bloom = Bloom::read(input)?;
         let (mask, mask_bits) = (input.u64()?, input.u32()?);
@@ -151,7 +153,7 @@ impl CrdsFilter {
     }
 }
 
-/// The filters one node sends over time: all of one shape, one for each part of the hash space.
+/// The shape of a node's pull filters, and the number of mask bits that partition the hash space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FilterPlan {
     pub shape: BloomShape,
@@ -159,8 +161,8 @@ pub struct FilterPlan {
 }
 
 impl FilterPlan {
-    /// The plan for a table of `items` values whose requests must leave `caller_bytes` for our own contact info.
-    /// At least 65,536 items are assumed: receivers refuse fewer parts than that gives (MIN_NUM_BLOOM_ITEMS).
+    /// Plans filters for `items` values, leaving `caller_bytes` of each packet for our contact info. It assumes at
+    /// least 65,536 values (MIN_NUM_BLOOM_ITEMS), because receivers reject fewer partitions than that gives.
     pub fn new(items: usize, caller_bytes: usize) -> Self {
         let room = PACKET_BYTES_MAX.saturating_sub(4 + caller_bytes);
         let mut bytes_max = room;
@@ -176,18 +178,19 @@ impl FilterPlan {
         }
     }
 
+    /// Returns the number of partitions of the hash space.
     pub fn parts(&self) -> u64 {
         1 << self.mask_bits
     }
 }
 
-/// The first eight bytes of a value's hash: what masks select by.
+/// Returns the first eight bytes of a hash as the number that filter masks apply to.
 pub fn hash_prefix(hash: &Hash) -> u64 {
     let bytes = hash.as_bytes();
     u64::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3], bytes[4], bytes[5], bytes[6], bytes[7]])
 }
 
-/// crds_gossip_pull.rs:max_items: how many values a filter of so many bits takes at 8 keys.
+/// Returns how many values a filter of `bits_max` bits and 8 keys can hold (crds_gossip_pull.rs:max_items).
 fn items_max(bits_max: f64) -> f64 {
     (bits_max / (-KEYS / (1.0 - (FALSE_RATE.ln() / KEYS).exp()).ln())).ceil()
 }
@@ -200,16 +203,16 @@ fn low_ones(mask_bits: u32) -> u64 {
     u64::MAX.checked_shr(mask_bits).unwrap_or(0)
 }
 
-/// FNV-1a with the key as its starting state.
+/// Returns the 64-bit FNV-1a hash of `bytes`, with `key` as the initial state.
 fn fnv1a(key: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(key, |state, byte| (state ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 const FALSE_RATE: f64 = 0.1;
 const KEYS: f64 = 8.0;
-/// crds_gossip_pull.rs:MIN_NUM_BLOOM_ITEMS (release builds).
+/// The fewest values that filters are planned for (crds_gossip_pull.rs:MIN_NUM_BLOOM_ITEMS in release builds).
 const ITEMS_MIN: usize = 65_536;
-/// crds_gossip_pull.rs:MIN_PULL_REQUEST_MASK_BITS: what the sizes above come to.
+/// The fewest accepted mask bits, which follow from `ITEMS_MIN` (crds_gossip_pull.rs:MIN_PULL_REQUEST_MASK_BITS).
 pub const MASK_BITS_MIN: u32 = 6;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What a real agave 4.4.0 sent: read, verified, and written again byte for byte.
+//! Tests that messages captured from agave 4.4.0 decode, verify, and encode to the same bytes.
 
 use {
     crate::{

@@ -1,12 +1,12 @@
-//! A cursor over hostile bytes and its counterpart for writing: bincode 1.3's fixed-width little-endian form,
-//! plus the two variable-length integers Solana adds to it.
+//! Reads and writes bincode 1.3's fixed-width little-endian encoding, and Solana's varints and `short_vec` lengths.
+//! `crates/audit` has its own parsers on purpose, so a format change must be made there too.
 
 use {
     crate::Reject,
     tandem_types::{Hash, Pubkey, Signature},
 };
 
-/// Reads front to back. Every length is compared with the bytes that are left before anything is allocated.
+/// A cursor over untrusted bytes. It checks each length against the remaining input before anything is allocated.
 #[derive(Clone)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
@@ -14,69 +14,81 @@ pub(crate) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// `what` names the message in a `Reject`.
+    /// Creates a reader. `what` names the message in a `Reject`.
     pub fn new(bytes: &'a [u8], what: &'static str) -> Self {
         Self { rest: bytes, what }
     }
 
+    /// Returns the number of unread bytes.
     pub fn remaining(&self) -> usize {
         self.rest.len()
     }
 
-    /// The bytes read between `earlier` (a clone taken before) and now.
+    /// Returns the bytes that were consumed since `earlier` was cloned from this reader.
     pub fn read_since(&self, earlier: &Reader<'a>) -> &'a [u8] {
         &earlier.rest[..earlier.rest.len() - self.rest.len()]
     }
 
+    /// Fails if any bytes are left unread.
     pub fn finish(&self) -> Result<(), Reject> {
         if self.rest.is_empty() { Ok(()) } else { Err(Reject::TrailingBytes) }
     }
 
+    /// Reads `count` bytes, or fails if fewer are left.
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], Reject> {
         let (head, rest) = self.rest.split_at_checked(count).ok_or(Reject::Truncated(self.what))?;
         self.rest = rest;
         Ok(head)
     }
 
+    /// Reads `N` bytes, or fails if fewer are left.
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Reject> {
         let (head, rest) = self.rest.split_first_chunk::<N>().ok_or(Reject::Truncated(self.what))?;
         self.rest = rest;
         Ok(*head)
     }
 
+    /// Reads one byte.
     pub fn u8(&mut self) -> Result<u8, Reject> {
         self.array::<1>().map(|[byte]| byte)
     }
 
+    /// Reads a little-endian `u16`.
     pub fn u16(&mut self) -> Result<u16, Reject> {
         self.array().map(u16::from_le_bytes)
     }
 
+    /// Reads a little-endian `u32`.
     pub fn u32(&mut self) -> Result<u32, Reject> {
         self.array().map(u32::from_le_bytes)
     }
 
+    /// Reads a little-endian `u64`.
     pub fn u64(&mut self) -> Result<u64, Reject> {
         self.array().map(u64::from_le_bytes)
     }
 
+    /// Reads a little-endian `i64`.
     pub fn i64(&mut self) -> Result<i64, Reject> {
         self.array().map(i64::from_le_bytes)
     }
 
+    /// Reads a 32-byte public key.
     pub fn pubkey(&mut self) -> Result<Pubkey, Reject> {
         self.array::<32>().map(Pubkey::new_from_array)
     }
 
+    /// Reads a 32-byte hash.
     pub fn hash(&mut self) -> Result<Hash, Reject> {
         self.array::<32>().map(Hash::new_from_array)
     }
 
+    /// Reads a 64-byte signature.
     pub fn signature(&mut self) -> Result<Signature, Reject> {
         self.array::<64>().map(Signature::from)
     }
 
-    /// An `Option`'s tag byte.
+    /// Reads an `Option`'s tag byte, and returns whether it is `Some`.
     pub fn some(&mut self) -> Result<bool, Reject> {
         match self.u8()? {
             0 => Ok(false),
@@ -85,17 +97,18 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reads an `Option` whose value `read` decodes.
     pub fn option<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Reject>) -> Result<Option<T>, Reject> {
         if self.some()? { read(self).map(Some) } else { Ok(None) }
     }
 
-    /// A u64 element count, refused if the elements could not fit in what is left.
+    /// Reads a `u64` element count, and rejects it if that many elements cannot fit in the remaining bytes.
     pub fn count(&mut self, element_bytes_min: usize) -> Result<usize, Reject> {
         let count = usize::try_from(self.u64()?).map_err(|_| Reject::Length(self.what))?;
         self.bounded(count, element_bytes_min)
     }
 
-    /// A `short_vec` element count (solana-short-vec: one to three bytes, only the shortest form is valid).
+    /// Reads a `short_vec` element count of one to three bytes. Only the shortest form is valid (solana-short-vec).
     pub fn short_count(&mut self, element_bytes_min: usize) -> Result<usize, Reject> {
         let mut value = 0u32;
         for nth in 0..3u32 {
@@ -112,7 +125,7 @@ impl<'a> Reader<'a> {
         Err(Reject::Varint)
     }
 
-    /// LEB128, shortest form only (solana-serde-varint).
+    /// Reads a LEB128 integer of at most `bits` bits. Only the shortest form is valid (solana-serde-varint).
     pub fn varint(&mut self, bits: u32) -> Result<u64, Reject> {
         let (mut value, mut shift) = (0u64, 0u32);
         while shift < bits {
@@ -131,11 +144,13 @@ impl<'a> Reader<'a> {
         Err(Reject::Varint)
     }
 
+    /// Reads a varint that must fit in a `u16`.
     pub fn varint_u16(&mut self) -> Result<u16, Reject> {
         let value = self.varint(u16::BITS)?;
         u16::try_from(value).map_err(|_| Reject::Varint)
     }
 
+    /// Reads a varint that must fit in a `u64`.
     pub fn varint_u64(&mut self) -> Result<u64, Reject> {
         self.varint(u64::BITS)
     }
@@ -146,49 +161,59 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes what `Reader` reads.
+/// An encoder for the format that `Reader` decodes.
 #[derive(Default)]
 pub(crate) struct Writer(pub Vec<u8>);
 
 impl Writer {
+    /// Creates an empty writer with room for `bytes` bytes.
     pub fn with_capacity(bytes: usize) -> Self {
         Self(Vec::with_capacity(bytes))
     }
 
+    /// Writes raw bytes, without a length.
     pub fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
         self.0.extend_from_slice(bytes);
         self
     }
 
+    /// Writes one byte.
     pub fn u8(&mut self, value: u8) -> &mut Self {
         self.bytes(&[value])
     }
 
+    /// Writes a little-endian `u16`.
     pub fn u16(&mut self, value: u16) -> &mut Self {
         self.bytes(&value.to_le_bytes())
     }
 
+    /// Writes a little-endian `u32`.
     pub fn u32(&mut self, value: u32) -> &mut Self {
         self.bytes(&value.to_le_bytes())
     }
 
+    /// Writes a little-endian `u64`.
     pub fn u64(&mut self, value: u64) -> &mut Self {
         self.bytes(&value.to_le_bytes())
     }
 
+    /// Writes a little-endian `i64`.
     pub fn i64(&mut self, value: i64) -> &mut Self {
         self.bytes(&value.to_le_bytes())
     }
 
+    /// Writes an element count as a `u64`.
     pub fn count(&mut self, count: usize) -> &mut Self {
         self.u64(count as u64)
     }
 
+    /// Writes a `short_vec` element count. Panics above 65,535.
     pub fn short_count(&mut self, count: usize) -> &mut Self {
         let count = u16::try_from(count).expect("invariant: our own short vectors hold fewer than 65,536 elements");
         self.varint_u64(u64::from(count))
     }
 
+    /// Writes a LEB128 integer.
     pub fn varint_u64(&mut self, mut value: u64) -> &mut Self {
         while value >= 0x80 {
             self.u8((value as u8 & 0x7f) | 0x80);
@@ -197,6 +222,7 @@ impl Writer {
         self.u8(value as u8)
     }
 
+    /// Writes an `Option`'s tag byte, and then its value with `write`.
     pub fn option<T>(&mut self, value: Option<T>, write: impl FnOnce(&mut Self, T)) -> &mut Self {
         match value {
             None => {
@@ -227,7 +253,7 @@ mod tests {
             prop_assert_eq!(input.finish(), Ok(()));
         }
 
-        /// Whatever is accepted is the only form of its value, as solana-serde-varint and solana-short-vec insist.
+        /// Each value has only one accepted encoding, as solana-serde-varint and solana-short-vec require.
         #[test]
         fn accepted_varints_are_canonical(bytes in proptest::collection::vec(any::<u8>(), 1..12)) {
             for bits in [16, 64] {

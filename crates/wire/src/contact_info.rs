@@ -1,6 +1,5 @@
-//! A node's addresses as gossip carries them.
-//!
-//! Ports are written as sums of offsets, so the sockets are ordered by port; addresses are written once each.
+//! Gossip's `ContactInfo`. Each IP address is encoded once, and each port as an offset from the previous one, so the
+//! sockets are ordered by port.
 
 #[cfg(test)]
 mod tests;
@@ -18,7 +17,7 @@ use {
     tandem_types::{Pubkey, UnixMillis},
 };
 
-/// What a socket is for (contact_info.rs:SOCKET_TAG_*).
+/// The service that a socket belongs to (contact_info.rs:SOCKET_TAG_*).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 pub enum SocketTag {
@@ -38,7 +37,7 @@ pub enum SocketTag {
     Alpenglow = 13,
 }
 
-/// solana-version/src/v4.rs: a release, or a numbered pre-release (whose patch is then 0).
+/// The pre-release part of a version (solana-version/src/v4.rs). A pre-release always has patch number 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Prerelease {
     #[default]
@@ -51,7 +50,7 @@ pub enum Prerelease {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Version {
     pub major: u16,
-    /// At most 16,383: the two bits above carry the kind of pre-release.
+    /// The minor version, at most 16,383, because the top two bits encode the kind of pre-release.
     pub minor: u16,
     pub patch: u16,
     pub commit: u32,
@@ -70,12 +69,12 @@ struct SocketEntry {
     port_offset: u16,
 }
 
-/// Unsigned; `crds::CrdsData::ContactInfo` is what gets signed.
+/// A node's identity, version and sockets. It is signed when it is wrapped in a `CrdsValue`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ContactInfo {
     pub pubkey: Pubkey,
     pub wallclock: UnixMillis,
-    /// Microseconds since the epoch at which this instance of the identity began. The later instance wins.
+    /// The Unix time in microseconds at which this instance of the identity started. The later instance wins.
     pub outset: u64,
     pub shred_version: u16,
     pub version: Version,
@@ -86,6 +85,7 @@ pub struct ContactInfo {
 }
 
 impl ContactInfo {
+    /// Creates a contact info without sockets, whose wallclock is the time of `outset`.
     pub fn new(pubkey: Pubkey, outset: u64, shred_version: u16, version: Version) -> Self {
         Self {
             pubkey,
@@ -99,16 +99,17 @@ impl ContactInfo {
         }
     }
 
-    /// The socket, unless it is missing or cannot be sent to (port 0, unspecified, multicast).
+    /// Returns the socket for `tag`, unless it is missing, unspecified or multicast, or has port 0.
     pub fn socket(&self, tag: SocketTag) -> Option<SocketAddr> {
         self.sockets().find(|(key, _)| *key == tag as u8).map(|(_, addr)| addr).filter(is_sendable)
     }
 
+    /// Returns the gossip socket, if it is usable.
     pub fn gossip(&self) -> Option<SocketAddr> {
         self.socket(SocketTag::Gossip)
     }
 
-    /// Every socket with its raw key, in port order; keys we have no name for are included.
+    /// Returns every socket with its raw tag, including unknown tags, in port order.
     pub fn sockets(&self) -> impl Iterator<Item = (u8, SocketAddr)> + '_ {
         let mut port = 0u16;
         self.sockets.iter().map(move |entry| {
@@ -117,12 +118,12 @@ impl ContactInfo {
         })
     }
 
-    /// Whether agave counts this node as a full peer (cluster_info.rs:is_spy_node, the opposite).
+    /// Returns whether agave counts this node as a full peer and not as a spy (cluster_info.rs:is_spy_node).
     pub fn is_full_peer(&self) -> bool {
         [SocketTag::Gossip, SocketTag::Tvu, SocketTag::TpuQuic].into_iter().all(|tag| self.socket(tag).is_some())
     }
 
-    /// Refuses what agave's `sanitize_socket` refuses: IPv6, port 0, unspecified and multicast addresses.
+    /// Sets a socket. Like agave's `sanitize_socket`, it rejects IPv6, port 0, unspecified and multicast addresses.
     pub fn set_socket(&mut self, tag: SocketTag, addr: SocketAddr) -> Result<(), Reject> {
         if !is_sendable(&addr) {
             return Err(Reject::OutOfBounds("socket address"));
@@ -134,19 +135,19 @@ impl ContactInfo {
         Ok(())
     }
 
-    /// Only the sockets whose address passes. What is left can no longer be shown to be signed.
+    /// Removes the sockets that `is_kept` rejects. The result no longer matches the origin's signature.
     pub fn keep_sockets(&mut self, is_kept: impl Fn(&SocketAddr) -> bool) {
         let sockets: Vec<_> = self.sockets().filter(|(_, addr)| is_kept(addr)).collect();
         self.rebuild(&sockets);
     }
 
-    /// Whether this record replaces `other` (same node): the later instance first, then the later wall clock.
+    /// Returns whether this is newer than `other`, by outset and then wallclock, or `None` if both are equal.
     pub fn overrides(&self, other: &ContactInfo) -> Option<bool> {
         let (ours, theirs) = ((self.outset, self.wallclock), (other.outset, other.wallclock));
         (ours != theirs).then_some(ours > theirs)
     }
 
-    /// `sockets` are ordered by port, at most one per key.
+    /// Replaces all sockets with `sockets`, which must be ordered by port and have distinct tags.
     fn rebuild(&mut self, sockets: &[(u8, SocketAddr)]) {
         self.addrs.clear();
         self.sockets.clear();
@@ -197,7 +198,7 @@ impl ContactInfo {
 }
 
 impl Version {
-    /// As releases are named: 4.4.0, 4.5.0-alpha.4. The rest is left at zero.
+    /// Parses a release name such as 4.4.0 or 4.5.0-alpha.4. The commit, feature set and client are zero.
     pub fn of_release(name: &str) -> Option<Self> {
         let (numbers, kind) = name.split_once('-').map_or((name, None), |(numbers, kind)| (numbers, Some(kind)));
         let mut numbers = numbers.split('.').map(|number| number.parse().ok());
@@ -263,7 +264,7 @@ fn read_extension(input: &mut Reader) -> Result<(u8, Vec<u8>), Reject> {
     Ok((kind, input.take(count)?.to_vec()))
 }
 
-/// serde's `IpAddr` under bincode: a u32 tag, then the octets. IPv6 is refused, as agave does for now.
+/// Reads a bincode `IpAddr`, which is a `u32` tag and the octets. Like agave, it rejects IPv6.
 fn read_ip(input: &mut Reader) -> Result<IpAddr, Reject> {
     match input.u32()? {
         0 => Ok(IpAddr::V4(Ipv4Addr::from(input.array::<4>()?))),
@@ -279,7 +280,7 @@ fn write_ip(addr: &IpAddr, out: &mut Writer) {
     };
 }
 
-/// contact_info.rs:sanitize_entries: each address once and used, each key once, port sums within u16.
+/// Rejects repeated or unused addresses, repeated tags and port overflow (contact_info.rs:sanitize_entries).
 fn check_sockets(addrs: &[IpAddr], sockets: &[SocketEntry]) -> Result<(), Reject> {
     let unique: BTreeSet<_> = addrs.iter().collect();
     let keys: BTreeSet<_> = sockets.iter().map(|entry| entry.key).collect();

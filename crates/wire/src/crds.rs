@@ -1,4 +1,4 @@
-//! The records that gossip replicates: what a node says about itself, signed.
+//! CRDS values, the signed records that gossip replicates.
 
 use {
     crate::{
@@ -14,7 +14,7 @@ use {
     tandem_types::{Hash, Pubkey, Signature, Slot, UnixMillis, VersionedTransaction},
 };
 
-/// crds_data.rs:CrdsData, without the retired kinds that agave 4.4.0 refuses to parse.
+/// The content of a CRDS value (crds_data.rs), without the retired kinds that agave 4.4.0 refuses to parse.
 #[derive(Clone, PartialEq, Debug)]
 pub enum CrdsData {
     Vote(u8, Box<Vote>),
@@ -23,9 +23,8 @@ pub enum CrdsData {
     DuplicateShred(u16, DuplicateShred),
     SnapshotHashes(SnapshotHashes),
     ContactInfo(ContactInfo),
-    /// Retired, but still parsed so that the records beside it are not lost.
+    /// Both restart kinds are retired, but are still parsed so that the other values in their packet are not lost.
     RestartLastVotedForkSlots(Opaque),
-    /// Retired, see above.
     RestartHeaviestFork(Opaque),
 }
 
@@ -38,7 +37,6 @@ pub struct Vote {
     pub wallclock: UnixMillis,
 }
 
-/// The first slot a node can still serve.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LowestSlot {
     pub from: Pubkey,
@@ -61,7 +59,7 @@ pub struct SnapshotHashes {
     pub wallclock: UnixMillis,
 }
 
-/// A record of which only origin and time matter to us.
+/// A retired CRDS value, of which only the origin and the wallclock are decoded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Opaque {
     pub from: Pubkey,
@@ -69,16 +67,15 @@ pub struct Opaque {
     body: Vec<u8>,
 }
 
-/// A signed record. Its bytes are kept: they are what is verified, hashed and passed on.
+/// A signed CRDS value. It keeps its original bytes for verifying, hashing and forwarding.
 #[derive(Clone, PartialEq, Debug)]
 pub struct CrdsValue {
-    /// Signature, then data.
     bytes: Vec<u8>,
     data: CrdsData,
     hash: Hash,
 }
 
-/// What a record replaces: one value is kept per label.
+/// The key of a value in the CRDS table, which keeps one value per label.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Label {
     pub origin: Pubkey,
@@ -98,6 +95,7 @@ pub enum Kind {
 }
 
 impl CrdsValue {
+    /// Encodes `data` and signs it with `sign`.
     pub fn signed(data: CrdsData, sign: impl FnOnce(&NodeMessage<'_>) -> Signature) -> Self {
         let encoded = data.encode();
         let mut bytes = Vec::with_capacity(64 + encoded.len());
@@ -107,32 +105,37 @@ impl CrdsValue {
         Self { bytes, data, hash }
     }
 
+    /// Returns the decoded content.
     pub fn data(&self) -> &CrdsData {
         &self.data
     }
 
-    /// SHA-256 of signature and data: identity of the value, used by filters and to break ties.
+    /// Returns the SHA-256 of the signature and data, which pull filters and tie-breaks use.
     pub fn hash(&self) -> &Hash {
         &self.hash
     }
 
-    /// Signature and data, as on the wire.
+    /// Returns the wire encoding: the signature, then the data.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
+    /// Returns the node that must have signed this value.
     pub fn origin(&self) -> Pubkey {
         self.data.origin()
     }
 
+    /// Returns the origin's timestamp for this value.
     pub fn wallclock(&self) -> UnixMillis {
         self.data.wallclock()
     }
 
+    /// Returns this value's key in the CRDS table.
     pub fn label(&self) -> Label {
         Label { origin: self.origin(), kind: self.data.kind() }
     }
 
+    /// Returns the contact info, if this value is one.
     pub fn contact_info(&self) -> Option<&ContactInfo> {
         match &self.data {
             CrdsData::ContactInfo(info) => Some(info),
@@ -140,11 +143,12 @@ impl CrdsValue {
         }
     }
 
+    /// Returns whether the origin's signature is valid.
     pub fn verify(&self) -> bool {
         Self::verify_all(&[self])
     }
 
-    /// Whether each has the signature of its origin, in less time than one after the other.
+    /// Returns whether all values are signed by their origins. This is faster than verifying them one by one.
     pub fn verify_all(values: &[&Self]) -> bool {
         let origins: Vec<Pubkey> = values.iter().map(|value| value.origin()).collect();
         let claims = values.iter().zip(&origins).filter_map(|(value, origin)| {
@@ -166,6 +170,7 @@ impl CrdsValue {
 }
 
 impl CrdsData {
+    /// Returns the node that published this data.
     pub fn origin(&self) -> Pubkey {
         match self {
             Self::Vote(_, vote) => vote.from,
@@ -178,6 +183,7 @@ impl CrdsData {
         }
     }
 
+    /// Returns the origin's timestamp for this data.
     pub fn wallclock(&self) -> UnixMillis {
         match self {
             Self::Vote(_, vote) => vote.wallclock,
@@ -190,6 +196,7 @@ impl CrdsData {
         }
     }
 
+    /// Returns the variant with its index, if it has one.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Vote(index, _) => Kind::Vote(*index),
@@ -203,7 +210,7 @@ impl CrdsData {
         }
     }
 
-    /// What the origin signs.
+    /// Returns the encoding that the origin signs.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::with_capacity(256);
         match self {
@@ -244,6 +251,7 @@ impl CrdsData {
         out.0
     }
 
+    /// Decodes and sanitizes unsigned CRDS data. Trailing bytes are an error.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reject> {
         let mut input = Reader::new(bytes, "gossip record");
         let data = Self::read(&mut input)?;
@@ -276,13 +284,13 @@ impl CrdsData {
 }
 
 impl Vote {
-    /// `None` if the transaction is not a vote in a legacy message: no other kind can be gossiped.
+    /// Wraps a vote transaction. Returns `None` unless it is a vote in a legacy message, as gossip requires.
     pub fn new(from: Pubkey, transaction: VersionedTransaction, wallclock: UnixMillis) -> Option<Self> {
         let parsed = ParsedVote::of(&transaction).ok().filter(|_| vote_tx::is_legacy(&transaction))?;
         Some(Self { from, transaction, parsed, wallclock })
     }
 
-    /// The newest slot voted for; an empty vote has none.
+    /// Returns the last voted slot, or `None` for an empty vote.
     pub fn slot(&self) -> Option<Slot> {
         self.parsed.last_slot()
     }
@@ -310,7 +318,7 @@ impl LowestSlot {
 }
 
 impl EpochSlots {
-    /// All slots named, not below `slot_min`.
+    /// Returns the listed slots from `slot_min` on.
     pub fn slots(&self, slot_min: Slot) -> Vec<Slot> {
         self.sets.iter().flat_map(|set| set.slots(slot_min)).collect()
     }
@@ -349,7 +357,7 @@ impl Opaque {
     }
 }
 
-/// restart_crds_values.rs: offsets as run lengths or as a bit vector, then slot, hash, shred version.
+/// Skips the offsets, slot, hash and shred version of a `RestartLastVotedForkSlots` (restart_crds_values.rs).
 fn skip_last_voted_fork(input: &mut Reader) -> Result<(), Reject> {
     match input.u32()? {
         0 => {
@@ -377,7 +385,7 @@ fn hash_of(bytes: &[u8]) -> Hash {
     Hash::new_from_array(Sha256::digest(bytes).into())
 }
 
-/// crds_data.rs:MAX_WALLCLOCK, MAX_SLOT.
+/// Wallclocks and slots in CRDS values must be below these bounds (crds_data.rs:MAX_WALLCLOCK, MAX_SLOT).
 pub const WALLCLOCK_MAX: u64 = 1_000_000_000_000_000;
 pub const SLOT_MAX: u64 = 1_000_000_000_000_000;
 /// Votes are accepted below this index; agave itself uses 12 (crds_data.rs:OLD_MAX_VOTES, MAX_VOTES).
@@ -385,7 +393,7 @@ const VOTE_INDEX_END: u8 = 32;
 pub const VOTE_INDEX_OWN_END: u8 = 12;
 pub const EPOCH_SLOTS_INDEX_END: u8 = 255;
 pub const DUPLICATE_SHRED_INDEX_END: u16 = 512;
-/// protocol.rs:MAX_CRDS_OBJECT_SIZE: what agave lets an epoch-slots record grow to.
+/// The size limit of an `EpochSlots` value that we publish (protocol.rs:MAX_CRDS_OBJECT_SIZE).
 pub(crate) const VALUE_BYTES_MAX: usize = 928;
 
 #[cfg(test)]

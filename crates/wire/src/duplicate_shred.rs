@@ -1,4 +1,4 @@
-//! The proof that a leader made two blocks for one slot: two shreds, cut in chunks that fit gossip's records.
+//! Duplicate-block proofs: two conflicting shreds, split into chunks that fit in CRDS values.
 
 use {
     crate::{
@@ -10,7 +10,7 @@ use {
     tandem_types::{PACKET_BYTES_MAX, Pubkey, Slot, UnixMillis},
 };
 
-/// One chunk (duplicate_shred.rs:DuplicateShred).
+/// One chunk of a duplicate-block proof (duplicate_shred.rs:DuplicateShred).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DuplicateShred {
     pub from: Pubkey,
@@ -31,6 +31,7 @@ pub struct DuplicateProof {
 }
 
 impl DuplicateProof {
+    /// Splits the proof into chunks for gossip.
     pub fn chunks(&self, from: Pubkey, wallclock: UnixMillis, slot: Slot) -> Vec<DuplicateShred> {
         let mut out = Writer::default();
         for shred in [&self.shred1, &self.shred2] {
@@ -51,7 +52,7 @@ impl DuplicateProof {
         chunks.iter().enumerate().map(chunk_of).collect()
     }
 
-    /// Chunks by index, all of one proof. Says nothing about the shreds themselves.
+    /// Reassembles a proof from all its chunks, keyed by index. It does not validate the shreds.
     pub fn join(num_chunks: u8, chunks: &BTreeMap<u8, Vec<u8>>) -> Result<Self, Reject> {
         if chunks.len() != usize::from(num_chunks) || chunks.keys().copied().ne(0..num_chunks) {
             return Err(Reject::Truncated("duplicate shred proof"));
@@ -89,9 +90,9 @@ impl DuplicateShred {
     }
 }
 
-/// protocol.rs:DUPLICATE_SHRED_MAX_PAYLOAD_SIZE less the 63 bytes of the fields around the chunk.
+/// The most proof bytes per chunk: protocol.rs:DUPLICATE_SHRED_MAX_PAYLOAD_SIZE less 63 bytes of other fields.
 const CHUNK_BYTES_MAX: usize = PACKET_BYTES_MAX - 115 - 63;
-/// What agave writes into the field nobody reads.
+/// The value that agave writes into a chunk's unused shred type field.
 const SHRED_TYPE_CODE: u8 = 0b0101_1010;
 
 #[cfg(test)]

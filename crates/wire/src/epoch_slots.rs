@@ -1,4 +1,4 @@
-//! Which slots a node holds completely: sets of slots, deflated to fit gossip's records.
+//! The compressed slot sets with which a node advertises its complete slots in `EpochSlots`.
 
 use {
     crate::{
@@ -11,17 +11,17 @@ use {
     tandem_types::Slot,
 };
 
-/// epoch_slots.rs:CompressedSlots. `num` counts the slots from `first_slot` on that the set speaks about.
+/// A bit set over the `num` slots from `first_slot` on (epoch_slots.rs:CompressedSlots).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CompressedSlots {
-    /// Raw DEFLATE of the bits.
+    /// The bit set, compressed with raw DEFLATE.
     Flate2 { first_slot: Slot, num: u64, compressed: Vec<u8> },
     /// Bit `i` of byte `i / 8`, lowest bit first, stands for slot `first_slot + i`.
     Uncompressed { first_slot: Slot, num: u64, bits: Vec<u8> },
 }
 
 impl CompressedSlots {
-    /// The set of `slots` (ascending), or `None` if they are none or span more than one element may hold.
+    /// Compresses ascending `slots`. Returns `None` if they are empty or span `SLOTS_MAX` slots or more.
     pub fn deflate(slots: &[Slot]) -> Option<Self> {
         let (first_slot, last) = (*slots.first()?, *slots.last()?);
         let num = last.checked_sub(first_slot)? + 1;
@@ -33,20 +33,21 @@ impl CompressedSlots {
             let at = slot.checked_sub(first_slot).filter(|at| *at < num)?;
             bits[(at / 8) as usize] |= 1 << (at % 8);
         }
-        // A little more room than the input: what cannot be compressed grows by a few bytes.
+        // Incompressible input grows by a few bytes.
         let mut compressed = Vec::with_capacity(bits.len() + 64);
         let status =
             Compress::new(Compression::best(), false).compress_vec(&bits, &mut compressed, FlushCompress::Finish);
         matches!(status, Ok(Status::StreamEnd)).then_some(Self::Flate2 { first_slot, num, compressed })
     }
 
+    /// Returns the slot that bit 0 stands for.
     pub fn first_slot(&self) -> Slot {
         match self {
             Self::Flate2 { first_slot, .. } | Self::Uncompressed { first_slot, .. } => *first_slot,
         }
     }
 
-    /// The slots of the set that are not below `slot_min`. What does not inflate counts as empty, as in agave.
+    /// Returns the set's slots from `slot_min` on. As in agave, a set that fails to inflate is empty.
     pub fn slots(&self, slot_min: Slot) -> Vec<Slot> {
         match self {
             Self::Uncompressed { first_slot, num, bits } => listed(*first_slot, *num, bits, slot_min),
@@ -94,7 +95,7 @@ impl CompressedSlots {
     }
 }
 
-/// As many of `slots` (ascending) as fit in one record: the element and how many it took.
+/// Compresses a prefix of ascending `slots` that fits in one CRDS value. Also returns the prefix's length.
 pub fn largest_prefix(slots: &[Slot]) -> Option<(CompressedSlots, usize)> {
     let first = *slots.first()?;
     let within = slots.partition_point(|slot| slot.saturating_sub(first) < SLOTS_MAX - 1);
@@ -112,7 +113,7 @@ pub fn largest_prefix(slots: &[Slot]) -> Option<(CompressedSlots, usize)> {
     best
 }
 
-/// A `BitVec<u8>` whose length is a whole number of bytes, all of them there (epoch_slots.rs:Uncompressed::sanitize).
+/// Reads a `BitVec<u8>` whose bit count must match its bytes exactly (epoch_slots.rs:Uncompressed::sanitize).
 fn read_bit_bytes(input: &mut Reader) -> Result<Vec<u8>, Reject> {
     let bits = if input.some()? {
         let count = input.count(1)?;
@@ -134,9 +135,9 @@ fn listed(first_slot: Slot, num: u64, bits: &[u8], slot_min: Slot) -> Vec<Slot> 
         .collect()
 }
 
-/// epoch_slots.rs:MAX_SLOTS_PER_ENTRY; `num` must be below it.
+/// One set must span fewer slots than this (epoch_slots.rs:MAX_SLOTS_PER_ENTRY).
 pub const SLOTS_MAX: u64 = 2048 * 8;
-/// What a record leaves for one element: signature, tags, index, origin, element count and wall clock take the rest.
+/// The room for one slot set in a CRDS value, after the signature, tag, index, origin, count and wallclock.
 const ELEMENT_BYTES_MAX: usize = VALUE_BYTES_MAX - (64 + 4 + 1 + 32 + 8 + 8);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Gossip's datagrams: one message each, every byte of which must be used.
+//! Gossip messages. A datagram holds exactly one, without trailing bytes.
 
 use {
     crate::{
@@ -12,12 +12,12 @@ use {
     tandem_types::{PACKET_BYTES_MAX, Pubkey, Signature, UnixMillis, verify_signature},
 };
 
-/// protocol.rs:Protocol. Decoding checks everything but signatures.
+/// A gossip message (protocol.rs:Protocol).
 #[derive(Clone, PartialEq, Debug)]
 pub enum Protocol {
-    /// The value is the caller's contact info.
+    /// A pull request with its filter and the caller's contact info.
     PullRequest(CrdsFilter, Arc<CrdsValue>),
-    /// The sender's name in a response or push is not signed: it is a hint.
+    /// A pull response. As in a push message, the sender's pubkey is unsigned and only a hint.
     PullResponse(Pubkey, Vec<Arc<CrdsValue>>),
     PushMessage(Pubkey, Vec<Arc<CrdsValue>>),
     PruneMessage(PruneData),
@@ -25,7 +25,7 @@ pub enum Protocol {
     PongMessage(Pong),
 }
 
-/// "Send me nothing more of these origins; others bring me that sooner."
+/// A signed request that `destination` stop pushing values of the origins in `prunes` to `pubkey`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PruneData {
     pub pubkey: Pubkey,
@@ -36,6 +36,7 @@ pub struct PruneData {
 }
 
 impl Protocol {
+    /// Decodes a datagram, and checks everything but signatures.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reject> {
         if bytes.len() > PACKET_BYTES_MAX {
             return Err(Reject::Length("gossip message"));
@@ -60,6 +61,7 @@ impl Protocol {
         Ok(message)
     }
 
+    /// Encodes the message as one datagram.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::with_capacity(PACKET_BYTES_MAX);
         match self {
@@ -79,6 +81,7 @@ impl Protocol {
 }
 
 impl PruneData {
+    /// Creates a prune message whose signature includes the domain prefix.
     pub fn signed(
         pubkey: Pubkey,
         prunes: Vec<Pubkey>,
@@ -91,7 +94,7 @@ impl PruneData {
         data
     }
 
-    /// Agave sends the form without the domain prefix and accepts both (protocol.rs:PruneData::verify).
+    /// Accepts a signature with or without the domain prefix, like agave's `PruneData::verify`. agave signs without.
     pub fn verify(&self) -> bool {
         [false, true]
             .into_iter()
@@ -109,7 +112,7 @@ impl PruneData {
         out.0
     }
 
-    /// The sender stands twice: before the data and in it.
+    /// Reads a prune message, which must name the same sender before and inside its data.
     fn read(input: &mut Reader) -> Result<Self, Reject> {
         let (outer, pubkey) = (input.pubkey()?, input.pubkey()?);
         let prunes = (0..input.count(32)?).map(|_| input.pubkey()).collect::<Result<_, _>>()?;
@@ -166,11 +169,11 @@ fn write_pubkeys(pubkeys: &[Pubkey], out: &mut Writer) {
     pubkeys.iter().for_each(|pubkey| _ = out.bytes(pubkey.as_ref()));
 }
 
-/// Room for values in a push message or pull response: a packet less tag, sender and count.
+/// The room for values in a push message or pull response, after the tag, sender and count.
 pub const VALUES_BYTES_MAX: usize = PACKET_BYTES_MAX - 44;
-/// protocol.rs:MAX_PRUNE_DATA_NODES.
+/// The most origins in one prune message (protocol.rs:MAX_PRUNE_DATA_NODES).
 pub const PRUNES_MAX: usize = 32;
-/// No record is smaller than its signature, tag and origin.
+/// No CRDS value is smaller than its signature, tag and origin.
 const VALUE_BYTES_MIN: usize = 64 + 4 + 32;
 const PRUNE_DOMAIN: &[u8] = b"\xffSOLANA_PRUNE_DATA";
 

@@ -1,4 +1,4 @@
-//! "What is my address, and are my ports open?" - one question and one answer over TCP on the gossip port.
+//! The ip echo request and response, with which a node learns its public address and has its ports probed.
 
 use {
     crate::{
@@ -8,7 +8,7 @@ use {
     std::net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
-/// Ports of the asker that the server shall try; 0 means none.
+/// The caller's ports that the ip echo server should probe. Unused entries are 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Request {
     pub tcp_ports: [u16; 4],
@@ -17,12 +17,13 @@ pub struct Request {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Response {
-    /// The asker, as the server sees it.
+    /// The caller's IP address, as the server sees it.
     pub address: IpAddr,
     pub shred_version: Option<u16>,
 }
 
 impl Request {
+    /// Encodes the request as four zero bytes, the ports and a newline.
     pub fn encode(&self) -> [u8; REQUEST_BYTES] {
         let mut out = Writer::with_capacity(REQUEST_BYTES);
         out.u32(0);
@@ -31,6 +32,7 @@ impl Request {
         out.0.try_into().expect("invariant: 4 + 16 + 1 bytes")
     }
 
+    /// Decodes a request. An HTTP request gives `Reject::Http`.
     pub fn decode(bytes: &[u8; REQUEST_BYTES]) -> Result<Self, Reject> {
         let mut input = Reader::new(bytes, "ip echo request");
         match &input.array::<4>()? {
@@ -44,6 +46,7 @@ impl Request {
 }
 
 impl Response {
+    /// Encodes the response, padded with zeros.
     pub fn encode(&self) -> [u8; RESPONSE_BYTES] {
         let mut out = Writer::with_capacity(RESPONSE_BYTES);
         out.u32(0);
@@ -56,7 +59,7 @@ impl Response {
         out.0.try_into().expect("invariant: an IPv6 address and a version fill the response exactly")
     }
 
-    /// Old servers stop after the address; what is missing then is the shred version.
+    /// Decodes a response. Old servers end it after the address, without a shred version.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reject> {
         let mut input = Reader::new(bytes, "ip echo response");
         match &input.array::<4>()? {
@@ -75,7 +78,7 @@ impl Response {
 }
 
 pub const REQUEST_BYTES: usize = 4 + 16 + 1;
-/// solana-net-utils: IP_ECHO_SERVER_RESPONSE_LENGTH.
+/// The fixed size of a response (solana-net-utils: IP_ECHO_SERVER_RESPONSE_LENGTH).
 pub const RESPONSE_BYTES: usize = 4 + 23;
 
 #[cfg(test)]

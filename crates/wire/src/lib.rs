@@ -1,8 +1,8 @@
-//! Bytes <-> messages of gossip, repair, ip-echo, votes and the tower file.
-//! Owns: exact layouts, their bounds, what each signature covers.   Never knows: policy, sockets, keys, clocks.
-//! In: bytes from anyone.  Out: a message or a `Reject`.  Invariant: hostile input never panics and never allocates more than it paid for in bytes.
-//! Read first: `codec.rs`, then `crds.rs` and `gossip.rs`.
-//! Must match: agave 4.4.0 solana-gossip, solana-core/src/repair/serve_repair.rs, solana-net-utils, consensus/tower_storage.rs.
+//! Encodes and decodes the messages of gossip, repair and ip echo, vote transactions, and agave's tower file. This
+//! crate has no policy and does no I/O. Malformed input gives a `Reject` and never a panic, and allocations are bounded
+//! by the input's size. Read `codec.rs` first, then `crds.rs` and `gossip.rs`.
+//!
+//! It must match agave 4.4.0's solana-gossip, solana-net-utils, serve_repair.rs and consensus/tower_storage.rs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod bloom;

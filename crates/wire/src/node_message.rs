@@ -1,10 +1,10 @@
-//! What a node signs as itself: gossip records, prunes, pings and pongs, repair requests.
+//! The messages that a node signs with its identity: CRDS values, prunes, pings, pongs and repair requests.
 
 use std::ops::Deref;
 
-/// The bytes that a signature covers. Only this crate makes one, from messages of its own, so that whoever signs these can be made to sign
-/// nothing else: no vote transaction, and no merkle root of a shred set, which is 32 bytes as pings and pongs are (a ping's are zeros but for
-/// eight, a pong's are a hash of its own domain).
+/// The bytes to sign for a gossip or repair message. Only this crate can construct one, so a signer of this type cannot
+/// be made to sign a vote transaction or a FEC set's Merkle root. Pings and pongs also have 32 bytes, but a ping ends
+/// in 24 zeros, and a pong is a hash with its own domain.
 pub struct NodeMessage<'a>(&'a [u8]);
 
 impl<'a> NodeMessage<'a> {

@@ -1,4 +1,4 @@
-//! Ping and pong: proof that a node reads what is sent to the address it claims. Gossip and repair use the same bytes.
+//! Pings and pongs, which prove that a node receives packets at its address. Gossip and repair share the format.
 
 use {
     crate::{
@@ -9,7 +9,7 @@ use {
     tandem_types::{Hash, Pubkey, Signature, verify_signature},
 };
 
-/// ping_pong.rs:Ping<32>: 128 bytes.
+/// A signed challenge to verify a peer's address, 128 bytes on the wire (ping_pong.rs:Ping<32>).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ping {
     pub from: Pubkey,
@@ -17,7 +17,7 @@ pub struct Ping {
     pub signature: Signature,
 }
 
-/// ping_pong.rs:Pong: 128 bytes.
+/// The signed reply to a ping, 128 bytes on the wire (ping_pong.rs:Pong).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pong {
     pub from: Pubkey,
@@ -26,26 +26,27 @@ pub struct Pong {
     pub signature: Signature,
 }
 
-/// The token of a ping with these random bytes.
+/// Pads eight random bytes with zeros to make a ping token.
 pub fn token_of(drawn: [u8; 8]) -> [u8; 32] {
     let mut token = [0; 32];
     token[..8].copy_from_slice(&drawn);
     token
 }
 
-/// What a pong must carry to answer a ping with this token.
+/// Returns the hash that a pong must carry to answer a ping with this token.
 pub fn pong_hash(token: &[u8; 32]) -> Hash {
     let digest = Sha256::new().chain_update(PING_PONG_DOMAIN).chain_update(token).finalize();
     Hash::new_from_array(digest.into())
 }
 
 impl Ping {
-    /// The signature covers the token alone, as agave draws it: eight random bytes, and zeros (gossip/src/ping_pong.rs: PingCache, v4.4.0).
+    /// Creates a ping and signs its token, which is `drawn` padded with zeros as in agave 4.4.0's `PingCache`.
     pub fn signed(from: Pubkey, drawn: [u8; 8], sign: impl FnOnce(&NodeMessage<'_>) -> Signature) -> Self {
         let token = token_of(drawn);
         Self { from, token, signature: sign(&NodeMessage::new(&token)) }
     }
 
+    /// Returns whether `from` has signed the token.
     pub fn verify(&self) -> bool {
         verify_signature(&self.signature, &self.from, &self.token)
     }
@@ -60,11 +61,13 @@ impl Ping {
 }
 
 impl Pong {
+    /// Creates the signed pong for `ping`.
     pub fn answering(ping: &Ping, from: Pubkey, sign: impl FnOnce(&NodeMessage<'_>) -> Signature) -> Self {
         let hash = pong_hash(&ping.token);
         Self { from, hash, signature: sign(&NodeMessage::new(hash.as_ref())) }
     }
 
+    /// Returns whether `from` has signed the hash.
     pub fn verify(&self) -> bool {
         verify_signature(&self.signature, &self.from, self.hash.as_ref())
     }

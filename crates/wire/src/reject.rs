@@ -1,6 +1,6 @@
-//! Why bytes from a peer were refused.
+//! The error type of this crate's decoders.
 
-/// A peer's nonsense is data, not an error: it is counted under `label` and dropped.
+/// The reason why a peer's message is malformed. Callers count it under `label` and drop the message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Reject {
     #[error("the message ends before {0}")]
@@ -28,7 +28,7 @@ pub enum Reject {
 }
 
 impl Reject {
-    /// A name with few values, for counters.
+    /// Returns the metric label for this reason.
     pub fn label(&self) -> &'static str {
         match self {
             Reject::Truncated(_) => "truncated",

@@ -1,4 +1,4 @@
-//! Repair: asking a peer for shreds that did not arrive, and the ping that comes before the first answer.
+//! The wire format of repair requests and responses.
 
 mod block_id;
 
@@ -14,10 +14,10 @@ use {
     tandem_types::{BlockId, Hash, PACKET_BYTES_MAX, Pubkey, Signature, Slot, UnixMillis},
 };
 
-/// Sent back behind every answer, so that an answer can be matched with its question.
+/// A number that the server appends to each response, so that the client can match it to its request.
 pub type Nonce = u32;
 
-/// serve_repair.rs:RepairRequestHeader, without the signature.
+/// The header of a repair request, without the signature (serve_repair.rs:RepairRequestHeader).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RequestHeader {
     pub sender: Pubkey,
@@ -28,30 +28,30 @@ pub struct RequestHeader {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum RequestKind {
-    /// The data shred with this index.
+    /// A request for the data shred with this index.
     WindowIndex { slot: Slot, shred_index: u64 },
-    /// The last data shred the peer has, if its index is not below this one.
+    /// A request for the peer's highest data shred of the slot, if it reaches `shred_index` or ends the slot.
     HighestWindowIndex { slot: Slot, shred_index: u64 },
-    /// The last shreds of this slot and of its ancestors.
+    /// A request for the highest shreds of this slot and of its ancestors.
     Orphan { slot: Slot },
-    /// Slots and bank hashes of the ancestors of this slot, as the cluster confirmed them.
+    /// A request for the slots and bank hashes of this slot's duplicate-confirmed ancestors.
     AncestorHashes { slot: Slot },
-    /// Under Alpenglow: the parent of the block with this id, and how many sets it has.
+    /// An Alpenglow request for the parent and the FEC set count of the block with this id.
     ParentAndFecSetCount { slot: Slot, block: BlockId },
-    /// Under Alpenglow: the merkle root of its set that begins with this data shred.
+    /// An Alpenglow request for the Merkle root of one FEC set of the block with this id.
     FecSetRoot { slot: Slot, block: BlockId, fec_set_index: u32 },
-    /// Under Alpenglow: its data shred with this index.
+    /// An Alpenglow request for one data shred of the block with this id.
     WindowIndexForBlockId { slot: Slot, shred_index: u32, block: BlockId },
 }
 
-/// serve_repair.rs:RepairProtocol, the variants that are still in use.
+/// A message to a repair server (serve_repair.rs:RepairProtocol, without its retired variants).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RepairRequest {
     Pong(Pong),
     Ask { header: RequestHeader, kind: RequestKind, signature: Signature },
 }
 
-/// The challenge sent instead of an answer to a requester who has not yet shown it reads its address.
+/// The ping that a repair server sends to a requester whose address it must verify.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RepairResponse {
     Ping(Ping),
@@ -64,12 +64,13 @@ pub enum AncestorHashesResponse {
 }
 
 impl RepairRequest {
-    /// A signed question.
+    /// Creates a request and signs it with `sign`.
     pub fn ask(header: RequestHeader, kind: RequestKind, sign: impl FnOnce(&NodeMessage<'_>) -> Signature) -> Self {
         let signature = sign(&NodeMessage::new(&signable(&header, &kind)));
         Self::Ask { header, kind, signature }
     }
 
+    /// Returns the identity that claims to have sent this message.
     pub fn sender(&self) -> &Pubkey {
         match self {
             Self::Pong(pong) => &pong.from,
@@ -77,12 +78,12 @@ impl RepairRequest {
         }
     }
 
-    /// Whether it has its sender's signature.
+    /// Returns whether the sender's signature is valid.
     pub fn verify(&self) -> bool {
         Self::verify_each(std::slice::from_ref(self)) == [true]
     }
 
-    /// The same of each, in less time than one after the other.
+    /// Returns for each request whether its signature is valid. This is faster than verifying them one by one.
     pub fn verify_each(requests: &[Self]) -> Vec<bool> {
         let signed = requests.iter().map(|request| match request {
             Self::Pong(pong) => (&pong.signature, &pong.from, pong.hash.as_ref().to_vec()),
@@ -97,6 +98,7 @@ impl RepairRequest {
         verify_each(&claims.collect::<Vec<_>>())
     }
 
+    /// Encodes the message as one datagram.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::with_capacity(160);
         match self {
@@ -109,6 +111,7 @@ impl RepairRequest {
         out.0
     }
 
+    /// Decodes a datagram, without verifying its signature.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reject> {
         let mut input = Reader::new(bytes, "repair request");
         let tag = input.u32()?;
@@ -144,6 +147,7 @@ impl RepairRequest {
 }
 
 impl RequestKind {
+    /// Returns the requested slot.
     pub fn slot(&self) -> Slot {
         match self {
             Self::WindowIndex { slot, .. }
@@ -181,6 +185,7 @@ impl RequestHeader {
 }
 
 impl RepairResponse {
+    /// Encodes the ping in `PING_RESPONSE_BYTES` bytes.
     pub fn encode(&self) -> Vec<u8> {
         let Self::Ping(ping) = self;
         let mut out = Writer::with_capacity(PING_RESPONSE_BYTES);
@@ -188,12 +193,11 @@ impl RepairResponse {
         out.0
     }
 
-    /// A response that is a ping, not a shred: only the length tells them apart (repair_response and
-    /// fetch stages of agave go by REPAIR_RESPONSE_SERIALIZED_PING_BYTES).
+    /// Decodes a ping. Only its length tells it from a shred (agave's REPAIR_RESPONSE_SERIALIZED_PING_BYTES).
     pub fn decode(bytes: &[u8]) -> Result<Self, Reject> {
         let mut input = Reader::new(bytes, "repair response");
         let response = match input.u32()? {
-            // The other is the ping of `BlockIdResponse`.
+            // Tag 2 is `BlockIdResponse::Ping`.
             0 | 2 => Self::Ping(Ping::read(&mut input)?),
             tag => return Err(Reject::Tag("repair response", tag)),
         };
@@ -203,6 +207,7 @@ impl RepairResponse {
 }
 
 impl AncestorHashesResponse {
+    /// Encodes the response without a nonce.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::with_capacity(PACKET_BYTES_MAX);
         match self {
@@ -217,7 +222,7 @@ impl AncestorHashesResponse {
         out.0
     }
 
-    /// Without the nonce (see `split_nonce`); a ping comes without one.
+    /// Decodes a response whose nonce was removed with `split_nonce`. A ping has no nonce.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reject> {
         let mut input = Reader::new(bytes, "ancestor hashes");
         let response = match input.u32()? {
@@ -237,18 +242,19 @@ impl AncestorHashesResponse {
     }
 }
 
-/// An answer (a shred's payload, or ancestor hashes) with the nonce of its question behind it.
+/// Appends the request's nonce to a response.
 pub fn with_nonce(mut answer: Vec<u8>, nonce: Nonce) -> Vec<u8> {
     answer.extend_from_slice(&nonce.to_le_bytes());
     answer
 }
 
+/// Splits the trailing nonce from a response. Returns `None` if the packet has fewer than four bytes.
 pub fn split_nonce(packet: &[u8]) -> Option<(&[u8], Nonce)> {
     let (answer, nonce) = packet.split_last_chunk::<4>()?;
     Some((answer, u32::from_le_bytes(*nonce)))
 }
 
-/// Everything but the signature, which stands between tag and header (serve_repair.rs:repair_proto_to_bytes).
+/// Returns the signed bytes, which are the whole request but its signature (serve_repair.rs:repair_proto_to_bytes).
 fn signable(header: &RequestHeader, kind: &RequestKind) -> Vec<u8> {
     let mut out = Writer::with_capacity(96);
     out.u32(kind.tag());
@@ -278,9 +284,9 @@ fn write_after_signature(header: &RequestHeader, kind: &RequestKind, out: &mut W
 }
 
 const PONG_TAG: u32 = 7;
-/// Length of an encoded `RepairResponse::Ping`, and of nothing else that answers.
+/// The length of an encoded `RepairResponse::Ping`, by which the client tells it from a shred.
 pub const PING_RESPONSE_BYTES: usize = 4 + 32 + 32 + 64;
-/// serve_repair.rs:MAX_ANCESTOR_RESPONSES.
+/// The most ancestors in one response (serve_repair.rs:MAX_ANCESTOR_RESPONSES).
 pub const ANCESTORS_MAX: usize = 30;
 
 #[cfg(test)]
@@ -296,7 +302,7 @@ mod tests {
         RequestHeader { sender: sender.pubkey(), recipient, timestamp: UnixMillis(0x0102), nonce: 0x0a0b }
     }
 
-    /// protocol.md 3.1: tag, signature, sender, recipient, timestamp, nonce, slot, index.
+    /// A request holds the tag, signature, sender, recipient, timestamp, nonce, slot and index, in this order.
     #[test]
     fn layout() {
         let me = Keypair::new_from_array([1; 32]);

@@ -1,5 +1,4 @@
-//! Agave's tower file, `tower-1_9-<identity>.bin`: what an identity has voted, signed by it.
-//! We read it to take an identity over from agave and write it to hand one back.
+//! Reads and writes agave's tower file, `tower-1_9-<identity>.bin`, to move an identity from or back to agave.
 
 use {
     crate::{
@@ -10,17 +9,16 @@ use {
     tandem_types::{Epoch, Hash, Pubkey, Signature, Slot, UnixTimestamp, verify_signature},
 };
 
-/// The file: data and the identity's signature over it (tower_storage.rs:SavedTowerVersions).
+/// A serialized tower with the identity's signature (tower_storage.rs:SavedTowerVersions).
 #[derive(Clone, PartialEq, Debug)]
 pub struct SavedTowerFile {
     version: u32,
     pub signature: Signature,
-    /// The exact bytes that were signed.
     data: Vec<u8>,
     pub tower: SavedTower,
 }
 
-/// tower1_14_11.rs:Tower1_14_11, the fields that are written.
+/// The serialized fields of agave's `Tower1_14_11`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SavedTower {
     pub node_pubkey: Pubkey,
@@ -31,7 +29,7 @@ pub struct SavedTower {
     pub last_timestamp: BlockTimestamp,
 }
 
-/// vote_state_1_14_11.rs:VoteState1_14_11. In a tower only votes and root are alive; the rest is kept as found.
+/// agave's `VoteState1_14_11`. A tower uses only the votes and the root, and the rest is preserved as read.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TowerVoteState {
     pub node_pubkey: Pubkey,
@@ -41,12 +39,11 @@ pub struct TowerVoteState {
     pub root: Option<Slot>,
     pub authorized_voters: BTreeMap<Epoch, Pubkey>,
     pub prior_voters: PriorVoters,
-    /// (epoch, credits, credits before).
     pub epoch_credits: Vec<(Epoch, u64, u64)>,
     pub last_timestamp: BlockTimestamp,
 }
 
-/// state/mod.rs:CircBuf of (voter, first epoch, end epoch).
+/// The vote state's `CircBuf` of prior voters, each with its first and its end epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PriorVoters {
     pub entries: [(Pubkey, Epoch, Epoch); PRIOR_VOTERS],
@@ -60,7 +57,7 @@ pub struct BlockTimestamp {
     pub timestamp: UnixTimestamp,
 }
 
-/// vote_transaction.rs:VoteTransaction. Agave 4.4.0 writes `TowerSync` only; files of older versions have the others.
+/// The tower's last vote (`VoteTransaction`). agave 4.4.0 writes only `TowerSync`, and older files have the others.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LastVote {
     Vote { slots: Vec<Slot>, hash: Hash, timestamp: Option<UnixTimestamp> },
@@ -77,17 +74,19 @@ pub struct LastUpdate {
     pub timestamp: Option<UnixTimestamp>,
 }
 
-/// The file's name for an identity (tower_storage.rs:FileTowerStorage::filename).
+/// Returns the name of an identity's tower file (tower_storage.rs:FileTowerStorage::filename).
 pub fn file_name(identity: &Pubkey) -> String {
     format!("tower-1_9-{identity}.bin")
 }
 
 impl SavedTowerFile {
+    /// Serializes `tower` in the current version, and signs it.
     pub fn signed(tower: SavedTower, sign: impl FnOnce(&[u8]) -> Signature) -> Self {
         let data = tower.signable_bytes();
         Self { version: CURRENT, signature: sign(&data), data, tower }
     }
 
+    /// Decodes a file of version 1, or of version 0 from before agave 1.14, without verifying its signature.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reject> {
         let mut input = Reader::new(bytes, "tower file");
         let version = input.u32()?;
@@ -102,13 +101,14 @@ impl SavedTowerFile {
         Ok(Self { version, signature, data, tower })
     }
 
+    /// Returns the file's bytes. The signed data is written exactly as it was signed.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::with_capacity(self.data.len() + 80);
         out.u32(self.version).bytes(self.signature.as_ref()).count(self.data.len()).bytes(&self.data);
         out.0
     }
 
-    /// Whether the tower is this identity's and signed by it.
+    /// Checks that the tower belongs to `identity` and is signed by it.
     pub fn verify(&self, identity: &Pubkey) -> Result<(), Reject> {
         if !verify_signature(&self.signature, identity, &self.data) {
             return Err(Reject::Signature);
@@ -121,7 +121,7 @@ impl SavedTowerFile {
 }
 
 impl SavedTower {
-    /// A tower with votes, root and last vote; everything else as agave writes it for a fresh tower.
+    /// Creates a tower with these votes, root and last vote, and agave's defaults in all other fields.
     pub fn new(node_pubkey: Pubkey, votes: VecDeque<(Slot, u32)>, root: Option<Slot>, last_vote: LastVote) -> Self {
         Self {
             node_pubkey,
@@ -133,6 +133,7 @@ impl SavedTower {
         }
     }
 
+    /// Returns the serialization that the identity signs.
     pub fn signable_bytes(&self) -> Vec<u8> {
         let mut out = Writer::with_capacity(2_600);
         out.bytes(self.node_pubkey.as_ref()).u64(self.threshold_depth).bytes(&self.threshold_size.to_le_bytes());
@@ -214,6 +215,7 @@ impl BlockTimestamp {
 }
 
 impl LastVote {
+    /// Returns the last voted slot, or `None` for an empty vote.
     pub fn last_slot(&self) -> Option<Slot> {
         match self {
             Self::Vote { slots, .. } => slots.last().copied(),
@@ -223,6 +225,7 @@ impl LastVote {
         }
     }
 
+    /// Returns the bank hash of the last voted slot.
     pub fn hash(&self) -> Hash {
         match self {
             Self::Vote { hash, .. } => *hash,
@@ -275,7 +278,6 @@ impl LastVote {
 }
 
 impl LastUpdate {
-    /// state/mod.rs:compact: root or u64::MAX, slots as distances, counts as bytes.
     fn read_compact(input: &mut Reader) -> Result<Self, Reject> {
         let root = Some(input.u64()?).filter(|root| *root != Slot::MAX);
         let mut slot = root.unwrap_or(0);
@@ -299,7 +301,6 @@ impl LastUpdate {
     }
 }
 
-/// SavedTowerVersions' tag of the form written today; 0 is the form before agave 1.14.
 const CURRENT: u32 = 1;
 const PRIOR_VOTERS: usize = 32;
 
@@ -317,7 +318,7 @@ mod tests {
         tandem_types::{Keypair, Signer},
     };
 
-    /// Agave's types, rebuilt on the SDK's own serde: the oracle for every byte.
+    /// A copy of agave's type on top of the SDK's serde code, as the reference for the encoding.
     #[derive(Serialize, Deserialize)]
     enum OracleVersions {
         V1_17_14(()),
@@ -427,7 +428,6 @@ mod tests {
         let identity = Keypair::new();
         let OracleVote::Vote(vote) = oracle_votes().remove(0) else { unreachable!() };
         let oracle = oracle(identity.pubkey(), OracleVote::Vote(vote.clone()));
-        // The old form lacks the enum's tag.
         let old = (oracle.node_pubkey, 8u64, 0.5f64, oracle.vote_state, vote, oracle.last_timestamp);
         let data = bincode::serialize(&old).unwrap();
         let mut out = Writer::default();

@@ -1,4 +1,4 @@
-//! Vote transactions: making the instruction, and reading what others vote.
+//! Builds Tower BFT vote instructions, and parses vote transactions.
 
 use {
     crate::{
@@ -15,20 +15,20 @@ use {
     tandem_types::{Hash, PACKET_BYTES_MAX, Pubkey, Slot, UnixTimestamp, VersionedTransaction},
 };
 
-/// A vote transaction, whatever form its instruction has. Signatures and authority are not checked here.
+/// The content of a vote transaction with any kind of vote instruction. Signatures and authority are not checked.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ParsedVote {
     pub vote_account: Pubkey,
-    /// The account that has to sign as voter, as the transaction names it.
+    /// The account that the transaction names as the authorized voter.
     pub authorized_voter: Pubkey,
     pub form: VoteForm,
-    /// Slots ascending, each with its confirmation count.
+    /// The voted slots in ascending order, each with its confirmation count.
     pub lockouts: Vec<(Slot, u32)>,
     pub root: Option<Slot>,
-    /// Bank hash of the last slot.
+    /// The bank hash of the last voted slot.
     pub hash: Hash,
     pub timestamp: Option<UnixTimestamp>,
-    /// Block id of the last slot; only tower syncs carry one.
+    /// The block id of the last voted slot, which only `TowerSync` carries.
     pub block_id: Option<Hash>,
     /// Whether the vote claims a switch of forks.
     pub switch: bool,
@@ -37,12 +37,12 @@ pub struct ParsedVote {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VoteForm {
     TowerSync,
-    /// Retired on chain; agave still gossips what it can parse.
+    /// A vote instruction older than `TowerSync`. It is retired on chain, but agave still gossips it.
     Legacy,
 }
 
 impl ParsedVote {
-    /// The first instruction must be a vote (vote_parser.rs:parse_vote_transaction).
+    /// Parses a transaction whose first instruction must be a vote (vote_parser.rs:parse_vote_transaction).
     pub fn of(transaction: &VersionedTransaction) -> Result<Self, Reject> {
         let keys = transaction.message.static_account_keys();
         let first = transaction.message.instructions().first().ok_or(Reject::NotAVote)?;
@@ -58,12 +58,13 @@ impl ParsedVote {
         Ok(Self { vote_account, authorized_voter, form, lockouts, root, hash, timestamp, block_id, switch })
     }
 
+    /// Returns the last voted slot, or `None` for an empty vote.
     pub fn last_slot(&self) -> Option<Slot> {
         self.lockouts.last().map(|(slot, _)| *slot)
     }
 }
 
-/// The vote instruction of our own voter. With `switch_proof` it claims a fork switch.
+/// Builds a `TowerSync` instruction, or a `TowerSyncSwitch` if `switch_proof` is given.
 pub fn tower_sync_instruction(
     vote_account: &Pubkey,
     authorized_voter: &Pubkey,
@@ -76,7 +77,7 @@ pub fn tower_sync_instruction(
     }
 }
 
-/// A tower sync from plain numbers; lockouts ascending.
+/// Builds a `TowerSync` from ascending pairs of slot and confirmation count.
 pub fn tower_sync(
     lockouts: &[(Slot, u32)],
     root: Option<Slot>,
@@ -99,7 +100,7 @@ struct VoteParts {
 }
 
 impl VoteParts {
-    /// Also the place of the voter among the instruction's accounts: `Vote` has two sysvars before it.
+    /// Parses a vote instruction. Also returns the voter's account position, which in `Vote` follows two sysvars.
     fn of_instruction(data: &[u8]) -> Result<(Self, usize), Reject> {
         // Trailing bytes are allowed, as in agave's limited_deserialize.
         let options =
@@ -118,7 +119,7 @@ impl VoteParts {
         }
     }
 
-    /// A stack of bare slots: each has as many confirmations as there are votes from it on.
+    /// Converts a legacy list of slots. Each slot gets one confirmation for itself and one for each later slot.
     fn of_slots(vote: solana_vote_interface::state::Vote, switch: bool) -> Self {
         let count = vote.slots.len();
         let lockouts = vote.slots.iter().enumerate().map(|(at, slot)| (*slot, (count - at) as u32)).collect();
@@ -159,7 +160,7 @@ pub(crate) fn is_legacy(transaction: &VersionedTransaction) -> bool {
     matches!(transaction.message, VersionedMessage::Legacy(_))
 }
 
-/// A legacy transaction, sanitized. Gossip carries no other (crds_data.rs:Vote holds a `Transaction`).
+/// Reads and sanitizes a legacy transaction, the only kind that gossip carries (crds_data.rs:Vote).
 pub(crate) fn read_legacy(input: &mut Reader) -> Result<VersionedTransaction, Reject> {
     let signatures = (0..input.short_count(64)?).map(|_| input.signature()).collect::<Result<_, _>>()?;
     let [num_required_signatures, num_readonly_signed_accounts, num_readonly_unsigned_accounts] = input.array()?;
@@ -233,7 +234,7 @@ mod tests {
         }
     }
 
-    /// protocol.md 7.5: tag 14, root, short_vec of offsets, hash, timestamp, block id.
+    /// A `TowerSync` instruction holds tag 14, the root, a `short_vec` of offsets, the hash, timestamp and block id.
     #[test]
     fn instruction_layout() {
         let sync =

@@ -1,4 +1,4 @@
-//! Slots that leave the ledger: another version of one is wanted, their chain was given up, or they are old.
+//! Removes slots from the blockstore: wrong versions of a block, slots that a restart discarded, and old slots.
 
 use {
     super::Ledger,
@@ -7,7 +7,7 @@ use {
 };
 
 impl Ledger {
-    /// Throws a slot's shreds and what was concluded from them away, so that another version of it can be fetched.
+    /// Removes a slot's shreds and replay results, so that another version of its block can be fetched.
     pub fn purge_slot(&mut self, slot: Slot) -> Result<(), LedgerError> {
         slot_file::remove(&self.shared.dir, slot)?;
         self.forget(slot);
@@ -16,7 +16,7 @@ impl Ledger {
         self.add(Fact::Forgotten(slot))
     }
 
-    /// The cluster was restarted before this slot: what is here of it belongs to no chain any more, and the slot may be ours to lead once again.
+    /// Purges a slot that a cluster restart has discarded, and allows this node to lead it again.
     pub fn abandon_slot(&mut self, slot: Slot) -> Result<(), LedgerError> {
         self.purge_slot(slot)?;
         self.own_open.remove(&slot);
@@ -24,7 +24,7 @@ impl Ledger {
         self.add(Fact::Abandoned(slot))
     }
 
-    /// Drops every slot below `slot`. The mark of the root stays.
+    /// Removes all slots below `slot`, and returns their number. The highest root stays marked.
     pub fn purge_below(&mut self, slot: Slot) -> Result<usize, LedgerError> {
         self.shared.slots_in(..slot).into_iter().try_for_each(|old| slot_file::remove(&self.shared.dir, old))?;
         Ok(self.forget_below(slot)?.len())

@@ -1,8 +1,8 @@
-//! What a power cut or a failing disk takes from a ledger, and how it comes back.
+//! Tests how the blockstore recovers shreds that a power cut or a failing disk has lost.
 
 use super::*;
 
-/// What a power cut leaves: the marks of roots, and of some of their blocks not all shreds.
+/// A power cut can keep the root marks but lose some shreds of the rooted blocks.
 #[test]
 fn blocks_of_a_root_gone_back_to_are_accepted_again() {
     for limit in [None, Some(Limit { shreds_max: 64, slots_min: 1 })] {
@@ -28,7 +28,7 @@ fn blocks_of_a_root_gone_back_to_are_accepted_again() {
         }
         assert_eq!(lost(&run), 0);
         assert_eq!((run.reader().root(), run.reader().settled()), (8, 2), "what was rooted is known");
-        // Replay has passed the first of them.
+        // Once replay has rooted a slot again, its shreds are rejected.
         run.ledger().purge_slot(4).unwrap();
         run.ledger().mark_root(4).unwrap();
         assert_eq!(run.insert(blocks[3].1.data.clone()).accepted, 0);

@@ -1,4 +1,4 @@
-//! What the code shreds of a set give.
+//! Tests the recovery of FEC sets from coding shreds.
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn thirty_two_of_sixty_four_are_enough_and_the_rest_is_told() {
     assert_eq!(report.recovered, recovered);
     assert_eq!(report.slots[0].complete, Some(31));
     run.assert_holds(10, &made);
-    // What comes after is of no use.
+    // Later shreds of the FEC set are not needed.
     let report = run.insert([made.data[25].clone(), made.code[20].clone(), made.code[3].clone()]);
     assert_eq!((report.accepted, report.duplicates, report.unneeded), (0, 1, 2));
     run.reopen();
@@ -29,7 +29,7 @@ fn code_alone_gives_the_whole_set() {
     run.assert_holds(10, &made);
 }
 
-/// Sets are recovered when a batch is in, so more than one needs may have come by then.
+/// Recovery runs after the whole batch, which may hold more coding shreds than the FEC set needs.
 #[test]
 fn a_set_that_is_due_takes_no_more_code() {
     let mut run = Run::new();

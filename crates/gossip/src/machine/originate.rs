@@ -1,4 +1,4 @@
-//! What our own node has to say, and the change of who we are.
+//! Publishes this node's own CRDS values, and handles a change of identity.
 
 use {
     super::{Gossip, Step},
@@ -17,11 +17,11 @@ use {
 };
 
 impl Gossip {
-    /// From now on we are `contact`. It is announced at once, as a later instance than any we have seen.
+    /// Switches to the identity in `contact`, and pushes it at once with an outset later than any known one.
     pub(super) fn handle_identity(&mut self, step: &mut Step, mut contact: ContactInfo) {
         let previous = std::mem::replace(&mut self.me, contact.clone());
         if previous.pubkey != contact.pubkey {
-            // What we were must not look like a peer; a later instance of it elsewhere is one.
+            // Our former identity must not look like a peer, unless a later instance of it runs elsewhere.
             self.former.insert(previous.pubkey, previous.outset);
             self.table.remove(&Label { origin: previous.pubkey, kind: Kind::ContactInfo }, step.wall);
         }
@@ -37,7 +37,7 @@ impl Gossip {
         self.elsewhere = None;
         self.renew_contact(step);
         self.push(step);
-        // Peers verify the new name by a ping; our greeting follows their ping. Pull again for what they told it.
+        // Peers ping the new identity, and get our contact info after the pong. Pull for the values that we missed.
         self.at.pull = step.now;
         self.at.fill_push_set = Some(step.now);
         step.out.extend([previous.pubkey, self.me.pubkey].map(Effect::ContactChanged));
@@ -52,8 +52,8 @@ impl Gossip {
         step.out.push(Effect::ContactChanged(self.me.pubkey));
     }
 
-    /// cluster_info.rs:push_vote and refresh_vote: a refreshed vote replaces itself; a new one takes a free index or
-    /// the place of the oldest. A newer vote in gossip means another voter, or a tower that went back: not published.
+    /// Publishes a vote (cluster_info.rs:push_vote, refresh_vote). A refresh keeps its index, and a new vote takes a
+    /// free or the oldest one. It is dropped if gossip has a newer vote, which means a twin or a rolled-back tower.
     pub(super) fn handle_vote(&mut self, step: &mut Step, slot: Slot, transaction: VersionedTransaction) {
         let Some(vote) = Vote::new(self.me.pubkey, transaction, step.wall) else {
             return step.count(Reason::NotAVote);
@@ -100,7 +100,7 @@ impl Gossip {
         }
     }
 
-    /// Fills one record after the other, round and round.
+    /// Adds `slots` to our current `EpochSlots` value, and moves to the next index, cyclically, when it is full.
     fn publish_epoch_slots(&mut self, step: &mut Step, slots: Vec<Slot>) {
         self.epoch_slots.1.extend(slots);
         self.epoch_slots.1.sort_unstable();
@@ -118,7 +118,7 @@ impl Gossip {
         }
     }
 
-    /// crds_gossip.rs:push_duplicate_shred: once per slot, behind our earlier proofs or over the oldest.
+    /// Publishes one duplicate proof per slot, at free or the oldest indexes (crds_gossip.rs:push_duplicate_shred).
     fn publish_duplicate(&mut self, step: &mut Step, slot: Slot, proof: &DuplicateProof) {
         let mut known = Vec::new();
         for (label, entry) in self.table.of_origin(&self.me.pubkey) {
@@ -141,7 +141,7 @@ impl Gossip {
         }
     }
 
-    /// Signs and enters a record of our own; it goes out with the next push.
+    /// Signs one of our own values and inserts it into the table for the next push.
     pub(super) fn originate(&mut self, step: &mut Step, data: CrdsData) {
         if let Some(value) = self.signed(step, data) {
             self.table.insert(Arc::clone(&value), step.wall, Route::Own);
@@ -149,8 +149,8 @@ impl Gossip {
         }
     }
 
-    /// Now, or just after what the record replaces: our clock, or that of the machine that had this identity before
-    /// us, may have been ahead.
+    /// Returns the current time, raised if necessary above the wallclock of the value under `label`. Our clock, or that
+    /// of the identity's previous machine, may have been ahead.
     pub(super) fn next_wallclock(&self, wall: UnixMillis, label: &Label) -> UnixMillis {
         let known = self.table.get(label).map(|entry| entry.value.wallclock());
         known.map_or(wall, |known| wall.max(UnixMillis(known.0.saturating_add(1))))

@@ -1,4 +1,4 @@
-//! Packets from others, pull requests excepted.
+//! Handles incoming gossip packets. Pull requests are passed on to `serve.rs`.
 
 use {
     super::{Elsewhere, Gossip, Step},
@@ -24,7 +24,7 @@ use {
     },
 };
 
-/// In which direction a record is about to go (crds_filter.rs:GossipFilterDirection).
+/// The direction in which a CRDS value is about to travel (crds_filter.rs:GossipFilterDirection).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Direction {
     In,
@@ -32,7 +32,7 @@ pub(super) enum Direction {
     PullResponse,
 }
 
-/// What a batch of values brought; told as effects once it is done.
+/// The new votes in one packet, which are reported together as one effect.
 #[derive(Default)]
 struct News {
     votes: Vec<GossipVote>,
@@ -70,7 +70,7 @@ impl Gossip {
         }
     }
 
-    /// crds_filter.rs:should_retain_crds_value: in a large cluster most kinds are for staked nodes.
+    /// Returns whether a value passes the stake filter of large clusters (crds_filter.rs:should_retain_crds_value).
     pub(super) fn is_welcome(&self, value: &CrdsValue, direction: Direction) -> bool {
         let staked = || {
             self.stakes.len() < STAKED_NODES_MIN
@@ -87,7 +87,7 @@ impl Gossip {
         }
     }
 
-    /// One bad value makes the packet bad.
+    /// Returns whether all signatures in the message are valid.
     fn verify(&mut self, message: &Protocol) -> bool {
         match message {
             Protocol::PullRequest(_, caller) => self.verified.check([&**caller]),
@@ -100,7 +100,7 @@ impl Gossip {
         }
     }
 
-    /// While our shred version is 0 (unknown), an entrypoint's own contact info tells it.
+    /// Adopts the shred version of an entrypoint's contact info while ours is 0 (unknown).
     fn learn_shred_version(&mut self, step: &mut Step, values: &[Arc<CrdsValue>]) {
         if self.me.shred_version != 0 {
             return;
@@ -115,7 +115,7 @@ impl Gossip {
         }
     }
 
-    /// What is pushed is news. Before anything else: also who has yet to prove its address must have the time right.
+    /// Returns whether a pushed value is recent, and samples the sender's clock. It precedes the ping check.
     fn is_in_time(&mut self, step: &mut Step, sender: &Pubkey, value: &CrdsValue) -> bool {
         if value.contact_info().is_some_and(|info| info.pubkey == *sender) {
             self.clocks.hear(step.now, step.wall, *sender, value.wallclock());
@@ -127,7 +127,7 @@ impl Gossip {
         in_time
     }
 
-    /// The values that may enter the table: of our cluster, from known origins, at verified addresses.
+    /// Returns the values that may enter the table: those of known origins, or verified contacts of our cluster.
     fn admitted(&mut self, step: &mut Step, values: Vec<Arc<CrdsValue>>) -> Vec<Arc<CrdsValue>> {
         values.into_iter().filter(|value| self.is_admitted(step, value)).collect()
     }
@@ -141,7 +141,7 @@ impl Gossip {
             }
             let bounded = self.stakes.get(&origin).is_none_or(|stake| *stake == 0) && origin != self.me.pubkey;
             if bounded && self.table.count_of(&origin) >= self.config.values_per_unstaked_origin_max {
-                // Replacing what is there costs no room.
+                // Replacing an existing value needs no extra room.
                 if self.table.get(&value.label()).is_none() {
                     step.count(Reason::TableFull);
                     return false;
@@ -168,7 +168,7 @@ impl Gossip {
         if self.is_verified_or_pinged(step, node) {
             return true;
         }
-        // Kept until the pong comes: agave drops it and waits for the next time it is sent.
+        // Keep the contact info until the pong arrives. agave drops it and waits for a resend.
         if self.unverified.len() < UNVERIFIED_MAX || self.unverified.contains_key(&node) {
             let newer = self.unverified.get(&node).is_none_or(|known| known.wallclock() < value.wallclock());
             newer.then(|| self.unverified.insert(node, Arc::clone(value)));
@@ -177,7 +177,7 @@ impl Gossip {
         false
     }
 
-    /// Our own contact info, coming back. Only a later instance in our own cluster is a twin.
+    /// Checks a received contact info with our own identity, and reports a later instance in our cluster as a twin.
     pub(super) fn check_own_identity(&mut self, step: &mut Step, info: &ContactInfo) {
         if info.shred_version != self.me.shred_version {
             return step.count(Reason::OtherShredVersion);
@@ -187,7 +187,7 @@ impl Gossip {
         }
         let known = self.elsewhere.filter(|known| known.outset == info.outset);
         let first = known.map_or(info.wallclock, |known| known.first);
-        // Who renews its record lives; an earlier run of ours, of before our clock was set back, does not.
+        // A live twin renews its contact info. An earlier run of ours, from before the clock was set back, does not.
         let alive = info.wallclock > first;
         if known.is_some_and(|known| step.now.since(known.told_at) < TELL_ELSEWHERE_EVERY && known.alive == alive) {
             return;
@@ -197,7 +197,7 @@ impl Gossip {
         step.out.push(Effect::IdentityElsewhere { outset, alive, contact });
     }
 
-    /// crds_gossip_pull.rs:filter_pull_responses: what is old enters only beside a contact info that is not.
+    /// Inserts pulled values. Old ones need their origin's contact info (crds_gossip_pull.rs:filter_pull_responses).
     fn handle_pull_response(&mut self, step: &mut Step, values: Vec<Arc<CrdsValue>>) {
         let mut news = News::default();
         for value in values {
@@ -245,7 +245,7 @@ impl Gossip {
                 }
                 self.offer_to_push_set(step.now, &info.pubkey);
             }
-            // Also under our own name: those we publish do not come this way, so another speaks as us, or did before us.
+            // Votes of our own identity are reported too: here they come from a twin or a previous owner.
             CrdsData::Vote(_, vote) => {
                 let (transaction, parsed) = (vote.transaction.clone(), vote.parsed.clone());
                 news.votes.push(GossipVote { from: vote.from, transaction, vote: parsed });
@@ -266,7 +266,7 @@ impl Gossip {
         inserted
     }
 
-    /// A contact info that came another way than by push or pull response.
+    /// Inserts a contact info that came with a pull request or was waiting for a pong.
     pub(super) fn accept_contact(&mut self, step: &mut Step, value: Arc<CrdsValue>) {
         let mut news = News::default();
         self.insert(step, value, Route::Pull, &mut news);
@@ -279,7 +279,7 @@ impl Gossip {
         }
     }
 
-    /// Tells senders that are always late which origins they may leave out.
+    /// Sends prune messages to the peers that consistently deliver values of `origins` late.
     fn send_prunes(&mut self, step: &mut Step, origins: BTreeSet<Pubkey>) {
         let mut prunes: BTreeMap<Pubkey, Vec<Pubkey>> = BTreeMap::new();
         for origin in origins {
@@ -316,14 +316,14 @@ impl Gossip {
         let pong = Pong::answering(ping, self.me.pubkey, |bytes| signer.sign(bytes));
         step.send(from, &Protocol::PongMessage(pong));
         self.announcement.answered_ping(step.now, from);
-        // Only to addresses we know for other reasons: a forged ping must not make us send more than a pong.
+        // Greet only known addresses, so that a forged ping cannot make us send more than a pong.
         let known = self.table.contact(&ping.from).and_then(ContactInfo::gossip) == Some(from);
         if (known || self.config.entrypoints.contains(&from)) && self.greetings.len() < GREETINGS_MAX {
             self.greetings.push_back((step.now + GREET_AFTER, from));
         }
         if self.config.entrypoints.contains(&from) {
-            // The entrypoint verifies us now: ask for everything as soon as it has seen the pong. Not on every ping:
-            // whoever forges its address must not make us flood it.
+            // The entrypoint is verifying us, so pull everything once it has seen the pong. This is rate-limited, so
+            // that pings with its address forged cannot make us flood it.
             let lately = self.at.swept.is_some_and(|at| step.now.since(at) < SWEEP_AGAIN_AFTER);
             self.at.pull = self.at.pull.min(step.now + GREET_AFTER);
             self.at.sweep = if lately { self.at.sweep } else { self.at.sweep.min(step.now) };
@@ -341,7 +341,7 @@ impl Gossip {
         self.offer_to_push_set(step.now, &pong.from);
     }
 
-    /// The address has answered: its contact info may enter, if it still could.
+    /// Inserts the contact info that was waiting for this node's pong, if it is still acceptable.
     pub(super) fn admit_unverified(&mut self, step: &mut Step, node: (Pubkey, SocketAddr)) {
         let Some(value) = self.unverified.remove(&node) else { return };
         let Some(info) = value.contact_info() else { return };
@@ -365,14 +365,14 @@ impl Gossip {
     }
 }
 
-/// More than a new wall clock.
+/// Returns whether two contact infos differ in more than their wallclock.
 fn is_news(new: &ContactInfo, old: &ContactInfo) -> bool {
     let mut old = old.clone();
     old.wallclock = new.wallclock;
     *new != old
 }
 
-/// New nodes become known in groups, and one update takes them all.
+/// The delay before free places in the active set are filled, so that one update takes a group of new nodes.
 const FILL_PUSH_SET_AFTER: Duration = Duration::from_millis(100);
 const TELL_ELSEWHERE_EVERY: Duration = Duration::from_secs(1);
 const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(1);

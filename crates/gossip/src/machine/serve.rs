@@ -1,4 +1,4 @@
-//! Pull requests: what the caller lacks, within what it may cost us.
+//! Responds to pull requests, within the scan and byte budgets.
 
 use {
     super::{Gossip, Step, receive::Direction},
@@ -26,14 +26,14 @@ impl Gossip {
             self.check_own_identity(step, info);
             return step.count(Reason::NotForUs);
         }
-        // A caller without a shred version looks for one: it may read (agave refuses it).
+        // A caller with shred version 0 is trying to learn it. We serve it, although agave does not.
         if info.shred_version != self.me.shred_version && info.shred_version != 0 {
             return step.count(Reason::OtherShredVersion);
         }
         if !self.is_sendable(&from) {
             return step.count(Reason::BadAddress);
         }
-        // Answers go to where the request came from, so that address is the one to be verified.
+        // Responses go to the request's source address, so that is the address to verify.
         if !self.is_verified_or_pinged(step, (info.pubkey, from)) {
             return step.count(Reason::UnverifiedAddress);
         }
@@ -56,7 +56,7 @@ impl Gossip {
         }
     }
 
-    /// A verified caller introduces itself; agave waits for its push. Only now and then: each acceptance is pushed on.
+    /// Inserts a verified caller's contact info (agave awaits a push), only if ours is stale: inserts get pushed on.
     fn meet_caller(&mut self, step: &mut Step, from: SocketAddr, caller: &Arc<CrdsValue>) {
         let Some(info) = caller.contact_info().filter(|info| info.shred_version == self.me.shred_version) else {
             return;
@@ -72,7 +72,7 @@ impl Gossip {
         }
     }
 
-    /// Contact infos first, then the newest: what does not fit the budget is asked for again.
+    /// Returns the values that the filter lacks, contact infos first and then the newest, as the budget cuts the tail.
     fn lacking(&mut self, filter: &CrdsFilter, caller_wallclock: u64) -> Vec<Arc<CrdsValue>> {
         // Newer values are on their way by push; the jitter keeps peers from answering alike (crds_gossip_pull.rs).
         let newest = caller_wallclock.saturating_add(self.rng.random_range(0..TIMEOUT_MS / 4));

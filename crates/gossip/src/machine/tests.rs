@@ -1,4 +1,4 @@
-//! Several machines on a wire without sockets, with virtual time.
+//! Runs several gossip state machines on a simulated network, in virtual time.
 
 mod clocks;
 mod duplicate_proofs;
@@ -39,11 +39,10 @@ struct Node {
     addr: SocketAddr,
     seen: Vec<Effect>,
     up: bool,
-    /// By how much its clock is ahead.
     ahead_ms: i64,
 }
 
-/// All nodes, what flies between them, and one clock.
+/// A simulated network: the nodes, the packets in flight, and the clock.
 struct Net {
     nodes: Vec<Node>,
     flying: BTreeMap<(Tick, u64), (SocketAddr, SocketAddr, Vec<u8>)>,
@@ -51,7 +50,7 @@ struct Net {
     sent: u64,
     bytes: u64,
     loss_percent: u32,
-    /// How many packets have a byte changed on the way.
+    /// The percentage of packets in which a byte is corrupted.
     damage_percent: u32,
     /// No packet passes between these addresses and the others.
     cut_off: Vec<SocketAddr>,
@@ -62,7 +61,7 @@ const EPOCH_MS: u64 = 1_700_000_000_000;
 const SHRED_VERSION: u16 = 4_711;
 
 impl Net {
-    /// Node 0 is the others' entrypoint.
+    /// Creates a network of `count` nodes, with node 0 as the entrypoint.
     fn new(count: usize) -> Self {
         Self::seeded(count, 9)
     }
@@ -184,7 +183,7 @@ impl Net {
         self.handle(at, Event::PublishVote { slot, transaction });
     }
 
-    /// Our own vote slots, by index.
+    /// Returns the slots of the votes that node `at` has published, by CRDS vote index.
     fn own_tower_votes(&self, at: usize) -> BTreeMap<u8, Slot> {
         let gossip = &self.nodes[at].gossip;
         let votes = gossip.table.of_origin(&gossip.me.pubkey).filter_map(|(_, entry)| match entry.value.data() {
@@ -238,7 +237,7 @@ fn nodes_meet_although_a_third_of_the_packets_is_lost() {
     }
 }
 
-/// protocol.md 4.8: the twelfth vote takes the place of the oldest; the receivers hear of all of them.
+/// Once all twelve vote indexes are used, a new vote replaces the oldest. Peers still receive every vote.
 #[test]
 fn votes_reach_everybody_quickly() {
     let mut net = Net::new(4);
@@ -322,7 +321,6 @@ fn many_epoch_slots_fill_record_after_record() {
     assert_eq!(read, slots);
 }
 
-/// What is pushed once reaches a node that was away by pull.
 #[test]
 fn a_node_that_was_away_catches_up_by_pull() {
     let mut net = Net::new(3);
@@ -351,7 +349,7 @@ fn the_silent_expire_unless_staked() {
     assert_eq!(net.nodes[0].gossip.contacts().count(), 2);
 }
 
-/// A standby takes the identity of node 1 over: everybody learns its address at once, and its votes.
+/// A standby takes over the identity of node 1. All nodes learn its address and its votes at once.
 #[test]
 fn an_identity_moves() {
     let mut net = Net::new(4);
@@ -366,7 +364,7 @@ fn an_identity_moves() {
     let identity = net.nodes[1].key.0.insecure_clone();
     let (moved, former) = (identity.pubkey(), net.pubkey(3));
     net.nodes[3].key = Key(identity);
-    // The new machine's clock is an hour behind the old one's, by which instances are told apart.
+    // The new machine's clock, from which the outset is taken, is an hour behind the old one's.
     let outset = net.outset() - 3_600_000_000;
     let contact = contact(&net.nodes[3].key, addr_of(3), outset, SHRED_VERSION);
     net.handle(3, Event::SetIdentity { contact: Box::new(contact) });
@@ -392,7 +390,7 @@ fn an_identity_moves() {
     assert_eq!(net.nodes[0].gossip.contact(&moved).and_then(ContactInfo::gossip), Some(addr_of(3)));
 }
 
-/// And back again: what we were before counts as a peer when another machine takes it.
+/// A node's former identity counts as a peer when another machine takes it.
 #[test]
 fn identities_can_be_swapped_and_swapped_back() {
     let mut net = Net::new(3);
@@ -463,7 +461,7 @@ fn bad_packets_are_counted_and_change_nothing() {
         net.handle(0, Event::Packet { from, bytes });
         assert_eq!(net.counted(0, reason), 1, "{reason:?}");
     }
-    // A contact info from an address that never answers is pinged, not believed.
+    // A contact info from an address that never responds causes a ping, and is not inserted.
     let mut fresh = info;
     fresh.wallclock = net.wall();
     let honest = Arc::new(CrdsValue::signed(CrdsData::ContactInfo(fresh), |bytes| stranger.0.sign_message(bytes)));
@@ -473,7 +471,7 @@ fn bad_packets_are_counted_and_change_nothing() {
     assert_eq!(net.nodes[0].gossip.records(), records);
 }
 
-/// Whatever a byte more or less does to a message: it is dropped, or it still means what its sender signed.
+/// A corrupted packet is either dropped or still means what its sender signed.
 #[test]
 fn damaged_packets_do_no_harm() {
     let mut net = Net::new(4);
@@ -511,7 +509,7 @@ fn an_unstaked_origin_may_not_fill_the_table() {
     assert!(net.counted(0, Reason::TableFull) > 100);
 }
 
-/// Quiet clusters must stay quiet: four nodes share two cores with everything else.
+/// Idle gossip must be cheap, because test clusters of four nodes share two cores.
 #[test]
 fn an_idle_cluster_is_nearly_silent() {
     let mut net = Net::new(4);

@@ -1,4 +1,4 @@
-//! What the clock starts: renewing ourselves, pulling, pushing on, forgetting.
+//! Gossip's periodic tasks: refreshing our contact info, pulling, pushing and purging.
 
 use {
     super::{Gossip, Step, receive::Direction},
@@ -66,7 +66,7 @@ impl Gossip {
         }
     }
 
-    /// Sends everything that has arrived since the last push to those who may lack it.
+    /// Pushes the values that were inserted since the last push to the active set.
     pub(super) fn push(&mut self, step: &mut Step) {
         self.at.push = None;
         let mut packets: BTreeMap<Pubkey, Vec<Arc<CrdsValue>>> = BTreeMap::new();
@@ -109,7 +109,7 @@ impl Gossip {
         }
     }
 
-    /// Our contact info as a push message of its own.
+    /// Sends `addr` a push message that holds only our contact info.
     pub(super) fn send_contact(&self, step: &mut Step, addr: SocketAddr) {
         let own = self.table.contact_entry(&self.me.pubkey).map(|entry| Arc::clone(&entry.value));
         if let Some(own) = own {
@@ -157,8 +157,8 @@ impl Gossip {
         }
     }
 
-    /// While nobody is known. The first request makes an entrypoint ping us; our pong then makes it answer, and
-    /// we ask about the whole hash space at once, for in a small cluster nearly all parts of it are empty.
+    /// Pulls from an entrypoint while no peer is known. It pings after our first request and responds after our pong.
+    /// We then request the whole hash space at once, because in a small cluster most partitions are empty.
     fn pull_from_entrypoints(&mut self, step: &mut Step, caller: &Arc<CrdsValue>) {
         let own_addr = self.me.gossip();
         let entrypoints: Vec<_> =
@@ -180,7 +180,7 @@ impl Gossip {
         self.send_contact(step, to);
     }
 
-    /// Our contact info with the time of this request; it does not enter the table.
+    /// Signs our contact info with the current time for a pull request, without inserting it into the table.
     fn caller(&mut self, step: &mut Step) -> Option<Arc<CrdsValue>> {
         let mut info = self.me.clone();
         info.wallclock = step.wall.max(info.wallclock);
@@ -191,7 +191,7 @@ impl Gossip {
         FilterPlan::new(self.table.len() + self.table.purged_len(), caller.bytes().len())
     }
 
-    /// The next parts of the hash space in this turn's random order.
+    /// Takes the next `count` partitions of the hash space, in this pull cycle's random order.
     fn next_parts(&mut self, plan: FilterPlan, count: u64) -> Vec<u64> {
         let (mask_bits, parts) = &mut self.parts;
         if *mask_bits != plan.mask_bits || parts.is_empty() {
@@ -220,7 +220,7 @@ impl Gossip {
         blooms.into_iter().map(filter).collect()
     }
 
-    /// crds_gossip_pull.rs:new_pull_request: the square of the bits of the smaller stake, in SOL.
+    /// Returns a peer's pull weight, from the smaller of its stake and ours (crds_gossip_pull.rs:new_pull_request).
     fn pull_weight(&self, stake: u64) -> u64 {
         let own = self.stakes.get(&self.me.pubkey).copied().unwrap_or(0);
         let sol = stake.min(own) / 1_000_000_000;
@@ -258,7 +258,7 @@ impl Gossip {
         self.retry_unverified(step);
     }
 
-    /// Pings and pongs get lost: asks again those whose contact info waits for it, until it is too old.
+    /// Pings again the nodes whose contact info still waits for a pong, and drops those that have expired.
     fn retry_unverified(&mut self, step: &mut Step) {
         let wall = step.wall.0;
         self.unverified.retain(|_, value| value.wallclock().0.saturating_add(TIMEOUT_MS) > wall);
@@ -275,7 +275,7 @@ impl Gossip {
     }
 }
 
-/// crds_gossip_pull.rs:CrdsTimeouts: while no stakes are known, everybody is kept as if staked.
+/// Returns how long values of `origin` live, in ms. Without known stakes all count as staked (agave's `CrdsTimeouts`).
 fn timeout_of(me: &Pubkey, stakes: &std::collections::HashMap<Pubkey, u64>, any_stake: bool, origin: &Pubkey) -> u64 {
     let staked = stakes.get(origin).is_some_and(|stake| *stake > 0);
     match (origin == me, staked || !any_stake) {

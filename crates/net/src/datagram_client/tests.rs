@@ -12,7 +12,7 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// One voter's front, that takes what these send.
+/// A voter's datagram server, and the channel on which its datagrams arrive.
 struct Voter {
     _server: DatagramServer,
     key: Keypair,
@@ -44,7 +44,7 @@ impl Voter {
         Self { _server: DatagramServer::spawn(runtime.handle(), setup).unwrap(), key, to, inbox }
     }
 
-    /// Who has sent the next message that is not empty.
+    /// Waits for a datagram with these bytes, and returns its sender.
     fn hears(&self, bytes: &[u8]) -> Pubkey {
         loop {
             let datagram = self.inbox.recv_timeout(PATIENCE).expect("a message in time");
@@ -74,7 +74,7 @@ fn a_message_reaches_all_voters_under_the_name_that_holds_now() {
     let (identity, counters) = (TpuIdentity::new(&key(50)), Arc::<DatagramSenderCounters>::default());
     let sender = DatagramSender::spawn(runtime.handle(), loopback(), &identity, counters.clone()).unwrap();
     let all: Voters = voters.iter().map(|voter| (voter.key.pubkey(), voter.to)).collect();
-    // Ourselves we have no need to tell.
+    // The sender does not connect to its own identity.
     sender.send(&b"early"[..]);
     sender.connect(all.clone().into_iter().chain([(key(50).pubkey(), voters[0].to)]).collect());
     let is_open = |count| counters.open.load(Relaxed) == count;
@@ -89,7 +89,7 @@ fn a_message_reaches_all_voters_under_the_name_that_holds_now() {
         voters.iter().all(|voter| voter.inbox.try_iter().any(|datagram| datagram.peer == key(51).pubkey()))
     });
 
-    // The second is at another place now, and the first has gone.
+    // The second voter has a new address, and the first has left.
     let moved = Voter::new(&runtime, 2, &[51]);
     sender.connect(Voters::from([(moved.key.pubkey(), moved.to)]));
     wait_until("it is found again", || {
@@ -126,5 +126,5 @@ fn a_burst_of_votes_after_catching_up_arrives_whole() {
     assert_eq!(heard.len(), 80);
 }
 
-/// A loaded machine is slow; nothing here waits that long otherwise.
+/// The timeout of every wait, which is long enough for a loaded machine.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,5 +1,5 @@
-//! Who may connect and how much each may send, as values. The time is an argument.
-//! Figures and rules: agave-votor-transport-4.4.0/src/{lib.rs, server.rs}.
+//! Decides which peers may connect to the datagram server and how much each may send. It does no I/O. The limits and
+//! rules are those of agave-votor-transport-4.4.0/src/{lib.rs, server.rs}.
 
 use {
     crate::{bucket::Bucket, datagram::DATAGRAMS_PER_SECOND},
@@ -11,9 +11,9 @@ use {
     tandem_types::Pubkey,
 };
 
-/// `C` is a connection (a number in tests).
+/// The admitted peers with their connections and rate limits. `C` is the connection type, a number in tests.
 pub(super) struct Admission<C> {
-    /// Those who may connect, and nobody else: what peers do takes no more memory than this list.
+    /// The admitted peers. No other key gets an entry, so peers cannot make this map grow.
     peers: HashMap<Pubkey, Peer<C>>,
     handshakes: Bucket,
     next_id: u64,
@@ -21,18 +21,18 @@ pub(super) struct Admission<C> {
 
 struct Peer<C> {
     connections: Vec<(u64, C)>,
-    /// Of all its connections together. It stays when they close: to come again brings nothing.
+    /// The rate limit that all the peer's connections share. It outlives them, so reconnecting does not reset it.
     allowance: Arc<Allowance>,
     banned_until: Option<Instant>,
 }
 
-/// A connection that was taken.
+/// The ticket and the rate limit of an accepted connection.
 pub(super) struct Admitted {
     pub ticket: Ticket,
     pub allowance: Arc<Allowance>,
 }
 
-/// What `remove` wants back.
+/// The handle that identifies an accepted connection to `Admission::remove`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Ticket {
     peer: Pubkey,
@@ -55,7 +55,7 @@ impl<C: Clone> Admission<C> {
         self.handshakes.take(HANDSHAKES_PER_SECOND, HANDSHAKE_BURST, now)
     }
 
-    /// Exactly these may connect from now on. Gives the connections of the others, to be closed.
+    /// Replaces the set of admitted peers. Returns the connections of all others, for the caller to close.
     pub(super) fn admit(&mut self, peers: &HashSet<Pubkey>, now: Instant) -> Vec<C> {
         let gone = self.peers.extract_if(|key, _| !peers.contains(key));
         let closing = gone.flat_map(|(_, peer)| peer.connections).map(|(_, connection)| connection).collect();
@@ -88,7 +88,7 @@ impl<C: Clone> Admission<C> {
         }
     }
 
-    /// Gives the peer's connections, to be closed.
+    /// Bans a peer until `until`. Returns its connections, for the caller to close.
     pub(super) fn ban(&mut self, key: &Pubkey, until: Instant) -> Vec<C> {
         if let Some(peer) = self.peers.get_mut(key) {
             peer.banned_until = Some(until);
@@ -106,7 +106,7 @@ impl<C: Clone> Admission<C> {
     }
 }
 
-/// What a peer may still send: what it brings at once beyond a second's worth is dropped, and ten seconds' worth is a flood.
+/// A peer's datagram rate limit. A burst beyond one second's worth is dropped, and ten seconds' worth is a flood.
 pub(super) struct Allowance(Mutex<Bucket>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -131,10 +131,10 @@ impl Allowance {
     }
 }
 
-/// One for the machine that takes over while the other's is not closed yet.
+/// A second connection lets a machine take over an identity while the old machine's is still open.
 const CONNECTIONS_PER_PEER: usize = 2;
 const FLOOD: f64 = 10.0 * DATAGRAMS_PER_SECOND;
-/// All voters may come at once after a restart of the cluster.
+/// The handshake rate limit. It is high because all voters may connect at once after a cluster restart.
 const HANDSHAKES_PER_SECOND: f64 = 2_000.0;
 const HANDSHAKE_BURST: f64 = 400.0;
 
@@ -196,7 +196,7 @@ mod tests {
             verdicts(501, now),
             [vec![Verdict::Taken; 50], vec![Verdict::Dropped; 450], vec![Verdict::Flood]].concat()
         );
-        // The second connection is no way around it.
+        // A second connection shares the limit.
         let other = admission.connect(key(1), 12, now).map_err(drop).unwrap().allowance;
         assert_eq!(other.datagram(now), Verdict::Flood);
         for _ in 0..500 {

@@ -1,4 +1,4 @@
-//! Real QUIC over loopback, ports chosen by the system.
+//! Tests the datagram server with real QUIC connections over loopback.
 
 use {
     super::*,
@@ -15,7 +15,7 @@ struct Case {
     peers: DatagramPeers,
     inbox: Receiver<PeerDatagram>,
     counters: Arc<DatagramCounters>,
-    /// The last to go.
+    /// The runtime is the last field, so that it is dropped last.
     runtime: Runtime,
 }
 
@@ -28,7 +28,7 @@ fn loopback() -> UdpSocket {
 }
 
 impl Case {
-    /// With these on the list.
+    /// Starts a server that admits the test keys with these numbers.
     fn new(admitted: &[u8]) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let (sender, inbox) = crossbeam_channel::bounded(100);
@@ -55,7 +55,7 @@ impl Case {
         self.server.0.local_addr().unwrap()
     }
 
-    /// As a voter's node does it.
+    /// Connects to the server with test key `n` and a voter's QUIC settings.
     fn connect(&self, n: u8) -> Connection {
         let crypto = TpuIdentity::new(&key(n)).client_config(tls::ALPN_ALPENGLOW).unwrap();
         let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(crypto).unwrap()));
@@ -66,7 +66,7 @@ impl Case {
         })
     }
 
-    /// The code that the server closed the connection with.
+    /// Waits until the server closes the connection, and returns the close code.
     fn closed(&self, connection: &Connection) -> u64 {
         let closed = async { time::timeout(PATIENCE, connection.closed()).await };
         match self.runtime.block_on(closed).expect("it is closed in time") {
@@ -85,7 +85,7 @@ impl Case {
 fn datagrams_arrive_with_the_key_of_their_sender() {
     let case = Case::new(&[1, 2]);
     let (one, two) = (case.connect(1), case.connect(2));
-    // The longest certificate of 2,000 voters, and then some.
+    // The lengths include that of the longest certificate of 2,000 voters, and a larger one.
     for (connection, n, length) in [(&one, 1, 204), (&two, 2, 647), (&one, 1, 1_100)] {
         let datagram = case.sends(connection, &vec![n; length]);
         assert_eq!((datagram.peer, datagram.bytes.len()), (key(n).pubkey(), length));
@@ -99,7 +99,7 @@ fn who_is_not_wanted_is_told_why() {
     let case = Case::new(&[1]);
     assert_eq!(case.closed(&case.connect(2)), 3);
     let (first, second) = (case.connect(1), case.connect(1));
-    // Both are in the table once something came by them.
+    // Both connections are in the table once each has delivered a datagram.
     case.sends(&first, &[1]);
     case.sends(&second, &[2]);
     assert_eq!(case.closed(&case.connect(1)), 5);
@@ -130,7 +130,7 @@ fn a_flood_ends_the_connection_and_fills_nothing() {
     let connection = case.connect(1);
     let send = async {
         while connection.close_reason().is_none() {
-            // Waits for room: on loopback all of it arrives.
+            // Waiting for buffer space makes every datagram arrive on loopback.
             let _closed = connection.send_datagram_wait(vec![7; 1_000].into()).await;
         }
     };
@@ -140,5 +140,5 @@ fn a_flood_ends_the_connection_and_fills_nothing() {
     assert!(case.inbox.len() <= 100);
 }
 
-/// A loaded machine is slow; nothing here waits that long otherwise.
+/// The timeout of every wait, which is long enough for a loaded machine.
 const PATIENCE: Duration = Duration::from_secs(60);

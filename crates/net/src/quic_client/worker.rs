@@ -1,4 +1,4 @@
-//! One peer of the sender: its connection, opened when needed, reopened when lost, with a pause when refused.
+//! The TPU client's task for one peer. It connects on demand, reconnects, and backs off after failures.
 
 use {
     super::{Item, Shared},
@@ -25,7 +25,7 @@ pub(super) async fn run(shared: Arc<Shared>, to: SocketAddr, mut inbox: mpsc::Re
     loop {
         tokio::select! {
             biased;
-            // Before anything is sent: what is sent after a change of identity goes out under the new one.
+            // This comes first, so that items queued after an identity change go out under the new identity.
             _ = peer.identity.changed() => peer.drop_link_of_old_identity(),
             () = lost(peer.link.as_ref()) => peer.link_lost(),
             item = time::timeout(idle_after, inbox.recv()) => match item {
@@ -52,7 +52,7 @@ struct Link {
     since: Instant,
 }
 
-/// After a failure: not before `until`, and how long the next pause is.
+/// The backoff after a failed connection: when it ends, and how long the next one lasts.
 struct Pause {
     until: Instant,
     next: Duration,
@@ -68,8 +68,8 @@ impl Peer {
             self.shared.counters.dropped_old.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        // A connection may have died unseen (the peer restarted): one more try on a new one. Twice is harmless, a
-        // transaction is processed once.
+        // The connection may have died unnoticed in a restart of the peer, so retry once on a new one. A duplicate is
+        // harmless, because a transaction is processed only once.
         for _attempt in 0..2 {
             if !self.ensure_link().await {
                 break;
@@ -100,7 +100,7 @@ impl Peer {
         }
     }
 
-    /// True: there is a connection, made with the identity of now.
+    /// Connects if necessary, and returns whether there is a connection under the current identity.
     async fn ensure_link(&mut self) -> bool {
         if self.identity.has_changed().unwrap_or(false) {
             self.drop_link_of_old_identity();
@@ -113,7 +113,7 @@ impl Peer {
         }
         let mut connected = self.connect().await;
         if self.identity.has_changed().unwrap_or(false) {
-            // The identity changed while we shook hands: whose certificate was shown is not known.
+            // The identity changed during the handshake, so it is unknown which certificate was presented.
             if let Some(connection) = connected.take() {
                 connection.close(VarInt::from_u32(0), b"identity changed");
             }
@@ -161,7 +161,7 @@ impl Peer {
         link.connection.close(VarInt::from_u32(0), b"done");
         self.last = None;
         if link.since.elapsed() < SOON {
-            // Closed right after it was opened: the peer does not want us. Asking again at once would cost our rate.
+            // An immediate close means that the peer refuses us. Retrying at once would use up our rate limit there.
             self.pause_longer();
         } else {
             self.pause = None;
@@ -177,7 +177,7 @@ impl Peer {
 
     async fn finish(mut self) {
         if let Some(last) = self.last.take() {
-            // A closed connection loses what is on its way: wait until the last stream was acknowledged.
+            // Closing discards data in flight, so wait until the last stream is acknowledged.
             let _in_time = time::timeout(LAST_ACK_MAX, last.stopped()).await;
         }
         if let Some(link) = self.link.take() {

@@ -1,5 +1,5 @@
-//! Who may connect: the limits of the TPU, as values. The time is an argument.
-//! Figures and rules: solana-streamer-4.4.0/src/{quic.rs, nonblocking/swqos.rs}.
+//! Decides which connections the TPU accepts and which it evicts (stake-weighted QoS). It does no I/O. The limits and
+//! rules are those of solana-streamer-4.4.0/src/{quic.rs, nonblocking/swqos.rs}.
 
 use {
     super::{
@@ -18,7 +18,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Why a connection is not taken. The close code and its text are agave's.
+/// The reason why a connection is refused. `close` returns agave's close code and text for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
     RateOfAll,
@@ -39,7 +39,7 @@ impl Refusal {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum PeerKey {
     Staked(Pubkey),
-    /// An unproven right is counted by address: keys cost nothing.
+    /// Unstaked peers are counted by IP address, because new keys cost nothing.
     Unstaked(IpAddr),
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct Peer {
     pub stake: Stake,
 }
 
-/// A connection that was taken. `C` is the connection itself (a number in tests).
+/// The limits of an accepted connection, and the connections (`C`) that were evicted for it.
 pub(crate) struct Admitted<C> {
     pub ticket: Ticket,
     pub streams_max: u32,
@@ -58,7 +58,7 @@ pub(crate) struct Admitted<C> {
     pub evicted: Vec<C>,
 }
 
-/// What `remove` wants back.
+/// The handle that identifies an accepted connection to `Admission::remove`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Ticket {
     key: PeerKey,
@@ -108,7 +108,7 @@ impl<C> Admission<C> {
         }
     }
 
-    /// Asked before a handshake is begun. Changes nothing: the address may be forged until the handshake is done.
+    /// Checks the rate limits before a handshake. It charges nothing, because the address may still be forged.
     pub(crate) fn may_handshake(&mut self, ip: IpAddr, now: Instant) -> Result<(), Refusal> {
         if self.of_all.tokens(self.options.handshakes_per_second, self.options.handshake_burst, now) < 1.0 {
             return Err(Refusal::RateOfAll);
@@ -120,7 +120,7 @@ impl<C> Admission<C> {
         }
     }
 
-    /// Asked when the handshake has proven the address and the key.
+    /// Accepts or refuses a connection whose handshake has proven the peer's address and key.
     pub(crate) fn admit(&mut self, peer: Peer, connection: C, now: Instant) -> Result<Admitted<C>, Refusal> {
         let (rate, burst) = self.ip_rate();
         if !self.by_ip.get_or_insert_mut(peer.ip, || Bucket::full(burst, now)).take(rate, burst, now) {
@@ -153,18 +153,18 @@ impl<C> Admission<C> {
 
     fn ip_rate(&self) -> (f64, f64) {
         let per_minute = f64::from(self.options.connections_per_ip_per_minute);
-        // Ten times the rate at once: many nodes may share one address (streamer's quic.rs, run_server).
+        // The burst is ten minutes' worth, because many nodes may share an address (streamer's quic.rs, run_server).
         (per_minute / 60.0, per_minute * 10.0)
     }
 
-    /// A stake that would not earn one stream an interval is treated as none (swqos.rs: build_connection_context).
+    /// Returns whether the stake earns at least one stream per interval (swqos.rs: build_connection_context).
     fn counts_as_staked(&self, stake: Stake) -> bool {
         let streams = u128::from(self.options.streams_per_ms) * u128::from(THROTTLE_INTERVAL_MS);
         stake.of_peer > 0 && u128::from(stake.of_peer) * streams >= u128::from(stake.total)
     }
 
-    /// Agave looks at two random connections and drops the one with less stake; we drop the least of all, which a
-    /// newcomer cannot be lucky with. False: everyone here has at least as much stake.
+    /// Evicts the least staked peer if the table is full. Returns false if no peer has less than `stake`. agave
+    /// compares only two random connections, which lets a newcomer get lucky.
     fn make_room_for_staked(&mut self, stake: u64, evicted: &mut Vec<C>) -> bool {
         if self.staked.len < self.options.staked_connections_max {
             return true;
@@ -178,7 +178,7 @@ impl<C> Admission<C> {
         true
     }
 
-    /// A full table loses its longest unused peers until a tenth is free (swqos.rs: prune_unstaked_connection_table).
+    /// Frees a tenth of a full table by evicting the longest idle peers (swqos.rs: prune_unstaked_connection_table).
     fn make_room_for_unstaked(&mut self, evicted: &mut Vec<C>) -> Result<(), Refusal> {
         let max = self.options.unstaked_connections_max;
         if max == 0 {
@@ -220,7 +220,7 @@ impl<C> Admission<C> {
         if entries.len() >= per_peer {
             return Err(Refusal::TooManyOfPeer);
         }
-        // Connections of one peer share its budget: opening more of them brings nothing.
+        // A peer's connections share one budget, so opening more of them gains nothing.
         let throttle = entries.iter().find(|entry| entry.stake == stake.of_peer).map_or_else(
             || Arc::new(Throttle::new(self.born, now, stake, &self.load)),
             |entry| Arc::clone(&entry.throttle),
@@ -255,7 +255,7 @@ impl<C> Table<C> {
     }
 }
 
-/// Streams a peer may have open at once, before scaling with the round trip (swqos.rs).
+/// Returns how many streams a peer may have open at once, before scaling by round-trip time (swqos.rs).
 fn streams_max(stake: Stake) -> u32 {
     if stake.total == 0 || stake.of_peer == 0 {
         return STREAMS_MIN;
@@ -264,7 +264,7 @@ fn streams_max(stake: Stake) -> u32 {
     u32::try_from(share).unwrap_or(u32::MAX).saturating_add(STREAMS_MIN).min(STREAMS_MAX)
 }
 
-/// A far peer needs more streams in flight for the same rate (swqos.rs: compute_max_allowed_uni_streams_with_rtt).
+/// Raises a distant peer's stream limit, for equal throughput (swqos.rs: compute_max_allowed_uni_streams_with_rtt).
 pub(crate) fn scale_by_round_trip(streams: u32, round_trip: Duration) -> u32 {
     let ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX).clamp(50, 350);
     streams.saturating_mul(ms) / 50
@@ -273,7 +273,7 @@ pub(crate) fn scale_by_round_trip(streams: u32, round_trip: Duration) -> u32 {
 const STREAMS_MIN: u32 = 128;
 const STREAMS_MAX: u32 = 512;
 const STREAMS_TOTAL: u32 = 100_000;
-/// Addresses whose rate is remembered; agave keeps 100,000.
+/// The most IP addresses whose connection rate is tracked, as in agave.
 const IPS_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
 
 #[cfg(test)]

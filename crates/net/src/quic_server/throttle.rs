@@ -1,4 +1,4 @@
-//! How much a connection may bring. The time is an argument. Figures and rules: solana-streamer-4.4.0/src/nonblocking/stream_throttle.rs.
+//! Limits each peer's stream rate, following solana-streamer-4.4.0/src/nonblocking/stream_throttle.rs.
 
 use {
     super::{QuicServerOptions, Stake},
@@ -11,7 +11,7 @@ use {
     },
 };
 
-/// How many streams a peer has brought in the current interval, and since when it is unused.
+/// A peer's stream count in the current interval, and the time of its last stream.
 pub(crate) struct Throttle {
     born: Instant,
     last_used_ms: AtomicU64,
@@ -26,7 +26,7 @@ impl Throttle {
         Self { born, last_used_ms, window: Mutex::new((now, 0)), stake, load: Arc::clone(load) }
     }
 
-    /// Counts one stream. Some: the peer is over its budget, and is not read from for that long.
+    /// Counts one stream. If the peer is over its budget, returns how long to pause reading from it.
     pub(crate) fn stream(&self, now: Instant) -> Option<Duration> {
         self.last_used_ms.store(millis_between(self.born, now), Ordering::Relaxed);
         let limit = self.load.limit_of(self.stake, now);
@@ -43,11 +43,10 @@ impl Throttle {
     }
 }
 
-/// The streams of all peers. Those with stake come first: only what they bring themselves makes stake divide the capacity, while
-/// whatever is brought narrows the others. (Agave smooths over 5 ms steps; an interval of 100 ms is enough to see sustained load, and
-/// simpler.)
+/// The stream load of all peers. High staked load divides the capacity by stake, and high total load lowers the
+/// unstaked limit. agave smooths the load in 5 ms steps, but plain 100 ms intervals suffice to detect sustained load.
 pub(super) struct Load {
-    /// Streams an interval, as all that follow.
+    /// The server's capacity. This and the following limits are in streams per throttle interval.
     capacity: u64,
     staked_crowd: u64,
     crowd: u64,
@@ -80,7 +79,7 @@ impl Load {
         }
     }
 
-    /// Counts a stream of a peer, and says how many that peer may bring in an interval.
+    /// Counts one stream, and returns how many streams per interval a peer with this stake may open.
     fn limit_of(&self, stake: Stake, now: Instant) -> u64 {
         let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
         let since = *window.since.get_or_insert(now);
@@ -111,7 +110,7 @@ fn millis_between(born: Instant, now: Instant) -> u64 {
 
 pub(super) const THROTTLE_INTERVAL_MS: u64 = 100;
 const THROTTLE_INTERVAL: Duration = Duration::from_millis(THROTTLE_INTERVAL_MS);
-/// What the least stake may bring in an interval.
+/// The number of streams per interval that even the smallest stake gets.
 const STAKED_MIN: u64 = 21;
 
 #[cfg(test)]

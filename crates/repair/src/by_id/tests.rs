@@ -50,7 +50,7 @@ fn addr(n: usize) -> SocketAddr {
     ([10, 0, 0, n as u8], 8_000).into()
 }
 
-/// One peer has the other version, and of all that the right one says each seventh answer is damaged.
+/// One peer has the wrong version of the block, and every seventh response of the other peer is corrupted.
 #[test]
 fn the_right_one_of_two_blocks_comes_whole() {
     let (me, wall) = (Key::new(3), UnixMillis(77));
@@ -82,7 +82,7 @@ fn the_right_one_of_two_blocks_comes_whole() {
                 }
                 Effect::Block { slot, id, shreds } => {
                     assert_eq!((slot, id), (9, wanted));
-                    // Who sent a shred on signs it too, which proves nothing.
+                    // The comparison ignores the retransmitter's signature, which proves nothing.
                     let is_same = |(one, other): (&Shred, &Shred)| {
                         (one.signature(), one.merkle_root()) == (other.signature(), other.merkle_root())
                     };

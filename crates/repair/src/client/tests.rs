@@ -30,7 +30,7 @@ impl Case {
         let mut case = Self { client: RepairClient::new([3; 32]), me, peer, now: Tick::from_millis(1000), out: vec![] };
         let peer = RepairPeer { pubkey: case.peer.pubkey(), addr: peer_addr(), stake: 1, lowest_slot: 0 };
         case.handle(ClientEvent::Peers(vec![peer]));
-        // It has answered before, and soon.
+        // The peer has responded before, and quickly.
         case.client.peers.answered(&case.peer.pubkey());
         case.client.answer_time.measure(Duration::from_millis(5));
         case
@@ -40,7 +40,7 @@ impl Case {
         self.client.handle(self.now, UnixMillis(77), event, &self.me, &mut self.out);
     }
 
-    /// Runs the clock, stopping at each deadline; returns the questions asked with their nonces.
+    /// Advances the clock by `ms`, and returns the requests that the client sent, with their nonces.
     fn run(&mut self, ms: u64) -> Vec<(RequestKind, u32)> {
         let end = self.now + Duration::from_millis(ms);
         while let Some(at) = self.client.next_deadline().filter(|at| *at <= end) {
@@ -122,7 +122,7 @@ fn an_answer_goes_on_once_and_is_not_asked_for_again() {
     assert_eq!(case.answer(shred(9, 3), nonce), [Effect::Counted(Reason::UnknownNonce)]);
     assert_eq!(case.answer(shred(8, 35), asked[1].1), [Effect::Counted(Reason::WrongAnswer)]);
     assert_eq!(kinds(&case.run(200)), [window(9, 35)]);
-    // When the ledger has all, nothing is asked and nothing is waited for.
+    // Once the blockstore has every shred, there are no requests and no deadline.
     case.handle(ClientEvent::Missing(vec![]));
     assert_eq!(case.run(1000), []);
     assert_eq!(case.client.next_deadline(), None);

@@ -8,7 +8,7 @@ use {
 
 const WALL: UnixMillis = UnixMillis(1_700_000_000_000);
 
-/// Slots with their parent and how many shreds they have.
+/// A fake blockstore that holds each slot's parent and shred count.
 #[derive(Default)]
 struct Shelf(BTreeMap<Slot, (Slot, u32)>);
 
@@ -69,7 +69,7 @@ impl Case {
         self.packet(n, bytes)
     }
 
-    /// Asks, is pinged, and answers.
+    /// Verifies the address of requester `n` by sending a request and answering the server's ping.
     fn prove(&mut self, n: u8) {
         let effects = self.ask(n, RequestKind::WindowIndex { slot: 1, shred_index: 0 });
         let [Effect::Send { bytes, .. }, Effect::Counted(Reason::UnverifiedAddress)] = &effects[..] else {
@@ -97,7 +97,7 @@ fn a_stranger_is_pinged_once_and_answered_after_its_pong() {
     let window = |shred_index| RequestKind::WindowIndex { slot: 1, shred_index };
     assert_eq!(case.ask(7, window(39)), [answer(7, 1, 39)]);
     assert_eq!(case.ask(7, window(40)), counted(Reason::NotHere));
-    // Another address of the same key, or another key, has proven nothing.
+    // The pong verifies neither another address of the same key nor another key.
     let bytes = request(&case.me, &Key::new(7), window(1), WALL);
     assert!(matches!(case.packet(8, bytes)[..], [Effect::Send { .. }, Effect::Counted(Reason::UnverifiedAddress)]));
     assert_eq!(case.ask(9, window(1)).len(), 2);
@@ -172,7 +172,7 @@ fn the_budget_bounds_what_leaves_and_the_staked_are_first() {
     let packet = |case: &Case, n: u8| Packet { from: addr(n), bytes: request(&case.me, &Key::new(n), kind, WALL) };
     let packets = vec![packet(&case, 7), packet(&case, 8), packet(&case, 9)];
     assert_eq!(case.handle(ServerEvent::Requests(packets)), [answer(9, 1, 0), answer(8, 1, 0), answer(7, 1, 0)]);
-    // While leading a byte costs ten: nothing is left of the second after about a thousand answers.
+    // A leader's bytes count tenfold, so about a thousand responses use up a second's budget.
     case.handle(ServerEvent::Leading(true));
     let (mut sent, mut dropped) = (0, 0);
     let one = packet(&case, 9);
@@ -216,7 +216,7 @@ fn a_greedy_peer_gets_only_the_surplus_and_the_others_get_their_answers() {
     // It gets what the server can send in that time, and half of what the server had saved.
     assert!((2 * REQUESTS_OF_ALL..=5 * REQUESTS_OF_ALL / 2).contains(&answered), "{answered}");
     assert_eq!(answered + refused, 40_000);
-    // The tables forget who has gone.
+    // Idle requesters are forgotten.
     case.now = case.now + Duration::from_secs(2);
     case.handle(ServerEvent::Requests(vec![]));
     assert!(case.server.askers.is_empty());
@@ -229,7 +229,7 @@ fn a_flood_is_not_even_looked_at() {
     let effects = case.handle(ServerEvent::Requests(junk));
     let overload = effects.iter().filter(|effect| **effect == Effect::Counted(Reason::Overload)).count();
     assert_eq!((effects.len(), overload), (5000, 5000 - LOOKED_AT_MAX as usize));
-    // Nor one that comes from everywhere, a little at a time.
+    // The limit also holds for small batches from many addresses.
     let mut looked_at = 0;
     for n in 0..5_000 {
         case.now = case.now + Duration::from_micros(200);

@@ -10,7 +10,7 @@ fn address(n: u32) -> SocketAddr {
     SocketAddr::from(([10, 0, (n >> 8) as u8, n as u8], 8001))
 }
 
-/// Nodes 0..count all know each other; node n has stake `stake(n)`.
+/// Returns the view that node `me` has of a cluster of `count` nodes, in which node n has `stake(n)`.
 fn view(me: u32, count: u32, stake: impl Fn(u32) -> u64, cipher: Cipher) -> ClusterNodes {
     let stakes = (0..count).map(|n| (key(n), stake(n))).collect();
     let contacts = (0..count).map(|n| (key(n), address(n)));
@@ -52,7 +52,7 @@ fn one_node_per_ip() {
     let kept = make(AddressRule::OnePerIp);
     assert_eq!(seen(&kept), [(key(1), Some(address(1))), (key(2), None), (key(4), Some(address(4)))]);
     assert_eq!(make(AddressRule::Any).nodes().len(), 5);
-    // This node itself has neither stake nor address and so no place.
+    // This node has neither stake nor an address, so it is not in the tree.
     assert_eq!(kept.retransmit_parent([1; 32], &key(1), FANOUT), Ok(None));
     assert_eq!(children(&kept, 1, 1, FANOUT), Ok(vec![]));
 }
@@ -93,7 +93,7 @@ fn nothing_is_drawn_behind_the_last_child() {
         let drawn: usize = room.0.iter().flatten().map(|order| order.drawn.len()).sum();
         lasts.insert(place.unwrap(), drawn - 1);
     }
-    // The tenth place is the first without a child.
+    // Position 10 is the first without a child.
     assert_eq!([0, 1, 7, 9, 10, 29].map(|place| lasts[&place]), [9, 10, 28, 27, 9, 9]);
 }
 
@@ -107,7 +107,7 @@ fn many_shreds_at_once_have_the_children_that_each_has_alone() {
     assert!(together.iter().map(|children| Vec::from_iter(cluster.addresses(children))).eq(alone));
 }
 
-/// With 14 nodes and a fanout of 3 the first four places have children.
+/// With 14 nodes and a fanout of 3, the first four positions in the tree have children.
 #[test]
 fn who_has_no_stake_has_children_only_where_too_few_have_some() {
     for (staked, has_children) in [(4, true), (5, false)] {

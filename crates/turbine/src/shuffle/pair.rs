@@ -1,5 +1,5 @@
-//! Two orders drawn in step, with AVX-512. Each draw waits for the one before it, and within a draw each level for the one above: so the processor has
-//! time for a second order, and both take hardly longer than one.
+//! Draws two weighted shuffles in step with AVX-512. Each draw and each tree level depends on the previous one, so the
+//! processor has idle time, and two shuffles take hardly longer than one.
 
 use {
     super::{BRANCHES, Order, Sums},
@@ -44,7 +44,7 @@ fn draw_by<const LEVELS: usize>(mut orders: [&mut Order; 2], lens: [usize; 2]) {
     for _ in 0..wanted(0).min(wanted(1)) {
         let [Some(one), Some(other)] = [0, 1].map(|which| NonZero::new(orders[which].shuffle.total)) else { return };
         let mut rest = [uniform(&mut orders[0].rng, one), uniform(&mut orders[1].rng, other)];
-        // The nodes on the way, each with the branches behind the one that is taken.
+        // `ways` records each visited node, with a mask of the branches after the chosen one.
         let (mut at, mut ways) = ([0; 2], [[(0, 0); LEVELS]; 2]);
         for level in 0..LEVELS {
             for (which, way) in ways.iter_mut().enumerate() {
@@ -63,7 +63,7 @@ fn draw_by<const LEVELS: usize>(mut orders: [&mut Order; 2], lens: [usize; 2]) {
             for (node, behind) in ways[which] {
                 let before = vector(&shuffle.nodes[node]);
                 let less = _mm512_mask_sub_epi64(before, behind, before, _mm512_set1_epi64(weight.cast_signed()));
-                // SAFETY: both are 64 bytes, of which any are valid.
+                // SAFETY: both types have 64 bytes, and every bit pattern is valid for them.
                 shuffle.nodes[node] = unsafe { transmute::<__m512i, Sums>(less) };
             }
             drawn.push(index);
@@ -74,7 +74,7 @@ fn draw_by<const LEVELS: usize>(mut orders: [&mut Order; 2], lens: [usize; 2]) {
 #[inline]
 #[target_feature(enable = "avx512f")]
 fn vector(sums: &Sums) -> __m512i {
-    // SAFETY: they are 64 bytes, aligned to that. (A copy by value would take the way over the stack.)
+    // SAFETY: `Sums` has 64 bytes and is aligned to 64. (A copy by value would go through the stack.)
     unsafe { _mm512_load_si512(std::ptr::from_ref(sums).cast()) }
 }
 

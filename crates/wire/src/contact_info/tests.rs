@@ -17,7 +17,6 @@ fn localhost(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// The layout of protocol.md 4.3, byte by byte.
 #[test]
 fn layout() {
     let version = Version {
@@ -80,7 +79,7 @@ fn sockets_can_be_left_out() {
     assert_eq!((info.gossip(), info.socket(SocketTag::Tvu), info.addrs.len()), (Some(far), None, 1));
 }
 
-/// The refusals of contact_info.rs:sanitize_entries.
+/// These are the cases that agave's contact_info.rs:sanitize_entries rejects.
 #[test]
 fn contradictions_are_refused() {
     let mut info = ContactInfo::new(Pubkey::default(), 1, 1, Version::default());

@@ -13,7 +13,7 @@ fn vote_transaction(payer: &Keypair, slot: Slot) -> VersionedTransaction {
     VersionedTransaction::try_new(VersionedMessage::Legacy(message), &[payer]).unwrap()
 }
 
-/// One record of each kind.
+/// Returns CRDS data of every kind.
 pub(crate) fn samples(me: &Keypair) -> Vec<CrdsData> {
     let (from, wallclock) = (me.pubkey(), UnixMillis(1_000));
     let proof = crate::duplicate_shred::DuplicateProof { shred1: vec![1], shred2: vec![2] };
@@ -60,7 +60,7 @@ fn every_kind_round_trips_and_verifies() {
     }
 }
 
-/// protocol.md 4.2: tags, retired fields, and where the wall clock stands.
+/// Checks the tags, the retired fields and the position of the wallclock, byte by byte.
 #[test]
 fn layouts() {
     let from = Pubkey::new_from_array([9; 32]);
@@ -125,7 +125,7 @@ proptest! {
         let _ = CrdsData::decode(&[&tag.to_le_bytes()[..], &bytes].concat());
     }
 
-    /// What is accepted after a change still writes what was read: nothing is normalized on the way.
+    /// Mutated data that still decodes must encode to the same bytes, so decoding normalizes nothing.
     #[test]
     fn changed_records_never_panic(kind in 0usize..9, changes in proptest::collection::vec((any::<u16>(), any::<u8>()), 1..5)) {
         let mut bytes = samples(&Keypair::new_from_array([1; 32])).remove(kind).encode();

@@ -52,7 +52,7 @@ fn every_message_round_trips_in_one_packet() {
     }
 }
 
-/// protocol.md 4.1, 4.5, 4.6, 4.7: tags and order of fields.
+/// Checks the tags and field order of gossip messages, byte by byte.
 #[test]
 fn layouts() {
     let me = Keypair::new_from_array([1; 32]);

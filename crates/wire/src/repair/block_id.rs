@@ -1,4 +1,4 @@
-//! Answers about a block of Alpenglow that was asked for by its id (serve_repair.rs: BlockIdRepairResponse).
+//! The responses of Alpenglow's repair by block id (serve_repair.rs: BlockIdRepairResponse).
 
 use {
     crate::{
@@ -9,7 +9,7 @@ use {
     tandem_types::{BlockId, PACKET_BYTES_MAX, Slot},
 };
 
-/// The nonce of the question stands behind it, but for the ping (see `split_nonce`).
+/// A response with a block's metadata and its Merkle proof. On the wire, a nonce follows every variant but `Ping`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BlockIdResponse {
     ParentFecSetCount {
@@ -18,7 +18,7 @@ pub enum BlockIdResponse {
         parent_id: BlockId,
         proof: Vec<u8>,
     },
-    /// As much of the root as there is in proofs.
+    /// The first 20 bytes of a FEC set's Merkle root, and their proof against the block id.
     FecSetRoot {
         root: [u8; 20],
         proof: Vec<u8>,
@@ -27,7 +27,7 @@ pub enum BlockIdResponse {
 }
 
 impl BlockIdResponse {
-    /// Without the nonce.
+    /// Encodes the response without a nonce.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::with_capacity(PACKET_BYTES_MAX);
         match self {
@@ -42,7 +42,7 @@ impl BlockIdResponse {
         out.0
     }
 
-    /// Without the nonce.
+    /// Decodes a response whose nonce has been removed.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reject> {
         let mut input = Reader::new(bytes, "block id response");
         let response = match input.u32()? {
@@ -77,7 +77,7 @@ mod tests {
         tandem_types::{Hash, Keypair, Signer},
     };
 
-    /// wincode as agave has it: the kind in four bytes, lengths in eight, a root without one.
+    /// agave's wincode encoding has a four-byte tag and eight-byte lengths, and no length before a root.
     #[test]
     fn layout() {
         let parent_id = BlockId(Hash::new_from_array([7; 32]));

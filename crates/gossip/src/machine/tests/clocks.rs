@@ -1,10 +1,10 @@
-//! A node whose clock is wrong.
+//! Tests gossip with a node whose clock is wrong.
 
 use super::*;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Agave takes neither its pushes nor its pull requests; nor do we, so that it is not half known.
+/// Like agave, we reject both the pushes and the pull requests of such a node, so it is never half known.
 #[test]
 fn who_joins_with_a_wrong_clock_meets_nobody() {
     for ahead_ms in [HOUR_MS, -HOUR_MS] {

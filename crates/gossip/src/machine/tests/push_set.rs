@@ -33,7 +33,7 @@ fn contacts_that_renew_themselves_do_not_turn_the_push_set() {
     assert!((10..=17).contains(&pushed_to.len()), "{} nodes got pushes", pushed_to.len());
 }
 
-/// Six nodes push everything to everybody; prunes thin that out, and news still arrives.
+/// Six nodes at first push every value to each other. Prunes reduce the traffic, and new values still arrive.
 #[test]
 fn redundant_links_are_pruned() {
     let mut net = Net::new(6);
@@ -47,7 +47,7 @@ fn redundant_links_are_pruned() {
         }
         net.sent - before
     };
-    // Prunes come after twenty pieces of news.
+    // Prunes are sent after twenty new values.
     let first = pushes(&mut net, 1..16);
     pushes(&mut net, 20..50);
     let later = pushes(&mut net, 100..115);

@@ -1,8 +1,8 @@
-//! The first moments of a node in a cluster that is there.
+//! Tests how quickly a node joins a running cluster.
 
 use super::*;
 
-/// A node that starts waits for them.
+/// A starting node waits for the cluster's latest votes, so gossip must deliver them quickly.
 #[test]
 fn who_joins_knows_the_last_votes_at_once() {
     for seed in 0..10 {

@@ -1,8 +1,8 @@
-//! Two machines with one key and nothing else in common.
+//! Tests gossip with two independent machines that use one identity.
 
 use super::*;
 
-/// Node 3 begins with the key of node 1, a little later than it.
+/// Returns a network in which node 3 has started later than node 1, with the same key.
 fn with_a_twin() -> Net {
     let mut net = Net::new(3);
     net.run(4_000);
@@ -56,7 +56,7 @@ fn the_echo_of_a_run_that_ended_is_never_alive() {
     let seed = net.rng.random();
     net.nodes[1].gossip = Gossip::new(Config::new(vec![addr_of(0)], true), contact, seed);
     net.nodes[1].seen.clear();
-    // Others hold its last record for a while, and say it again and again.
+    // Peers keep the previous run's contact info for a while, and resend it.
     net.run(30_000);
     let told = elsewhere(&net, 1);
     assert!(!told.is_empty() && told.iter().all(|alive| !alive), "{told:?}");
