@@ -34,7 +34,7 @@ pub enum LedgerError {
     OwnSlotPassed { slot: Slot, root: Slot },
     #[error("slot {slot} was not begun as our own before its shreds were inserted")]
     OwnSlotNotBegun { slot: Slot },
-    #[error("{refused} of our own shreds of slot {slot} do not fit what the ledger holds of it")]
+    #[error("{refused} of our own shreds of slot {slot} conflict with those in the blockstore")]
     OwnShredsRefused { slot: Slot, refused: usize },
 }
 

@@ -129,7 +129,7 @@ impl Ledger {
             return taken("a block of ours");
         }
         if slot < self.shared.facts().purged_below {
-            return taken("a past that was purged");
+            return taken("been purged");
         }
         if self.shared.with(slot, SlotState::is_known) == Some(true) {
             return taken("shreds");

@@ -40,7 +40,7 @@ pub enum DownloadError {
     Refused { name: String, status: StatusCode },
     #[error("it stopped in the middle of {name}, after {bytes} bytes: {reason}")]
     Broken { name: String, bytes: u64, reason: String },
-    #[error("{name} comes with {speed} bytes a second only")]
+    #[error("it sends {name} at only {speed} bytes a second")]
     Slow { name: String, speed: u64 },
     #[error("its {name} has more than {bytes_max} bytes")]
     TooLarge { name: String, bytes_max: u64 },

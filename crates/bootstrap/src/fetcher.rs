@@ -146,7 +146,7 @@ impl<'a> Fetcher<'a> {
                     match self.download(offer, &folder.join(name), speed_min, &mut in_pieces) {
                         Ok(outcome) => search.record(began.elapsed(), offer, outcome),
                         Err(failure) if has_state => {
-                            tracing::warn!("{}: starting from the state that is here", failure.what);
+                            tracing::warn!("{}: starting from the local state", failure.what);
                             break Ok(());
                         }
                         Err(failure) => break Err(failure),

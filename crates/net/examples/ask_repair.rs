@@ -83,7 +83,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     stop.store(true, std::sync::atomic::Ordering::Relaxed);
     println!(
-        "slot {slot}: all {} data shreds after {} ms; orphan answer told of {ancestors:?}",
+        "slot {slot}: all {} data shreds after {} ms; orphan response named {ancestors:?}",
         have.len(),
         start.elapsed().as_millis()
     );

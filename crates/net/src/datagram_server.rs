@@ -216,7 +216,7 @@ async fn read(server: &Server, peer: Pubkey, connection: &Connection, admitted: 
             },
             Verdict::Dropped => bump(&counters.dropped_rate),
             Verdict::Flood => {
-                tracing::warn!(%peer, "sends far too much: its connections are closed");
+                tracing::warn!(%peer, "closing the connections of a peer that floods the vote port");
                 bump(&counters.floods);
                 return FLOODING.close(&server.peers.admission().connections_of(&peer));
             }

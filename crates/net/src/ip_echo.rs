@@ -33,7 +33,7 @@ pub enum IpEchoError {
     Unreachable { server: SocketAddr, source: io::Error },
     #[error("entrypoint {server} answers HTTP: give its gossip port, not its RPC port")]
     Http { server: SocketAddr },
-    #[error("entrypoint {server} gave an answer that is not one of ip echo ({reason}): is this a gossip port?")]
+    #[error("entrypoint {server} sent an invalid ip echo response ({reason}): is this a gossip port?")]
     Malformed { server: SocketAddr, reason: Reject },
 }
 

@@ -222,7 +222,7 @@ impl AnyKey {
     }
 
     fn no_tls12() -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("only TLS 1.3 is spoken here".to_owned()))
+        Err(Error::General("only TLS 1.3 is supported".to_owned()))
     }
 }
 

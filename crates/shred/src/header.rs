@@ -13,7 +13,7 @@ use {
 pub enum Reject {
     #[error("too short for its variant")]
     Short,
-    #[error("unknown or dead variant")]
+    #[error("unknown or retired variant")]
     Variant,
     #[error("index beyond any slot's limit")]
     Index,

@@ -26,7 +26,7 @@ pub enum RecoverError {
     #[error("merkle proofs of another length than a 32:32 set's")]
     ProofLength,
     /// The leader signed coding shreds that do not match the data, so no node can recover this FEC set.
-    #[error("the set's code does not fit its data")]
+    #[error("the FEC set's coding shreds do not match its data")]
     Inconsistent,
     /// The FEC set breaks SIMD-0504. Only `check_and_recover` returns this.
     #[error("the set breaks SIMD-0504: {0}")]

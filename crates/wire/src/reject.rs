@@ -5,7 +5,7 @@
 pub enum Reject {
     #[error("the message ends before {0}")]
     Truncated(&'static str),
-    #[error("bytes are left over behind the message")]
+    #[error("the message has trailing bytes")]
     TrailingBytes,
     #[error("{0} has the unknown tag {1}")]
     Tag(&'static str, u32),
