@@ -1,11 +1,10 @@
-//! What a voter can build alone, unseen by anybody: how long it may bind an identity whose newest votes are not known.
+//! Tests the longest lockout that an isolated voter can build, which bounds the wait after losing its newest votes.
 
 use {crate::harness::play, proptest::prelude::*, tandem_types::Slot};
 
-/// The ninth vote needs two thirds of the stake at its depth (agave consensus.rs: VOTE_THRESHOLD_DEPTH), so eight are the most.
+/// The deepest tower of an isolated voter. A ninth vote needs 2/3 of the stake (consensus.rs: VOTE_THRESHOLD_DEPTH).
 const STACK_MAX: usize = 8;
-/// 2^8, of the deepest of eight. Whoever waits for 512 slots from the tip (`tandem_role::config::CHAIN_TOWER_HOLD_SLOTS`) outlasts
-/// it twice.
+/// The lockout of the oldest of eight votes. `tandem_role::config::CHAIN_TOWER_HOLD_SLOTS` waits twice as long.
 const LOCKED_MAX: Slot = 256;
 
 proptest! {
@@ -13,7 +12,7 @@ proptest! {
 
     #[test]
     fn no_stack_of_a_voter_alone_binds_longer_than_the_deepest_of_eight(
-        // A gap above two expires the newest vote: without long runs of small ones no stack gets as deep as it is here to be.
+        // A gap above two expires the newest vote, so a deep tower needs long runs of small gaps.
         gaps in prop::collection::vec(prop_oneof![12 => 1u64..3, 1 => 1u64..70, 1 => 1u64..400], 1..24),
         stake in 1u64..34,
     ) {

@@ -1,4 +1,4 @@
-//! The rules of Tower BFT as cases. The language is explained in `harness.rs`.
+//! Scripted tests of the Tower BFT rules. `harness.rs` describes the script format.
 
 use {
     crate::{
@@ -91,7 +91,7 @@ fn votes_in_gossip_count_for_a_switch_but_not_as_weight() {
     );
 }
 
-/// 4 split from our fork behind the point where the candidate did: it is on our side of that question.
+/// Block 4 left our fork later than the candidate did, so its votes do not count in the switching proof.
 #[test]
 fn votes_on_our_side_are_no_evidence() {
     check(
@@ -225,7 +225,7 @@ fn standby_follows_the_clusters_root_and_decides_nothing() {
         gossip b=6 => nothing
         ",
     );
-    // Active, only our own tower makes a root.
+    // While the node votes, only its own tower moves the root.
     check(
         "
         voters me=10 a=40 b=50
@@ -407,7 +407,7 @@ fn a_vote_on_a_fork_that_the_cluster_left_behind_still_locks() {
 
 #[test]
 fn what_adopt_says_is_rooted_is_an_ancestor() {
-    // Slots 3 and 4 are not in the tree, which starts at 5; the SlotHistory of block 5 knows 4, but not 3.
+    // Slots 3 and 4 are not in the tree, which starts at 5. The SlotHistory of block 5 has 4, but not 3.
     let snapshot = |known: &str| {
         play(&format!(
             "
@@ -467,7 +467,7 @@ fn a_vote_of_ours_that_we_do_not_know_stops_everything() {
         stand-down => nothing
         ",
     );
-    // Votes that never landed, and bind no more since the tower was made from the chain.
+    // These votes never landed, and their lockouts had expired when the tower was rebuilt from the chain.
     check(
         "
         forks 1-2-9
@@ -501,7 +501,7 @@ fn a_duplicate_is_no_candidate_until_it_is_agreed_on() {
         agree 2 => reset 4
         ",
     );
-    // The proof can come before the block, and landed votes for descendants agree on it as well.
+    // The duplicate proof can precede the block, and landed votes for descendants also confirm it.
     check(
         "
         voters me=10 a=53 b=37

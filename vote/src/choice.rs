@@ -1,4 +1,4 @@
-//! Of all frozen blocks: which one to vote for, if any, and which one to build on.
+//! Selects the frozen block to vote for, if any, and the block to build on.
 
 use {
     crate::{
@@ -12,7 +12,7 @@ use {
     tandem_types::{BlockKey, Slot},
 };
 
-/// What a choice is made from. The tower holds no unrecorded vote.
+/// The state from which the vote and reset blocks are selected. The tower holds only recorded votes.
 pub(crate) struct Situation<'a> {
     pub config: &'a Config,
     pub forks: &'a Forks,
@@ -26,11 +26,11 @@ pub(crate) struct Situation<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Choice {
     pub vote: Option<Vote>,
-    /// `None`: stay where we are (the fork of the last vote is not in the tree, and we may not leave it).
+    /// The block to build on, or `None` to stay put because the last vote's fork is missing and we may not switch.
     pub reset: Option<BlockKey>,
-    /// The tip of the fork of the last vote: where a refreshed vote could land.
+    /// The tip of the last vote's fork, where a refreshed vote could land.
     pub same_fork: Option<BlockKey>,
-    /// Why the heaviest block, newer than our last vote, is not voted for.
+    /// The reason for not voting for the heaviest block, if that is newer than our last vote.
     pub hold: Option<Hold>,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct Vote {
 }
 
 impl Situation<'_> {
-    /// Agave consensus/fork_choice.rs:select_vote_and_reset_forks.
+    /// Selects the vote and reset blocks (agave consensus/fork_choice.rs:select_vote_and_reset_forks).
     pub fn choose(&self, propagation: &mut Propagation) -> Choice {
         let heaviest = self.forks.heaviest();
         let same_fork = self.tip_of_last_vote();
@@ -51,8 +51,8 @@ impl Situation<'_> {
             Switch::SameFork => (Some((heaviest, false)), Some(heaviest), None),
             Switch::Proven => (Some((heaviest, true)), Some(heaviest), None),
             Switch::Failed { stake, total } => {
-                // Build on our own fork meanwhile. If everybody who may not switch left the fork most had voted for,
-                // because few of those votes had landed yet, nobody would make the block in which they could land.
+                // Keep building on our own fork. It may look light only because its votes have not landed, and if all
+                // its voters left it, no block would be produced in which they could land.
                 let hold = Hold::Switch { slot: heaviest.slot, stake, total };
                 let candidate = same_fork.filter(|tip| !self.last_vote_can_land(tip)).map(|tip| (tip, false));
                 (candidate, same_fork, Some(hold))
@@ -78,7 +78,7 @@ impl Situation<'_> {
             || (block.slot < self.forks.root().slot && self.rooted.contains(block.slot, self.forks))
     }
 
-    /// That an old block is not voted for needs no explanation.
+    /// Clears the reason for not voting unless the heaviest block is newer than the root and our last vote.
     fn only_if_recent(&self, choice: Choice, heaviest: &BlockKey) -> Choice {
         Choice { hold: choice.hold.filter(|_| self.is_recent(heaviest.slot)), ..choice }
     }
@@ -87,8 +87,8 @@ impl Situation<'_> {
         slot > self.forks.root().slot && self.tower.last_voted_slot().is_none_or(|last| slot > last)
     }
 
-    /// Agave heaviest_subtree_fork_choice.rs:heaviest_slot_on_same_voted_fork. A fork with an unconfirmed duplicate
-    /// is still built on: the block that shows it confirmed can only be made there.
+    /// Returns the tip of the last vote's fork, even past an unconfirmed duplicate, since only a block there can
+    /// confirm it (agave heaviest_subtree_fork_choice.rs:heaviest_slot_on_same_voted_fork).
     fn tip_of_last_vote(&self) -> Option<BlockKey> {
         let last = self.last?.block;
         let Some(node) = self.forks.get(&last) else {
@@ -97,8 +97,8 @@ impl Situation<'_> {
         if node.invalid_ancestor.is_none() { self.forks.best_of(&last) } else { self.forks.deepest_of(&last) }
     }
 
-    /// Whether the last vote has landed behind `tip`, or a block behind it can still take it. If not, and if we may
-    /// not switch, we vote for the tip of our own fork instead: that is no switch, and it can land.
+    /// Returns whether the last vote has landed on the fork of `tip`, or still can. If not, and we may not switch, we
+    /// vote for that tip instead, which needs no switching proof and can land.
     fn last_vote_can_land(&self, tip: &BlockKey) -> bool {
         let Some(last) = self.last.map(|last| last.block.slot) else { return true };
         let Some(info) = self.forks.get(tip).map(|node| &node.info) else { return true };
@@ -107,7 +107,8 @@ impl Situation<'_> {
         landed >= last || last >= tip.slot || distance <= SLOT_HASHES_MAX
     }
 
-    /// Agave fork_choice.rs:can_vote_on_candidate_bank, consensus.rs:is_locked_out.
+    /// Returns the lockout, threshold or propagation rule that forbids a vote for `block`, if any (agave
+    /// fork_choice.rs:can_vote_on_candidate_bank, consensus.rs:is_locked_out).
     fn forbidden(&self, block: &BlockKey, propagation: &mut Propagation) -> Option<Hold> {
         let path = self.forks.path_to_root(block);
         let is_ancestor = |slot: Slot| on_path(&path, slot).is_some() || self.rooted.contains(slot, self.forks);
@@ -123,17 +124,17 @@ impl Situation<'_> {
         if let Some(hold) = self.threshold(block, &after) {
             return Some(hold);
         }
-        // Voting for our own block is what spreads it.
+        // Our vote is what propagates our own block.
         let is_own = self.forks.get(block).is_some_and(|node| node.info.leader == self.config.identity);
         let missing = if is_own { None } else { propagation.missing(self.config, self.forks, self.voters, &path) };
         missing.map(|own| Hold::NotPropagated { slot, own: own.slot })
     }
 
-    /// Before a vote's lockout grows to 2^9 slots, 2/3 of the stake must have landed votes for it or behind it.
-    /// Agave computes shallower thresholds as well, to log them; they do not forbid anything (consensus.rs).
+    /// Checks that a vote whose lockout would grow to 2^9 slots has landed votes of 2/3 of the stake on it or its
+    /// descendants. Agave also computes shallower thresholds, but only logs them (consensus.rs).
     fn threshold(&self, block: &BlockKey, after: &TowerState) -> Option<Hold> {
         let deep = after.nth_recent(THRESHOLD_DEPTH)?;
-        // After a pause one vote can pop many, and the stack then grows again over votes that had passed already.
+        // After many votes have expired, the tower grows again over votes that already passed the threshold.
         let is_unchanged = self.tower.votes.contains(deep);
         if is_unchanged || deep.slot() <= self.forks.root().slot {
             return None;
@@ -149,21 +150,22 @@ impl Situation<'_> {
     }
 }
 
-/// The slots of the rooted chain, root included, as far back as a tower may ask for them.
+/// The slots of the rooted chain, as far back as a tower may refer to them.
 #[derive(Debug, Default)]
 pub(crate) struct RootedSlots(BTreeSet<Slot>);
 
 impl RootedSlots {
-    /// Whether the rooted chain has a block at `slot`. A slot above the root is not rooted, whatever we were told.
+    /// Returns whether the rooted chain has a block at `slot`. It is always false above the root.
     pub fn contains(&self, slot: Slot, forks: &Forks) -> bool {
         slot == forks.root().slot || (slot < forks.root().slot && self.0.contains(&slot))
     }
 
+    /// Adds slots of the rooted chain.
     pub fn extend(&mut self, slots: impl IntoIterator<Item = Slot>) {
         self.0.extend(slots);
     }
 
-    /// Forgets what is long past, but nothing that `tower` has a vote for: its oldest lockouts last for years.
+    /// Forgets old slots, except for those in `tower`, whose oldest lockouts last for years.
     pub fn trim(&mut self, root: Slot, tower: Option<&TowerState>) {
         let horizon = root.saturating_sub(ROOTED_SLOTS_KEPT);
         let is_voted = |slot: Slot| {
@@ -177,15 +179,15 @@ impl RootedSlots {
     }
 }
 
-/// The newest of our landed votes on any fork.
+/// Returns the slot of our newest landed vote on any fork, and a block that shows it.
 pub(crate) fn newest_landed(forks: &Forks) -> Option<(Slot, BlockKey)> {
     let landed = |(key, node): (&BlockKey, &Node<BlockInfo>)| node.info.our_last_landed.map(|slot| (slot, *key));
     forks.iter().filter_map(landed).max()
 }
 
-/// The ninth newest vote, the candidate included (agave consensus.rs:VOTE_THRESHOLD_DEPTH).
+/// The threshold check's depth: the ninth newest vote, counting the new one (consensus.rs:VOTE_THRESHOLD_DEPTH).
 const THRESHOLD_DEPTH: usize = 8;
-/// A vote lands only where its slot is in the SlotHashes sysvar: 512 blocks.
+/// The capacity of the SlotHashes sysvar. A vote can land only while its slot is in there.
 const SLOT_HASHES_MAX: u64 = 512;
-/// A standby that is promoted has its tower's slots checked against these and against what `Adopt` says.
+/// How many slots below the root are remembered. An adopted tower is checked against these and `Adopted::rooted`.
 const ROOTED_SLOTS_KEPT: Slot = 8192;

@@ -1,5 +1,4 @@
-//! What the machine does after every event: follow the cluster's root, move the reset block, decide at most one thing.
-//! (A second `impl Voter`, apart from the handlers of events, because each event ends here.)
+//! The step that follows each event: follow the cluster's root, update the reset block, and decide at most one vote.
 
 use {
     crate::{
@@ -18,7 +17,7 @@ impl Voter {
         let choice = self.choose();
         if let Some(to) = choice.reset {
             let is_new = self.reset != Some(to);
-            // Whether our block has spread is told again when it has: nothing else might come to build on.
+            // Repeat the reset once our block has propagated, because no other block may come to trigger one.
             let may_lead = self.may_lead(to.slot.saturating_add(1), &to);
             if is_new || (may_lead && !self.reset_may_lead) {
                 out.push(Effect::Reset { to });
@@ -31,7 +30,7 @@ impl Voter {
         }
         let Role::Active(active) = &self.role else { return };
         if active.pending.is_some() {
-            // One at a time. What is newest when the answer comes is decided then; what was newest in between, never.
+            // Only one vote is pending at a time. After the reply we vote for the newest block, and skip any others.
             return;
         }
         let vote = choice.vote.filter(|vote| active.refused.is_none_or(|refused| vote.block.slot > refused));
@@ -51,9 +50,8 @@ impl Voter {
         }
     }
 
-    /// While active, our root is our tower's: nothing newer is final for *us*. In standby there is no tower, yet the
-    /// tree and the ledger must not grow for ever, and a promoted standby must be at the cluster's tip: what is final
-    /// for everybody is our root.
+    /// Tracks the supermajority root, and makes it our root unless we vote. A voting node uses its tower's root. A
+    /// standby has no tower, but must prune the tree and the blockstore and stay ready to take over at the tip.
     fn follow_finality(&mut self, out: &mut Vec<Effect>) {
         let block = self.follow(out, |follower, told| follower.final_block(told));
         if let (Role::Standby | Role::Quarantined, Some(root)) = (&self.role, block) {
@@ -94,8 +92,8 @@ impl Voter {
         Some(Pending { decision, sent_height: info.block_height })
     }
 
-    /// The last vote once more, if some vote of ours landed behind it but this one did not, and its blockhash has
-    /// become old (agave replay_stage.rs:maybe_refresh_last_vote). `tip`: the tip of the last vote's fork.
+    /// Returns a refresh of the last vote if an earlier vote has landed, this one has not, and its blockhash is old
+    /// (agave replay_stage.rs:maybe_refresh_last_vote). `tip` is the tip of the last vote's fork.
     fn refresh(&self, active: &Active, tip: &BlockKey) -> Option<Pending> {
         let last = active.last?;
         let info = &self.forks().get(tip)?.info;
@@ -104,7 +102,7 @@ impl Voter {
         if is_landed || is_fresh || tip.slot <= last.block.slot {
             return None;
         }
-        // One second later than the last one, or it would look like the same transaction to filters of duplicates.
+        // Add one second to the timestamp, or deduplication would take it for the previous vote.
         let before = last.timestamp.or(active.last_timestamp.map(|time| time.unix));
         let decision = Decision {
             id: self.next_id,
@@ -122,7 +120,7 @@ impl Voter {
 }
 
 impl Active {
-    /// Timestamps of one voter grow with its slots, and never go back; if the clock did, the vote goes without one.
+    /// Returns the vote's timestamp, or `None` if the clock went back, since a voter's timestamps must not decrease.
     fn timestamp(&self, vote: &Vote, wall: UnixMillis) -> Option<UnixTimestamp> {
         let unix = wall.as_secs();
         let fits = self.last_timestamp.is_none_or(|last| vote.block.slot > last.slot && unix >= last.unix);
@@ -130,5 +128,5 @@ impl Active {
     }
 }
 
-/// Agave replay_stage.rs:REFRESH_VOTE_BLOCKHEIGHT.
+/// The blocks after which an unlanded vote is refreshed (agave replay_stage.rs:REFRESH_VOTE_BLOCKHEIGHT).
 const REFRESH_BLOCKS: u64 = 16;

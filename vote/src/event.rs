@@ -1,4 +1,4 @@
-//! What goes into the machine and what comes out.
+//! The inputs and outputs of the Tower BFT state machine.
 
 use {
     crate::{TowerFault, TowerState},
@@ -7,14 +7,14 @@ use {
     tandem_types::{BlockKey, Epoch, Hash, Pubkey, Slot, Tick, UnixMillis, UnixTimestamp},
 };
 
-/// The two clocks of one moment. The wall clock goes into vote timestamps only; nothing is decided by it.
+/// The current monotonic and wall-clock time. The wall clock is used only for vote timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
     pub tick: Tick,
     pub wall: UnixMillis,
 }
 
-/// Whom the machine works for.
+/// The vote account and identity that the state machine votes for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Config {
     pub vote_account: Pubkey,
@@ -26,39 +26,38 @@ pub struct Config {
 pub enum Event {
     /// A block was executed and frozen. Parents come before children.
     Frozen(FrozenBlock),
-    /// The block of this slot was dumped (the cluster confirmed another version), and with it all that descend from it.
+    /// This slot's block and its descendants were dumped, because the cluster confirmed another version.
     Purged(Slot),
-    /// Somebody's vote, seen in gossip or on the vote port; its signature and its authorized voter were checked.
+    /// A vote from gossip or the vote port, whose signature and authorized voter were verified.
     GossipVote { vote_account: Pubkey, block: BlockKey },
     /// A proof that the slot's leader made more than one block.
     DuplicateSlot(Slot),
-    /// The cluster agreed on this version of a slot, learned from somewhere else tha votes (ancestor hashes).
+    /// This block is duplicate-confirmed according to a source other than votes, such as ancestor hashes repair.
     DuplicateConfirmed(BlockKey),
-    /// The decision is durable under our term: the tower now contains it.
+    /// The vote store has durably recorded this vote under our term, so it enters the tower.
     Recorded { id: DecisionId },
-    /// The decision was not recorded and never will be: it is forgotten.
+    /// The vote store has not recorded this vote and never will, so it is discarded.
     Refused { id: DecisionId },
-    /// We became active with this tower.
+    /// This node may start voting with this tower.
     Adopt(Adopted),
-    /// Decide nothing until the next `Adopt`.
+    /// This node must stop voting until the next `Adopt`.
     StandDown,
-    /// The deadline passed.
+    /// The time that `Voter::next_deadline` returned has passed.
     Timer,
 }
 
-/// The tower that the promise store gave us.
+/// The tower that a new owner loads from the vote store.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Adopted {
     pub tower: TowerState,
-    /// The newest vote of `tower`; the store knows the hash voted for. `None` exactly when the tower has no votes.
+    /// The newest vote of `tower` with its bank hash. It is `None` exactly if the tower has no votes.
     pub last_vote: Option<LastVote>,
     pub last_timestamp: Option<VoteTime>,
-    /// Those slots of `tower` (votes and root) that are ancestors of our root block or the root block itself, as its
-    /// `SlotHistory` sysvar tells. The machine sees blocks from its root on only, and must not take an old vote on the
-    /// rooted chain for a vote on another fork.
+    /// The slots of `tower` that are in our root bank's `SlotHistory` sysvar. The fork tree starts at the root, so
+    /// without them an old vote on the rooted chain would look like a vote on another fork.
     pub rooted: Vec<Slot>,
-    /// With a tower made from the chain: votes of ours up to here may be missing in it, because they never landed. Whoever claims has
-    /// waited until their lockouts had passed, so that they turn up is no surprise.
+    /// The slot up to which a tower that was rebuilt from the chain may lack unlanded votes of ours. The new owner has
+    /// waited for their lockouts to expire, so seeing such a vote causes no quarantine.
     pub outlived: Option<Slot>,
 }
 
@@ -69,7 +68,7 @@ pub struct LastVote {
     pub timestamp: Option<UnixTimestamp>,
 }
 
-/// The time a vote carried for its slot.
+/// The slot and timestamp of a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VoteTime {
     pub slot: Slot,
@@ -84,17 +83,15 @@ pub struct FrozenBlock {
     pub last_blockhash: Hash,
     pub block_height: u64,
     pub epoch: Epoch,
-    /// The node that produced it.
     pub leader: Pubkey,
-    /// Every vote account with stake in `epoch`, as its state is in this block.
+    /// The state in this block of every vote account that has stake in `epoch`.
     pub votes: Vec<LandedVote>,
-    /// All stake of `epoch`.
     pub total_stake: u64,
     /// Our own vote account, staked or not; `None` if it does not exist in this block.
     pub our_landed: Option<OurVote>,
 }
 
-/// One vote account in one block. Blocks share the towers that did not change between them.
+/// The state of one vote account in a frozen bank. Blocks share the towers that have not changed.
 #[derive(Clone, Debug)]
 pub struct LandedVote {
     pub vote_account: Pubkey,
@@ -109,14 +106,14 @@ pub struct OurVote {
     pub timestamp: Option<VoteTime>,
 }
 
-/// Tells a late answer of the store from an answer to what was decided last.
+/// The id of a vote decision, which distinguishes the vote store's reply to it from stale replies.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct DecisionId(pub u64);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DecisionKind {
     Vote,
-    /// The last vote again, same slot and hash, with a newer blockhash, because it did not land.
+    /// A resend of the last vote with a newer blockhash, because it has not landed.
     Refresh,
 }
 
@@ -127,15 +124,15 @@ pub struct Decision {
     pub slot: Slot,
     pub hash: Hash,
     pub block_id: Hash,
-    /// The tower with this vote in it.
     pub tower: TowerState,
     pub timestamp: Option<UnixTimestamp>,
     pub recent_blockhash: Hash,
-    /// The vote leaves the fork of the last one: it goes out as `TowerSyncSwitch` with an all-zero proof hash.
+    /// Whether the vote switches forks, and so is sent as `TowerSyncSwitch` with an all-zero proof hash.
     pub switch: bool,
 }
 
 impl Decision {
+    /// Returns the slot and bank hash that the vote is for.
     pub fn block(&self) -> BlockKey {
         BlockKey::new(self.slot, self.hash)
     }
@@ -143,23 +140,23 @@ impl Decision {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Record this, and only then sign and send it. The answer is `Recorded` or `Refused`; until then nothing else is decided.
+    /// Record this vote, and only then sign and send it. No other vote is decided until `Recorded` or `Refused`.
     Decide(Decision),
     /// Build our next block on this one. Emitted when it changes, and when `may_lead` has become true for it.
     Reset {
         to: BlockKey,
     },
-    /// This block is final for us: what does not descend from it can be dropped.
+    /// This block is our new root, so all forks that do not descend from it can be pruned.
     Root(BlockKey),
     /// More than 2/3 of the stake voted for exactly this block, and we have frozen it too.
     OptimisticallyConfirmed(BlockKey),
-    /// More than 52 % of the stake voted for this block or (landed) its descendants: another version of it is to be dumped.
+    /// Over 52 % of the stake voted for this block, or landed votes for descendants. Other versions must be dumped.
     DuplicateConfirmed(BlockKey),
     /// More than 2/3 of the stake has this slot or a later one as its root.
     SupermajorityRoot(Slot),
-    /// There is a newer block, but we may not vote for it. Emitted when the reason changes.
+    /// A voting rule forbids a vote for the heaviest block. This is emitted when the reason changes.
     Held(Hold),
-    /// Somebody knows more of our votes than the adopted tower: nothing is decided until the next `Adopt`.
+    /// The adopted tower is malformed or lacks a vote of ours, so voting stops until the next `Adopt`.
     Quarantine(Quarantine),
     Ignored(Ignored),
 }
@@ -179,13 +176,13 @@ impl From<landed::Effect> for Effect {
 pub enum Hold {
     /// An earlier vote on another fork forbids slots up to and including `until`.
     LockedOut { slot: Slot, by: Slot, until: Slot },
-    /// The tower's root is not an ancestor: the ledger is behind the tower, or on another fork than it.
+    /// The tower's root is not an ancestor of the block, because our ledger is behind the tower or on another fork.
     RootMissing { slot: Slot, root: Slot },
-    /// Too little stake voted for what our ninth newest vote would be.
+    /// The threshold check failed: too little stake voted for `deep`, which would be our ninth newest vote.
     Threshold { slot: Slot, deep: Slot, stake: u64, total: u64 },
     /// Too little stake is locked out on other forks for us to leave ours.
     Switch { slot: Slot, stake: u64, total: u64 },
-    /// The last vote's block or an ancestor of it has a rival version and neither is confirmed yet.
+    /// The last vote's fork contains a duplicate block that is not confirmed yet.
     DuplicateRollback { slot: Slot, duplicate: Slot },
     /// Our own leader slot was not seen by a third of the stake yet.
     NotPropagated { slot: Slot, own: Slot },
@@ -203,8 +200,8 @@ pub enum Quarantine {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ignored {
-    /// A block, or somebody's vote.
+    /// Fork choice ignored a frozen block or a vote.
     Followed(landed::Ignored),
-    /// An answer to a decision that is not outstanding.
+    /// The vote store replied to a decision that is no longer pending.
     StaleAnswer(DecisionId),
 }

@@ -1,4 +1,4 @@
-//! Reads a case as text, plays it against the machine, and compares what came out. See `cases.rs` for the language:
+//! Runs a test script against the Tower BFT state machine. The scripts in `cases.rs` use this notation:
 //!
 //! ```text
 //!   voters me=10 a=30 b=60     stakes; `me` is us
@@ -35,7 +35,7 @@ pub(crate) fn check(case: &str) {
     play(case);
 }
 
-/// Plays a case and returns the world, for what the text cannot ask.
+/// Runs a script and returns the final state, for assertions that scripts cannot express.
 pub(crate) fn play(case: &str) -> World {
     let mut world = World::new();
     for line in case.lines().map(str::trim).filter(|line| !line.is_empty()) {
@@ -236,7 +236,7 @@ impl World {
     }
 }
 
-/// `5'` is another version of the block `5`; `5!` is a block that `adopt` does not freeze.
+/// Parses a block name. `5'` is a second version of slot 5, and `5!` is a block that `adopt` does not freeze.
 pub(crate) fn block(name: &str) -> BlockKey {
     let digits = name.trim().trim_end_matches(['\'', '!']);
     let slot: Slot = digits.parse().unwrap_or_else(|_| panic!("not a slot: {name}"));

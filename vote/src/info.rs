@@ -1,4 +1,4 @@
-//! What the machine remembers of a frozen block, beside what the follower does; and what that is told of it.
+//! The voter's own data for each frozen block, and the conversion of a frozen block for fork choice.
 
 use {
     crate::{FrozenBlock, LandedVote, TowerState, VoteTime},
@@ -18,13 +18,13 @@ pub(crate) struct BlockInfo {
     /// The newest of our votes that landed in this block or before it on its fork.
     pub our_last_landed: Option<Slot>,
     pub our_timestamp: Option<VoteTime>,
-    /// All landed towers: the proof that leaving our fork is allowed is made of them. Only the tip of a fork needs
-    /// them, so a block gives them up when it gets a child; else a long partition would hold gigabytes.
+    /// All landed towers, for switching proofs. Only a fork's tip needs them, so a block drops them when it gets a
+    /// child. Otherwise a long partition would take gigabytes.
     pub towers: Vec<(VoterIx, Arc<TowerState>)>,
 }
 
 impl BlockInfo {
-    /// `voters` are the numbers of `block.votes`, in their order.
+    /// Extracts the voter's data from a frozen block. `voters` has the voter index of each of `block.votes`.
     pub fn new(block: &FrozenBlock, voters: &[VoterIx]) -> Self {
         Self {
             block_id: block.block_id,

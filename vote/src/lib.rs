@@ -1,8 +1,8 @@
-//! Tower BFT: which block to vote for, and what that vote forbids us later.
-//! Owns: lockouts, thresholds, the switch rule; what forks weigh it asks `crates/follow`.   Never knows: disks, keys, sockets, clocks, banks.
-//! In: `Event`.  Out: `Effect`.  Invariant: a `Decision` never violates a lockout of the adopted tower or of a recorded decision.
-//! Read first: `voter.rs`, then `choice.rs` and `tower.rs`; cases in `cases.rs`.
-//! Must match: agave core/src/consensus.rs, consensus/fork_choice.rs, replay_stage.rs (v4.4.0), in effect and not in form.
+//! Tower BFT voting as a state machine without I/O: lockouts, the threshold check and switching proofs. Fork weights
+//! come from `crates/follow`. A `Decision` never violates a lockout of the adopted tower or of a recorded vote.
+//!
+//! Read `voter.rs` first, then `choice.rs`, `tower.rs` and the scripts in `cases.rs`. The behaviour must match agave
+//! v4.4.0: core/src/consensus.rs, consensus/fork_choice.rs and replay_stage.rs.
 
 #[cfg(test)]
 mod alone;

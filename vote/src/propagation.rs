@@ -1,5 +1,5 @@
-//! Has our own leader block been seen by enough of the cluster? Building and voting on behind our own unseen block
-//! would leave us alone on a fork that nobody else has.
+//! Checks that our latest leader block has propagated. Building or voting on top of a block that the cluster has not
+//! seen would leave us alone on a fork.
 
 use {
     crate::{Config, info::Forks},
@@ -8,15 +8,14 @@ use {
     tandem_types::{BlockKey, Pubkey},
 };
 
-/// Blocks of ours that more than a third of the stake has been seen to have.
+/// Our leader blocks that are known to have reached more than a third of the stake.
 #[derive(Debug, Default)]
 pub(crate) struct Propagation {
     seen: BTreeSet<BlockKey>,
 }
 
 impl Propagation {
-    /// The newest own block on `path` (newest first, the last one is the root) that is not known to have spread;
-    /// `None` if there is none to wait for. The root has spread, by definition.
+    /// Returns our newest unrooted block on `path` if it has not propagated yet. `path` runs from a tip to the root.
     pub fn missing(&mut self, config: &Config, forks: &Forks, voters: &Voters, path: &[BlockKey]) -> Option<BlockKey> {
         let unrooted = path.split_last().map_or(path, |(_root, above)| above);
         let own = unrooted.iter().find(|key| forks.get(key).is_some_and(|node| node.info.leader == config.identity))?;
@@ -30,13 +29,14 @@ impl Propagation {
         None
     }
 
+    /// Forgets the blocks below `root`.
     pub fn forget_before(&mut self, root: BlockKey) {
         self.seen = self.seen.split_off(&root);
     }
 }
 
-/// Who has the block: ourselves, who voted for it or behind it (landed or in gossip), who built on it
-/// (agave replay_stage.rs:update_fork_propagated_threshold_from_votes; agave asks EpochSlots as well).
+/// Returns whether over a third of the stake has our block, counting ourselves and those that voted or built on it.
+/// Agave also uses EpochSlots (replay_stage.rs:update_fork_propagated_threshold_from_votes).
 fn has_spread(config: &Config, forks: &Forks, voters: &Voters, own: &BlockKey) -> bool {
     let Some(tally) = forks.get(own).map(|node| &node.tally) else { return true };
     let mut builders: BTreeSet<Pubkey> = BTreeSet::from([config.identity]);
@@ -58,7 +58,7 @@ fn has_spread(config: &Config, forks: &Forks, voters: &Voters, own: &BlockKey) -
     tally.total_stake == 0 || is_superminority(stake, tally.total_stake)
 }
 
-/// More than 1/3 (agave replay_stage.rs:SUPERMINORITY_THRESHOLD).
+/// Returns whether `stake` exceeds 1/3 of `total` (agave replay_stage.rs:SUPERMINORITY_THRESHOLD).
 fn is_superminority(stake: u64, total: u64) -> bool {
     u128::from(stake) * 3 > u128::from(total)
 }

@@ -1,5 +1,4 @@
-//! What a tower forbids to one who does not have the block of its last vote.
-//! (A third `impl Voter`: it is asked before the tower is adopted, and changes nothing.)
+//! Computes how long a tower's votes for missing blocks or other forks lock a node out, before it adopts the tower.
 
 use {
     crate::{Adopted, Voter},
@@ -8,16 +7,16 @@ use {
 };
 
 impl Voter {
-    /// The first slot at which no lockout of `adopted` keeps us from the fork we are on: the heaviest one.
+    /// Returns the first slot at which no lockout of `adopted` forbids voting on the heaviest fork.
     ///
-    /// The owner before may have voted for a block that nobody else ever got, say its own, made while it was cut off.
-    /// Such votes bind us until they expire, a few slots later. Those below them on our own fork bind us to where we
-    /// are already, and theirs may last for years: to wait for them would be to wait for ever.
+    /// The previous owner may have voted for a block that no other node received, such as its own during a partition.
+    /// Such votes expire after a few slots. Votes on our own fork are not waited for: they forbid nothing here, and
+    /// their lockouts may last for years.
     pub fn free_from(&self, adopted: &Adopted) -> Slot {
         let path = self.forks().path_to_root(&self.forks().heaviest());
         let root = self.forks().root().slot;
         let on_our_fork = |slot: Slot| match adopted.last_vote {
-            // Of the newest vote the hash is known as well: another version of its slot is another block.
+            // The last vote also has a bank hash, so another version of its slot does not count.
             Some(last) if last.block.slot == slot && slot > root => on_path(&path, slot) == Some(last.block),
             Some(_) | None => {
                 on_path(&path, slot).is_some()
@@ -67,7 +66,7 @@ mod tests {
         let world = play("forks 40-41\n freeze 41");
         let mut old = tower(&["31", "32", "33"]);
         assert_eq!(world.voter.free_from(&old), 40, "31 until 39");
-        // The root of this world is slot 0: one above it is not rooted, whatever we are told.
+        // The root is slot 0 here, so later slots are not rooted even if they are listed.
         old.rooted = vec![31, 32, 33];
         assert_eq!(world.voter.free_from(&old), 40);
     }

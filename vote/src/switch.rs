@@ -1,5 +1,5 @@
-//! May we leave the fork of our last vote? Only if more than 38 % of the stake is locked out on other forks, for then
-//! what we voted for cannot have been confirmed by 2/3 of it.
+//! The switching proof. We may leave the fork of our last vote only if more than 38 % of the stake is locked out on
+//! other forks, because 2/3 of the stake then cannot have confirmed that vote's block.
 
 use {
     crate::{LastVote, info::Forks},
@@ -22,8 +22,8 @@ pub(crate) enum Switch {
     },
 }
 
-/// Agave consensus.rs:make_check_switch_threshold_decision. `last_is_rooted`: the last vote is the root or older, on
-/// the rooted chain.
+/// Decides whether a vote for `candidate` switches forks, and whether it may. `last_is_rooted` says that the last vote
+/// is on the rooted chain (agave consensus.rs:make_check_switch_threshold_decision).
 pub(crate) fn check(
     forks: &Forks,
     voters: &Voters,
@@ -118,7 +118,7 @@ fn count(
     if is_switch_proof(sum, total) { Switch::Proven } else { Switch::Failed { stake: sum, total } }
 }
 
-/// More than 38 % (agave consensus.rs:SWITCH_FORK_THRESHOLD).
+/// Returns whether `stake` exceeds 38 % of `total` (agave consensus.rs:SWITCH_FORK_THRESHOLD).
 fn is_switch_proof(stake: u64, total: u64) -> bool {
     u128::from(stake) * 100 > u128::from(total) * 38
 }

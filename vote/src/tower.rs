@@ -1,4 +1,4 @@
-//! The stack of lockouts that one voter's votes build.
+//! A validator's tower, which is its stack of vote lockouts.
 
 use {
     crate::{Lockout, MAX_LOCKOUT_HISTORY},
@@ -7,7 +7,7 @@ use {
     thiserror::Error,
 };
 
-/// Votes from the oldest to the newest, and the newest slot that fell off the bottom of the full stack.
+/// A tower: its votes from oldest to newest, and its root, which is the last slot to leave the full stack.
 ///
 /// ```text
 ///   votes   1   2   3   4      a vote forbids other forks until slot + 2^confirmations
@@ -19,7 +19,7 @@ pub struct TowerState {
     pub root: Option<Slot>,
 }
 
-/// What is wrong with a tower that did not come from voting.
+/// The reason why a stored or received tower cannot have resulted from voting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum TowerFault {
     #[error("{0} votes, more than 31")]
@@ -33,15 +33,17 @@ pub enum TowerFault {
 }
 
 impl TowerState {
+    /// Returns the slot of the newest vote.
     pub fn last_voted_slot(&self) -> Option<Slot> {
         self.votes.back().map(Lockout::slot)
     }
 
-    /// The `n`th newest vote, the newest being number 0.
+    /// Returns the `n`th newest vote, counted from 0.
     pub fn nth_recent(&self, n: usize) -> Option<&Lockout> {
         self.votes.iter().rev().nth(n)
     }
 
+    /// Returns a copy of the tower with a vote for `slot` added.
     pub fn after_vote(&self, slot: Slot) -> TowerState {
         let mut after = self.clone();
         after.vote(slot);
@@ -68,13 +70,13 @@ impl TowerState {
         }
     }
 
-    /// How many votes, from the oldest on, still forbid something at `slot`. Expiry works from the newest vote down
-    /// and stops at the first that is still locked, even if an older one below has expired.
+    /// Returns how many votes remain after a vote for `slot` pops the expired ones. Popping starts at the newest vote
+    /// and stops at the first that is still locked, even if an older one has expired.
     pub fn live_at(&self, slot: Slot) -> usize {
         self.votes.iter().rposition(|vote| vote.is_locked_out_at_slot(slot)).map_or(0, |index| index + 1)
     }
 
-    /// Checks what every tower made by voting fulfils; a stored or received one may not.
+    /// Checks the length, slot order and confirmation counts of a stored or received tower.
     pub fn check(&self) -> Result<(), TowerFault> {
         if self.votes.len() > MAX_LOCKOUT_HISTORY {
             return Err(TowerFault::TooManyVotes(self.votes.len()));

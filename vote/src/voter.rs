@@ -1,4 +1,4 @@
-//! The machine: events in, decisions and confirmations out.
+//! The Tower BFT state machine, which turns frozen blocks and gossip votes into our own votes and confirmations.
 //!
 //! ```text
 //!            Adopt                   a block froze            Recorded
@@ -29,15 +29,13 @@ pub struct Voter {
     pub(crate) rooted: RootedSlots,
     pub(crate) role: Role,
     pub(crate) next_id: DecisionId,
-    /// The newest vote of ours seen in gossip.
     own_gossip: Option<BlockKey>,
     pub(crate) reset: Option<BlockKey>,
-    /// `may_lead` of the slot after `reset`, as of the last look.
+    /// The latest result of `may_lead` for the slot after `reset`.
     pub(crate) reset_may_lead: bool,
     pub(crate) hold: Option<Hold>,
-    /// When the last vote is to be sent again, should nothing change before.
     pub(crate) refresh_at: Option<Tick>,
-    /// When to look again, because votes came that may end a hold.
+    /// The time of the next fork selection, after gossip votes that may complete a switching proof or propagation.
     pub(crate) recheck_at: Option<Tick>,
 }
 
@@ -50,26 +48,26 @@ pub(crate) enum Role {
 
 #[derive(Debug)]
 pub(crate) struct Active {
-    /// Contains recorded votes only.
+    /// Our tower, with only the votes that the vote store has recorded.
     pub tower: TowerState,
     pub last: Option<LastVote>,
-    /// Height of the last vote's block, if we saw it.
+    /// The block height of the last vote's block, if we have frozen it.
     pub last_height: Option<u64>,
     pub last_timestamp: Option<VoteTime>,
-    /// See `Adopted::outlived`.
+    /// The slot up to which the tower may lack expired votes of ours (`Adopted::outlived`).
     pub outlived: Option<Slot>,
-    /// Height of the block whose blockhash the last vote was sent with. `None`: the vote is from before the adoption.
+    /// The block height of the last vote's recent blockhash, or `None` if that vote precedes the adoption.
     pub sent_height: Option<u64>,
     pub refresh_after: Tick,
     pub pending: Option<Pending>,
-    /// Not tried again before something newer comes up.
+    /// The slot of the last vote that the vote store refused. Only later slots are tried next.
     pub refused: Option<Slot>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Pending {
     pub decision: Decision,
-    /// Height of the block whose blockhash it is sent with.
+    /// The block height of the vote transaction's recent blockhash.
     pub sent_height: u64,
 }
 
@@ -80,7 +78,7 @@ pub enum RoleView {
     Quarantined,
 }
 
-/// The state for readers: RPC commitments, health, metrics.
+/// A summary of the voter's state for RPC commitment, health checks and metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct View {
     pub role: RoleView,
@@ -95,8 +93,8 @@ pub struct View {
 }
 
 impl Voter {
-    /// Starts in standby with the block that replay starts from: genesis, a snapshot's, or the ledger's root.
-    /// `rooted`: slots of its ancestors as far as they are known; may be empty (see `Adopted::rooted`).
+    /// Creates a voter in standby at the block that replay starts from. `rooted` lists the known slots of its
+    /// ancestors, and may be empty (see `Adopted::rooted`).
     pub fn new(config: Config, root: FrozenBlock, rooted: impl IntoIterator<Item = Slot>) -> Self {
         let mut slots = RootedSlots::default();
         slots.extend(rooted);
@@ -116,12 +114,12 @@ impl Voter {
         }
     }
 
-    /// Whose blocks are our own: another identity's than at the start, where the vote account was made or rotated since.
+    /// Sets the identity whose blocks count as ours, after the vote account was created or changed its identity.
     pub fn speak_for(&mut self, identity: tandem_types::Pubkey) {
         self.config.identity = identity;
     }
 
-    /// Handles one event. Never fails: what makes no sense comes back as `Effect::Ignored`.
+    /// Handles one event. Bad input becomes `Effect::Ignored`.
     pub fn handle(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
         let before = out.len();
         let is_gossip = matches!(event, Event::GossipVote { .. });
@@ -145,11 +143,12 @@ impl Voter {
         }
     }
 
-    /// When `Event::Timer` is wanted, if nothing else happens before.
+    /// Returns when the caller must send `Event::Timer`, unless another event comes first.
     pub fn next_deadline(&self) -> Option<Tick> {
         self.refresh_at.into_iter().chain(self.recheck_at).min()
     }
 
+    /// Returns a summary of the current state.
     pub fn view(&self) -> View {
         let role = match &self.role {
             Role::Standby => RoleView::Standby,
@@ -172,8 +171,8 @@ impl Voter {
         }
     }
 
-    /// Whether our last leader block behind `parent` has spread far enough to lead `slot` on top of it. Within one
-    /// leader window we do not wait (agave replay_stage.rs:check_propagation_for_start_leader).
+    /// Returns whether our last leader block on the fork of `parent` has propagated, so that we may lead `slot`. Within
+    /// one leader window we do not wait (agave replay_stage.rs:check_propagation_for_start_leader).
     pub fn may_lead(&mut self, slot: Slot, parent: &BlockKey) -> bool {
         let path = self.forks().path_to_root(parent);
         let window = NUM_CONSECUTIVE_LEADER_SLOTS;
@@ -184,8 +183,8 @@ impl Voter {
                 .is_none_or(|own| slot.saturating_sub(own.slot) < window)
     }
 
-    /// Thousands of votes a second pass by in gossip. One of them can change what we decide when it makes a slot agreed
-    /// on, or when we wait for votes, to vote or to lead; then a look every 100 ms is enough, for that look goes over all voters.
+    /// Returns whether a gossip vote should rerun fork selection, which visits all voters. Thousands arrive each
+    /// second, so it runs only on a duplicate confirmation or a quarantine, or every 100 ms while we wait for votes.
     fn is_decisive(&mut self, now: Now, effects: &[Effect]) -> bool {
         let is_turn = |effect: &Effect| matches!(effect, Effect::DuplicateConfirmed(_) | Effect::Quarantine(_));
         if effects.iter().any(is_turn) {
@@ -203,7 +202,7 @@ impl Voter {
         self.follower.forks()
     }
 
-    /// Passes on what the follower has to tell.
+    /// Runs `act` on the fork choice state, and appends its effects to `out`.
     pub(crate) fn follow<T>(
         &mut self,
         out: &mut Vec<Effect>,
@@ -362,6 +361,6 @@ impl Active {
     }
 }
 
-/// Agave replay_stage.rs:MAX_VOTE_REFRESH_INTERVAL_MILLIS.
+/// The shortest time between vote refreshes (agave replay_stage.rs:MAX_VOTE_REFRESH_INTERVAL_MILLIS).
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const RECHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,5 +1,5 @@
-//! Voters on a network that loses, delays and reorders, over forks made at random. Judged by code of its own: each
-//! voter keeps to its lockouts, no two voters root different forks, and nothing confirmed is left behind.
+//! Simulates voters on random forks and a network that loses, delays and reorders. Independent code checks that each
+//! voter keeps its lockouts, that all roots are on one fork, and that no confirmed block is abandoned.
 #![allow(clippy::unwrap_used)]
 
 use {
@@ -47,13 +47,12 @@ struct Node {
 
 struct Cluster {
     stakes: Vec<u64>,
-    /// One block a slot: forks come from late and lost blocks.
+    /// The only block of each slot. Forks result from late and lost blocks.
     blocks: BTreeMap<Slot, Block>,
     nodes: Vec<Node>,
-    /// Newest vote of each node, as the next leaders may include it.
+    /// The newest vote of each node, which the next leaders may include.
     sent: Vec<Option<Decision>>,
     now: Now,
-    /// The two halves of the cluster do not hear each other.
     is_split: bool,
     confirmed: BTreeSet<Slot>,
 }
@@ -112,7 +111,6 @@ impl Cluster {
         }
     }
 
-    /// From the block itself down to genesis.
     fn ancestors(&self, slot: Slot) -> Vec<Slot> {
         let mut path = vec![slot];
         while let Some(at) = path.last().copied().filter(|at| *at != 0) {
@@ -125,7 +123,7 @@ impl Cluster {
         !self.is_split || node % 2 == other % 2
     }
 
-    /// A leader makes a block of `slot` on what it holds for the best, with the votes that reached it.
+    /// Produces the block of `slot` on the leader's reset block, with the votes that have reached the leader.
     fn produce(&mut self, slot: Slot, leader: usize, choices: &mut Choices) {
         let parent = self.nodes[leader].builds_on;
         let path = self.ancestors(parent);
@@ -143,7 +141,7 @@ impl Cluster {
         self.deliver(leader, slot);
     }
 
-    /// The node gets a block, and what is missing before it.
+    /// Delivers a block to a node, after any ancestors that the node lacks.
     fn deliver(&mut self, node: usize, slot: Slot) {
         for slot in self.ancestors(slot).into_iter().rev() {
             if self.nodes[node].has.insert(slot) {
@@ -175,7 +173,7 @@ impl Cluster {
         }
     }
 
-    /// The rules again, from the whole history of votes, and by counting instead of stacking where that is possible.
+    /// Checks a decision against the node's whole vote history, with an independent version of the lockout rules.
     fn judge(&mut self, node: usize, decision: &Decision) {
         let path = self.ancestors(decision.slot);
         let history = &self.nodes[node].votes;
@@ -211,7 +209,7 @@ impl Cluster {
         }
     }
 
-    /// What 2/3 voted for is never left: that is what the switch rule is for.
+    /// Asserts that all optimistically confirmed blocks are on one fork, which switching proofs must ensure.
     fn judge_confirmed(&mut self, slot: Slot) {
         self.confirmed.insert(slot);
         let path = self.ancestors(*self.confirmed.last().unwrap());
@@ -222,7 +220,7 @@ impl Cluster {
         );
     }
 
-    /// The node's machine starts again at its root, replays what it had, and adopts its tower.
+    /// Restarts a node at its root, replays its blocks, and adopts its tower.
     fn restart(&mut self, node: usize) {
         let root = self.nodes[node].root;
         let config = Config { vote_account: account(node), identity: account(node) };
@@ -245,7 +243,7 @@ impl Cluster {
     }
 }
 
-/// What a history of votes still forbids after the last one, and until when; ever deeper, never rooted.
+/// Returns the slots that these votes leave locked, each with the end of its lockout. It never roots a vote.
 fn locked_slots(votes: &[Slot]) -> Vec<(Slot, u64)> {
     let mut locked: Vec<(Slot, u32)> = Vec::new();
     for vote in votes {
@@ -311,7 +309,7 @@ proptest! {
     }
 }
 
-/// The judge is worth something only if voters do vote, switch and root in these runs.
+/// The simulation's checks are useful only if its voters really vote, switch forks and make roots.
 #[test]
 fn the_simulation_makes_roots_and_switches() {
     let bytes: Vec<u8> = (0..=255).collect();
@@ -334,7 +332,7 @@ fn the_simulation_makes_roots_and_switches() {
     );
 }
 
-/// Neither half has two thirds: for as long as they do not hear each other, nobody makes a root. Then they agree.
+/// Neither half of a partition has 2/3 of the stake, so no node makes a root until it heals.
 #[test]
 fn a_split_cluster_makes_no_root_and_heals() {
     let bytes: Vec<u8> = (0..=255).rev().collect();
@@ -348,7 +346,7 @@ fn a_split_cluster_makes_no_root_and_heals() {
     );
 }
 
-/// 2,000 voters, each with a new vote in each block: the work between "frozen" and "decided" must be small.
+/// Deciding a vote must stay fast when each of 2,000 validators has a new vote in every block.
 #[test]
 fn two_thousand_voters_are_no_burden() {
     let count = 2000;

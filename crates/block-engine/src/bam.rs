@@ -34,12 +34,12 @@ use {
     },
 };
 
-/// Tells the node of the block in production. Only the newest state is sent.
+/// The sender that reports the block in production to the BAM node. Only the newest state is sent.
 #[derive(Clone, Default)]
 pub struct LeaderFeed(watch::Sender<LeaderState>);
 
 impl LeaderFeed {
-    /// Never waits.
+    /// Replaces the leader state that is sent next. It never blocks.
     pub fn send(&self, state: LeaderState) {
         self.0.send_replace(state);
     }
@@ -66,7 +66,7 @@ pub fn parse_registry(document: &str) -> Result<Vec<SocketAddr>, String> {
         .collect())
 }
 
-/// Runs until something fails.
+/// Runs a BAM session until it fails, and returns the error.
 pub(crate) async fn run(driver: &Driver<'_>, batches: &mpsc::Sender<Batch>) -> Result<Infallible, EngineError> {
     driver.check_owner()?;
     let ((outgoing, unsent), (results, unreported)) = (mpsc::channel(UNSENT_MAX), mpsc::channel(RESULTS_WAITING_MAX));
@@ -206,7 +206,7 @@ impl Session<'_> {
 /// The node closes the stream at a message with more results.
 const RESULTS_PER_MESSAGE: usize = 24;
 const RESULTS_WAITING_MAX: usize = 1 << 16;
-/// A pong waits behind at most this many messages.
+/// The capacity of the queue to the BAM node, which bounds how many messages a pong waits behind.
 const UNSENT_MAX: usize = 8;
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(6);

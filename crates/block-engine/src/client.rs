@@ -32,7 +32,7 @@ pub struct ClientSetup {
     pub wake: Box<dyn Fn() + Send + Sync>,
 }
 
-/// Says what the server speaks.
+/// The protocol of the server: Jito's block engine or BAM.
 pub enum Protocol {
     Engine,
     /// Holds the function that reads a registry.
@@ -59,14 +59,14 @@ pub enum Connection {
     Failed(EngineError),
 }
 
-/// Connects until it is dropped. Dropping it does not wait.
+/// A client that stays connected to a block engine or BAM node. Dropping it does not block.
 pub struct Client {
     runtime: Option<Runtime>,
     logins: mpsc::UnboundedSender<LoginRequest>,
     connection: watch::Receiver<Connection>,
 }
 
-/// Receives what one login brings. Dropping it closes the streams and forgets the tokens.
+/// The events and BAM batches of one login. Dropping it closes the streams and forgets the tokens.
 pub struct Session {
     events: mpsc::Receiver<Event>,
     batches: mpsc::Receiver<bam::Batch>,
@@ -247,7 +247,7 @@ impl Connector {
         Some((error, *driver.is_accepted.borrow()))
     }
 
-    /// Returns the state before.
+    /// Publishes the new connection state, and returns the previous one.
     fn publish(&self, connection: Connection) -> Connection {
         let before = self.state.send_replace(connection);
         (self.setup.wake)();
@@ -257,7 +257,7 @@ impl Connector {
 
 /// A message has up to 4 MiB, and several times that once it is decoded.
 const EVENTS_WAITING_MAX: usize = 2;
-/// A batch has up to 20 KiB.
+/// The most BAM batches that may be queued. Each has up to 20 KiB.
 const BATCHES_WAITING_MAX: usize = 4_096;
 /// A probe also reopens a connection that the server has closed.
 const PROBE_EVERY: Duration = Duration::from_secs(30);
@@ -265,8 +265,8 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 const BAM_RETRY_DELAY: Duration = Duration::from_secs(1);
 const BAM_PATIENCE: Duration = Duration::from_secs(20);
-/// By then the next ranking has shown whether the region answers.
+/// How long an unreachable region is avoided. By then the next ranking has shown whether it answers.
 const AVOID_UNREACHABLE_FOR: Duration = Duration::from_secs(12);
 const AVOID_REFUSING_FOR: Duration = Duration::from_secs(120);
-/// gRPC's default allows a ping every five minutes.
+/// The longest interval between keepalive pings. By default a gRPC server allows one every five minutes.
 const PING_EVERY_MAX: Duration = Duration::from_secs(640);

@@ -25,9 +25,8 @@ use {
     tonic::{metadata::AsciiMetadataValue, transport::Channel},
 };
 
-/// Speaks for the identity during one session.
+/// Signs logins with the validator identity during one session.
 pub trait Authority: Send + Sync {
-    /// Returns the identity that logs in.
     fn identity(&self) -> Pubkey;
     /// Returns whether this machine still has recent proof that it owns the identity.
     fn is_owner(&self) -> bool;
@@ -57,18 +56,17 @@ pub enum Event {
     Ended(EngineError),
 }
 
-/// Holds what a server asks for in a session. The node may use all these addresses.
+/// The builder fee and the addresses that a server sets for a session. This node may use all of the addresses.
 #[derive(Clone)]
 pub struct Terms {
     pub builder: BuilderFee,
     pub shred_receivers: Vec<SocketAddr>,
     /// BAM takes transactions and forwarded ones for us at these QUIC addresses.
     pub tpu: Option<[SocketAddr; 2]>,
-    /// BAM wants to know of the block in production.
+    /// The feed on which a BAM session expects the state of the block in production.
     pub leader_feed: Option<bam::LeaderFeed>,
 }
 
-/// Holds everything that one session uses.
 pub(crate) struct Driver<'a> {
     pub setup: &'a ClientSetup,
     pub region: &'a Region,
@@ -101,7 +99,6 @@ impl Driver<'_> {
         }
     }
 
-    /// Returns the access token and the refresh token.
     async fn log_in(&self) -> Result<(Token, Token), EngineError> {
         self.check_owner()?;
         let pubkey = self.authority.identity().to_bytes().to_vec();

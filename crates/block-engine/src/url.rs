@@ -20,7 +20,7 @@ impl EngineUrl {
         format!("{url}:{}", if url.is_https() { 50_056 } else { 50_055 }).parse()
     }
 
-    /// A URL of BAM with a path names a list of nodes.
+    /// Returns whether this BAM URL has a path, and so names a registry of nodes.
     pub(crate) fn is_registry(&self) -> bool {
         self.0.path() != "/"
     }

@@ -1,4 +1,5 @@
-//! How long the votes of many voters take to be checked, on one thread: `cargo run --release --ignore-rust-version -p tandem-bls --example votes [VOTERS]`
+//! Measures how long one thread takes to verify the votes of many validators.
+//! Usage: `cargo run --release --ignore-rust-version -p tandem-bls --example ballots [VOTERS]`
 
 use {
     solana_bls_signatures::{Keypair, PubkeyCompressed, Signature},

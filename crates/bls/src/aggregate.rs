@@ -1,4 +1,4 @@
-//! One signature for the votes of many.
+//! Decodes the signer bitmap of an aggregate BLS signature, and verifies the signature.
 
 use {
     crate::{BlsPublicKey, Vote},
@@ -9,7 +9,7 @@ use {
     std::iter::repeat_n,
 };
 
-/// The sum of signatures, and a bitmap of whose they are, by rank. `S`: 96 bytes in blocks, 192 between voters.
+/// An aggregate signature with the bitmap of its signers' ranks. `S` has 96 bytes in blocks and 192 in messages.
 #[derive(Clone, Copy, Debug)]
 pub struct Aggregate<'a, S> {
     pub signature: &'a S,
@@ -25,7 +25,7 @@ pub enum AggregateError {
 }
 
 impl<S: AsSignatureAffine> Aggregate<'_, S> {
-    /// Ranks of those who signed, out of `ranked` validators, each once and with what it signed: `vote`, or `fallback` where that counts too.
+    /// Returns each signer's rank with the vote that it signed, `vote` or `fallback`. `ranked` is the validator count.
     pub fn signers(
         &self,
         (vote, fallback): (Vote, Option<Vote>),
@@ -41,7 +41,7 @@ impl<S: AsSignatureAffine> Aggregate<'_, S> {
         }
     }
 
-    /// Whether the signature is the sum of those of all `signed`, who stand in the order of `signers`. That of nobody is none.
+    /// Verifies the signature against `signed`, which is in the order that `signers` returns. An empty list fails.
     pub fn verify(&self, signed: &[(Vote, BlsPublicKey)], shred_version: u16) -> Result<(), AggregateError> {
         let failed = |_| AggregateError::Signature;
         let keys = signed.iter().map(|(_, key)| &key.key);
@@ -125,7 +125,7 @@ mod tests {
         let voted = |ranks: &[usize]| ranks.iter().map(|rank| (*rank, NOTARIZE)).collect::<Vec<_>>();
         assert_eq!(read(&[0, 10, 0, 0b1000_0001, 0b10], None), Ok(voted(&[0, 7, 9])));
         assert_eq!(read(&[0, 10, 0, 0b1000_0001, 0b10], Some(FALLBACK)), Ok(voted(&[0, 7, 9])));
-        // Digits 1 0 2 0 0, then 0 1.
+        // The base-3 digits are 1 0 2 0 0, then 0 1.
         let digits = [1, 7, 0, 1 + 2 * 9, 3];
         assert_eq!(read(&digits, Some(FALLBACK)), Ok([voted(&[0, 6]), vec![(2, FALLBACK)]].concat()));
         assert_eq!(read(&digits, None), Err(AggregateError::Signers));

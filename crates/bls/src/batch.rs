@@ -1,11 +1,12 @@
-//! Votes of many voters for the same: checked together, which takes two pairings instead of two for each.
+//! Verifies many validators' signatures of the same vote with two pairings in total, instead of two for each.
 //!
-//! The plain sum shows that all have signed, and costs two additions for each. It shows nothing of a part: two voters can send signatures that make up for
-//! each other. So it serves only who counts all of them or none, and whoever needs each by itself pays several times as much:
+//! `verify_sum` checks the plain aggregate, at two point additions per signer. It proves nothing about a subset,
+//! because two invalid signatures can cancel out, so the caller must count all of the votes or none.
 //!
-//! Each signature counts by a weight that nobody can foretell. It must also lie in the group that the pairing is made for, and to ask each costs more than all
-//! the rest. But the weighted sum is made digit by digit, and these partial sums are asked: what does not belong to the group has an order that divides the
-//! group's cofactor, whose least factor is 13, so it hides from one such sum in eight at best. Who is false among many is found by halves, so that one liar
+//! `verify_each` gives each signature a random weight, which costs several times as much. A subgroup check of each
+//! signature would cost more than everything else, so the weighted sum is built digit by digit and the partial sums are
+//! checked instead. The order of a component outside the subgroup divides the cofactor, whose smallest prime factor is
+//! 13, so it escapes at most one such check in eight. Invalid signatures are found by bisection, so that one of them
 //! does not cost a pairing for each honest voter.
 
 mod sums;
@@ -22,7 +23,7 @@ use {
     sums::{sum_of_keys, sum_of_signatures},
 };
 
-/// The sum of these, if it is that of the signatures of their keys under `vote`.
+/// Returns the aggregate of these signatures of `vote`, or `None` if it does not verify against their keys.
 pub fn verify_sum(vote: Vote, shred_version: u16, signed: &[(BlsPublicKey, [u8; 192])]) -> Option<AggregateSignature> {
     let ((key, signature), others) = signed.split_first()?;
     let mut keys = AggregatePublicKey::from_public_key(&key.point);
@@ -36,8 +37,8 @@ pub fn verify_sum(vote: Vote, shred_version: u16, signed: &[(BlsPublicKey, [u8; 
     is_true.then(|| AggregateSignature::of_verified(sum.serialize()))?
 }
 
-/// Which of these are signatures of their keys under `vote`. `random`: bytes that nobody can foretell. Each signature counts as often as they say, so that
-/// false ones do not make up for each other.
+/// Returns whether each signature of `vote` is valid. `random` must return unpredictable bytes, which weight the
+/// signatures so that invalid ones cannot cancel out.
 pub fn verify_each(
     vote: Vote,
     shred_version: u16,
@@ -47,7 +48,7 @@ pub fn verify_each(
     let message = vote.signed_bytes(shred_version);
     let (mut places, mut batch) = (Vec::with_capacity(signed.len()), Batch::default());
     for (place, (key, signature)) in signed.iter().enumerate() {
-        // That it lies on the curve is known now.
+        // Deserializing checks that the point is on the curve.
         if let Ok(signature) = Signature::deserialize(signature) {
             places.push(place);
             batch.keys.push(key.point.into());
@@ -107,13 +108,13 @@ fn all_hold(
     holds(&sum_of_keys(keys, &weights, WEIGHT_BITS), &sum.to_signature().into(), message)
 }
 
-/// `None`: one of them is not of the group.
+/// Returns the weighted sum of the signatures, or `None` if one of them is outside the G2 subgroup.
 fn sum_in_group(signatures: &[blst_p2_affine], weights: &[u64]) -> Option<BlstAggregate> {
     if signatures.len() < FEW {
         let are_in_group = signatures.iter().all(|signature| Signature::from(*signature).validate(true).is_ok());
         return are_in_group.then(|| sum_of_signatures(signatures, weights, WEIGHT_BITS));
     }
-    // As wide as blst takes them in one pass over so many points.
+    // Use the widest digits that blst handles in one pass over this many points.
     let bits = (signatures.len().ilog2() - 2).min(DIGIT_BITS_MAX);
     let mut sum: Option<BlstAggregate> = None;
     for place in (0..WEIGHT_BITS.div_ceil(bits)).rev() {
@@ -141,12 +142,13 @@ fn holds(key: &blst_p1_affine, signature: &blst_p2_affine, message: &[u8]) -> bo
     is_taken && pairing.finalverify(None)
 }
 
-/// False signatures make up for each other once in 2^48 times. Nobody can try that at home, and who fails here is banned.
+/// The size of a weight. Invalid signatures cancel out once in 2^48 online tries, and each failed try earns a ban.
 const WEIGHT_BITS: u32 = 48;
 const DIGIT_BITS_MAX: u32 = 7;
-/// What is not of the group hides from all of them, or from the seven that the widest digits give, less than once in 2^24 times.
+/// The number of partial sums that get a subgroup check. A point outside the subgroup passes all of them (or the seven
+/// that the widest digits give) less than once in 2^24 tries.
 const PARTS_ASKED: u32 = 8;
-/// So few are asked one by one.
+/// The batch size below which each signature gets its own subgroup check.
 const FEW: usize = 32;
 
 #[cfg(test)]
@@ -226,7 +228,7 @@ mod tests {
         assert_eq!(verify_sum(VOTE, 9, &[(key(1), [1; 192])]), None, "no point of the curve");
     }
 
-    /// Were it not, they would be checked one by one and still be told true.
+    /// No other test would notice a wrong sum, because bisection would still find each signature valid.
     #[test]
     fn the_sum_by_digits_is_the_sum() {
         let bytes = |n| solana_bls_signatures::Signature::from(signature(n, VOTE)).0;
@@ -240,18 +242,18 @@ mod tests {
         }
     }
 
-    /// Two voters of one mind swap their signatures: the sum stays the same.
+    /// Two validators swap their signatures of the same vote, which leaves the plain aggregate unchanged.
     #[test]
     fn false_ones_do_not_make_up_for_each_other() {
         let [one, other] = [1, 2].map(|n| signature(n, VOTE));
         assert_eq!(check(&[(1, other), (2, one), (3, signature(3, VOTE))]), [false, false, true]);
     }
 
-    /// How many points the curve has, by 13 times 13.
+    /// The number of points on the curve divided by 13², in hexadecimal.
     const ALL_BUT_13: &str = "4005449cda731a7136c440a0c65b728ba1c1fa6b6708356f3b9bdc84396cab33907d71557a7d33677f5d45f7cedb8cf\
                               dac10ff1fc5b48d6461e907737d78e96568f2d18c750b4b3ca5c33c3fd8ff8a70629888281914529f4e3380941cfdd";
 
-    /// A pairing does not see what is added here; but a certificate with it is nothing to others.
+    /// A pairing ignores the added point, but other validators would reject a certificate that contains it.
     #[test]
     fn a_signature_with_something_from_outside_the_group_is_none() {
         let stray = stray();
@@ -270,7 +272,7 @@ mod tests {
         }
     }
 
-    /// A point of order 13.
+    /// Returns a curve point of order 13.
     fn stray() -> Signature {
         let of_curve = (0..=u8::MAX).filter_map(|x| {
             let mut compressed = [0; 96];
@@ -286,7 +288,7 @@ mod tests {
         point.validate(true).is_err() && point.validate(false).is_ok()
     }
 
-    /// `factor`: in hexadecimal digits.
+    /// Multiplies `point` by the hexadecimal number `factor`.
     fn times(point: &Signature, factor: &str) -> Signature {
         let bits = factor.chars().flat_map(|digit| {
             let digit = digit.to_digit(16).unwrap();

@@ -1,10 +1,11 @@
-//! Agave's `vote_history-<identity>.bin`: what an identity has said under Alpenglow, signed by it. We read it to take an identity over from agave, and
-//! write it to hand one back.
+//! Reads and writes agave's `vote_history-<identity>.bin`, the signed record of an identity's Alpenglow votes. It is
+//! read to take an identity over from agave, and written to hand one back.
 //!
 //! ```text
-//!   u32 0 | signature | u64 length | node | first votes | Notarize | its fallbacks | skip fallbacks | bad windows | Finalize | votes | what others proved | root
+//!   u32 0 | signature | u64 length | node | first votes | Notarize | its fallbacks | skip fallbacks | bad windows |
+//!   Finalize | votes | notarized blocks | ready parents | root
 //! ```
-//! The votes say all of the lists before them once more. Sets and maps are a count and their members, in any order.
+//! `votes` repeats the content of all lists before it. Sets and maps are a count and their members, in any order.
 
 use {
     crate::{
@@ -15,13 +16,13 @@ use {
     tandem_types::{BlockId, Hash, Pubkey, Signature, Slot, verify_signature},
 };
 
-/// What was said of slots behind the root, and of the root.
+/// An identity's Alpenglow votes for its root slot and all later slots.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VoteHistory {
     pub node: Pubkey,
-    /// Final, and nothing more is said up to there.
+    /// The finalized slot at or below which the identity casts no more votes.
     pub root: Slot,
-    /// Of each slot, in the order in which they were cast.
+    /// The votes of each slot, in the order in which they were cast.
     pub votes: BTreeMap<Slot, Vec<Vote>>,
 }
 
@@ -43,24 +44,24 @@ impl From<MessageError> for HistoryError {
     }
 }
 
-/// The file's name for an identity (agave-votor 4.4.0 vote_history_storage.rs: filename).
+/// Returns the name of an identity's vote history file (agave-votor 4.4.0 vote_history_storage.rs: filename).
 pub fn history_file_name(identity: &Pubkey) -> String {
     format!("vote_history-{identity}.bin")
 }
 
 impl VoteHistory {
-    /// The highest slot that was voted in.
+    /// Returns the highest slot that has a vote.
     pub fn newest(&self) -> Option<Slot> {
         self.votes.last_key_value().map(|(slot, _)| *slot)
     }
 
-    /// Whose a file says that it is. `None`: it is no vote history.
+    /// Returns the identity that a vote history file names, without verifying it, or `None` if the file is too short.
     pub fn node_of(file: &[u8]) -> Option<Pubkey> {
         let data = file.get(HEADER_BYTES..)?;
         data.first_chunk().map(|node| Pubkey::new_from_array(*node))
     }
 
-    /// Out of a file. `identity`: whose it must be.
+    /// Parses a vote history file, and verifies that `identity` has signed it and is named in it.
     pub fn read(bytes: &[u8], identity: &Pubkey) -> Result<Self, HistoryError> {
         let mut file = Reader(bytes);
         if u32::from_le_bytes(file.array()?) != CURRENT {
@@ -103,7 +104,8 @@ impl VoteHistory {
         Ok(history)
     }
 
-    /// A promise that only one of the lists has would be forgotten here. The block with which Alpenglow began counts as notarized without a vote.
+    /// Checks that each vote in the file's summary lists is also in `votes`, since it would otherwise be lost. The
+    /// Alpenglow genesis block counts as notarized without a vote.
     fn check(
         &self,
         first_votes: &BTreeSet<Slot>,
@@ -133,7 +135,7 @@ impl VoteHistory {
         finalized.iter().find(unsaid).map_or(Ok(()), |slot| Err(torn(slot)))
     }
 
-    /// The file, signed by the identity.
+    /// Returns the bytes of the vote history file. `sign` must sign with the identity key.
     pub fn write(&self, sign: impl FnOnce(&[u8]) -> Signature) -> Vec<u8> {
         let data = self.data();
         let mut file = CURRENT.to_le_bytes().to_vec();
@@ -172,7 +174,7 @@ impl VoteHistory {
             out.slot(*slot);
             out.list(said, |out, vote| out.0.extend(vote.signed_bytes(NO_CLUSTER)));
         });
-        // What others have proven, whoever reads this hears again.
+        // Notarized blocks and ready parents stay empty, because the reader learns them again from certificates.
         out.list([(); 0], |_, ()| {});
         out.list([(); 0], |_, ()| {});
         out.slot(self.root);
@@ -193,7 +195,7 @@ impl Reader<'_> {
         Ok((self.slot()?, self.id()?))
     }
 
-    /// As it is signed (`Vote::signed_bytes`).
+    /// Reads a vote in the encoding of `Vote::signed_bytes`.
     fn vote(&mut self) -> Result<Vote, HistoryError> {
         let [kind] = self.array()?;
         let slot = self.slot()?;
@@ -209,7 +211,7 @@ impl Reader<'_> {
         Ok(vote)
     }
 
-    /// `bytes_min`: the least that a member has. What cannot be there is not made room for.
+    /// Reads a length-prefixed list. `bytes_min`, the smallest size of an item, bounds the length before allocation.
     fn list<T>(
         &mut self,
         bytes_min: usize,
@@ -250,11 +252,10 @@ impl Writer {
     }
 }
 
-/// Version, signature, length.
+/// The size of the file's version, signature and length fields.
 const HEADER_BYTES: usize = 4 + 64 + 8;
-/// The only version that there is.
 const CURRENT: u32 = 0;
-/// Votes are kept for no shred version: they are signed anew when they are sent again (agave-votor 4.4.0 vote_history.rs).
+/// The shred version of stored votes, which are signed again when resent (agave-votor 4.4.0 vote_history.rs).
 const NO_CLUSTER: u16 = 0;
 
 #[cfg(test)]
@@ -293,7 +294,7 @@ mod tests {
         assert_eq!(VoteHistory::read(&foreign, &identity().pubkey()), Err(expected));
     }
 
-    /// testdata/README.md.
+    /// `testdata/README.md` says how agave's vote history file was made.
     #[test]
     fn what_agave_has_written_is_read_and_is_the_same_when_we_write_it() {
         let identity = Pubkey::from_str_const("F2Jtfof8NKpJ4cpABvxorMpRTktqBpeFi1GCXySuWZ7M");
@@ -309,7 +310,7 @@ mod tests {
         for length in 0..file.len() {
             assert_eq!(VoteHistory::read(&file[..length], &identity().pubkey()), Err(HistoryError::Form));
         }
-        // With a signature that fits: whoever has the key can write anything.
+        // Bypass the signature check, because the holder of the key can sign any bytes.
         let data = history().data();
         for at in 0..data.len() {
             for to in [0, 1, 0x7f, 0xff] {

@@ -1,8 +1,8 @@
-//! Votes of Alpenglow, of one and of many with one BLS signature: what is signed, who signed, whether it is true, how voters send it, and how agave keeps it in a file.
-//! Owns: the signed bytes, the bitmaps of signers, the check of an aggregate, the messages.   Never knows: stakes, thresholds, sockets.
-//! In: bytes of a message, keys by rank.  Out: the ranks that signed, or why not.
-//! Read first: this file, then `aggregate.rs`, `message.rs` and `history.rs`.
-//! Must match: agave-votor-messages-4.4.0 wire.rs, agave-bls-cert-verify-4.4.0 cert_verify.rs, agave-votor-4.4.0 vote_history.rs.
+//! Alpenglow votes and certificates: their signed bytes, wire messages, BLS aggregation and verification, and agave's
+//! vote history file. Validators are known here only by rank and key, never by stake.
+//!
+//! All formats must match agave 4.4.0 byte for byte: wire.rs of agave-votor-messages, cert_verify.rs of
+//! agave-bls-cert-verify and vote_history.rs of agave-votor. Read this file first, then `aggregate.rs`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod aggregate;
@@ -31,7 +31,7 @@ use {
     tandem_types::{BlockId, Slot},
 };
 
-/// What a validator says of a slot. (`vote` is Tower BFT's.)
+/// An Alpenglow vote for one slot. Tower BFT votes are in the crate `vote`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Vote {
     Notarize {
@@ -44,35 +44,35 @@ pub enum Vote {
     Skip {
         slot: Slot,
     },
-    /// After another first vote in this slot: this block may be built upon too.
+    /// A vote that lets leaders build on this block, cast after a different first vote in the slot.
     NotarizeFallback {
         slot: Slot,
         block: BlockId,
     },
-    /// After a Notarize: this slot may be skipped too.
+    /// A vote that lets leaders skip this slot, cast after a Notarize vote in it.
     SkipFallback {
         slot: Slot,
     },
 }
 
-/// What a certificate proves: that enough of the stake cast the votes it takes.
+/// The type of a certificate, with the slot or block that it certifies.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Certified {
     Notarized {
         slot: Slot,
         block: BlockId,
     },
-    /// Notarize and NotarizeFallback together: it may be built upon.
+    /// Enough Notarize and NotarizeFallback votes together, so that leaders may build on the block.
     NotarizedFallback {
         slot: Slot,
         block: BlockId,
     },
-    /// In one round.
+    /// Enough Notarize votes to finalize the block in one round.
     FinalizedFast {
         slot: Slot,
         block: BlockId,
     },
-    /// The one block that is notarized in this slot.
+    /// Enough Finalize votes to finalize the slot's notarized block.
     Finalized {
         slot: Slot,
     },
@@ -82,7 +82,7 @@ pub enum Certified {
 }
 
 impl Certified {
-    /// Of which slot it says something.
+    /// Returns the certified slot.
     pub fn slot(self) -> Slot {
         match self {
             Self::Notarized { slot, .. }
@@ -93,7 +93,7 @@ impl Certified {
         }
     }
 
-    /// The votes that count for it: a first one, and for some a fallback one.
+    /// Returns the vote that counts towards this certificate, and the fallback vote if one counts too.
     pub fn votes(self) -> (Vote, Option<Vote>) {
         match self {
             Self::Notarized { slot, block } | Self::FinalizedFast { slot, block } => {
@@ -109,7 +109,7 @@ impl Certified {
 }
 
 impl Vote {
-    /// Of which slot it says something.
+    /// Returns the slot that the vote is for.
     pub fn slot(self) -> Slot {
         match self {
             Self::Notarize { slot, .. }
@@ -120,7 +120,7 @@ impl Vote {
         }
     }
 
-    /// The bytes that are signed. With the shred version in them they say nothing to another cluster, nor after a hard fork.
+    /// Returns the bytes to sign. The shred version makes the vote invalid in other clusters and after a hard fork.
     pub fn signed_bytes(self, shred_version: u16) -> Vec<u8> {
         let (tag, slot, block) = match self {
             Self::Notarize { slot, block } => (1, slot, Some(block)),
@@ -137,20 +137,20 @@ impl Vote {
     }
 }
 
-/// The key that a vote account's votes are signed with, ready for use.
+/// The decompressed BLS public key of a vote account.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BlsPublicKey {
     key: PopVerified<PubkeyAffine>,
-    /// The same for the library below, which sums by short weights.
+    /// The key in blst's type, which batch verification needs for its sums with short weights.
     point: PublicKey,
 }
 
 impl BlsPublicKey {
-    /// From a vote account. `None`: no point of the curve's group, so nobody can sign for it.
+    /// Decompresses the key of a vote account. Returns `None` if it is not in the G1 subgroup.
     pub fn read(compressed: [u8; 48]) -> Option<Self> {
         let key = PubkeyAffine::try_from(PubkeyCompressed(compressed)).ok()?;
         let point = PublicKey::uncompress(&compressed).ok()?;
-        // SAFETY: the vote program takes a key into an account only with a proof that its owner has the secret (SIMD-0387).
+        // SAFETY: the vote program accepts a key only with a proof of possession (SIMD-0387).
         Some(Self { key: unsafe { PopVerified::new_unchecked(key) }, point })
     }
 }

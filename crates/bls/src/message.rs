@@ -1,4 +1,4 @@
-//! What voters send each other: one message a datagram, all numbers little-endian, nothing behind it.
+//! The wire format of Alpenglow votes and certificates: one message per datagram, little-endian, no trailing bytes.
 
 use {
     crate::{Aggregate, Certified, Vote},
@@ -7,7 +7,7 @@ use {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
-    /// Whose it is, only the connection says that it came by.
+    /// A signed vote. It does not name the voter, which is the peer of the connection that it arrives on.
     Vote {
         vote: Vote,
         signature: [u8; 192],
@@ -15,16 +15,15 @@ pub enum Message {
     Certificate(Certificate),
 }
 
-/// A proof that anybody may pass on.
+/// An Alpenglow certificate, which any node may forward.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {
     pub proves: Certified,
     pub signature: [u8; 192],
-    /// A bitmap of ranks.
     pub signers: Vec<u8>,
 }
 
-/// Why bytes are no message that this node takes.
+/// The reason why a datagram is not an acceptable consensus message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MessageError {
     #[error("a message of version {0}")]
@@ -40,14 +39,14 @@ pub enum MessageError {
 }
 
 impl Certificate {
-    /// Whose votes it is made of.
+    /// Returns the certificate's aggregate signature with its signer bitmap.
     pub fn votes(&self) -> Aggregate<'_, [u8; 192]> {
         Aggregate { signature: &self.signature, signers: &self.signers }
     }
 }
 
 impl Message {
-    /// From a datagram. Whether the signature is true is not looked at.
+    /// Parses a datagram. The signature is not verified.
     pub fn read(bytes: &[u8], shred_version: u16) -> Result<Self, MessageError> {
         let mut input = Reader(bytes);
         let [version] = input.array()?;
@@ -72,7 +71,7 @@ impl Message {
         }
     }
 
-    /// The bytes of a datagram.
+    /// Serializes the message as one datagram.
     pub fn write(&self, shred_version: u16) -> Vec<u8> {
         let (what, signature) = match self {
             Self::Vote { vote, signature } => (What::Vote(*vote), signature),
@@ -92,7 +91,6 @@ impl Message {
     }
 }
 
-/// What a message is about.
 enum What {
     Vote(Vote),
     Certified(Certified),
@@ -145,7 +143,7 @@ impl<'a> Reader<'a> {
         Ok(*taken)
     }
 
-    /// As many bytes as the number before them says.
+    /// Reads a byte string that has a `u64` length prefix.
     pub(crate) fn counted(&mut self) -> Result<&'a [u8], MessageError> {
         let count = usize::try_from(u64::from_le_bytes(self.array()?)).map_err(|_| MessageError::Length)?;
         let (taken, rest) = self.0.split_at_checked(count).ok_or(MessageError::Length)?;
@@ -166,7 +164,7 @@ mod tests {
     const CLUSTER: u16 = 0x1234;
     const BLOCK: BlockId = BlockId(Hash::new_from_array([7; 32]));
 
-    /// One of each kind, in the order of kinds.
+    /// Returns one message of each kind, in the order of their wire tags.
     fn all() -> Vec<Message> {
         let (slot, block) = (0x0102_0304_0506_0708, BLOCK);
         let signature = Signature::from(Keypair::derive(&[1; 32]).unwrap().sign(b"golden")).0;
@@ -186,7 +184,7 @@ mod tests {
         ]
     }
 
-    /// testdata/README.md.
+    /// `testdata/README.md` says how agave's messages were recorded.
     #[test]
     fn messages_have_the_bytes_of_agave() {
         let text = include_str!("../testdata/messages.txt");
@@ -221,7 +219,7 @@ mod tests {
             };
             assert_eq!(changed(0, 2), Err(MessageError::Version(2)));
             assert_eq!(changed(1, 13), Err(MessageError::Kind(13)));
-            // Whatever is read says the same again; most of all, nothing panics.
+            // Every message that parses survives a round trip, and nothing panics.
             for (at, to) in (0..good.len()).flat_map(|at| [0, 1, 0x7f, 0xff].map(|to| (at, to))) {
                 if let Ok(read) = changed(at, to) {
                     assert_eq!(Message::read(&read.write(CLUSTER), CLUSTER), Ok(read));

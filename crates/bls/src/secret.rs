@@ -1,5 +1,5 @@
-//! The key that votes are signed with. It is no key file of its own: agave derives it from the authorized voter's, and so do we, so that the vote
-//! account that `solana create-vote-account` made is ours to vote for.
+//! The BLS key that signs votes. It has no key file: it is derived from the authorized voter's key as in agave, so that
+//! it matches the vote accounts that `solana create-vote-account` makes.
 
 use {
     crate::Vote,
@@ -16,7 +16,8 @@ pub struct BlsSecretKey {
 }
 
 impl BlsSecretKey {
-    /// From the authorized voter's key (agave-votor-messages 4.4.0: BLS_KEYPAIR_DERIVE_SEED). `None`: the signer did not sign.
+    /// Derives the BLS key from the authorized voter (agave-votor-messages 4.4.0: BLS_KEYPAIR_DERIVE_SEED). Returns
+    /// `None` if the signer fails.
     pub fn derive(voter: &dyn Signer) -> Option<Self> {
         let keypair = Keypair::derive_from_signer(voter, SEED).ok()?;
         let mut scalar = blst_scalar::default();
@@ -25,7 +26,7 @@ impl BlsSecretKey {
         Some(Self { scalar, public: PubkeyCompressed::from(*keypair.public).0 })
     }
 
-    /// Compressed, as a vote account has it.
+    /// Returns the compressed public key that the vote account stores.
     pub fn public_key(&self) -> [u8; 48] {
         self.public
     }

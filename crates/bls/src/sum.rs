@@ -1,11 +1,11 @@
-//! What a certificate is built from: signatures added up, and a bitmap of whose they are.
+//! Builds the two parts of a certificate: the aggregate signature and the signer bitmap.
 
 use {
     solana_bls_signatures::{Signature, SignatureCompressed, SignatureProjective, signature::SignatureAffineUnchecked},
     std::iter,
 };
 
-/// Signatures of several validators as one. At first, nobody's.
+/// The sum of several validators' BLS signatures. The default is the empty sum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AggregateSignature(SignatureProjective);
 
@@ -16,35 +16,35 @@ impl Default for AggregateSignature {
 }
 
 impl AggregateSignature {
-    /// One signature, which was verified: that has shown already that it lies in the curve's group, and to show it again costs more than all else here.
+    /// Wraps a verified signature. It skips the costly subgroup check, which verification has already made.
     pub fn of_verified(signature: [u8; 192]) -> Option<Self> {
         let point = SignatureAffineUnchecked::try_from(Signature(signature)).ok()?;
         SignatureProjective::aggregate(iter::once(&point)).ok().map(Self)
     }
 
-    /// The same, of the form that blocks have.
+    /// Wraps a verified signature in the compressed form of block footers, without a subgroup check.
     pub fn of_verified_short(signature: [u8; 96]) -> Option<Self> {
         let point = SignatureAffineUnchecked::try_from(SignatureCompressed(signature)).ok()?;
         SignatureProjective::aggregate(iter::once(&point)).ok().map(Self)
     }
 
-    /// Adds those of `other`.
+    /// Adds the signatures of `other` to this aggregate.
     pub fn add(&mut self, other: &Self) {
         self.0.aggregate_with(iter::once(&other.0)).expect("invariant: points of the curve can be added");
     }
 
-    /// As blocks have it.
+    /// Returns the compressed signature used in block footers.
     pub fn to_short_bytes(self) -> [u8; 96] {
         SignatureCompressed::from(self.0).0
     }
 
-    /// As it goes over the wire.
+    /// Returns the uncompressed signature used in consensus messages.
     pub fn to_bytes(self) -> [u8; 192] {
         Signature::from(self.0).0
     }
 }
 
-/// The ranks of those who signed, as certificates carry them: those who cast the vote, and those who cast its fallback. Nobody is in both.
+/// Encodes a certificate's signer bitmap from the ranks that cast the vote and its fallback. No rank may be in both.
 pub fn bitmap(ranks: &[usize], fallback: &[usize]) -> Vec<u8> {
     let bits = ranks.iter().chain(fallback).max().map_or(0, |last| last + 1);
     let (form, ranks_a_byte) = if fallback.is_empty() { (0, 8) } else { (1, 5) };
@@ -60,7 +60,7 @@ pub fn bitmap(ranks: &[usize], fallback: &[usize]) -> Vec<u8> {
         }
         return bytes;
     }
-    // A digit of base three for each rank, five to a byte, the lowest first: 0 has not signed.
+    // Each rank gets a base-3 digit, five to a byte and the lowest first. 0 means that it has not signed.
     for (digit, ranks) in [(1, ranks), (2, fallback)] {
         for rank in ranks {
             bytes[data + rank / 5] += digit * [1, 3, 9, 27, 81][rank % 5];
@@ -76,7 +76,6 @@ mod tests {
         solana_signer_store::{Decoded, decode},
     };
 
-    /// The library that agave reads them with.
     fn read(bytes: &[u8]) -> (Vec<usize>, Vec<usize>) {
         match decode(bytes, 2000).unwrap() {
             Decoded::Base2(ranks) => (ranks.iter_ones().collect(), vec![]),

@@ -1,5 +1,5 @@
-//! Holds signatures side by side against ed25519-dalek's `verify_strict`, on all cores: good ones, each with seven damaged in some bit, and some
-//! with parts of small order. Then says how long each way takes.
+//! Compares SIMD verification with ed25519-dalek's `verify_strict` on all cores, and then times each backend. Each
+//! signature comes with seven corrupted copies, and some have small-order components.
 //! Usage: cargo run --ignore-rust-version --release -p tandem-ed25519 --example agree [HOW_MANY]
 #![allow(clippy::unwrap_used)]
 
@@ -34,7 +34,6 @@ impl Signed {
     }
 }
 
-/// Splitmix: the same from the same seed.
 struct Draw(u64);
 
 impl Draw {
@@ -49,7 +48,7 @@ impl Draw {
         Scalar::from_bytes_mod_order(std::array::from_fn(|_| self.number() as u8))
     }
 
-    /// `parts`: of the key and of R, in eighths of a turn.
+    /// Signs a random message. `parts` are the indexes of the 8-torsion points that are added to the key and to R.
     fn signed(&mut self, parts: [usize; 2]) -> Signed {
         let (secret, nonce) = (self.scalar(), self.scalar());
         let [signer, r] = [(secret, parts[0]), (nonce, parts[1])]
@@ -73,7 +72,7 @@ impl Draw {
     }
 }
 
-/// How many of so many hold.
+/// Compares the verifiers on at least `wanted` signatures, and returns how many were valid.
 fn agree(seed: u64, wanted: usize) -> usize {
     let (mut draw, mut held) = (Draw(seed), 0);
     for _ in 0..wanted.div_ceil(64) {

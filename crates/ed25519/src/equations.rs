@@ -1,7 +1,7 @@
-//! Several signatures at once, each with a result of its own.
+//! Verifies several signatures in parallel SIMD lanes, each with its own result.
 //!
-//! The rule is [s]B = R + [k]A. With a multiple of it that has shorter numbers (`halve.rs`) this is [a]A + [r]R + [b]B = 0, and b's upper half goes to a
-//! multiple of B that is known: 33 times four doublings in place of 252.
+//! The equation `[s]B = R + [k]A` is scaled to `[a]A + [r]R + [b]B = 0` with half-size a and r (`halve.rs`). The upper
+//! half of b uses a precomputed multiple of B. This takes 33 times four doublings instead of 252.
 
 use {
     crate::{
@@ -16,34 +16,34 @@ use {
     std::{array, sync::LazyLock},
 };
 
-/// A way to check N signatures at once.
+/// A SIMD backend that verifies N signatures at once.
 pub struct Lanes<F: Field<N>, const N: usize> {
-    /// Fewer are done sooner one by one.
+    /// The fewest signatures for which this backend is faster than verifying them one by one.
     worthwhile: usize,
-    /// The base point 0 to 128 times, and the same of 2^128 times the base point.
+    /// The multiples 0 to 128 of the base point B, and those of 2^128 B.
     base: LazyLock<[Vec<Entry<F, N>>; 2]>,
 }
 
 pub static FOUR: Lanes<Four, 4> = Lanes { worthwhile: 3, base: LazyLock::new(base) };
 pub static EIGHT: Lanes<Eight, 8> = Lanes { worthwhile: 2, base: LazyLock::new(base) };
 
-/// What is left to be shown of one claim: that a sum is no point but the neutral one.
+/// The equation `[a]A + [r]R + [b]B = 0`, which holds if a signature is valid.
 #[derive(Clone, Copy)]
 struct Equation {
     signer: [u8; 32],
     r: [u8; 32],
-    /// How many times each, in digits of four bits and a sign.
+    /// The scalar of the public key A in signed 4-bit digits. `of_r` is that of R.
     of_signer: [i8; SIXTEENTHS],
     of_r: [i8; SIXTEENTHS],
-    /// Of the base point, in digits of eight bits and a sign.
+    /// The scalar of the base point in signed 8-bit digits.
     of_base: [i8; 32],
 }
 
-/// 131 bits, and a sign.
+/// The number of signed 4-bit digits in a scalar of 131 bits.
 const SIXTEENTHS: usize = 33;
 
 impl<F: Field<N>, const N: usize> Lanes<F, N> {
-    /// The answer for each claim, in their order. `None`: not on this processor, or not for so few.
+    /// Returns whether each signature is valid, or `None` if the CPU lacks this backend or the batch is too small.
     pub fn verify_each(&self, claims: &[Claim<'_>]) -> Option<Vec<bool>> {
         if claims.len() < self.worthwhile || !F::is_available() {
             return None;
@@ -66,7 +66,7 @@ impl<F: Field<N>, const N: usize> Lanes<F, N> {
         Some(answers)
     }
 
-    /// Up to N; the last stands in for those that are missing.
+    /// Checks up to N pending equations and stores their results. The last equation fills the unused lanes.
     fn settle(&self, open: &mut Vec<(usize, Equation)>, answers: &mut [bool]) {
         let equations = array::from_fn(|lane| open[lane.min(open.len() - 1)].1);
         let hold = F::run(
@@ -78,7 +78,7 @@ impl<F: Field<N>, const N: usize> Lanes<F, N> {
 }
 
 impl Equation {
-    /// Or the answer, where it needs none.
+    /// Builds a signature's equation. `Err` holds the verification result if that is known without the equation.
     fn of(claim: &Claim<'_>) -> Result<Self, bool> {
         let (r, s) = claim.signature.split_first_chunk::<32>().expect("invariant: a signature is longer than a point");
         let s: [u8; 32] = s.try_into().expect("invariant: a signature is a point and a number");
@@ -102,16 +102,16 @@ impl Equation {
     }
 }
 
-/// Whether it is a point of small order, in any form that is taken for one. (Of the numbers that stand for two, only these belong to such points.)
+/// Returns whether the bytes encode a point of small order, canonically or not.
 fn is_small(point: &[u8; 32]) -> bool {
     let mut y = *point;
     y[31] &= 0x7f;
-    // 0 and 1, with the modulus added.
+    // The only non-canonical values of y with small order are the modulus plus 0 or 1.
     let is_again = is_unreduced(point) && matches!(y[0], 0xed | 0xee);
     is_again || SMALL_ORDER.contains(&y)
 }
 
-/// Whether y is not below the modulus.
+/// Returns whether the encoded y coordinate is at or above the modulus.
 fn is_unreduced(point: &[u8; 32]) -> bool {
     point[0] >= 0xed && point[1..31].iter().all(|byte| *byte == 0xff) && point[31] & 0x7f == 0x7f
 }
@@ -127,7 +127,7 @@ fn scalar(number: &[u64; 4]) -> Scalar {
     Scalar::from_bytes_mod_order(bytes)
 }
 
-/// From -8 to 8, for a number of up to 131 bits.
+/// Splits a number of up to 131 bits into radix-16 digits from -8 to 8.
 fn sixteenths(number: &[u64; 4]) -> [i8; SIXTEENTHS] {
     let mut carry = 0;
     array::from_fn(|at| {
@@ -137,7 +137,7 @@ fn sixteenths(number: &[u64; 4]) -> [i8; SIXTEENTHS] {
     })
 }
 
-/// From -128 to 127.
+/// Splits a scalar into radix-256 digits from -128 to 127.
 fn bytes(number: &Scalar) -> [i8; 32] {
     let mut carry = 0;
     number.as_bytes().map(|byte| {
@@ -162,7 +162,7 @@ fn base<F: Field<N>, const N: usize>() -> [Vec<Entry<F, N>>; 2] {
     })
 }
 
-/// Whether each sum is the neutral point.
+/// Returns for each equation whether its points decompress and its sum is the identity.
 #[inline(always)]
 fn hold<F: Field<N>, const N: usize>(equations: &[Equation; N], [lower, upper]: &[Vec<Entry<F, N>>; 2]) -> [bool; N] {
     let (signers, are_signers) = Point::unpack(&equations.each_ref().map(|equation| equation.signer));

@@ -1,7 +1,8 @@
-//! Several numbers modulo 2^255 - 19, side by side: the same step is done to all of them at once.
+//! SIMD arithmetic modulo 2^255 - 19, with one field element in each lane.
 //!
-//! What comes out of a multiplication is *short*: its digits are carried. Sums and differences need not be, so each step says how many short numbers' sum
-//! it takes. Steps are joined without calls only inside of `Field::run`: what is done often is `#[inline(always)]`, so that it gets there.
+//! A product is *carried*: its limbs have their nominal width. Sums and differences need not be, so each operation
+//! bounds its operands as a sum of so many carried values. Operations are inlined only inside `Field::run`, so hot code
+//! is `#[inline(always)]`.
 
 mod avx2;
 mod ifma;
@@ -10,48 +11,48 @@ mod tests;
 
 pub use {avx2::Four, ifma::Eight};
 
-/// Below 2^255 - 19, the lower half first.
+/// A field element below 2^255 - 19, with the low 128 bits first.
 pub type Number = [u128; 2];
 
-/// N numbers. None can be made on a processor that lacks their instructions.
+/// A SIMD vector of N field elements. Its constructors panic if the CPU lacks the required instructions.
 pub trait Field<const N: usize>: Copy {
-    /// One number, where it is kept.
+    /// The storage form of one field element, for lookup tables.
     type Packed: Copy;
 
-    /// Whether this processor has the instructions.
+    /// Returns whether this CPU has the instructions that the backend needs.
     fn is_available() -> bool;
-    /// Does this work, compiled with them.
+    /// Runs `work` in a function that is compiled with the backend's target features.
     fn run<T>(work: impl FnOnce() -> T) -> T;
-    /// Of each number the lower 255 bits.
+    /// Loads the low 255 bits of each number into its lane.
     fn of(numbers: [Number; N]) -> Self;
-    /// From N places.
+    /// Gathers N stored elements into one vector.
     fn unpacked(packed: [&Self::Packed; N]) -> Self;
-    /// Each number, to be kept.
+    /// Returns each lane in its storage form.
     fn packed(&self) -> [Self::Packed; N];
-    /// Each number for itself, however long it was.
+    /// Returns the fully reduced value of each lane.
     fn numbers(&self) -> [Number; N];
-    /// As long as both together.
+    /// Adds lane by lane. The limb bound of the result is the sum of the operands' bounds.
     fn plus(&self, other: &Self) -> Self;
-    /// `other` is short. The difference is as long as the sum of `self` and two short numbers.
+    /// Subtracts `other`, whose limbs must be carried. The result is bounded by `self` plus two carried values.
     fn minus(&self, other: &Self) -> Self;
-    /// `other` is the sum of at most three short numbers. The difference is as long as the sum of `self` and four.
+    /// Subtracts `other`, a sum of at most three carried values. The result is bounded by `self` plus four.
     fn minus_long(&self, other: &Self) -> Self;
-    /// The product, short. `self` is the sum of at most ten short numbers, `other` of three.
+    /// Returns the product with carried limbs. `self` may be a sum of ten carried values, and `other` of three.
     fn times(&self, other: &Self) -> Self;
-    /// As `times` itself, in little more than half the steps. `self` is the sum of at most three short numbers.
+    /// Squares each lane at about half the cost of `times`. `self` may be a sum of three carried values.
     fn square(&self) -> Self;
-    /// The same number, short.
+    /// Propagates carries, so that each limb has its nominal width again.
     fn shortened(&self) -> Self;
-    /// Where `from_other` says so, the other number.
+    /// Selects `other` in the lanes where `from_other` is true, and `self` elsewhere.
     fn or(&self, other: &Self, from_other: [bool; N]) -> Self;
 
-    /// The same number in all places.
+    /// Returns a vector with `number` in every lane.
     #[inline(always)]
     fn all(number: Number) -> Self {
         Self::of([number; N])
     }
 
-    /// Squared so many times.
+    /// Squares each lane `times` times.
     #[inline(always)]
     fn squared(&self, times: u32) -> Self {
         Self::run(
@@ -66,12 +67,12 @@ pub trait Field<const N: usize>: Copy {
         )
     }
 
-    /// To the power of 2^252 - 3, which is (p - 5) / 8: the way to a square root.
+    /// Raises each lane to the power (p - 5) / 8 = 2^252 - 3, which square roots need.
     fn root_power(&self) -> Self {
         let to_2 = self.square();
         let to_9 = to_2.squared(2).times(self);
         let to_11 = to_9.times(&to_2);
-        // 2^n - 1.
+        // `ones_n` is the power 2^n - 1.
         let ones_5 = to_11.square().times(&to_9);
         let ones_10 = ones_5.squared(5).times(&ones_5);
         let ones_20 = ones_10.squared(10).times(&ones_10);
@@ -84,7 +85,7 @@ pub trait Field<const N: usize>: Copy {
     }
 }
 
-/// Each step is the type's own function of that name, which is compiled for these instructions.
+/// Implements `Field` by forwarding to the type's inherent functions, which are compiled with these target features.
 macro_rules! field {
     ($type:ty, $lanes:literal, $packed:ty, $($feature:tt)*) => {
         impl super::Field<$lanes> for $type {
@@ -133,16 +134,16 @@ macro_rules! field {
     (@step $name:ident($($argument:ident: $kind:ty),*) -> $result:ty) => {
         #[inline(always)]
         fn $name(&self, $($argument: $kind),*) -> $result {
-            // SAFETY: `self` was made, so the processor has the instructions.
+            // SAFETY: `self` exists, so its constructor has checked that the processor has the instructions.
             unsafe { Self::$name(self, $($argument),*) }
         }
     };
 }
 use field;
 
-/// From a number below 2^255.
+/// Reduces a number below 2^255 modulo 2^255 - 19.
 fn reduced([low, high]: [u128; 2]) -> Number {
-    // At least the modulus, if 19 more reach 2^255.
+    // The number is at least the modulus if adding 19 reaches 2^255.
     let (low_more, over) = low.overflowing_add(19);
     let high_more = high + u128::from(over);
     if high_more >> 127 == 1 { [low_more, high_more & (u128::MAX >> 1)] } else { [low, high] }

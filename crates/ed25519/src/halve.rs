@@ -1,37 +1,38 @@
-//! Numbers half as long: instead of a signature's equation, with a number k of 252 bits, an odd multiple of it is asked, in which none is longer than 131 bits.
-//! That halves the doublings. ("Optimized lattice basis reduction in dimension 2, and fast Schnorr and EdDSA signature verification", Pornin, 2020.)
+//! Finds a multiple of the verification equation whose scalars have at most 131 bits instead of 252, which halves the
+//! doublings ("Optimized lattice basis reduction in dimension 2, and fast Schnorr and EdDSA signature verification",
+//! Pornin, 2020).
 //!
-//! The multiple says exactly what the equation says: it is odd and smaller than the order of the base point, and the numbers agree modulo the order of the
-//! whole curve, so that a part of small order in a key or in R counts as before.
+//! The new equation is equivalent: the multiplier is odd and below the base point's order, and the scalars agree modulo
+//! the order of the whole curve, so small-order components of the key or of R count as before.
 
-/// 256 bits, the lowest first. Where it may be negative: in two's complement.
+/// A little-endian 256-bit integer, in two's complement where it may be negative.
 type Wide = [u64; 4];
 
-/// `of_signer` is `by` times k, modulo the order of the curve.
+/// Two half-size scalars for the challenge k: `of_signer` is ±`by` times k, modulo the order of the curve.
 #[derive(Clone, Copy, Debug)]
 pub struct Halves {
     pub of_signer: Wide,
-    /// Odd.
+    /// The magnitude of the odd multiplier of the verification equation.
     pub by: Wide,
     pub by_is_negative: bool,
 }
 
-/// A number r, not negative, and a t for which r = t·k modulo the order of the curve.
+/// A lattice vector (r, t) with r ≥ 0 and r = t·k modulo the order of the curve.
 #[derive(Clone, Copy)]
 struct Pair {
     r: Wide,
     t: Wide,
 }
 
-/// No number of the new equation has more bits.
+/// The maximum bit length of a half-size scalar.
 pub const BITS: u32 = 131;
-/// Eight times the order of the base point.
+/// The order of the whole curve, which is eight times that of the base point.
 const CURVE_ORDER: Wide = [0xc09318d2e7ae9f68, 0xa6f7cef517bce6b2, 0, 0x8000000000000000];
 
-/// For k below the order of the base point. `None`, once in some hundred: there are none so short, or they are not found this way.
+/// Finds half-size scalars for k, which is below the base point's order. Returns `None` for one k in a few hundred.
 pub fn halve(k: Wide) -> Option<Halves> {
     let (mut upper, mut lower) = (Pair { r: CURVE_ORDER, t: [0; 4] }, Pair { r: k, t: [1, 0, 0, 0] });
-    // Euclid's algorithm, some thirty bits at a time: by the leading digits alone, then with the whole numbers (Lehmer).
+    // Lehmer's variant of Euclid's algorithm works on the leading bits, and gains about 30 bits in each round.
     while bits(&lower.r) > BITS {
         let shift = bits(&upper.r).checked_sub(LEADING)?;
         let enough = 1i64 << BITS.saturating_sub(shift).clamp(33, LEADING);
@@ -51,7 +52,7 @@ pub fn halve(k: Wide) -> Option<Halves> {
         }
     }
     if lower.t[0] & 1 == 0 {
-        // Of two neighbours one t is odd. As few times the lower one as make the upper one short enough.
+        // One of two consecutive t is odd. Subtract `lower` from `upper` just often enough to make that one short.
         let times = ((float(&upper.r) - 2f64.powi(BITS as i32)) / float(&lower.r)).max(0.0) + 1.0;
         if !times.is_finite() || times > 2f64.powi(40) {
             return None;
@@ -64,7 +65,7 @@ pub fn halve(k: Wide) -> Option<Halves> {
     (by[0] & 1 == 1 && bits(&by) <= BITS && bits(&lower.r) <= BITS).then_some(halves)
 }
 
-/// How many leading bits are looked at. What they are multiplied by has half as many, and a sign.
+/// The number of leading bits that a round of Lehmer's algorithm uses. Its signed cofactors have half as many.
 const LEADING: u32 = 62;
 
 fn bits(number: &Wide) -> u32 {
@@ -72,14 +73,14 @@ fn bits(number: &Wide) -> u32 {
     64 * top as u32 + 64 - number[top].leading_zeros()
 }
 
-/// What is left of `shift` bits, which is less than 2^62.
+/// Returns `number >> shift`, which must be below 2^62.
 fn shifted(number: &Wide, shift: u32) -> i64 {
     let (word, bit) = (shift as usize / 64, shift % 64);
     let above = number.get(word + 1).copied().unwrap_or(0);
     ((u128::from(above) << 64 | u128::from(number[word])) >> bit) as i64
 }
 
-/// a·x + b·y, of whose r and t the sign may be turned together.
+/// Returns a·x + b·y, negated if its r would be negative.
 fn sum(a: i64, x: &Pair, b: i64, y: &Pair) -> Pair {
     let add = |x: Wide, y: Wide| {
         let mut carry = false;
@@ -95,7 +96,7 @@ fn sum(a: i64, x: &Pair, b: i64, y: &Pair) -> Pair {
     if is_negative(&r) { Pair { r: negated(&r), t: negated(&t) } } else { Pair { r, t } }
 }
 
-/// Modulo 2^256, which no result reaches.
+/// Multiplies `number` by `by` modulo 2^256, which no result reaches.
 fn times(by: i64, number: &Wide) -> Wide {
     let mut carry = 0;
     let product = number.map(|word| {
@@ -137,7 +138,7 @@ mod tests {
         Scalar::from_bytes_mod_order(bytes)
     }
 
-    /// Modulo the order of the base point, and modulo eight: together, that of the curve.
+    /// Returns whether the scalars fit k modulo the base point's order and modulo 8, and so modulo the curve's order.
     fn agree(k: &Wide, halves: &Halves) -> bool {
         let Halves { of_signer, by, by_is_negative } = halves;
         let product = scalar(by) * scalar(k);

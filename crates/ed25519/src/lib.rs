@@ -1,8 +1,7 @@
-//! When an ed25519 signature is one: the same strict rule for one and for many, which are checked four or eight at a time where the processor can.
-//! Owns: the rule, and the arithmetic of several signatures side by side.   Never knows: what is signed, who may sign.
-//! In: signatures, keys, messages.  Out: for each whether it holds.
-//! Read first: this file, `plain.rs` (the rule), then `equations.rs` (the same in fewer steps).
-//! Must match: ed25519-dalek's `verify_strict`, which agave's transactions, votes, shreds and gossip go by.
+//! Strict ed25519 verification, of one signature or of four or eight at once with SIMD.
+//!
+//! Every backend accepts exactly what ed25519-dalek's `verify_strict` accepts, because agave uses that for
+//! transactions, votes, shreds and gossip. Read `plain.rs` first for the rule, then `equations.rs` for its SIMD form.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod plain;
@@ -22,7 +21,7 @@ pub use {
     portable::{is_portable_crypto, use_portable_crypto},
 };
 
-/// That this signer has signed this message.
+/// A signature to verify, with its public key and message.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim<'a> {
     pub signature: &'a [u8; 64],
@@ -30,7 +29,7 @@ pub struct Claim<'a> {
     pub message: &'a [u8],
 }
 
-/// Whether each of them is true. Each is judged by itself: the equation for a whole batch accepts more, and is not for consensus.
+/// Returns whether each signature is valid. It avoids the batch equation, which accepts more than consensus allows.
 #[must_use]
 pub fn verify_each(claims: &[Claim<'_>]) -> Vec<bool> {
     #[cfg(target_arch = "x86_64")]

@@ -1,17 +1,17 @@
-//! One signature at a time, in the words of one library.
+//! Verifies one signature at a time with ed25519-dalek.
 
 use {
     crate::Claim,
     ed25519_dalek::{Signature, Verifier, VerifyingKey},
 };
 
-/// The strict rule, which every node of the cluster has to share: a key or a point R of small order, or a number that is not reduced, is refused, and
-/// nothing is multiplied by the cofactor. (The SDK's own check has changed its library from one version to the next; what a node accepts must not.)
+/// Returns whether a signature is valid by the cluster's strict, cofactorless rule, which rejects a small-order key or
+/// R and an unreduced scalar. The SDK's check is not used, because its library has changed between versions.
 #[must_use]
 pub fn verify(claim: &Claim<'_>) -> bool {
     let Ok(key) = VerifyingKey::from_bytes(claim.signer) else { return false };
-    // The library's own strict check unpacks R to look at its order, a tenth of the whole. But R is compared as bytes, with a point that was packed just now: it
-    // can be of small order only as one of these.
+    // `verify_strict` decompresses R to check its order, which takes a tenth of its time. But `verify` compares R's
+    // bytes with a canonical encoding, so only these eight small-order encodings could pass.
     let r = claim.signature.first_chunk().expect("invariant: a signature is longer than a point");
     !key.is_weak()
         && !SMALL_ORDER.contains(r)
@@ -26,7 +26,7 @@ pub fn verify_with_dalek(claim: &Claim<'_>) -> bool {
         .is_ok_and(|key| key.verify_strict(claim.message, &Signature::from_bytes(claim.signature)).is_ok())
 }
 
-/// The eight points of small order, packed.
+/// The compressed encodings of the eight points of small order.
 pub const SMALL_ORDER: [[u8; 32]; 8] = {
     let eighth = [
         0x26, 0xe8, 0x95, 0x8f, 0xc2, 0xb2, 0x27, 0xb0, 0x45, 0xc3, 0xf4, 0x89, 0xf2, 0xef, 0x98, 0xf0, 0xd5, 0xdf,
@@ -43,7 +43,6 @@ pub const SMALL_ORDER: [[u8; 32]; 8] = {
     [one, minus_one, [0; 32], with_sign([0; 32]), eighth, with_sign(eighth), other, with_sign(other)]
 };
 
-/// The point with the other x.
 const fn with_sign(mut point: [u8; 32]) -> [u8; 32] {
     point[31] |= 0x80;
     point

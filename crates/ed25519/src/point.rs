@@ -1,11 +1,11 @@
-//! Points of the curve, several side by side. ("Twisted Edwards curves revisited", Hisil, Wong, Carter, Dawson, 2008.)
+//! Curve arithmetic with one point per SIMD lane ("Twisted Edwards curves revisited", Hisil et al., 2008).
 
 use {
     crate::field::{Field, Number},
     curve25519_dalek::edwards::CompressedEdwardsY,
 };
 
-/// x = X/Z, y = Y/Z. All are short.
+/// N points in projective coordinates, x = X/Z and y = Y/Z, with carried limbs.
 #[derive(Clone, Copy)]
 pub struct Projective<F: Field<N>, const N: usize> {
     x: F,
@@ -13,14 +13,14 @@ pub struct Projective<F: Field<N>, const N: usize> {
     z: F,
 }
 
-/// The same with T = XY/Z, which an addition asks for and a doubling does not.
+/// N points in extended coordinates. An addition needs T = XY/Z, and a doubling does not.
 #[derive(Clone, Copy)]
 pub struct Point<F: Field<N>, const N: usize> {
     xyz: Projective<F, N>,
     t: F,
 }
 
-/// What a doubling or an addition leaves: X = EF, Y = GH, Z = FG, T = EH.
+/// The result of a point doubling or addition before its last products: X = EF, Y = GH, Z = FG, T = EH.
 pub struct Completed<F: Field<N>, const N: usize> {
     e: F,
     f: F,
@@ -28,40 +28,40 @@ pub struct Completed<F: Field<N>, const N: usize> {
     h: F,
 }
 
-/// A point to be added, whose Z is 1: Y + X, Y - X, and 2dT.
+/// N points with Z = 1, prepared for addition as Y + X, Y - X and 2dT.
 pub struct Flat<F: Field<N>, const N: usize> {
     sum: F,
     difference: F,
     product: F,
 }
 
-/// A point to be added.
+/// N points prepared for addition as Y + X, Y - X, 2dT and 2Z.
 pub struct Summand<F: Field<N>, const N: usize> {
     flat: Flat<F, N>,
     z_twice: F,
 }
 
-/// The same of one point, where it is kept; the fourth is -2dT, for its negative.
+/// One point of a lookup table, stored as Y + X, Y - X, 2dT, -2dT (for its negation) and 2Z.
 #[derive(Clone, Copy)]
 pub struct Entry<F: Field<N>, const N: usize>([F::Packed; 5]);
 
-/// A point's multiples, from none on.
+/// A lookup table with the multiples 0 to 8 of a point.
 pub type Multiples<F, const N: usize> = [Entry<F, N>; 9];
 
 const ZERO: Number = [0, 0];
 const ONE: Number = [1, 0];
-/// -121665/121666, of the curve's equation.
+/// The curve constant d = -121665/121666.
 const D: Number = [0x00700a4d4141d8ab75eb4dca135978a3, 0x52036cee2b6ffe738cc740797779e898];
 const D_TWICE: Number = [0x00e0149a8283b156ebd69b9426b2f159, 0x2406d9dc56dffce7198e80f2eef3d130];
 const ROOT_OF_MINUS_ONE: Number = [0x2f431806ad2fe478c4ee1b274a0ea0b0, 0x2b8324804fc1df0b2b4d00993dfbd7a7];
 
 impl<F: Field<N>, const N: usize> Projective<F, N> {
-    /// The point that changes nothing, in all places.
+    /// Returns the identity point in every lane.
     pub fn neutral() -> Self {
         Self { x: F::all(ZERO), y: F::all(ONE), z: F::all(ONE) }
     }
 
-    /// Each point, added to itself.
+    /// Doubles the point in each lane.
     #[inline(always)]
     pub fn doubled(&self) -> Completed<F, N> {
         let (xx, yy, zz) = (self.x.square(), self.y.square(), self.z.square());
@@ -74,7 +74,7 @@ impl<F: Field<N>, const N: usize> Projective<F, N> {
         }
     }
 
-    /// Whether each is the point that changes nothing.
+    /// Returns for each lane whether it holds the identity point.
     pub fn are_neutral(&self) -> [bool; N] {
         let (x, y, z) = (self.x.numbers(), self.y.numbers(), self.z.numbers());
         std::array::from_fn(|lane| x[lane] == ZERO && y[lane] == z[lane])
@@ -82,13 +82,13 @@ impl<F: Field<N>, const N: usize> Projective<F, N> {
 }
 
 impl<F: Field<N>, const N: usize> Completed<F, N> {
-    /// For a doubling.
+    /// Converts the points to projective coordinates, which suffice for a doubling.
     #[inline(always)]
     pub fn projective(&self) -> Projective<F, N> {
         Projective { x: self.f.times(&self.e), y: self.g.times(&self.h), z: self.f.times(&self.g) }
     }
 
-    /// For an addition.
+    /// Converts the points to extended coordinates, which an addition needs.
     #[inline(always)]
     pub fn point(&self) -> Point<F, N> {
         let Self { e, f, g, h } = self;
@@ -97,7 +97,7 @@ impl<F: Field<N>, const N: usize> Completed<F, N> {
 }
 
 impl<F: Field<N>, const N: usize> Point<F, N> {
-    /// From 32 bytes each, and whether they are points at all.
+    /// Decompresses N points, and returns for each whether it is on the curve.
     pub fn unpack(packed: &[[u8; 32]; N]) -> (Self, [bool; N]) {
         let numbers = packed.map(|bytes| {
             let (low, high) = bytes.split_at(16);
@@ -130,19 +130,19 @@ impl<F: Field<N>, const N: usize> Point<F, N> {
         Summand { flat, z_twice: z.plus(z) }
     }
 
-    /// The sum with a point in each place.
+    /// Adds the points lane by lane.
     #[inline(always)]
     pub fn plus(&self, other: &Summand<F, N>) -> Completed<F, N> {
         self.plus_with(&other.flat, &self.xyz.z.times(&other.z_twice))
     }
 
-    /// The same, in a step less.
+    /// Adds points with Z = 1, which takes one multiplication less than `plus`.
     #[inline(always)]
     pub fn plus_flat(&self, other: &Flat<F, N>) -> Completed<F, N> {
         self.plus_with(other, &self.xyz.z.plus(&self.xyz.z))
     }
 
-    /// `d`: twice the product of both Z.
+    /// Finishes a point addition. `d` is twice the product of both Z coordinates.
     #[inline(always)]
     fn plus_with(&self, other: &Flat<F, N>, d: &F) -> Completed<F, N> {
         let Projective { x, y, .. } = &self.xyz;
@@ -152,7 +152,7 @@ impl<F: Field<N>, const N: usize> Point<F, N> {
         Completed { e: b.minus(&a), f: d.minus(&c), g: d.plus(&c), h: b.plus(&a) }
     }
 
-    /// Nothing to eight times each of them.
+    /// Returns a lookup table with the multiples 0 to 8 of each lane's point.
     #[inline(always)]
     pub fn multiples(&self) -> [Multiples<F, N>; N] {
         let mut multiples = [[Entry::neutral(); 9]; N];
@@ -171,7 +171,7 @@ impl<F: Field<N>, const N: usize> Point<F, N> {
         multiples
     }
 
-    /// For points that are always the same: from their packed form.
+    /// Decompresses constant points into lookup table entries. Panics if one is not on the curve.
     pub fn entries(packed: &[CompressedEdwardsY; N]) -> [Entry<F, N>; N] {
         let (points, are_valid) = Self::unpack(&packed.map(|packed| packed.0));
         assert_eq!(are_valid, [true; N], "invariant: these are points");
@@ -180,7 +180,7 @@ impl<F: Field<N>, const N: usize> Point<F, N> {
 }
 
 impl<F: Field<N>, const N: usize> Flat<F, N> {
-    /// Each lane's point, or its negative: of `multiples`, as many times as `digits` says.
+    /// Looks up in each lane's table the multiple that its signed digit selects.
     #[inline(always)]
     pub fn pick(multiples: [&[Entry<F, N>]; N], digits: [i8; N]) -> Self {
         let [mut sum, mut difference, mut product] = [[&multiples[0][0].0[0]; N]; 3];
@@ -194,7 +194,7 @@ impl<F: Field<N>, const N: usize> Flat<F, N> {
 }
 
 impl<F: Field<N>, const N: usize> Summand<F, N> {
-    /// As of those whose Z is 1.
+    /// Looks up in each lane's table the multiple that its signed digit selects.
     #[inline(always)]
     pub fn pick(multiples: &[Multiples<F, N>; N], digits: [i8; N]) -> Self {
         let z_twice = std::array::from_fn(|lane| &multiples[lane][usize::from(digits[lane].unsigned_abs())].0[4]);

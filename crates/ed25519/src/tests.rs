@@ -14,11 +14,11 @@ use {
 
 type Signed = ([u8; 64], [u8; 32], Vec<u8>);
 
-/// One by one, side by side with others, and by the SDK's own check, which agave uses.
+/// Returns whether each signature is valid, and asserts that every backend agrees with the SDK's check.
 fn judge(all: &[Signed]) -> Vec<bool> {
     let claim = |(signature, signer, message): &'static Signed| Claim { signature, signer, message };
     let claims: Vec<_> = all.to_vec().leak().iter().map(claim).collect();
-    #[allow(clippy::disallowed_methods)] // What this is held against.
+    #[allow(clippy::disallowed_methods)] // The SDK's check is the reference.
     let theirs = |claim: &Claim| Signature::from(*claim.signature).verify(claim.signer, claim.message);
     let expected: Vec<_> = claims.iter().map(theirs).collect();
     assert_eq!(claims.iter().map(verify).collect::<Vec<_>>(), expected);
@@ -26,7 +26,7 @@ fn judge(all: &[Signed]) -> Vec<bool> {
     for (first, claim) in claims.iter().enumerate() {
         assert_eq!(in_all_ways(&[*claim; 3]), [expected[first]; 3], "{claim:?}");
     }
-    // Every number of them, and each in every place.
+    // Cover every batch size, and each signature in every lane.
     for first in 0..claims.len().min(17) {
         assert_eq!(in_all_ways(&claims[first..]), expected[first..]);
         assert_eq!(in_all_ways(&claims[..first]), expected[..first]);
@@ -80,7 +80,7 @@ fn the_portable_switch_turns_the_simd_verifiers_off() {
     assert_eq!(verify_each(&claims), expected);
 }
 
-/// From a seed, so that a fault comes again.
+/// A seeded random number generator, which makes failures reproducible.
 struct Draw(u64);
 
 impl Draw {
@@ -107,7 +107,7 @@ fn the_vectors_of_wycheproof() {
     for group in &tests.test_groups {
         let signer: [u8; 32] = group.key.pk.as_slice().try_into().unwrap();
         for test in &group.tests {
-            // Others have another length, and are no signature of Solana's at all.
+            // Solana's signatures always have 64 bytes.
             let Ok(signature) = test.sig.as_slice().try_into() else { continue };
             all.push((signature, signer, test.msg.to_vec()));
             expected.push(test.result == TestResult::Valid);
@@ -117,7 +117,7 @@ fn the_vectors_of_wycheproof() {
     assert_eq!(judge(&all), expected);
 }
 
-/// Random signatures, and each with one bit of it, of its key or of its message turned.
+/// Pairs each random signature with a copy that has one bit flipped in the signature, key or message.
 #[test]
 fn damaged_signatures_are_refused_and_nothing_beside_them() {
     let mut draw = Draw(7);
@@ -135,8 +135,8 @@ fn damaged_signatures_are_refused_and_nothing_beside_them() {
     assert_eq!(judge(&all), [true, false].repeat(1_000));
 }
 
-/// Keys and points R with a part of small order, as only their owner can make them. Whether the equation holds is then a matter of one in eight, and a check
-/// that multiplies by the cofactor takes them all.
+/// A signer can add small-order components to its key and to R. The strict equation then holds for one signature in
+/// eight, whereas cofactored verification would accept them all.
 #[test]
 fn parts_of_small_order_count() {
     let (mut draw, mut all) = (Draw(8), vec![]);
@@ -151,7 +151,7 @@ fn parts_of_small_order_count() {
     assert!((60..260).contains(&held), "{held}");
 }
 
-/// What fits r, by whoever knows both secrets.
+/// Returns the signature for the point `r` from the secret scalar and the nonce.
 fn signed(r: &[u8; 32], signer: &[u8; 32], message: &[u8], secret: Scalar, nonce: Scalar) -> [u8; 64] {
     let hash = Sha512::new().chain_update(r).chain_update(signer).chain_update(message).finalize();
     let k = Scalar::from_bytes_mod_order_wide(&hash.into());
@@ -161,7 +161,7 @@ fn signed(r: &[u8; 32], signer: &[u8; 32], message: &[u8], secret: Scalar, nonce
     signature
 }
 
-/// A key that is not weak can be made to fit an R of small order by whoever knows its secret: s = k·a.
+/// The owner of a normal key can satisfy the equation for a small-order R with s = k·a.
 #[test]
 fn an_r_of_small_order_is_refused_whoever_signs() {
     for r in SMALL_ORDER {
@@ -176,7 +176,7 @@ fn an_r_of_small_order_is_refused_whoever_signs() {
     assert_eq!(judge(&[(signature, signer, b"slot 7".to_vec())]), [false]);
 }
 
-/// All encodings whose y is one of the first or the last, among them every one that is not canonical, and those of small order.
+/// Tests the points with the lowest and highest y, including all non-canonical encodings, and those of small order.
 #[test]
 fn points_at_the_edges_sign_nothing() {
     let mut edges = SMALL_ORDER.to_vec();
@@ -206,7 +206,7 @@ fn points_at_the_edges_sign_nothing() {
 fn a_number_that_is_not_reduced_is_refused() {
     let key = SigningKey::from_bytes(&[5; 32]);
     let (good, signer) = (key.sign(b"slot 7").to_bytes(), key.verifying_key().to_bytes());
-    // s plus the order of the group: the same point.
+    // Adding the group order to s gives the same point.
     let mut order = (-Scalar::ONE).to_bytes();
     order[0] += 1;
     let (mut more, mut carry) = (good, 0);

@@ -1,4 +1,4 @@
-//! The hash chain of entries: one step, and the check of many.
+//! Computes and verifies the PoH hash chain of entries.
 
 use {
     crate::entry::Entry,
@@ -7,7 +7,7 @@ use {
     tandem_types::{Hash, Signature, VersionedTransaction},
 };
 
-/// What a set of transactions mixes into the chain: the merkle root over all their signatures, in order
+/// Returns the PoH mixin of these transactions, which is the Merkle root of all their signatures in order
 /// (entry/src/entry.rs:hash_transactions, merkle-tree/src/merkle_tree.rs).
 pub fn hash_transactions(transactions: &[VersionedTransaction]) -> Hash {
     hash_signatures(transactions.iter().flat_map(|transaction| &transaction.signatures))
@@ -28,8 +28,8 @@ pub(crate) fn hash_signatures<'a>(signatures: impl Iterator<Item = &'a Signature
     Hash::new_from_array(level[0])
 }
 
-/// The chain's value `num_hashes` after `start`; the last of them mixes the transactions in.
-/// Nothing to hash and nothing to mix leaves the value unchanged.
+/// Returns the PoH hash `num_hashes` steps after `start`. The last step mixes in the transactions. With zero hashes and
+/// no transactions, the result is `start`.
 pub fn next_hash(start: &Hash, num_hashes: u64, transactions: &[VersionedTransaction]) -> Hash {
     if num_hashes == 0 && transactions.is_empty() {
         return *start;
@@ -44,8 +44,7 @@ pub fn next_hash(start: &Hash, num_hashes: u64, transactions: &[VersionedTransac
     Hash::new_from_array(hash)
 }
 
-/// SHA-256 of SHA-256 of ... `count` times. This is where nearly all of PoH's time goes, so the one block that 32 bytes
-/// and their padding fill is kept and only its first half rewritten.
+/// Applies SHA-256 `count` times. PoH spends nearly all its time here, so the padded block is reused.
 pub(crate) fn hash_times(hash: &mut [u8; 32], count: u64) {
     let mut block = GenericArray::from(PADDED_HASH);
     for _ in 0..count {
@@ -58,9 +57,9 @@ pub(crate) fn hash_times(hash: &mut [u8; 32], count: u64) {
     }
 }
 
-/// Whether every entry follows from the one before it. Entries are checked in parallel: each states its own result.
+/// Returns whether each entry's hash follows from the previous one. Large batches are verified in parallel.
 ///
-/// Check the ticks first (`TickVerifier`): they bound how much hashing a leader can make us do.
+/// Run `TickVerifier` first, because the tick rules bound how much hashing a leader can cause.
 pub fn verify_chain(start: &Hash, entries: &[Entry]) -> bool {
     let hashes = entries.iter().fold(0u64, |sum, entry| sum.saturating_add(entry.num_hashes));
     if hashes > HASHES_MAX {
@@ -86,7 +85,7 @@ pub(crate) fn sha256(parts: &[&[u8]]) -> [u8; 32] {
     hasher.finalize().into()
 }
 
-/// FIPS 180-4: a one bit behind the message, and its length of 256 bits at the block's end.
+/// The SHA-256 block for a 32-byte message, with the padding bit and the length of 256 bits (FIPS 180-4).
 const PADDED_HASH: [u8; 64] = {
     let mut block = [0; 64];
     block[32] = 0x80;
@@ -94,15 +93,15 @@ const PADDED_HASH: [u8; 64] = {
     block
 };
 
-/// FIPS 180-4 section 5.3.3.
+/// The initial state of SHA-256 (FIPS 180-4 section 5.3.3).
 const SHA256_START: [u32; 8] =
     [0x6a09_e667, 0xbb67_ae85, 0x3c6e_f372, 0xa54f_f53a, 0x510e_527f, 0x9b05_688c, 0x1f83_d9ab, 0x5be0_cd19];
 
-/// A cluster without a hash count ("sleep") does not bound the hashes of an entry. No leader computes this many (minutes
-/// of one core), so more of them are a lie that would only keep us busy.
+/// The most hashes in one batch of entries. Without `hashes_per_tick` nothing else bounds them. No honest leader
+/// computes this many, which take minutes on one core.
 const HASHES_MAX: u64 = 1 << 32;
 
-/// Below these a hand-over to other threads costs more than it saves.
+/// The hash and entry counts below which parallel verification costs more than it saves.
 const PARALLEL_HASHES_MIN: u64 = 2_000;
 const PARALLEL_ENTRIES_MIN: usize = 64;
 
@@ -150,7 +149,7 @@ mod tests {
             for index in 0..entries.len() {
                 let mut bad = entries.clone();
                 bad[index].num_hashes += 1;
-                // Nothing but a plain hash lies between 0 and 1 hashes; 1 and 2 differ as well.
+                // One more hash changes the result for every hash count, including 0 and 1.
                 assert!(!verify_chain(&start, &bad), "entry {index}");
             }
             let mut swapped = entries.clone();

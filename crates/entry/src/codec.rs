@@ -1,29 +1,29 @@
-//! Bytes of one block component <-> entries.
+//! Serializes and deserializes the entries of one block component.
 
 use {
     crate::entry::Entry,
     wincode::{SchemaRead, containers, len::BincodeLen},
 };
 
-/// Agave's bound on what one length prefix may allocate: all the shreds a slot can have, a packet each
-/// (entry/src/entry.rs:MAX_DATA_SHREDS_SIZE). The same bound must be used for the same blocks to be refused.
+/// The most that one length prefix may allocate: a packet for each possible shred of a slot. It must equal agave's
+/// bound (entry/src/entry.rs:MAX_DATA_SHREDS_SIZE), so that both reject the same blocks.
 const ALLOCATION_BYTES_MAX: usize = 32_768 * 1232;
 pub(crate) type VecLen = BincodeLen<ALLOCATION_BYTES_MAX>;
 
-/// An entry without transactions: hash count, hash, transaction count.
+/// The serialized size of a tick entry: hash count, hash and transaction count.
 pub const ENTRY_BYTES_MIN: usize = 8 + 32 + 8;
 
 const COUNT_BYTES: usize = 8;
 
-/// Why a component's bytes are not entries. Each of them makes the block dead.
+/// The reason why a block component does not decode as entries, which makes the block dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum DecodeError {
     #[error("component of {0} bytes has no entry count")]
     NoCount(usize),
-    /// Eight zero bytes: the leader gave the block up (agave: BlockAborted).
+    /// The component is eight zero bytes, by which a leader aborts its block (agave: BlockAborted).
     #[error("the leader aborted the block")]
     Aborted,
-    /// Alpenglow's header, footer and so on; a Tower BFT block must not hold one.
+    /// The component is an Alpenglow block marker, which a Tower BFT block must not contain.
     #[error("component is a block marker")]
     Marker,
     #[error("component claims {claimed} entries in {bytes} bytes")]
@@ -39,9 +39,8 @@ pub struct EncodeError {
     pub reason: String,
 }
 
-/// Bytes after the last entry are ignored: agave decodes a component with `wincode::deserialize`, which does not look
-/// at them (ledger/src/blockstore.rs:get_slot_components_in_block), so a block that has some is valid to the cluster
-/// and must be to us.
+/// Deserializes the entries of a block component. Trailing bytes are ignored, because agave accepts them too
+/// (ledger/src/blockstore.rs:get_slot_components_in_block).
 pub fn decode_entries(component: &[u8]) -> Result<Vec<Entry>, DecodeError> {
     let Some((count, rest)) = component.split_first_chunk::<COUNT_BYTES>() else {
         return Err(DecodeError::NoCount(component.len()));
@@ -49,13 +48,13 @@ pub fn decode_entries(component: &[u8]) -> Result<Vec<Entry>, DecodeError> {
     match (u64::from_le_bytes(*count), rest.len()) {
         (0, 0) => Err(DecodeError::Aborted),
         (0, _) => Err(DecodeError::Marker),
-        // Checked first so that a lie about the count allocates nothing.
+        // The count is checked first, so that a false one allocates nothing.
         (claimed, bytes) if claimed > (bytes / ENTRY_BYTES_MIN) as u64 => Err(DecodeError::Count { claimed, bytes }),
         _ => wincode::deserialize::<Batch>(component).map(|batch| batch.entries).map_err(|_| DecodeError::Malformed),
     }
 }
 
-/// The bytes of one component. No entries encode to the eight zero bytes that say "aborted".
+/// Serializes entries as one block component. An empty list gives the eight zero bytes that abort a block.
 pub fn encode_entries(entries: &[Entry]) -> Result<Vec<u8>, EncodeError> {
     let mut bytes = Vec::with_capacity(COUNT_BYTES + entries.len() * ENTRY_BYTES_MIN);
     bytes.extend_from_slice(&(entries.len() as u64).to_le_bytes());

@@ -7,12 +7,12 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Numbers its transactions from 0, in the order in which they are added.
+/// The account conflicts between ordered transactions, which are numbered from 0 as they are added.
 #[derive(Default)]
 pub struct DependencyGraph {
     nodes: Vec<Node>,
     users: AHashMap<Pubkey, Users>,
-    /// The earliest comes first, because the longest chains hang on those.
+    /// The runnable transactions, earliest first, because the longest dependency chains start there.
     ready: BinaryHeap<Reverse<usize>>,
     /// Holds the index of the first failed transaction. The graph schedules no later transaction.
     first_failed: Option<usize>,
@@ -93,8 +93,7 @@ impl DependencyGraph {
         }
     }
 
-    /// Notes that a transaction is invalid. Those before it still run, so that the same fault is named whichever thread
-    /// was faster.
+    /// Marks a transaction invalid. Earlier ones still run, so that the reported fault does not depend on timing.
     pub fn failed(&mut self, tx: usize) {
         self.first_failed = Some(self.first_failed.map_or(tx, |first| first.min(tx)));
         self.ready.retain(|Reverse(other)| *other < tx);

@@ -1,4 +1,4 @@
-//! One step of a block: so many hashes after the last one, these transactions.
+//! The PoH entry type, and helpers that create and count ticks.
 
 use {
     crate::{chain::next_hash, codec::VecLen},
@@ -6,33 +6,32 @@ use {
     wincode::{SchemaRead, SchemaWrite, containers},
 };
 
-/// An entry without transactions is a tick.
+/// A PoH entry. An entry without transactions is a tick.
 // The schema (field order, length encoding and its allocation bound) is agave's, so that both accept the same bytes:
 // entry/src/entry.rs:Entry (v4.4.0).
 #[derive(Clone, Debug, Default, PartialEq, Eq, SchemaRead, SchemaWrite)]
 pub struct Entry {
-    /// Hashes since the previous entry, this one's included.
+    /// The number of PoH hashes since the previous entry, including this entry's own.
     pub num_hashes: u64,
-    /// The chain's value after them.
     pub hash: Hash,
     #[wincode(with = "containers::Vec<VersionedTransaction, VecLen>")]
     pub transactions: Vec<VersionedTransaction>,
 }
 
 impl Entry {
-    /// The entry `num_hashes` after `previous`. Transactions need at least one hash, so zero is taken as one for them.
+    /// Creates the entry `num_hashes` after `previous`. An entry with transactions gets at least one hash.
     pub fn after(previous: &Hash, num_hashes: u64, transactions: Vec<VersionedTransaction>) -> Self {
         let num_hashes = if transactions.is_empty() { num_hashes } else { num_hashes.max(1) };
         Self { num_hashes, hash: next_hash(previous, num_hashes, &transactions), transactions }
     }
 
+    /// Returns whether the entry has no transactions.
     pub fn is_tick(&self) -> bool {
         self.transactions.is_empty()
     }
 }
 
-/// `count` ticks of `hashes_per_tick` hashes each. With zero hashes every tick's hash equals `start`: that is how
-/// slot 0 of a cluster without a hash count looks (protocol.md 1.9).
+/// Creates `count` ticks. With zero hashes each repeats `start`, as in slot 0 of a cluster without `hashes_per_tick`.
 pub fn create_ticks(count: u64, hashes_per_tick: u64, start: Hash) -> Vec<Entry> {
     let mut ticks = Vec::new();
     let mut previous = start;
@@ -44,10 +43,12 @@ pub fn create_ticks(count: u64, hashes_per_tick: u64, start: Hash) -> Vec<Entry>
     ticks
 }
 
+/// Returns how many of the entries are ticks.
 pub fn tick_count(entries: &[Entry]) -> u64 {
     entries.iter().filter(|entry| entry.is_tick()).count() as u64
 }
 
+/// Returns the total number of transactions in the entries.
 pub fn transaction_count(entries: &[Entry]) -> u64 {
     entries.iter().map(|entry| entry.transactions.len() as u64).sum()
 }

@@ -1,8 +1,7 @@
-//! Entries: what a block's data is made of, and the hash chain (PoH) that orders it.
-//! Owns: bytes <-> entries, the hash chain, tick rules, strict signature checks.   Never knows: shreds, banks, clocks, keys.
-//! In: bytes and entries.  Out: entries, hashes, or a reason to call the block dead.
-//! Read first: `entry.rs`, then `poh.rs`; the tick rules are in `ticks.rs`; `marked.rs` has the blocks of Alpenglow.
-//! Must match: agave entry/src/{entry,poh,block_component}.rs and ledger/src/blockstore_processor.rs:verify_ticks (v4.4.0).
+//! Entries and block markers, the PoH hash chain, the tick rules, and the checks of a transaction before execution.
+//!
+//! This crate must reject exactly the blocks that agave v4.4.0 rejects: see entry/src/{entry,poh,block_component}.rs
+//! and ledger/src/blockstore_processor.rs:verify_ticks. Read `entry.rs` first, then `poh.rs` and `ticks.rs`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod chain;

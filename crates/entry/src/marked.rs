@@ -1,5 +1,5 @@
-//! Blocks of Alpenglow: between the entries stands who the parent is, and at the end what the leader knows of votes.
-//! Here they are read; `write.rs` is for who makes them.
+//! Parses the components of an Alpenglow block: a header that names the parent, entries, a footer with certificates,
+//! and one tick. `write.rs` serializes the markers.
 
 #[cfg(test)]
 mod tests;
@@ -11,25 +11,25 @@ use {
     tandem_types::{BlockId, Hash, Slot},
 };
 
-/// A part of a block.
+/// A parsed component of an Alpenglow block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MarkedPart {
     Header(Header),
-    /// Without ticks.
+    /// A batch of entries that all have transactions.
     Entries(Vec<Entry>),
     Footer(Box<Footer>),
-    /// The only one, after everything else.
+    /// The block's only tick, which is its last component.
     Tick(Entry),
 }
 
-/// Reads a block's components one after the other, and takes them in the one order there is: header, entries, footer, tick
+/// A parser of one block's components, which enforces the order header, entries, footer, tick
 /// (runtime/src/block_component_processor.rs: BlockComponentStage).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MarkedReader {
     behind: Behind,
 }
 
-/// The last part that was read.
+/// The kind of block component that was read last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Behind {
     #[default]
@@ -53,28 +53,28 @@ pub struct UpdateParent {
     pub parent_id: BlockId,
 }
 
-/// What the leader says at the end of its block (entry/src/block_component.rs: BlockFooterV1).
+/// The marker at the end of an Alpenglow block (entry/src/block_component.rs: BlockFooterV1).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Footer {
-    /// Of this very block: who gets another one refuses it.
+    /// The leader's bank hash for this block. A node that computes a different one rejects the block.
     pub bank_hash: Hash,
-    /// Since 1970.
+    /// The leader's timestamp, in nanoseconds since the Unix epoch.
     pub time_ns: u64,
-    /// What software made the block, at most 255 bytes.
+    /// The user agent of the leader's software, at most 255 bytes.
     pub agent: Vec<u8>,
-    /// The latest block that the leader knows to be final.
+    /// The certificate of the newest block that the leader knows to be finalized.
     pub finalized: Option<Finalized>,
-    /// Who skipped the slot that is paid here, and who notarized its block.
+    /// The skip reward certificate for the slot eight before this block. `notarized` is that of Notarize votes.
     pub skipped: Option<SlotVotes>,
     pub notarized: Option<(BlockId, SlotVotes)>,
 }
 
-/// Why a block is final: enough voted Notarize at once, or enough did, and then enough Finalize.
+/// A footer's finalization certificate: one round of Notarize votes (fast), or Notarize and Finalize votes (slow).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finalized {
     pub slot: Slot,
     pub block: BlockId,
-    /// Of Finalize if there is `notarized`, else of Notarize.
+    /// The Finalize votes if `notarized` is set, and otherwise the Notarize votes of a fast finalization.
     pub votes: Aggregate,
     pub notarized: Option<Aggregate>,
 }
@@ -85,14 +85,14 @@ pub struct SlotVotes {
     pub votes: Aggregate,
 }
 
-/// One signature for all, and a bitmap of who they are.
+/// A compressed aggregate BLS signature with the bitmap of its signers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Aggregate {
     pub signature: [u8; 96],
     pub signers: Vec<u8>,
 }
 
-/// Each makes the block dead.
+/// A fault in a block's components, which makes the block dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum MarkedError {
     #[error(transparent)]
@@ -116,7 +116,7 @@ impl MarkedReader {
         Ok((Self { behind: Behind::HeaderOrEntries }, marker))
     }
 
-    /// The next part. An error leaves the reader as it was.
+    /// Parses the block's next component. An error leaves the reader unchanged.
     pub fn read(&mut self, component: &[u8]) -> Result<MarkedPart, MarkedError> {
         let part = match (self.behind, Part::read(component)?) {
             (Behind::Nothing, Part::Header(header)) => MarkedPart::Header(header),
@@ -188,7 +188,7 @@ enum Part {
 }
 
 impl Part {
-    /// What follows is not looked at, as with entries.
+    /// Parses a component as entries or as a marker. Trailing bytes are ignored.
     fn read(component: &[u8]) -> Result<Self, MarkedError> {
         match decode_entries(component) {
             Ok(entries) => Ok(Self::Entries(entries)),
@@ -251,7 +251,7 @@ impl<'a> Reader<'a> {
         self.hash().map(BlockId)
     }
 
-    /// The outer `None` is no option at all.
+    /// Reads an `Option` with a one-byte tag. The outer `None` means that the input is malformed.
     fn option<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
         match self.array()? {
             [0] => Some(None),
@@ -302,9 +302,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Of markers, and of what is in them.
 const VERSION: u8 = 1;
-/// Kinds of markers.
+/// The kind byte of a footer marker. Those of the other markers follow.
 const FOOTER: u8 = 0;
 const HEADER: u8 = 1;
 const UPDATE_PARENT: u8 = 2;

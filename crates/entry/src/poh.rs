@@ -1,25 +1,22 @@
-//! The leader's side of the chain: hash, mix in, tick.
+//! The leader's PoH generator, which hashes, mixes in transactions and produces ticks.
 
 use {
     crate::chain::{hash_times, sha256},
     tandem_types::Hash,
 };
 
-/// A hash chain that knows when the next tick is due. Without a hash count ("sleep") a tick may come at any time and
-/// pacing is the caller's.
+/// A PoH hash chain that counts down to its next tick. Without `hashes_per_tick` the caller decides when to tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Poh {
     hash: [u8; 32],
-    /// Hashes since the last entry.
     num_hashes: u64,
-    /// u64::MAX stands for "no hash count".
+    /// The hashes in one tick, or `u64::MAX` in low-power ("sleep") mode.
     hashes_per_tick: u64,
     remaining: u64,
-    /// Ticks since the last reset.
     ticks: u64,
 }
 
-/// What the chain contributes to an entry.
+/// The hash count and PoH hash of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PohEntry {
     pub num_hashes: u64,
@@ -27,37 +24,39 @@ pub struct PohEntry {
 }
 
 impl Poh {
-    /// A tick of one hash would leave no room for transactions; agave refuses it too (entry/src/poh.rs).
+    /// Starts a chain at `hash`. Panics below two hashes per tick, where no transaction fits (entry/src/poh.rs).
     pub fn new(hash: Hash, hashes_per_tick: Option<u64>) -> Self {
         let hashes_per_tick = hashes_per_tick.unwrap_or(NO_HASH_COUNT);
         assert!(hashes_per_tick > 1, "a tick needs at least two hashes");
         Self { hash: hash.to_bytes(), num_hashes: 0, hashes_per_tick, remaining: hashes_per_tick, ticks: 0 }
     }
 
-    /// Starts again from `hash`, as after a new parent block.
+    /// Restarts the chain at `hash`, the blockhash of a new parent.
     pub fn reset(&mut self, hash: Hash, hashes_per_tick: Option<u64>) {
         *self = Self::new(hash, hashes_per_tick);
     }
 
+    /// Returns the chain's newest hash.
     pub fn current(&self) -> Hash {
         Hash::new_from_array(self.hash)
     }
 
+    /// Returns the hashes in one tick, or `None` in low-power mode.
     pub fn hashes_per_tick(&self) -> Option<u64> {
         (self.hashes_per_tick != NO_HASH_COUNT).then_some(self.hashes_per_tick)
     }
 
-    /// Hashes until the tick, the tick's own included; `None` without a hash count.
+    /// Returns the hashes left up to and including the next tick's, or `None` in low-power mode.
     pub fn remaining_until_tick(&self) -> Option<u64> {
         self.hashes_per_tick().map(|_| self.remaining)
     }
 
-    /// Ticks since the chain was made or reset.
+    /// Returns the number of ticks since the chain was created or reset.
     pub fn ticks(&self) -> u64 {
         self.ticks
     }
 
-    /// Hashes at most `max` times but never the tick's own hash. True when only that one is left: call `tick`.
+    /// Hashes up to `max` times, stopping before the tick's own hash. Returns whether `tick` must be called next.
     pub fn hash(&mut self, max: u64) -> bool {
         let count = max.min(self.remaining - 1);
         hash_times(&mut self.hash, count);
@@ -66,7 +65,7 @@ impl Poh {
         self.remaining == 1
     }
 
-    /// Mixes transactions in. `None` when only the tick's hash is left: tick first, then record.
+    /// Mixes a hash of transactions into the chain. Returns `None` if `tick` must be called first.
     pub fn record(&mut self, mixin: Hash) -> Option<PohEntry> {
         if self.remaining == 1 {
             return None;
@@ -76,7 +75,7 @@ impl Poh {
         Some(self.emit())
     }
 
-    /// One hash, and the tick if it was the last. Without a hash count every call is a tick.
+    /// Hashes once, and returns a tick if that completes one. In low-power mode every call returns a tick.
     pub fn tick(&mut self) -> Option<PohEntry> {
         hash_times(&mut self.hash, 1);
         self.remaining -= 1;
@@ -89,7 +88,7 @@ impl Poh {
         Some(self.emit())
     }
 
-    /// The entry that ends with the hash just made.
+    /// Returns the entry that ends at the current hash, and restarts the hash count.
     fn emit(&mut self) -> PohEntry {
         let num_hashes = self.num_hashes + 1;
         self.num_hashes = 0;

@@ -25,11 +25,12 @@ fn signed(message: VersionedMessage) -> VersionedTransaction {
     VersionedTransaction { signatures: vec![payer().sign_message(&message.serialize())], message }
 }
 
-/// The payer's signature of another transaction.
+/// Returns the test payer's signature of the message of `other`.
 pub fn resign(other: &VersionedTransaction) -> Signature {
     payer().sign_message(&other.message.serialize())
 }
 
+/// Returns a signed legacy transfer.
 pub fn transfer(lamports: u8) -> VersionedTransaction {
     signed(VersionedMessage::Legacy(Message {
         header: header(),
@@ -39,6 +40,7 @@ pub fn transfer(lamports: u8) -> VersionedTransaction {
     }))
 }
 
+/// Returns a signed version 0 transfer with an address table lookup.
 pub fn v0_transfer(lamports: u8) -> VersionedTransaction {
     signed(VersionedMessage::V0(v0::Message {
         header: header(),
@@ -53,6 +55,7 @@ pub fn v0_transfer(lamports: u8) -> VersionedTransaction {
     }))
 }
 
+/// Returns a signed version 1 transfer.
 pub fn v1_transfer(lamports: u8) -> VersionedTransaction {
     signed(VersionedMessage::V1(v1::Message {
         header: header(),

@@ -1,8 +1,8 @@
-//! How many ticks a block must have, and how many hashes each of them.
+//! Verifies the number of ticks in a Tower BFT block and the number of hashes in each tick.
 
 use crate::entry::{Entry, tick_count};
 
-/// Each of these makes the block dead (ledger/src/blockstore_processor.rs:verify_ticks).
+/// A broken tick rule, which makes the block dead (ledger/src/blockstore_processor.rs:verify_ticks).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum TickError {
     #[error("more ticks than the slot has")]
@@ -21,24 +21,24 @@ pub enum TickError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TickVerifier {
     missing: u64,
-    /// Zero: not counted.
+    /// The required hashes per tick, or 0 if they are not checked.
     hashes_per_tick: u64,
     hashes_since_tick: u64,
 }
 
 impl TickVerifier {
-    /// `ticks`: what lies between the parent's tick height and the slot's, so a block whose parent is k slots back has
-    /// k times a slot's ticks. `hashes_per_tick` is that of the block's own slot.
+    /// Creates a verifier for a block that needs `ticks` ticks, including those of the slots skipped since its parent.
+    /// `hashes_per_tick` is that of the block's own slot.
     pub fn new(ticks: u64, hashes_per_tick: Option<u64>) -> Self {
         Self { missing: ticks, hashes_per_tick: hashes_per_tick.unwrap_or(0), hashes_since_tick: 0 }
     }
 
-    /// Ticks still to come.
+    /// Returns how many ticks the block still needs.
     pub fn missing(&self) -> u64 {
         self.missing
     }
 
-    /// `slot_full`: the batch ends with the slot's last shred.
+    /// Verifies the ticks of the next batch. `slot_full` says that the batch ends with the slot's last shred.
     pub fn check(&mut self, batch: &[Entry], slot_full: bool) -> Result<(), TickError> {
         let ticks = tick_count(batch);
         let missing = self.missing.checked_sub(ticks).ok_or(TickError::TooManyTicks)?;
@@ -78,8 +78,8 @@ impl TickVerifier {
 mod tests {
     use {super::*, crate::testing::transfer, tandem_types::Hash};
 
-    /// `t5` is a tick of five hashes, `x2` an entry with a transaction and two hashes; `|` starts a new batch.
-    /// The slot is full with the last batch unless the text ends with `...`.
+    /// Verifies a block given as text. `t5` is a tick of five hashes, `x2` a transaction entry of two, and `|` starts a
+    /// batch. The last batch completes the slot unless the text ends with `...`.
     fn check(ticks: u64, hashes_per_tick: Option<u64>, block: &str) -> Result<(), TickError> {
         let (block, open) = match block.strip_suffix("...") {
             Some(block) => (block, true),

@@ -1,4 +1,4 @@
-//! What a transaction in a block must satisfy before anyone executes it.
+//! Sanitizes transactions and verifies their signatures. A failure in a block makes the block dead.
 
 use {
     solana_message::{VersionedMessage, v1},
@@ -8,14 +8,13 @@ use {
     tandem_types::{Hash, PACKET_BYTES_MAX, Pubkey, Signature, TransactionError, VersionedTransaction},
 };
 
-/// Size, counts and inner consistency, in the order agave applies them
-/// (runtime/src/bank.rs:verify_transaction_with_serialized_message, runtime-transaction's `try_create`).
-/// Signatures are `verify_signatures`' matter; account locks and age are the bank's.
+/// Sanitizes a transaction in agave's order (runtime/src/bank.rs:verify_transaction_with_serialized_message,
+/// runtime-transaction's `try_create`). It checks no signatures, account locks or blockhash age.
 pub fn check_transaction(transaction: &VersionedTransaction) -> Result<(), TransactionError> {
     checked_size(transaction).map(drop)
 }
 
-/// The same, and the bytes that it takes in an entry.
+/// Sanitizes a transaction like `check_transaction`, and returns its serialized size in bytes.
 pub fn checked_size(transaction: &VersionedTransaction) -> Result<u64, TransactionError> {
     checked_size_within(transaction, v1::MAX_TRANSACTION_SIZE)
 }
@@ -36,13 +35,12 @@ pub fn checked_size_within(transaction: &VersionedTransaction, v1_bytes_max: usi
     transaction.sanitize().map(|()| size).map_err(|_| TransactionError::SanitizeFailure)
 }
 
-/// Strict ed25519 of every signature; the hash of the message if all hold (the bank wants it, and it shares the
-/// serialised bytes with the check).
+/// Verifies all signatures strictly. Returns the message hash, which saves the bank a second serialization.
 pub fn verify_signatures(transaction: &VersionedTransaction) -> Result<Hash, TransactionError> {
     verify_together(&[transaction]).swap_remove(0)
 }
 
-/// The same of each of them, in less time than one after the other.
+/// Returns the result of `verify_signatures` for each transaction, but faster, because they share SIMD lanes.
 pub fn verify_together<T: Borrow<VersionedTransaction>>(transactions: &[T]) -> Vec<Result<Hash, TransactionError>> {
     let signed: Vec<_> = transactions.iter().map(|transaction| Signed::of(transaction.borrow())).collect();
     let mut answers = are_signed(signed.iter().flatten()).into_iter();
@@ -53,14 +51,14 @@ pub fn verify_together<T: Borrow<VersionedTransaction>>(transactions: &[T]) -> V
     judged.collect()
 }
 
-/// What is needed of a transaction to check its signatures, while it is executed elsewhere.
+/// A copy of a transaction's message and signatures, so that they can be verified while it executes.
 pub struct Signed {
     message: Vec<u8>,
     by: Vec<(Signature, Pubkey)>,
 }
 
 impl Signed {
-    /// If it has as many signatures as it says.
+    /// Copies the message and signatures. Fails if the signature count does not fit the message header.
     pub fn of(transaction: &VersionedTransaction) -> Result<Self, TransactionError> {
         let VersionedTransaction { signatures, message } = transaction;
         let (signers, keys) = (usize::from(message.header().num_required_signatures), message.static_account_keys());
@@ -70,12 +68,12 @@ impl Signed {
         Ok(Self { message: message.serialize(), by: signatures.iter().copied().zip(keys.iter().copied()).collect() })
     }
 
-    /// By which a bank knows that it has processed it.
+    /// Returns the message hash, by which the status cache detects an already processed transaction.
     pub fn message_hash(&self) -> Hash {
         VersionedMessage::hash_raw_message(&self.message)
     }
 
-    /// The first, which is the transaction's name.
+    /// Returns the first signature, which identifies the transaction.
     pub fn signature(&self) -> Signature {
         self.by.first().map(|(signature, _)| *signature).unwrap_or_default()
     }
@@ -102,10 +100,10 @@ pub fn are_signed<'a>(all: impl Iterator<Item = &'a Signed> + Clone) -> Vec<bool
     all.map(|signed| answers.by_ref().take(signed.by.len()).fold(true, |all, holds| all & holds)).collect()
 }
 
-/// So many transactions are checked by one thread: twice as many as have their signatures side by side.
+/// The number of transactions that one thread verifies at a time, which is twice the widest SIMD backend's lanes.
 pub const TOGETHER: usize = 16;
 
-/// solana-transaction-context: MAX_INSTRUCTION_TRACE_LENGTH, MAX_ACCOUNTS_PER_INSTRUCTION.
+/// The limits MAX_INSTRUCTION_TRACE_LENGTH and MAX_ACCOUNTS_PER_INSTRUCTION of solana-transaction-context.
 const INSTRUCTIONS_MAX: usize = 64;
 const INSTRUCTION_ACCOUNTS_MAX: usize = 255;
 

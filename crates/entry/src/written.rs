@@ -1,4 +1,4 @@
-//! Entries as a leader writes them: straight from the transactions that it has executed, which stay where they are.
+//! Serializes a leader's entries directly from its executed transactions, without cloning them.
 
 use {
     crate::{chain::hash_signatures, codec::ENTRY_BYTES_MIN, poh::PohEntry},
@@ -7,16 +7,16 @@ use {
     tandem_types::Hash,
 };
 
-/// The transactions of an entry that has no place in the chain yet.
+/// The serialized transactions of an entry that is not yet recorded in PoH.
 pub struct Unplaced {
-    /// With room for the entry's head.
+    /// The serialized entry, whose first `ENTRY_BYTES_MIN` bytes are filled in by `place`.
     bytes: Vec<u8>,
     count: u64,
     mixin: Hash,
 }
 
 impl Unplaced {
-    /// Of none it becomes a tick.
+    /// Serializes the transactions as one entry. Without transactions the entry is a tick.
     pub fn of<'a>(transactions: impl Iterator<Item = &'a SanitizedTransaction> + Clone) -> Self {
         let (mut bytes, mut count) = (vec![0; ENTRY_BYTES_MIN], 0);
         for transaction in transactions.clone() {
@@ -26,12 +26,12 @@ impl Unplaced {
         Self { bytes, count, mixin: hash_signatures(transactions.flat_map(SanitizedTransaction::signatures)) }
     }
 
-    /// What the entry's hash takes in. `None`: there is no transaction.
+    /// Returns the hash to mix into PoH, or `None` if the entry has no transactions.
     pub fn mixin(&self) -> Option<Hash> {
         (self.count > 0).then_some(self.mixin)
     }
 
-    /// The bytes of the entry, at this place of the chain.
+    /// Fills in the hash count and PoH hash of `at`, and returns the serialized entry.
     pub fn place(mut self, at: PohEntry) -> Vec<u8> {
         let head = [&at.num_hashes.to_le_bytes(), at.hash.as_ref(), &self.count.to_le_bytes()].concat();
         self.bytes[..ENTRY_BYTES_MIN].copy_from_slice(&head);
@@ -39,7 +39,7 @@ impl Unplaced {
     }
 }
 
-/// Of entries that are written already, as `encode_entries` would give it.
+/// Joins serialized entries into a block component, in the format of `encode_entries`.
 pub fn component_of(entries: &[Vec<u8>]) -> Vec<u8> {
     let count = (entries.len() as u64).to_le_bytes();
     std::iter::once(&count[..]).chain(entries.iter().map(Vec::as_slice)).collect::<Vec<_>>().concat()

@@ -1,4 +1,4 @@
-//! The two clocks of a machine.
+//! The monotonic clock and the wall clock.
 
 use {
     rustix::time::{ClockId, clock_gettime},
@@ -6,18 +6,20 @@ use {
     tandem_types::{Tick, UnixMillis},
 };
 
-/// Starts at the process's start; every `Tick` of a node comes from one of these. It goes on while the machine is suspended
-/// (`std::time::Instant` does not), so that a node that was put to sleep knows how long.
+/// The source of a node's `Tick` readings, started with the process. Unlike `std::time::Instant` it keeps running while
+/// the machine is suspended, so a node can measure such a pause.
 #[derive(Clone, Copy, Debug)]
 pub struct MonotonicClock {
     start_nanos: u64,
 }
 
 impl MonotonicClock {
+    /// Starts a clock at zero.
     pub fn start() -> Self {
         Self { start_nanos: boot_nanos() }
     }
 
+    /// Returns the time since the clock was started.
     pub fn now(&self) -> Tick {
         Tick(boot_nanos().saturating_sub(self.start_nanos))
     }
@@ -29,11 +31,12 @@ fn boot_nanos() -> u64 {
     seconds.saturating_mul(1_000_000_000).saturating_add(nanos)
 }
 
-/// The wall clock: for gossip, repair and vote timestamps; never for deciding who may sign.
+/// Returns the wall-clock time for gossip, repair and vote timestamps. It must never decide who may sign.
 pub fn wall_clock() -> UnixMillis {
     UnixMillis(unix_nanos() / 1_000_000)
 }
 
+/// Returns the wall-clock time in nanoseconds since the Unix epoch.
 pub fn unix_nanos() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)

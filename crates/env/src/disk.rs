@@ -1,4 +1,4 @@
-//! Files that survive a crash whole, and folders that belong to one process.
+//! Atomic, durable file writes, and locks that give a folder to one process.
 
 use {
     std::{
@@ -23,9 +23,8 @@ pub enum DiskError {
     Locked { folder: PathBuf, holder: Option<u32> },
 }
 
-/// Replaces the content of `path`, so that after a crash at any point it holds either the old content or the new:
-/// write beside it, fsync, rename, fsync the folder. When this returns, the new content is durable.
-/// The file is readable by its owner only. One writer at a time for each path.
+/// Replaces the content of `path` atomically and durably: it writes and syncs a temporary file, renames it, and syncs
+/// the folder. Only the owner can read the file. A path must have one writer at a time.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
     let folder = parent(path);
     let mut name = path.file_name().unwrap_or_default().to_owned();
@@ -48,7 +47,7 @@ pub fn write_durably(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
     sync_folder(&folder)
 }
 
-/// Makes the names in a folder durable: a renamed or created file is only then sure to be found again.
+/// Syncs a folder, so that the files created or renamed in it survive a crash.
 pub fn sync_folder(folder: &Path) -> Result<(), DiskError> {
     let sync = || File::open(folder)?.sync_all();
     sync().map_err(|source| DiskError::Io { action: "making durable", path: folder.to_owned(), source })
@@ -67,8 +66,7 @@ pub fn sync_files(paths: impl IntoIterator<Item = PathBuf>) -> Result<(), DiskEr
     folders.iter().try_for_each(|folder| sync_folder(folder))
 }
 
-/// The sole right to a folder, as long as this value lives. The kernel gives it back when the process ends, however
-/// it ends.
+/// A lock on a folder. It is released when it is dropped, or by the kernel when the process ends.
 #[derive(Debug)]
 pub struct FolderLock {
     _file: Option<File>,
@@ -76,7 +74,7 @@ pub struct FolderLock {
 }
 
 impl FolderLock {
-    /// Creates the folder if it is missing.
+    /// Locks the folder exclusively, and creates it if it is missing. Fails if another process has locked it.
     pub fn acquire(folder: &Path) -> Result<Self, DiskError> {
         let path = folder.join(LOCK_NAME);
         let doing = |action| {
@@ -92,7 +90,7 @@ impl FolderLock {
             .open(&path)
             .map_err(doing("opening"))?;
         explain_lock(file.try_lock(), &file, folder)?;
-        // Who holds it, for the error of the one who does not get it. The lock itself is the kernel's.
+        // The pid is only for the error message of a second process. The kernel enforces the lock.
         let note = |file: &mut File| {
             file.set_len(0)?;
             file.rewind()?;
@@ -113,6 +111,7 @@ impl FolderLock {
         Ok(Self { _file: file, folder: folder.to_owned() })
     }
 
+    /// Returns the locked folder.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -139,16 +138,16 @@ fn parent(path: &Path) -> PathBuf {
     }
 }
 
-/// Room may come back, and then the same call succeeds.
+/// Returns whether the error means a lack of space, so that a retry may succeed later.
 pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
 }
 
-/// What to do about a file that cannot be written, to stand behind the error; nothing where that is not known.
+/// Returns advice to append to the message of a file error, or an empty string if there is none.
 pub fn disk_remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => "; this user needs write access there",
-        // A unit with ProtectSystem=strict sees every disk so.
+        // A systemd unit with ProtectSystem=strict sees every disk as read-only.
         io::ErrorKind::ReadOnlyFilesystem => {
             "; it is read-only here: under systemd name the folder in the unit's ReadWritePaths= (systemctl edit tandem-validator), else check how the disk is mounted"
         }

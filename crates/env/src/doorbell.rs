@@ -1,4 +1,4 @@
-//! How a stage sleeps and is woken: by a ring, or at a moment.
+//! Lets a stage's thread sleep until it has input or reaches a deadline.
 
 use {
     crate::MonotonicClock,
@@ -9,7 +9,7 @@ use {
     tandem_types::Tick,
 };
 
-/// Rung by whoever puts something into a link of the stage; waited for by the stage alone. A ring before the wait is not lost.
+/// The wake-up signal of one stage, which senders ring when they queue input. A ring before the wait is not lost.
 #[derive(Clone, Default)]
 pub struct Doorbell(Arc<Inner>);
 
@@ -20,10 +20,12 @@ struct Inner {
 }
 
 impl Doorbell {
+    /// Creates a doorbell that has not been rung.
     pub fn new() -> Self {
         Self::default()
     }
 
+    /// Wakes the waiting stage, or makes its next wait return at once.
     pub fn ring(&self) {
         let mut rung = self.0.rung.lock().unwrap_or_else(PoisonError::into_inner);
         if !*rung {
@@ -32,7 +34,7 @@ impl Doorbell {
         }
     }
 
-    /// Returns when rung, or at `deadline`; without a deadline only when rung.
+    /// Blocks until the doorbell is rung or `deadline`, if any, has passed.
     pub fn wait_until(&self, clock: &MonotonicClock, deadline: Option<Tick>) {
         let mut rung = self.0.rung.lock().unwrap_or_else(PoisonError::into_inner);
         while !*rung {

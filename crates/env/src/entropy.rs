@@ -1,16 +1,16 @@
-//! Randomness from the kernel. Cores take seeds as arguments.
+//! Random bytes from the kernel. State machines do not call this module, but take seeds as arguments.
 
 use {
     rustix::rand::{GetRandomFlags, getrandom},
     tandem_types::InstanceId,
 };
 
-/// A seed for a core's own generator.
+/// Returns a seed for a state machine's random number generator.
 pub fn random_seed() -> [u8; 32] {
     random_bytes()
 }
 
-/// A name for this process run that no other run has.
+/// Returns a unique id for this run of the process.
 pub fn random_instance_id() -> InstanceId {
     InstanceId(random_bytes())
 }
@@ -22,7 +22,7 @@ fn random_bytes<const N: usize>() -> [u8; N] {
         match getrandom(&mut bytes[filled..], GetRandomFlags::empty()) {
             Ok(count) => filled += count,
             Err(rustix::io::Errno::INTR) => {}
-            // Going on with a guessable identity would be worse than not starting.
+            // Running with a guessable id would be worse than not starting.
             Err(error) => panic!("the kernel gives no random bytes: {error}"),
         }
     }

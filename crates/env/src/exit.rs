@@ -1,10 +1,10 @@
-//! How every command ends: an exit status that monitoring can act on, and one line for a person.
+//! The error with which a command ends: an exit status for monitoring, and a one-line message for the operator.
 
 use std::{error::Error, fmt};
 
 pub use tandem_types::ExitStatus as Status;
 
-/// Why a command did not do what was asked: what was tried, the reason, and the command or change that mends it.
+/// A failed command's exit status and error message, with the fix if one is known.
 #[derive(Debug)]
 pub struct Failure {
     pub status: Status,
@@ -13,23 +13,27 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// Creates a failure without a suggested fix.
     pub fn new(status: Status, what: impl fmt::Display) -> Self {
         Self { status, what: what.to_string(), remedy: None }
     }
 
+    /// Creates a failure with the general exit status `Failed`.
     pub fn failed(what: impl fmt::Display) -> Self {
         Self::new(Status::Failed, what)
     }
 
+    /// Creates a failure with the exit status `Usage`.
     pub fn usage(what: impl fmt::Display) -> Self {
         Self::new(Status::Usage, what)
     }
 
+    /// Creates a failure with the exit status `Refused`.
     pub fn refused(what: impl fmt::Display) -> Self {
         Self::new(Status::Refused, what)
     }
 
-    /// A failed operation with everything that led to it. What an error says of its source already is not said again.
+    /// Creates a failure from an error and its chain of sources, leaving out those that the message already quotes.
     pub fn caused(status: Status, error: &dyn Error) -> Self {
         let mut what = error.to_string();
         let mut source = error.source();
@@ -43,6 +47,7 @@ impl Failure {
         Self::new(status, what)
     }
 
+    /// Adds the suggested fix, which is printed after the message.
     pub fn remedy(mut self, remedy: impl fmt::Display) -> Self {
         self.remedy = Some(remedy.to_string());
         self
@@ -51,7 +56,7 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // One line, whatever was quoted: logs and monitoring read lines.
+        // Join quoted text into one line, because logs and monitoring work by line.
         let lines = |text: &str| {
             let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
             lines.collect::<Vec<_>>().join("; ").replace(":; ", ": ")

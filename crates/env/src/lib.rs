@@ -1,6 +1,7 @@
-//! The ports of a node to its machine: clocks, doorbells and links between threads, durable files, entropy.
-//! Owns: what touches the operating system outside networks; how a process ends and what it prints.   Never knows: any protocol.
-//! Read first: `doorbell.rs`, `link.rs`.
+//! A node's access to the operating system, apart from the network: clocks, links and wake-ups between threads, durable
+//! files, entropy, terminal output and exit statuses. It knows no protocol, and every link is bounded.
+//!
+//! Read `doorbell.rs` and `link.rs` first.
 
 mod clock;
 mod commit_file;

@@ -1,15 +1,15 @@
-//! Links between stages: bounded, counted when full, and they ring the reader's doorbell. A sender has one of three ends, by what it does when
-//! there is no room: [`Drops`], [`Waits`], [`Owes`].
+//! Links are bounded queues between stages, which ring the receiver's doorbell and count overflows. The three senders
+//! differ in what they do when the link fills up: [`Drops`], [`Waits`] and [`Owes`].
 //!
 //! ```text
-//!   |<-- what may be lost -->|<- who waits ->|<-- answers -->|
+//!   |<------- lossy -------->|<- blocking -->|<-- replies -->|
 //!   0                      3/4 N             N            N + ANSWERS
 //! ```
 //!
-//! So nothing that may be lost keeps out what must not be, and an answer finds room when a question would not.
+//! Lossy traffic therefore never crowds out other items, and a reply finds room where a request would not.
 //!
-//! The items are behind a lock, and not in a queue without one: there, a reader that comes upon an item half written turns in a loop until it is whole. When the writer
-//! was interrupted just then, and has the lower priority, as JSON-RPC has, both stand still for up to 20 ms. A lock lets the writer go on.
+//! The queue uses a mutex, because the reader of a lock-free queue spins on a half-written item. If the writer was
+//! preempted and has a lower priority, as JSON-RPC has, both then stall for up to 20 ms.
 
 use {
     crate::{Doorbell, exit::Failure},
@@ -24,7 +24,7 @@ use {
     },
 };
 
-/// The writing end, whole. Who wires the stages has it, and gives each of them the end that suits its place.
+/// The sending end of a link, from which each stage gets a `Drops`, `Waits` or `Owes`.
 pub struct Tx<T> {
     queue: Arc<Queue<T>>,
     bell: Doorbell,
@@ -34,15 +34,16 @@ pub struct Tx<T> {
     waited: Arc<AtomicU64>,
 }
 
-/// The reading end.
+/// The receiving end of a link, which is a bounded queue between stages.
 pub struct Rx<T> {
     queue: Arc<Queue<T>>,
 }
 
 struct Queue<T> {
-    /// `None`: the reader has gone.
+    /// The queued items, or `None` once the receiver is dropped.
     items: Mutex<Option<VecDeque<T>>>,
-    /// How many there are, for who must not take the lock: the page of metrics is written with a low priority, and would hold up votes if it were interrupted there.
+    /// The queue's length, readable without the lock. The metrics thread has a low priority, and would delay votes if
+    /// it were preempted while holding the lock.
     len: AtomicUsize,
 }
 
@@ -52,29 +53,27 @@ impl<T> Queue<T> {
     }
 }
 
-/// An item that was not taken.
+/// The reason why a link did not accept an item.
 pub enum Refused<T> {
     Full(T),
-    /// The reader has gone.
+    /// The receiver was dropped.
     Gone,
 }
 
-/// For what may be lost (packets, hints): the network or the next look makes up for it.
+/// A sender that drops items under load. It is for packets and hints, which a resend or the next poll replaces.
 pub struct Drops<T>(Tx<T>);
 
-/// For what must not be lost: waits for room. No circle of stages may wait for each other like this.
+/// A sender that blocks while the link is full. Such senders must not form a cycle between stages.
 pub struct Waits<T>(Tx<T>);
 
-/// For answers, and for what comes of what the reader itself has sent: never waits, since the reader may be waiting for us. There is
-/// room for many more than are ever outstanding.
+/// A sender of replies. It never blocks, because the receiver may be blocked on the sending stage. It uses reserved
+/// capacity for many more replies than are ever outstanding.
 pub struct Owes<T>(Tx<T>);
 
-/// Room behind that of the others, for those who may not wait.
 const ANSWERS: usize = 1_024;
-/// Between two looks for room.
 const LOOK_EVERY: Duration = Duration::from_micros(500);
 
-/// A link that holds `capacity` items and some answers. `name` is for metrics and errors.
+/// Creates a link for `capacity` items plus a reserve for replies. `name` appears in metrics and errors.
 pub fn link<T>(name: &'static str, capacity: usize, bell: &Doorbell) -> (Tx<T>, Rx<T>) {
     let queue = Arc::new(Queue { items: Mutex::new(Some(VecDeque::new())), len: AtomicUsize::new(0) });
     let (dropped, waited) = (Arc::default(), Arc::default());
@@ -82,23 +81,27 @@ pub fn link<T>(name: &'static str, capacity: usize, bell: &Doorbell) -> (Tx<T>, 
 }
 
 impl<T> Tx<T> {
+    /// Returns a sender that drops items once the link is three quarters full.
     pub fn drops(&self) -> Drops<T> {
         Drops(self.clone())
     }
 
+    /// Returns a sender that blocks while the link is full.
     pub fn waits(&self) -> Waits<T> {
         Waits(self.clone())
     }
 
+    /// Returns a sender that may use the capacity reserved for replies.
     pub fn owes(&self) -> Owes<T> {
         Owes(self.clone())
     }
 
+    /// Returns the link's name in metrics and errors.
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// Items that wait for the reader.
+    /// Returns the number of queued items, without taking the lock.
     pub fn waiting(&self) -> usize {
         self.queue.len.load(Relaxed)
     }
@@ -108,27 +111,27 @@ impl<T> Tx<T> {
         100 * self.waiting() / self.capacity
     }
 
-    /// Items that were offered and not taken.
+    /// Returns how many items lossy senders have dropped.
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Relaxed)
     }
 
-    /// How often a sender had to wait for room.
+    /// Returns how many sends have blocked on a full link.
     pub fn waited(&self) -> u64 {
         self.waited.load(Relaxed)
     }
 
-    /// For who puts many and rings once behind them.
+    /// Queues an item without waking the receiver. Call `ring` after a batch of them.
     pub fn put_silently(&self, item: T) -> Result<(), Refused<T>> {
         self.put_below(item, self.capacity)
     }
 
-    /// Wakes the reader.
+    /// Wakes the receiving stage.
     pub fn ring(&self) {
         self.bell.ring();
     }
 
-    /// Gives the item back when the link is full.
+    /// Queues the item and wakes the receiver, unless the link already holds `below` items.
     fn put(&self, item: T, below: usize) -> Result<(), Refused<T>> {
         self.put_below(item, below)?;
         self.bell.ring();
@@ -149,7 +152,7 @@ impl<T> Tx<T> {
 }
 
 impl<T> Drops<T> {
-    /// Drops and counts when the link is full. True if it was taken.
+    /// Queues the item and returns true, or drops and counts it if the link is three quarters full.
     pub fn offer(&self, item: T) -> bool {
         let Self(link) = self;
         let taken = link.put(item, link.capacity - link.capacity / 4).is_ok();
@@ -166,7 +169,7 @@ impl<T> Drops<T> {
 }
 
 impl<T> Waits<T> {
-    /// Waits while the link is full, and counts that it had to. Fails when its reader has gone: the node is stopping.
+    /// Queues the item, blocking while the link is full. Fails if the receiver is gone because the node is stopping.
     pub fn send(&self, item: T) -> Result<(), Failure> {
         let Self(link) = self;
         let mut next = item;
@@ -184,15 +187,14 @@ impl<T> Waits<T> {
         }
     }
 
-    /// Items that wait for the reader.
+    /// Returns the number of queued items.
     pub fn waiting(&self) -> usize {
         self.0.waiting()
     }
 }
 
 impl<T> Owes<T> {
-    /// Never waits. Fails when the reader has gone, and when it has left so much unread that it must be stuck: the node cannot go on
-    /// without it.
+    /// Queues a reply without blocking. Fails fatally if the receiver is gone, or so stuck that the reserve is full.
     pub fn answer(&self, item: T) -> Result<(), Failure> {
         let Self(link) = self;
         link.put(item, link.capacity + ANSWERS).map_err(|refused| match refused {
@@ -236,6 +238,7 @@ impl<T> Clone for Waits<T> {
 }
 
 impl<T> Rx<T> {
+    /// Takes the oldest item, without waiting for one.
     pub fn pop(&self) -> Option<T> {
         let mut items = self.queue.items();
         let items = items.as_mut()?;
@@ -244,10 +247,12 @@ impl<T> Rx<T> {
         item
     }
 
+    /// Returns whether no item is queued.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
+    /// Returns the number of queued items.
     pub fn len(&self) -> usize {
         self.queue.items().as_ref().map_or(0, VecDeque::len)
     }
@@ -255,7 +260,7 @@ impl<T> Rx<T> {
 
 impl<T> Drop for Rx<T> {
     fn drop(&mut self) {
-        // What nobody will read ends with the reader, and not under the lock: it may hold ends of this link.
+        // Drop the unread items outside the lock, because they may hold senders of this link.
         let unread = self.queue.items().take();
         drop(unread);
     }

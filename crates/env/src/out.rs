@@ -1,6 +1,5 @@
-//! What commands print. Whoever reads it may go away in the middle (`validator set-identity KEY | head -1`), and then the
-//! command goes on with what it was asked to do: the standard library's macros would end it with a panic. With `#[macro_use]
-//! extern crate tandem_env` these take the place of those everywhere in a program.
+//! Replaces `println!` and `eprintln!` with versions that do not panic on a closed pipe, so that a command such as
+//! `validator set-identity KEY | head -1` still finishes. `#[macro_use] extern crate tandem_env` enables them.
 
 use std::{
     fmt::Arguments,
@@ -8,14 +7,14 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-/// As the standard library's, and never a panic.
+/// Prints a line like `std::println!`, but does not panic if standard output is closed.
 #[macro_export]
 macro_rules! println {
     () => { $crate::out::line(::core::format_args!("")) };
     ($($text:tt)*) => { $crate::out::line(::core::format_args!($($text)*)) };
 }
 
-/// As the standard library's, and never a panic.
+/// Prints a line like `std::eprintln!`, but does not panic if standard error is closed.
 #[macro_export]
 macro_rules! eprintln {
     ($($text:tt)*) => { $crate::out::error_line(::core::format_args!($($text)*)) };
@@ -23,18 +22,19 @@ macro_rules! eprintln {
 
 static CLOSED: AtomicBool = AtomicBool::new(false);
 
+/// Writes a line to standard output. After a failure, `is_closed` returns true.
 pub fn line(text: Arguments<'_>) {
     if writeln!(std::io::stdout().lock(), "{text}").is_err() {
         CLOSED.store(true, Relaxed);
     }
 }
 
-/// Where even this cannot be said, the exit status says it.
+/// Writes a line to standard error and ignores a failure, since the exit status still reports the error.
 pub fn error_line(text: Arguments<'_>) {
     let _nobody_reads = writeln!(std::io::stderr().lock(), "{text}");
 }
 
-/// Nobody reads standard output any more: a command that does nothing but print is done.
+/// Returns whether a write to standard output has failed, so that a command that only prints can stop.
 pub fn is_closed() -> bool {
     CLOSED.load(Relaxed)
 }

@@ -1,7 +1,6 @@
-//! Whether this process ran all the time. A thread that waited, for a disk or for another thread, was away alone: the rest of
-//! the process went on, and nobody took over from it for that. A process that was stopped (SIGSTOP, a frozen cgroup, a
-//! suspended machine) was away as a whole, and somebody else may have taken its place. Only a thread that does nothing but
-//! look at the clock tells the two apart.
+//! Detects that the whole process was paused by SIGSTOP, a frozen cgroup or a suspended machine, in which case another
+//! machine may have taken over the identity. A single thread that blocks on a disk or a lock causes no takeover. Only a
+//! dedicated thread that does nothing but read the clock can distinguish the two cases.
 
 use {
     crate::MonotonicClock,
@@ -22,18 +21,18 @@ pub struct Pulse(Arc<Inside>);
 
 #[derive(Default)]
 struct Inside {
-    /// The last beat, in nanoseconds; 0 before the first.
+    /// The monotonic time of the last heartbeat in nanoseconds, or 0 before the first.
     last: AtomicU64,
-    /// The beat before the newest pause, which is that pause's name; 0: there was none.
+    /// The time of the last heartbeat before the newest pause of the process, or 0 if there was no pause.
     paused_at: AtomicU64,
 }
 
-/// The newest pause a reader has acted on.
+/// The newest pause of the process that a caller of `slept` has handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Seen(u64);
 
 impl Pulse {
-    /// Beats from now on, until nobody has a copy of it any more.
+    /// Starts the heartbeat thread, which runs until the last clone of the returned value is dropped.
     pub fn start(clock: MonotonicClock) -> io::Result<Self> {
         let pulse = Self::default();
         pulse.beat(clock.now());
@@ -47,17 +46,18 @@ impl Pulse {
         Ok(pulse)
     }
 
+    /// Records a heartbeat, and a pause if the previous one is more than a second old.
     pub fn beat(&self, now: Tick) {
         let last = self.0.last.load(Ordering::Acquire);
         if last > 0 && now.since(Tick(last)) > SLEPT_MIN {
             self.0.paused_at.store(last, Ordering::Release);
         }
-        // After the pause has its name: whoever sees this beat sees that as well.
+        // Store this last, so that a thread that sees the heartbeat also sees the pause.
         self.0.last.store(now.0.max(1), Ordering::Release);
     }
 
-    /// Whether the process stood still since the last time this was asked. Right also for the thread that wakes up first: then
-    /// the last beat is as long ago as the pause took.
+    /// Returns whether the process was paused since the last call with `seen`. This also works if the caller wakes
+    /// before the heartbeat thread, because the last heartbeat is then as old as the pause.
     pub fn slept(&self, now: Tick, seen: &mut Seen) -> bool {
         let last = self.0.last.load(Ordering::Acquire);
         let stands_still = last > 0 && now.since(Tick(last)) > SLEPT_MIN;
@@ -69,7 +69,7 @@ impl Pulse {
 }
 
 const BEAT_EVERY: Duration = Duration::from_millis(50);
-/// A machine so busy that a thread which asks for nothing does not run for so long has left its slots to others as well.
+/// The gap between heartbeats that counts as a pause. A machine that is this overloaded has lost its slots too.
 const SLEPT_MIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Two stages meet: nothing put into a link is forgotten, nobody sleeps through a ring.
+//! Tests that links lose no items and doorbells lose no wake-ups between threads.
 #![allow(clippy::unwrap_used)]
 
 use {

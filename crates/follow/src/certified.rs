@@ -1,8 +1,8 @@
-//! The judge under Alpenglow: certificates say what is final, and what a window may be built on. Nothing is confirmed before it is final.
+//! Commitment under Alpenglow. Certificates determine the root and the tip, and a block is confirmed once finalized.
 //!
 //! ```text
-//!   root 7 - 8 - 9          ParentReady(12, 7): the window of 8 was skipped, and the tip is 12 as soon as that is frozen
-//!         `- 12             40 is no tip while there is another: its leader did not wait for its turn
+//!   root 7 - 8 - 9          ParentReady(12, 7): the window of 8 was skipped, so 12 is the tip once it is frozen
+//!         `- 12             40 came before its window began, so any other fork is preferred
 //!         `- 40
 //! ```
 
@@ -14,38 +14,37 @@ use {
     tandem_types::{Block, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// Nothing of it has to come, or in any order, but a parent before its children.
+/// An input of the Alpenglow commitment tracker. Events may be lost or reordered, but parents freeze before children.
 #[derive(Clone, Copy, Debug)]
 pub enum Event {
-    /// `finalizes`: the slot that its footer proves to be final.
+    /// Replay has frozen a block. `finalizes` is the slot of the finalization certificate in its footer.
     Frozen { block: Block, parent: Block, finalizes: Option<Slot> },
-    /// The block of this slot has gone, and all that descend from it: the cluster agreed on another version.
+    /// This slot's block and its descendants were purged, because the cluster agreed on another version.
     Purged(Slot),
-    /// A certificate says so, whether the block is here or not.
+    /// A certificate has finalized this block, which may not be replayed yet.
     Final(Block),
-    /// The window that begins with `first` may be built on this block.
+    /// The leader window that begins at slot `first` may be built on `parent`.
     ParentReady { first: Slot, parent: Block },
 }
 
-/// Told when it changes, a root before the tip that stands on it.
+/// A change of the root or the tip. A new root is reported before the tip that descends from it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Final, and frozen here: what does not descend from it can be dropped.
+    /// This block is finalized and frozen, so all forks that do not descend from it can be pruned.
     Root(Block),
-    /// The block that the chain is most likely to go on from.
+    /// The frozen block that the cluster is most likely to build on.
     Tip(Block),
 }
 
-/// Needs no clock, and nothing of who leads or votes.
+/// The tracker of the root and the tip under Alpenglow. It needs no clock, leader schedule or stakes.
 #[derive(Debug)]
 pub struct Follower {
     root: Block,
     tip: Block,
-    /// The root and what descends from it.
     blocks: BTreeMap<Block, Node>,
-    /// The newest that is not frozen here yet.
+    /// The newest finalized block that replay has not frozen yet.
     awaited: Option<Block>,
-    /// The first slot of the newest window that has a parent, and its parents.
+    /// The first slot of the newest leader window that has had ParentReady, and its ready parents.
     ready: (Slot, BTreeSet<Block>),
 }
 
@@ -56,13 +55,13 @@ struct Node {
 }
 
 impl Follower {
-    /// `root` is frozen, and final.
+    /// Creates a tracker at `root`, which must be frozen and finalized.
     pub fn new(root: Block) -> Self {
         let blocks = BTreeMap::from([(root, Node::default())]);
         Self { root, tip: root, blocks, awaited: None, ready: (0, BTreeSet::new()) }
     }
 
-    /// Takes an event in, and appends what follows from it.
+    /// Handles one event, and appends any change of the root or the tip to `out`.
     pub fn handle(&mut self, event: Event, out: &mut Vec<Effect>) {
         let before = self.root;
         match event {
@@ -86,7 +85,7 @@ impl Follower {
         if block.slot <= parent.slot || self.blocks.contains_key(&block) {
             return;
         }
-        // Of a fork that a root has ended.
+        // A block without a known parent is on a pruned fork.
         let Some(above) = self.blocks.get_mut(&parent) else { return };
         above.children.insert(block);
         self.blocks.insert(block, Node { parent: Some(parent), children: BTreeSet::new() });
@@ -96,7 +95,7 @@ impl Follower {
         }
     }
 
-    /// The root has no parent, and stays.
+    /// Removes all versions of the slot with their descendants, but never the root.
     fn handle_purged(&mut self, slot: Slot) {
         let versions = self.blocks.iter().filter(|(block, _)| block.slot == slot);
         let versions: Vec<_> = versions.filter_map(|(block, node)| Some((*block, node.parent?))).collect();
@@ -113,13 +112,14 @@ impl Follower {
         self.root = root;
     }
 
-    /// The end of the line from what the newest window may be built on, or from the root if that is not here.
+    /// Returns the end of the fork from the newest window's ready parents, or from the root if none is frozen.
     fn find_tip(&self) -> Block {
         let parents = self.ready.1.iter().filter(|parent| self.blocks.contains_key(parent));
         parents.map(|parent| self.end_of_line(*parent)).max().unwrap_or_else(|| self.end_of_line(self.root))
     }
 
-    /// At a fork the newest block whose window has begun: the others have been left. Of those that are early, the least so.
+    /// Walks from `from` to a leaf. At a fork it takes the newest child whose leader window has begun, since the older
+    /// ones were abandoned, or else the earliest child.
     fn end_of_line(&self, from: Block) -> Block {
         let last_begun = self.ready.0 | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
         let next = |block: &Block| {
@@ -129,7 +129,7 @@ impl Follower {
         successors(Some(from), next).last().unwrap_or(from)
     }
 
-    /// From a block down to the root.
+    /// Iterates over a block and its ancestors, down to the root.
     fn line_of(&self, block: Block) -> impl Iterator<Item = Block> {
         successors(Some(block), |block| self.blocks.get(block)?.parent)
     }
@@ -151,7 +151,7 @@ mod tests {
         tandem_types::{BlockId, Hash},
     };
 
-    /// `5'` is another version of slot 5.
+    /// Parses a block name, in which `5'` is a second version of slot 5.
     fn block(name: &str) -> Block {
         let slot = name.trim_end_matches('\'').parse().expect("a slot");
         Block { slot, id: BlockId(Hash::new_from_array([u8::from(name.ends_with('\'')); 32])) }
@@ -161,7 +161,7 @@ mod tests {
         format!("{}{}", block.slot, if block.id == BlockId::default() { "" } else { "'" })
     }
 
-    /// A line a step, from the root 7 on.
+    /// Runs a script with one `event => effects` step per line, starting at root 7.
     #[track_caller]
     fn check(case: &str) {
         let mut follower = Follower::new(block("7"));
@@ -204,7 +204,7 @@ mod tests {
         );
     }
 
-    /// Who catches up, or replays its ledger, has no other word of it.
+    /// A node that catches up or replays its ledger learns of finalization only from footers.
     #[test]
     fn a_footer_makes_an_ancestor_the_root_and_nothing_beside_it() {
         check(

@@ -1,6 +1,5 @@
-//! The judge under Tower BFT: a fork weighs what the votes that have landed in blocks give it; votes on their way count for confirmation only.
-//!
-//! Whoever votes has a root of its own, its tower's, so moving the root is left to the caller.
+//! Fork choice and commitment under Tower BFT. Only votes that have landed in blocks weigh forks. Gossip votes count
+//! towards confirmation. The caller moves the root, because a voting node uses its tower's root.
 
 mod confirm;
 mod forks;
@@ -20,64 +19,63 @@ use {
     tandem_types::{BlockKey, Epoch, Hash, Pubkey, Slot},
 };
 
-/// A block that was executed.
+/// A frozen block with the state of its vote accounts.
 #[derive(Clone, Debug)]
 pub struct Frozen {
     pub key: BlockKey,
     pub parent: BlockKey,
     pub epoch: Epoch,
-    /// All stake of `epoch`.
     pub total_stake: u64,
-    /// Every vote account with stake in `epoch`, as its state is in this block.
+    /// The state in this block of every vote account that has stake in `epoch`.
     pub votes: Vec<Vote>,
 }
 
-/// One vote account in one block.
+/// A summary of one vote account's tower in a frozen bank.
 #[derive(Clone, Copy, Debug)]
 pub struct Vote {
     pub account: Pubkey,
     pub node: Pubkey,
     pub stake: u64,
     pub newest: Option<Slot>,
-    /// The newest that has not expired at this block's slot: a vote for the block would pop the others (agave consensus.rs:collect_vote_lockouts).
+    /// The newest vote that a vote for this block would not expire (agave consensus.rs:collect_vote_lockouts).
     pub live: Option<Slot>,
     pub root: Option<Slot>,
 }
 
-/// Each is told once.
+/// An output of Tower BFT commitment tracking. Each confirmation and root is reported once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// More than 2/3 of the stake voted for exactly this block, and we have frozen it too.
     OptimisticallyConfirmed(BlockKey),
-    /// More than 52 % of the stake voted for this block or (landed) its descendants: another version of it is to be dumped.
+    /// Over 52 % of the stake voted for this block, or landed votes for descendants. Other versions must be dumped.
     DuplicateConfirmed(BlockKey),
     /// More than 2/3 of the stake has this slot or a later one as its root.
     SupermajorityRoot(Slot),
     Ignored(Ignored),
 }
 
-/// What makes no sense.
+/// The reason why a frozen block or a vote was ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ignored {
     AlreadyFrozen(BlockKey),
-    /// Its parent was never frozen, or was dropped since.
+    /// The block's parent was never frozen, or has been pruned.
     UnknownParent(BlockKey),
     NotAfterParent(BlockKey),
-    /// A vote account without stake in any epoch we know.
+    /// The vote account has no stake in any known epoch.
     UnknownVoter,
-    /// A vote for a slot at or below the root, or absurdly far ahead of it.
+    /// The vote is at or below the root, or more than `VOTE_DISTANCE_MAX` slots above it.
     VoteOutOfRange,
-    /// The same voter voted for another version of this slot, or too many versions of it are about.
+    /// The voter has voted for another version of this slot, or the slot has too many versions.
     RivalVersion,
 }
 
-/// `I`: what the caller remembers of each block, for as long as that is in the tree.
+/// The state of Tower BFT fork choice and confirmation. `I` is the caller's data for each block in the tree.
 #[derive(Debug)]
 pub struct Follower<I> {
     forks: Forks<I>,
     voters: Voters,
     confirmations: Confirmations,
-    /// Slots with several versions, and versions the cluster agreed on; of slots above the root, frozen or not.
+    /// The unrooted slots with duplicate blocks, frozen or not. `agreed` has the duplicate-confirmed bank hashes.
     duplicates: BTreeSet<Slot>,
     agreed: BTreeMap<Slot, Hash>,
     confirmed: Option<BlockKey>,
@@ -85,7 +83,7 @@ pub struct Follower<I> {
 }
 
 impl<I> Follower<I> {
-    /// `info` is given the numbers of the block's voters, in their order.
+    /// Starts the fork tree at `root`. `info` builds the caller's data from the voter indexes of `root.votes`.
     pub fn new(root: &Frozen, info: impl FnOnce(&[VoterIx]) -> I) -> Self {
         let mut voters = Voters::default();
         let (info, tally) = (info(&voters.learn(root)), Tally::new(root, &[]));
@@ -100,32 +98,32 @@ impl<I> Follower<I> {
         }
     }
 
-    /// The tip is its heaviest block.
+    /// Returns the fork tree, whose heaviest block is the tip.
     pub fn forks(&self) -> &Forks<I> {
         &self.forks
     }
 
-    /// Who has voted for what last.
+    /// Returns the vote accounts with their stakes and latest votes.
     pub fn voters(&self) -> &Voters {
         &self.voters
     }
 
-    /// What the caller remembers of a block.
+    /// Returns the caller's data for a block in the fork tree.
     pub fn info_mut(&mut self, key: &BlockKey) -> Option<&mut I> {
         self.forks.info_mut(key)
     }
 
-    /// The highest optimistically confirmed block.
+    /// Returns the highest optimistically confirmed block.
     pub fn confirmed(&self) -> Option<BlockKey> {
         self.confirmed
     }
 
-    /// The highest slot that was told to be final.
+    /// Returns the highest supermajority root so far.
     pub fn majority_root(&self) -> Option<Slot> {
         self.majority_root
     }
 
-    /// Parents come before children. `info`: as for `new`. False: it is not taken.
+    /// Adds a frozen block after its parent and counts its votes. Returns false if it is ignored. See `new` for `info`.
     pub fn handle_frozen(&mut self, block: &Frozen, info: impl FnOnce(&[VoterIx]) -> I, out: &mut Vec<Effect>) -> bool {
         let ignored = if self.forks.contains(&block.key) {
             Some(Ignored::AlreadyFrozen(block.key))
@@ -146,7 +144,7 @@ impl<I> Follower<I> {
         let (differences, votes) = self.voters.land(block, &numbers, &path, &self.forks);
         self.forks.shift(&differences);
 
-        // What was known of this slot before we had it.
+        // Apply what was learned about this slot before it was frozen.
         if let Some(hash) = self.agreed.get(&block.key.slot) {
             if *hash == block.key.hash {
                 self.forks.mark_confirmed(&block.key);
@@ -165,8 +163,8 @@ impl<I> Follower<I> {
             self.voters.saw(voter, key);
             self.confirm(voter, key, out);
         }
-        // Votes for descendants speak for a block as well, when they landed. Once a block is confirmed, so are its
-        // ancestors, so this ends after a step or two.
+        // Landed votes for descendants count for a block too. The ancestors of a confirmed block are confirmed, so this
+        // loop ends after a step or two.
         for key in path.iter().take_while(|key| self.forks.get(key).is_some_and(|node| !node.confirmed)) {
             let tally = &self.forks.get(&block.key).expect("invariant: it was just added").tally;
             if is_duplicate_confirming(tally.stake_voted(key.slot), tally.total_stake) {
@@ -177,12 +175,12 @@ impl<I> Follower<I> {
         true
     }
 
-    /// The block of this slot was dumped, and with it all that descend from it.
+    /// Removes a dumped slot and its descendants, and forgets the votes for them.
     pub fn handle_purged(&mut self, slot: Slot) {
         self.voters.forget(&self.forks.purge(slot));
     }
 
-    /// Somebody's vote on its way; its signature and its authorized voter were checked.
+    /// Counts a vote that has not landed. The caller has verified its signature and authorized voter.
     pub fn handle_vote(&mut self, account: &Pubkey, key: BlockKey, out: &mut Vec<Effect>) {
         let root = self.forks.root().slot;
         let Some(voter) = self.voters.get(account) else {
@@ -199,7 +197,7 @@ impl<I> Follower<I> {
         self.confirm(voter, key, out);
     }
 
-    /// The block that more than 2/3 of the stake has rooted, as the heaviest fork tells: final for everybody.
+    /// Returns the supermajority root on the heaviest fork, and reports it in `out` if it is new.
     pub fn final_block(&mut self, out: &mut Vec<Effect>) -> Option<BlockKey> {
         let heaviest = self.forks.heaviest();
         let slot = self.forks.get(&heaviest)?.tally.majority_root?;
@@ -210,7 +208,7 @@ impl<I> Follower<I> {
         self.forks.ancestor_at(&heaviest, slot)
     }
 
-    /// `root` is in the tree. Returns the blocks from the old root to it, oldest first, without `root`.
+    /// Moves the root to a block of the tree. Returns that block's ancestors from the old root on, oldest first.
     pub fn set_root(&mut self, root: BlockKey) -> Vec<BlockKey> {
         let path = self.forks.set_root(root);
         self.confirmations.forget_before(root.slot);
@@ -220,7 +218,7 @@ impl<I> Follower<I> {
         path
     }
 
-    /// There is proof that the slot's leader made more than one block.
+    /// Marks a slot as duplicate, after proof that its leader produced more than one block.
     pub fn handle_duplicate(&mut self, slot: Slot) {
         let root = self.forks.root().slot;
         if slot <= root || slot > root.saturating_add(VOTE_DISTANCE_MAX) || !self.duplicates.insert(slot) {
@@ -231,10 +229,10 @@ impl<I> Follower<I> {
         }
     }
 
-    /// Counts a vote for exactly this block.
+    /// Counts a vote towards the optimistic and duplicate confirmation of exactly this block.
     fn confirm(&mut self, voter: VoterIx, key: BlockKey, out: &mut Vec<Effect>) {
         let node = self.forks.get(&key);
-        // Of a block that we do not have we cannot tell the epoch; that of our heaviest one is right but at a boundary.
+        // For an unknown block, use the heaviest block's epoch, which is wrong only at an epoch boundary.
         let heaviest = self.forks.heaviest();
         let epoch = node.or_else(|| self.forks.get(&heaviest)).map_or(0, |node| node.tally.epoch);
         let (stake, total) = (self.voters.stake(epoch, voter), self.voters.total(epoch));
@@ -258,7 +256,7 @@ impl<I> Follower<I> {
         }
     }
 
-    /// The cluster agreed on this version of a slot.
+    /// Marks a block as duplicate-confirmed, and the other versions of its slot as invalid.
     pub fn agree(&mut self, key: BlockKey, out: &mut Vec<Effect>) {
         let root = self.forks.root().slot;
         if key.slot <= root || key.slot > root.saturating_add(VOTE_DISTANCE_MAX) || self.agreed.contains_key(&key.slot)
@@ -274,10 +272,10 @@ impl<I> Follower<I> {
     }
 }
 
-/// The block with this slot on `path`, which has the newest first.
+/// Finds the block of `slot` in `path`, which is sorted newest first.
 pub fn on_path(path: &[BlockKey], slot: Slot) -> Option<BlockKey> {
     path.binary_search_by(|key| slot.cmp(&key.slot)).ok().map(|index| path[index])
 }
 
-/// Agave cluster_info_vote_listener.rs:MAX_VOTE_SLOT_DISTANCE_FROM_ROOT.
+/// The furthest that a vote may be from the root (cluster_info_vote_listener.rs:MAX_VOTE_SLOT_DISTANCE_FROM_ROOT).
 const VOTE_DISTANCE_MAX: Slot = 50_000;

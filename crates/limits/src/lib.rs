@@ -1,7 +1,5 @@
-//! Readers that stop at a limit, for files and archives whose sizes cannot be trusted.
-//! Owns: how a limit is enforced, and the limit on tar headers.   Never knows: what the bytes mean.
-//! In: a file or a stream.  Out: its bytes, or an error that names the limit.
-//! Read first: `archive.rs`.
+//! Readers that stop at a limit, for files and archives whose sizes cannot be trusted. Each returns the bytes or an
+//! error that names the limit. Read `archive.rs` first.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

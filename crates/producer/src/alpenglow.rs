@@ -1,4 +1,4 @@
-//! When to make blocks under Alpenglow: four in a row, from the moment the votes have settled what the first may stand on.
+//! Times block production under Alpenglow. A leader window has four slots, and begins at its first `ParentReady`.
 //!
 //! ```text
 //!   ParentReady 8 ──► ClaimSlot 8 ──► Start 8 ──► its time is over: End 8 ──► Frozen 8 ──► Start 9 ─► ... ─► End 11
@@ -7,9 +7,9 @@
 //!                     ParentReady 12 before the end: the cluster has gone on without us
 //! ```
 //!
-//! Nobody waits for a late block: the others' timers run since they had a parent for the window, and so does ours. Each slot's block is built on the one
-//! before it, so a slot without a block ends the window (core/src/block_creation_loop.rs: produce_window). What agave has no rule for is a node that takes
-//! over in the middle: it goes on from its predecessor's last block, if that is here, and in time.
+//! All deadlines count from that event, as the other validators' timeouts do. Each block builds on the previous one, so
+//! a slot without a block ends the window (core/src/block_creation_loop.rs: produce_window). Unlike in agave, a node
+//! that takes over within a window continues from its predecessor's last block, if that is replayed in time.
 //!
 //! With fast leader handover (SIMD-0337) the first block starts as soon as the previous window's last block is frozen.
 //! It has no deadline and gets no footer until `ParentReady` settles its parent:
@@ -28,15 +28,15 @@ use {
     tandem_types::{Block, BlockId, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
 };
 
-/// The votes allow a window to be built on this block. There may be several for one window, and one may be told again when we have become another leader.
+/// A ParentReady event: a leader window may be built on `parent`. A window may get several, and they may be repeated
+/// after a change of identity.
 #[derive(Clone, Copy, Debug)]
 pub struct Ready {
-    /// The window's first slot; 1 right after a genesis.
+    /// The first slot of the leader window, which is 1 for the window of the genesis block.
     pub first: Slot,
     pub parent: Block,
-    /// If the parent is not frozen here yet, `Frozen` tells when it is.
+    /// Whether replay has frozen the parent. If not, `Event::Frozen` reports it later.
     pub is_frozen: bool,
-    /// Our identity leads it.
     pub is_mine: bool,
     pub slot_time: Duration,
 }
@@ -53,20 +53,19 @@ struct Turn {
     slot_time: Duration,
     /// The time of the window's first `ParentReady`, from which all its deadlines count.
     since: Option<Tick>,
-    /// The block to start on before `ParentReady`.
     optimistic_parent: Option<Block>,
-    /// What its first block may stand on, and whether that is frozen here.
+    /// The ready parents of the window's first block, each with whether replay has frozen it.
     parents: BTreeMap<Block, bool>,
-    /// Its blocks that are frozen here, whoever made them.
+    /// The window's frozen blocks, whichever machine produced them.
     made: BTreeMap<Slot, BlockId>,
-    /// Those of which shreds have come that we did not make. What came before it had a parent is seen at a slot's start.
+    /// The slots with shreds that we did not produce. Shreds from before ParentReady are found at a slot's start.
     existing: BTreeSet<Slot>,
-    /// The first slot that has no block and for which none is being made.
+    /// The window's first slot that has no block and is not in production.
     next: Slot,
 }
 
 impl Window {
-    /// `has_ended`: by this event the block that was in production is no more.
+    /// Handles one event. `has_ended` says that the event has ended the block in production.
     pub(crate) fn handle(&mut self, seat: &mut Seat, event: &Event, has_ended: bool, out: &mut Vec<Effect>) {
         if let Event::ParentReady(ready) = event {
             self.handle_ready(seat, ready, out);
@@ -76,7 +75,7 @@ impl Window {
         let Some(turn) = &mut self.turn else { return };
         match *event {
             Event::Frozen(block) => turn.handle_frozen(block),
-            // Of other slots nothing is asked, and peers could name any number of them.
+            // Only this window's slots matter, and peers could name any number of others.
             Event::BlockExists { slot } => turn.existing.extend(turn.has(slot).then_some(slot)),
             Event::Broken { .. } if has_ended => turn.give_rest_up(seat, Why::Refused, out),
             Event::Slept => turn.give_rest_up(seat, Why::Slept, out),
@@ -98,7 +97,7 @@ impl Window {
 
     fn handle_ready(&mut self, seat: &mut Seat, ready: &Ready, out: &mut Vec<Effect>) {
         if let Some(mut over) = self.turn.take_if(|turn| turn.first < ready.first) {
-            // The others have gone on without what is not done.
+            // The cluster has moved on without the unfinished blocks.
             seat.abandon(Why::Late, out);
             over.give_rest_up(seat, Why::Late, out);
             seat.forget_before(ready.first);
@@ -153,7 +152,7 @@ impl Turn {
             }
             seat.end(out);
         }
-        // Another machine made these, before it was our turn to have the identity.
+        // Skip the blocks that the identity's previous owner produced.
         while self.made.contains_key(&self.next) {
             self.next += 1;
         }
@@ -164,13 +163,12 @@ impl Turn {
         if seat.producing().is_none() && seat.is_claimed(next) && !self.existing.contains(&next) {
             self.start(seat, out);
         }
-        // While the one before it is being made: the store's round trip would be missing from the block.
+        // Claim during the previous slot, so that the vote store's round trip takes no time from the block.
         if let Some(next) = self.owed(seat).filter(|next| !self.existing.contains(next)) {
             seat.claim(next, out);
         }
     }
 
-    /// Starts the next block if it has a parent.
     fn start(&mut self, seat: &mut Seat, out: &mut Vec<Effect>) {
         if let Some(parent) = self.parent() {
             seat.start(self.next, parent, out);
@@ -198,7 +196,7 @@ impl Turn {
         self.next = self.last() + 1;
     }
 
-    /// The next slot, if we lead the window and something of it is still to be made.
+    /// Returns the next slot to produce, if this node leads the window and a slot is left.
     fn owed(&self, seat: &Seat) -> Option<Slot> {
         let is_open = self.since.is_some() || self.optimistic_parent.is_some();
         let leads = seat.is_allowed() && self.is_mine && is_open;
@@ -244,14 +242,15 @@ impl Turn {
         self.end_of(slot).is_some_and(|end| end <= now)
     }
 
-    /// Returns when a slot's block has to be on its way. There is no deadline before `ParentReady`.
+    /// Returns the deadline for ending a slot's block. There is none before `ParentReady`.
     fn end_of(&self, slot: Slot) -> Option<Tick> {
         let place = u32::try_from(slot % NUM_CONSECUTIVE_LEADER_SLOTS).expect("invariant: a window is short");
         Some(self.since? + self.slot_time.saturating_mul(place + 1).saturating_sub(ON_ITS_WAY))
     }
 }
 
-/// To end a block, and for its shreds to reach the others (block_creation_loop.rs: TIME_TO_COMPLETE_BLOCK_BROADCAST, BLOCK_PRODUCTION_BUFFER).
+/// The time reserved at the end of a slot to finish the block and broadcast it (block_creation_loop.rs:
+/// TIME_TO_COMPLETE_BLOCK_BROADCAST, BLOCK_PRODUCTION_BUFFER).
 const ON_ITS_WAY: Duration = Duration::from_millis(6 + 50);
 
 #[cfg(test)]

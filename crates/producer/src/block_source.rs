@@ -21,7 +21,7 @@ impl Service {
     pub const ALL: [Self; 2] = [Self::Bam, Self::Engine];
 }
 
-/// Holds the state of both logins.
+/// The login state for BAM and for the block engine.
 #[derive(Default, Debug)]
 pub struct BlockSources {
     gates: [LoginGate; 2],

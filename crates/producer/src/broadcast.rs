@@ -1,22 +1,20 @@
-//! When recorded entries are cut into a batch for shredding.
+//! Coalesces recorded entries into batches for shredding.
 //!
-//! Waiting longer fills FEC sets better (a batch is padded to whole sets of 32 shreds); waiting at all costs latency. The
-//! rules are agave's (turbine/src/broadcast_stage/broadcast_utils.rs: recv_slot_components, v4.4.0), so that blocks of both
-//! look alike.
+//! Waiting adds latency but saves padding, since a batch fills whole FEC sets of 32 data shreds. The rules are agave's
+//! (turbine/src/broadcast_stage/broadcast_utils.rs: recv_slot_components, v4.4.0), so that the blocks look alike.
 
 use {
     std::time::Duration,
     tandem_types::{Slot, Tick},
 };
 
-/// What is to be shredded together. An empty batch that ends the slot says "given up": receivers see the end and stop asking.
+/// The entries to shred together. An empty last batch marks an abandoned block, so that receivers stop repairing it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Batch {
     pub slot: Slot,
-    /// The bytes of each.
     pub entries: Vec<Vec<u8>>,
     pub last_in_slot: bool,
-    /// Ticks of this slot that had passed at the batch's end; the shreds carry it (6 bits, saturated).
+    /// The slot's tick count at the end of the batch, saturated to the 6 bits that shreds have for it.
     pub reference_tick: u8,
 }
 
@@ -37,7 +35,7 @@ struct Block {
 }
 
 impl Coalescer {
-    /// A new block. One still open is closed as given up.
+    /// Begins a new block, and abandons the previous one if it is still open.
     pub fn begin(&mut self, slot: Slot, max_tick_height: u64, ticks_per_slot: u64, out: &mut Vec<Batch>) {
         self.abandon(out);
         self.block = Some(Block {
@@ -52,7 +50,7 @@ impl Coalescer {
         });
     }
 
-    /// An entry of the block in production, and the tick height it was made at (for a tick: its own).
+    /// Adds a serialized entry recorded at `tick_height`, which for a tick is its own. Full batches go to `out`.
     pub fn push(&mut self, now: Tick, entry: Vec<u8>, tick_height: u64, out: &mut Vec<Batch>) {
         let Some(block) = &mut self.block else { return };
         let bytes = entry.len() as u64;
@@ -61,7 +59,7 @@ impl Coalescer {
         }
         if block.entries.is_empty() {
             block.since = now;
-            // A first entry larger than the target: build up to the next whole set instead of padding most of one.
+            // If the first entry exceeds the target, fill its last FEC set instead of padding it.
             let whole_sets = (COUNT_BYTES + bytes).div_ceil(SET_BYTES).saturating_mul(SET_BYTES);
             block.bytes_max = whole_sets.max(BATCH_BYTES_TARGET);
         }
@@ -80,22 +78,24 @@ impl Coalescer {
         }
     }
 
+    /// Emits the pending batch if its deadline has passed.
     pub fn poll(&mut self, now: Tick, out: &mut Vec<Batch>) {
         if self.next_deadline().is_some_and(|due| due <= now) {
             self.flush(out);
         }
     }
 
-    /// Cuts what waits, however little.
+    /// Emits the pending entries as a batch, however few they are.
     pub fn flush(&mut self, out: &mut Vec<Batch>) {
         out.extend(self.block.as_mut().filter(|block| !block.entries.is_empty()).map(Block::cut));
     }
 
+    /// Returns when the pending batch must be emitted, or `None` if no entry waits.
     pub fn next_deadline(&self) -> Option<Tick> {
         self.block.as_ref().filter(|block| !block.entries.is_empty()).map(|block| block.since + COALESCE)
     }
 
-    /// The block is given up: what was not cut yet is dropped, and an empty last batch tells receivers where it ends
+    /// Abandons the block. Pending entries are dropped, and an empty last batch shows receivers where it ends
     /// (standard_broadcast_run.rs: finish_prev_slot).
     pub fn abandon(&mut self, out: &mut Vec<Batch>) {
         if let Some(block) = self.block.take() {
@@ -118,13 +118,13 @@ impl Block {
     }
 }
 
-/// How long an entry waits for others at most.
+/// The longest time that an entry waits for others to fill its batch.
 const COALESCE: Duration = Duration::from_millis(50);
-/// Data of one FEC set: 32 shreds of 963 bytes (protocol.md 1.1).
+/// The payload of one FEC set: 32 data shreds of 963 bytes.
 const SET_BYTES: u64 = 32 * 963;
-/// With so much, nothing is won by waiting.
+/// The size at which a batch is emitted without waiting for more entries.
 const BATCH_BYTES_TARGET: u64 = 2 * SET_BYTES;
-/// Less than this much padding is not worth waiting for: 5 % of a set.
+/// The padding below which a batch is emitted without waiting: 5 % of a FEC set.
 const PADDING_BYTES_OK: u64 = SET_BYTES / 20;
 const COUNT_BYTES: u64 = 8;
 const REFERENCE_TICK_MAX: u8 = 63;

@@ -34,7 +34,7 @@ pub enum LoginAction {
     LogOut,
 }
 
-/// Holds what decides about the next login.
+/// The state machine that decides when this machine may log in to a block engine or BAM.
 #[derive(Default, Debug)]
 pub struct LoginGate {
     /// The term of the open session, and when it began.
@@ -62,8 +62,7 @@ impl LoginGate {
         })
     }
 
-    /// Notes that the login has failed or a stream has ended. Sessions that keep ending are retried ever later,
-    /// up to `delay_max`.
+    /// Records a failed login or an ended stream. Repeated failures back off up to `delay_max`.
     pub fn session_ended(&mut self, now: Tick, delay_max: Duration) {
         if self.session.take().is_some_and(|(_, since)| now.since(since) >= STEADY_AFTER) {
             self.short_sessions = 0;

@@ -1,4 +1,4 @@
-//! What goes into the leader and what comes out. What belongs to one consensus is nothing to the other.
+//! The inputs and outputs of the leader state machine. Each consensus ignores the other's events.
 
 use {
     crate::{
@@ -11,40 +11,40 @@ use {
 
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// `next_deadline` has passed.
+    /// The time that `Leader::next_deadline` returned has passed.
     Timer,
-    /// The watermark is durably at `slot`, in our term.
+    /// The vote store has durably claimed this leader slot in our term.
     SlotClaimed {
         slot: Slot,
     },
-    /// The claim failed, or its outcome is unknown: the slot is not ours to make.
+    /// The claim of this leader slot failed or its outcome is unknown, so this node must not produce it.
     SlotRefused {
         slot: Slot,
     },
-    /// A block is frozen here: our own after its end, or one that was received.
+    /// A block was frozen, either our own or a replayed one.
     Frozen(Block),
-    /// Shreds of this slot have come that we did not make: somebody else had our identity.
+    /// Shreds of this slot arrived that this node did not produce, so another machine has used our identity.
     BlockExists {
         slot: Slot,
     },
-    /// The block of this slot could not be begun, or not gone on with: its claim, a signature or the ledger refused it.
+    /// This slot's block could not be started or continued, because its claim, signing or the blockstore failed.
     Broken {
         slot: Slot,
     },
-    /// The role machine lets us lead (new term: earlier claims are void).
+    /// The role machine allows block production in a new term. Earlier slot claims are void.
     Allow,
     Halt(Halt),
-    /// This process did not run for a while (it was stopped, its machine was suspended). Whoever waited for us has gone on
-    /// since, perhaps another machine in our name: what was claimed before is not used any more.
+    /// The process was stopped or suspended. The cluster has moved on and another machine may have taken the identity,
+    /// so earlier slot claims are void.
     Slept,
-    /// Alpenglow.
+    /// Alpenglow: a leader window has a ready parent.
     ParentReady(Ready),
     /// Alpenglow with fast leader handover: the last block of the previous window is frozen, so the window's first
     /// block may start on it before `ParentReady`.
     OptimisticParent(Ready),
-    /// Tower BFT.
+    /// Tower BFT: fork choice has selected the block to build on.
     Reset(Reset),
-    /// Tower BFT, the answer to `WantRun`: my first run that has a slot at `from` or above it, cut off below `from`.
+    /// Tower BFT: the reply to `WantRun`, with our next consecutive leader slots at or after its `from`.
     Run(Run),
 }
 
@@ -53,7 +53,7 @@ pub enum Halt {
     /// Finish the slot in production, start no other. A block that still waits for `ParentReady` is abandoned,
     /// because nothing bounds that wait.
     AfterSlot,
-    /// Give the slot in production up.
+    /// Abandon the block in production at once.
     Now,
 }
 
@@ -74,7 +74,7 @@ pub enum Effect {
     ClaimSlot {
         slot: Slot,
     },
-    /// Begin the block, and take transactions. Its end is told by `Frozen`, or `Broken`.
+    /// Start the block and accept transactions. `Event::Frozen` or `Event::Broken` reports its end.
     Start {
         slot: Slot,
         parent: Block,
@@ -94,31 +94,31 @@ pub enum Effect {
         slot: Slot,
         parent: Block,
     },
-    /// Stop making this block; what was sent is closed with a last-in-slot batch, unless the slot exists elsewhere, or
-    /// we slept: then nothing more is signed.
+    /// Stop producing this block, and close it with a last-in-slot batch. If another machine has produced the slot or
+    /// the process was paused, nothing more is signed.
     Abandon {
         slot: Slot,
         why: Why,
     },
-    /// One of my slots stays without a block.
+    /// One of our leader slots has passed without a block.
     Missed {
         slot: Slot,
         why: Why,
     },
-    /// Answer to `Halt`: no block is in production and none will start until `Allow`.
+    /// The reply to `Halt`: no block is in production, and none starts until `Allow`.
     Halted,
-    /// Alpenglow: take no more, and send the end of the block. (Under Tower BFT its last tick ends it.)
+    /// Alpenglow: stop accepting transactions and send the end of the block. A Tower BFT block ends at its last tick.
     End {
         slot: Slot,
     },
-    /// Tower BFT: proof of history starts again here. Hand it to `Pacer::new`.
+    /// Tower BFT: reset PoH to this blockhash. The fields are the arguments of `Pacer::new`.
     Anchor {
         at: Tick,
         blockhash: Hash,
         tick_height: u64,
         params: BlockParams,
     },
-    /// Tower BFT: my run went by. What is my next one above this parent, from this slot on? Answered by `Event::Run`.
+    /// Tower BFT: look up our next leader slots above `parent`, from slot `from` on, and reply with `Event::Run`.
     WantRun {
         parent: Slot,
         from: Slot,

@@ -1,11 +1,11 @@
-//! The machine: the seat hears of everything first, then the consensus says which slot's time has come.
+//! The leader state machine. Each event goes to the shared production state first, then to the consensus's timing.
 
 use {
     crate::{Effect, Event, alpenglow, seat::Seat, tower},
     tandem_types::Tick,
 };
 
-/// Makes nothing before `Event::Allow`.
+/// The state machine that decides when to claim, start and end leader slots. It is idle until `Event::Allow`.
 pub struct Leader {
     seat: Seat,
     window: Window,
@@ -17,17 +17,17 @@ enum Window {
 }
 
 impl Leader {
-    /// In a cluster of Alpenglow.
+    /// Creates the state machine for an Alpenglow cluster.
     pub fn alpenglow() -> Self {
         Self { seat: Seat::default(), window: Window::Alpenglow(alpenglow::Window::default()) }
     }
 
-    /// In a cluster of Tower BFT.
+    /// Creates the state machine for a Tower BFT cluster.
     pub fn tower(config: tower::WindowConfig) -> Self {
         Self { seat: Seat::default(), window: Window::Tower(Box::new(tower::Window::new(config))) }
     }
 
-    /// Takes an event in, and appends what is to be done, in its order.
+    /// Handles one event, and appends its effects in the order in which they must be performed.
     pub fn handle(&mut self, now: Tick, event: Event, out: &mut Vec<Effect>) {
         let was_producing = self.seat.producing().is_some();
         self.seat.handle(now, &event, out);
@@ -38,7 +38,7 @@ impl Leader {
         }
     }
 
-    /// When to call with `Event::Timer` if nothing else happens before.
+    /// Returns when the caller must send `Event::Timer`, unless another event comes first.
     pub fn next_deadline(&self) -> Option<Tick> {
         match &self.window {
             Window::Alpenglow(window) => window.next_deadline(&self.seat),

@@ -1,11 +1,11 @@
-//! Making our own blocks: when a leader slot starts, how fast it ticks, which transactions go in, when bytes are cut.
-//! Owns: the leader's seat and window, PoH pacing, the scheduler, entry batching.   Never knows: networking, banks, keys, disks, clocks.
-//! In: `Event`, `Pacer::poll/record`, `Scheduler::insert/complete`, `Coalescer::push`.  Out: effects, ticks, batches.
-//! Read first: `seat.rs`; when a slot begins: `alpenglow.rs`, or `tower.rs` with `pacer.rs`; then `scheduler.rs`, `broadcast.rs`.
-//! Must match: agave poh/src/{poh_recorder,poh_service}.rs, turbine/src/broadcast_stage/broadcast_utils.rs (v4.4.0).
+//! The decisions of block production, without I/O: when a leader slot starts, how PoH is paced, which transactions go
+//! into the block, and how entries are batched for broadcast.
 //!
-//! Invariants: a slot is started only on its own claim and at most once; a block ends exactly at its last tick; no two
-//! batches in flight conflict; no cost limit is ever exceeded by what is committed plus what is in flight.
+//! A slot is started at most once, and only with its own claim. A block ends exactly at its last tick. Batches in
+//! flight never conflict, and together with the committed ones they never exceed a cost limit.
+//!
+//! Read `leader.rs` first, then `alpenglow.rs` or `tower.rs`, and `scheduler.rs`. The timing must match agave v4.4.0:
+//! poh/src/{poh_recorder,poh_service}.rs and turbine/src/broadcast_stage/broadcast_utils.rs.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,8 +1,8 @@
-//! Proof of history against the clock: which hashes and ticks are due, where a block's transactions are mixed in.
+//! Paces PoH by the clock, and records a block's transactions in it.
 //!
-//! Time and ticks are tied by one anchor: at `at` the chain stood at `start_height`, and every `tick_ns` later one more tick
-//! is due. Before a block begins, a hashing chain runs along (the ticks of skipped slots must be real hashes and are kept
-//! for the block that will need them); a sleeping chain does nothing, because its ticks cost one hash each when they are due.
+//! The chain is at `start_height` at the time `at`, and one more tick is due every `tick_ns`. With `hashes_per_tick` it
+//! also runs before a block begins, and caches the ticks of skipped slots for that block. In low-power mode it idles
+//! until then, because each tick costs only one hash.
 
 use {
     crate::params::BlockParams,
@@ -11,7 +11,7 @@ use {
     tandem_types::{Hash, Tick},
 };
 
-/// A tick to put into the block, in order; `height` is the cluster's tick count after it.
+/// A PoH tick for the block. `height` is the tick height after it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PacedTick {
     pub height: u64,
@@ -20,11 +20,11 @@ pub struct PacedTick {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Pace {
-    /// More is due now than the slice allowed: poll again, after looking for transactions to record.
+    /// More hashes are due than this poll allowed. Record any pending transactions and poll again.
     Behind,
-    /// Nothing to do before this moment; `None`: nothing at all until a reset or a block.
+    /// No hash is due before this time, or with `None`, before the next reset or block.
     Wait(Option<Tick>),
-    /// The block had its last tick.
+    /// The block has reached its last tick.
     Ended,
 }
 
@@ -43,14 +43,14 @@ pub struct Pacer {
     start_hash: Hash,
     start_height: u64,
     height: u64,
-    /// Ticks made before the block they belong to began.
+    /// The ticks of skipped slots, cached until a block begins.
     kept: VecDeque<PacedTick>,
-    /// Height of the last tick of the block in production.
+    /// The maximum tick height of the block in production, if any.
     block: Option<u64>,
 }
 
 impl Pacer {
-    /// On a parent (`Effect::Anchor`); another one takes another pacer.
+    /// Starts PoH at a parent's blockhash (`Effect::Anchor`). Each reset creates a new pacer.
     pub fn new(at: Tick, blockhash: Hash, tick_height: u64, params: BlockParams) -> Self {
         Self {
             poh: Poh::new(blockhash, usable(params.hashes_per_tick)),
@@ -64,16 +64,16 @@ impl Pacer {
         }
     }
 
-    /// Begins the block that ends at `max_tick_height`; `out` gets the ticks of skipped slots that are there already. Those
-    /// that are not follow from `poll`, before anything can be recorded behind them.
+    /// Begins the block that ends at `max_tick_height`, and moves the cached ticks of skipped slots to `out`. `poll`
+    /// produces those that are still missing.
     pub fn begin_block(&mut self, now: Tick, params: BlockParams, max_tick_height: u64, out: &mut Vec<PacedTick>) {
         if params.tick_ns() != self.params.tick_ns() {
-            // The new slot length holds from here on, it does not rewrite how many ticks have passed so far.
+            // The new slot length applies from now on, and does not change how many ticks are already due.
             let passed = params.time_of_ticks(self.due_height(now).saturating_sub(self.start_height));
             self.at = Tick(now.0.saturating_sub(u64::try_from(passed.as_nanos()).unwrap_or(u64::MAX)));
         }
         if usable(params.hashes_per_tick) != self.poh.hashes_per_tick() {
-            // Ticks kept so far have the parent's hash count, and this block must have its own (poh_recorder.rs: set_bank).
+            // The cached ticks have the parent's hash count, but the block needs its own (poh_recorder.rs: set_bank).
             self.poh.reset(self.start_hash, usable(params.hashes_per_tick));
             self.height = self.start_height;
             self.kept.clear();
@@ -89,21 +89,21 @@ impl Pacer {
         }
     }
 
-    /// The block in production is whole; until the next reset nothing more is made.
+    /// Closes the finished block. No more ticks are emitted until another block begins.
     pub fn end_block(&mut self) {
         self.block = None;
         self.kept.clear();
     }
 
-    /// The block in production is given up. A later one on the same parent needs the ticks that went into this one, as ticks of
-    /// skipped slots: the chain starts again at the parent, and what the time passed since owes it is made anew.
+    /// Abandons the block and restarts PoH at its parent. A later block on that parent needs the same ticks again for
+    /// its skipped slots, so they are recomputed.
     pub fn give_up_block(&mut self) {
         self.end_block();
         self.poh.reset(self.start_hash, self.poh.hashes_per_tick());
         self.height = self.start_height;
     }
 
-    /// Makes what is due at `now`, at most `hashes_max` hashes of it.
+    /// Computes up to `hashes_max` of the hashes that are due at `now`, and appends the block's new ticks to `out`.
     pub fn poll(&mut self, now: Tick, hashes_max: u64, out: &mut Vec<PacedTick>) -> Pace {
         if self.ended() {
             return Pace::Ended;
@@ -118,7 +118,7 @@ impl Pacer {
         }
     }
 
-    /// Mixes the hash of some transactions in. `out` may get the tick that had to come first; it precedes the entry.
+    /// Records a hash of transactions in PoH. A tick that must precede the returned entry goes to `out`.
     pub fn record(&mut self, mixin: Hash, out: &mut Vec<PacedTick>) -> Result<PohEntry, RecordError> {
         if self.block.is_none() {
             return Err(RecordError::NoBlock);
@@ -132,7 +132,7 @@ impl Pacer {
         Err(RecordError::SlotEnded)
     }
 
-    /// How many more times `record` succeeds in the block in production, if nothing else is hashed.
+    /// Returns how many more entries the block can record, if nothing else is hashed.
     pub fn room(&self) -> u64 {
         let Some(ticks) = self.block.and_then(|max| max.checked_sub(self.height + 1)) else { return 0 };
         let Some((per_tick, remaining)) = self.poh.hashes_per_tick().zip(self.poh.remaining_until_tick()) else {
@@ -141,7 +141,7 @@ impl Pacer {
         ticks.saturating_mul(per_tick - 1).saturating_add(remaining - 1)
     }
 
-    /// How much of that is left for sure after such a `poll`. What is committed to a bank has to get into its block.
+    /// Returns a lower bound of `room` after `poll(now, hashes_max)`. Committed batches must still fit in the block.
     pub fn room_after(&self, now: Tick, hashes_max: u64) -> u64 {
         match self.poh.hashes_per_tick() {
             Some(_) => self.room().saturating_sub(hashes_max),
@@ -150,11 +150,12 @@ impl Pacer {
         }
     }
 
-    /// Height of the last tick made.
+    /// Returns the current tick height.
     pub fn height(&self) -> u64 {
         self.height
     }
 
+    /// Returns whether the block in production has reached its last tick.
     pub fn ended(&self) -> bool {
         self.block.is_some_and(|max| self.height >= max)
     }
@@ -174,7 +175,7 @@ impl Pacer {
                 return Pace::Ended;
             }
             if self.block.is_none() && self.kept.len() >= TICKS_KEPT_MAX {
-                // We led nothing for so long that the cluster must have moved on; a reset will say to where.
+                // After so many ticks without a block the cluster must have moved on, so wait for a reset.
                 return Pace::Wait(None);
             }
             let remaining = self.poh.remaining_until_tick().unwrap_or(per_tick);
@@ -198,7 +199,7 @@ impl Pacer {
         }
     }
 
-    /// Makes the tick; the caller has seen that only the tick's hash is left (or that the chain sleeps).
+    /// Produces a tick. Only the tick's own hash may be left, unless PoH is in low-power mode.
     fn tick(&mut self, out: &mut Vec<PacedTick>) {
         let Some(entry) = self.poh.tick() else { return };
         self.height += 1;
@@ -233,14 +234,14 @@ impl Pacer {
     }
 }
 
-/// Zero means "not checked" on the verifying side, and a tick of one hash has no room for transactions: both are made asleep.
+/// Maps 0 hashes per tick (unchecked by verifiers) and 1 (no room for transactions) to low-power mode, `None`.
 fn usable(hashes_per_tick: Option<u64>) -> Option<u64> {
     hashes_per_tick.filter(|count| *count > 1)
 }
 
-/// About 1,000 slots of 64 ticks, 3 MB.
+/// The most cached ticks: about 1,000 slots of 64 ticks, or 3 MB.
 const TICKS_KEPT_MAX: usize = 64 * 1024;
-/// How finely a waiting chain is woken: the work left when a tick falls due is at most this part of it.
+/// The number of times per tick that the pacer wakes to hash, which bounds the work left when a tick is due.
 const SLICES_PER_TICK: u64 = 8;
 
 #[cfg(test)]

@@ -1,20 +1,19 @@
-//! The figures of one slot that pacing needs, and where its tick heights lie.
+//! The PoH parameters of a slot, and the tick times and heights that follow from them.
 
 use {std::time::Duration, tandem_types::Slot};
 
-/// How long and how dense a slot is. Two banks of one chain differ in it when a slot-time feature takes effect.
+/// A slot's duration, ticks and hashes. They change between banks when a slot-time feature takes effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BlockParams {
     pub ticks_per_slot: u64,
-    /// `None` is "sleep": a tick costs one hash and time passes without hashing.
+    /// The hashes in one tick, or `None` in low-power ("sleep") mode, where a tick costs one hash.
     pub hashes_per_tick: Option<u64>,
     pub ns_per_slot: u64,
 }
 
 impl BlockParams {
-    /// Time from one tick to the next. A hashing leader runs its slot 50 ms short, to make up for what passes between
-    /// slots (freezing, shredding); a sleeping one does not (agave 4.4.0, poh_service.rs: target_tick_ns_adjusted,
-    /// low_power_tick_producer).
+    /// Returns the nanoseconds between ticks. A slot is shortened by 50 ms to allow for freezing and shredding, except
+    /// in low-power mode (agave 4.4.0, poh_service.rs: target_tick_ns_adjusted, low_power_tick_producer).
     pub fn tick_ns(&self) -> u64 {
         let ticks = self.ticks_per_slot.max(1);
         let full = self.ns_per_slot / ticks;
@@ -25,7 +24,7 @@ impl BlockParams {
         spent.max(1)
     }
 
-    /// Height of the last tick of `slot`. Heights count from the cluster's first tick, which has height 1.
+    /// Returns the maximum tick height of `slot`. The cluster's first tick has height 1.
     pub fn last_tick_of(&self, slot: Slot) -> u64 {
         slot.saturating_add(1).saturating_mul(self.ticks_per_slot)
     }

@@ -10,10 +10,10 @@
 //! A unit that meets a locked or full account is set aside in a group for that account. A scan looks only at the best
 //! unit of each group, so a contended account costs the same however many units wait for it. That best unit reserves
 //! its accounts against worse ones while it waits for a lock. A unit that only exceeds a limit reserves nothing.
-//! While a unit waits for a lock, worse ones are not lined up for the workers. They would take the worker that frees the
-//! lock, and the contended account, which pays best, would be idle for much of the block.
+//! While a unit waits for a lock, worse ones are not lined up for the workers. They would take the worker that frees
+//! the lock, and the contended account, which pays best, would be idle for much of the block.
 //!
-//! Bundles and BAM's batches are not ranked by price. Those that conflict run in the order of their arrival (`order.rs`).
+//! Bundles and BAM's batches are not ranked by price. Those that conflict run in arrival order (`order.rs`).
 
 mod limits;
 mod locks;
@@ -44,23 +44,19 @@ use {
 /// Sets the capacity of the queues and the size of batches.
 #[derive(Clone, Copy, Debug)]
 pub struct SchedulerConfig {
-    /// The capacity of the queue of ordinary transactions.
     pub transactions_max: usize,
-    /// The capacity of the queue of vote transactions.
     pub votes_max: usize,
     /// All waiting bundles together have at most this many transactions.
     pub bundled_transactions_max: usize,
     /// All waiting BAM batches together have at most this many transactions.
     pub bam_transactions_max: usize,
-    /// This many batches may be in flight at once.
     pub batches_in_flight_max: usize,
     /// This many batches run at once. The others in flight wait for a worker, in the order in which they were made.
     pub workers: usize,
-    /// A batch has at most this many units.
     pub batch_units_max: usize,
     /// A batch costs at most this much, so that one worker does not hold much of the block while the others idle.
     pub batch_cost_max: u64,
-    /// Only the crank may name this program, because any caller could take the tips.
+    /// Jito's tip payment program. Only the leader's crank may name it, because any caller could take the tips.
     pub tip_payment_program: Option<Pubkey>,
 }
 

@@ -1,6 +1,6 @@
-//! The leader's seat, under either consensus: whether we may lead, which slots are claimed, which block is in production, who waits for its end.
+//! The production state under both consensuses: the permission to lead, the claimed slots and the open block.
 //!
-//! A slot is started only if the promise store moved the watermark to exactly this slot, in this term (failover.md, 4).
+//! A slot is started only if the vote store has granted a claim for exactly that slot in this term (failover.md, 4).
 
 use {
     crate::{Effect, Event, Halt, Why},
@@ -13,7 +13,7 @@ pub(crate) struct Seat {
     now: Tick,
     allowed: bool,
     producing: Option<Producing>,
-    /// A slot is never started twice and never below one that was started, whatever the cluster says.
+    /// The highest slot that was started. No slot at or below it is ever started again.
     started_max: Option<Slot>,
     claim_pending: Option<Slot>,
     claimed: BTreeSet<Slot>,
@@ -24,7 +24,7 @@ pub(crate) struct Seat {
 pub(crate) struct Producing {
     pub slot: Slot,
     pub parent: Slot,
-    /// Its last shreds are out: there is nothing left to give up.
+    /// Whether the block's last shreds were sent, so that it can no longer be abandoned.
     pub has_ended: bool,
     /// The parent that the block was started on, until `ParentReady` confirms or replaces it.
     pub optimistic_parent: Option<Block>,
@@ -57,7 +57,7 @@ impl Seat {
         }
     }
 
-    /// Never goes back.
+    /// Returns the time of the latest event, which never decreases.
     pub(crate) fn now(&self) -> Tick {
         self.now
     }
@@ -70,7 +70,7 @@ impl Seat {
         self.producing
     }
 
-    /// This slot, or a later one, was started.
+    /// Returns whether this slot or a later one was started.
     pub(crate) fn has_passed(&self, slot: Slot) -> bool {
         Some(slot) <= self.started_max
     }
@@ -87,7 +87,7 @@ impl Seat {
         self.claim_pending.is_some()
     }
 
-    /// Asks for the slot, unless that was done. The answer to another claim that is still out counts for nothing then.
+    /// Requests the slot's claim unless that was done before. A pending claim for another slot is then ignored.
     pub(crate) fn claim(&mut self, slot: Slot, out: &mut Vec<Effect>) {
         let is_asked = self.is_claimed(slot) || self.is_refused(slot) || self.claim_pending == Some(slot);
         if self.allowed && !is_asked && !self.has_passed(slot) {
@@ -121,7 +121,7 @@ impl Seat {
         });
     }
 
-    /// The time of the block in production is over.
+    /// Emits `Effect::End` for the block in production, at most once.
     pub(crate) fn end(&mut self, out: &mut Vec<Effect>) {
         if let Some(producing) = self.producing.as_mut().filter(|producing| !producing.has_ended) {
             assert!(producing.optimistic_parent.is_none(), "no footer is written before ParentReady");
@@ -130,7 +130,6 @@ impl Seat {
         }
     }
 
-    /// The block in production, if there is one.
     pub(crate) fn abandon(&mut self, why: Why, out: &mut Vec<Effect>) {
         if let Some(Producing { slot, has_ended: false, .. }) = self.producing {
             out.push(Effect::Abandon { slot, why });
@@ -138,14 +137,13 @@ impl Seat {
         self.leave(out);
     }
 
-    /// The block in production is no more. Whoever waits for that must not wait in vain.
+    /// Clears the block in production, and emits `Effect::Halted` if a halt was waiting for that.
     pub(crate) fn leave(&mut self, out: &mut Vec<Effect>) {
         if self.producing.take().is_some() && !self.allowed {
             out.push(Effect::Halted);
         }
     }
 
-    /// Nothing is asked of earlier slots any more.
     pub(crate) fn forget_before(&mut self, slot: Slot) {
         self.claimed = self.claimed.split_off(&slot);
         self.refused = self.refused.split_off(&slot);

@@ -1,17 +1,16 @@
-//! A leader under either consensus, step by step.
+//! A test harness that steps the leader state machine under either consensus.
 
 use {
     crate::{Effect, Event, Leader},
     tandem_types::Tick,
 };
 
-/// One line a step: milliseconds, what happens, what comes of it.
+/// A leader under test. Each step gives a time in milliseconds, an event and the expected effects.
 pub(crate) struct Run {
     pub window: Leader,
 }
 
 impl Run {
-    /// It may lead.
     pub(crate) fn of(window: Leader) -> Self {
         let mut run = Self { window };
         run.at(0, Event::Allow, "");
@@ -32,7 +31,7 @@ impl Run {
     }
 }
 
-/// In a few words.
+/// Formats an effect in the short form that the tests expect.
 pub(crate) fn tell(effect: &Effect) -> String {
     match effect {
         Effect::Anchor { tick_height, .. } => format!("anchor {tick_height}"),

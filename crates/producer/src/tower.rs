@@ -1,4 +1,4 @@
-//! When to start a leader slot under Tower BFT: the grace rules.
+//! Decides when a leader slot starts under Tower BFT, including the grace period for the previous leader.
 //!
 //! ```text
 //!   Reset on parent P ──► waiting (time counts as ticks from P's end) ──► Start s ───► Frozen s ───► Reset on s ─► ...
@@ -8,13 +8,12 @@
 //!                                                                        Broken: a later slot on the same parent
 //! ```
 //!
-//! Which slot is started is the slot that time has reached, as in agave 4.4.0 (poh_recorder.rs: reached_leader_slot):
-//! who is late makes a later slot of the same window. What replaces agave's wait for a rooted vote is the claim.
+//! The leader starts the slot that time has reached, so a late one produces a later slot of its window (agave 4.4.0
+//! poh_recorder.rs: reached_leader_slot). The slot claim replaces agave's wait for a rooted vote.
 //!
-//! Whatever becomes of a slot, the parent stays known and time goes on from it, so that a leader who is alone (or whose
-//! cluster is away) makes the next slot it can: nobody would send it another reset. A run that has gone by is followed by
-//! the next one (`WantRun`); when the schedule has none, or the skipped slots would be more than a block can hold the ticks
-//! of, time starts again at the parent.
+//! After a missed or failed slot, time keeps counting from the same parent, because a lone leader gets no further
+//! reset. Once a range of leader slots has passed, `WantRun` asks for the next. If there is none, or a block could not
+//! hold the ticks of all skipped slots, time restarts at the parent.
 
 use {
     crate::{BlockParams, Effect, Event, Why, seat::Seat},
@@ -24,23 +23,23 @@ use {
 
 #[derive(Clone, Copy, Debug)]
 pub struct WindowConfig {
-    /// How long before a slot may start its claim is requested: the store's round trip, with room for a retry.
+    /// How long before a leader slot its claim is requested. It covers the vote store's round trip and a retry.
     pub claim_lead: Duration,
 }
 
-/// The block we would build on has changed (or is the same, seen again with other leader slots).
+/// A PoH reset: the block to build on and our next leader slots. It may repeat a block with other leader slots.
 #[derive(Clone, Debug)]
 pub struct Reset {
     pub parent: Slot,
     pub parent_id: BlockId,
     pub parent_blockhash: Hash,
     pub parent_was_mine: bool,
-    /// The highest slot below my next one that another identity leads, where the schedule is known.
+    /// The last slot of another leader before our next leader slot, if the schedule is known.
     pub others_slot_before: Option<Slot>,
-    /// My latest block below the parent has been seen by enough of the cluster (replay knows).
+    /// Whether our latest block below the parent has propagated to enough stake.
     pub propagated: bool,
-    /// My next leader slots, first and last, above the parent; one run without gaps. Slots in it that have a block are told by
-    /// `BlockExists`, at any time. The run after it is asked for (`WantRun`).
+    /// The first and last of our next consecutive leader slots above the parent. `Event::BlockExists` reports those
+    /// that already have a block, and `Effect::WantRun` asks for the following range.
     pub mine: Option<(Slot, Slot)>,
     pub params: BlockParams,
 }
@@ -57,14 +56,14 @@ pub(crate) struct Window {
     config: WindowConfig,
     anchor: Option<Anchor>,
     existing: BTreeSet<Slot>,
-    /// My own block that has just been finished, and how long nothing is built on its parent: what it is replaced by is news
-    /// that may not come (the block came too late, or another fork is heavier).
+    /// Our just finished block, and until when we wait for a reset to it instead of building on its parent again. That
+    /// reset never comes if the block was too late or another fork is heavier.
     settling: Option<(Slot, Tick)>,
-    /// The run asked for last, so that it is asked for once.
+    /// The `from` slot of the pending `Effect::WantRun`, which prevents a second request.
     wanted: Option<Slot>,
-    /// My slots up to here are either started or reported missed.
+    /// The slot up to which all our leader slots were started or reported as missed.
     accounted: Option<Slot>,
-    /// What kept us from starting when we last could have: the reason reported for a slot that goes by.
+    /// The latest obstacle to starting a block, which is reported as the reason for a missed slot.
     held_by: Option<Why>,
 }
 
@@ -93,10 +92,10 @@ impl Window {
         }
     }
 
-    /// `has_ended`: by this event the block that was in production is no more. If it is broken, the anchor stays: the parent is what it was, and time
-    /// went on from it.
+    /// Handles one event. `has_ended` says that it has ended the block in production. A failed block keeps the anchor,
+    /// so time still counts from the same parent.
     pub(crate) fn handle(&mut self, seat: &mut Seat, event: Event, has_ended: bool, out: &mut Vec<Effect>) {
-        // What our finished block is replaced by has not been told for so long that it will not be.
+        // Stop waiting for a reset to our finished block.
         self.settling.take_if(|(_, until)| *until <= seat.now());
         match event {
             Event::Reset(reset) => self.handle_reset(seat, reset, out),
@@ -135,7 +134,7 @@ impl Window {
 
     fn handle_reset(&mut self, seat: &mut Seat, reset: Reset, out: &mut Vec<Effect>) {
         match seat.producing() {
-            // Our block is not replayed while we make it, so replay keeps naming its parent: no news.
+            // Fork choice keeps naming the parent while our block is in production.
             Some(producing) if reset.parent == producing.parent => return,
             Some(producing) if reset.parent == producing.slot => seat.leave(out),
             Some(_) | None => seat.abandon(Why::OtherFork, out),
@@ -144,7 +143,7 @@ impl Window {
         seat.forget_before(reset.parent.saturating_add(1));
         self.wanted = None;
         match &mut self.anchor {
-            // The same block again: time went on counting since it was first named.
+            // For the same block, time keeps counting from the first reset.
             Some(anchor) if anchor.is_on(&reset) => anchor.reset = reset,
             Some(_) | None => {
                 self.settling = None;
@@ -154,7 +153,7 @@ impl Window {
         }
     }
 
-    /// Time starts at the parent, now.
+    /// Resets PoH to the parent's last tick at the current time.
     fn anchor_on(&mut self, seat: &Seat, reset: Reset, out: &mut Vec<Effect>) {
         let (blockhash, params) = (reset.parent_blockhash, reset.params);
         let tick_height = params.last_tick_of(reset.parent);
@@ -172,8 +171,8 @@ impl Window {
             anchor.reset.mine = makeable;
             anchor.reset.others_slot_before = run.others_slot_before;
         } else {
-            // Nobody can make the slots that time has reached: not we, for want of a schedule or of room, and nobody else
-            // has for so long. The chain goes on from where it stands.
+            // We cannot produce the slot that time has reached, for lack of a schedule or of room for the skipped
+            // ticks, and no other block has come. Restart the clock at the parent.
             let reset = anchor.reset.clone();
             self.anchor_on(seat, reset, out);
             self.want_run(run.parent, run.parent.saturating_add(1), out);
@@ -189,13 +188,13 @@ impl Window {
 
     fn handle_exists(&mut self, slot: Slot) {
         self.existing.insert(slot);
-        // Peers decide which slots "exist": the furthest are forgotten first, they are told again before they matter.
+        // Peers control these slots. Forget the highest first, since it is reported again before it matters.
         if self.existing.len() > SLOTS_REMEMBERED_MAX {
             self.existing.pop_last();
         }
     }
 
-    /// The next parent is our own block once it is frozen; nothing is built on the old one meanwhile.
+    /// Waits up to one leader window for a reset to our finished block, and builds nothing on its parent meanwhile.
     fn handle_finished(&mut self, seat: &Seat, slot: Slot) {
         if let Some(anchor) = &self.anchor {
             let params = &anchor.reset.params;
@@ -262,7 +261,7 @@ impl Window {
         }
     }
 
-    /// poh_recorder.rs: reached_leader_tick.
+    /// Returns whether our leader slot has come and any grace period is over (poh_recorder.rs: reached_leader_tick).
     fn reached(&self, seat: &Seat, anchor: &Anchor, first: Slot) -> bool {
         if anchor.reset.parent.saturating_add(1) == first {
             return true;
@@ -275,7 +274,7 @@ impl Window {
         height >= ideal.saturating_add(anchor.grace_ticks()) || self.may_skip_grace(seat, anchor)
     }
 
-    /// poh_recorder.rs: can_skip_grace_ticks.
+    /// Returns whether we need not wait for the previous leader's blocks (poh_recorder.rs: can_skip_grace_ticks).
     fn may_skip_grace(&self, seat: &Seat, anchor: &Anchor) -> bool {
         let reset = &anchor.reset;
         if reset.parent_was_mine {
@@ -350,7 +349,7 @@ impl Anchor {
         params.last_tick_of(self.reset.parent).saturating_add(passed)
     }
 
-    /// The slot that is being ticked through: the one the next tick belongs to.
+    /// Returns the slot that the next tick belongs to at `now`.
     fn slot_at(&self, now: Tick) -> Slot {
         self.height_at(now) / self.reset.params.ticks_per_slot.max(1)
     }
@@ -360,7 +359,7 @@ impl Anchor {
         self.at + params.time_of_ticks(height.saturating_sub(params.last_tick_of(self.reset.parent)))
     }
 
-    /// poh_recorder.rs: compute_leader_slot_tick_heights.
+    /// Returns the grace ticks for the previous leader (poh_recorder.rs: compute_leader_slot_tick_heights).
     fn grace_ticks(&self) -> u64 {
         let per_slot = self.reset.params.ticks_per_slot;
         let slots = self
@@ -373,8 +372,8 @@ impl Anchor {
 
 const GRACE_TICKS_FACTOR: u64 = 2;
 const GRACE_SLOTS_MAX: u64 = 2;
-/// A block holds the ticks of the slots skipped before it. At 64 ticks a slot and 48 bytes a tick these are 25 MB, of the
-/// 31 MB that 32,768 data shreds carry.
+/// The most slots that a block may skip, since it must hold their ticks. At 64 ticks of 48 bytes each, they take 25 MB
+/// of the 31 MB in 32,768 data shreds.
 const SKIPPED_SLOTS_MAX: u64 = 8_192;
 const SLOTS_REPORTED_MAX: usize = 64;
 const SLOTS_REMEMBERED_MAX: usize = 4096;

@@ -1,11 +1,11 @@
-//! The rules as cases:
+//! Scripted tests of the replay state machine, in this notation:
 //!
 //! ```text
 //!   seen 2<1             a shred of 2 that names 1 as parent      own 5<4      our producer makes 5
 //!   ready 2:3  2:3.      components before 3 are there (all)      executed 2:3
 //!   frozen 2  2'         with this hash (2' is another)           failed 2     agreed 2'
-//!   root 2               prefer 2                                 condemned 2  the ledger says it is not valid
-//!   updated 4<2          the ledger found an UpdateParent marker in 4 that names 2
+//!   root 2               prefer 2                                 condemned 2  the blockstore rejects it
+//!   updated 4<2          the blockstore found an UpdateParent marker in 4 that names 2
 //!   line => begin 2<1, execute 2 0..3, finish 2        exactly these effects, in this order (`nothing`: none)
 //! ```
 

@@ -1,50 +1,48 @@
-//! What goes into the machine and what comes out.
+//! The inputs and outputs of the replay state machine.
 //!
-//! Data of a slot is counted in components (entry batches and markers), from 0. `upto` and `through` are counts: what
-//! comes before that component.
+//! A slot's data is indexed by component (entry batch or marker), from 0. `upto` and `through` are exclusive ends.
 
 use tandem_types::{Hash, Slot};
 
-/// Limits. They come from the operator's machine, so there is no default.
+/// The limits of replay. They depend on the operator's machine, so there is no default.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Config {
-    /// Slots executed at the same time. More than one, or a slow fork would hold up the right one.
+    /// The most slots that execute at once. With only one, a slow fork would hold up the right one.
     pub executing_max: usize,
-    /// Slots above the root that are kept track of.
     pub unrooted_max: usize,
-    /// Slots further than this above the root are refused.
+    /// The greatest distance above the root at which a slot is accepted.
     pub ahead_max: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// The ledger has at least one shred of this slot, and it names the parent.
+    /// The blockstore has at least one shred of this slot, which names `parent`.
     Seen { slot: Slot, parent: Slot },
     /// The slot has an UpdateParent marker that names `parent`. What was executed of it is discarded, and from now on
     /// its components are counted from the marker.
     ParentUpdated { slot: Slot, parent: Slot },
-    /// Components before `upto` are there without a gap; with `complete`, they are all of the slot.
+    /// The blockstore has all components before index `upto`. `complete` says that the slot has no more.
     Ready { slot: Slot, upto: u32, complete: bool },
-    /// The answer to `Execute`.
+    /// The reply to `Execute`: all components before index `through` were executed.
     Executed { slot: Slot, through: u32 },
-    /// The answer to `Finish`, or our producer's block is done.
+    /// The bank is frozen, in reply to `Finish` or because our own block is complete.
     Frozen { slot: Slot, hash: Hash },
-    /// The answer to `Execute` or `Finish`, or our producer gave up.
+    /// `Execute` or `Finish` has failed, or our producer has abandoned its block.
     Failed { slot: Slot, reason: String },
-    /// The ledger says that the block is not valid, whatever executing it would give.
+    /// The blockstore has found the block invalid, regardless of its execution.
     Condemned { slot: Slot, reason: String },
     /// Our producer makes this block: it is not replayed, and comes as `Frozen`. If the event comes again with
     /// another parent, the producer has sent an UpdateParent marker.
     OwnBlock { slot: Slot, parent: Slot },
-    /// This frozen block is the root now.
+    /// This frozen block has become the root.
     Root(Slot),
-    /// Blocks of this slot's fork are wanted first.
+    /// The blocks on this slot's fork should be replayed first.
     Prefer(Slot),
     /// The cluster agreed on the version of the slot with this bank hash.
     DuplicateConfirmed { slot: Slot, hash: Hash },
     /// Confirmed blocks descend from the block with this id, and the version of its slot here is dead or another one.
     BuiltOn { slot: Slot, id: Hash },
-    /// Another version of the slot is at hand, and is the one that the cluster agreed on.
+    /// The cluster has agreed on another version of the slot, which this node has ready to swap in.
     Superseded { slot: Slot },
     /// This dead block gets another try. The slot is forgotten, and must be reported again.
     Revived { slot: Slot },
@@ -52,24 +50,24 @@ pub enum Event {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Make a bank on the frozen parent. Is not answered: `Execute` follows.
+    /// Create a bank on the frozen parent. This needs no reply, and `Execute` follows.
     Begin {
         slot: Slot,
         parent: Slot,
     },
-    /// Execute components from `from` up to, not including, `upto`; with `last` these are the last ones. Answered
-    /// exactly once by `Executed` or `Failed`, even if the slot is dropped in between.
+    /// Execute the components `from..upto`, which end the slot if `last` is set. Reply exactly once with `Executed` or
+    /// `Failed`, even if the slot is dropped meanwhile.
     Execute {
         slot: Slot,
         from: u32,
         upto: u32,
         last: bool,
     },
-    /// Everything is executed: check the ticks and freeze. Answered exactly once by `Frozen` or `Failed`.
+    /// Check the ticks of the fully executed slot and freeze its bank. Reply exactly once with `Frozen` or `Failed`.
     Finish {
         slot: Slot,
     },
-    /// The slot does not descend from the root, or from what it descended from any more: give up its bank.
+    /// Drop the slot's bank, because its fork was pruned, or it or an ancestor must be replayed again.
     Drop {
         slot: Slot,
     },
@@ -78,7 +76,7 @@ pub enum Effect {
         slot: Slot,
         parent: Slot,
     },
-    /// The block is not valid. Nothing on top of it is executed.
+    /// The block is invalid, and none of its descendants is executed.
     Dead {
         slot: Slot,
     },
@@ -87,22 +85,22 @@ pub enum Effect {
         slot: Slot,
         wanted: Hash,
     },
-    /// Our version of the slot is given up: put the other one in its place.
+    /// Replace our version of the slot with the one that `Event::Superseded` announced.
     Replace {
         slot: Slot,
     },
-    /// The same slot was dumped ten times and still is not what the cluster agreed on: our execution differs from the
-    /// cluster's, or our repair is being fed. A human has to look.
+    /// The slot was dumped ten times and still differs from the cluster's version. Either our execution diverges or
+    /// repair keeps receiving the wrong block, so the operator must investigate.
     GaveUp {
         slot: Slot,
         wanted: Hash,
     },
-    /// `slot` is there, but not its parent: repair wants that.
+    /// The slot is an orphan, so its parent must be repaired.
     MissingParent {
         slot: Slot,
         parent: Slot,
     },
-    /// Slots were refused for lack of room, and there is room again: report all of the ledger's slots once more.
+    /// Report all slots of the blockstore again, because some were refused and there is room for them now.
     Rescan,
     Ignored {
         slot: Slot,
@@ -112,18 +110,18 @@ pub enum Effect {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ignored {
-    /// At or below the root.
+    /// The slot is at or below the root.
     Rooted,
     TooFarAhead,
-    /// As many slots are kept track of as may be, and this one is not lower than any that could make room.
+    /// Replay tracks `unrooted_max` slots already, and has no higher one that it could evict.
     NoRoom,
-    /// It made room for a lower one.
+    /// The slot was evicted to make room for a lower one.
     Evicted,
-    /// Its parent is not before it, or is below the root: it can never descend from the root.
+    /// The parent is not before the slot or is below the root, so the slot can never descend from the root.
     BadParent,
-    /// The slot is there already with another parent: another version of it.
+    /// The slot is already known with a different parent.
     OtherParent,
-    /// Not there, or not in a state in which this can happen.
+    /// The slot is unknown, or its state does not allow this event.
     Unexpected,
 }
 
@@ -131,7 +129,6 @@ pub enum Ignored {
 pub struct View {
     pub root: Slot,
     pub root_hash: Hash,
-    /// In order of slots.
     pub slots: Vec<SlotView>,
 }
 
@@ -142,18 +139,18 @@ pub struct SlotView {
     pub state: StateView,
     pub available: u32,
     pub executed: u32,
-    /// All data of the slot is there.
+    /// Whether the blockstore has all components of the slot.
     pub complete: bool,
-    /// All slots down to the root are known.
+    /// Whether all ancestors down to the root are known.
     pub connected: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StateView {
-    /// Not begun: waits for data or for its parent.
+    /// Replay of the slot has not begun, because it waits for shreds or for its parent.
     Incomplete,
     Executing,
-    /// Our own, in production.
+    /// This node is producing the block.
     Producing,
     Frozen(Hash),
     Dead(String),

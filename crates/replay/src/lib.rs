@@ -1,8 +1,8 @@
-//! The tree of blocks above the root: which exist, in what state, and what to execute next.
-//! Owns: parents, states, order of execution, dumping.   Never knows: how execution works, votes, keys, shreds.
-//! In: `Event`.  Out: `Effect`.  Invariant: a block is begun only on a frozen parent, and nothing on a dead or dropped one.
-//! Read first: `replay.rs`; cases in `cases.rs`.
-//! Must match: agave core/src/replay_stage.rs (generate_new_bank_forks, replay_active_banks, dump_then_repair; v4.4.0).
+//! The replay state machine, which tracks the unrooted slots and decides which to execute, drop or dump. It executes
+//! nothing itself. A block is begun only on a frozen parent, and never on a dead or dropped one.
+//!
+//! Read `replay.rs` first, then `cases.rs`. The behaviour must match generate_new_bank_forks, replay_active_banks and
+//! dump_then_repair in agave's core/src/replay_stage.rs (v4.4.0).
 
 mod event;
 mod replay;

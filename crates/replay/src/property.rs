@@ -1,6 +1,5 @@
-//! Random trees, delivered in random order, executed by a mock that answers when it likes. Checked: what is begun is
-//! begun on a frozen parent, parts follow each other, nothing runs twice; and in the end every block that can be
-//! frozen is.
+//! Replays random fork trees in random order with a mock executor. Each block must begin on a frozen parent and execute
+//! its components once and in order, and every block that can be frozen must end up frozen.
 
 use {
     crate::{Config, Effect, Event, Replay},
@@ -12,7 +11,6 @@ use {
 #[derive(Default)]
 struct Executor {
     frozen: BTreeSet<Slot>,
-    /// Banks that are open, and how far they were executed.
     banks: BTreeMap<Slot, u32>,
     asked: Vec<Event>,
     dumped: Vec<Slot>,
@@ -21,7 +19,7 @@ struct Executor {
 }
 
 struct Ledger {
-    /// Parent and number of components of each slot, and whether it is invalid.
+    /// Each slot's parent, component count and whether it is invalid.
     blocks: BTreeMap<Slot, (Slot, u32, bool)>,
 }
 
@@ -112,7 +110,7 @@ proptest! {
         }
         let mut replay = Replay::new(config, 0, hash(0));
         let mut executor = Executor::default();
-        // What is left to tell: first that the slot exists, then component by component.
+        // These events remain to be delivered: first that a slot exists, then each component.
         let mut left: Vec<(Slot, Option<u32>)> = ledger.blocks.keys().map(|slot| (*slot, None)).collect();
         let mut step = 0;
         let mut dumped = !dump;
@@ -135,7 +133,7 @@ proptest! {
                 }
             }
             executor.perform(std::mem::take(&mut out), &ledger, &config);
-            // Once, somewhere, the cluster disagrees about a frozen block; we get the right version with the same data.
+            // Once in the run, the cluster confirms another hash for a frozen block.
             let unrooted: Vec<Slot> = executor.frozen.iter().copied().filter(|slot| *slot > replay.root()).collect();
             if !dumped && unrooted.len() > 2 {
                 dumped = true;
@@ -144,10 +142,10 @@ proptest! {
                 executor.perform(std::mem::take(&mut out), &ledger, &config);
                 prop_assert_eq!(std::mem::take(&mut executor.dumped), vec![slot]);
                 left.retain(|(at, _)| *at != slot);
-                // The version that the cluster has never comes: what hangs on it must stay unexecuted.
+                // The cluster's version never arrives, so the slot's descendants must stay unexecuted.
                 ledger.blocks.get_mut(&slot).expect("a block").2 = true;
             } else if choice % 32 == 0 && replacements > 0 {
-                // Another version takes the place of whatever is here, and comes from its beginning.
+                // Another version replaces the slot, and is delivered from its start.
                 replacements -= 1;
                 let slot = slots[choice / 32 % slots.len()];
                 if slot > replay.root() && !ledger.blocks[&slot].2 {

@@ -1,4 +1,4 @@
-//! The machine: what is known of slots in, what to execute out.
+//! The replay state machine, which turns events about slots into requests to execute them.
 //!
 //! ```text
 //!   Seen         parent frozen, data       all executed          Frozen
@@ -24,10 +24,9 @@ use {
 pub struct Replay {
     config: Config,
     tree: Tree,
-    /// Slots that have something to do and wait for no answer.
     runnable: BTreeSet<Slot>,
-    /// Slots with an answer outstanding. A slot that was dropped meanwhile stays here until its answer came, and is
-    /// not begun before: two executions of one slot at a time would mix up their answers.
+    /// The slots with a pending `Execute` or `Finish`. A dropped slot stays here until its reply arrives, because the
+    /// replies of two executions of one slot could not be distinguished.
     busy: BTreeSet<Slot>,
     preferred: Option<Slot>,
     agreed: BTreeMap<Slot, Hash>,
@@ -36,6 +35,7 @@ pub struct Replay {
 }
 
 impl Replay {
+    /// Creates the state machine at a frozen root. Panics if `config` leaves no room for a slot.
     pub fn new(config: Config, root: Slot, root_hash: Hash) -> Self {
         assert!(config.executing_max > 0 && config.unrooted_max > 0, "limits leave room for one slot");
         Self {
@@ -50,7 +50,7 @@ impl Replay {
         }
     }
 
-    /// Handles one event. Never fails: what makes no sense comes back as `Effect::Ignored`.
+    /// Handles one event. Bad input becomes `Effect::Ignored`.
     pub fn handle(&mut self, event: Event, out: &mut Vec<Effect>) {
         match event {
             Event::Seen { slot, parent } => self.handle_seen(slot, parent, out),
@@ -71,11 +71,12 @@ impl Replay {
         self.schedule(out);
     }
 
+    /// Returns the root slot.
     pub fn root(&self) -> Slot {
         self.tree.root
     }
 
-    /// Whether a block of ours that ends now has its place here. Not if another version took it, or that of its parent.
+    /// Returns whether replay still expects our own block for the slot. It does not if it or its parent was replaced.
     pub fn is_producing(&self, slot: Slot) -> bool {
         self.tree.get(slot).is_some_and(|node| node.state == State::Producing)
     }
@@ -100,6 +101,7 @@ impl Replay {
         matches!(self.tree.get(slot), Some(Node { state: State::Executing { asked: Some(_) }, .. }))
     }
 
+    /// Returns a copy of the root and of every unrooted slot's state.
     pub fn view(&self) -> View {
         let slots = self.tree.iter().map(|(slot, node)| SlotView {
             slot,
@@ -136,7 +138,7 @@ impl Replay {
         match self.tree.get_mut(slot) {
             None => _ = self.admit(slot, parent, State::Producing, out),
             Some(node) if node.state == State::Producing && is_valid_parent => self.tree.set_parent(slot, parent),
-            // Our own shreds come back through the ledger, sometimes before the producer's word does.
+            // The blockstore may report our own shreds before the producer reports the block.
             Some(node)
                 if node.state == State::Incomplete && (node.parent == parent || lost_parent && is_valid_parent) =>
             {
@@ -149,7 +151,7 @@ impl Replay {
         }
     }
 
-    /// Begins to keep track of a slot, if it can descend from the root and there is room.
+    /// Starts tracking a slot if it can descend from the root and there is room. Returns whether it did.
     fn admit(&mut self, slot: Slot, parent: Slot, state: State, out: &mut Vec<Effect>) -> bool {
         let refused = if slot <= self.tree.root {
             Some(Ignored::Rooted)
@@ -174,7 +176,7 @@ impl Replay {
         true
     }
 
-    /// A lower slot is needed before a higher one: the highest slot not begun yet gives way to it.
+    /// Evicts the highest slot that has not begun, if that is above `slot`. Returns whether it did.
     fn make_room(&mut self, slot: Slot, out: &mut Vec<Effect>) -> bool {
         self.was_full = true;
         let highest =
@@ -263,10 +265,10 @@ impl Replay {
         }
     }
 
-    /// A block that is frozen stays (agave: set_dead_slot reaches only blocks still in replay), and one that is dead is so.
+    /// Marks a block dead that the blockstore has rejected. A frozen block stays frozen, as with agave's set_dead_slot.
     fn handle_condemned(&mut self, slot: Slot, reason: String, out: &mut Vec<Effect>) {
         match self.tree.get_mut(slot) {
-            // An answer that is outstanding is stale when it comes: `busy` remembers it.
+            // The slot stays in `busy`, so a pending reply is recognized as stale.
             Some(node) if matches!(node.state, State::Incomplete | State::Executing { .. }) => {
                 node.state = State::Dead(reason);
             }
@@ -282,7 +284,7 @@ impl Replay {
         }
     }
 
-    /// True for the answer to a question that was asked before the slot was dropped.
+    /// Returns whether a reply belongs to a request from before the slot was dropped, and then frees the slot.
     fn is_stale_answer(&mut self, slot: Slot) -> bool {
         if self.awaits_answer(slot) || !self.busy.remove(&slot) {
             return false;
@@ -302,7 +304,7 @@ impl Replay {
         };
         let kept: BTreeSet<Slot> = self.tree.subtree(root).into_iter().collect();
         let rooted: BTreeSet<Slot> = self.tree.ancestors(root).collect();
-        // What hangs on a parent that is not known may yet turn out to descend from the root, if that is above it.
+        // An orphan may still descend from the root if its missing ancestor is above the root.
         let is_open = |slot: Slot| {
             let bottom = std::iter::once(slot).chain(self.tree.ancestors(slot)).last().unwrap_or(slot);
             bottom > root && !self.tree.knows(bottom)
@@ -326,7 +328,7 @@ impl Replay {
         }
     }
 
-    /// Puts the slot among the runnable ones, or takes it out.
+    /// Updates whether the slot is in `runnable`.
     fn refresh(&mut self, slot: Slot) {
         let runs = self.tree.get(slot).is_some_and(|node| {
             !self.busy.contains(&slot)
@@ -363,7 +365,7 @@ impl Replay {
         }
     }
 
-    /// The lowest slot of the preferred fork, else the lowest.
+    /// Returns the lowest runnable slot on the preferred fork, or else the lowest of all.
     fn next_slot(&self) -> Option<Slot> {
         let lowest = self.runnable.first().copied();
         let Some(preferred) = self.preferred.filter(|_| self.runnable.len() > 1) else { return lowest };

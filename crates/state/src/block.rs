@@ -1,4 +1,5 @@
-//! One block being replayed: its entries are checked, executed and frozen. The running node does it as shreds come, the others with whole blocks.
+//! Replays one block: verifies and executes its entries, and freezes its bank. A running node feeds it components as
+//! shreds arrive, and the ledger tools feed it whole blocks.
 
 use {
     crate::{
@@ -20,12 +21,12 @@ use {
     tandem_types::{BlockId, Hash, Pubkey, Signature, Slot, VersionedTransaction},
 };
 
-/// A complete block of the ledger on its parent, from its first entry to its hash.
+/// Replays a complete block from the blockstore on `parent`, and freezes its bank.
 pub fn replay_block(parent: &Arc<Bank>, slot: Slot, ledger: &LedgerReader) -> Result<Finished, Dead> {
     replay_read(parent, slot, &ledger.components(slot, 0), ledger)
 }
 
-/// The same, if its components were read ahead.
+/// Works like `replay_block`, with components that were already read.
 pub(crate) fn replay_read(
     parent: &Arc<Bank>,
     slot: Slot,
@@ -56,7 +57,7 @@ pub struct Building {
     rules: Rules,
     parent_id: Option<BlockId>,
     last_hash: Hash,
-    /// This node froze the block before and kept its hash: its signatures, certificates and hash chain held then.
+    /// The bank hash from an earlier replay on this node, which verified the signatures, certificates and PoH.
     checked_before: Option<Hash>,
     /// The block is an ancestor of a finalized one, so the certificates in its footer are not verified.
     trusts_footer: bool,
@@ -73,14 +74,13 @@ pub struct Building {
     deferred_failure: Option<Dead>,
 }
 
-/// What a block's components must be.
 enum Rules {
     Tower(TickVerifier),
     Alpenglow(Marked),
 }
 
 impl Building {
-    /// `vote_account`: ours, whose votes are looked at one by one.
+    /// Creates the bank of `slot` on `parent`. Transactions that name our `vote_account` are collected separately.
     pub fn begin(parent: &Arc<Bank>, slot: Slot, checked_before: Option<Hash>, vote_account: Option<Pubkey>) -> Self {
         let mut building = Self::of(Bank::child(parent, slot), parent, checked_before, vote_account);
         if checked_before.is_some() {
@@ -89,7 +89,6 @@ impl Building {
         building
     }
 
-    /// `bank`: a new one on `parent`.
     fn of(bank: Arc<Bank>, parent: &Bank, checked_before: Option<Hash>, vote_account: Option<Pubkey>) -> Self {
         let rules = match bank.is_alpenglow() {
             true => Rules::Alpenglow(Marked::default()),
@@ -188,13 +187,13 @@ impl Building {
     }
 
     fn execute_components(&mut self, components: &[Component], hears: impl Fn(&[Entry])) -> Result<(), Dead> {
-        // All at once: the end of a component is no reason for a transaction to wait.
+        // Submit all entries together, so that no transaction waits at a component boundary.
         let mut waiting = Vec::new();
         for component in components {
             let entries = match &mut self.rules {
                 Rules::Tower(ticks) => {
                     let entries = component.entries().map_err(StateFault::Entries)?;
-                    // The ticks first: they bound how much hashing a leader can make us do.
+                    // Check the ticks first, because they bound how much hashing a leader can cause.
                     ticks
                         .check(&entries, component.last_in_slot)
                         .or_else(|error| self.form.report(FormFault::Ticks(error)))?;
@@ -220,7 +219,7 @@ impl Building {
         self.run(waiting)
     }
 
-    /// The footer's certificates are checked while the last transactions run.
+    /// Executes the last entries, verifies the footer's certificates while they run, and then applies the footer.
     fn run_to_footer(&mut self, entries: Vec<Entry>, footer: &Footer) -> Result<(), Dead> {
         let (bank, verify) = (self.bank.clone(), if self.trusts_footer { Verify::Done } else { self.verify() });
         self.run(entries)?;
@@ -293,7 +292,7 @@ impl Building {
         if self.checked_before.is_some() { Verify::Done } else { Verify::Signatures }
     }
 
-    /// Freezes the bank, if the block is whole. `ledger` has the shreds it came in. Not to be called again.
+    /// Makes the final checks of a complete block and its shreds, and freezes the bank. Call it only once.
     pub fn finish(&mut self, ledger: &LedgerReader) -> Result<Finished, Dead> {
         if let Some(dead) = self.deferred_failure.take() {
             return Err(dead);
@@ -342,7 +341,7 @@ impl Building {
     }
 }
 
-/// Of all transactions.
+/// Returns the first signature of each transaction in the entries.
 pub fn signatures_of(entries: &[Entry]) -> Vec<Signature> {
     let transactions = entries.iter().flat_map(|entry| &entry.transactions);
     transactions.filter_map(|transaction| transaction.signatures.first().copied()).collect()
@@ -353,9 +352,9 @@ pub struct Finished {
     pub records: Vec<TransactionRecord>,
     /// Holds the entries that the stream has not had yet.
     pub capture: BlockCapture,
-    /// What names our vote account, refused transactions too.
+    /// The block's transactions that name our vote account, including failed ones.
     pub own_tower_votes: Vec<VersionedTransaction>,
-    /// What freezing it gave the last time.
+    /// The bank hash from an earlier replay of this block, if any.
     pub hash_before: Option<Hash>,
     /// The block's first fault of form, if it has one and was executed under a waiver.
     pub waived: Option<FormFault>,

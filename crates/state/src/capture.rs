@@ -9,7 +9,7 @@ use {
     tandem_types::Hash,
 };
 
-/// Does nothing on a node without a stream.
+/// The entries of one block that wait for the gRPC stream. It stays empty on a node without a stream.
 #[derive(Default)]
 pub struct BlockCapture {
     bank: Option<BankRef>,
@@ -40,7 +40,6 @@ impl BlockCapture {
         self.footer = self.bank.map(|_| Box::new(footer.clone()));
     }
 
-    /// Returns whether a released entry has not been taken.
     pub(crate) fn is_waiting(&self) -> bool {
         self.released > 0
     }

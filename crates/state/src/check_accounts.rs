@@ -1,4 +1,4 @@
-//! Whether the accounts that a stopped node has on disk are those of its last root: all of them are read, and added up anew.
+//! Verifies a stopped node's accounts by recomputing the lattice hash and capitalization of its last root.
 
 use {
     std::{ops::ControlFlow, path::Path},
@@ -8,14 +8,13 @@ use {
     tandem_types::{Hash, Slot},
 };
 
-/// What was found, and is right.
+/// The totals of an accounts store that has passed verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checked {
-    /// The last root.
     pub slot: Slot,
     pub accounts: u64,
     pub lamports: u64,
-    /// Checksum of the lattice hash.
+    /// The checksum of the accounts lattice hash.
     pub lattice: Hash,
     /// The size of a write that a crash interrupted. The next start removes these bytes.
     pub uncommitted_bytes: u64,
@@ -23,8 +22,8 @@ pub struct Checked {
     pub index_entries: Option<u64>,
 }
 
-/// The node must not run: the folder is locked meanwhile. An error is the first thing that is wrong.
-/// No file is changed.
+/// Verifies all accounts against the last root, and returns the first fault. It changes no file, but locks the folder,
+/// so the node must be stopped.
 pub fn check_accounts(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Checked, Failure> {
     if !folder.is_dir() {
         return Err(Failure::usage(format!("there is no folder of accounts {}", folder.display()))

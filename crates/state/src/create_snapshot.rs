@@ -21,23 +21,22 @@ use {
     tandem_types::{FeatureSettings, Slot},
 };
 
-/// What to make.
+/// The arguments of `create_snapshot`.
 #[derive(Clone, Debug)]
 pub struct Order {
     pub ledger: PathBuf,
-    /// Folder of the rooted accounts.
     pub accounts: PathBuf,
-    /// Where archives to begin from are.
+    /// The folder of existing snapshot archives that replay may start from.
     pub snapshots: PathBuf,
-    /// `None`: the last root.
+    /// The slot of the snapshot, or `None` for the last root.
     pub slot: Option<Slot>,
     /// The hard forks of a cluster restart, at `slot` or later. A slot that is named twice counts twice.
     pub hard_forks: Vec<Slot>,
-    /// With changes, the snapshot is of a new block that follows `slot`.
+    /// The state changes of a cluster restart. If there are any, the snapshot is of a new child of `slot`.
     pub changes: RestartChanges,
-    /// Only what changed after the full snapshot that it begins from.
+    /// Whether to write an incremental snapshot on top of the existing full one.
     pub incremental: bool,
-    /// Where to put it.
+    /// The folder that the new archive is written to.
     pub folder: PathBuf,
     /// The folder on whose disk the accounts of an archive are unpacked.
     pub scratch: Option<PathBuf>,
@@ -52,7 +51,7 @@ impl Order {
     }
 }
 
-/// How far it is.
+/// A progress report of `create_snapshot`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     Replayed { slot: Slot, until: Slot },
@@ -61,17 +60,17 @@ pub enum Step {
 
 pub struct Made {
     pub bank: Arc<Bank>,
-    /// Of what comes after it.
+    /// The shred version of a cluster that starts from this snapshot.
     pub shred_version: u16,
     pub archive: Written,
-    /// Of the full snapshot below it, if it is incremental.
+    /// The slot of the base snapshot, if the new one is incremental.
     pub base: Option<Slot>,
-    /// Where replay began.
+    /// The slot that replay started from.
     pub from: Slot,
     pub blocks: u64,
 }
 
-/// The node must not run: the ledger is locked meanwhile.
+/// Writes the requested snapshot archive. It locks the ledger folder, so the node must be stopped.
 pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<Made, Failure> {
     if !order.ledger.is_dir() {
         return Err(Failure::usage(format!("there is no ledger folder {}", order.ledger.display()))
@@ -106,9 +105,9 @@ pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<
         }
         Err(failure) => return Err(failure),
     }
-    // With no slot asked for, archives that were fetched and never replayed on are all there is.
+    // Without a requested slot, use the newest archives, which may have been downloaded and never replayed on.
     let newest = order.slot.unwrap_or(Slot::MAX);
-    // The fork is in the block's own hash, so it is executed once more.
+    // A hard fork changes its block's bank hash, so that block is executed again.
     let newest = if order.forks_at_slot() { newest.saturating_sub(1) } else { newest };
     let first = first_bank(Some(&order.snapshots), &genesis, newest, order.scratch.as_deref())?;
     make_from(order, order.slot.unwrap_or(ledger.root()), first, &ledger, progress)
@@ -161,7 +160,7 @@ fn make_from(
     Ok(Made { bank, shred_version, archive, base, from, blocks })
 }
 
-/// The root that the last run kept, if all that is asked for can be made of it.
+/// Returns the bank of the stored root, or `None` if the requested snapshot cannot be made from it.
 fn last_root(order: &Order, genesis: &Genesis) -> Result<Option<First>, Failure> {
     if !order.accounts.is_dir() {
         return Ok(None);
@@ -182,7 +181,7 @@ fn last_root(order: &Order, genesis: &Genesis) -> Result<Option<First>, Failure>
     let bank = kept.resume(genesis)?;
     let full = highest.map(|(full, _)| full.slot);
     if order.incremental {
-        // It has to be known, too, what was deleted since the full one.
+        // An incremental snapshot also needs the accounts deleted since the full one.
         let known = full.map(|full| bank.forks().deletions_between(full, slot)).transpose();
         if known.map_err(|error| failed(&error))?.flatten().is_none() {
             return Ok(None);
@@ -191,7 +190,7 @@ fn last_root(order: &Order, genesis: &Genesis) -> Result<Option<First>, Failure>
     Ok(Some(First { bank, full, deletions: Vec::new() }))
 }
 
-/// The slots after `from` up to `slot`, each the parent of the next.
+/// Returns the chain of slots after `from` up to `slot`, oldest first. Fails if a block is incomplete or dead.
 fn line_to(ledger: &LedgerReader, from: Slot, slot: Slot) -> Result<Vec<Slot>, Failure> {
     let mut line = Vec::new();
     let mut next = slot;
@@ -235,7 +234,7 @@ fn replay(parent: &Arc<Bank>, slot: Slot, hard_forks: &[Slot], ledger: &LedgerRe
     Ok(bank)
 }
 
-/// `bank` is the root.
+/// Writes the archive of `bank`, which must be the root.
 fn archive(
     folder: &Path,
     bank: &Arc<Bank>,

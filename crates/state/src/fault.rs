@@ -199,7 +199,6 @@ pub enum Waiver {
 #[derive(Default)]
 pub(crate) struct FormCheck {
     pub waiver: Option<Waiver>,
-    /// The first fault that was waived.
     pub waived: Option<FormFault>,
 }
 

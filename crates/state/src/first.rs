@@ -1,4 +1,4 @@
-//! The first bank, for a start that has no last root to go on from: of the newest archives, or slot 0 of the genesis.
+//! Creates the first bank of a node that has no stored root, from the newest snapshot archives or from the genesis.
 
 use {
     crate::scratch::{scratch_accounts, scratch_failure},
@@ -20,23 +20,21 @@ use {
 };
 
 pub struct First {
-    /// Frozen.
     pub bank: Arc<Bank>,
-    /// Of the full snapshot, if there was one.
     pub full: Option<Slot>,
-    /// What the increment on it says was deleted.
+    /// The accounts that the incremental snapshot marks as deleted, with their slots.
     pub deletions: Vec<(Pubkey, Slot)>,
 }
 
 impl First {
-    /// Not from an archive.
+    /// Wraps a bank that was not loaded from a snapshot.
     pub fn alone(bank: Arc<Bank>) -> Self {
         Self { bank, full: None, deletions: Vec::new() }
     }
 }
 
-/// The newest bank up to `slot` that is to be had without a block or what the last run kept: of the archives in `snapshots`, or of the
-/// genesis. Its accounts are where `scratch_accounts` puts them.
+/// Loads the newest archives in `snapshots` at or below `slot`, or else the genesis bank. It does not use the node's
+/// stored accounts: `scratch_accounts` provides a temporary store.
 pub fn first_bank(
     snapshots: Option<&Path>,
     genesis: &Genesis,
@@ -117,7 +115,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// The reason with the remedy.
+/// Turns a snapshot error into a refusal with advice for the operator.
 pub fn refused(error: &SnapshotError) -> Failure {
     Failure::caused(Status::Refused, error).remedy(
         "remove that archive, so that an older one or the genesis is used, or put another one there; `validator ledger check-snapshot` \
@@ -125,7 +123,7 @@ pub fn refused(error: &SnapshotError) -> Failure {
     )
 }
 
-/// Slot 0, which every node makes from the genesis by itself.
+/// Builds the frozen bank of slot 0 from the genesis. Fails if this version cannot follow that cluster.
 pub fn genesis_bank(genesis: &Genesis, accounts: Accounts) -> Result<Arc<Bank>, Failure> {
     let bank = Bank::from_genesis_with(&genesis.config, genesis.hash, HardForks::default(), accounts)
         .map_err(|error| Failure::caused(Status::Failed, &error))?;

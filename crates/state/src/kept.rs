@@ -1,4 +1,4 @@
-//! The rooted accounts of the process before, and whether this one can go on from there.
+//! Opens the rooted accounts of the previous run, and either resumes from them or replaces them.
 
 use {
     std::{
@@ -19,7 +19,7 @@ use {
     tandem_types::Slot,
 };
 
-/// What is on disk.
+/// The accounts store and the saved root bank that the previous run left on disk.
 pub struct Kept {
     folder: PathBuf,
     store: DiskStore,
@@ -74,7 +74,7 @@ impl Kept {
             }
         })
         .map_err(|error| match &error {
-            // In use, or on a disk that cannot be written, it is as good as before.
+            // A store that is locked or on an unwritable disk is not damaged.
             StoreError::Io { .. } | StoreError::Disk(_) => Failure::caused(Status::Failed, &error),
             damage => damaged(damage),
         })?;
@@ -87,7 +87,7 @@ impl Kept {
         Ok(Some(Self { folder: folder.to_owned(), store, root, options, is_read_only: false }))
     }
 
-    /// The last root, and how long ago its block was made, by this machine's clock.
+    /// Returns the slot of the stored root, and its block's age by this machine's clock.
     pub fn root(&self) -> Option<(Slot, Duration)> {
         let root = self.root.as_ref()?;
         let now = i64::try_from(unix_nanos() / 1_000_000_000).unwrap_or(i64::MAX);
@@ -108,12 +108,12 @@ impl Kept {
         })
     }
 
-    /// For a start from nothing, where there is no root to lose.
+    /// Replaces the store with an empty one, for a start that has no root to lose.
     pub fn begin_again(self) -> Result<Accounts, Failure> {
         self.replace(Ok)
     }
 
-    /// Takes what `load` made of empty accounts in place of what is here. If it fails, or the process ends before, all is as it was.
+    /// Lets `load` fill an empty store, which then replaces this one. After a failure or a crash the old one remains.
     pub fn replace<T>(self, load: impl FnOnce(Accounts) -> Result<T, Failure>) -> Result<T, Failure> {
         commit_load(self.store.begin_beside(&self.options).map_err(|error| failed(&error))?, load)
     }
@@ -145,7 +145,7 @@ fn failed(error: &dyn std::error::Error) -> Failure {
     Failure::caused(Status::Failed, error)
 }
 
-/// The bank lists the vote and stake accounts at each start, and the features at each epoch.
+/// Returns store options that index the vote, stake and feature accounts, which the bank lists at starts and epochs.
 pub(crate) fn store_options(secondary: Option<AccountIndex>, cache_bytes_max: u64) -> StoreOptions {
     let programs = [solana_sdk_ids::vote::id(), solana_sdk_ids::stake::id(), solana_sdk_ids::feature::id()];
     let owners = secondary.is_some().then(|| OwnerFilter::default().and(programs));

@@ -1,7 +1,6 @@
-//! The state a node has on disk, and the banks it gives: the last run's root, or the first bank of archives or a genesis, and the ledger's blocks
-//! executed on it. The running node begins so; a stopped one's state is checked, replayed and archived so.
-//! Owns: the folder of rooted accounts, how a stored block is executed, how one of Alpenglow is made.   Never knows: networks, votes, the running node.
-//! In: folders.   Out: frozen banks, archives, or the reason why not.
+//! Replays and produces single blocks, and loads the bank that they start from: the stored root, a snapshot or the
+//! genesis. The running node and the tools that verify, replay and snapshot a stopped node share this code, so they
+//! compute the same banks. Read `block.rs` first.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,8 +1,8 @@
-//! A block as its leader makes it: what `block.rs` and `marked.rs` check is written here.
+//! Builds and shreds a leader's block, in the form that `block.rs` verifies.
 //!
-//! Under Tower BFT a pacer mixes its entries into the proof of history, and its last tick ends it. Under Alpenglow nothing takes its time: whoever calls
-//! says when it ends. The footer names the hash of the whole block, so there the bank is frozen before the last shreds exist (poh/src/poh_recorder.rs:
-//! tick_alpenglow; core/src/block_creation_loop.rs).
+//! Under Tower BFT a `Pacer` records the entries in PoH, and the last tick ends the block. Under Alpenglow the caller
+//! ends it. The footer holds the bank hash, so the bank is frozen before the last shreds are made
+//! (poh/src/poh_recorder.rs: tick_alpenglow; core/src/block_creation_loop.rs).
 
 use {
     crate::BlockCapture,
@@ -20,33 +20,32 @@ use {
     tandem_types::{BlockId, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Signature, Slot, Tick},
 };
 
-/// What signs the root of the set that begins at a data shred's index. It is asked once for each set, in their order.
+/// A callback that signs a FEC set, given its first data shred index and Merkle root. It runs once per set, in order.
 pub trait SignSet<E>: FnMut(u32, &Hash) -> Result<Signature, E> {}
 
 impl<E, F: FnMut(u32, &Hash) -> Result<Signature, E>> SignSet<E> for F {}
 
-/// A block begun on its parent. Once a signature was refused nothing more of it may leave the node.
+/// A block that this node is producing. Once the signer has refused a FEC set, no more of it may be sent.
 pub struct BlockInProgress {
     bank: Arc<Bank>,
     shredder: Shredder,
     shred_version: u16,
     cursor: Cursor,
-    /// Of what has been cut into shreds.
+    /// The Merkle roots of the FEC sets that were shredded so far.
     set_roots: Vec<Hash>,
-    /// Only under Alpenglow.
     header: Option<Header>,
     /// The marker that replaced the header's parent, if one was sent.
     update: Option<UpdateParent>,
-    /// What the next entry is chained to.
+    /// The PoH hash of the last entry, or the parent's blockhash before the first.
     last_hash: Hash,
     coalescer: Coalescer,
-    /// What the coalescer has let go, and is not in a shred yet.
+    /// The entry batches that the coalescer has emitted and that are not shredded yet.
     batches: Vec<Batch>,
     records: Vec<TransactionRecord>,
     capture: BlockCapture,
 }
 
-/// What of a batch is in the bank, and has yet to become an entry.
+/// The transactions of a batch that are committed to the bank, but not yet recorded as an entry.
 pub struct Executed {
     entry: Unplaced,
     records: Vec<TransactionRecord>,
@@ -65,7 +64,7 @@ impl Executed {
         self.first_error.as_ref()
     }
 
-    /// Executes and commits `txs` in order, and returns the fate of each, with those that were not processed. Batches
+    /// Executes and commits `txs` in order. Returns each outcome, with the transaction if it was not processed. Batches
     /// without a conflict may run at the same time. If `may_commit` refuses after the execution, the bank is unchanged
     /// and the error has all transactions.
     pub fn of(
@@ -102,7 +101,7 @@ type Fates = Vec<(Fate, Option<PreparedTx>)>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum EndError<E> {
-    /// The block is as it was: another footer may do.
+    /// The footer is invalid. The block is unchanged, so the caller may retry with another footer.
     #[error("the footer would make the block dead: {0}")]
     Footer(#[from] FooterError),
     #[error(transparent)]
@@ -121,8 +120,8 @@ pub enum UpdateError<E> {
 }
 
 impl BlockInProgress {
-    /// `parent_root`: of the parent's last set. Who has the parent from an archive, and no shreds of it, takes its id (standard_broadcast_run.rs:
-    /// reinitialize_state). `None`: the parent's id is not known, or it is too far back.
+    /// Starts a block, or returns `None` if the parent has no block id or is too far back. `parent_root` is the
+    /// parent's last Merkle root, or its block id after a snapshot (standard_broadcast_run.rs: reinitialize_state).
     pub fn begin(parent: &Arc<Bank>, slot: Slot, parent_root: Hash) -> Option<Self> {
         let header = Header { parent: parent.slot(), parent_id: parent.block_id()? };
         let shred_version = shred_version(&parent.genesis_hash(), &parent.hard_forks());
@@ -145,12 +144,12 @@ impl BlockInProgress {
         })
     }
 
-    /// What transactions are prepared and packed for.
+    /// Returns the working bank, in which the block's transactions execute.
     pub fn bank(&self) -> &Arc<Bank> {
         &self.bank
     }
 
-    /// Takes a batch in as an entry. `pacer`: under Tower BFT; it has room for one more.
+    /// Records a committed batch as an entry. Tower BFT needs a `pacer`, which must have room for it.
     pub fn add(&mut self, now: Tick, Executed { entry, records, .. }: Executed, pacer: Option<&mut Pacer>) {
         // An entry without transactions would be a tick.
         let Some(mixin) = entry.mixin() else { return };
@@ -166,7 +165,7 @@ impl BlockInProgress {
         self.push(now, (mixed, height), entry);
     }
 
-    /// What a pacer has made. With the last one the block is whole: nothing may be executed while that is added.
+    /// Adds a pacer's ticks. The last tick completes the block, so no batch may be executing when it is added.
     pub fn add_ticks(&mut self, now: Tick, ticks: &[PacedTick]) {
         for tick in ticks {
             self.bank.register_tick(&tick.entry.hash);
@@ -175,20 +174,19 @@ impl BlockInProgress {
         }
     }
 
-    /// When `cut` has something more, if nothing is added before.
+    /// Returns when `cut` will have more shreds, unless entries are added before.
     pub fn next_cut(&self) -> Option<Tick> {
         self.coalescer.next_deadline()
     }
 
-    /// Shreds of what has waited long enough, or fills its sets; a header is there from the beginning.
+    /// Shreds the entries that have waited long enough or fill their FEC sets. The first call also shreds the header.
     pub fn cut<E>(&mut self, now: Tick, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, MakeError<E>> {
         self.coalescer.poll(now, &mut self.batches);
         self.shred_batches(sign)
     }
 
-    /// Under Alpenglow: freezes the bank, and gives the last shreds. Of `footer` the bank hash is filled in, and the time is the leader's own: where
-    /// followers would not take it the nearest one is said. Its certificates are checked as those of others are. Not to be called again once it has
-    /// succeeded.
+    /// Ends an Alpenglow block: freezes the bank and returns the last shreds. It fills in the footer's bank hash,
+    /// clamps its time to what followers accept, and verifies its certificates. Do not call it again after a success.
     pub fn end<E>(&mut self, footer: Footer, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, EndError<E>> {
         assert!(self.header.is_some(), "a block of Tower BFT ends with its last tick");
         let time_ns = self.bank.nearest_time(footer.time_ns);
@@ -258,19 +256,19 @@ impl BlockInProgress {
         self.records
     }
 
-    /// Tells followers that the block ends here and is dead, so that they ask for no more of it.
+    /// Returns shreds that end the block as dead, so that followers stop repairing it.
     pub fn abort<E>(&mut self, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, MakeError<E>> {
         self.batches.clear();
         self.coalescer.abandon(&mut self.batches);
         self.shred_batches(sign)
     }
 
-    /// What the first set of a child is chained to, once this block has ended.
+    /// Returns the Merkle root of the last FEC set so far, which a child of the finished block chains to.
     pub fn last_root(&self) -> Hash {
         self.cursor.chained_root
     }
 
-    /// For replay, as if it had come from another leader. Only a block that has ended whole may be handed on.
+    /// Returns the frozen bank and the transactions for the replay stage. Panics unless the block is complete.
     pub fn finish(self) -> (Arc<Bank>, Vec<TransactionRecord>) {
         let is_whole = self.bank.is_complete() && self.bank.block_id().is_some();
         assert!(is_whole, "a block is finished when its last shred is signed");
@@ -291,7 +289,7 @@ impl BlockInProgress {
         is_allowed.then_some(update)
     }
 
-    /// With the height of the last tick before it, or its own.
+    /// Queues an entry for shredding. `height` is its tick height, which for a tick includes that tick.
     fn push(&mut self, now: Tick, (mixed, height): (PohEntry, u64), entry: Unplaced) {
         self.last_hash = mixed.hash;
         self.coalescer.push(now, entry.place(mixed), height, &mut self.batches);
@@ -309,7 +307,7 @@ impl BlockInProgress {
         Ok(shreds)
     }
 
-    /// `tick`: how far the slot is, by which followers judge what of it is late.
+    /// Shreds one component. `tick` is the reference tick, from which followers judge whether shreds are late.
     fn shred<E>(
         &mut self,
         component: &[u8],

@@ -1,4 +1,4 @@
-//! What a block of Alpenglow says of itself, held against what it is.
+//! Checks the header, footer and UpdateParent marker of an Alpenglow block against the bank that replays it.
 
 use {
     crate::fault::{Dead, FormCheck, FormFault, StateFault},
@@ -31,7 +31,6 @@ pub(crate) struct Marked {
     /// The header, or the UpdateParent marker that takes its place.
     header: Option<Header>,
     is_after_update_parent: bool,
-    /// What the leader had.
     bank_hash: Option<Hash>,
 }
 
@@ -86,7 +85,7 @@ impl Marked {
         !self.is_after_update_parent && bank.allows_update_parent(bank.slot())
     }
 
-    /// `None`: not all of it is there.
+    /// Computes the block id, or returns `None` if the header or a FEC set is missing.
     pub fn block_id(&self, ledger: &LedgerReader, slot: Slot) -> Option<BlockId> {
         let header = self.header?;
         Some(marked_block_id(&ledger.set_roots(slot)?, header.parent, header.parent_id))

@@ -1,4 +1,4 @@
-//! Another node's blocks on top of a root, forks too: which bank each of them has here.
+//! Replays another node's blockstore on a root bank, including its forks, and reports the bank of each block.
 
 use {
     crate::block::replay_block,
@@ -12,16 +12,16 @@ use {
     tandem_types::Slot,
 };
 
-/// A block that was replayed.
+/// The result of replaying one block.
 pub struct Attempt {
     pub slot: Slot,
     pub parent: Slot,
-    /// Or why it is not valid.
+    /// The frozen bank, or the reason why the block is dead.
     pub bank: Result<Arc<Bank>, String>,
 }
 
-/// Replays every whole block of `blocks` up to `until` that descends from `root`, ascending. What stands on an invalid one is left out. Only an
-/// error of our own ends it early.
+/// Replays in slot order every complete block up to `until` that descends from `root`, except for descendants of dead
+/// blocks. It fails only if a root cannot be stored.
 pub fn replay_blocks(
     root: &Arc<Bank>,
     blocks: &LedgerReader,
@@ -38,7 +38,7 @@ pub fn replay_blocks(
             banks.insert(*slot, bank.clone());
         }
         each(Attempt { slot: *slot, parent: *parent, bank });
-        // What nothing to come stands on is let go, or the memory would have to hold every fork.
+        // Root the common ancestor of the remaining blocks, so that memory need not hold every fork.
         if let Some(common) = trunk.get(slot).and_then(|slot| banks.get(slot)).cloned() {
             common.forks().set_root(&common).map_err(|error| Failure::caused(Status::Failed, &error))?;
             banks.retain(|slot, _| *slot >= common.slot());
@@ -47,7 +47,7 @@ pub fn replay_blocks(
     Ok(())
 }
 
-/// The whole blocks above `root` that lead back to it, with their parents.
+/// Maps each complete block that descends from `root` to its parent.
 fn descendants(root: Slot, blocks: &LedgerReader, until: Slot) -> BTreeMap<Slot, Slot> {
     let mut parents = BTreeMap::new();
     for slot in blocks.slots_from(root).take_while(|slot| *slot <= until) {
@@ -59,14 +59,14 @@ fn descendants(root: Slot, blocks: &LedgerReader, until: Slot) -> BTreeMap<Slot,
     parents
 }
 
-/// For each block but the last, the newest one up to it that all later ones descend from.
+/// Maps each slot but the last to the newest common ancestor, at or below it, of all later slots.
 fn trunk(parents: &BTreeMap<Slot, Slot>) -> BTreeMap<Slot, Slot> {
     let back = |slot: Slot, until: Slot| {
         let line = std::iter::successors(Some(slot), |slot| parents.get(slot).copied());
         line.into_iter().find(|slot| *slot <= until).unwrap_or(slot)
     };
     let mut trunk = BTreeMap::new();
-    // What all blocks after the one looked at have in common.
+    // The newest common ancestor of all slots after the current one.
     let mut common: Option<Slot> = None;
     for slot in parents.keys().rev() {
         let Some(mut one) = common.replace(*slot) else { continue };
@@ -84,6 +84,7 @@ fn trunk(parents: &BTreeMap<Slot, Slot>) -> BTreeMap<Slot, Slot> {
 mod tests {
     use super::*;
 
+    /// The first case uses this fork tree:
     /// ```text
     /// 10 - 11 - 12 - 15 - 16
     ///         \ 13 - 14

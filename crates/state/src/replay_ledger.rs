@@ -1,4 +1,4 @@
-//! A stopped node's rooted blocks once more, from its archives or its genesis on: whether they still come out as they did.
+//! Replays a stopped node's rooted blocks from a snapshot or the genesis, and compares with the stored bank hashes.
 
 use {
     crate::{block::replay_read, first::first_bank},
@@ -15,15 +15,15 @@ use {
     tandem_types::{Hash, Slot},
 };
 
-/// A block that was replayed.
+/// The bank of a replayed root, with the hash that it should have.
 pub struct Replayed {
     pub bank: Arc<Bank>,
-    /// What the node had for it; `None` if it never froze it.
+    /// The bank hash in the blockstore, or `None` if the node never froze this block.
     pub hash_before: Option<Hash>,
 }
 
-/// Replays up to `until`, or the last root. The node must not run, and nothing of it is changed. Ends at the first
-/// block that is missing, not valid, or different.
+/// Replays a stopped node's roots up to `until` or the last one, without changing its files. Fails at the first block
+/// that is missing or dead, or has a different bank hash.
 pub fn replay_ledger(
     ledger: &Path,
     snapshots: &Path,

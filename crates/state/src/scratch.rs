@@ -45,7 +45,7 @@ fn on_disk(folder: &Path) -> Result<Accounts, Failure> {
 
 /// An archive of this size unpacks to about half a gigabyte of memory.
 const IN_MEMORY_ARCHIVE_BYTES_MAX: u64 = 64 << 20;
-/// Mainnet's archive of 109 GB unpacks to about 550 GB.
+/// The assumed ratio of unpacked to compressed snapshot size. Mainnet's 109 GB unpack to about 550 GB.
 const UNPACKED_RATIO: u64 = 6;
 const REMEDY: &str = "give --scratch a writable folder on a disk with room for about six times the archives' size";
 

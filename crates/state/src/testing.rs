@@ -1,4 +1,4 @@
-//! A recorded chain of Alpenglow (testdata/README.md).
+//! Loads the Alpenglow test chain that was recorded from agave (testdata/README.md).
 
 use {
     crate::first::genesis_bank,
@@ -20,11 +20,12 @@ pub struct Recorded {
     pub components: Vec<Component>,
 }
 
+/// Returns the folder of the recorded chain.
 pub fn testdata() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/alpenglow")
 }
 
-/// Of each: slot, parent, how many components; of each of these: length, bytes. All numbers are u64.
+/// Reads the recorded blocks. Each is a slot, parent and count, then length-prefixed components. All numbers are u64.
 pub fn recorded() -> Vec<Recorded> {
     let bytes = zstd::decode_all(File::open(testdata().join("blocks.bin.zst")).unwrap()).unwrap();
     let mut rest = bytes.as_slice();
@@ -43,6 +44,7 @@ pub fn recorded() -> Vec<Recorded> {
     blocks
 }
 
+/// Returns the genesis bank of the recorded chain.
 pub fn start() -> Arc<Bank> {
     genesis_bank(&Genesis::load(&testdata()).unwrap(), Accounts::new()).unwrap()
 }

@@ -1,8 +1,8 @@
-//! The authorities whose certificates this machine trusts.
+//! Loads the TLS root certificates that this machine trusts.
 
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
-/// Read each time: who asks does so rarely, and they change. `SSL_CERT_FILE` names another file than the system's.
+/// Reads the CA certificates from `SSL_CERT_FILE` or the system's bundle. They may change, so nothing is cached.
 pub fn authorities() -> Result<Vec<CertificateDer<'static>>, String> {
     let named = std::env::var("SSL_CERT_FILE").ok();
     let files = named.iter().map(String::as_str).chain(FILES);
@@ -13,7 +13,7 @@ pub fn authorities() -> Result<Vec<CertificateDer<'static>>, String> {
     })
 }
 
-/// Debian and Arch, Red Hat, SUSE, Alpine and the BSDs.
+/// The CA bundle paths of Debian and Arch, Red Hat, SUSE, and Alpine and the BSDs.
 const FILES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",

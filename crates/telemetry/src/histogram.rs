@@ -1,33 +1,32 @@
-//! How often something took how long. Any thread adds to it, without locks and without allocation: a vote must not wait for its own
-//! measurement.
+//! A histogram that any thread can update without locks or allocation, so that measuring never delays a vote.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
-/// Counts by upper bound, and the sum.
+/// A lock-free histogram with fixed buckets and the sum of its values.
 #[derive(Debug)]
 pub struct Histogram {
-    /// Ascending; a value that equals a bound is counted under it.
+    /// The inclusive upper bounds of the buckets, in ascending order.
     bounds: &'static [u64],
-    /// How many of what is counted make one of what is shown.
+    /// The number of recorded units in one reported unit, such as microseconds per second.
     per_unit: f64,
-    /// One for each bound, then what is beyond the last; the rest stays unused.
+    /// A count for each bound, then one for values above the last bound. The rest is unused.
     counts: [AtomicU64; BOUNDS_MAX + 1],
     sum: AtomicU64,
 }
 
-/// A histogram at one moment.
+/// A copy of a histogram's sum and buckets.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Reading {
     pub sum: f64,
-    /// Upper bound, and how many values are between it and the bound before. The last bound is `f64::MAX`.
+    /// Each bucket's upper bound and its count, which is not cumulative. The last bound is `f64::MAX`.
     pub buckets: Vec<(f64, u64)>,
 }
 
 impl Histogram {
-    /// Of spans of time, shown in seconds.
+    /// Returns a histogram of durations from 250 µs to 10 s, shown in seconds.
     pub fn of_times() -> Self {
         Self::new(&MICROSECONDS, 1_000_000.0)
     }
@@ -37,7 +36,7 @@ impl Histogram {
         Self::new(&SHORT_MICROSECONDS, 1_000_000.0)
     }
 
-    /// Of numbers of things. `bounds`: ascending, no more than 16.
+    /// Returns a histogram of plain numbers. `bounds` has at most 16 ascending bucket bounds.
     pub fn of_numbers(bounds: &'static [u64]) -> Self {
         Self::new(bounds, 1.0)
     }
@@ -47,19 +46,19 @@ impl Histogram {
         Self { bounds, per_unit, counts: Default::default(), sum: AtomicU64::new(0) }
     }
 
-    /// One more span, for a histogram of times.
+    /// Records a duration in a histogram of times.
     pub fn took(&self, span: Duration) {
         self.add(u64::try_from(span.as_micros()).unwrap_or(u64::MAX));
     }
 
-    /// One more value: microseconds in a histogram of times.
+    /// Records a value, which is in microseconds for a histogram of times.
     pub fn add(&self, value: u64) {
         let bucket = self.bounds.partition_point(|bound| *bound < value);
         self.counts[bucket].fetch_add(1, Relaxed);
         self.sum.fetch_add(value, Relaxed);
     }
 
-    /// Values that are added meanwhile may be in it or not.
+    /// Copies the current counts. Values that are added concurrently may or may not be included.
     pub fn read(&self) -> Reading {
         let bounds = self.bounds.iter().map(|bound| *bound as f64 / self.per_unit).chain([f64::MAX]);
         let buckets = bounds.zip(&self.counts).map(|(bound, count)| (bound, count.load(Relaxed))).collect();
@@ -68,14 +67,14 @@ impl Histogram {
 }
 
 impl Reading {
-    /// How many values there were.
+    /// Returns the number of recorded values.
     pub fn count(&self) -> u64 {
         self.buckets.iter().map(|(_, count)| count).sum()
     }
 }
 
 const BOUNDS_MAX: usize = 16;
-/// From a commit on the same machine to a store that hangs; closest around what a slot of 200 to 400 ms leaves room for.
+/// The bucket bounds for times from a local commit to a stalled vote store, densest around slots of 200 to 400 ms.
 const MICROSECONDS: [u64; 16] = [
     250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 150_000, 200_000, 300_000, 400_000, 800_000,
     2_000_000, 10_000_000,

@@ -1,7 +1,7 @@
-//! Points for an InfluxDB, named and written as agave's are, so that dashboards made for agave show this node (agave metrics/src/metrics.rs, v4.4.0).
+//! Writes InfluxDB data points in agave's format, so that its dashboards work (agave metrics/src/metrics.rs, v4.4.0).
 //!
-//! Whoever has a point never waits: a bounded queue takes it or drops it, and one thread writes what has come together every ten seconds. A
-//! server that is slow, or away, costs points and nothing else; how many is in the point `metrics`.
+//! Submitting never blocks: a bounded queue takes or drops the point, and one thread writes every ten seconds. A slow
+//! or unreachable server only loses points. The point `metrics` counts those that found no room.
 
 mod target;
 
@@ -22,14 +22,14 @@ use {
     tandem_env::unix_nanos,
 };
 
-/// What happened, and when: now.
+/// An InfluxDB data point, stamped with the time of its creation.
 pub struct Point {
     name: &'static str,
     fields: String,
     at_nanos: u64,
 }
 
-/// Where points are handed in. The last one that is dropped ends the thread.
+/// A handle for submitting data points. The writer thread ends when the last clone is dropped.
 #[derive(Clone)]
 pub struct Influx {
     queue: Sender<Point>,
@@ -40,17 +40,17 @@ struct Writer {
     target: Target,
     queue: Receiver<Point>,
     lost: Arc<AtomicU64>,
-    /// The last write failed, and the log has said so.
+    /// Whether the last write failed, which has then been logged.
     is_failing: bool,
 }
 
 impl Point {
-    /// A point of this moment, still without values.
+    /// Creates a point with the current time and no fields.
     pub fn new(name: &'static str) -> Self {
         Self { name, fields: String::new(), at_nanos: unix_nanos() }
     }
 
-    /// A whole number.
+    /// Adds an integer field.
     pub fn number(self, name: &str, value: u64) -> Self {
         self.field(format_args!("{name}={value}i"))
     }
@@ -60,7 +60,7 @@ impl Point {
         self.field(format_args!("{name}={value}"))
     }
 
-    /// A text, which may have any characters.
+    /// Adds a string field, and escapes its quotes and backslashes.
     pub fn text(self, name: &str, value: &str) -> Self {
         self.field(format_args!("{name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"")))
     }
@@ -74,7 +74,7 @@ impl Point {
 }
 
 impl Influx {
-    /// `host_id`: what all points of a write are tagged with, asked for each time.
+    /// Starts the writer thread. It calls `host_id` for each batch, and tags all points with the result.
     pub fn start(target: Target, host_id: impl Fn() -> String + Send + 'static) -> io::Result<Self> {
         Self::start_with(target, host_id, WRITE_EVERY)
     }
@@ -95,7 +95,7 @@ impl Influx {
         Ok(Self { queue, lost })
     }
 
-    /// Sends it with the next write; never waits.
+    /// Queues a point for the next write, or drops it if the queue is full.
     pub fn submit(&self, point: Point) {
         if self.queue.try_send(point).is_err() {
             self.lost.fetch_add(1, Relaxed);
@@ -104,7 +104,7 @@ impl Influx {
 }
 
 impl Writer {
-    /// What comes in until it is time to write; false: nothing more will come.
+    /// Collects points as line protocol until the next write is due. The flag is false once all handles are dropped.
     fn gather(&self, host_id: &str, every: Duration) -> (String, bool) {
         let until = Instant::now() + every;
         let (mut text, mut count) = (String::new(), 0);
@@ -128,7 +128,7 @@ impl Writer {
         (text, go_on)
     }
 
-    /// The log hears of the first failure and of its end, not of each.
+    /// Posts a batch of points. Only the first failure and the recovery are logged above debug level.
     fn write(&mut self, text: &str) {
         let written = self.target.post(text);
         match (&written, self.is_failing) {
@@ -141,7 +141,7 @@ impl Writer {
     }
 }
 
-/// Agave's: 4,000 points a second at most, written every ten seconds.
+/// The interval between writes. With `POINTS_MAX` it allows 4,000 points a second, as in agave.
 const WRITE_EVERY: Duration = Duration::from_secs(10);
 const POINTS_MAX: usize = 40_000;
 
@@ -160,7 +160,7 @@ mod tests {
         Target::parse(&config).unwrap()
     }
 
-    /// One request, and this answer to it.
+    /// Accepts one HTTP request, replies with `answer`, and returns the request.
     fn answer(listener: &TcpListener, answer: &str) -> String {
         let (mut stream, _) = listener.accept().unwrap();
         let (mut request, mut buffer) = (String::new(), [0; 4096]);
@@ -197,7 +197,7 @@ mod tests {
         );
     }
 
-    /// It takes the connection, and nothing comes back.
+    /// The server accepts the connection and never replies.
     #[test]
     fn a_server_that_hangs_costs_points_and_no_time() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,7 +1,7 @@
-//! What a process tells of itself: its log, its metrics, how long its votes take; points for an InfluxDB.
-//! Owns: the log file and its filter, the text of `GET /metrics`.   Never knows: what is measured, and nothing in layers 0 to 2 knows it.
-//! In: named figures, log lines.  Out: OpenMetrics text, a log that never makes the node wait.
-//! Read first: `page.rs`, `histogram.rs`, `logging.rs`.
+//! Logging, the OpenMetrics text of `GET /metrics`, vote latency samples and InfluxDB data points.
+//!
+//! Logging or recording a value never blocks the caller. Crates of layers 0 to 2 do not use this one. Read `page.rs`
+//! first, then `histogram.rs` and `logging.rs`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

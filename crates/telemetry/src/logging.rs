@@ -1,4 +1,4 @@
-//! The log: text to standard error or a file, at the level of RUST_LOG; `set-log-filter` changes it while the node runs.
+//! Logs to standard error or a file. RUST_LOG sets the filter, and `set-log-filter` changes it at run time.
 
 mod filter;
 mod writer;
@@ -88,7 +88,7 @@ pub fn set_filter(filter: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Opens the log file anew: who rotates logs has moved it away.
+/// Reopens the log file after log rotation has moved it.
 pub fn reopen(why: &str) {
     if let Some(lines) = LINES.get() {
         lines.reopen();
@@ -96,12 +96,12 @@ pub fn reopen(why: &str) {
     }
 }
 
-/// Log lines that were dropped because writing the log did not keep up.
+/// Returns how many log lines were dropped because they could not be written in time.
 pub fn dropped() -> u64 {
     LINES.get().map_or(0, Lines::dropped)
 }
 
-/// Before the process ends: waits a moment for what was logged to be written.
+/// Waits briefly for the queued log lines to be written. Call it before the process exits.
 pub fn flush() {
     if let Some(lines) = LINES.get() {
         lines.flush(FLUSH_MAX);
@@ -116,5 +116,5 @@ fn describe_invalid(filter: &LogFilter) -> String {
 pub const SELECTS_NOTHING: &str =
     "selects nothing that this validator logs, so only errors are written; use `info`, `warn` or `solana=info`";
 const DEFAULT_FILTER: &str = "info";
-/// Whoever reads the log may have stopped for good.
+/// The timeout of a flush, because the log's reader may have stopped for good.
 const FLUSH_MAX: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! The text of `GET /metrics`, as Prometheus reads it.
+//! Builds the OpenMetrics text of `GET /metrics` for Prometheus.
 
 use {
     crate::histogram::{Histogram, Reading},
@@ -19,34 +19,35 @@ use {
     std::{fmt, sync::atomic::AtomicU64},
 };
 
-/// Figures of one moment, under one prefix.
+/// The metrics of one scrape that share a name prefix.
 pub struct Page {
     registry: Registry,
 }
 
 impl Page {
+    /// Creates an empty page whose metric names start with `prefix`.
     pub fn new(prefix: &str) -> Self {
         Self { registry: Registry::with_prefix(prefix) }
     }
 
-    /// Something that goes up and down.
+    /// Adds an integer gauge without labels.
     pub fn gauge(&mut self, name: &str, help: &str, value: i64) {
         let gauge: Gauge = Gauge::default();
         gauge.set(value);
         self.registry.register(name, help, gauge);
     }
 
-    /// Something that only grows while the process lives.
+    /// Adds a counter without labels.
     pub fn counter(&mut self, name: &str, help: &str, value: u64) {
         self.registry.register(name, help, ConstCounter::new(value));
     }
 
-    /// What does not change while the process lives: labels of one series that is always 1.
+    /// Adds an info metric, whose labels hold constant facts and whose value is always 1.
     pub fn info(&mut self, name: &str, help: &str, labels: &[(&'static str, String)]) {
         self.registry.register(name, help, Info::new(labels.to_vec()));
     }
 
-    /// One of several states, as Prometheus has them: a series for each label, 1 for the present one.
+    /// Adds a gauge with a `state` label for each of `states`, which is 1 for `present` and 0 otherwise.
     pub fn state(&mut self, name: &str, help: &str, states: &[&str], present: &str) {
         let family = Family::<Vec<(String, String)>, Gauge>::default();
         for state in states {
@@ -56,7 +57,7 @@ impl Page {
         self.registry.register(name, help, family);
     }
 
-    /// The same figure of several things, one series for each: `things` are values of `label`.
+    /// Adds a gauge with one label. `things` pairs each label value with its number.
     pub fn gauges_by(&mut self, name: &str, help: &str, label: &str, things: &[(&str, u64)]) {
         let family = Family::<Vec<(String, String)>, Gauge>::default();
         for (thing, value) in things {
@@ -66,7 +67,7 @@ impl Page {
         self.registry.register(name, help, family);
     }
 
-    /// The same for what only grows while the process lives.
+    /// Adds a counter with one label. `things` pairs each label value with its count.
     pub fn counters_by(&mut self, name: &str, help: &str, label: &str, things: &[(&str, u64)]) {
         let family = Family::<Vec<(String, String)>, Counter>::default();
         for (thing, value) in things {
@@ -75,7 +76,7 @@ impl Page {
         self.registry.register(name, help, family);
     }
 
-    /// One figure with labels and values of its own for each series.
+    /// Adds a floating-point gauge in which each series has its own labels.
     pub fn gauges(&mut self, name: &str, help: &str, series: &[(&[(&str, &str)], f64)]) {
         if let [([], value)] = series {
             let gauge = Gauge::<f64, AtomicU64>::default();
@@ -89,7 +90,7 @@ impl Page {
         self.registry.register(name, help, family);
     }
 
-    /// The same for what only grows while the process lives.
+    /// Adds a counter in which each series has its own labels.
     pub fn counters(&mut self, name: &str, help: &str, series: &[(&[(&str, &str)], u64)]) {
         let family = Family::<Labels, Counter>::default();
         for (labels, value) in series {
@@ -98,18 +99,18 @@ impl Page {
         self.registry.register(name, help, family);
     }
 
-    /// How often something took how long, or was how many.
+    /// Adds a histogram without labels.
     pub fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
         self.registry.register(name, help, Histograms(vec![(Labels::new(), histogram.read())]));
     }
 
-    /// The same of several things, one histogram for each: `things` are values of `label`.
+    /// Adds a histogram with one label. `things` pairs each label value with its histogram.
     pub fn histograms_by(&mut self, name: &str, help: &str, label: &str, things: &[(&str, &Histogram)]) {
         let read = |(thing, histogram): &(&str, &Histogram)| (owned(&[(label, *thing)]), histogram.read());
         self.registry.register(name, help, Histograms(things.iter().map(read).collect()));
     }
 
-    /// The text of all these, one after the other; it ends as OpenMetrics wants it.
+    /// Encodes the pages as one OpenMetrics document, including the closing `# EOF`.
     pub fn text(pages: &[Self]) -> String {
         let mut text = String::new();
         let written = pages.iter().try_for_each(|page| encode_registry(&mut text, &page.registry));
@@ -127,7 +128,7 @@ fn owned(labels: &[(&str, &str)]) -> Labels {
     labels.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-/// Ours are read once, and have no place in a registry that lives on.
+/// An adapter that lets the Prometheus registry encode readings of our own histograms.
 #[derive(Debug)]
 struct Histograms(Vec<(Labels, Reading)>);
 

@@ -1,8 +1,8 @@
-//! How often something happened, by reason. Any thread counts, without locks and without allocation.
+//! Event counters by reason, which any thread can increment without locks or allocation.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Counts of reasons that are known beforehand: each is shown from the start, as 0, so that the first one is seen as a change.
+/// A counter for each of a fixed set of reasons. All are exported from 0, so that the first event shows as a change.
 #[derive(Debug)]
 pub struct Tally<const REASONS: usize> {
     reasons: [&'static str; REASONS],
@@ -10,12 +10,12 @@ pub struct Tally<const REASONS: usize> {
 }
 
 impl<const REASONS: usize> Tally<REASONS> {
-    /// All reasons there are; none has happened yet.
+    /// Creates a counter at zero for each reason.
     pub fn new(reasons: [&'static str; REASONS]) -> Self {
         Self { reasons, counts: [const { AtomicU64::new(0) }; REASONS] }
     }
 
-    /// `reason`: one of those the tally was made with.
+    /// Increments the counter of `reason`, which must be one of those given to `new`.
     pub fn add(&self, reason: &str) {
         let at = self.reasons.iter().position(|known| *known == reason);
         debug_assert!(at.is_some(), "{reason} is none of {:?}", self.reasons);
@@ -24,7 +24,7 @@ impl<const REASONS: usize> Tally<REASONS> {
         }
     }
 
-    /// Each reason, and how often it was.
+    /// Returns each reason with its count.
     pub fn all(&self) -> Vec<(&'static str, u64)> {
         self.reasons.into_iter().zip(self.counts.iter().map(|count| count.load(Relaxed))).collect()
     }

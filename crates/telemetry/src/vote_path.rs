@@ -1,4 +1,4 @@
-//! How long a vote takes from "bank frozen" to "on the wire", the store's commit apart.
+//! Measures the latency from freezing a bank to sending its vote, with the vote store's commit as a separate part.
 
 use {
     serde::{Deserialize, Serialize},
@@ -11,24 +11,23 @@ use {
     },
 };
 
-/// The newest samples; about half an hour of votes.
+/// The number of latency samples that are kept, which is about half an hour of votes.
 const SAMPLES_MAX: usize = 4_096;
 
-/// Written by one thread, which never waits for those that read.
+/// A ring buffer of vote latency samples. It has one writer, which never waits for readers.
 pub struct VotePath {
-    /// Microseconds: our own above, the store's in the lower half. Each sample is one word, so that none is ever seen half written.
+    /// The samples in microseconds, one word each: the node's time in the high half, the vote store's in the low.
     samples: Box<[AtomicU64]>,
     added: AtomicUsize,
 }
 
-/// Microseconds.
+/// The percentiles of recent vote latency, in microseconds.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct VotePathReport {
     pub votes: usize,
-    /// The node's own work from bank frozen to wire.
+    /// The median time from bank freeze to sending the vote, without the vote store's commit.
     pub own_p50_us: u64,
     pub own_p99_us: u64,
-    /// The store's commit.
     pub record_p50_us: u64,
     pub record_p99_us: u64,
 }
@@ -40,7 +39,7 @@ impl Default for VotePath {
 }
 
 impl VotePath {
-    /// `total`: from the bank's freeze to the send; `record`: how much of it was the store's.
+    /// Records a vote that took `total` from bank freeze to sending, of which the vote store took `record`.
     pub fn add(&self, total: Duration, record: Duration) {
         let micros = |span: Duration| u64::from(u32::try_from(span.as_micros()).unwrap_or(u32::MAX));
         let sample = micros(total.saturating_sub(record)) << 32 | micros(record);
@@ -49,6 +48,7 @@ impl VotePath {
         self.added.store(added + 1, Release);
     }
 
+    /// Returns the median and 99th percentile of the kept samples.
     pub fn report(&self) -> VotePathReport {
         let votes = self.added.load(Acquire).min(SAMPLES_MAX);
         let samples: Vec<u64> = self.samples[..votes].iter().map(|sample| sample.load(Relaxed)).collect();

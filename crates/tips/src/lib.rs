@@ -1,11 +1,10 @@
 //! Jito's tip programs: their addresses, and the crank with which a leader makes itself the receiver of tips.
-//! Owns: the programs' account layouts and instructions, and which crank a block needs.   Never knows: keys, banks.
-//! In: the operator's `TipConfig`, and accounts of the block's own bank.  Out: a `Crank`, and its instructions.
-//! Read first: `crank.rs`.
-//! Must match: the tip payment and tip distribution programs that are deployed on mainnet-beta.
 //!
-//! Tips collect in eight accounts. Whoever changes the receiver or the builder first pays them out to the old ones. So
-//! a leader cranks before its first tip, and is paid when the next leader cranks.
+//! Tips collect in eight accounts. Changing the receiver or the builder first pays them out to the old ones. So a
+//! leader cranks before its first tip, and is paid when the next leader cranks.
+//!
+//! Layouts and instructions must match the tip payment and tip distribution programs on mainnet-beta. Read `crank.rs`
+//! first.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

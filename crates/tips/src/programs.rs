@@ -9,7 +9,6 @@ pub struct TipConfig {
     pub distribution_program: Pubkey,
     /// This key may say how an epoch's tips are shared among the stakers.
     pub upload_authority: Pubkey,
-    /// The validator's share of the tips, in basis points.
     pub commission_bps: u16,
 }
 

@@ -1,4 +1,4 @@
-//! How a block is named.
+//! The identifiers of a block.
 
 use {
     serde::{Deserialize, Serialize},
@@ -7,7 +7,7 @@ use {
     std::fmt,
 };
 
-/// A block as votes name it: its slot and its bank hash. Two blocks of one slot differ in the hash.
+/// A slot and a bank hash, which identify a block in Tower BFT votes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct BlockKey {
     pub slot: Slot,
@@ -15,6 +15,7 @@ pub struct BlockKey {
 }
 
 impl BlockKey {
+    /// Creates the key of the block with this slot and bank hash.
     pub fn new(slot: Slot, hash: Hash) -> Self {
         Self { slot, hash }
     }
@@ -26,11 +27,11 @@ impl fmt::Display for BlockKey {
     }
 }
 
-/// A block as shreds name it: the merkle root of the last FEC set of its slot (what a child's first set is chained to).
+/// A block's id: the Merkle root of its last FEC set under Tower BFT, or the double Merkle root under Alpenglow.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct BlockId(pub Hash);
 
-/// One version of a slot, as votes and the blocks that are built on it name it.
+/// A slot and a block id, which identify a block in Alpenglow votes and in its children.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Block {
     pub slot: Slot,

@@ -1,7 +1,7 @@
-//! The words every other crate speaks: slots, times, hashes, keys, terms.
-//! Owns: newtypes that carry a safety argument, and the one place that re-exports the Solana SDK's types.
-//! Never knows: anything that does something.
-//! Read first: `block.rs`, then `time.rs`.
+//! The basic types that all crates share: slots, times, hashes, keys and terms.
+//!
+//! It holds newtypes without protocol logic, and is the one place that re-exports the Solana SDK's types. Read
+//! `block.rs` first, then `time.rs`.
 
 mod block;
 mod exit_status;
@@ -34,5 +34,5 @@ pub const AGAVE_RELEASE: &str = "4.5.0";
 /// A leader gets this many slots in a row (solana-leader-schedule 4.4.0: NUM_CONSECUTIVE_LEADER_SLOTS).
 pub const NUM_CONSECUTIVE_LEADER_SLOTS: u64 = 4;
 
-/// Largest UDP payload of the protocol: IPv6 minimum MTU 1280 minus 40 (IP) and 8 (UDP) bytes.
+/// The largest UDP payload: IPv6's minimum MTU of 1280 bytes, less 40 for the IP header and 8 for the UDP header.
 pub const PACKET_BYTES_MAX: usize = 1232;

@@ -1,15 +1,16 @@
-//! Who owns an identity, as numbers that can be compared.
+//! The term and the process id, which together identify the owner of a validator identity.
 
 use {
     serde::{Deserialize, Serialize},
     std::fmt,
 };
 
-/// Grows by at least one with every change of owner of an identity; every write to the promise store compares it.
+/// The fencing token of an identity. It grows with each change of owner, and every vote store write compares it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Term(pub u64);
 
 impl Term {
+    /// Returns the term that follows this one.
     pub fn next(self) -> Term {
         Term(self.0.checked_add(1).expect("invariant: terms are counted up by hand-overs, 2^64 of them never happen"))
     }
@@ -21,8 +22,8 @@ impl fmt::Display for Term {
     }
 }
 
-/// Random 128-bit name of one process run: two machines, or two runs on one machine, never share it.
-/// (Agave's store used the wall clock in milliseconds, which two machines can share.)
+/// A random 128-bit id of one run of the process. Agave's tower storage used the wall clock in milliseconds instead,
+/// which two machines can share.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct InstanceId(pub [u8; 16]);
 

@@ -1,4 +1,4 @@
-//! Time as data: cores take it as an argument and never read a clock.
+//! Time values. State machines take them as arguments, and never read a clock.
 
 use {
     serde::{Deserialize, Serialize},
@@ -8,22 +8,24 @@ use {
     },
 };
 
-/// A moment of the node's monotonic clock, in nanoseconds since the process started.
+/// A reading of the node's monotonic clock, in nanoseconds since the process started.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Tick(pub u64);
 
 impl Tick {
     pub const ZERO: Tick = Tick(0);
 
+    /// Returns the time `ms` milliseconds after the process started.
     pub fn from_millis(ms: u64) -> Self {
         Self(ms.saturating_mul(1_000_000))
     }
 
+    /// Returns the whole milliseconds since the process started.
     pub fn as_millis(self) -> u64 {
         self.0 / 1_000_000
     }
 
-    /// Time from `earlier` to `self`; zero if `earlier` is later.
+    /// Returns the time from `earlier` to `self`, or zero if `earlier` is later.
     pub fn since(self, earlier: Tick) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -46,11 +48,12 @@ impl Sub for Tick {
     }
 }
 
-/// Wall-clock time as gossip and repair carry it: milliseconds since the Unix epoch. Never used to decide who may sign.
+/// Wall-clock milliseconds since the Unix epoch, for gossip and repair. It never decides who may sign.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct UnixMillis(pub u64);
 
 impl UnixMillis {
+    /// Returns the whole seconds since the Unix epoch.
     pub fn as_secs(self) -> i64 {
         i64::try_from(self.0 / 1000).unwrap_or(i64::MAX)
     }

@@ -1,4 +1,4 @@
-//! The blocks that are here: which each continues, and whether it is executed. There are as many as the ledger keeps of unrooted slots.
+//! Tracks the parent and replay state of each received block. The blockstore's unrooted slots bound their number.
 
 use {
     crate::Block,
@@ -17,7 +17,7 @@ struct Here {
 }
 
 impl Blocks {
-    /// The first word on its parent counts.
+    /// Records a received block. If it is reported again, the first parent stays.
     pub fn receive(&mut self, block: Block, parent: Block) {
         self.0.entry(block.slot).or_default().entry(block.id).or_insert(Here {
             parent,
@@ -26,7 +26,7 @@ impl Blocks {
         });
     }
 
-    /// `false`: it was never received.
+    /// Marks a block as frozen. Returns false if it was never received.
     pub fn freeze(&mut self, block: Block) -> bool {
         let here = self.0.get_mut(&block.slot).and_then(|versions| versions.get_mut(&block.id));
         here.map(|here| here.is_frozen = true).is_some()
@@ -43,23 +43,23 @@ impl Blocks {
         self.0.get(&slot).is_some_and(|versions| versions.values().any(|here| here.is_malformed))
     }
 
-    /// `None`: the block is not here.
+    /// Returns a block's parent, or `None` if the block was not received.
     pub fn parent(&self, block: Block) -> Option<Block> {
         self.get(block).map(|here| here.parent)
     }
 
-    /// Whether it is here and executed.
+    /// Returns whether the block was received and replayed.
     pub fn is_frozen(&self, block: Block) -> bool {
         self.get(block).is_some_and(|here| here.is_frozen)
     }
 
-    /// The executed versions of a slot, with their parents.
+    /// Iterates over the frozen versions of a slot, with their parents.
     pub fn frozen(&self, slot: Slot) -> impl Iterator<Item = (BlockId, Block)> {
         let versions = self.0.get(&slot).into_iter().flatten();
         versions.filter(|(_, here)| here.is_frozen).map(|(id, here)| (*id, here.parent))
     }
 
-    /// Whether `from` is `block` or an ancestor of it, by the blocks that are here.
+    /// Returns whether `block` is `from` or descends from it through received blocks.
     pub fn descends(&self, block: Block, from: Block) -> bool {
         let mut at = block;
         while at.slot > from.slot {
@@ -69,12 +69,12 @@ impl Blocks {
         at == from
     }
 
-    /// Those with a block, ascending.
+    /// Iterates over the slots with a received block, in ascending order.
     pub fn slots(&self) -> impl DoubleEndedIterator<Item = Slot> {
         self.0.keys().copied()
     }
 
-    /// Drops those up to `root`.
+    /// Drops the blocks at and below `root`.
     pub fn prune(&mut self, root: Slot) {
         self.0 = self.0.split_off(&root.saturating_add(1));
     }

@@ -1,4 +1,4 @@
-//! What the machine does, as histories (see `harness.rs`).
+//! Scripted tests of the Votor state machine. `harness.rs` describes the script format.
 
 mod handover;
 
@@ -33,7 +33,7 @@ fn a_block_is_final_in_one_round_with_four_fifths() {
     );
 }
 
-/// Only votes are paid, and most nodes are slower than the fastest four fifths.
+/// A late vote still earns its reward, and most nodes are slower than the 80 % of stake that finalizes a block.
 #[test]
 fn a_block_that_is_final_without_us_is_voted_for_all_the_same() {
     check(
@@ -49,7 +49,7 @@ fn a_block_that_is_final_without_us_is_voted_for_all_the_same() {
     );
 }
 
-/// The certificates of what it is built on may come late, or never.
+/// The certificates of the block's parent may arrive late or never.
 #[test]
 fn a_final_block_that_begins_a_window_is_voted_for_whatever_is_known_of_its_parent() {
     check(
@@ -333,7 +333,7 @@ fn after_ten_seconds_of_standstill_all_is_said_again() {
     );
 }
 
-/// Without its certificate the others may not know it to be final, and wait for our vote.
+/// Other validators may lack the root's finalization certificate, and still need our vote for it.
 #[test]
 fn who_comes_back_says_again_what_it_said_of_its_root() {
     check(
@@ -345,7 +345,7 @@ fn who_comes_back_says_again_what_it_said_of_its_root() {
     );
 }
 
-/// Whoever comes late has not executed what others made final. To skip that helps nobody, and would forbid the vote that is paid.
+/// A lagging node has not replayed a finalized block yet. A Skip would be useless, and forbid the rewarded Notarize.
 #[test]
 fn what_is_final_is_not_skipped() {
     check(
@@ -358,7 +358,7 @@ fn what_is_final_is_not_skipped() {
         block 4a on 3r         => record notarize 4a, finalize 4; root 4a
         ",
     );
-    // Nor what lies before it: that was decided with it.
+    // Slots before a finalized one are decided too, and are not skipped either.
     check(
         "
         adopt

@@ -1,13 +1,13 @@
-//! What one voter has said of one slot, and what it can never say beside it. There are no lockouts: a vote binds its voter in its slot, for ever,
-//! and in no other.
+//! One validator's votes in one slot, and which of them conflict. Alpenglow has no lockouts: a vote binds the validator
+//! forever, but only in its own slot.
 //!
-//! | together | what breaks |
+//! | conflicting votes | danger |
 //! |---|---|
-//! | Notarize of two blocks | both could be final |
-//! | Notarize and Skip | a block could be final and gone around |
-//! | Finalize and Skip, SkipFallback or NotarizeFallback | "never anything but this block", and then something else |
-//! | Notarize and NotarizeFallback of one block; Skip and SkipFallback | the stake would count twice in one certificate |
-//! | four NotarizeFallback | more blocks of a slot could be built upon than the proof of the protocol allows |
+//! | Notarize for two blocks | Both could be finalized. |
+//! | Notarize and Skip | A block could be both finalized and skipped. |
+//! | Finalize and Skip, SkipFallback or NotarizeFallback | Finalize asserts that the voter supports no alternative. |
+//! | Notarize and NotarizeFallback for one block; Skip and SkipFallback | A certificate would count the stake twice. |
+//! | four NotarizeFallback | A slot could have more valid parents than the protocol's proof allows. |
 
 use {tandem_bls::Vote, tandem_types::BlockId};
 
@@ -20,7 +20,7 @@ pub(crate) struct Cast {
     pub finalize: bool,
 }
 
-/// Why a vote is not taken.
+/// The reason why a vote is not counted: it is a repeat, or it conflicts with an earlier vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
     Known,
@@ -28,7 +28,7 @@ pub(crate) enum Refusal {
 }
 
 impl Cast {
-    /// Whether a vote of this slot is new, and may stand beside the others. The order in which they come does not matter.
+    /// Checks that a vote is new and conflicts with none of the others, whatever their order of arrival.
     pub fn admits(&self, vote: Vote) -> Result<(), Refusal> {
         if self.has(vote) {
             return Err(Refusal::Known);
@@ -36,7 +36,7 @@ impl Cast {
         if self.contradicts(vote) { Err(Refusal::Contradiction) } else { Ok(()) }
     }
 
-    /// Takes one that it admits.
+    /// Adds a vote, unless it is a repeat or conflicts with an earlier one.
     pub fn add(&mut self, vote: Vote) -> Result<(), Refusal> {
         self.admits(vote)?;
         match vote {
@@ -49,12 +49,12 @@ impl Cast {
         Ok(())
     }
 
-    /// Whether the voter has taken a side. Whatever else it says comes after that.
+    /// Returns whether the validator has cast its first vote in the slot, which is Notarize or Skip.
     pub fn has_voted(&self) -> bool {
         self.notarize.is_some() || self.skip
     }
 
-    /// Whether it has helped anything but the block that it notarized. Then it may not call that block final.
+    /// Returns whether the validator has cast a Skip or fallback vote, which forbids Finalize.
     pub fn has_helped_others(&self) -> bool {
         self.skip || self.skip_fallback || !self.notarize_fallback.is_empty()
     }
@@ -84,7 +84,7 @@ impl Cast {
     }
 }
 
-/// Of one voter in one slot (agave-bls-sigverify 4.4.0 vote_pool.rs).
+/// The most NotarizeFallback votes of one validator in one slot (agave-bls-sigverify 4.4.0 vote_pool.rs).
 pub(crate) const FALLBACKS_MAX: usize = 3;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What goes into the machine and what comes out.
+//! The inputs and outputs of the Votor state machine.
 
 use {
     crate::{Block, Epoch},
@@ -7,9 +7,8 @@ use {
     tandem_types::Slot,
 };
 
-/// Signatures that add up to one, as BLS's do. The default is nobody's. (Who simulates many voters takes something cheaper.)
+/// An aggregatable signature, whose default is the empty sum. Nodes use BLS, and simulations a cheaper type.
 pub trait Signatures: Clone + PartialEq + Debug + Default {
-    /// Adds those of `other`.
     fn add(&mut self, other: &Self);
 }
 
@@ -23,92 +22,92 @@ impl Signatures for AggregateSignature {
 pub struct Certificate<S> {
     pub proves: Certified,
     pub signature: S,
-    /// Whose signatures these are, as `tandem_bls::bitmap` writes it.
+    /// The signers' ranks, encoded by `tandem_bls::bitmap`.
     pub signers: Arc<[u8]>,
 }
 
 #[derive(Clone, Debug)]
 pub enum Event<S> {
-    /// Somebody's vote. Its signature was checked, and `rank` is the sender's in the epoch of the vote's slot. Our own come in this way too, once
-    /// they are recorded and signed, and not before: what is in the pool leaves in certificates.
+    /// A verified vote, with the voter's rank in the slot's epoch. Our own votes arrive this way too, but only once
+    /// they are recorded and signed, because the pool's votes leave the node in certificates.
     Vote { rank: usize, vote: Vote, signature: S },
-    /// The same of several, in ascending order, of whose signatures only the sum was checked. A part of it may be false, so all count or none.
+    /// One vote from several ascending ranks. Only the aggregate signature was verified, so all count or none.
     Votes { ranks: Vec<usize>, vote: Vote, signature: S },
-    /// It was checked: signature, stake and signers. From others, or from a block's footer.
+    /// A certificate from a peer or a block footer, whose signature, stake and signers were verified.
     Certificate(Certificate<S>),
-    /// All of this block is here, executed or not.
+    /// All shreds of this block have arrived. It may not be replayed yet.
     Received { block: Block, parent: Block },
-    /// A block that was received is executed and frozen. Parents come before children.
+    /// Replay has frozen a received block. Parents come before children.
     Frozen(Block),
     /// A block that was received breaks a rule of form, and is executed only because it is finalized. This comes before
     /// its `Frozen`. The block may become the root, but gets Skip in place of Notarize.
     Malformed(Block),
-    /// What was asked for in `Effect::Record` is durable under our term, and goes out.
+    /// The votes of this `Effect::Record` are durable under our term, and are being sent.
     Recorded(RecordId),
-    /// It is not, and never will be: the term is over. Nothing is decided until the next `Adopt`.
+    /// The vote store has refused this `Effect::Record` because our term is over. Voting stops until the next `Adopt`.
     Refused(RecordId),
-    /// We may vote, bound by this record.
+    /// This node may start voting, bound by this vote history.
     Adopt(Record),
-    /// Decide nothing until the next `Adopt`.
+    /// This node must stop voting until the next `Adopt`.
     StandDown,
-    /// Who may vote in a later epoch.
+    /// The validator set of a later epoch.
     Epoch(Epoch),
-    /// `Voter::next_deadline` has passed.
+    /// The time that `Voter::next_deadline` returned has passed.
     Timer,
 }
 
-/// All that was ever recorded for our vote account and may still matter. Every write before it has an outcome, and is in it or will never be.
+/// The vote history that a new owner adopts. Every earlier write to the vote store is in it or has failed for good.
 #[derive(Clone, Debug, Default)]
 pub struct Record {
-    /// From the root's slot on: the block behind it may continue the one that we notarized there.
+    /// The recorded votes from the root slot on. Notarizing the root's child may depend on our vote for the root.
     pub votes: Vec<Vote>,
-    /// No slot up to and including this one is voted in, whatever the record has of it: somebody may have, and it was lost.
+    /// The slot at or below which no new vote is cast, because the history may lack earlier votes there.
     pub floor: Slot,
 }
 
-/// A vote that was decided. Nobody but ourselves may hear of it until it is recorded.
+/// A vote that was decided. It must not leave the node until the vote store has recorded it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Proposal {
     pub vote: Vote,
-    /// What the block is built on, if this notarizes one: the store checks that we notarized that one too where the rules ask for it.
+    /// The block's parent, for a Notarize vote. Within a leader window the vote store checks that we notarized it too.
     pub parent: Option<Block>,
 }
 
-/// Tells a late answer from one that is waited for.
+/// The id of an `Effect::Record`, which distinguishes its reply from stale ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct RecordId(pub u64);
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect<S> {
-    /// Record these together, before anything else is done with them; then sign them, send them to all, and give them back as `Event::Vote`. They
-    /// are of one window. What is proposed first is to be recorded first.
+    /// Record these votes of one leader window atomically. Only then sign and broadcast them, and feed them back as
+    /// `Event::Vote`. Requests must be recorded in order.
     Record {
         id: RecordId,
         votes: Vec<Proposal>,
-        /// When they were decided. Nothing is proposed any more for slots up to this one.
+        /// The root when the votes were decided. Only a new owner's first request has votes at or below it.
         root: Slot,
     },
-    /// This one is in the record: sign it and send it again. It may be new to our own pool too.
+    /// Sign and send this already recorded vote again. Our own pool may not have it yet.
     Repeat(Vote),
-    /// To be sent to all: completed here, seen for the first time, or wanted again.
+    /// Broadcast this certificate, which was just built, newly received, or is due for a resend.
     Certificate(Certificate<S>),
-    /// Others hold this block for good, and it is not here.
+    /// Repair this block, which has enough votes to matter and which this node lacks.
     Fetch(Block),
-    /// The window that begins with this slot may be built on this block.
+    /// The leader window that begins at `slot` may be built on `parent`.
     ParentReady {
         slot: Slot,
         parent: Block,
     },
-    /// Final in the whole cluster, frozen here or not.
+    /// The cluster has finalized this block, which may not be replayed yet.
     Finalized(Block),
-    /// Final and frozen: what does not descend from it can be dropped.
+    /// This block is finalized and frozen, so all forks that do not descend from it can be pruned.
     Root(Block),
-    /// The cluster contradicts itself, or we do. Nothing that is decided after this can be trusted.
+    /// The cluster or our own vote history has violated safety, so no later decision can be trusted.
     Fault(Fault),
     Ignored(Ignored),
 }
 
-/// What cannot be while less than a fifth of the stake is faulty.
+/// A safety violation, which cannot happen while less than 20 % of the stake is faulty.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Fault {
     #[error("two blocks of slot {0} are notarized")]
@@ -125,34 +124,34 @@ pub enum Fault {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ignored {
-    /// Nothing is left to decide there, or it is too far ahead.
+    /// The slot is already decided, or too far ahead.
     OutOfRange(Slot),
-    /// Nobody has told us who may vote in this slot.
+    /// The validator set of this slot's epoch is not known.
     UnknownEpoch(Slot),
-    /// There are not so many voters.
+    /// The epoch has no validator with this rank.
     UnknownRank(usize),
-    /// The same vote, certificate, or a stronger certificate is here.
+    /// The pool already has this vote or certificate, or a stronger certificate.
     Known,
-    /// This voter has said something that forbids it. Agave bans whoever sends such a vote for ten seconds.
+    /// The vote conflicts with an earlier one of this validator. Agave bans the sender for ten seconds.
     Contradiction {
         rank: usize,
         vote: Vote,
     },
-    /// It was never received.
+    /// The block was never reported with `Event::Received`.
     UnknownBlock(Block),
     StaleAnswer(RecordId),
 }
 
-/// What one more vote or certificate has changed: from the pool to the rules for our own votes.
+/// A change in the consensus pool that the voting rules must react to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum News {
-    /// Enough of the stake notarized this block, first or as a fallback: it may be built upon.
+    /// This block has enough Notarize and NotarizeFallback votes to be built on.
     Certified(Block),
     ParentReady {
         slot: Slot,
         parent: Block,
     },
     Finalized(Block),
-    /// So many voted for a block of this slot, or to skip it, that to help them can do no harm.
+    /// This slot has become SafeToNotar for a block or SafeToSkip, which allows a fallback vote.
     Safe(Slot),
 }

@@ -1,7 +1,7 @@
-//! Histories of one voter as text. `input => what came out`, one event a line; nothing behind `=>` means nothing.
+//! Runs Votor test scripts. Each line is `event => effects`, and a line without effects expects none.
 //!
-//! Five voters have 20 % of the stake each, and we are rank 0. Blocks are a slot and a letter; the root is `3r`. `recorded` answers the
-//! first `record` that is not answered, and gives our votes back to the pool, as a node does.
+//! Five validators have 20 % of the stake each, and we are rank 0. A block is a slot and a letter, and the root is
+//! `3r`. `recorded` confirms the oldest pending `record`, and feeds our votes back to the pool as a node does.
 
 use {
     crate::{Block, Effect, Epoch, Event, Fault, Ignored, Record, RecordId, Signatures, Stakes, Start, Voter},
@@ -10,7 +10,7 @@ use {
     tandem_types::{BlockId, Hash, Slot, Tick},
 };
 
-/// One bit for each rank and kind of vote: enough to see who is in a sum.
+/// A mock aggregate signature, with one bit for each rank and kind of vote.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 struct Bits(u64);
 
@@ -20,12 +20,12 @@ impl Signatures for Bits {
     }
 }
 
-/// Runs the history with ourselves as rank 0 of five, and compares line by line.
+/// Runs a script as rank 0 of five equal validators, and checks each line's effects.
 pub fn check(history: &str) {
     check_with(&[20; 5], history);
 }
 
-/// The same with other stakes, by rank.
+/// Works like `check`, with the given stake for each rank.
 pub fn check_with(stakes: &[u64], history: &str) {
     let root = block("3r");
     let (slots, block_time) = (0..=1000, Duration::from_millis(400));

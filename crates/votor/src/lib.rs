@@ -1,8 +1,8 @@
-//! Votor, the consensus of Alpenglow: what the others' votes prove, and what we may vote in each slot.
-//! Owns: the pool of votes and certificates, ParentReady, timeouts, the rules for each vote.   Never knows: disks, keys, sockets, clocks, banks.
-//! In: `Event`.  Out: `Effect`.  Invariant: no two votes that were ever decided under a record contradict each other (`cast.rs`).
-//! Read first: `cast.rs`, `voter.rs`, `rules.rs`; then the pool: `pool.rs`, `tally.rs`, `proofs.rs`; who is paid: `pay.rs`. Cases in `cases.rs`.
-//! Must match: agave-votor-4.4.0, agave-bls-sigverify-4.4.0 vote_pool.rs, in effect and not in form.
+//! Votor, the consensus of Alpenglow, as a state machine without I/O: the pool of votes and certificates, ParentReady,
+//! timeouts and the voting rules. No two votes that it decides under one vote history conflict.
+//!
+//! Read `voter.rs` first, then `rules.rs` and the scripts in `cases.rs`. Its behaviour must match agave-votor-4.4.0 and
+//! agave-bls-sigverify-4.4.0 vote_pool.rs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod block;

@@ -1,5 +1,5 @@
-//! Who is paid: a leader's footer names those who notarized or skipped the slot eight before its own, and for nothing else do voters earn anything. The
-//! pool forgets a slot once it has a final block, and late votes count here all the same.
+//! Builds a footer's reward certificates, which name the validators that voted Notarize or Skip eight slots earlier.
+//! Late votes count too, so this is separate from the consensus pool, which forgets finalized slots.
 
 use {
     crate::{Signatures, tally::Tally},
@@ -8,24 +8,24 @@ use {
     tandem_types::{BlockId, Slot},
 };
 
-/// Slots from a vote to the block that pays it (agave-votor-messages 4.4.0 reward_certificate.rs: NUM_SLOTS_FOR_REWARD).
+/// The slots from a vote to its reward (agave-votor-messages 4.4.0 reward_certificate.rs: NUM_SLOTS_FOR_REWARD).
 pub const PAID_AFTER: Slot = 8;
 
-/// Votes of the slots that are yet to be paid.
+/// The Notarize and Skip votes of the slots that are not yet rewarded.
 #[derive(Debug)]
 pub struct Pay<S> {
     tallies: BTreeMap<Slot, Tally<S>>,
 }
 
-/// The votes of one slot that earn something.
+/// The skip and notarization reward certificates of one slot.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Earned<S> {
     pub skipped: Option<Signed<S>>,
-    /// Of its blocks only one can be named: the one with the most stake.
+    /// The Notarize votes for the slot's block with the most stake, since a footer can name only one.
     pub notarized: Option<(BlockId, Signed<S>)>,
 }
 
-/// One signature for all, and whose it is, as `tandem_bls::bitmap` writes it.
+/// An aggregate signature with its signers, encoded by `tandem_bls::bitmap`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Signed<S> {
     pub signature: S,
@@ -39,32 +39,32 @@ impl<S> Default for Pay<S> {
 }
 
 impl<S: Signatures> Pay<S> {
-    /// Whether `add` would not leave these out for the sake of one of them.
+    /// Returns false if `add` would reject this aggregate, because one of its voters repeats or contradicts a vote.
     pub fn admits(&self, ranks: &[usize], vote: Vote) -> bool {
         !earns(vote) || self.tallies.get(&vote.slot()).unwrap_or(&Tally::default()).admits(ranks, vote).is_ok()
     }
 
-    /// Takes the votes of all these or of none: they have `stake` together, and one signature that was checked. Of two that contradict each other the
-    /// first counts.
+    /// Adds a verified aggregate vote of `ranks` with their total `stake`, for all of them or none. The first of two
+    /// conflicting votes counts.
     pub fn add(&mut self, (ranks, stake): (&[usize], u64), vote: Vote, signature: &S) {
         if earns(vote) {
-            // What was cast before is no news.
+            // Repeated and conflicting votes are ignored.
             let _known = self.tallies.entry(vote.slot()).or_default().add(ranks, stake, vote, signature);
         }
     }
 
-    /// Who earned something in `slot`.
+    /// Returns the reward certificates for the votes in `slot`.
     pub fn of(&self, slot: Slot) -> Option<Earned<S>> {
         self.tallies.get(&slot).map(Tally::earned)
     }
 
-    /// Slots below this one are paid, or never will be.
+    /// Drops the votes of slots before `below`, which can no longer be rewarded.
     pub fn forget(&mut self, below: Slot) {
         self.tallies = self.tallies.split_off(&below);
     }
 }
 
-/// Whether this kind of vote is paid.
+/// Returns whether this kind of vote goes into a reward certificate.
 pub fn earns(vote: Vote) -> bool {
     match vote {
         Vote::Notarize { .. } | Vote::Skip { .. } => true,
@@ -115,7 +115,7 @@ mod tests {
         assert_eq!(earned.notarized, Some((block(2), signed(4, &[0, 3, 0, 0b100]))));
     }
 
-    /// Voters can choose keys whose signatures cancel each other out; nobody could check such a sum, and the block would be dead.
+    /// Validators can choose keys that cancel out. Their aggregate would fail verification and make our block dead.
     #[test]
     fn what_adds_up_to_nothing_is_left_out() {
         let notarize = |n| Vote::Notarize { slot: 4, block: block(n) };

@@ -18,7 +18,6 @@ use {
 #[derive(Debug)]
 pub(crate) struct Pool<S> {
     root: Slot,
-    /// The last slot with a final block.
     finalized: Slot,
     /// Votes are also taken for these slots, which lie around those of the adopted vote history.
     resumed: Option<RangeInclusive<Slot>>,
@@ -29,7 +28,7 @@ pub(crate) struct Pool<S> {
 }
 
 impl<S: Signatures> Pool<S> {
-    /// Empty, but for what the root proves.
+    /// Creates an empty pool, in which `root` counts as a valid parent.
     pub fn new(root: Block, epochs: Vec<Epoch>) -> Self {
         let (tallies, certificates) = (BTreeMap::new(), BTreeMap::new());
         let proofs = Proofs::new(root);
@@ -44,13 +43,13 @@ impl<S: Signatures> Pool<S> {
         self.resumed = voted.first().zip(voted.last()).map(around);
     }
 
-    /// Replaces what was known of the same slots.
+    /// Adds an epoch's validator set, and replaces any earlier one for the same slots.
     pub fn learn_epoch(&mut self, epoch: Epoch) {
         self.epochs.retain(|known| known.slots != epoch.slots);
         self.epochs.push(epoch);
     }
 
-    /// Whether none of these voters has cast this vote before, or one that forbids it.
+    /// Returns whether none of these validators has already cast this vote or a conflicting one.
     pub fn admits(&self, ranks: &[usize], vote: Vote) -> bool {
         self.tallies.get(&vote.slot()).unwrap_or(&Tally::default()).admits(ranks, vote).is_ok()
     }
@@ -89,7 +88,7 @@ impl<S: Signatures> Pool<S> {
         Ok(())
     }
 
-    /// Takes a certificate of others.
+    /// Adds a verified certificate from another node, unless it is out of range or proves nothing new.
     pub fn add_certificate(
         &mut self,
         certificate: Certificate<S>,
@@ -107,32 +106,32 @@ impl<S: Signatures> Pool<S> {
         Ok(())
     }
 
-    /// What the leader of `slot` has for each block.
+    /// Returns the slot duration in the epoch of `slot`.
     pub fn block_time(&self, slot: Slot) -> Duration {
         epoch_of(&self.epochs, slot).map_or(BLOCK_TIME, |epoch| epoch.block_time)
     }
 
-    /// Blocks of this slot that we may help, though we did not notarize them.
+    /// Iterates over the slot's blocks that are SafeToNotar, which allows a NotarizeFallback vote.
     pub fn safe_to_notarize(&self, slot: Slot) -> impl Iterator<Item = BlockId> {
         self.tallies.get(&slot).into_iter().flat_map(|tally| &tally.safe_to_notarize).copied()
     }
 
-    /// Whether we may help to skip this slot, though we notarized a block of it.
+    /// Returns whether the slot is SafeToSkip, which allows a SkipFallback vote after our Notarize.
     pub fn is_safe_to_skip(&self, slot: Slot) -> bool {
         self.tallies.get(&slot).is_some_and(|tally| tally.is_safe_to_skip)
     }
 
-    /// Those of a slot that are sent again when the cluster stands still.
+    /// Returns a slot's certificates, which are resent during a standstill.
     pub fn certificates(&self, slot: Slot) -> &[Certificate<S>] {
         self.certificates.get(&slot).map_or(&[], Vec::as_slice)
     }
 
-    /// The last final slot. All before it are decided, whatever is known of them here.
+    /// Returns the highest finalized slot. All earlier slots are decided, even without their certificates.
     pub fn finalized(&self) -> Slot {
         self.finalized
     }
 
-    /// Why the last final block is so.
+    /// Returns the certificates that finalize the highest finalized block: the fast one, or the two of the slow path.
     pub fn finality(&self) -> Vec<&Certificate<S>> {
         let Some(id) = self.proofs.of(self.finalized).final_block() else { return Vec::new() };
         let (slot, certificates) = (self.finalized, self.certificates(self.finalized));
@@ -142,18 +141,18 @@ impl<S: Signatures> Pool<S> {
         fast.map(|fast| vec![fast]).or_else(slow).unwrap_or_default()
     }
 
-    /// Slots above `slot` with certificates.
+    /// Returns the slots above `slot` that have a certificate.
     pub fn certified_after(&self, slot: Slot) -> BTreeSet<Slot> {
         self.certificates.range(slot.saturating_add(1)..).map(|(slot, _)| *slot).collect()
     }
 
-    /// The highest slot that anybody here has spoken of.
+    /// Returns the highest slot with a vote or certificate in the pool.
     pub fn highest_seen(&self) -> Slot {
         let voted = self.tallies.last_key_value().map_or(self.finalized, |(slot, _)| *slot);
         self.certificates.last_key_value().map_or(voted, |(slot, _)| voted.max(*slot))
     }
 
-    /// Slots up to `root` are settled here too.
+    /// Moves the root, and prunes the certified slots and the epochs before it.
     pub fn set_root(&mut self, root: Slot) {
         self.root = root;
         self.proofs.prune(root);
@@ -169,7 +168,7 @@ impl<S: Signatures> Pool<S> {
         if slot > self.finalized && self.proofs.of(slot).final_block().is_some() {
             self.finalized = slot;
             self.tallies = self.tallies.split_off(&slot.saturating_add(1));
-            // Those of the last final slot are sent again when the cluster stands still.
+            // Keep the certificates of the finalized slot, which are resent during a standstill.
             self.certificates = self.certificates.split_off(&slot);
         }
         if slot >= self.finalized {
@@ -183,10 +182,10 @@ fn epoch_of(epochs: &[Epoch], slot: Slot) -> Option<&Epoch> {
     epochs.iter().find(|epoch| epoch.slots.contains(&slot))
 }
 
-/// Where nobody has said better: the longest there is.
+/// The slot duration for an unknown epoch, which is the longest that a cluster uses.
 const BLOCK_TIME: Duration = Duration::from_millis(400);
 
-/// Past the highest slot that is ready to be built on (agave-bls-sigverify 4.4.0 bls_sigverifier.rs).
+/// How far past the highest ParentReady slot votes are accepted (agave-bls-sigverify 4.4.0 bls_sigverifier.rs).
 const VOTES_AHEAD: u64 = 40;
-/// Past the root: what a cluster that stands still for hours may gather.
+/// How many slots past the root certificates are accepted. It covers a standstill of several hours.
 const CERTIFICATES_AHEAD: u64 = 30_000;

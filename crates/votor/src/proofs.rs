@@ -1,4 +1,4 @@
-//! What certificates have proven of each slot, and what follows: what is final, and on which blocks a slot may be built.
+//! Tracks each slot's certificates, and derives the finalized blocks and the ready parents (ParentReady) from them.
 //!
 //! ```text
 //!   certificates    4a      5 skipped    6 skipped    7b
@@ -18,36 +18,36 @@ pub(crate) struct Proofs {
     highest_ready: Slot,
 }
 
-/// Of one slot.
+/// The facts that certificates have established about one slot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Proven {
-    /// By one round of votes; with a second one it is final.
+    /// The block with a notarization certificate. A finalization certificate for the slot then finalizes it.
     notarized: Option<BlockId>,
     finalized_fast: Option<BlockId>,
     is_finalized: bool,
     is_skipped: bool,
-    /// The blocks that enough of the stake notarized, first or as a fallback: they may be built upon.
+    /// The blocks with enough Notarize and NotarizeFallback votes to be built on.
     parents: Vec<BlockId>,
 }
 
 impl Proofs {
-    /// The root may be built upon without a certificate.
+    /// Creates a tracker in which `root` is a valid parent without a certificate.
     pub fn new(root: Block) -> Self {
         let proven = Proven { parents: vec![root.id], ..Proven::default() };
         Self { slots: BTreeMap::from([(root.slot, proven)]), highest_ready: root.slot.saturating_add(1) }
     }
 
-    /// The highest slot that some block may be the parent of.
+    /// Returns the highest slot that has a ready parent.
     pub fn highest_ready(&self) -> Slot {
         self.highest_ready
     }
 
-    /// What is proven of a slot; nothing, if no certificate has come.
+    /// Returns the certified state of a slot, which is empty if it has no certificate.
     pub fn of(&self, slot: Slot) -> &Proven {
         self.slots.get(&slot).unwrap_or(NOTHING)
     }
 
-    /// Takes what a new certificate proves.
+    /// Applies a new certificate and appends the resulting events. Fails if it conflicts with an earlier one.
     pub fn add(&mut self, certified: Certified, news: &mut Vec<News>) -> Result<(), Fault> {
         let slot = certified.slot();
         let before = self.of(slot).clone();
@@ -69,7 +69,7 @@ impl Proofs {
         Ok(())
     }
 
-    /// The blocks that `slot` may be built on.
+    /// Returns the ready parents of `slot`: the certified blocks from which only skipped slots separate it.
     pub fn parents_of(&self, slot: Slot) -> Vec<Block> {
         let mut found = vec![];
         for slot in (0..slot).rev() {
@@ -82,7 +82,7 @@ impl Proofs {
         found
     }
 
-    /// Whether `slot` may be built on `parent`.
+    /// Returns whether `parent` is certified and all slots between it and `slot` are skipped.
     pub fn is_ready(&self, slot: Slot, parent: Block) -> bool {
         let between = parent.slot.saturating_add(1)..slot;
         parent.slot < slot
@@ -90,12 +90,12 @@ impl Proofs {
             && between.into_iter().rev().all(|slot| self.of(slot).is_skipped)
     }
 
-    /// Slots below the root are no longer asked for; the root itself is a parent.
+    /// Drops the slots below the root. The root stays, because it is a parent.
     pub fn prune(&mut self, root: Slot) {
         self.slots = self.slots.split_off(&root);
     }
 
-    /// `parents` may be built on in the slot after `from`, and in those behind it up to one that is not skipped.
+    /// Makes `parents` ready for the slots after `from`, up to and including the first that is not skipped.
     fn connect(&mut self, from: Slot, parents: &[Block], news: &mut Vec<News>) {
         if parents.is_empty() {
             return;
@@ -113,7 +113,7 @@ impl Proofs {
 }
 
 impl Proven {
-    /// Whether a certificate for this would prove nothing new.
+    /// Returns whether a certificate of this type would prove nothing new.
     pub fn covers(&self, certified: Certified) -> bool {
         match certified {
             Certified::FinalizedFast { block, .. } => self.finalized_fast == Some(block),
@@ -124,17 +124,17 @@ impl Proven {
         }
     }
 
-    /// Whether a round of votes may make this block final.
+    /// Returns whether the block has a notarization certificate, which allows Finalize votes.
     pub fn is_notarized(&self, block: BlockId) -> bool {
         self.notarized == Some(block)
     }
 
-    /// Whether this block may be built upon.
+    /// Returns whether the block has a certificate that makes it a valid parent.
     pub fn is_certified(&self, block: BlockId) -> bool {
         self.parents.contains(&block)
     }
 
-    /// The one block that every chain has in this slot from now on.
+    /// Returns the slot's finalized block, by the fast or the slow path.
     pub fn final_block(&self) -> Option<BlockId> {
         self.finalized_fast.or_else(|| self.notarized.filter(|_| self.is_finalized))
     }
@@ -173,5 +173,6 @@ impl Proven {
 const NOTHING: &Proven =
     &Proven { notarized: None, finalized_fast: None, is_finalized: false, is_skipped: false, parents: Vec::new() };
 
-/// Of one slot (agave-votor 4.4.0 common.rs: MAX_NOTAR_FALLBACK_BLOCKS, where a fifth ends the process).
+/// The most certified blocks in a slot. Agave exits at a fifth (agave-votor 4.4.0 common.rs:
+/// MAX_NOTAR_FALLBACK_BLOCKS).
 const PARENTS_MAX: usize = 4;

@@ -1,13 +1,14 @@
-//! When each vote may be cast. A vote that was decided counts as cast at once, recorded or not: nothing that contradicts it is decided while it waits.
+//! The voting rules. A decided vote counts as cast even before it is recorded, so no conflicting one can follow it.
+//! Each slot gets one first vote, which is Notarize or Skip.
 //!
-//! | vote | needs |
-//! |---|---|
-//! | Notarize | no first vote in the slot; the block is executed; it begins a window on a ready parent, or is final, or continues the block that we notarized |
-//! | Skip | no first vote in the slot, and no final block; a block of the window is late, or a fallback was needed in it. All slots of the window that are left go with it |
-//! | Skip | no first vote in the slot; its finalized block, or an earlier one of the window, breaks a rule of form |
-//! | Finalize | the block that we notarized is notarized by the cluster, and we have helped nothing else |
-//! | NotarizeFallback | a first vote for something else; enough for this block; it begins a window, or is here and continues a certified one; no Finalize |
-//! | SkipFallback | a Notarize; no block can be final in one round; no Finalize |
+//! - Notarize needs a frozen block. In a window's first slot it must be finalized or have a ready parent. In a later
+//!   slot it must continue the block that we notarized.
+//! - Skip goes to all unvoted, unfinalized slots of a window after a timeout or with a fallback vote in it. It also
+//!   goes to a finalized block that breaks a rule of form, and to the rest of its window.
+//! - Finalize needs a notarization certificate for the block that we notarized, and no Skip or fallback vote of ours.
+//! - NotarizeFallback needs a different first vote, SafeToNotar and no Finalize. The block must begin a window, or be
+//!   received and have a certified parent.
+//! - SkipFallback needs our Notarize, SafeToSkip and no Finalize.
 
 use {
     crate::{
@@ -23,14 +24,14 @@ use {
     tandem_types::{BlockId, Slot, Tick},
 };
 
-/// What we have said under the record that we adopted.
+/// Our own votes: those of the adopted vote history, and those decided since.
 #[derive(Debug, Default)]
 pub(crate) struct Mandate {
     floor: Slot,
     own: BTreeMap<Slot, Own>,
-    /// Decided, and asked to be recorded.
+    /// The decided votes that wait for the vote store, by request.
     waiting: BTreeMap<RecordId, Vec<Proposal>>,
-    /// Decided just now.
+    /// The decided votes that were not yet submitted to the vote store.
     decided: Vec<Proposal>,
 }
 
@@ -40,7 +41,6 @@ struct Own {
     recorded: Vec<Vote>,
 }
 
-/// What the rules look at.
 pub(crate) struct Sight<'a, S> {
     pub now: Tick,
     pub root: Slot,
@@ -50,7 +50,7 @@ pub(crate) struct Sight<'a, S> {
 }
 
 impl Mandate {
-    /// Bound by all that the record has.
+    /// Adopts a vote history. Fails if a slot's votes conflict or lack a first vote.
     pub fn new(record: Record) -> Result<Self, Fault> {
         let mut mandate = Self { floor: record.floor, ..Self::default() };
         for vote in record.votes {
@@ -61,15 +61,15 @@ impl Mandate {
                 Err(Refusal::Contradiction) => return Err(Fault::Record(vote.slot())),
             }
         }
-        // Whatever else is said of a slot comes after a first vote: a record without one has lost something.
+        // Every other vote follows a Notarize or Skip, so a history without one has lost votes.
         let torn = mandate.own.iter().find(|(_, own)| !own.cast.has_voted()).map(|(slot, _)| *slot);
         torn.map_or(Ok(mandate), |slot| Err(Fault::Record(slot)))
     }
 
-    /// Decides all that is to be decided in the window of `slot`.
+    /// Decides every vote that the rules now allow in the leader window of `slot`.
     pub fn settle<S: Signatures>(&mut self, slot: Slot, sight: &Sight<'_, S>) {
         let open: Vec<Slot> = window(slot).filter(|slot| *slot > sight.root.max(self.floor)).collect();
-        // Whoever is behind has not executed what others made final: to skip that helps nobody, and the block can still be notarized, which is paid.
+        // A lagging node must not skip finalized slots, because it can still earn the reward for notarizing them.
         let is_undecided = |slot: &Slot| *slot > sight.pool.finalized();
         let undecided: Vec<Slot> = open.iter().copied().filter(is_undecided).collect();
         // Without a Notarize for a malformed block, we can notarize no later block of its window either.
@@ -114,7 +114,7 @@ impl Mandate {
         }
     }
 
-    /// What was decided since the last call.
+    /// Returns the votes decided since the last call, and keeps them as pending under `id`.
     pub fn take_decided(&mut self, id: RecordId) -> Option<Vec<Proposal>> {
         let votes = std::mem::take(&mut self.decided);
         (!votes.is_empty()).then(|| {
@@ -123,7 +123,7 @@ impl Mandate {
         })
     }
 
-    /// `false`: nothing waits under this number.
+    /// Marks the votes of a request as recorded. Returns false if `id` is not pending.
     pub fn handle_recorded(&mut self, id: RecordId) -> bool {
         let votes = self.waiting.remove(&id);
         for Proposal { vote, .. } in votes.iter().flatten() {
@@ -134,29 +134,29 @@ impl Mandate {
         votes.is_some()
     }
 
-    /// Whether this record was asked for and not answered.
+    /// Returns whether this request to record votes is still pending.
     pub fn is_waiting_for(&self, id: RecordId) -> bool {
         self.waiting.contains_key(&id)
     }
 
-    /// Our votes that may be sent as often as we like.
+    /// Returns our recorded votes for `slot`, which may be resent at any time.
     pub fn recorded(&self, slot: Slot) -> &[Vote] {
         self.own.get(&slot).map_or(&[], |own| &own.recorded)
     }
 
-    /// Slots above `slot` that we voted in, and may speak of. In the closed one we say nothing new.
+    /// Returns the slots above `slot` that have votes of ours to resend. The floor slot counts, but no earlier one.
     pub fn slots_after(&self, slot: Slot) -> BTreeSet<Slot> {
         let from = slot.saturating_add(1).max(self.floor);
         self.own.range(from..).map(|(slot, _)| *slot).collect()
     }
 
-    /// The root's own vote stays: the block behind it may continue it.
+    /// Drops our votes below the root. Notarizing the root's child may depend on the vote for the root itself.
     pub fn prune(&mut self, root: Slot) {
         self.own = self.own.split_off(&root);
     }
 
     fn notarize<S: Signatures>(&mut self, slot: Slot, sight: &Sight<'_, S>) {
-        // What is final had a ready parent, though the certificates that say so may never come here.
+        // A finalized block had a ready parent, even if those certificates never reach us.
         let final_block = sight.pool.proofs.of(slot).final_block();
         let may_follow = |block: BlockId, parent: Block| {
             if begins_window(slot) {

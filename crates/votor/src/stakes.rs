@@ -1,20 +1,19 @@
-//! Who may vote in an epoch, and what share of the stake is enough.
+//! An epoch's validator stakes, and the stake thresholds of certificates.
 
 use {
     std::{ops::RangeInclusive, time::Duration},
     tandem_types::Slot,
 };
 
-/// What holds in one epoch. Certificates name voters by rank, and a rank is somebody else's in the next one.
+/// The slots, stakes and slot duration of one epoch. A validator's rank is valid only within that epoch.
 #[derive(Clone, Debug)]
 pub struct Epoch {
     pub slots: RangeInclusive<Slot>,
     pub stakes: Stakes,
-    /// What a leader has for each block.
     pub block_time: Duration,
 }
 
-/// Stake by rank.
+/// The stake of each validator in an epoch, indexed by rank.
 #[derive(Clone, Debug)]
 pub struct Stakes {
     by_rank: Vec<u64>,
@@ -22,7 +21,7 @@ pub struct Stakes {
 }
 
 impl Stakes {
-    /// From the stake of each rank, the first first.
+    /// Creates the table from the stakes in rank order.
     pub fn new(by_rank: Vec<u64>) -> Self {
         let total = by_rank.iter().fold(0_u64, |sum, stake| sum.saturating_add(*stake));
         Self { by_rank, total }
@@ -32,7 +31,7 @@ impl Stakes {
         self.by_rank.get(rank).copied()
     }
 
-    /// Whether `stake` is `share` of all, or more. Exact: nodes that round differently would disagree on a certificate.
+    /// Returns whether `stake` is at least `share` of the total. It does not round, so that all nodes agree.
     pub(crate) fn reaches(&self, stake: u64, share: Percent) -> bool {
         u128::from(stake) * 100 >= u128::from(self.total) * u128::from(share.0)
     }
@@ -41,7 +40,7 @@ impl Stakes {
 #[derive(Clone, Copy)]
 pub(crate) struct Percent(pub u8);
 
-/// Every certificate but that of finality in one round (agave-votor-messages 4.4.0 certificate.rs).
+/// The stake that every certificate but fast finalization needs (agave-votor-messages 4.4.0 certificate.rs).
 pub(crate) const CERTIFIED: Percent = Percent(60);
 pub(crate) const FINALIZED_FAST: Percent = Percent(80);
 

@@ -1,5 +1,5 @@
-//! Votes and certificates are sent once, and datagrams get lost. When nothing has become final for ten seconds, all say again what they know above
-//! the last final slot, a little each second, until something does.
+//! Recovers from lost datagrams. After ten seconds without a finalization, a node resends its votes and certificates
+//! from the last finalized slot on, a few each second, until another slot is finalized.
 
 use {
     std::{collections::BTreeSet, time::Duration},
@@ -8,7 +8,6 @@ use {
 
 #[derive(Debug)]
 pub(crate) struct Standstill {
-    /// The highest final slot.
     finalized: Slot,
     is_on: bool,
     next: Tick,
@@ -17,40 +16,41 @@ pub(crate) struct Standstill {
 }
 
 impl Standstill {
-    /// `root` is final.
+    /// Starts the standstill timer, with `root` as the highest finalized slot.
     pub fn new(now: Tick, root: Slot) -> Self {
         Self { finalized: root, is_on: false, next: now + QUIET_MAX, cursor: root }
     }
 
-    /// A final slot above all others ends it.
+    /// Ends any standstill and restarts the timer, if `slot` is the highest finalized slot so far.
     pub fn handle_finalized(&mut self, now: Tick, slot: Slot) {
         if slot > self.finalized {
             *self = Self::new(now, slot);
         }
     }
 
-    /// The highest final slot.
+    /// Returns the highest finalized slot.
     pub fn finalized(&self) -> Slot {
         self.finalized
     }
 
-    /// The same, while the cluster stands still.
+    /// Returns the highest finalized slot during a standstill, and otherwise `None`.
     pub fn since(&self) -> Option<Slot> {
         self.is_on.then_some(self.finalized)
     }
 
-    /// When something is to be said again, unless a slot becomes final before.
+    /// Returns when the next resend is due, unless a slot is finalized before.
     pub fn next_deadline(&self) -> Tick {
         self.next
     }
 
-    /// The slots to speak of now, if it is time: the last final one, then those of `slots` whose turn it is. `count` says how many messages a slot has.
+    /// Returns the slots to resend now: the last finalized one, then as many of `slots` in rotation as the rate allows.
+    /// `count` gives a slot's number of messages. The caller checks the deadline.
     pub fn take_due(&mut self, now: Tick, slots: &BTreeSet<Slot>, count: impl Fn(Slot) -> usize) -> Vec<Slot> {
         let mut due = vec![self.finalized];
         let mut left = MESSAGES_A_SECOND.saturating_sub(count(self.finalized));
         let (after, before) = (slots.range(self.cursor.saturating_add(1)..), slots.range(..=self.cursor));
         for slot in after.chain(before) {
-            // One at least, or a slot with more messages than that would stop all behind it.
+            // Take at least one slot, or one with too many messages would block all later ones.
             if count(*slot) > left && due.len() > 1 {
                 break;
             }
@@ -64,7 +64,8 @@ impl Standstill {
     }
 }
 
-/// Agave-votor 4.4.0 common.rs (DELTA_STANDSTILL), voting_service.rs. Peers close a connection that sends much more.
+/// The time without a finalization that counts as a standstill (agave-votor 4.4.0 common.rs: DELTA_STANDSTILL). The
+/// resend rate below is from voting_service.rs. Peers close a connection that sends much more.
 const QUIET_MAX: Duration = Duration::from_secs(10);
 const ROUND: Duration = Duration::from_secs(1);
 const MESSAGES_A_SECOND: usize = 20;

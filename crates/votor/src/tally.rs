@@ -1,4 +1,4 @@
-//! The votes of one slot: whose they are, their stake, and what they amount to.
+//! Sums the votes of one slot by stake, builds certificates, and detects SafeToNotar and SafeToSkip.
 
 use {
     crate::{
@@ -21,13 +21,13 @@ pub(crate) struct Tally<S> {
     skip: Votes<S>,
     skip_fallback: Votes<S>,
     finalize: Votes<S>,
-    /// Blocks that so much stake notarized that to help them can do no harm.
+    /// The SafeToNotar blocks, which have enough Notarize stake to allow a NotarizeFallback vote.
     pub safe_to_notarize: BTreeSet<BlockId>,
-    /// No block of this slot can be final in one round any more.
+    /// Whether the slot is SafeToSkip: none of its blocks can be fast-finalized any more.
     pub is_safe_to_skip: bool,
 }
 
-/// Equal votes of several voters.
+/// The aggregate of one vote that several validators have cast.
 #[derive(Debug, Default)]
 struct Votes<S> {
     stake: u64,
@@ -36,7 +36,7 @@ struct Votes<S> {
 }
 
 impl<S: Signatures> Votes<S> {
-    /// `None`: nobody's, or signatures that cancel each other out.
+    /// Returns the aggregate with its signer bitmap, or `None` if it is empty or its signatures cancel out.
     fn signed(&self) -> Option<Signed<S>> {
         let is_nothing = self.signature == S::default();
         (!is_nothing).then(|| Signed { signature: self.signature.clone(), signers: bitmap(&self.ranks, &[]) })
@@ -44,9 +44,9 @@ impl<S: Signatures> Votes<S> {
 }
 
 impl<S: Signatures> Tally<S> {
-    /// Whether none of these voters has cast this vote before, or one that forbids it.
+    /// Checks that none of these validators has already cast this vote or a conflicting one.
     pub fn admits(&self, ranks: &[usize], vote: Vote) -> Result<(), Ignored> {
-        // Who is named twice has cast it before, too.
+        // A rank that is listed twice counts as a repeated vote.
         if !ranks.is_sorted_by(|one, next| one < next) {
             return Err(Ignored::Known);
         }
@@ -59,7 +59,7 @@ impl<S: Signatures> Tally<S> {
         })
     }
 
-    /// Counts all of them or none: `signature` is one for all, and `stake` theirs together.
+    /// Counts a vote for all `ranks` or none. `signature` is their aggregate, and `stake` their total.
     pub fn add(&mut self, ranks: &[usize], stake: u64, vote: Vote, signature: &S) -> Result<(), Ignored> {
         self.admits(ranks, vote)?;
         let is_taken = ranks.iter().all(|rank| self.cast.entry(*rank).or_default().add(vote).is_ok());
@@ -77,7 +77,7 @@ impl<S: Signatures> Tally<S> {
         Ok(())
     }
 
-    /// The strongest certificate that is new with `vote`.
+    /// Returns the strongest new certificate that `vote` completes, if any.
     pub fn complete(&self, vote: Vote, stakes: &Stakes, proven: &Proven) -> Option<Certificate<S>> {
         let build = |certified, share, votes: [Option<&Votes<S>>; 2]| {
             if proven.covers(certified) { None } else { certificate(certified, share, votes, stakes) }
@@ -96,14 +96,14 @@ impl<S: Signatures> Tally<S> {
         }
     }
 
-    /// What a leader may name of it.
+    /// Returns the slot's reward certificates: its Skip votes, and the Notarize votes of the block with the most stake.
     pub fn earned(&self) -> Earned<S> {
         let blocks = self.notarize.iter().filter_map(|(block, votes)| Some((votes.stake, *block, votes.signed()?)));
         let most = blocks.max_by_key(|(stake, block, _)| (*stake, *block));
         Earned { skipped: self.skip.signed(), notarized: most.map(|(_, block, signed)| (block, signed)) }
     }
 
-    /// Looks again at what is safe, and says whether something new is. Once it is, it stays so.
+    /// Updates SafeToNotar and SafeToSkip, and returns whether either newly holds. Neither is ever revoked.
     pub fn has_become_safe(&mut self, stakes: &Stakes) -> bool {
         let before = (self.safe_to_notarize.len(), self.is_safe_to_skip);
         let skip = self.skip.stake;
@@ -123,14 +123,14 @@ impl<S: Signatures> Tally<S> {
     }
 }
 
-/// If the stake is enough. `votes`: those for it, and for their fallback.
+/// Builds a certificate if the stake reaches `share`. `votes` holds the primary votes and the fallback votes.
 fn certificate<S: Signatures>(
     proves: Certified,
     share: Percent,
     votes: [Option<&Votes<S>>; 2],
     stakes: &Stakes,
 ) -> Option<Certificate<S>> {
-    // Voters can choose keys whose signatures cancel each other out. Nobody could check such a side of a certificate, so it counts as absent.
+    // Validators can choose keys that cancel out. Such an aggregate would fail verification, so it counts as absent.
     let votes = votes.map(|votes| votes.filter(|votes| votes.signature != S::default()));
     let stake = votes.iter().flatten().fold(0_u64, |sum, votes| sum.saturating_add(votes.stake));
     if !stakes.reaches(stake, share) {
@@ -142,7 +142,7 @@ fn certificate<S: Signatures>(
     Some(Certificate { proves, signature, signers: bitmap(ranks, fallback).into() })
 }
 
-/// Agave-votor 4.4.0 common.rs: SAFE_TO_NOTAR_*, SAFE_TO_SKIP_THRESHOLD.
+/// The thresholds for fallback votes (agave-votor 4.4.0 common.rs: SAFE_TO_NOTAR_*, SAFE_TO_SKIP_THRESHOLD).
 const SAFE_ALONE: Percent = Percent(40);
 const SAFE_WITH_SKIP: Percent = Percent(20);
 const SAFE_TO_SKIP: Percent = Percent(40);

@@ -1,5 +1,5 @@
-//! When a slot's block is late. All time that there is in Alpenglow runs from the moment when a window could begin here. (Agave has another timer, for
-//! leaders of whom nothing came at all. In 4.4.0 it ends when the first block is due, so it changes nothing.)
+//! The timeouts after which a slot is skipped, counted from the start of its leader window on this node. Agave also has
+//! a timer for crashed leaders, but in 4.4.0 it expires when the first block is due, so it has no effect.
 
 use {
     crate::block::window,
@@ -13,13 +13,13 @@ use {
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     deadlines: BTreeMap<Slot, Tick>,
-    /// Those that have not passed.
+    /// The deadlines that have not expired, earliest first.
     coming: BTreeSet<(Tick, Slot)>,
 }
 
 impl Timers {
-    /// From `first` on, the blocks of its window are due one after the other. What is set is never set again: another parent that becomes ready gives
-    /// the leader no more time.
+    /// Sets a deadline for each slot of the window from `first` on. A second call for the window changes nothing, so
+    /// another ready parent gives the leader no more time.
     pub fn open(&mut self, first: Slot, now: Tick, block_time: Duration, standstill: Option<Slot>) {
         let window = window(first);
         if self.deadlines.range(window.clone()).next().is_some() {
@@ -33,8 +33,8 @@ impl Timers {
         }
     }
 
-    /// Who begins to vote was sent little before, and is behind: none of the blocks after `finalized` is late before it has had its time from now on. A
-    /// standstill adds nothing: whoever was here had that patience already.
+    /// Gives each slot after `finalized` its full timeout from now, because a node that starts voting has received
+    /// little and is behind. The standstill extension is left out, since the other validators have already granted it.
     pub fn begin_anew(&mut self, finalized: Slot, now: Tick, block_time: Duration) {
         for (slot, deadline) in self.deadlines.range_mut(finalized.saturating_add(1)..) {
             let before = slot % NUM_CONSECUTIVE_LEADER_SLOTS;
@@ -47,7 +47,7 @@ impl Timers {
         }
     }
 
-    /// Slots whose deadline has passed since the last call.
+    /// Returns the slots whose deadline has passed since the last call.
     pub fn take_due(&mut self, now: Tick) -> BTreeSet<Slot> {
         let mut due = BTreeSet::new();
         while let Some((_, slot)) = self.coming.first().copied().filter(|(deadline, _)| *deadline <= now) {
@@ -57,30 +57,30 @@ impl Timers {
         due
     }
 
-    /// Whether the block of this slot should have been here.
+    /// Returns whether the slot's timeout has expired.
     pub fn is_late(&self, slot: Slot, now: Tick) -> bool {
         self.deadlines.get(&slot).is_some_and(|deadline| *deadline <= now)
     }
 
-    /// When the next block is late.
+    /// Returns when the next timeout expires.
     pub fn next_deadline(&self) -> Option<Tick> {
         self.coming.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Those that a window was opened for, late or not.
+    /// Iterates over the slots that have a deadline, expired or not.
     pub fn slots(&self) -> impl Iterator<Item = Slot> {
         self.deadlines.keys().copied()
     }
 
-    /// Drops those up to `root`.
+    /// Drops the deadlines at and below `root`.
     pub fn prune(&mut self, root: Slot) {
         self.deadlines = self.deadlines.split_off(&root.saturating_add(1));
         self.coming.retain(|(_, slot)| *slot > root);
     }
 }
 
-/// How long a block may be under way. While nothing becomes final it grows by a twentieth with each window, so that nodes that disagree about how slow
-/// the network is come to agree.
+/// Returns the time allowed for a block's delivery. In a standstill it grows by 5 % with each leader window, until it
+/// suffices for the slowest part of the network.
 fn patience(slot: Slot, standstill: Option<Slot>) -> Duration {
     let windows = standstill.map_or(0, |since| slot.saturating_sub(since) / NUM_CONSECUTIVE_LEADER_SLOTS);
     let mut patience = PATIENCE;
@@ -93,7 +93,8 @@ fn patience(slot: Slot, standstill: Option<Slot>) -> Duration {
     patience
 }
 
-/// Agave-votor 4.4.0 common.rs (DELTA_TIMEOUT), timer_manager/timers.rs (MAX_TIMEOUT).
+/// The time allowed for a block's delivery (agave-votor 4.4.0 common.rs: DELTA_TIMEOUT), and below it the cap for
+/// standstills (timer_manager/timers.rs: MAX_TIMEOUT).
 const PATIENCE: Duration = Duration::from_millis(400);
 const PATIENCE_MAX: Duration = Duration::from_hours(1);
 

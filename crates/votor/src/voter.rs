@@ -1,10 +1,10 @@
-//! The machine: votes, certificates and blocks in; our own votes, roots and what the leader builds on out.
+//! The Votor state machine, which turns votes, certificates and blocks into our own votes, roots and ready parents.
 //!
 //! ```text
-//!   votes ----> pool (tally, proofs) -- news --> rules -- Record --> the store -- Recorded --> signed, sent, and back into the pool
-//!   blocks, time -----------------------------------^
+//!   votes ----> pool -- events --> rules -- Record --> vote store -- Recorded --> signed, sent, added to the pool
+//!   blocks, time --------------------^
 //! ```
-//! Without a record it decides nothing, and follows all the same: roots need certificates and replay alone.
+//! Without an adopted vote history it casts no votes but still makes roots, which need only certificates and replay.
 
 use {
     crate::{
@@ -25,7 +25,7 @@ use {
 #[derive(Debug)]
 pub struct Voter<S> {
     root: Block,
-    /// Final and frozen, and the root as soon as we have said what we have to say of it: only who votes is paid, and the others may be faster.
+    /// A finalized and frozen block that becomes the root after we have decided our votes, which still earn a reward.
     next_root: Option<Block>,
     pool: Pool<S>,
     blocks: Blocks,
@@ -37,16 +37,16 @@ pub struct Voter<S> {
     next_id: RecordId,
 }
 
-/// Where a node begins.
+/// The root and the validator sets that Votor starts with.
 #[derive(Clone, Debug)]
 pub struct Start {
-    /// Final, and frozen here: a snapshot's block, or the last root.
+    /// The finalized and frozen block to start from, which is a snapshot's block or the last root.
     pub root: Block,
     pub epochs: Vec<Epoch>,
 }
 
 impl<S: Signatures> Voter<S> {
-    /// Without a record: it decides nothing yet.
+    /// Creates the state machine at its root. It casts no votes until `Event::Adopt`.
     pub fn new(now: Tick, start: Start, out: &mut Vec<Effect<S>>) -> Self {
         let Start { root, epochs } = start;
         let mut voter = Self {
@@ -68,10 +68,10 @@ impl<S: Signatures> Voter<S> {
         voter
     }
 
-    /// Handles one event. Never fails: what makes no sense comes back as `Effect::Ignored`.
+    /// Handles one event. Bad input becomes `Effect::Ignored`.
     pub fn handle(&mut self, now: Tick, event: Event<S>, out: &mut Vec<Effect<S>>) {
         let mut news = vec![];
-        // Slots in which there may be something to decide now.
+        // These slots may need a vote now.
         let mut touched = self.timers.take_due(now);
         let handled = match event {
             Event::Vote { rank, vote, signature } => self.pool.add_votes((&[rank], vote), &signature, &mut news, out),
@@ -113,23 +113,24 @@ impl<S: Signatures> Voter<S> {
         }
     }
 
-    /// When `Event::Timer` is wanted, if nothing else happens before.
+    /// Returns when the caller must send `Event::Timer`, unless another event comes first.
     pub fn next_deadline(&self) -> Tick {
         let standstill = self.standstill.next_deadline();
         self.timers.next_deadline().map_or(standstill, |deadline| deadline.min(standstill))
     }
 
-    /// The last block that was final and frozen here.
+    /// Returns the newest block that is both finalized and frozen.
     pub fn root(&self) -> Block {
         self.root
     }
 
-    /// Why the last final block is so: one certificate, or one of Notarize and then one of Finalize. Empty, as long as only the root is.
+    /// Returns the certificates of the highest finalized block: the fast one, or Notarize followed by Finalize. It is
+    /// empty until the first finalization after the start.
     pub fn finality(&self) -> Vec<&Certificate<S>> {
         self.pool.finality()
     }
 
-    /// Whether `Event::Votes` of these would not fail for the sake of one of them.
+    /// Returns whether none of these validators has already cast this vote or a conflicting one.
     pub fn admits(&self, ranks: &[usize], vote: Vote) -> bool {
         self.pool.admits(ranks, vote)
     }
@@ -139,21 +140,21 @@ impl<S: Signatures> Voter<S> {
         self.pool.conflicts(rank, vote)
     }
 
-    /// The last final slot: what comes before it is decided.
+    /// Returns the highest finalized slot, which replay may not have reached.
     pub fn finalized(&self) -> Slot {
         self.pool.finalized()
     }
 
-    /// What the leader of the window that begins with `slot` builds it on. `None` when nothing is ready, or when the cluster has gone past that slot.
+    /// Returns the parent for the leader window at `slot`, or `None` if none is ready or the cluster is past that slot.
     pub fn parent_for(&self, slot: Slot) -> Option<Block> {
-        // The lowest: what comes after it was skipped by some, and might not win.
+        // Take the lowest, because the slots of later ones were also skipped and may lose.
         let parents = self.pool.proofs.parents_of(slot);
         parents.into_iter().min().filter(|_| self.pool.proofs.highest_ready() <= slot)
     }
 
-    /// The floor for a voter whose record is lost, when this machine has listened for ten seconds with its keys and said nothing, and whoever voted
-    /// before has stopped. A voter only votes in windows that can begin. Others have shown so much of that here, but for one window: that may have begun
-    /// by a certificate that only the voter itself had.
+    /// Returns the highest slot in which an identity with a lost vote history may have voted. The previous voter must
+    /// have stopped, and this machine must have listened with its keys for ten seconds without voting. The result adds
+    /// one leader window to those seen, which a certificate that only the previous voter had may have opened.
     pub fn floor_without_record(&self) -> Slot {
         let seen = self.pool.highest_seen().max(self.blocks.slots().next_back().unwrap_or(0));
         window(seen).end().saturating_add(NUM_CONSECUTIVE_LEADER_SLOTS)
@@ -188,7 +189,7 @@ impl<S: Signatures> Voter<S> {
         self.mandate.take_if(|mandate| mandate.is_waiting_for(id)).map(|_| ()).ok_or(Ignored::StaleAnswer(id))
     }
 
-    /// Whoever had the record before may have died between record and send, so all of it goes out again.
+    /// Adopts a vote history and resends its votes, because the previous owner may have crashed before sending them.
     fn handle_adopt(&mut self, now: Tick, record: Record, touched: &mut BTreeSet<Slot>, out: &mut Vec<Effect<S>>) {
         match Mandate::new(record) {
             Ok(mut mandate) => {
@@ -204,7 +205,7 @@ impl<S: Signatures> Voter<S> {
                 self.mandate = Some(mandate);
                 let finalized = self.pool.finalized().max(self.root.slot);
                 self.timers.begin_anew(finalized, now, self.pool.block_time(finalized));
-                // Who takes over was sent nothing before, and may have missed what made the next window ready. Its leader has to bring blocks all the same.
+                // A new owner may have missed the next window's ParentReady, but must still time out that leader.
                 let newest = self.blocks.slots().next_back().unwrap_or(0).max(self.root.slot);
                 self.open_window(now, newest.saturating_add(1));
             }
@@ -212,7 +213,7 @@ impl<S: Signatures> Voter<S> {
         }
     }
 
-    /// Says in which slot that may change what we vote.
+    /// Handles an event of the pool, and returns the slot in which it may allow a vote.
     fn learn(&mut self, now: Tick, news: News, out: &mut Vec<Effect<S>>) -> Slot {
         match news {
             News::Certified(block) => {
@@ -227,7 +228,7 @@ impl<S: Signatures> Voter<S> {
             News::Finalized(block) => {
                 out.push(Effect::Finalized(block));
                 self.standstill.handle_finalized(now, block.slot);
-                // Whoever comes in the middle of a window has not seen it begin, and its last blocks may never come.
+                // A node that joins within a window has missed its ParentReady, but needs timeouts for the rest.
                 let next = block.slot.saturating_add(1);
                 if !begins_window(next) && window(next).contains(&self.pool.proofs.highest_ready()) {
                     self.open_window(now, next);
@@ -285,7 +286,7 @@ impl<S: Signatures> Voter<S> {
         let windows: BTreeSet<Slot> = touched.iter().map(|slot| *window(*slot).start()).collect();
         for first in windows {
             mandate.settle(first, &sight);
-            // A write for each window: whoever comes after a long standstill has hundreds of them to skip.
+            // Use one write per window, because after a long standstill there are hundreds of windows to skip.
             if let Some(votes) = mandate.take_decided(self.next_id) {
                 out.push(Effect::Record { id: self.next_id, votes, root: self.root.slot });
                 self.next_id.0 += 1;
@@ -293,8 +294,8 @@ impl<S: Signatures> Voter<S> {
         }
     }
 
-    /// The slot behind which our own votes are needed. Of a final one its certificates say all; but who comes back has none, and may be the only one
-    /// that knew it to be final.
+    /// Returns the slot above which our votes must be resent. A finalized slot's certificates replace them, but a
+    /// restarted node has none, and may be the only one that saw the slot finalized.
     fn spoken_for(&self, finalized: Slot) -> Slot {
         if self.pool.certificates(finalized).is_empty() { finalized.saturating_sub(1) } else { finalized }
     }

@@ -1,4 +1,4 @@
-//! Certificates that the pool builds hold for whoever checks them: with real signatures, and with the libraries that agave checks them with.
+//! Verifies the pool's certificates with real BLS signatures and the libraries that agave uses.
 #![allow(clippy::unwrap_used)]
 
 use {
@@ -17,7 +17,7 @@ fn pair(rank: usize) -> Keypair {
     Keypair::derive(&[rank as u8 + 1; 32]).unwrap()
 }
 
-/// What a pool of five voters with a fifth of the stake each builds from these votes.
+/// Returns the certificates that a pool of five equally staked validators builds from these votes.
 fn certificates(votes: &[(usize, Vote)]) -> Vec<Certificate<AggregateSignature>> {
     let (slots, block_time) = (0..=100, Duration::from_millis(400));
     let epochs = vec![Epoch { slots, stakes: Stakes::new(vec![20; 5]), block_time }];
@@ -36,7 +36,7 @@ fn certificates(votes: &[(usize, Vote)]) -> Vec<Certificate<AggregateSignature>>
     out.into_iter().filter_map(certificate).collect()
 }
 
-/// Who signed it, if these are the signatures of those it names: each under `vote`, or under `fallback`.
+/// Verifies that each signer of the certificate has signed `vote` or `fallback`, and returns their ranks.
 fn signers(certificate: &Certificate<AggregateSignature>, vote: Vote, fallback: Vote) -> Vec<usize> {
     let mut signed: Vec<(usize, Vote)> = match decode(&certificate.signers, 5).unwrap() {
         Decoded::Base2(ranks) => ranks.iter_ones().map(|rank| (rank, vote)).collect(),

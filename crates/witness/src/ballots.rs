@@ -1,5 +1,5 @@
-//! Votes of Alpenglow. There are no lockouts: of all that a pair has ever said of one slot, no two may contradict each other, in whatever order they came.
-//! The pairs are those by which other validators judge (agave-bls-sigverify-4.4.0 vote_pool.rs).
+//! Finds conflicting Alpenglow votes. There are no lockouts, so only votes for one slot conflict, in either order. The
+//! conflicts are those that other validators check (agave-bls-sigverify-4.4.0 vote_pool.rs).
 
 use {
     crate::{
@@ -19,12 +19,12 @@ pub enum Kind {
     SkipFallback,
 }
 
-/// The slot that this message is about, whatever it says of it.
+/// Returns the slot of an Alpenglow vote message, or `None` if it cannot be parsed.
 pub fn slot_of_ballot(message: &[u8]) -> Option<u64> {
     read(message).map(|(slot, ..)| slot)
 }
 
-/// The slot of which this message notarizes a block; `None` if it says anything else.
+/// Returns the slot of a Notarize vote, or `None` for any other message.
 pub fn notarized_slot(message: &[u8]) -> Option<u64> {
     match read(message)? {
         (slot, Kind::Notarize(_), _) => Some(slot),
@@ -32,7 +32,7 @@ pub fn notarized_slot(message: &[u8]) -> Option<u64> {
     }
 }
 
-/// The slot that this message skips; `None` if it says anything else.
+/// Returns the slot of a Skip vote, or `None` for any other message.
 pub fn skipped_slot(message: &[u8]) -> Option<u64> {
     read(message).filter(|(_, kind, _)| *kind == Kind::Skip).map(|(slot, ..)| slot)
 }
@@ -43,7 +43,7 @@ pub struct Ballots(BTreeMap<u64, Vec<Said>>);
 
 struct Said {
     kind: Kind,
-    /// What is signed for one shred version says nothing in another, as after a hard fork. A vote history does not tell it.
+    /// The shred version, or `None` for a vote from a vote history. Votes for different versions do not conflict.
     version: Option<u16>,
     voter: Voter,
     /// The last bytes of the signature, which are enough to compare two.
@@ -102,7 +102,6 @@ impl Ballots {
             .collect()
     }
 
-    /// Returns each two votes for the same slot.
     fn pairs(&self) -> impl Iterator<Item = (u64, &Said, &Said)> {
         self.0.iter().flat_map(|(slot, said)| {
             let later = |number: usize| said[number + 1..].iter();
@@ -139,7 +138,7 @@ fn name(kind: Kind) -> String {
     }
 }
 
-/// u8 version 1 | u8 kind | u64 slot | the block's id, for two kinds | signature of 192 bytes | u16 shred version.
+/// Parses a vote: u8 version 1 | u8 kind | u64 slot | block id (two kinds) | 192-byte signature | u16 shred version.
 fn read(message: &[u8]) -> Option<(u64, Kind, u16)> {
     let mut reader = Reader(message);
     let (1, (slot, kind)) = (reader.u8()?, read_ballot(&mut reader)?) else { return None };
@@ -148,7 +147,7 @@ fn read(message: &[u8]) -> Option<(u64, Kind, u16)> {
     reader.0.is_empty().then_some((slot, kind, version))
 }
 
-/// Kind, slot and block: what a message and a vote history have in common.
+/// Reads a vote's kind, slot and block id, which messages and vote history files encode alike.
 pub fn read_ballot(reader: &mut Reader<'_>) -> Option<(u64, Kind)> {
     let (kind, slot) = (reader.u8()?, reader.u64()?);
     let kind = match kind {

@@ -1,18 +1,19 @@
-//! The votes that landed in a block: entry batches put together from data shreds, entries and transactions walked over.
+//! Reassembles a block's entry batches from data shreds, and extracts their transactions to find landed votes.
 
 use {
     crate::{bytes::Reader, shred::ShredView, vote::Transaction},
     std::collections::BTreeMap,
 };
 
-/// Data shreds of one slot, as far as they were seen.
+/// The data shreds of one slot that were seen so far.
 #[derive(Default)]
 pub struct BlockReader {
-    /// index -> (entry bytes, whether a batch ends here)
+    /// The payload of each data shred by index, and whether the shred ends an entry batch.
     pieces: BTreeMap<u32, (Vec<u8>, bool)>,
 }
 
 impl BlockReader {
+    /// Adds a data shred. Coding shreds and repeated indexes are ignored.
     pub fn add(&mut self, shred: &ShredView<'_>) {
         if shred.is_data {
             self.pieces.entry(shred.index).or_insert_with(|| (shred.entries.to_vec(), shred.ends_batch));

@@ -1,4 +1,4 @@
-//! Whether the shreds seen of each slot can all be of one block.
+//! Finds duplicate blocks, by checking that all shreds seen for a slot belong to one block.
 
 use {
     crate::{
@@ -12,9 +12,9 @@ use {
 
 #[derive(Default)]
 pub struct Blocks {
-    /// By slot and shred version: after a hard fork a slot is made once more.
+    /// The blocks by slot and shred version, because a slot may be produced again after a hard fork.
     slots: BTreeMap<(u64, u16), Block>,
-    /// Signatures that were checked, and whether they are of the identities: every shred of a set carries the same one.
+    /// A cache of whether an audited identity made a signature, which all shreds of a FEC set share.
     checked: HashMap<([u8; 64], [u8; 32]), bool>,
 }
 
@@ -22,11 +22,11 @@ pub struct Blocks {
 struct Block {
     machine: Option<(usize, Seen)>,
     sets: BTreeMap<u32, Set>,
-    /// The data shred that says it is the last, and the one with the highest index.
+    /// The data shred with the last-in-slot flag. `highest` is the one with the highest index.
     last: Option<Seen>,
     highest: Option<Seen>,
     markers: Markers<Seen>,
-    /// The first two that contradict each other, and how.
+    /// The first two conflicting shreds, and a description of the conflict.
     conflict: Option<(Seen, Seen, &'static str)>,
 }
 
@@ -45,7 +45,7 @@ struct Seen {
 }
 
 impl Blocks {
-    /// False when none of `identities` signed the shred (none named: whoever did). `machine`: whose release log it is from.
+    /// Adds a shred and returns true, if `identities` is empty or has its signer. `machine` is its release log's index.
     pub fn add(
         &mut self,
         shred: &ShredView<'_>,
@@ -114,7 +114,7 @@ impl Block {
         Some((updates.next()?.1, updates.next()?.1, "two UpdateParent markers"))
     }
 
-    /// Returns the marker and the block id of a block that has an UpdateParent marker, if all its sets were seen.
+    /// Returns the marker and the block id of a block with an UpdateParent marker, if all its FEC sets were seen.
     fn updated_id(&self) -> Option<(Seen, [u8; 32])> {
         let (update, seen) = self.markers.updates().next()?;
         let sets = (0..=self.last?.set).step_by(SHREDS_PER_SET as usize);

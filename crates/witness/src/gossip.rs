@@ -1,18 +1,18 @@
-//! The votes in a gossip datagram. Everything else in it is walked over (agave: gossip/src/{protocol,crds_data}.rs, v4.4.0).
+//! Extracts the votes from a gossip datagram (agave: gossip/src/{protocol,crds_data}.rs, v4.4.0).
 
 use crate::{bytes::Reader, vote::Transaction};
 
-/// What one datagram of gossip held.
+/// The vote transactions of one gossip datagram.
 pub struct Gossip<'a> {
     pub votes: Vec<Transaction<'a>>,
-    /// False when a record was of a kind unknown here, so that what stood behind it could not be reached.
+    /// Whether all CRDS values were read. One that is unknown or malformed hides those after it.
     pub whole: bool,
 }
 
 const PULL_RESPONSE: u32 = 1;
 const PUSH: u32 = 2;
 
-/// `None` when the datagram is no pull response and no push.
+/// Parses a push message or a pull response, and returns `None` for any other datagram.
 pub fn read(datagram: &[u8]) -> Option<Gossip<'_>> {
     let mut reader = Reader(datagram);
     if !matches!(reader.u32()?, PULL_RESPONSE | PUSH) {
@@ -39,7 +39,7 @@ fn record<'a>(reader: &mut Reader<'a>, votes: &mut Vec<Transaction<'a>>) -> Opti
             reader.take(8)?;
         }
         2 => {
-            // Index, origin, root, lowest slot; slots and stash are retired and empty; time.
+            // LowestSlot has an index, origin, root, lowest slot, two empty deprecated lists and a wallclock.
             reader.take(1 + 32 + 8 + 8 + 8 + 8 + 8)?;
         }
         5 => {
@@ -92,7 +92,7 @@ fn skip_bytes(reader: &mut Reader<'_>) -> Option<()> {
     reader.take(count).map(drop)
 }
 
-/// A bit vector: maybe bytes, then how many bits.
+/// Skips a bit vector, which is an optional byte list followed by the bit count.
 fn skip_bits(reader: &mut Reader<'_>) -> Option<()> {
     if reader.u8()? == 1 {
         skip_bytes(reader)?;
@@ -104,7 +104,7 @@ fn contact_info(reader: &mut Reader<'_>) -> Option<()> {
     reader.take(32)?;
     reader.varint()?;
     reader.take(8 + 2)?;
-    // Major, minor, patch; commit and feature set; client.
+    // The version has major, minor, patch, commit, feature set and client id.
     for _ in 0..3 {
         reader.varint()?;
     }

@@ -1,4 +1,4 @@
-//! Agave's `vote_history-<identity>.bin`: the ballots that it has cast since its root.
+//! Parses agave's `vote_history-<identity>.bin`, which holds the Alpenglow votes cast since its root.
 
 use {
     crate::{
@@ -8,9 +8,9 @@ use {
     solana_signature::Signature,
 };
 
-/// Its version, which no other input begins with.
+/// The version field of a vote history file. No other input format begins with it.
 pub const MAGIC: [u8; 4] = [0; 4];
-/// A thousand slots without a final one are some 20 MB.
+/// The size limit of a vote history file. A thousand slots without a finalization take about 20 MB.
 pub const BYTES_MAX: u64 = 64 << 20;
 
 pub struct History {
@@ -18,8 +18,8 @@ pub struct History {
     pub ballots: Vec<(u64, Kind)>,
 }
 
-/// `None`: it is none, or not signed by the identity that it names.
-#[allow(clippy::disallowed_methods)] // The judge shares no code with what it judges.
+/// Parses a vote history file. Returns `None` if it is malformed, or not signed by the identity that it names.
+#[allow(clippy::disallowed_methods)] // The auditor shares no code with the validator.
 pub fn read(bytes: &[u8]) -> Option<History> {
     let mut reader = Reader(bytes.strip_prefix(&MAGIC)?);
     let signature = Signature::from(reader.array::<64>()?);
@@ -28,7 +28,7 @@ pub fn read(bytes: &[u8]) -> Option<History> {
     if length != signed.len() || !signature.verify(&identity, signed) {
         return None;
     }
-    // Six lists that follow from the ballots: of slots, of slots with a block, of slots with several, and three more of slots.
+    // Skip six lists that repeat the votes: slots, slots with a block, slots with several, and three more of slots.
     pass_over(&mut reader, 8)?;
     pass_over(&mut reader, 40)?;
     for _ in 0..reader.count()? {
@@ -41,7 +41,7 @@ pub fn read(bytes: &[u8]) -> Option<History> {
         reader.u64()?;
         for _ in 0..reader.count()? {
             ballots.push(read_ballot(&mut reader)?);
-            // In the place of the shred version.
+            // Skip the unused shred version.
             reader.u16()?;
         }
     }

@@ -1,4 +1,4 @@
-//! Finds out what a file or folder holds, and shows its votes and shreds to the judge.
+//! Detects the format of a file or folder, and feeds its votes and shreds to the auditor.
 
 use {
     crate::{
@@ -20,13 +20,13 @@ use {
     },
 };
 
-/// What was read.
+/// A summary of one file or folder that the auditor has read.
 #[derive(Clone, Debug, Serialize)]
 pub struct Input {
     pub path: PathBuf,
-    /// As "packet capture".
+    /// The name of the detected format, such as "packet capture".
     pub format: &'static str,
-    /// Packets, records, shreds.
+    /// The number of packets, records, shreds or votes that were read.
     pub items: u64,
 }
 
@@ -46,15 +46,15 @@ pub enum InputError {
     EmptyFolder(PathBuf),
 }
 
-/// A capture of shreds: length, shred, again and again.
+/// The longest item in a shred capture, which is a sequence of length-prefixed shreds.
 const SHRED_BYTES_MAX: u32 = 1500;
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 const PCAPNG_MAGIC: [u8; 4] = [0x0a, 0x0d, 0x0d, 0x0a];
-/// Captures are compressed with `zstd --long=27`.
+/// The largest zstd window, as a power of two. Shred captures are compressed with `zstd --long=27`.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 impl Judge {
-    /// Reads a release log, a packet capture, a ledger (a folder, or one slot file), a capture of shreds, or a vote history.
+    /// Reads a release log, a packet capture, a ledger folder or slot file, a shred capture, or a vote history.
     pub fn add_path(&mut self, path: &Path) -> Result<Input, InputError> {
         let io_error = |source| InputError::Io { path: path.to_owned(), source };
         if path.is_dir() {
@@ -134,7 +134,7 @@ impl Judge {
         Ok(counts.packets)
     }
 
-    /// False when the datagram holds nothing to judge, or not all of it could be read.
+    /// Audits a UDP payload. Returns false unless it is a fully readable shred, gossip message or transaction.
     fn see_datagram(&mut self, payload: &[u8], place: Place) -> bool {
         if has_length_of_shred(payload)
             && let Some(shred) = ShredView::read(payload)
@@ -174,7 +174,7 @@ impl Judge {
         Ok(items)
     }
 
-    /// Slots ascend in a capture, so one block at a time is held.
+    /// Audits a shred capture and returns its shred count. Its slots ascend, so only one block is kept in memory.
     fn add_shred_capture(&mut self, path: &Path, input: &mut impl Read) -> Result<u64, InputError> {
         let source = self.places.add(&path.display().to_string(), "shred");
         let (mut block, mut slot, mut number, mut strange) = (BlockReader::default(), None, 0u64, 0);
@@ -213,7 +213,7 @@ fn io_error(path: &Path, source: io::Error) -> InputError {
     InputError::Io { path: path.to_owned(), source }
 }
 
-/// `None` at the end.
+/// Reads the next `u32` length prefix, or returns `None` at the end of the input.
 fn next_length(input: &mut impl Read) -> io::Result<Option<u32>> {
     let mut bytes = [0; 4];
     match input.read_exact(&mut bytes) {

@@ -1,13 +1,12 @@
-//! The judge. It takes everything a pair of machines released, or what others saw of it, and counts what must never be.
+//! The auditor, which checks everything that a pair sent, or that others saw of it, against two invariants.
 //!
-//! I1: of each vote account, whoever signs for it, the votes taken in order of their promises are legal under the lockouts of those before.
-//! A vote repeated for the same slot and hash (with a newer blockhash) is allowed.
-//! Under Alpenglow: no two votes for one slot contradict each other (see `ballots.rs`).
-//! I2: at most one block a slot. A block that switches its parent with one UpdateParent marker is one block.
+//! - I1: Each vote of a vote account, whoever signs it, respects the lockouts of the votes recorded before it. A
+//!   refresh with the same slot and hash is allowed. Under Alpenglow, no two votes for one slot conflict.
+//! - I2: A slot has at most one block. A block that switches its parent with one UpdateParent marker is one block.
 //!
-//! Release logs say where each promise stands, and are judged in that order (see `order.rs`); those of older versions do not, and are
-//! judged in the order of release, by the machines' clocks, which the verdict then says. What was seen on the wire or in ledgers has no
-//! order (gossip hands on what is old), so it is judged by slot: legal votes have rising slots, whoever reorders them on the way.
+//! Release logs are audited in the vote store's order (`order.rs`). Logs of older versions lack it, so they are ordered
+//! by the machines' clocks, which the verdict notes. Captures and ledgers have no order, because gossip forwards old
+//! votes. They are audited by slot, since legal votes have ascending slots.
 
 use {
     crate::{
@@ -23,17 +22,16 @@ use {
     std::collections::{BTreeMap, HashMap, HashSet},
 };
 
-/// Collects from all sources, then judges them together.
+/// The auditor, which collects votes and shreds from all inputs and then checks them for conflicts.
 #[derive(Default)]
 pub struct Judge {
-    /// None: whoever signed.
+    /// The identities whose votes and shreds are audited. If it is empty, all signers are.
     identities: Vec<[u8; 32]>,
     pub(crate) places: Places,
-    /// Of release logs, by vote account.
     released: BTreeMap<[u8; 32], Vec<Released>>,
-    /// By vote account, from all sources.
+    /// The Tower votes from all inputs, by vote account.
     seen: HashMap<[u8; 32], BySlot>,
-    /// Whether any source without an order of release was read.
+    /// Whether any vote came from a capture or ledger, which does not show the order of sending.
     unordered: bool,
     ballots: Ballots,
     /// Is false if all Alpenglow votes are taken to be of one validator.
@@ -43,7 +41,7 @@ pub struct Judge {
     verdict: Verdict,
 }
 
-/// Each vote of an account once.
+/// The distinct votes of one vote account by slot, each with where it was first seen.
 type BySlot = BTreeMap<u64, Vec<(Vote, Place)>>;
 
 struct Released {
@@ -54,7 +52,7 @@ struct Released {
 }
 
 impl Judge {
-    /// Judges only what one of these signed: a vote account may have changed its identity.
+    /// Creates an auditor for what these identities signed. A vote account that changed its identity has several.
     pub fn of_identities(identities: Vec<[u8; 32]>) -> Self {
         Self { identities, ..Self::default() }
     }
@@ -64,13 +62,13 @@ impl Judge {
         Self { tells_voters_apart: true, ..self }
     }
 
-    /// The release log of a machine of the pair; one call for each machine.
+    /// Adds one machine's release log under a generated name. Call it once for each machine.
     pub fn add_machine(&mut self, records: Vec<Record>) {
         let name = format!("machine {}", self.machines);
         self.add_log(&name, records);
     }
 
-    /// The release log of the machine called `name`.
+    /// Adds the release log of the machine called `name`.
     pub fn add_log(&mut self, name: &str, records: Vec<Record>) {
         let source = self.places.add(name, "record");
         let machine = self.machines;
@@ -107,7 +105,6 @@ impl Judge {
         }
     }
 
-    /// What agave has voted, by its own file.
     pub(crate) fn add_history(&mut self, name: &str, history: &History) {
         let count = history.ballots.len() as u64;
         if !self.identities.is_empty() && !self.identities.contains(&history.identity) {
@@ -124,7 +121,7 @@ impl Judge {
         }
     }
 
-    /// A transaction seen on the wire or in a block. Only votes whose signatures hold are somebody's votes.
+    /// Adds a transaction from a capture or a block. It counts only if it is a vote with valid signatures.
     pub(crate) fn see_transaction(&mut self, transaction: &Transaction<'_>, place: Place) {
         if transaction.content == Content::NoVote {
             return;
@@ -144,7 +141,6 @@ impl Judge {
         }
     }
 
-    /// A shred seen on the wire or in a ledger.
     pub(crate) fn see_shred(&mut self, shred: &ShredView<'_>, place: Place) {
         self.add_shred(shred, place, None);
     }
@@ -168,11 +164,12 @@ impl Judge {
         }
     }
 
-    /// Votes and shreds taken in so far, repeated ones included.
+    /// Returns the numbers of votes and of shreds added so far, including repeats.
     pub fn checked(&self) -> (u64, u64) {
         (self.verdict.votes_checked, self.verdict.shreds_checked)
     }
 
+    /// Checks all added votes and shreds, and returns the counts and findings.
     pub fn verdict(mut self) -> Verdict {
         let mut reported = HashSet::new();
         for released in self.released.values_mut() {
@@ -212,7 +209,7 @@ fn signs(transaction: &[u8], identities: &[[u8; 32]]) -> bool {
         .is_some_and(|transaction| transaction.is_signed_by(identities))
 }
 
-/// A vote that was seen, as far as a later finding needs it.
+/// The parts of a Tower vote that a later finding may cite.
 #[derive(Clone, Copy)]
 struct Cast {
     slot: u64,
@@ -230,7 +227,7 @@ impl Cast {
 #[derive(Default)]
 struct Account {
     votes: BTreeMap<u64, Cast>,
-    /// slot -> highest slot to which any vote locked it, and that vote
+    /// The last locked-out slot of each voted slot, with the vote that set this longest lockout.
     locked_until: BTreeMap<u64, (u64, Cast)>,
     last: Option<Cast>,
     root: Option<(u64, Cast)>,
@@ -274,13 +271,13 @@ impl Account {
                 *known = (until, cast);
             }
         }
-        // Locks that end before the root can forbid nothing any more, and a long capture has many.
+        // Drop the lockouts that end before the root, since a long capture has many.
         let root = self.root.map_or(0, |(root, _)| root);
         self.locked_until.retain(|slot, (until, _)| *slot > root || *until > root);
         found
     }
 
-    /// The earlier vote that forbade this one, where there is one, and why.
+    /// Returns why a vote violates the lockouts, with the earlier vote that forbids it if there is one.
     fn violation(&self, vote: &Vote) -> Option<(Option<Cast>, String)> {
         if !vote.lockouts.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 > pair[1].1) {
             return Some((None, "carries a tower whose lockouts do not shrink towards its tip".into()));

@@ -1,8 +1,8 @@
-//! Judges what the machines of a pair released: conflicting votes, lockout violations, duplicate blocks.
-//! Owns: the release log's format, parsers of votes, gossip, shreds, blocks and packet captures, and lockout rules, all written a second time.
-//! Never knows: our other crates. A mistake in `vote` or `tower-storage` must not be repeated here.
-//! In: release logs (`ReleaseLog`), packet captures, ledgers, agave's vote histories.  Out: `Verdict`.
-//! Read first: `judge.rs`, then `input.rs`.
+//! Audits what a pair of machines sent for conflicting votes, lockout violations and duplicate blocks. It reads release
+//! logs (`ReleaseLog`), packet captures, ledgers and agave's vote history files, and returns a `Verdict`.
+//!
+//! It uses none of our other crates: its parsers and lockout rules are written independently, so that it does not
+//! repeat a mistake in `vote` or `tower-storage`. Read `judge.rs` first, then `input.rs`.
 
 mod ballots;
 mod block;

@@ -1,8 +1,9 @@
-//! The release log: what one machine handed to its sockets, written before it was handed over. The operating system keeps
-//! what was written when the process is killed, so the log misses nothing that was sent.
+//! The release log, to which a machine appends each vote and shred before sending it. The kernel keeps completed writes
+//! when the process is killed, so the log misses nothing that was sent.
 //!
-//! A record: kind u8 | unix nanoseconds u64 | length u32 | as many bytes; little-endian. Kinds 3 (vote transaction) and 4 (own shred) begin
-//! with where the promise stands: store u64 | term u64 | revision u64; so does kind 5 (a vote of Alpenglow, as other voters get it). Kinds 1 and 2 are the same without it, as older versions wrote them.
+//! A record is kind u8 | Unix nanoseconds u64 | length u32 | payload, in little-endian. Kinds 3 (vote transaction), 4
+//! (own shred) and 5 (Alpenglow vote message) begin with the vote store position: store u64 | term u64 | revision u64.
+//! Older versions wrote kinds 1 and 2, which are 3 and 4 without the position.
 
 use {
     crate::bytes::Reader,
@@ -17,7 +18,7 @@ use {
 pub enum RecordKind {
     Vote = 1,
     Shred = 2,
-    /// Never without its promise's place.
+    /// An Alpenglow vote message. It must be written with its vote store position.
     Ballot = 3,
 }
 
@@ -25,13 +26,13 @@ pub enum RecordKind {
 pub struct Record {
     pub kind: RecordKind,
     pub unix_nanos: u64,
-    /// Not told by older versions.
+    /// The vote store position, or `None` in logs of older versions.
     pub promise: Option<PromisedAt>,
     pub bytes: Vec<u8>,
 }
 
-/// Where the promise stands that a release was made under. Within a store, terms and revisions order promises as they were made,
-/// whatever clocks say and however late a machine sends.
+/// The position of the vote store write that authorized a vote or shred. Term and revision order the writes of one
+/// store, regardless of clocks and of delays in sending.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PromisedAt {
     pub store: u64,
@@ -47,14 +48,14 @@ pub enum LogError {
     Malformed { path: PathBuf, offset: usize },
 }
 
-/// Appends to the log of one machine.
+/// The writer of the log in which a machine records each vote and shred before sending it.
 pub struct ReleaseLog {
     file: File,
     torn: u64,
 }
 
 impl ReleaseLog {
-    /// A record that a killed process left half written is cut off: with the next one behind it, nothing after it could be read.
+    /// Opens or creates the log. A half-written last record is truncated, since it would make later ones unreadable.
     pub fn append(path: &Path) -> Result<Self, LogError> {
         let io = |source| LogError::Io { path: path.to_owned(), source };
         let file = OpenOptions::new().read(true).create(true).append(true).open(path).map_err(io)?;
@@ -66,11 +67,12 @@ impl ReleaseLog {
         Ok(Self { file, torn: length - whole })
     }
 
-    /// Bytes of a half-written record that were cut off when the log was opened.
+    /// Returns how many bytes of a half-written record were truncated when the log was opened.
     pub fn torn(&self) -> u64 {
         self.torn
     }
 
+    /// Appends one record, without syncing the file.
     pub fn write(
         &mut self,
         kind: RecordKind,
@@ -92,7 +94,7 @@ impl ReleaseLog {
     }
 }
 
-/// All records of a log. A record cut off at the end was never released: the write had not returned.
+/// Reads all records of a release log. A truncated last record is ignored, because its content was never sent.
 pub fn read_log(path: &Path) -> Result<Vec<Record>, LogError> {
     let bytes = std::fs::read(path).map_err(|source| LogError::Io { path: path.to_owned(), source })?;
     let mut reader = Reader(&bytes);
@@ -110,7 +112,7 @@ pub fn read_log(path: &Path) -> Result<Vec<Record>, LogError> {
     Ok(records)
 }
 
-/// Where the last whole record ends. The records are passed over, not read.
+/// Returns the offset at which the last complete record ends. It reads only the headers.
 fn whole_bytes(path: &Path, file: &File, length: u64) -> Result<u64, LogError> {
     let io = |source| LogError::Io { path: path.to_owned(), source };
     let mut reader = BufReader::new(file);
@@ -133,12 +135,12 @@ fn whole_bytes(path: &Path, file: &File, length: u64) -> Result<u64, LogError> {
     Ok(whole)
 }
 
-/// Whether a release log may begin like this. One that nothing was released into is empty.
+/// Returns whether a release log may begin with these bytes. An empty file is a valid log.
 pub(crate) fn may_begin(bytes: &[u8]) -> bool {
     bytes.first().is_none_or(|kind| kind_of(*kind).is_some())
 }
 
-/// The kind, and whether the promise's place comes first.
+/// Decodes a kind byte into the record kind and whether the payload begins with a vote store position.
 fn kind_of(byte: u8) -> Option<(RecordKind, bool)> {
     match byte {
         1 => Some((RecordKind::Vote, false)),
@@ -154,10 +156,9 @@ fn place(reader: &mut Reader<'_>) -> Option<PromisedAt> {
     Some(PromisedAt { store: reader.u64()?, term: reader.u64()?, revision: reader.u64()? })
 }
 
-/// What the kind of a record grows by when the promise's place comes first.
+/// The offset added to the kind byte of a record that has a vote store position.
 const PLACED: u8 = 2;
 
-/// Kind, time, length.
 const HEADER_BYTES: u64 = 13;
 
 fn header(reader: &mut Reader<'_>) -> Option<(u8, u64, u32)> {
@@ -187,7 +188,7 @@ mod tests {
             let records = read_log(&path).expect("all of it can be read");
             assert_eq!(records.iter().map(|record| record.bytes.len()).collect::<Vec<_>>(), [100, 9]);
         }
-        // What is no release log is left alone.
+        // A file that is not a release log stays unchanged.
         fs::write(&path, "an operator's notes, of which one would not want to lose a byte").expect("written");
         assert!(matches!(ReleaseLog::append(&path), Err(LogError::Malformed { offset: 0, .. })));
         assert!(fs::read_to_string(&path).expect("text").starts_with("an operator's notes"));
@@ -207,7 +208,7 @@ mod tests {
             Record { kind: RecordKind::Vote, unix_nanos: 8, promise, bytes: vec![4; 2] },
         ];
         assert_eq!(read_log(&path).expect("both"), expected);
-        // Too short for what its kind says.
+        // This record is too short for the position that its kind requires.
         fs::write(&path, [3, 7, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 9, 9, 9]).expect("written");
         assert!(matches!(read_log(&path), Err(LogError::Malformed { offset: 0, .. })));
     }

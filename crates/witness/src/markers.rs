@@ -22,7 +22,7 @@ pub struct UpdateParent {
 
 /// Finds the markers among the data shreds of one block, which may come in any order. `T` says where one was seen.
 pub struct Markers<T> {
-    /// First shreds of sets whose bytes read as a marker, by index. In the middle of a batch these are bytes of a
+    /// The first shreds of FEC sets that parse as a marker, by index. In the middle of a batch these are bytes of a
     /// transaction, which anybody can choose.
     candidates: BTreeMap<u32, (UpdateParent, T)>,
     /// The indexes of the shreds that have the data-complete flag.

@@ -1,4 +1,4 @@
-//! UDP datagrams of a capture file in the classic pcap format, as `tcpdump -w` writes it (and tshark with `-F pcap`).
+//! Reads the UDP datagrams of a classic pcap file, as written by `tcpdump -w` or `tshark -F pcap`.
 
 use {
     crate::bytes::Reader,
@@ -33,7 +33,7 @@ pub enum PcapError {
 #[derive(Default)]
 pub struct PcapCounts {
     pub packets: u64,
-    /// Not whole UDP datagrams: other protocols, fragments, packets the capture cut short.
+    /// The number of packets that are not whole UDP datagrams: other protocols, fragments and truncated packets.
     pub skipped: u64,
 }
 
@@ -41,7 +41,7 @@ const MICROSECONDS: u32 = 0xa1b2_c3d4;
 const NANOSECONDS: u32 = 0xa1b2_3c4d;
 const PACKET_BYTES_MAX: u32 = 1 << 20;
 
-/// Whether a file that begins like this is a classic pcap file.
+/// Returns whether these first bytes of a file have the magic number of classic pcap.
 pub fn is_pcap(first: &[u8]) -> bool {
     first.first_chunk().is_some_and(|magic: &[u8; 4]| {
         [u32::from_le_bytes(*magic), u32::from_be_bytes(*magic)]
@@ -90,7 +90,7 @@ pub fn read(input: &mut impl Read, mut take: impl FnMut(Datagram<'_>)) -> Result
     Ok(counts)
 }
 
-/// False at the end of the file, even in the middle of `buffer`.
+/// Fills `buffer`, and returns false if the input ends first.
 fn filled(input: &mut impl Read, buffer: &mut [u8]) -> io::Result<bool> {
     match input.read_exact(buffer) {
         Ok(()) => Ok(true),

@@ -1,11 +1,11 @@
-//! What a shred commits its signer to.
+//! Parses a shred, and computes the Merkle root that its leader has signed.
 //!
 //! ```text
 //! 0         64      65   73    77      79  83     85    86                   proof             end
-//! |signature|variant|slot|index|version|set|parent|flags|size and data ...|chained root|proof|(retransmitter's signature)
+//! |signature|variant|slot|index|version|set|parent|flags|size and data ...|chained root|proof|(resign)
 //!           '----------------------------- leaf of the merkle tree ------------------'
 //! ```
-//! The signature is over the root that leaf and proof lead to. A retransmitter's signature is outside of both.
+//! The leaf and the proof give the signed root. `resign` is the retransmitter's signature, which is outside of both.
 
 use {
     crate::bytes::Reader,
@@ -13,7 +13,7 @@ use {
     solana_signature::Signature,
 };
 
-/// The place of a shred in a block, and what its signer said of the 64 shreds of its set.
+/// A parsed shred: its position in the block, and the signed Merkle root of its FEC set.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShredView<'a> {
     pub slot: u64,
@@ -21,15 +21,13 @@ pub struct ShredView<'a> {
     pub version: u16,
     pub set: u32,
     pub is_data: bool,
-    /// The block's last data shred.
     pub is_last: bool,
-    /// A batch of entries ends here.
     pub ends_batch: bool,
     pub signature: [u8; 64],
     pub root: [u8; 32],
-    /// The root of the set before, in this block or its parent.
+    /// The Merkle root of the previous FEC set, in this block or its parent.
     pub chained_root: [u8; 32],
-    /// Bytes of entries; nothing for a code shred.
+    /// The entry bytes of a data shred. It is empty for a coding shred.
     pub entries: &'a [u8],
 }
 
@@ -40,7 +38,7 @@ const DATA_HEADERS: usize = 88;
 pub const SHREDS_PER_SET: u32 = 32;
 
 impl<'a> ShredView<'a> {
-    /// Reads a shred; what follows it (a repair's nonce) is left alone. `None`: these bytes are no shred.
+    /// Parses a shred and ignores a trailing repair nonce. Returns `None` if the bytes are not a shred.
     pub fn read(bytes: &'a [u8]) -> Option<Self> {
         let variant = *bytes.get(64)?;
         let (is_data, resigned) = match variant >> 4 {
@@ -60,7 +58,7 @@ impl<'a> ShredView<'a> {
         let leaf = match is_data {
             true => index.checked_sub(set)?,
             false => {
-                // Counts of data and of code shreds, then the place among the code shreds; each two bytes.
+                // Skip the data and coding shred counts, and read the position among the coding shreds.
                 reader.take(4)?;
                 SHREDS_PER_SET.checked_add(u32::from(reader.u16()?))?
             }
@@ -88,13 +86,14 @@ impl<'a> ShredView<'a> {
         })
     }
 
-    #[allow(clippy::disallowed_methods)] // The judge shares no code with what it judges.
+    /// Returns whether `identity` has signed the shred's Merkle root.
+    #[allow(clippy::disallowed_methods)] // The auditor shares no code with the validator.
     pub fn is_signed_by(&self, identity: &[u8; 32]) -> bool {
         Signature::from(self.signature).verify(identity, &self.root)
     }
 }
 
-/// Whether a datagram has the length of a shred, alone or with the four bytes of a repair's nonce.
+/// Returns whether a datagram has the length of a shred, with or without a four-byte repair nonce.
 pub fn has_length_of_shred(datagram: &[u8]) -> bool {
     [DATA_BYTES, DATA_BYTES + 4, CODE_BYTES, CODE_BYTES + 4].contains(&datagram.len())
 }
@@ -105,7 +104,7 @@ pub fn join(left: &[u8], right: &[u8]) -> [u8; 32] {
     prefix.chain_update(&left[..NODE_BYTES]).chain_update(&right[..NODE_BYTES]).finalize().into()
 }
 
-/// `None` when the place is outside of the tree.
+/// Computes the Merkle root from a leaf and its proof. Returns `None` if the leaf index is outside the tree.
 fn root(mut leaf: u32, content: &[u8], proof: &[u8]) -> Option<[u8; 32]> {
     let mut node: [u8; 32] =
         Sha256::new().chain_update(b"\x00SOLANA_MERKLE_SHREDS_LEAF").chain_update(content).finalize().into();

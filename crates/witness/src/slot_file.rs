@@ -1,5 +1,5 @@
-//! The ledger's shred files (docs: ledger/src/slot_file.rs), read a second time: 64 bytes of header, then a place of 1,208 bytes
-//! for each data shred: checksum, source, shred. A place that is empty or does not hold is passed over.
+//! An independent reader of the blockstore's shred files (ledger/src/slot_file.rs). After a 64-byte header, each data
+//! shred has a record of 1,208 bytes: checksum, source and shred. Empty and corrupt records are skipped.
 
 use std::{
     fs::{self, File},
@@ -11,14 +11,15 @@ const MAGIC: &[u8; 8] = b"TNDSHRD1";
 const HEADER_BYTES: usize = 64;
 const RECORD_BYTES: usize = 4 + 1 + 1203;
 const EXTENSION: &str = "shreds";
-/// A ledger folder holds `…/<thousand>/<slot>.shreds`, not deeper than this.
+/// The deepest folder level at which a ledger is searched for `…/<thousand>/<slot>.shreds`.
 const DEPTH_MAX: usize = 5;
 
+/// Returns whether these first bytes of a file have the magic number of a slot file.
 pub fn is_slot_file(first: &[u8]) -> bool {
     first.starts_with(MAGIC)
 }
 
-/// All slot files below `folder`, by slot.
+/// Returns all slot files below `folder`, sorted by slot.
 pub fn list(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     collect(folder, DEPTH_MAX, &mut found)?;
@@ -40,7 +41,7 @@ fn collect(folder: &Path, depth: usize, found: &mut Vec<(u64, PathBuf)>) -> io::
     Ok(())
 }
 
-/// Hands each shred to `take`. Returns how many places did not hold.
+/// Passes each shred of a slot file to `take`. Returns the number of records with a wrong checksum.
 pub fn read(path: &Path, mut take: impl FnMut(&[u8])) -> io::Result<u64> {
     let mut file = BufReader::with_capacity(64 * RECORD_BYTES, File::open(path)?);
     let mut header = [0; HEADER_BYTES];

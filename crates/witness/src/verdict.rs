@@ -1,4 +1,4 @@
-//! What the judge says: counts, and for each finding the two items that contradict each other and where they were seen.
+//! The result of an audit: counts, and for each finding the two conflicting items and where they were seen.
 
 use {serde::Serialize, std::fmt};
 
@@ -6,23 +6,23 @@ use {serde::Serialize, std::fmt};
 pub struct Verdict {
     pub votes_checked: u64,
     pub shreds_checked: u64,
-    /// Two votes of one account for one slot with different bank hashes.
+    /// The number of conflicts between two votes for one slot, such as different bank hashes or Notarize and Skip.
     pub conflicting_votes: u64,
-    /// A vote released although an earlier vote forbade it.
+    /// The number of votes that an earlier vote's lockout forbade.
     pub lockout_violations: u64,
-    /// A slot for which two blocks were signed, or that two machines signed shreds of.
+    /// The number of slots for which two blocks were signed, or two machines signed shreds.
     pub duplicate_blocks: u64,
-    /// Votes and log records that this judge cannot read.
+    /// The number of votes and log records that the auditor cannot parse.
     pub unreadable: u64,
-    /// Votes and shreds of others, or whose signatures do not hold.
+    /// The number of votes and shreds of other identities or with invalid signatures.
     pub foreign: u64,
-    /// Votes of release logs that had to be ordered by the machines' clocks: some of their account do not say where their promise stands,
-    /// as older versions wrote them.
+    /// The number of logged votes that were ordered by the machines' clocks, because an older version logged some votes
+    /// of their account without a vote store position.
     pub ordered_by_clock: u64,
-    /// Of what was seen on the way: datagrams and packets that hold neither (QUIC, TCP, pings), gossip of an unknown kind,
-    /// places of a ledger that do not hold, entry batches with a hole.
+    /// The number of skipped items: packets without votes or shreds (QUIC, TCP, pings), unknown gossip, corrupt ledger
+    /// records and incomplete entry batches.
     pub passed_over: u64,
-    /// The first hundred.
+    /// The details of the first hundred violations.
     pub findings: Vec<Finding>,
 }
 
@@ -37,23 +37,23 @@ pub enum FindingKind {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding {
     pub kind: FindingKind,
-    /// The vote account, in base58; empty for a block.
+    /// The vote account in base58. It is empty for a block or an Alpenglow vote.
     pub account: String,
     pub slot: u64,
     pub reason: String,
-    /// The earlier (where there is one) and the later.
+    /// The conflicting votes or shreds: the earlier one, if any, and the later one.
     pub items: Vec<Item>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Item {
     pub what: String,
-    /// The file, and where in it.
+    /// The input file and the position in it where the item was seen.
     pub seen: String,
 }
 
 impl Verdict {
-    /// Takes in what another judge has found: of machines that share no key with those judged here.
+    /// Adds the verdict of another audit, whose machines share no key with those of this one.
     pub fn join(&mut self, other: Self) {
         self.votes_checked += other.votes_checked;
         self.shreds_checked += other.shreds_checked;
@@ -67,11 +67,12 @@ impl Verdict {
         self.findings.extend(other.findings);
     }
 
+    /// Returns whether the audit found no violation and could parse every vote and log record.
     pub fn clean(&self) -> bool {
         self.violations() == 0 && self.unreadable == 0
     }
 
-    /// Of the invariants: what must never be.
+    /// Returns the total of conflicting votes, lockout violations and duplicate blocks.
     pub fn violations(&self) -> u64 {
         self.conflicting_votes + self.lockout_violations + self.duplicate_blocks
     }
@@ -98,23 +99,25 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Where something was seen: a source, and a number in it.
+/// The location of a vote or shred: the index of its input, and its packet, record or shred number there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Place {
     pub source: usize,
     pub number: u64,
 }
 
-/// Names of the sources, and what their numbers count.
+/// The name of each input, with the unit in which its items are numbered.
 #[derive(Default)]
 pub struct Places(Vec<(String, &'static str)>);
 
 impl Places {
+    /// Registers an input and returns its index.
     pub fn add(&mut self, name: &str, unit: &'static str) -> usize {
         self.0.push((name.to_owned(), unit));
         self.0.len() - 1
     }
 
+    /// Formats a location, such as "a.pcap, packet 3".
     pub fn name(&self, place: Place) -> String {
         let (name, unit) = &self.0[place.source];
         format!("{name}, {unit} {}", place.number)

@@ -1,4 +1,4 @@
-//! A vote as its transaction says it (solana-vote-interface 6, instruction.rs: TowerSync 14, TowerSyncSwitch 15, compact form).
+//! Parses compact Tower votes (solana-vote-interface 6, instruction.rs: TowerSync 14, TowerSyncSwitch 15).
 
 use {crate::bytes::Reader, solana_signature::Signature};
 
@@ -7,45 +7,44 @@ pub struct Vote {
     pub vote_account: [u8; 32],
     pub slot: u64,
     pub hash: [u8; 32],
-    /// (slot, confirmation count), oldest first.
+    /// The tower as (slot, confirmation count), oldest first.
     pub lockouts: Vec<(u64, u32)>,
     pub root: Option<u64>,
 }
 
-/// What a transaction has to do with voting.
+/// The vote that a transaction contains, if any.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Content {
     Vote(Vote),
-    /// A vote in a form that this judge cannot read.
+    /// A vote instruction that is malformed or has an older format.
     StrangeVote,
     NoVote,
 }
 
-/// A transaction cut out of the bytes it stood in.
+/// A parsed transaction that borrows its signatures and message from the input.
 pub struct Transaction<'a> {
     pub content: Content,
     signatures: &'a [u8],
     message: &'a [u8],
-    /// As many as there are signatures, in their order.
     signers: Vec<[u8; 32]>,
 }
 
-/// base58: Vote111111111111111111111111111111111111111
+/// The vote program's id, Vote111111111111111111111111111111111111111.
 const VOTE_PROGRAM: [u8; 32] = [
     7, 97, 72, 29, 53, 116, 116, 187, 124, 77, 118, 36, 235, 211, 189, 179, 216, 53, 94, 115, 209, 16, 67, 252, 13,
     163, 83, 128, 0, 0, 0, 0,
 ];
 const TOWER_SYNC: u32 = 14;
 const TOWER_SYNC_SWITCH: u32 = 15;
-/// Vote, VoteSwitch, and the forms of UpdateVoteState: votes of older clients.
+/// The instruction tags of older clients' votes: Vote, VoteSwitch and the forms of UpdateVoteState.
 const OLDER_VOTES: [u32; 6] = [2, 6, 8, 9, 12, 13];
-/// Longest tower of the protocol (MAX_LOCKOUT_HISTORY).
+/// The most votes in a tower (MAX_LOCKOUT_HISTORY).
 const LOCKOUTS_MAX: usize = 31;
-/// A message that begins with this bit set has a version; without it the byte counts the signatures.
+/// The bit in a message's first byte that marks a versioned message.
 const VERSIONED: u8 = 0x80;
 
 impl Vote {
-    /// `None` when the transaction is not a vote this judge understands.
+    /// Parses a vote transaction. Returns `None` unless it holds a valid TowerSync or TowerSyncSwitch.
     pub fn from_transaction(transaction: &[u8]) -> Option<Vote> {
         match Transaction::read(&mut Reader(transaction))?.content {
             Content::Vote(vote) => Some(vote),
@@ -74,7 +73,7 @@ impl Vote {
 }
 
 impl<'a> Transaction<'a> {
-    /// Takes one transaction (a legacy message or version 0) off the front. `None`: it is neither, or is cut off.
+    /// Reads one legacy or version 0 transaction. Returns `None` for another version or truncated input.
     pub(crate) fn read(reader: &mut Reader<'a>) -> Option<Self> {
         let signature_count = reader.length()?;
         let signatures = reader.take(signature_count.checked_mul(64)?)?;
@@ -119,8 +118,8 @@ impl<'a> Transaction<'a> {
         Some(Self { content, signatures, message, signers })
     }
 
-    /// Whether each signer signed, and one of `wanted` (if anybody) is among them.
-    #[allow(clippy::disallowed_methods)] // The judge shares no code with what it judges.
+    /// Returns whether all signatures are valid and, unless `wanted` is empty, one signer is in `wanted`.
+    #[allow(clippy::disallowed_methods)] // The auditor shares no code with the validator.
     pub fn is_signed_by(&self, wanted: &[[u8; 32]]) -> bool {
         !self.signers.is_empty()
             && (wanted.is_empty() || self.signers.iter().any(|signer| wanted.contains(signer)))

@@ -1,4 +1,4 @@
-//! Violations planted in each form the witness reads are found, and what is only repeated is not.
+//! Tests that the auditor finds violations in each input format, and does not report mere repeats.
 
 mod made;
 mod update_parent;
@@ -26,7 +26,7 @@ fn audit(paths: &[&Path]) -> Verdict {
     ours
 }
 
-/// Conflicting votes, lockout violations, duplicate blocks.
+/// Returns the numbers of conflicting votes, lockout violations and duplicate blocks.
 fn counts(verdict: &Verdict) -> (u64, u64, u64) {
     (verdict.conflicting_votes, verdict.lockout_violations, verdict.duplicate_blocks)
 }
@@ -34,7 +34,7 @@ fn counts(verdict: &Verdict) -> (u64, u64, u64) {
 #[test]
 fn release_logs() {
     logs_that_say_where_promises_stand(true);
-    // As the first version wrote them.
+    // The first version's logs have no vote store positions.
     logs_that_say_where_promises_stand(false);
 }
 
@@ -61,7 +61,7 @@ fn logs_that_say_where_promises_stand(placed: bool) {
 fn packets_of_every_link_type() {
     let folder = Folder::new();
     let datagrams = |votes: &[Vec<u8>], shreds: &[Shred]| {
-        // Gossip hands on votes late and in another order; repair's answers have a nonce behind the shred.
+        // Gossip forwards votes late and out of order, and repair responses append a nonce to the shred.
         let late: Vec<_> = votes.iter().rev().cloned().collect();
         let repaired = payloads(shreds).into_iter().map(|shred| [shred, vec![1, 2, 3, 4]].concat());
         let quic = vec![vec![0xc0; 1200]];

@@ -6,7 +6,7 @@ use {
     tokio::sync::mpsc,
 };
 
-/// Holds transactions that BAM wants in the block at this place. Their signatures are not verified.
+/// Transactions that BAM has ordered next for the block. Their signatures are not verified.
 pub struct Batch {
     /// The batch may not run in a later slot.
     pub last_slot: Slot,

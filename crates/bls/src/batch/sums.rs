@@ -1,4 +1,5 @@
-//! Weighted sums of points, on the thread that asks: blst's safe way to them wakes threads of its own, which on a busy machine takes longer than the sum.
+//! Computes weighted sums of curve points on the calling thread. blst's safe API wakes its own threads, which takes
+//! longer than the sum on a busy machine.
 
 use {
     blst::{
@@ -9,13 +10,13 @@ use {
     std::ptr::null,
 };
 
-/// No weight has more than `bits`.
+/// Returns the weighted sum of the public keys. Each weight must fit into `bits` bits.
 pub(super) fn sum_of_keys(keys: &[blst_p1_affine], weights: &[u64], bits: u32) -> blst_p1_affine {
     let sum: blst_p1 = sum(blst_p1s_mult_pippenger, blst_p1s_mult_pippenger_scratch_sizeof, keys, weights, bits);
     AggregatePublicKey::from(sum).to_public_key().into()
 }
 
-/// The same.
+/// Returns the weighted sum of the signatures. Each weight must fit into `bits` bits.
 pub(super) fn sum_of_signatures(signatures: &[blst_p2_affine], weights: &[u64], bits: u32) -> AggregateSignature {
     let sum: blst_p2 = sum(blst_p2s_mult_pippenger, blst_p2s_mult_pippenger_scratch_sizeof, signatures, weights, bits);
     sum.into()
@@ -24,7 +25,7 @@ pub(super) fn sum_of_signatures(signatures: &[blst_p2_affine], weights: &[u64], 
 type Multiply<Point, Sum> =
     unsafe extern "C" fn(*mut Sum, *const *const Point, usize, *const *const u8, usize, *mut limb_t);
 
-/// `multiply` and `scratch_bytes` are blst's, of one group.
+/// Runs a multi-scalar multiplication. `multiply` and `scratch_bytes` must be blst's functions for the same group.
 fn sum<Point, Sum: Default>(
     multiply: Multiply<Point, Sum>,
     scratch_bytes: unsafe extern "C" fn(usize) -> usize,
@@ -36,8 +37,8 @@ fn sum<Point, Sum: Default>(
     let bytes = |weight: &u64| weight.to_le_bytes().into_iter().take(bits.div_ceil(8) as usize);
     let weights: Vec<u8> = weights.iter().flat_map(bytes).collect();
     let mut sum = Sum::default();
-    // SAFETY: a list whose second pointer is null means one array. Both have `points.len()` items, the weights of as many bytes as `bits` need, and
-    // the scratch has the size that blst names for so many.
+    // SAFETY: blst reads a list whose second pointer is null as one array. Both arrays have `points.len()` items, each
+    // weight has the bytes that `bits` needs, and the scratch buffer has the size that blst asks for.
     unsafe {
         let mut scratch: Vec<limb_t> = vec![0; scratch_bytes(points.len()).div_ceil(size_of::<limb_t>())];
         let (points_list, weights_list) = ([points.as_ptr(), null()], [weights.as_ptr(), null()]);

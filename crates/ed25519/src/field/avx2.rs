@@ -1,7 +1,7 @@
-//! Four numbers in the vectors of AVX2.
+//! The AVX2 backend, which holds four field elements.
 //!
-//! Each has ten digits, of 26 and 25 bits in turn, one vector for each place. In a short number no digit is more than 1.01 times what so many bits hold.
-//! Sums and differences are not carried.
+//! An element has ten limbs of alternately 26 and 25 bits, with one vector for each limb. A carried limb is at most
+//! 1.01 times its nominal maximum. Sums and differences are not carried.
 
 use {
     super::{Number, field, reduced},
@@ -11,12 +11,10 @@ use {
 #[derive(Clone, Copy)]
 pub struct Four([__m256i; 10]);
 
-/// Four of them, one after the other.
 type Lanes<T> = [T; 4];
 
 field!(Four, 4, Packed, "avx2");
 
-/// The sum of products of digits.
 macro_rules! sum {
     ($a:ident * $b:ident $(+ $c:ident * $d:ident)*) => {{
         let sum = _mm256_mul_epu32($a, $b);
@@ -25,7 +23,7 @@ macro_rules! sum {
     }};
 }
 
-/// From one digit of `$digits` into the next.
+/// Carries the overflow of each listed limb of `$digits` into the next limb.
 macro_rules! carry {
     ($digits:ident: $($from:literal)*) => {$(
         let (over, rest) = split::<{ bits($from) }>($digits[$from]);
@@ -71,7 +69,7 @@ impl Four {
         self.minus_from::<4>(other)
     }
 
-    /// Digits do not become negative, because so many times the modulus is added.
+    /// Subtracts `other`, after adding `TIMES` times the modulus so that no limb becomes negative.
     #[target_feature(enable = "avx2")]
     #[inline]
     fn minus_from<const TIMES: i64>(&self, other: &Self) -> Self {
@@ -88,7 +86,7 @@ impl Four {
     #[inline]
     fn times(&self, other: &Self) -> Self {
         let [g0, g1, g2, g3, g4, g5, g6, g7, g8, g9] = other.0;
-        // What passes 2^255 comes back as 19 times as much.
+        // Terms above 2^255 wrap around with a factor of 19.
         let factors = opaque([
             scaled::<19>(g1),
             scaled::<19>(g2),
@@ -114,7 +112,7 @@ impl Four {
         macro_rules! add {
             ($($from:literal)*) => {$(
                 let digit = self.0[$from];
-                // Two odd places meet half a bit too low.
+                // In radix 2^25.5, the product of two odd limbs counts twice.
                 let to_even = if $from % 2 == 1 { double(digit) } else { digit };
                 for to in 0..10 {
                     let product = _mm256_mul_epu32(if to % 2 == 0 { to_even } else { digit }, factors[9 + to - $from]);
@@ -209,10 +207,10 @@ impl Four {
     }
 }
 
-/// The digits of one number, two in each 64 bits.
+/// The ten limbs of one field element, two in each 64-bit word.
 type Packed = [__m128i; 3];
 
-/// Where each digit begins.
+/// The bit offset of each limb in a field element.
 const START: [u32; 10] = [0, 26, 51, 77, 102, 128, 153, 179, 204, 230];
 
 const fn bits(place: usize) -> i32 {
@@ -231,27 +229,28 @@ fn scaled<const TIMES: i64>(digit: __m256i) -> __m256i {
     _mm256_mul_epu32(digit, _mm256_set1_epi64x(TIMES))
 }
 
-/// The same, of which the compiler knows nothing.
+/// Returns `digits` unchanged, but hides their values from the optimizer.
 #[target_feature(enable = "avx2")]
 #[inline]
 fn opaque<const N: usize>(mut digits: [__m256i; N]) -> [__m256i; N] {
-    // SAFETY: does nothing. The compiler would take the factor out of the sums, where it has more than 32 bits to multiply, and so three times the work.
+    // SAFETY: the assembly is empty. Without it the compiler would factor the constant out of the sums, and multiplying
+    // more than 32 bits takes three times the work.
     unsafe { std::arch::asm!("/* {0} */", in(reg) &mut digits, options(nostack, preserves_flags)) };
     digits
 }
 
-/// What is above so many bits, and the rest.
+/// Splits a limb into its carry and its low `BITS` bits.
 #[target_feature(enable = "avx2")]
 #[inline]
 fn split<const BITS: i32>(digit: __m256i) -> (__m256i, __m256i) {
     (_mm256_srli_epi64::<BITS>(digit), _mm256_and_si256(digit, _mm256_set1_epi64x((1 << BITS) - 1)))
 }
 
-/// Short, from digits of up to 64 bits.
+/// Propagates carries through limbs of up to 64 bits.
 #[target_feature(enable = "avx2")]
 #[inline]
 fn carried(mut digits: [__m256i; 10]) -> Four {
-    // Two rows of carries, which do not wait for each other.
+    // Two independent carry chains are interleaved.
     carry!(digits: 0 4 1 5 2 6 3 7 4 8);
     let (over, rest) = split::<{ bits(9) }>(digits[9]);
     digits[9] = rest;
@@ -261,7 +260,7 @@ fn carried(mut digits: [__m256i; 10]) -> Four {
     Four(digits)
 }
 
-/// The 128 bits of each number, from two vectors with 64 of each.
+/// Joins the 64-bit lanes of `low` and `high` into one 128-bit value for each lane.
 #[target_feature(enable = "avx2")]
 #[inline]
 fn quarters(low: __m256i, high: __m256i) -> Lanes<__m128i> {

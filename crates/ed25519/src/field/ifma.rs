@@ -1,7 +1,7 @@
-//! Eight numbers in the vectors of AVX-512, multiplied by its instructions for 52 bits (IFMA).
+//! The AVX-512 IFMA backend, which holds eight field elements.
 //!
-//! Each has five digits of 51 bits, one vector for each place. A multiplication does not see more than 52 bits of a digit, which the sum of two may
-//! pass. So every step carries, and every number is short: no digit reaches 2^51 + 2^18.
+//! An element has five limbs of 51 bits, with one vector for each limb. IFMA multiplies only the low 52 bits, which a
+//! sum of two limbs may exceed. Every operation therefore carries, and no limb reaches 2^51 + 2^18.
 
 use {
     super::{Number, field, reduced},
@@ -11,7 +11,6 @@ use {
 #[derive(Clone, Copy)]
 pub struct Eight([__m512i; 5]);
 
-/// Those of one number.
 type Digits = [u64; 5];
 
 field!(Eight, 8, Digits, "avx512f" "avx512ifma");
@@ -57,7 +56,7 @@ impl Eight {
         carried(digits)
     }
 
-    /// Digits do not become negative, because twice the modulus is added.
+    /// Subtracts `other`, after adding twice the modulus so that no limb becomes negative.
     #[target_feature(enable = "avx512ifma")]
     #[inline]
     fn minus(&self, other: &Self) -> Self {
@@ -75,7 +74,7 @@ impl Eight {
         self.minus(other)
     }
 
-    /// The upper half of two digits' product begins at bit 52, so in the next place it counts twice.
+    /// Multiplies lane by lane. The high half of a limb product starts at bit 52, so it counts twice in the next limb.
     #[target_feature(enable = "avx512ifma")]
     #[inline]
     fn times(&self, other: &Self) -> Self {
@@ -95,7 +94,7 @@ impl Eight {
         folded(sums)
     }
 
-    /// First what counts four times, then twice, then once.
+    /// Squares each lane. It adds the partial products that count four times first, then twice, then once.
     #[target_feature(enable = "avx512ifma")]
     #[inline]
     fn square(&self) -> Self {
@@ -141,7 +140,7 @@ fn double(sums: &mut [__m512i; 10]) {
     }
 }
 
-/// Short, from ten places of up to 56 bits: what passes 2^255 comes back as 19 times as much.
+/// Reduces ten limbs of up to 56 bits to five carried ones. Terms above 2^255 wrap around with a factor of 19.
 #[target_feature(enable = "avx512ifma")]
 #[inline]
 fn folded(sums: [__m512i; 10]) -> Eight {
@@ -155,16 +154,16 @@ fn folded(sums: [__m512i; 10]) -> Eight {
     carried(digits)
 }
 
-/// The same, of which the compiler knows nothing.
+/// Returns `digit` unchanged, but hides its value from the optimizer.
 #[target_feature(enable = "avx512ifma")]
 #[inline]
 fn opaque(mut digit: __m512i) -> __m512i {
-    // SAFETY: does nothing. The compiler would make a multiplication of 64 bits out of the sum, which takes longer.
+    // SAFETY: the assembly is empty. Without it the compiler would turn the sum into a slower 64-bit multiplication.
     unsafe { std::arch::asm!("/* {0} */", inout(zmm_reg) digit, options(pure, nomem, nostack, preserves_flags)) };
     digit
 }
 
-/// Short, from digits of up to 64 bits. No carry waits for another.
+/// Propagates carries through limbs of up to 64 bits, all in parallel.
 #[target_feature(enable = "avx512ifma")]
 #[inline]
 fn carried(long: [__m512i; 5]) -> Eight {
@@ -224,7 +223,7 @@ mod tests {
         }
     }
 
-    /// Random signatures never have digits that are all at their limits.
+    /// Tests limbs that are all at their upper bound, which random signatures never produce.
     #[test]
     fn simd_backend_needs_avx512ifma_digits_at_their_limits_give_what_the_other_vectors_give() {
         assert!(Eight::is_available(), "this processor lacks the instructions");

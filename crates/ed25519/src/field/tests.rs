@@ -9,7 +9,6 @@ use {
 
 /// Gives the tests access to the limbs of a backend's `N` field elements, which have `L` limbs each.
 pub trait Limbs<const N: usize, const L: usize>: Field<N> {
-    /// The width of each limb in bits.
     const WIDTHS: [u32; L];
 
     /// Returns the largest value of limb `index` in a sum of `terms` reduced ("short") elements.

@@ -15,7 +15,7 @@ fn header() -> Vec<u8> {
     marker(1, &[&[1][..], &4_u64.to_le_bytes(), &[9; 32]].concat())
 }
 
-/// Final by two rounds, with votes of both kinds for the slot that is paid.
+/// Returns a serialized footer with a slow finalization certificate and both reward certificates.
 fn footer() -> Vec<u8> {
     let aggregate = |length: &[u8]| [&[5; 96][..], length, &[0, 1, 0, 1]].concat();
     let parts = [

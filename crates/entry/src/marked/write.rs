@@ -1,10 +1,9 @@
-//! The parts of a block as bytes, for who makes one. Entries and the tick are plain entries (`encode_entries`), the layout of the others is in protocol.md 1.12
-//! (entry/src/block_component.rs).
+//! Serializes block markers for the leader (entry/src/block_component.rs). Entries and the tick use `encode_entries`.
 
 use super::{Aggregate, FOOTER, Finalized, Footer, HEADER, Header, UPDATE_PARENT, UpdateParent, VERSION};
 
 impl Header {
-    /// The first component of a block.
+    /// Serializes the header as the first component of a block.
     pub fn to_component(&self) -> Vec<u8> {
         parent_marker(HEADER, *self)
     }
@@ -18,7 +17,8 @@ impl UpdateParent {
 }
 
 impl Footer {
-    /// The last component before the tick. Its bitmaps are those of checked certificates, which never name more than some thousand voters.
+    /// Serializes the footer as a block component. Its bitmaps come from verified certificates of at most a few
+    /// thousand voters, so all lengths fit.
     pub fn to_component(&self) -> Vec<u8> {
         let mut data = vec![VERSION];
         data.extend(self.bank_hash.to_bytes());
@@ -47,7 +47,7 @@ fn parent_marker(kind: u8, Header { parent, parent_id }: Header) -> Vec<u8> {
 }
 
 fn marker(kind: u8, data: &[u8]) -> Vec<u8> {
-    // No entries: that is how a marker is told from them.
+    // An entry count of zero distinguishes a marker from entries.
     let mut component = 0_u64.to_le_bytes().to_vec();
     component.extend(u16::from(VERSION).to_le_bytes());
     component.push(kind);
@@ -80,7 +80,6 @@ fn long_length(length: usize) -> [u8; 2] {
     u16::try_from(length).expect("invariant: a marker is short").to_le_bytes()
 }
 
-/// Seven bits a byte, the lowest first; the top bit says that more follow.
 fn short_length(length: usize) -> Vec<u8> {
     let mut rest = length;
     let mut bytes = Vec::new();
@@ -102,7 +101,7 @@ mod tests {
     };
 
     proptest! {
-        /// Bitmaps of more than 127 bytes have a length of two.
+        /// Includes bitmaps of more than 127 bytes, whose `short_vec` length takes two bytes.
         #[test]
         fn what_is_written_is_read(
             signers in proptest::collection::vec(any::<u8>(), 0..600), has in any::<[bool; 4]>(), agent in any::<[u8; 9]>()

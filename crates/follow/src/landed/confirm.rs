@@ -1,4 +1,4 @@
-//! How much stake voted for exactly one version of one slot: optimistic and duplicate confirmation.
+//! Sums the stake that voted for each version of a slot, for optimistic and duplicate confirmation.
 
 use {
     super::{VoterIx, is_supermajority, tally::is_duplicate_confirming},
@@ -21,7 +21,7 @@ struct Version {
     announced: bool,
 }
 
-/// What a vote brought about for the first time.
+/// The confirmation thresholds that a vote has newly crossed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Reached {
     pub duplicate: bool,
@@ -65,7 +65,7 @@ impl Confirmations {
         Ok(reached)
     }
 
-    /// True once for each block that is optimistically confirmed: to be asked when the block is known to be frozen.
+    /// Returns true the first time that it is called for an optimistically confirmed block, which must be frozen.
     pub(super) fn announce(&mut self, key: BlockKey) -> bool {
         let versions = self.slots.get_mut(&key.slot).into_iter().flatten();
         let version = versions.into_iter().find(|version| version.hash == key.hash);
@@ -117,5 +117,5 @@ impl Bits {
     }
 }
 
-/// A slot has one version, rarely two. Staked voters can invent hashes, each voter one a slot: this many are kept.
+/// The most bank hashes tracked for one slot. Each staked voter could invent one, but real slots have one or two.
 const VERSIONS_MAX: usize = 32;

@@ -1,7 +1,7 @@
-//! The tree of frozen blocks above the root, and which of them is the heaviest.
+//! The tree of frozen blocks from the root on, and the choice of the heaviest fork.
 //!
-//! Weights are kept up to date by difference: votes that moved are applied where they were and where they are, and
-//! the change climbs towards the root only as far as it changes something.
+//! Weights are updated incrementally. A new vote moves its stake between two blocks, and the update propagates towards
+//! the root only as far as it changes something.
 
 use {
     super::Tally,
@@ -12,32 +12,30 @@ use {
     tandem_types::{BlockKey, Hash, Slot},
 };
 
-/// A frozen block.
+/// A frozen block in the fork tree.
 #[derive(Debug)]
 pub struct Node<I> {
     pub parent: Option<BlockKey>,
     pub children: BTreeSet<BlockKey>,
     pub tally: Tally,
-    /// What the voter remembers of it.
     pub info: I,
-    /// Stake whose latest vote is exactly this block.
+    /// The stake whose latest vote is for exactly this block.
     stake_at: u64,
-    /// Stake whose latest vote is this block or a descendant, invalid ones included: if a child turns out to be a
-    /// duplicate, the votes on it still speak for this block and against its siblings.
+    /// The stake whose latest vote is for this block or a descendant. Invalid descendants are included, because votes
+    /// for a duplicate child still favour this block over its siblings.
     pub stake: u64,
     height: u32,
     best: BlockKey,
     deepest: BlockKey,
-    /// Its slot is known to have several versions.
+    /// Whether the block's slot is known to have several versions.
     duplicate: bool,
-    /// More than 52 % agreed on this version.
+    /// Whether the block is duplicate-confirmed by more than 52 % of the stake.
     pub confirmed: bool,
-    /// The newest block on the way here (itself included) that is a duplicate and not confirmed. Such blocks are no
-    /// candidates for a vote, or to build on.
+    /// The newest unconfirmed duplicate among this block and its ancestors. It forbids voting for or building on it.
     pub invalid_ancestor: Option<Slot>,
 }
 
-/// Only the judge changes it.
+/// The stake-weighted tree of frozen blocks for Tower BFT fork choice. Only `Follower` changes it.
 #[derive(Debug)]
 pub struct Forks<I> {
     root: BlockKey,
@@ -51,52 +49,52 @@ impl<I> Forks<I> {
         Self { root, nodes: BTreeMap::from([(root, node)]) }
     }
 
-    /// The oldest block.
+    /// Returns the root of the fork tree.
     pub fn root(&self) -> BlockKey {
         self.root
     }
 
-    /// If it is in the tree.
+    /// Returns a block's node, or `None` if the block is not in the tree.
     pub fn get(&self, key: &BlockKey) -> Option<&Node<I>> {
         self.nodes.get(key)
     }
 
-    /// Whether it is in the tree.
+    /// Returns whether the block is in the fork tree.
     pub fn contains(&self, key: &BlockKey) -> bool {
         self.nodes.contains_key(key)
     }
 
-    /// The root included.
+    /// Returns the number of blocks in the tree, including the root.
     pub fn count(&self) -> usize {
         self.nodes.len()
     }
 
-    /// The heaviest valid block.
+    /// Returns the tip of the heaviest valid fork.
     pub fn heaviest(&self) -> BlockKey {
         self.node(&self.root).best
     }
 
-    /// The heaviest valid block of the subtree.
+    /// Returns the tip of the heaviest valid fork in the subtree of `key`.
     pub fn best_of(&self, key: &BlockKey) -> Option<BlockKey> {
         self.nodes.get(key).map(|node| node.best)
     }
 
-    /// The deepest block of the subtree, valid or not.
+    /// Returns the deepest block in the subtree of `key`, valid or not.
     pub fn deepest_of(&self, key: &BlockKey) -> Option<BlockKey> {
         self.nodes.get(key).map(|node| node.deepest)
     }
 
-    /// Newest first, without the block itself, down to the root.
+    /// Iterates over a block's ancestors, from its parent to the root.
     pub fn ancestors(&self, key: &BlockKey) -> impl Iterator<Item = BlockKey> + '_ {
         std::iter::successors(self.parent(key), |ancestor| self.parent(ancestor))
     }
 
-    /// A block and its ancestors, newest first.
+    /// Returns a block and its ancestors, newest first.
     pub fn path_to_root(&self, tip: &BlockKey) -> Vec<BlockKey> {
         std::iter::once(*tip).chain(self.ancestors(tip)).collect()
     }
 
-    /// The ancestor of `key`, or itself, that has this slot.
+    /// Returns the block at `slot` among `key` and its ancestors.
     pub fn ancestor_at(&self, key: &BlockKey, slot: Slot) -> Option<BlockKey> {
         let mut at = *key;
         while at.slot > slot {
@@ -105,22 +103,22 @@ impl<I> Forks<I> {
         (at.slot == slot && self.contains(&at)).then_some(at)
     }
 
-    /// Whether `ancestor` is `key` or lies on its way to the root.
+    /// Returns whether `key` is `ancestor` or descends from it.
     pub fn descends(&self, key: &BlockKey, ancestor: &BlockKey) -> bool {
         self.ancestor_at(key, ancestor.slot) == Some(*ancestor)
     }
 
-    /// All versions of a slot.
+    /// Iterates over all frozen versions of a slot.
     pub fn blocks_of(&self, slot: Slot) -> impl Iterator<Item = BlockKey> + '_ {
         self.nodes.range(slot_range(slot)).map(|(key, _)| *key)
     }
 
-    /// The tips of all forks.
+    /// Iterates over the tips of all forks.
     pub fn leaves(&self) -> impl Iterator<Item = (&BlockKey, &Node<I>)> {
         self.nodes.iter().filter(|(_, node)| node.children.is_empty())
     }
 
-    /// Ascending.
+    /// Iterates over all blocks in ascending slot order.
     pub fn iter(&self) -> impl Iterator<Item = (&BlockKey, &Node<I>)> {
         self.nodes.iter()
     }
@@ -140,7 +138,7 @@ impl<I> Forks<I> {
         self.settle(BTreeSet::from([parent]));
     }
 
-    /// Applies differences of stake at blocks; blocks that are gone are passed over.
+    /// Adds a stake delta to each listed block, and skips blocks that are no longer in the tree.
     pub(super) fn shift(&mut self, differences: &BTreeMap<BlockKey, i128>) {
         let mut changed = BTreeSet::new();
         for (key, difference) in differences {
@@ -155,9 +153,9 @@ impl<I> Forks<I> {
         self.settle(changed);
     }
 
-    /// Makes `root` the root. Returns the blocks from the old root to it, oldest first, without `root`.
+    /// Moves the root and prunes other forks. Returns the new root's ancestors from the old root on, oldest first.
     pub(super) fn set_root(&mut self, root: BlockKey) -> Vec<BlockKey> {
-        // What is final is no question any more, whatever versions of it there are.
+        // A root counts as confirmed, even if its slot has other versions.
         self.mark_confirmed(&root);
         let mut path: Vec<BlockKey> = self.ancestors(&root).collect();
         path.reverse();
@@ -174,7 +172,7 @@ impl<I> Forks<I> {
         path
     }
 
-    /// Removes all versions of a slot and what descends from them. Never the root. Returns what was removed.
+    /// Removes and returns all versions of a slot with their descendants. The root is never removed.
     pub(super) fn purge(&mut self, slot: Slot) -> Vec<BlockKey> {
         let mut gone: Vec<BlockKey> = self.blocks_of(slot).filter(|key| *key != self.root).collect();
         let mut parents = BTreeSet::new();
@@ -193,7 +191,7 @@ impl<I> Forks<I> {
         gone
     }
 
-    /// The slot has several versions: none is a candidate until one is confirmed.
+    /// Marks a block as duplicate, which excludes its fork from fork choice until it is confirmed.
     pub(super) fn mark_duplicate(&mut self, key: &BlockKey) {
         if let Some(node) = self.nodes.get_mut(key)
             && !node.duplicate
@@ -205,7 +203,6 @@ impl<I> Forks<I> {
         }
     }
 
-    /// The cluster agreed on this block, and with it on its ancestors.
     pub(super) fn mark_confirmed(&mut self, key: &BlockKey) {
         let mut freed = false;
         let mut at = Some(*key);
@@ -231,7 +228,7 @@ impl<I> Forks<I> {
         self.nodes.get(key).expect("invariant: links point into the tree")
     }
 
-    /// Duplicates are rare: everything is computed again, parents before children, then weights the other way.
+    /// Recomputes the validity and then the weight of every block, which is affordable because duplicates are rare.
     fn revalidate(&mut self) {
         let keys: Vec<BlockKey> = self.nodes.keys().copied().collect();
         for key in &keys {
@@ -242,8 +239,8 @@ impl<I> Forks<I> {
         self.settle(keys.into_iter().collect());
     }
 
-    /// Brings blocks up to date with their children, then the blocks above them as long as something changes.
-    /// The largest slot first: a parent is always smaller than its children, so each block is visited once.
+    /// Recomputes stale blocks from their children, and then their ancestors while something changes. It goes by
+    /// descending slot, so each block is visited once.
     fn settle(&mut self, mut stale: BTreeSet<BlockKey>) {
         while let Some(key) = stale.pop_last() {
             if self.aggregate(&key)
@@ -254,7 +251,8 @@ impl<I> Forks<I> {
         }
     }
 
-    /// Agave heaviest_subtree_fork_choice.rs:aggregate_slot. A tie goes to the smaller (slot, hash).
+    /// Recomputes a block's subtree stake and its best and deepest descendants, and returns whether they changed. The
+    /// smaller (slot, hash) wins a tie (agave heaviest_subtree_fork_choice.rs:aggregate_slot).
     fn aggregate(&mut self, key: &BlockKey) -> bool {
         let Some(node) = self.nodes.get(key) else { return false };
         let children = || node.children.iter().map(|key| (key, self.node(key)));
@@ -266,8 +264,8 @@ impl<I> Forks<I> {
         let deepest = children().max_by_key(|(key, child)| (child.height, child.stake, Reverse(**key)));
         let (height, deepest) = deepest.map_or((1, *key), |(_, child)| (child.height + 1, child.deepest));
 
-        // A sibling order can change though nothing of this summary does, and a validity change shows only above:
-        // the callers that change validity mark every block stale, so comparing the summary is enough.
+        // A change of validity affects the parent without changing this summary. Comparing the summary is still enough,
+        // because the callers that change validity mark every block stale.
         let node = self.nodes.get_mut(key).expect("invariant: it was just read");
         let changed = (node.stake, node.best, node.height, node.deepest) != (stake, best, height, deepest);
         (node.stake, node.best, node.height, node.deepest) = (stake, best, height, deepest);
@@ -300,7 +298,7 @@ fn slot_range(slot: Slot) -> std::ops::RangeInclusive<BlockKey> {
 
 #[cfg(test)]
 mod tests {
-    //! Whatever happens to the tree, the kept summaries are what a walk over all of it gives.
+    //! Tests that the incrementally updated weights always equal those of a full walk of the tree.
 
     use {super::*, proptest::prelude::*};
 

@@ -1,4 +1,4 @@
-//! What the votes in one block add up to.
+//! Sums the stake of the votes that have landed in a block, and defines the stake thresholds.
 
 use {
     super::{Frozen, on_path},
@@ -6,43 +6,43 @@ use {
     tandem_types::{BlockKey, Epoch, Slot},
 };
 
-/// Of a frozen block.
+/// The voted stake by slot and the supermajority root, according to one frozen bank's vote accounts.
 #[derive(Debug, Default)]
 pub struct Tally {
     pub epoch: Epoch,
     pub total_stake: u64,
     /// The largest slot that more than 2/3 of the stake has rooted, as this block sees it.
     pub majority_root: Option<Slot>,
-    /// Stake by the newest unexpired vote of its owner, newest slot first, votes below the root left out.
+    /// The stake summed by each voter's newest unexpired vote, newest slot first, without votes below the root.
     voted: Vec<(Slot, u64)>,
 }
 
 impl Tally {
-    /// `path`: the block's ancestors, newest first.
+    /// Sums a block's votes. `path` lists the block's ancestors, newest first.
     pub(super) fn new(block: &Frozen, path: &[BlockKey]) -> Self {
         let live = block.votes.iter().map(|vote| (vote.live.filter(|slot| on_path(path, *slot).is_some()), vote.stake));
         let (epoch, total_stake) = (block.epoch, block.total_stake);
         Self { epoch, total_stake, majority_root: majority_root(block), voted: by_slot(live) }
     }
 
-    /// Stake that voted for `slot`, an ancestor of this block, or for a descendant of it on this fork. The votes that
-    /// landed in a block all lie on its own fork, so a sum over slots is a sum over descendants.
+    /// Returns the stake that voted for the ancestor `slot` or one of its descendants. All votes that have landed in a
+    /// block are on its own fork, so every later slot is a descendant.
     pub fn stake_voted(&self, slot: Slot) -> u64 {
         self.voted.iter().take_while(|(voted, _)| *voted >= slot).map(|(_, stake)| stake).sum()
     }
 }
 
-/// More than 2/3 (agave VOTE_THRESHOLD_SIZE), exact where agave rounds in floating point.
+/// Returns whether `stake` exceeds 2/3 of `total`. It is exact, whereas agave's VOTE_THRESHOLD_SIZE is a float.
 pub fn is_supermajority(stake: u64, total: u64) -> bool {
     u128::from(stake) * 3 > u128::from(total) * 2
 }
 
-/// More than 52 %: 1 - 0.38 - 0.1 (agave replay_stage.rs:DUPLICATE_THRESHOLD).
+/// Returns whether `stake` exceeds 52 % of `total`: 1 - 0.38 - 0.1 (agave replay_stage.rs:DUPLICATE_THRESHOLD).
 pub(super) fn is_duplicate_confirming(stake: u64, total: u64) -> bool {
     u128::from(stake) * 100 > u128::from(total) * 52
 }
 
-/// Agave commitment_service.rs:get_highest_super_majority_root.
+/// Returns the highest slot rooted by over 2/3 of the stake (commitment_service.rs:get_highest_super_majority_root).
 fn majority_root(block: &Frozen) -> Option<Slot> {
     let mut sum = 0u64;
     by_slot(block.votes.iter().map(|vote| (vote.root, vote.stake))).into_iter().find_map(|(slot, stake)| {
@@ -51,7 +51,7 @@ fn majority_root(block: &Frozen) -> Option<Slot> {
     })
 }
 
-/// The newest slot first.
+/// Sums the stakes by slot, and returns the newest slot first.
 fn by_slot(stakes: impl Iterator<Item = (Option<Slot>, u64)>) -> Vec<(Slot, u64)> {
     let mut sums: BTreeMap<Slot, u64> = BTreeMap::new();
     for (slot, stake) in stakes.filter_map(|(slot, stake)| Some((slot?, stake))) {

@@ -1,4 +1,4 @@
-//! Who votes, with how much stake, and for what last.
+//! Tracks each vote account's stake and latest vote.
 
 use {
     super::{Forks, Frozen, on_path},
@@ -6,20 +6,20 @@ use {
     tandem_types::{BlockKey, Epoch, Pubkey},
 };
 
-/// A vote account as a small number.
+/// The index of a vote account in `Voters`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct VoterIx(pub(super) u32);
 
-/// All that have had stake since the first root.
+/// All vote accounts that have had stake since the node's first root.
 #[derive(Debug, Default)]
 pub struct Voters {
     index: HashMap<Pubkey, VoterIx>,
     voters: Vec<Voter>,
-    /// Stake of each voter (by its number), for the epochs blocks of the tree are in.
+    /// The stakes by voter index, for each epoch that has a block in the fork tree.
     epochs: BTreeMap<Epoch, EpochStakes>,
 }
 
-/// One vote account.
+/// The node identity and latest votes of one vote account.
 #[derive(Debug)]
 pub struct Voter {
     pub node: Pubkey,
@@ -37,17 +37,17 @@ struct EpochStakes {
 }
 
 impl Voters {
-    /// The number of a vote account.
+    /// Returns the index of a vote account.
     pub fn get(&self, account: &Pubkey) -> Option<VoterIx> {
         self.index.get(account).copied()
     }
 
-    /// By number.
+    /// Iterates over the voters in index order.
     pub fn iter(&self) -> impl Iterator<Item = (VoterIx, &Voter)> {
         self.voters.iter().enumerate().map(|(index, voter)| (VoterIx(index as u32), voter))
     }
 
-    /// Nothing in an epoch of which there is no block.
+    /// Returns a voter's stake in `epoch`, or 0 if the fork tree has no block of that epoch.
     pub fn stake(&self, epoch: Epoch, voter: VoterIx) -> u64 {
         self.epochs.get(&epoch).and_then(|epoch| epoch.stakes.get(voter.0 as usize)).copied().unwrap_or(0)
     }
@@ -56,7 +56,7 @@ impl Voters {
         self.epochs.get(&epoch).map_or(0, |epoch| epoch.total)
     }
 
-    /// Learns the voters of a frozen block and their stakes. Returns their numbers in the order of `block.votes`.
+    /// Records the voters of a frozen block and their stakes. Returns their indexes in the order of `block.votes`.
     pub(super) fn learn(&mut self, block: &Frozen) -> Vec<VoterIx> {
         let numbers: Vec<VoterIx> = block.votes.iter().map(|vote| self.number(vote.account, vote.node)).collect();
         let epoch = self.epochs.entry(block.epoch).or_default();
@@ -68,8 +68,8 @@ impl Voters {
         numbers
     }
 
-    /// Moves each voter's weight to its newest landed vote. `path`: the block's ancestors, newest first.
-    /// Returns the differences for the tree, and what was voted for, voter by voter.
+    /// Moves each voter's stake to its newest landed vote. `path` lists the block's ancestors, newest first. Returns
+    /// the stake deltas for the fork tree and each voter's vote.
     pub(super) fn land<I>(
         &mut self,
         block: &Frozen,
@@ -98,7 +98,7 @@ impl Voters {
         (differences, votes)
     }
 
-    /// A vote for a block that we have frozen was seen, landed or in gossip.
+    /// Records a landed or gossip vote for a frozen block, if it is the voter's newest.
     pub(super) fn saw(&mut self, voter: VoterIx, key: BlockKey) {
         let seen = &mut self.voters[voter.0 as usize].seen;
         if seen.is_none_or(|before| before.slot < key.slot) {
@@ -106,7 +106,7 @@ impl Voters {
         }
     }
 
-    /// These blocks were dumped: votes for them weigh nothing, and a vote for the right version of the slot is news.
+    /// Forgets the votes for dumped blocks, so that a vote for the correct version of the slot counts as new.
     pub(super) fn forget(&mut self, purged: &[BlockKey]) {
         for voter in &mut self.voters {
             if voter.landed.is_some_and(|(key, _)| purged.contains(&key)) {
@@ -122,7 +122,8 @@ impl Voters {
         self.epochs = self.epochs.split_off(&epoch);
     }
 
-    /// Newer slots win; of two versions of one slot the smaller hash does (agave heaviest_subtree_fork_choice.rs).
+    /// Returns whether a vote replaces the voter's last: by later slot, then smaller hash (agave
+    /// heaviest_subtree_fork_choice.rs).
     fn is_news(&self, voter: VoterIx, key: BlockKey) -> bool {
         self.voters[voter.0 as usize]
             .landed

@@ -6,12 +6,12 @@ use {
     tandem_types::Hash,
 };
 
-/// Slots take 400 ms.
+/// Returns an Alpenglow leader that may produce blocks. Slots take 400 ms in these tests.
 fn allowed() -> Run {
     Run::of(Leader::alpenglow())
 }
 
-/// Slot 8 is in production on slot 7, and 9 is claimed.
+/// Returns a leader that is producing slot 8 on slot 7, and has claimed slot 9.
 fn producing() -> Run {
     let mut run = allowed();
     run.at(0, ready(8, 7), "claim 8");
@@ -60,7 +60,7 @@ fn four_blocks_in_a_row_each_in_its_time() {
     run.at(1544, Event::Timer, "end 11");
     run.at(1550, frozen(11), "");
     run.due(None);
-    // Told again, nothing is made twice.
+    // A repeated ParentReady produces no second block.
     run.at(1560, ready(8, 7), "");
     run.at(1570, ready(8, 5), "");
 }
@@ -113,13 +113,13 @@ fn a_block_that_the_cluster_did_not_wait_for_is_given_up() {
     run.at(301, ready(8, 7), "");
     run.at(302, claimed(12), "start 12 on 7, claim 13");
 
-    // One that has ended is out: the votes may know it before our own replay does.
+    // An ended block is already broadcast, and may get votes before our own replay freezes it.
     let mut run = producing();
     run.at(344, Event::Timer, "end 8");
     run.at(345, ready(12, 8), "missed 9 Late, missed 10 Late, missed 11 Late, claim 12");
 }
 
-/// The window begins with slot 1: slot 0 is the genesis'.
+/// The first leader window begins at slot 1, because slot 0 holds the genesis block.
 #[test]
 fn the_first_window_of_a_cluster_has_three_slots() {
     let mut run = allowed();
@@ -142,7 +142,7 @@ fn a_successor_goes_on_where_its_predecessor_stopped() {
     let mut run = Run { window: Leader::alpenglow() };
     run.at(0, Event::ParentReady(Ready { is_mine: false, ..plain(8, 7) }), "");
     run.at(100, Event::Allow, "");
-    // Now we are its leader. Its time runs since it had a parent.
+    // This node now leads the window, whose deadlines count from the first ParentReady.
     run.at(200, ready(8, 7), "claim 8");
     run.due(Some(344));
 }
@@ -154,7 +154,7 @@ fn halted_after_the_block_or_at_once() {
     run.at(344, Event::Timer, "end 8");
     run.at(350, frozen(8), "halted");
     run.at(360, Event::Halt(Halt::Now), "halted");
-    // What was claimed in the old term is worth nothing in the new one.
+    // Claims of the old term are void in the new one.
     run.at(400, Event::Allow, "claim 9");
 
     let mut run = producing();

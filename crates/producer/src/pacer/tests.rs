@@ -5,7 +5,7 @@ use {
 };
 
 const SLEEP: BlockParams = BlockParams { ticks_per_slot: 4, hashes_per_tick: None, ns_per_slot: 40_000_000 };
-/// 40 ms a slot after the 50 ms adjustment, 10 ms a tick.
+/// Parameters with hashing, which give slots of 40 ms and ticks of 10 ms after the 50 ms adjustment.
 const HASHING: BlockParams = BlockParams { ticks_per_slot: 4, hashes_per_tick: Some(100), ns_per_slot: 90_000_000 };
 
 fn at(ms: u64) -> Tick {
@@ -135,7 +135,7 @@ fn entries(ticks: &[PacedTick]) -> Vec<Entry> {
 }
 
 proptest! {
-    /// Whatever the timing of polls and records, the block is one that the cluster's tick rules accept.
+    /// The block satisfies the tick rules for any timing of `poll` and `record`.
     #[test]
     fn every_block_verifies(
         hashes in prop_oneof![Just(None), (2u64..40).prop_map(Some)],
@@ -149,7 +149,7 @@ proptest! {
         let mut pacer = Pacer::new(at(0), start, 8, params);
         pacer.poll(at(skipped * 40), u64::MAX, &mut out);
         let mut now = skipped * 40;
-        // (num_hashes, hash, mixin): the block as it would be sent.
+        // The block's entries as they would be sent, each with its mixin.
         let mut block: Vec<(PohEntry, Option<Hash>)> = Vec::new();
         let take = |out: &mut Vec<PacedTick>, block: &mut Vec<(PohEntry, Option<Hash>)>| {
             block.extend(out.drain(..).map(|tick| (tick.entry, None)));

@@ -1,5 +1,5 @@
-//! Tracks a block's budget. The protocol limits compute units in all and for each written account, allocated bytes and
-//! entry bytes (protocol.md 8.3). Our own limits on copied bytes let followers replay the block in time.
+//! Tracks a block's budget. The protocol limits compute units in total and for each written account, allocated bytes
+//! and entry bytes. Our own limits on copied bytes let followers replay the block in time.
 
 use {
     super::{Limit, Unit},
@@ -45,10 +45,12 @@ pub(super) struct CostTracker {
 }
 
 impl CostTracker {
+    /// Creates the tracker of an empty block.
     pub fn new(limits: BlockLimits) -> Self {
         Self { limits, total: BlockUse::default(), by_account: AHashMap::new(), copied: AHashMap::new() }
     }
 
+    /// Returns the block's committed and reserved usage.
     pub fn total(&self) -> BlockUse {
         self.total
     }
@@ -61,11 +63,13 @@ impl CostTracker {
             && unit.entry_bytes <= self.limits.entry_bytes
     }
 
+    /// Returns whether the block has enough compute units and entry bytes left for the unit.
     pub fn fits_block(&self, unit: &Unit) -> bool {
         unit.cost <= self.limits.cost - self.total.cost
             && unit.entry_bytes <= self.limits.entry_bytes - self.total.entry_bytes
     }
 
+    /// Returns whether the block's limit on allocated account data has room for the unit.
     pub fn fits_allocation(&self, unit: &Unit) -> bool {
         unit.alloc_bytes <= self.limits.alloc_bytes - self.total.alloc_bytes
     }
@@ -87,6 +91,7 @@ impl CostTracker {
         }
     }
 
+    /// Returns the `count` written accounts with the highest cost, in descending order.
     pub fn busiest(&self, count: usize) -> Vec<(Pubkey, AccountUse)> {
         let mut busiest: Vec<(Pubkey, AccountUse)> = Vec::with_capacity(count + 1);
         for (key, used) in self.by_account.iter().filter(|(_, used)| used.periods != 0) {
@@ -116,6 +121,7 @@ impl CostTracker {
         keys.take_while(move |_| bytes > 0).map(move |key| (key, bytes))
     }
 
+    /// Reserves the estimated cost of a unit, which must fit.
     pub fn reserve(&mut self, unit: &Unit) {
         self.copies(unit).for_each(|(key, bytes)| *self.copied.entry(key).or_default() += bytes);
         self.total.cost += unit.cost;

@@ -25,6 +25,7 @@ impl Locks {
         self.held.get(key).is_some_and(|count| is_written || count.writers > 0)
     }
 
+    /// Takes the unit's read and write locks, without checking for conflicts.
     pub fn acquire(&mut self, unit: &Unit) {
         for key in &unit.writes {
             self.held.entry(*key).or_default().writers += 1;
@@ -34,6 +35,7 @@ impl Locks {
         }
     }
 
+    /// Releases the unit's locks. Panics if they are not held.
     pub fn release(&mut self, unit: &Unit) {
         for key in &unit.writes {
             self.take(key, |count| &mut count.writers);
@@ -63,6 +65,7 @@ pub(super) struct Reservations {
 }
 
 impl Reservations {
+    /// Returns whether this use of the account conflicts with a reservation.
     pub fn excludes(&self, key: &Pubkey, is_written: bool) -> bool {
         self.accounts.get(key).is_some_and(|is_to_be_written| is_written || *is_to_be_written)
     }
@@ -76,5 +79,5 @@ impl Reservations {
     }
 }
 
-/// Without a bound, a chain of units that each share an account with the next would stall the whole queue.
+/// The most units that may reserve accounts. Otherwise a chain of conflicting units would stall the whole queue.
 const RESERVING_UNITS_MAX: usize = 64;

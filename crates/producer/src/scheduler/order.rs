@@ -12,7 +12,6 @@ use {
 #[derive(Default)]
 pub(super) struct Order {
     graph: DependencyGraph,
-    /// Names the unit of each node.
     ids: Vec<u64>,
     /// The graph had this many nodes when it was last built.
     kept: usize,

@@ -232,7 +232,7 @@ fn duplicates_expired_and_impossible_ones_are_told() {
     run.add([Unit { cost: 401, ..unit(4, 9, &[4], &[]) }]);
     let batch = run.next(&[1]);
     run.dropped(&[(4, DropReason::TooCostly)]);
-    // Still the same message while in flight, a new one once it is gone.
+    // The message is a duplicate while the first unit is in flight, but not after that has completed.
     run.add([Unit { id: 5, ..unit(1, 9, &[1], &[]) }]);
     run.dropped(&[(5, DropReason::Duplicate)]);
     run.done(batch, &ALL_DONE);

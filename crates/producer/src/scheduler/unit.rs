@@ -20,13 +20,13 @@ pub enum Queue {
 impl Queue {
     pub(super) const COUNT: usize = 5;
 
-    /// Returns whether each unit of this queue has a batch of its own, and waits for earlier ones that it conflicts with.
+    /// Returns whether each unit of this queue runs in its own batch, after all earlier ones that conflict with it.
     pub fn is_ordered(self) -> bool {
         matches!(self, Self::TipCrank | Self::Bundles | Self::Bam)
     }
 }
 
-/// Describes one transaction, or several that are executed together. The figures are sums over its transactions.
+/// One transaction to schedule, or several that execute together. Costs and sizes are sums over all of them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unit {
     /// The caller's handle, which no other unit in the scheduler has.
@@ -56,7 +56,7 @@ pub struct Unit {
     pub conflict: Option<Conflict>,
 }
 
-/// Names something of which only one unit waits at a time.
+/// A vote account or durable nonce, for which the queue keeps only one transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Conflict {
     /// The queue keeps one vote transaction for each vote account: the one for the latest slot.
@@ -131,7 +131,6 @@ impl Unit {
         self.writes.iter().enumerate().map(|(at, key)| (key, self.write_costs.get(at).copied().unwrap_or(self.cost)))
     }
 
-    /// Returns each account, and whether it is written.
     pub(super) fn accounts(&self) -> impl Iterator<Item = (&Pubkey, bool)> + Clone {
         self.writes.iter().map(|key| (key, true)).chain(self.reads.iter().map(|key| (key, false)))
     }
@@ -202,7 +201,7 @@ pub enum Limit {
     Allocation,
 }
 
-/// Tells the caller that it may forget a unit.
+/// A transaction or bundle that the scheduler has discarded, with the reason.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Dropped {
     pub id: u64,

@@ -8,7 +8,7 @@ use {
     },
 };
 
-/// 10 ms a tick, 4 ticks a slot.
+/// Returns a Tower BFT leader that may produce blocks. A slot has 4 ticks of 10 ms in these tests.
 fn allowed() -> Run {
     Run::of(Leader::tower(WindowConfig { claim_lead: Duration::from_millis(15) }))
 }
@@ -146,7 +146,7 @@ fn after_a_block_that_broke_the_next_slot_is_made_on_the_same_parent() {
     run.at(12, Event::Broken { slot: 8 }, "");
     run.at(20, reset(7, (8, 11)), "");
     run.at(40, Event::Timer, "start 9 on 7, claim 10");
-    // Who waits for the end of the slot is told, also when the end is this.
+    // A pending halt also completes when the block fails.
     run.at(42, Event::Halt(Halt::AfterSlot), "");
     run.at(50, Event::Broken { slot: 9 }, "halted");
 }
@@ -193,7 +193,7 @@ fn after_a_sleep_nothing_claimed_before_is_used() {
     run.at(61, finished(8), "");
     run.at(63, Event::Slept, "claim 9");
     run.at(64, Event::SlotRefused { slot: 9 }, "claim 10");
-    // One that is on its way out answers.
+    // A pause also completes a pending halt.
     run.at(103, claimed(10), "missed 9 Refused, start 10 on 7, claim 11");
     run.at(104, Event::Halt(Halt::AfterSlot), "");
     run.at(200, Event::Slept, "abandon 10 Slept, halted, missed 11 Late, run from 13?");
@@ -253,7 +253,7 @@ fn whoever_leads_every_slot_goes_on_after_a_sleep_wherever_its_epoch_ends() {
     run.at(95, Event::SlotRefused { slot: 10 }, "claim 11");
     run.at(96, claimed(11), "");
     run.at(120, Event::Timer, "missed 10 Refused, start 11 on 7, claim 12");
-    // Over the end of the epoch, where the run is cut off.
+    // The pause crosses the epoch boundary, where the range of leader slots ends.
     run.at(300, Event::Slept, "abandon 11 Slept, missed 12 Late, missed 13 Late, run from 15?");
     run.at(300, run_is(7, 15, Some((15, 47))), "claim 15");
     run.at(301, claimed(15), "start 15 on 7, claim 16");
@@ -296,7 +296,7 @@ fn a_run_that_does_not_exist_is_asked_for_once() {
     run.at(500, run_is(7, 8, None), "");
     run.at(9_000, Event::Timer, "");
     run.due(None);
-    // An answer to an older question is none.
+    // A reply to an older request is ignored.
     run.at(9_001, run_is(7, 20, Some((20, 21))), "");
     run.at(9_002, reset(9, (12, 15)), "anchor 40");
 }
@@ -308,7 +308,7 @@ fn a_finished_block_that_never_becomes_the_parent_does_not_end_the_leading() {
     run.at(2, claimed(8), "start 8 on 7, claim 9");
     run.at(3, claimed(9), "");
     run.at(40, finished(8), "");
-    // It came too late, or another fork is heavier: the parent is what it was. Four slots are waited for news.
+    // The block was late or another fork is heavier, so the parent stays. The leader waits four slots for a reset.
     run.at(41, reset(7, (8, 19)), "");
     run.due(Some(200));
     run.at(199, Event::Timer, "");

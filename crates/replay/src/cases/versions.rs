@@ -1,4 +1,4 @@
-//! Slots of which there are several versions.
+//! Tests the dumping and replacement of duplicate blocks.
 
 use super::check;
 
@@ -23,7 +23,7 @@ fn a_version_the_cluster_did_not_agree_on_is_dumped() {
         agreed 2'     => nothing
         ",
     );
-    // The cluster's word came first; and what we found dead, the cluster did not.
+    // The confirmation comes before replay, and also covers a block that we find dead.
     check(
         "
         agreed 1' 2

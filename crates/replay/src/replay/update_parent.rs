@@ -22,12 +22,12 @@ impl Replay {
             return out.push(ignored(slot, Ignored::BadParent));
         }
         match node.state {
-            // An answer that is outstanding is stale when it comes: `busy` remembers it.
+            // The slot stays in `busy`, so a pending reply is recognized as stale.
             State::Executing { .. } => {
                 node.state = State::Incomplete;
                 out.push(Effect::Drop { slot });
             }
-            // Only a block of ours can be frozen before its shreds are in the ledger, and it is on this parent.
+            // Only our own block can be frozen before its shreds are in the blockstore, and it is on this parent.
             State::Frozen(_) if node.parent != parent => return out.push(ignored(slot, Ignored::Unexpected)),
             State::Incomplete | State::Producing | State::Frozen(_) | State::Dead(_) => {}
         }

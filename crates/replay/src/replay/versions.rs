@@ -1,4 +1,4 @@
-//! Slots of which there are several versions: the cluster agrees on one, and it may not be the one that is here.
+//! Dumps or replaces a block when the cluster has agreed on another version of its slot.
 
 use {
     super::{Replay, ignored},
@@ -15,7 +15,7 @@ impl Replay {
             out.push(ignored(slot, if slot <= self.tree.root { Ignored::Rooted } else { Ignored::TooFarAhead }));
             return;
         }
-        // The first word counts: 52 % for two versions of a slot is not possible while 4 % are honest.
+        // The first confirmation counts. Two versions can reach 52 % only if over 4 % of the stake votes for both.
         let agreed = *self.agreed.entry(slot).or_insert(hash);
         match self.tree.get(slot).map(|node| &node.state) {
             Some(State::Frozen(ours)) if *ours != agreed => self.dump(slot, out),
@@ -31,7 +31,7 @@ impl Replay {
         }
     }
 
-    /// Forgets our version of a slot, and begins anew with what descends from it when the right one is there.
+    /// Dumps our version of a slot. Its descendants are replayed again once the agreed version is frozen.
     pub(super) fn dump(&mut self, slot: Slot, out: &mut Vec<Effect>) {
         let wanted = *self.agreed.get(&slot).expect("invariant: only a slot that the cluster agreed on is dumped");
         self.dump_for(slot, wanted, out);
@@ -66,15 +66,15 @@ impl Replay {
         }
     }
 
-    /// What descends from it waits for what comes in its place.
+    /// Removes a slot, and resets its descendants to wait for its replacement.
     fn forget(&mut self, slot: Slot, out: &mut Vec<Effect>) {
-        // Children before parents: a bank is given up only when nothing is built on it.
+        // Drop children first, so that no bank is dropped while another is built on it.
         let subtree = self.tree.subtree(slot);
         for below in subtree.iter().skip(1).rev() {
             if let Some(node) = self.tree.get_mut(*below)
                 && node.state != State::Incomplete
             {
-                // Our producer still has its bank: the slot is not begun before that has answered.
+                // Our producer still holds its bank, so the slot must wait for the producer's reply.
                 if node.state == State::Producing {
                     self.busy.insert(*below);
                 }
@@ -92,5 +92,5 @@ impl Replay {
     }
 }
 
-/// Agave replay_stage.rs:MAX_REPAIR_RETRY_LOOP_ATTEMPTS.
+/// The most times that one slot is dumped (agave replay_stage.rs:MAX_REPAIR_RETRY_LOOP_ATTEMPTS).
 const DUMPS_MAX: u32 = 10;

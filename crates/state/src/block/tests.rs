@@ -1,4 +1,4 @@
-//! A recorded chain of Alpenglow (testdata/README.md): each block says itself which bank hash its leader, an agave node, had.
+//! Replays an Alpenglow chain recorded from agave (testdata/README.md), whose footers hold the expected bank hashes.
 
 use {
     super::*,
@@ -13,7 +13,7 @@ use {
     tandem_ledger::{Ledger, Options},
 };
 
-/// Up to its hash: the id needs the shreds.
+/// Replays a recorded block and checks its bank hash. The block id is not set, because it needs the shreds.
 fn replay(parent: &Arc<Bank>, block: &Recorded) -> Result<Arc<Bank>, Dead> {
     let mut building = Building::begin(parent, block.slot, None, None);
     building.execute(&block.components, |_| {})?;
@@ -23,7 +23,7 @@ fn replay(parent: &Arc<Bank>, block: &Recorded) -> Result<Arc<Bank>, Dead> {
     if ours == said { Ok(building.bank) } else { Err(StateFault::BankHash { ours, said }.into()) }
 }
 
-/// Over two boundaries of epochs: the first pays the epoch in which Tower BFT had a slot, the second one that was Alpenglow's alone.
+/// The chain crosses two epoch boundaries, which reward an epoch with a Tower BFT slot and a pure Alpenglow epoch.
 #[test]
 fn a_chain_of_alpenglow_has_the_bank_hashes_that_its_blocks_name() {
     let mut bank = start();
@@ -36,7 +36,7 @@ fn a_chain_of_alpenglow_has_the_bank_hashes_that_its_blocks_name() {
     assert!(bank.epoch() >= 2 && transactions >= 10, "epoch {}, {transactions} transactions", bank.epoch());
 }
 
-/// Whoever makes blocks writes them so.
+/// Serializing each parsed component must reproduce agave's bytes, because our leader uses the same code.
 #[test]
 fn what_is_read_of_a_block_is_written_as_agave_wrote_it() {
     let mut with_votes = 0;
@@ -63,14 +63,14 @@ fn what_is_read_of_a_block_is_written_as_agave_wrote_it() {
 fn what_a_block_says_of_itself_has_to_be_true() {
     let mut bank = start();
     let mut blocks = recorded().into_iter();
-    // The first blocks pay no votes yet.
+    // The first blocks have no reward certificates yet.
     for block in blocks.by_ref().take(12) {
         bank = replay(&bank, &block).unwrap();
     }
     let good = blocks.next().unwrap();
     let footer = good.components.len() - 2;
-    // After the count, the version, the kind and the length comes a version; in the footer then the bank hash, the time, the software's name, and why which
-    // block is final.
+    // A marker has 14 bytes of count, version, kind, length and body version. In a footer the bank hash, time, user
+    // agent and finalization certificate follow.
     let time_at = 14 + 32;
     let name_length = usize::from(good.components[footer].bytes[time_at + 8]);
     let certificate_at = time_at + 8 + 1 + name_length + 1;
@@ -85,7 +85,7 @@ fn what_a_block_says_of_itself_has_to_be_true() {
     assert!(matches!(damaged(footer, 14), Dead::State(StateFault::BankHash { .. })));
     assert!(matches!(damaged(footer, time_at + 7), Dead::Form(FormFault::Footer(FooterError::Time))));
     assert!(matches!(damaged(footer, certificate_at + 8), Dead::Form(FormFault::Footer(FooterError::Votes { .. }))));
-    // The true certificate is known by now, and stands for no other signature; nor is a false one known the second time. With many threads too.
+    // The cached valid certificate must not cover another signature, and an invalid one must not be cached.
     for threads in [1, 8] {
         let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
         let dead = pool.install(|| damaged(footer, certificate_at + 8 + 32 + 50));
@@ -94,7 +94,7 @@ fn what_a_block_says_of_itself_has_to_be_true() {
     assert!(replay(&bank, &good).is_ok());
 }
 
-/// `LEDGER` is the folder of a node's ledger.
+/// Records the test chain from the ledger folder that the environment variable `LEDGER` names.
 #[test]
 #[ignore = "it writes the testdata, see README.md there"]
 fn record() {

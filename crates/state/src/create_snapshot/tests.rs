@@ -13,7 +13,6 @@ use {
     tempfile::TempDir,
 };
 
-/// A genesis whose only validator leads every slot.
 struct Chain {
     genesis: Genesis,
     root: Arc<Bank>,
@@ -53,7 +52,7 @@ fn leader() -> Keypair {
 
 const TICKS: u64 = 4;
 
-/// A stopped node whose ledger has slots 1 and 3, rooted.
+/// Creates the folders of a stopped node that has rooted slots 1 and 3.
 fn stopped() -> (Chain, TempDir, Order) {
     let chain = Chain::new();
     let home = TempDir::new().unwrap();
@@ -94,7 +93,7 @@ fn refused(order: &Order) -> String {
     create_snapshot(order, &mut |_| {}).err().unwrap().what
 }
 
-/// The fork is in the hash of the block that all begin with, and in all that descends from it.
+/// A hard fork changes the bank hash of the restart slot, and so those of all its descendants.
 #[test]
 fn an_archive_for_a_restart_of_the_cluster() {
     let (chain, home, order) = stopped();
@@ -156,12 +155,12 @@ fn an_archive_at_any_slot_and_an_increment_on_it() {
     let increment = make(&Order { incremental: true, ..order.clone() });
     assert_eq!((increment.bank.slot(), increment.from, increment.blocks, increment.base), (3, 1, 1, Some(1)));
     assert_eq!(increment.bank.hash(), last.bank.hash());
-    // Now both are what this node starts from.
+    // The node now starts from both archives.
     let both = first_bank(Some(&order.folder), &chain.genesis, Slot::MAX, None).unwrap();
     assert_eq!((both.bank.hash(), both.full), (last.bank.hash(), Some(1)));
 }
 
-/// The blocks of its ledger are gone, as with --limit-ledger-size.
+/// The blockstore no longer has the root's blocks, as with `--limit-ledger-size`.
 #[test]
 fn the_last_root_needs_no_blocks() {
     let (chain, _home, order) = stopped();
@@ -185,7 +184,7 @@ fn the_last_root_needs_no_blocks() {
     drop((root, one));
     let made = make(&order);
     assert_eq!((made.bank.hash(), made.from, made.blocks, made.base), (hash, 7, 0, None));
-    // As at the end of the process: the accounts are closed.
+    // Close the accounts store, as a process exit would.
     drop(made);
     let again = Order { incremental: true, ..order.clone() };
     assert!(refused(&again).contains("nothing comes after it"));
@@ -197,7 +196,7 @@ fn the_last_root_needs_no_blocks() {
     let both = first_bank(Some(&order.folder), genesis, Slot::MAX, None).unwrap();
     assert_eq!(both.bank.hash(), made.bank.hash());
     drop(made);
-    // Other slots are made as before.
+    // A snapshot of another slot still replays the ledger.
     assert_eq!(make(&Order { slot: Some(3), ..order }).blocks, 2);
 }
 

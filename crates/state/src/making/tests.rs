@@ -1,4 +1,4 @@
-//! A leader of ours has what the agave node had that made the recorded chain, and a follower gets the shreds.
+//! Produces blocks from the inputs of a chain recorded from agave, and replays their shreds on a follower.
 
 mod update_parent;
 
@@ -44,7 +44,7 @@ fn sign(_set: u32, root: &Hash) -> Result<Signature, Infallible> {
     Ok(Keypair::new_from_array([21; 32]).sign_message(root.as_ref()))
 }
 
-/// Side by side.
+/// Executes the batches in parallel, and adds them to the block.
 fn execute(making: &mut BlockInProgress, batches: Vec<Vec<PreparedTx>>) {
     let bank = making.bank().clone();
     let executed: Vec<_> = thread::scope(|scope| {
@@ -60,7 +60,7 @@ fn execute(making: &mut BlockInProgress, batches: Vec<Vec<PreparedTx>>) {
     }
 }
 
-/// Whether one of them writes an account that the other one names.
+/// Returns whether one batch writes an account that the other one uses.
 fn conflict(one: &[VersionedTransaction], other: &[VersionedTransaction]) -> bool {
     let keys = |tx: &VersionedTransaction| -> Vec<(Pubkey, bool)> {
         let (keys, header) = (tx.message.static_account_keys(), tx.message.header());
@@ -79,7 +79,7 @@ fn conflict(one: &[VersionedTransaction], other: &[VersionedTransaction]) -> boo
     one.iter().flat_map(keys).any(meets)
 }
 
-/// With the transactions of `block`, and its leader's time and certificates.
+/// Produces a block with the transactions, timestamp and certificates of the recorded `block`.
 fn make(parent: &Arc<Bank>, parent_root: Hash, block: &Recorded) -> (BlockInProgress, Vec<Shredded>) {
     let mut making = BlockInProgress::begin(parent, block.slot, parent_root).unwrap();
     let mut shreds = making.cut(Tick::from_millis(1_000), &mut sign).unwrap();
@@ -113,7 +113,7 @@ fn make(parent: &Arc<Bank>, parent_root: Hash, block: &Recorded) -> (BlockInProg
     (making, shreds)
 }
 
-/// Parents' ids are in the blocks, so the sets of shreds are agave's as well.
+/// Each header holds its parent's block id, so equal blocks also prove that our FEC sets equal agave's.
 #[test]
 fn from_what_agave_had_we_make_the_blocks_that_it_made() {
     let mut follower = Follower::new();
@@ -164,7 +164,7 @@ fn a_false_certificate_is_left_out_or_the_block_given_up() {
     let begin = || BlockInProgress::begin(&parent, 1, parent.block_id().unwrap().0).unwrap();
     let mut making = begin();
     let mut shreds = making.cut(Tick::from_millis(1_000), &mut sign).unwrap();
-    // It pays a slot that is to come.
+    // This footer rewards a future slot.
     assert!(matches!(making.end(said.unwrap(), &mut sign), Err(EndError::Footer(FooterError::NotPaidHere(_)))));
     shreds.extend(making.end(footer(0), &mut sign).unwrap());
     assert_eq!(Follower::new().hear(1, &shreds).unwrap().hash(), making.bank().hash());

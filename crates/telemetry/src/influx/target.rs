@@ -1,4 +1,4 @@
-//! Where points go: what `SOLANA_METRICS_CONFIG` says, and one HTTP request to there.
+//! Parses `SOLANA_METRICS_CONFIG`, and posts data points to the InfluxDB that it names.
 
 use {
     crate::authorities,
@@ -12,20 +12,20 @@ use {
     },
 };
 
-/// Cheap to clone; shown without user and password.
+/// The address and credentials of an InfluxDB. Formatting it omits the user and password.
 #[derive(Clone)]
 pub struct Target {
     db: String,
     https: bool,
-    /// Without brackets where it is an address.
+    /// The host name or IP address, without the brackets of IPv6.
     host: String,
     port: u16,
-    /// Has the password.
+    /// The path and query of a write request, which contain the password.
     path: String,
 }
 
 impl Target {
-    /// None: the variable is not set, or empty. An error never repeats the password.
+    /// Reads `SOLANA_METRICS_CONFIG`, or returns `None` if it is unset or empty. An error never quotes the password.
     pub fn from_environment() -> Result<Option<Self>, String> {
         match std::env::var(VARIABLE) {
             Ok(text) if !text.is_empty() => {
@@ -36,7 +36,7 @@ impl Target {
         }
     }
 
-    /// `host=URL,db=NAME,u=USER,p=PASSWORD`, in any order.
+    /// Parses `host=URL,db=NAME,u=USER,p=PASSWORD`, in any order.
     pub fn parse(text: &str) -> Result<Self, String> {
         let [mut host, mut db, mut user, mut password] = [""; 4];
         for pair in text.split(',') {
@@ -61,7 +61,7 @@ impl Target {
         };
         let (authority, folder) = place.split_once('/').map_or((place, ""), |(authority, folder)| (authority, folder));
         let (name, port) = match authority.rsplit_once(':') {
-            // The last colon of an address in brackets is a part of it.
+            // A colon inside brackets belongs to an IPv6 address.
             Some((name, port)) if !port.ends_with(']') => {
                 (name, port.parse().map_err(|_| format!("host={host}: {port} is no port"))?)
             }
@@ -73,12 +73,12 @@ impl Target {
         Ok(Self { db: db.to_owned(), https, host: name.trim_matches(['[', ']']).to_owned(), port, path })
     }
 
-    /// The name of the database.
+    /// Returns the name of the database.
     pub fn db(&self) -> &str {
         &self.db
     }
 
-    /// Returns when the server has taken it, or has not in a few seconds.
+    /// Posts `body` and waits for the server's status. Each network operation times out after a few seconds.
     pub(super) fn post(&self, body: &str) -> Result<(), String> {
         let tcp = self.connect().map_err(|error| format!("no connection: {error}"))?;
         if !self.https {
@@ -116,7 +116,7 @@ impl Target {
         let sent = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body.as_bytes()));
         sent.and_then(|()| stream.flush()).map_err(|error| format!("not sent: {error}"))?;
         let mut answer = Vec::new();
-        // Whether the server closes the connection in order does not matter: the first line says it all.
+        // Only the status line matters, so an unclean close is not an error.
         let ended = stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer);
         let answer = String::from_utf8_lossy(&answer);
         match answer.split(' ').nth(1) {
@@ -147,7 +147,7 @@ fn trust() -> Result<ClientConfig, String> {
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }
 
-/// What cannot stand in a query is written as %XX, as browsers do; what is written so already stays.
+/// Percent-encodes the bytes that a URL query does not allow, as browsers do. Existing escapes stay.
 fn query(text: &str) -> String {
     let mut written = String::new();
     for byte in text.bytes() {

@@ -13,7 +13,6 @@ use {
 /// A parsed value of RUST_LOG or `set-log-filter`.
 pub struct LogFilter {
     levels: BTreeMap<String, LevelFilter>,
-    /// The directives that select by span or field.
     span_directives: Vec<Directive>,
     /// The parts that could not be read, and are ignored.
     pub invalid: Vec<String>,

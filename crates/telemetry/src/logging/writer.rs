@@ -1,7 +1,7 @@
-//! Where log lines go: a bounded queue, and one thread that writes.
+//! Writes log lines from a bounded queue on a dedicated thread, so that logging never blocks.
 //!
-//! Nobody who logs ever waits for whoever reads the log. A terminal that was stopped, a pipe into something that hangs, a disk
-//! that stalls: the queue fills, further lines are dropped and counted, and when writing goes on the log says how many.
+//! If a terminal, pipe or disk stalls, the queue fills and further lines are dropped. The log reports their number when
+//! writing resumes.
 
 use {
     crossbeam_channel::{Receiver, Sender, bounded},
@@ -18,7 +18,7 @@ use {
     },
 };
 
-/// The end that is written to by everybody. Each `write` is one whole line: `tracing_subscriber::fmt` writes a line at once.
+/// The sending end of the log queue. Each `write` is one whole line, as `tracing_subscriber::fmt` guarantees.
 #[derive(Clone)]
 pub(super) struct Lines(Arc<Queue>);
 
@@ -26,7 +26,7 @@ struct Queue {
     sender: Sender<Item>,
     bytes: AtomicUsize,
     dropped: AtomicU64,
-    /// Wished for, in case the queue has no room for the wish.
+    /// Whether the file should be reopened. It is a flag because the queue may have no room for a request.
     reopen: AtomicBool,
 }
 
@@ -34,9 +34,9 @@ enum Item {
     Line(Vec<u8>),
     /// This text is written before the next line.
     FirstLine(String),
-    /// Look whether the file is to be opened anew.
+    /// A wake-up that makes the writer check the `reopen` flag.
     Wake,
-    /// Everything before this is written when it is answered.
+    /// A request for a reply once all earlier lines are written.
     Flush(Sender<()>),
 }
 
@@ -46,6 +46,7 @@ pub(super) enum Target {
 }
 
 impl Target {
+    /// Opens or creates a log file for appending.
     pub fn file(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().create(true).append(true).open(path)?;
         Ok(Self::File { path: path.to_owned(), file })
@@ -53,13 +54,13 @@ impl Target {
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
-            // A reader that has gone is nobody's failure.
+            // A closed pipe must not cause a panic.
             Self::StandardError => io::stderr().lock().write_all(bytes),
             Self::File { file, .. } => file.write_all(bytes),
         }
     }
 
-    /// What is wrong, if the old one has to do.
+    /// Reopens the log file. On failure it keeps the old one, and returns a message to write there.
     fn reopen(&mut self) -> Result<(), String> {
         let Self::File { path, file } = self else { return Ok(()) };
         let opened = OpenOptions::new().create(true).append(true).open(&*path);
@@ -71,6 +72,7 @@ impl Target {
 }
 
 impl Lines {
+    /// Starts the writer thread.
     pub fn start(target: Target) -> io::Result<Self> {
         let (sender, receiver) = bounded(LINES_MAX);
         let queue =
@@ -91,17 +93,18 @@ impl Lines {
         let _queued_lines_release_it = self.0.sender.try_send(Item::Line(Vec::new()));
     }
 
-    /// Lines lost since the start.
+    /// Returns the number of log lines lost since the start.
     pub fn dropped(&self) -> u64 {
         self.0.dropped.load(Relaxed)
     }
 
+    /// Asks the writer thread to reopen the log file.
     pub fn reopen(&self) {
         self.0.reopen.store(true, Relaxed);
         let _seen_with_the_next_line = self.0.sender.try_send(Item::Wake);
     }
 
-    /// Waits until what was logged before is written, but not for ever.
+    /// Waits until the queued lines are written. `limit` bounds both queueing the request and awaiting its reply.
     pub fn flush(&self, limit: Duration) {
         let (answer, done) = bounded(1);
         if self.0.sender.send_timeout(Item::Flush(answer), limit).is_ok() {
@@ -134,7 +137,7 @@ struct Writer {
     queue: Arc<Queue>,
     receiver: Receiver<Item>,
     target: Target,
-    /// Dropped lines that the log has told of.
+    /// The number of dropped lines that the log has already reported.
     told: u64,
     first_line: Option<String>,
 }
@@ -165,7 +168,7 @@ impl Writer {
         }
     }
 
-    /// Where writing goes on: after the line that it had stopped at.
+    /// Writes how many lines were dropped since the last such notice, if any.
     fn tell_dropped(&mut self) {
         let dropped = self.queue.dropped.load(Relaxed);
         if dropped > self.told {
@@ -179,13 +182,13 @@ impl Writer {
     fn write(&mut self, bytes: &[u8]) {
         if self.target.write(bytes).is_err() {
             self.queue.dropped.fetch_add(1, Relaxed);
-            // Not told where it cannot be.
+            // Do not report this loss, because the notice could not be written either.
             self.told += 1;
         }
     }
 }
 
-/// A second of a very talkative node.
+/// The capacity of the log queue, which is about one second of very verbose logging.
 const LINES_MAX: usize = 8_192;
 const BYTES_MAX: usize = 4 << 20;
 
@@ -236,7 +239,7 @@ mod tests {
         lines.flush(Duration::from_secs(5));
         assert_eq!(fs::read_to_string(folder.path().join("log.1")).unwrap(), "before\n");
         assert_eq!(fs::read_to_string(&path).unwrap(), "after\n");
-        // A folder that is gone: the old file has to do, and says why.
+        // If the path cannot be opened, logging continues in the old file.
         fs::remove_file(&path).unwrap();
         fs::create_dir(&path).unwrap();
         lines.reopen();

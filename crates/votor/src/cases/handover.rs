@@ -1,4 +1,4 @@
-//! What a new owner votes for first.
+//! Tests the first votes of an identity's new owner after a handover.
 
 use crate::harness::{check, check_with};
 

@@ -1,16 +1,16 @@
-//! The order of promises. Of one store: by term, then by revision, whatever the clocks of its machines say.
+//! Sorts votes in the order in which they were recorded: by term and revision within a vote store, ignoring clocks.
 //!
-//! Between two stores only time can tell, and a person has said there which one counts. Each term of a store stands where its first vote was
-//! released, and no earlier than the term before it.
+//! Only time can order two stores, between which an operator has switched. Each term is placed at the time when its
+//! first vote was sent, and no earlier than the previous term of its store.
 
 use {super::Released, std::collections::BTreeMap};
 
-/// Sorts the votes of one account. False: some do not say where their promise stands, and all were sorted by the time of their release.
+/// Sorts one account's votes by vote store position. If any lacks one, it sorts by send time and returns false.
 pub fn by_promise(votes: &mut [Released]) -> bool {
     let mut begins: BTreeMap<(u64, u64), u64> = BTreeMap::new();
     for vote in votes.iter() {
         let Some(at) = vote.promise else {
-            // Stable: what one machine released at one instant stays in its order.
+            // The sort is stable, so one machine's votes with equal times keep their order.
             votes.sort_by_key(|vote| vote.unix_nanos);
             return false;
         };

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Votes of one account: `slot[/hash] tower`, as "5 1^3 2^2 5^1"; a machine a line.
+/// Returns a `TowerSync` transaction of the test account. `tower` lists (slot, confirmation count), oldest first.
 fn vote(slot: u64, hash: u8, root: Option<u64>, tower: &[(u64, u32)]) -> Vec<u8> {
     let mut data = 14u32.to_le_bytes().to_vec();
     data.extend_from_slice(&root.unwrap_or(u64::MAX).to_le_bytes());
@@ -34,12 +34,11 @@ fn vote(slot: u64, hash: u8, root: Option<u64>, tower: &[(u64, u32)]) -> Vec<u8>
     bytes
 }
 
-/// The first data shred of a block that is as `content` says, or of the block's second set.
+/// Returns the data shred at index `set` of a block that is filled with the byte `content`.
 fn shred(slot: u64, set: usize, content: u8) -> Vec<u8> {
     made(slot, content)[set].clone()
 }
 
-/// The data shreds of a block of two sets.
 fn made(slot: u64, content: u8) -> Vec<Vec<u8>> {
     let sign = |_: &tandem_types::Hash| Ok::<_, std::convert::Infallible>(tandem_types::Signature::from([content; 64]));
     let shredder = tandem_shred::Shredder::new(slot, slot - 1, 1, 0).expect("a parent below");
@@ -166,7 +165,7 @@ fn a_log_survives_a_cut_at_any_byte() {
     std::fs::remove_dir_all(&folder).expect("clean up");
 }
 
-/// A vote with its promise's place: (time, store, term, revision).
+/// Returns a release log record of a vote. `at` is (time, store, term, revision).
 fn placed(at: (u64, u64, u64, u64), bytes: Vec<u8>) -> Record {
     let promise = Some(PromisedAt { store: at.1, term: at.2, revision: at.3 });
     Record { kind: V, unix_nanos: at.0, promise, bytes }
@@ -178,8 +177,8 @@ fn judge_records(machines: Vec<Vec<Record>>) -> Verdict {
     judge.verdict()
 }
 
-/// The first machine promised slot 2, was stopped, and sent it after the second had taken over and voted on: late, and legal. Its clock is
-/// an hour ahead besides.
+/// The first machine records slot 2, is paused, and sends it after the second has taken over and voted. That is late
+/// but legal. Its clock is also an hour ahead.
 #[test]
 fn promises_are_judged_in_the_order_they_were_made_and_not_in_that_of_clocks() {
     let first = |late: u64| {
@@ -192,26 +191,26 @@ fn promises_are_judged_in_the_order_they_were_made_and_not_in_that_of_clocks() {
     ];
     let verdict = judge_records(vec![first(90), second.clone()]);
     assert!(verdict.clean() && verdict.ordered_by_clock == 0, "{verdict:?}");
-    // The same without places: by the clocks, and it says so.
+    // Without vote store positions the votes are ordered by clock, and the verdict says so.
     let forgets = |records: Vec<Record>| records.into_iter().map(|record| Record { promise: None, ..record }).collect();
     let verdict = judge_records(vec![forgets(first(90)), forgets(second.clone())]);
     assert_eq!((verdict.ordered_by_clock, verdict.clean()), (4, false), "{verdict:?}");
-    // One that does not say it is enough.
+    // A single vote without a position has the same effect.
     let mut mixed = second;
     mixed[1].promise = None;
     assert_eq!(judge_records(vec![first(90), mixed]).ordered_by_clock, 4);
 }
 
-/// Clocks that make a contradiction look legal do not hide it.
+/// A lockout violation is found even if skewed clocks make the votes look legal.
 #[test]
 fn a_contradiction_that_clocks_would_hide_is_seen() {
-    // Slot 1 was promised after slot 2, but its machine's clock says that it came first.
+    // Slot 1 was recorded after slot 2, but its machine's clock says that it came first.
     let first = vec![placed((50, 7, 1, 10), vote(2, 2, None, &[(1, 2), (2, 1)]))];
     let second = vec![placed((40, 7, 2, 12), vote(1, 1, None, &[(1, 1)]))];
     assert_eq!(judge_records(vec![first, second]).lockout_violations, 1);
 }
 
-/// A store that was replaced begins its terms anew: stores follow each other as their first votes did.
+/// A replacement vote store restarts its terms, so stores are ordered by the times of their first votes.
 #[test]
 fn terms_of_two_stores_are_not_compared() {
     let folder = vec![

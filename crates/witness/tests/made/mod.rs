@@ -1,4 +1,4 @@
-//! Votes, blocks and files for the tests, made with the product's own code where that makes them.
+//! Builds votes, blocks and files for the tests, with the validator's own code where possible.
 
 use {
     std::{
@@ -25,7 +25,7 @@ pub fn identity() -> [u8; 32] {
     key().pubkey().to_bytes()
 }
 
-/// A signed vote transaction: `tower` is (slot, confirmation count), oldest first.
+/// Returns a signed vote transaction. `tower` lists (slot, confirmation count), oldest first.
 fn vote(hash: u8, blockhash: u8, tower: &[(u64, u8)]) -> Vec<u8> {
     let mut data = 14u32.to_le_bytes().to_vec();
     data.extend(u64::MAX.to_le_bytes());
@@ -51,7 +51,7 @@ fn vote(hash: u8, blockhash: u8, tower: &[(u64, u8)]) -> Vec<u8> {
     bytes
 }
 
-/// In order of release: clean ones, with one refreshed with a newer blockhash and one sent twice among them.
+/// Returns legal votes in send order, of which one is refreshed with a newer blockhash and one is sent twice.
 pub fn clean_votes() -> Vec<Vec<u8>> {
     vec![
         vote(1, 1, &[(10, 1)]),
@@ -62,17 +62,17 @@ pub fn clean_votes() -> Vec<Vec<u8>> {
     ]
 }
 
-/// A second hash for slot 11.
+/// Returns a vote for slot 11 with a different bank hash than in `clean_votes`.
 pub fn conflicting() -> Vec<u8> {
     vote(9, 3, &[(10, 2), (11, 1)])
 }
 
-/// Leaves slot 11, locked until 13.
+/// Returns a vote for slot 13 that violates the lockout of slot 11.
 pub fn unlocked() -> Vec<u8> {
     vote(5, 3, &[(10, 2), (13, 1)])
 }
 
-/// A block with `transactions` in it; another `flavour` is another block.
+/// Returns the shreds of a block with `transactions`. Each `flavour` gives a different block.
 pub fn block(slot: u64, flavour: u8, transactions: &[Vec<u8>]) -> Vec<Shred> {
     let mut entries = create_ticks(20, 2, Hash::new_from_array([flavour; 32]));
     if !transactions.is_empty() {
@@ -119,7 +119,7 @@ fn gossiped(transaction: &[u8]) -> CrdsValue {
     CrdsValue::signed(data, |_| Signature::default())
 }
 
-/// A gossip push with another record before the votes.
+/// Returns a gossip push message with a `LowestSlot` value followed by these votes.
 pub fn push(transactions: &[Vec<u8>]) -> Vec<u8> {
     let lowest = LowestSlot { from: Pubkey::default(), lowest: 3, wallclock: UnixMillis(1) };
     let mut values = vec![CrdsValue::signed(CrdsData::LowestSlot(lowest), |_| Signature::default()).into()];
@@ -127,7 +127,7 @@ pub fn push(transactions: &[Vec<u8>]) -> Vec<u8> {
     Protocol::PushMessage(Pubkey::default(), values).encode()
 }
 
-/// A capture of UDP datagrams as tcpdump writes it for this link type.
+/// Returns a pcap file of these UDP datagrams, as tcpdump writes it for this link type.
 pub fn pcap(link: u32, big_endian: bool, datagrams: &[Vec<u8>]) -> Vec<u8> {
     let number = |value: u32| if big_endian { value.to_be_bytes() } else { value.to_le_bytes() };
     let mut file = Vec::new();
@@ -181,7 +181,7 @@ impl Folder {
         path
     }
 
-    /// The records are a nanosecond, and where they say it a revision, apart from `start` on.
+    /// Writes a release log whose timestamps count up from `start`. If `placed`, so do its vote store revisions.
     pub fn release_log(&self, name: &str, start: u64, placed: bool, records: &[(RecordKind, Vec<u8>)]) -> PathBuf {
         let path = self.path(name);
         let mut log = ReleaseLog::append(&path).expect("a log");

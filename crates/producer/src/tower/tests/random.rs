@@ -1,11 +1,11 @@
-//! Events in any order.
+//! A property test that feeds the Tower BFT leader random events.
 
 use {super::*, proptest::prelude::*};
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
 
-    /// Whatever happens in whatever order: a slot is started only when allowed, on its own claim, above its parent, once.
+    /// For any events, a slot starts at most once, only when allowed, with its own claim and above its parent.
     #[test]
     fn never_starts_what_it_may_not(steps in proptest::collection::vec((0u64..60, event()), 1..200)) {
         let mut window = Leader::tower(WindowConfig { claim_lead: Duration::from_millis(15) });
@@ -18,7 +18,7 @@ proptest! {
         let (mut parent, mut wanted) = (None, None);
         for (wait, event) in steps {
             now += wait;
-            // Blocks appear around where we are; most answers are those to what was asked.
+            // Keep the events near the current slot, and make most replies match a request.
             let around = started.unwrap_or(8) - 2;
             let event = match event {
                 Event::Reset(reset) => {

@@ -2,7 +2,6 @@
 
 use super::*;
 
-/// Returns an empty frozen block on `parent`.
 fn empty_block(parent: &Arc<Bank>, slot: Slot) -> Arc<Bank> {
     let mut making = BlockInProgress::begin(parent, slot, Hash::default()).unwrap();
     making.end(footer(0), &mut sign).unwrap();
