@@ -57,7 +57,7 @@ pub fn parse_registry(document: &str) -> Result<Vec<SocketAddr>, String> {
         grpc_port: u16,
     }
     let registry = serde_json::from_str::<Registry>(document.trim_start_matches('\u{feff}'));
-    let nodes = registry.map_err(|error| format!("it is no JSON with a list of nodes (line {})", error.line()))?.nodes;
+    let nodes = registry.map_err(|error| format!("it is not JSON with a list of nodes (line {})", error.line()))?.nodes;
     // One bad entry does not hide the others.
     Ok(nodes
         .iter()
@@ -225,6 +225,6 @@ mod tests {
         let document =
             r#"{"nodes":[{"ip":"bam.example","grpc_port":1},{"ip":"203.0.113.1","grpc_port":50056,"region":"fra"},7]}"#;
         assert_eq!(parse_registry(document), Ok(vec!["203.0.113.1:50056".parse().unwrap()]));
-        assert!(parse_registry("<html>").unwrap_err().contains("no JSON"));
+        assert!(parse_registry("<html>").unwrap_err().contains("not JSON"));
     }
 }

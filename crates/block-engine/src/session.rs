@@ -162,7 +162,7 @@ impl Driver<'_> {
     }
 
     pub(crate) fn check_builder(&self, pubkey: &str, percent: u64) -> Result<BuilderFee, EngineError> {
-        let account = pubkey.parse().map_err(|_| EngineError::Malformed("a builder that is no address"))?;
+        let account = pubkey.parse().map_err(|_| EngineError::Malformed("a builder with an invalid address"))?;
         let percent_max = self.setup.builder_percent_max;
         if percent > percent_max {
             return Err(EngineError::FeeTooHigh { percent, percent_max });

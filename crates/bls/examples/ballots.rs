@@ -37,7 +37,7 @@ fn main() -> io::Result<()> {
         let (sums, began) = (began.elapsed(), Instant::now());
         assert!(batches().all(|(vote, some)| !verify_each(vote, 9, some, &mut bytes).contains(&false)), "and each");
         println!(
-            "{} ballots, {batch} at a time: {sums:.1?} as sums, {:.1?} each by itself",
+            "{} votes, {batch} at a time: {sums:.1?} as sums, {:.1?} each by itself",
             2 * voters,
             began.elapsed()
         );

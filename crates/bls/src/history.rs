@@ -28,13 +28,13 @@ pub struct VoteHistory {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HistoryError {
-    #[error("it is no vote history, or is cut off")]
+    #[error("it is not a vote history, or is truncated")]
     Form,
     #[error("its signature is not that of identity {0}")]
     Signature(Pubkey),
-    #[error("it is signed by {signer}, and says that it is of {node}")]
+    #[error("it is signed by {signer}, but names identity {node}")]
     OtherNode { signer: Pubkey, node: Pubkey },
-    #[error("what it says of slot {0} does not fit together")]
+    #[error("its votes for slot {0} are inconsistent")]
     Torn(Slot),
 }
 

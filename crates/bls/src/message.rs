@@ -30,11 +30,11 @@ pub enum MessageError {
     Version(u8),
     #[error("a message of kind {0}")]
     Kind(u8),
-    #[error("a message of the change from Tower BFT")]
+    #[error("a message of the migration from Tower BFT")]
     Migration,
     #[error("a message for shred version {0}")]
     ShredVersion(u16),
-    #[error("a message of another length than its kind has")]
+    #[error("a message with the wrong length for its kind")]
     Length,
 }
 

@@ -1,7 +1,7 @@
-//! The process-wide switch that turns off Tandem's hand-written SIMD code.
+//! The process-wide switch (`--portable-crypto`) that turns off Tandem's hand-written SIMD code.
 //!
-//! Ed25519 verification, the accounts lattice hash and the Turbine shuffle all read it. It lives in this crate because
-//! the other two are built on top of it. The switch changes only the speed, never a result.
+//! Ed25519 verification, the accounts lattice hash, Reed-Solomon coding and the Turbine shuffle read it. It lives in
+//! this crate because the others are built on top of it. The switch changes only the speed, never a result.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -33,7 +33,7 @@ pub enum DecodeError {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("entry {index} has no wire form: {reason}")]
+#[error("entry {index} cannot be serialized: {reason}")]
 pub struct EncodeError {
     pub index: usize,
     pub reason: String,

@@ -130,7 +130,7 @@ fn make_from(
             Some(full)
         }
         (true, None) => {
-            return Err(Failure::refused("an incremental snapshot stands on a full one, and there is none")
+            return Err(Failure::refused("an incremental snapshot requires a full one, and there is none")
                 .remedy("make a full one first: leave --incremental out"));
         }
     };
@@ -198,7 +198,7 @@ fn line_to(ledger: &LedgerReader, from: Slot, slot: Slot) -> Result<Vec<Slot>, F
         let meta = ledger.slot_meta(next).filter(|_| ledger.is_complete(next) && !ledger.is_dead(next));
         let Some(parent) = meta.and_then(|meta| meta.parent) else {
             return Err(Failure::refused(format!(
-                "the ledger has no whole block of slot {next}, and slot {slot} needs it"
+                "the ledger has no complete block of slot {next}, and slot {slot} needs it"
             ))
             .remedy(
                 "name another slot with --slot, or a folder with a newer snapshot to begin from with --snapshots",

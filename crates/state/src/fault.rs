@@ -80,7 +80,7 @@ pub enum StateFault {
     Footer(FooterError),
     #[error("{0}")]
     Transaction(DeadBlock),
-    #[error("its bank hash is {ours} here, and {said} to its leader or its voters")]
+    #[error("its bank hash is {ours} here, and {said} according to its leader or its voters")]
     BankHash { ours: Hash, said: Hash },
 }
 

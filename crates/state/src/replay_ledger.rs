@@ -61,7 +61,7 @@ fn replay_on(
         let meta = reader.slot_meta(slot).filter(|meta| meta.is_complete());
         if meta.and_then(|meta| meta.parent) != Some(bank.slot()) {
             return Err(Failure::failed(format!(
-                "between slot {} and slot {slot} the ledger has not every block",
+                "between slot {} and slot {slot} the ledger is missing a block",
                 bank.slot()
             ))
             .remedy("name a folder with a newer snapshot to begin from with --snapshots"));

@@ -9,7 +9,7 @@ pub fn authorities() -> Result<Vec<CertificateDer<'static>>, String> {
     let read = files.filter_map(|file| CertificateDer::pem_file_iter(file).ok());
     let mut found = read.map(|certificates| certificates.flatten().collect::<Vec<_>>());
     found.find(|certificates| !certificates.is_empty()).ok_or_else(|| {
-        "this machine has no certificates of authorities (Debian: apt-get install ca-certificates)".to_owned()
+        "this machine has no trusted root certificates (Debian: apt-get install ca-certificates)".to_owned()
     })
 }
 

@@ -92,7 +92,7 @@ pub fn set_filter(filter: &str) -> Result<(), String> {
 pub fn reopen(why: &str) {
     if let Some(lines) = LINES.get() {
         lines.reopen();
-        tracing::info!("{why}: the log file was opened anew");
+        tracing::info!("{why}: the log file was reopened");
     }
 }
 

@@ -112,13 +112,13 @@ pub enum Effect<S> {
 pub enum Fault {
     #[error("two blocks of slot {0} are notarized")]
     TwoNotarized(Slot),
-    #[error("more than four blocks of slot {0} may be built upon")]
+    #[error("more than four blocks of slot {0} are certified")]
     TooManyBlocks(Slot),
-    #[error("slot {0} has a final block, and may be skipped")]
+    #[error("slot {0} is both finalized and skipped")]
     FinalAndSkipped(Slot),
     #[error("the final block of slot {0} does not descend from our root")]
     Fork(Slot),
-    #[error("nobody can have cast what our record has of slot {0}")]
+    #[error("our vote history has conflicting or incomplete votes for slot {0}")]
     Record(Slot),
 }
 

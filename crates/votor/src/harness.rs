@@ -174,7 +174,7 @@ fn vote(kind: &str, what: &str) -> Vote {
         "finalize" => Vote::Finalize { slot: slot() },
         "skip" => Vote::Skip { slot: slot() },
         "skip-fallback" => Vote::SkipFallback { slot: slot() },
-        _ => panic!("no ballot is called {kind}"),
+        _ => panic!("no vote is called {kind}"),
     }
 }
 

@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn what_agave_has_voted_is_held_against_what_a_machine_has_released() {
         let history = read(&fs::read(OF_AGAVE).expect("the file")).expect("a history");
-        let newest = history.ballots.iter().map(|(slot, _)| *slot).max().expect("a ballot");
+        let newest = history.ballots.iter().map(|(slot, _)| *slot).max().expect("a vote");
         let conflicts = |identity: [u8; 32], skipped: u64| {
             let mut judge = Judge::of_identities(vec![identity]);
             assert_eq!(judge.add_path(Path::new(OF_AGAVE)).expect("it is read").format, "vote history");

@@ -260,7 +260,7 @@ fn archives_made_on_a_scratch_disk_hold_the_same_state() {
 #[test]
 fn what_cannot_be_is_refused_with_the_reason() {
     let (_chain, _home, order) = stopped();
-    assert!(refused(&Order { slot: Some(2), ..order.clone() }).contains("no whole block of slot 2"));
+    assert!(refused(&Order { slot: Some(2), ..order.clone() }).contains("no complete block of slot 2"));
     assert!(refused(&Order { incremental: true, ..order.clone() }).contains("there is none"));
     make(&order);
     assert!(refused(&Order { incremental: true, ..order.clone() }).contains("nothing comes after it"));

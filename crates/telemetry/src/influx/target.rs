@@ -46,7 +46,7 @@ impl Target {
                 "db" => db = value,
                 "u" => user = value,
                 "p" => password = value,
-                _ => return Err("something in it is none of host=, db=, u= and p=".to_owned()),
+                _ => return Err("it has a setting other than host=, db=, u= and p=".to_owned()),
             }
         }
         for (name, value) in [("host", host), ("db", db), ("u", user), ("p", password)] {
@@ -63,7 +63,7 @@ impl Target {
         let (name, port) = match authority.rsplit_once(':') {
             // A colon inside brackets belongs to an IPv6 address.
             Some((name, port)) if !port.ends_with(']') => {
-                (name, port.parse().map_err(|_| format!("host={host}: {port} is no port"))?)
+                (name, port.parse().map_err(|_| format!("host={host}: {port} is not a port"))?)
             }
             Some(_) | None => (authority, if https { 443 } else { 80 }),
         };
@@ -84,7 +84,7 @@ impl Target {
         if !self.https {
             return self.exchange(tcp, body);
         }
-        let name = ServerName::try_from(self.host.clone()).map_err(|_| format!("{} is no host name", self.host))?;
+        let name = ServerName::try_from(self.host.clone()).map_err(|_| format!("{} is not a host name", self.host))?;
         let connection = ClientConnection::new(Arc::new(trust()?), name).map_err(|error| error.to_string())?;
         self.exchange(StreamOwned::new(connection, tcp), body)
     }
@@ -189,8 +189,8 @@ mod tests {
         for (text, part) in [
             ("host=https://a,db=b,u=c", "p= is missing"),
             ("host=a:8086,db=b,u=c,p=secret", "neither with https://"),
-            ("host=http://a:b,db=b,u=c,p=secret", "b is no port"),
-            ("host=http://a,db=b,u=c,p=one,secret", "none of host="),
+            ("host=http://a:b,db=b,u=c,p=secret", "b is not a port"),
+            ("host=http://a,db=b,u=c,p=one,secret", "other than host="),
         ] {
             let error = Target::parse(text).unwrap_err();
             assert!(error.contains(part) && !error.contains("secret"), "{text}: {error}");

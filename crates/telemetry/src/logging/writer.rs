@@ -65,7 +65,7 @@ impl Target {
         let Self::File { path, file } = self else { return Ok(()) };
         let opened = OpenOptions::new().create(true).append(true).open(&*path);
         *file = opened.map_err(|error| {
-            format!("the log file {} cannot be opened anew ({error}): going on in the old one\n", path.display())
+            format!("the log file {} cannot be reopened ({error}): continuing in the old one\n", path.display())
         })?;
         Ok(())
     }

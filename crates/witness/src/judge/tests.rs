@@ -149,7 +149,7 @@ fn what_cannot_be_read_is_not_clean() {
 
 #[test]
 fn a_log_survives_a_cut_at_any_byte() {
-    let folder = std::env::temp_dir().join(format!("witness-{}", std::process::id()));
+    let folder = std::env::temp_dir().join(format!("audit-{}", std::process::id()));
     std::fs::create_dir_all(&folder).expect("a folder");
     let path = folder.join("log");
     let mut log = crate::ReleaseLog::append(&path).expect("a log");
