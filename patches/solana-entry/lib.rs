@@ -1,7 +1,7 @@
-//! What solana-transaction-status needs of agave's solana-entry: the type of a field that only an upload to BigTable fills, and nobody here
-//! does that. The whole crate would bring agave's packets, metrics and an HTTP client with it, 45 crates.
+//! A stub of agave's solana-entry. solana-transaction-status needs one of its types, for a field that only BigTable
+//! uploads fill. The real crate would add 45 crates, with agave's packets, metrics and an HTTP client.
 
 pub mod block_component {
-    /// Never made.
+    /// A placeholder for agave's type of this name, which cannot be constructed.
     pub enum VersionedBlockMarker {}
 }

@@ -5,7 +5,7 @@ use {
     tandem_accounts::{AccountIndex, IndexKey},
 };
 
-/// The first of `asked` whose kind is indexed decides, as it does in agave.
+/// Fails if a key is excluded from its secondary index. As in agave, the first indexed kind in `asked` decides.
 pub(crate) fn check_indexed(index: &AccountIndex, asked: impl IntoIterator<Item = IndexKey>) -> Reply<()> {
     match asked.into_iter().find(|(by, _)| index.by.contains(by)) {
         Some((_, key)) if !index.keys.contains(&key) => Err(excluded(&key)),
@@ -25,7 +25,7 @@ mod tests {
         Pubkey::new_from_array([n; 32])
     }
 
-    // The usual command of public nodes leaves the largest programs out.
+    // Public RPC nodes usually exclude the largest programs from the index.
     #[test]
     fn tokens_are_found_though_their_program_is_left_out() {
         let [token, _] = TOKEN_PROGRAMS;

@@ -1,25 +1,25 @@
-//! What stands behind a block: the stake that voted for it, by how deep its votes lie (solana-core-4.4.0 commitment_service.rs).
+//! Sums the stake that has voted for a block, by confirmation count (solana-core-4.4.0 commitment_service.rs).
 
 use {std::sync::Arc, tandem_bank::Bank, tandem_epoch::VoteState, tandem_types::Slot};
 
-/// As `bank` sees it.
+/// A calculator of Tower BFT block commitment from the vote accounts of one bank.
 pub struct Commitment<'a>(&'a Arc<Bank>);
 
-/// By the number of confirmations, from one on; last what is rooted.
+/// The stake behind a block by confirmation count, starting at one. The last element is the stake that rooted it.
 pub type Stakes = [u64; CONFIRMATIONS_MAX + 1];
 
 impl<'a> Commitment<'a> {
-    /// `bank` is the newest whose votes count.
+    /// Returns a calculator that counts the votes that have landed up to `bank`.
     pub fn of(bank: &'a Arc<Bank>) -> Self {
         Self(bank)
     }
 
-    /// What the stakes are parts of, in lamports.
+    /// Returns the total stake of all vote accounts, in lamports.
     pub fn total_stake(&self) -> u64 {
         self.0.vote_accounts().iter().map(|(_, stake, _)| stake).sum()
     }
 
-    /// For the block of `slot`, one of the ancestors. `None`: nobody voted for it.
+    /// Returns the stake by confirmation count for the ancestor at `slot`, or `None` if no stake voted for it.
     pub fn stakes(&self, slot: Slot) -> Option<Stakes> {
         let mut stakes = [0; CONFIRMATIONS_MAX + 1];
         for (_, stake, account) in self.0.vote_accounts().iter().filter(|(_, stake, _)| *stake > 0) {
@@ -30,7 +30,7 @@ impl<'a> Commitment<'a> {
         (slot <= self.0.slot() && stakes != [0; CONFIRMATIONS_MAX + 1]).then_some(stakes)
     }
 
-    /// How many confirmations more than two thirds of the stake gave.
+    /// Returns the highest confirmation count that more than two thirds of the stake have given to `slot`.
     pub fn confirmations(&self, slot: Slot) -> usize {
         let Some(stakes) = self.stakes(slot) else { return 0 };
         let total = u128::from(self.total_stake());
@@ -45,15 +45,15 @@ impl<'a> Commitment<'a> {
     }
 }
 
-/// Where in `Stakes` the voter stands.
+/// Returns the index in `Stakes` at which this voter counts for `slot`.
 fn depth(state: &VoteState, slot: Slot) -> Option<usize> {
     if state.root.is_some_and(|root| slot <= root) {
         return Some(CONFIRMATIONS_MAX);
     }
-    // The first vote on top of the block confirms it as often as itself.
+    // The block has as many confirmations as the oldest vote at or above its slot.
     let vote = state.votes.iter().find(|vote| slot <= vote.slot)?;
     usize::try_from(vote.confirmation_count).ok()?.checked_sub(1).map(|depth| depth.min(CONFIRMATIONS_MAX))
 }
 
-/// As many as a tower has votes (vote-interface: MAX_LOCKOUT_HISTORY).
+/// The most votes that a tower holds (vote-interface: MAX_LOCKOUT_HISTORY).
 const CONFIRMATIONS_MAX: usize = 31;

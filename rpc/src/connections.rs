@@ -1,13 +1,13 @@
-//! At most so many connections, whoever opens them. The library counts requests in work, and lets idle connections grow until
-//! the process has no file left for anything else.
+//! Limits the number of open RPC connections. The HTTP library counts only requests in progress, so idle connections
+//! could otherwise use up all file descriptors.
 //!
-//! When all places are taken, whoever comes gets the place of one that makes least of it, the first there is of:
+//! At the limit, a new connection evicts the first of these that exists:
 //!
-//! 1. one that has not asked anything, although it had the time to;
-//! 2. one that has been quiet for long. Who sends its request a byte at a time, so that it never has an answer, counts as quiet, too;
-//! 3. the quietest of the address that has most places, if the newcomer's address has fewer: nobody keeps the others out.
+//! 1. A connection that has sent no request in time.
+//! 2. A connection that has long been idle. One that trickles a request without finishing it counts as idle.
+//! 3. The idlest connection of the address with the most, if the new one's address has at least two fewer.
 //!
-//! Else the newcomer is turned away. A place is given back when the socket is closed, and not before.
+//! Otherwise the new connection is refused. A connection stays in the table until its socket is closed.
 
 use {
     futures_util::task::AtomicWaker,
@@ -32,28 +32,28 @@ pub(crate) struct Places {
     table: Arc<Mutex<Table>>,
 }
 
-/// Milliseconds since the places were opened.
+/// A time in milliseconds since the connection limiter was created.
 type Moment = u64;
 
 struct Table {
     max: usize,
     next: u64,
     open: BTreeMap<u64, Arc<Guest>>,
-    /// How many of them stay, of each address; none of them is 0.
+    /// The number of connections that are not being evicted, by address. No count is 0.
     staying: HashMap<IpAddr, usize>,
     staying_count: usize,
-    /// Until then nobody will have been quiet for long enough to make room: a flood of newcomers is turned away without a look at all that are there.
+    /// The earliest time at which a connection can be evicted as idle. Until then a flood causes no search for one.
     nobody_quiet_before: Moment,
 }
 
-/// Written by its connection without waiting for others, several times a request.
+/// The activity of one connection. It changes several times per request, so it uses atomics instead of a lock.
 struct Guest {
     from: IpAddr,
     has_asked: AtomicBool,
     heard: AtomicU64,
-    /// Since when it has sent something that it has no answer to; `NEVER` if it has them all.
+    /// The time of the first byte of the unanswered request, or `NEVER` if there is none.
     asks_since: AtomicU64,
-    /// Somebody else gets its place.
+    /// Whether the connection is being evicted.
     leaves: AtomicBool,
     reader: AtomicWaker,
 }
@@ -70,12 +70,12 @@ impl Guest {
         }
     }
 
-    /// Never goes back.
+    /// Returns the time since which the connection counts as idle. The value never decreases.
     fn quiet_since(&self) -> Moment {
         self.heard.load(Relaxed).min(self.asks_since.load(Relaxed).saturating_add(ANSWER_TIME_MAX))
     }
 
-    /// When it has been quiet for long enough to make room, unless something is heard of it.
+    /// Returns the time from which the connection can be evicted if it stays idle.
     fn loses_at(&self) -> Moment {
         let patience = if self.has_asked.load(Relaxed) { QUIET_MIN } else { FIRST_QUESTION_WITHIN };
         self.quiet_since().saturating_add(patience)
@@ -83,7 +83,7 @@ impl Guest {
 }
 
 impl Table {
-    /// Whose place somebody from `from` gets.
+    /// Returns the connection to evict for a new one from `from`, if any.
     fn least_useful(&mut self, now: Moment, from: IpAddr) -> Option<u64> {
         if now >= self.nobody_quiet_before {
             let loser = self.staying().filter(|(_, guest)| guest.loses_at() <= now);
@@ -114,7 +114,7 @@ impl Table {
         self.goes(guest.from);
     }
 
-    /// One of this address stays no longer.
+    /// Subtracts one connection of `from` from the counts.
     fn goes(&mut self, from: IpAddr) {
         if let Some(places) = self.staying.get_mut(&from) {
             self.staying_count -= 1;
@@ -127,6 +127,7 @@ impl Table {
 }
 
 impl Places {
+    /// Returns a limiter that admits at most `max` connections.
     pub fn new(max: usize) -> Self {
         let table = Table {
             max,
@@ -139,7 +140,7 @@ impl Places {
         Self { opened: Instant::now(), table: Arc::new(Mutex::new(table)) }
     }
 
-    /// The connection with its place, or nothing: then it is to be closed.
+    /// Admits a new connection, evicting another if needed. Returns `None` if it is refused.
     pub fn seat<S>(&self, from: IpAddr, stream: S) -> Option<Seated<S>> {
         self.seat_at(self.now(), from, stream)
     }
@@ -152,7 +153,7 @@ impl Places {
         let from = household(from);
         let mut table = self.table();
         if table.staying_count >= table.max {
-            // Those that were asked to leave still hold their sockets: only so many may be on their way out.
+            // Evicted connections still hold their sockets, so their number is limited too.
             if table.open.len() - table.staying_count > table.max / LEAVING_SHARE {
                 return None;
             }
@@ -174,7 +175,7 @@ impl Places {
     }
 }
 
-/// A connection; its place is free when this is dropped.
+/// An admitted connection, which counts against the limit until it is dropped.
 pub(crate) struct Seated<S> {
     stream: S,
     number: u64,
@@ -210,7 +211,7 @@ impl<S> Drop for Seated<S> {
     }
 }
 
-/// Who has one IPv6 address has at least 2^64 of them.
+/// Returns the address by which connections are counted. For IPv6 it is the /64 prefix, which one client controls.
 fn household(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
@@ -228,7 +229,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Seated<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // First, so that whoever sends it away after the look wakes it.
+        // The waker is registered first, so that an eviction after the check below wakes this task.
         self.guest.reader.register(context.waker());
         if !self.stays() {
             return Poll::Ready(Err(leave()));
@@ -262,13 +263,13 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Seated<S> {
 
 const SECOND: Moment = 1_000;
 const NEVER: Moment = Moment::MAX;
-/// A client connects because it has a question.
+/// The time after which a new connection that has sent nothing can be evicted.
 const FIRST_QUESTION_WITHIN: Moment = SECOND;
-/// An eighth of the places may be on their way out.
+/// Evicted connections that are still open may number the connection limit divided by this.
 const LEAVING_SHARE: usize = 8;
-/// A method that scans accounts may take seconds, and is not to be cut off by a newcomer.
+/// The idle time after which a connection can be evicted. It allows for account scans, which take seconds.
 const QUIET_MIN: Moment = 10 * SECOND;
-/// From the first byte of a request to the first of its answer.
+/// The time from a request's first byte after which the connection counts as idle, unless a response has begun.
 const ANSWER_TIME_MAX: Moment = 30 * SECOND;
 
 #[cfg(test)]

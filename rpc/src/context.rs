@@ -1,4 +1,4 @@
-//! What the methods read: values published by others, never changed from here.
+//! The node state that the RPC methods read. Other stages publish it, and this crate never changes it.
 
 use {
     crate::{
@@ -53,33 +53,33 @@ pub enum SubmitError {
     Busy,
 }
 
-/// A client's transaction, for the leaders.
+/// A client's transaction that is to be sent to the leaders.
 pub struct Submission {
     pub bytes: Vec<u8>,
     pub signature: Signature,
-    /// Only with it is it the same transaction: a signature that nobody checked can be another's.
+    /// The message hash, which identifies duplicates. An unverified signature could be copied from another transaction.
     pub message_hash: Hash,
     pub last_valid_block_height: u64,
-    /// How often it is sent again at most, as long as it has not landed.
+    /// The request's `maxRetries`: the most times that the transaction is resent until it lands.
     pub repeats_max: Option<usize>,
 }
 
 type Submit = dyn Fn(Submission) -> Result<(), SubmitError> + Send + Sync;
 
-/// Subscriptions that cost more than others, and are only there if the operator wants them.
+/// The switches for the costly `blockSubscribe` and `voteSubscribe`, which the operator must enable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PubsubConfig {
     pub blocks: bool,
     pub votes: bool,
 }
 
-/// One line of `getClusterNodes`.
+/// One entry in the response to `getClusterNodes`.
 #[derive(Clone, serde::Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterNode {
     #[serde(flatten)]
     pub info: RpcContactInfo,
-    /// Agave 4.5 tells it no more.
+    /// The node's TPU vote address, which agave 4.5 no longer reports.
     pub tpu_vote: Option<SocketAddr>,
 }
 
@@ -89,21 +89,21 @@ pub struct Context {
     pub identity: Arc<ArcSwap<Pubkey>>,
     pub genesis_hash: Hash,
     pub shred_version: u16,
-    /// First four bytes of the identifier of the feature set, as in gossip.
+    /// The first four bytes of the feature set's identifier, as in gossip.
     pub feature_set: u32,
     pub history: Arc<History>,
-    /// Whether transactions of the past are answered: the operator decides.
+    /// Whether `--enable-rpc-transaction-history` is set.
     pub transaction_history: bool,
-    /// The highest slot of which a shred is here.
+    /// Returns the highest slot for which the blockstore has a shred.
     pub highest_shred: Box<dyn Fn() -> Slot + Send + Sync>,
     pub health: Arc<dyn Fn() -> Health + Send + Sync>,
     /// Returns the word for `GET /verdict`, and whether the health verdict is red.
     pub verdict: Arc<dyn Fn() -> (&'static str, bool) + Send + Sync>,
     /// Returns whether clients should use this machine of a pair.
     pub is_serving: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// The text of `GET /metrics`.
+    /// Returns the body of `GET /metrics`.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
-    /// Sees to it that a leader gets the transaction.
+    /// Queues a transaction for sending to the leaders.
     pub submit: Box<Submit>,
     pub events: broadcast::Sender<ChainEvent>,
     pub arrivals: broadcast::Sender<Arc<Arrived>>,
@@ -145,7 +145,7 @@ impl Context {
         }
     }
 
-    /// How a transaction on the chain that ends with `tip` did, if it is recent enough for that bank to remember.
+    /// Returns a transaction's status from the status cache of `tip`, if it is still there.
     pub fn status(&self, tip: &Bank, signature: &Signature) -> Option<TransactionStatus> {
         let view = self.chain.load();
         let (slot, status) = tip.signature_status(signature)?;
@@ -162,7 +162,7 @@ impl Context {
         Some(TransactionStatus { slot, confirmations, status, err, confirmation_status: Some(confirmation_status) })
     }
 
-    /// As `status`, for a transaction that only the history remembers.
+    /// Returns a finalized transaction's status from the history, which reaches further back than the status cache.
     pub fn old_status(&self, signature: &Signature) -> Option<TransactionStatus> {
         let finalized = self.bank(None).slot();
         let is_final = |slot| slot <= finalized && self.history.is_rooted(slot);
@@ -177,18 +177,18 @@ impl Context {
         })
     }
 
-    /// A transaction on the chain that ends with `tip`.
+    /// Looks up a transaction in `tip` and its ancestors.
     pub fn transaction(&self, tip: &Arc<Bank>, signature: &Signature) -> Option<Found> {
         let found = self.history.transaction(signature, |slot| self.is_on_chain(tip, slot));
         found.filter(|found| found.slot <= tip.slot())
     }
 
-    /// Agave's answer where transactions of the past are asked for, and the operator did not say that they are to be kept. What memory has is answered all the same.
+    /// Returns agave's error if transaction history is disabled. Callers still serve what they find in memory.
     pub fn check_history(&self) -> Reply<()> {
         if self.transaction_history { Ok(()) } else { Err(no_transaction_history()) }
     }
 
-    /// Slots in `range` of blocks that are `tip` or its ancestors, ascending, at most `limit`.
+    /// Returns at most `limit` slots in `range` that are `tip` or its ancestors, in ascending order.
     pub fn blocks(&self, tip: &Arc<Bank>, range: RangeInclusive<Slot>, limit: usize) -> Vec<Slot> {
         // A bank forgets its parent only after the history has its root. So the banks are read first, or a root between
         // the two reads would leave a gap.
@@ -201,7 +201,7 @@ impl Context {
         slots
     }
 
-    /// Whether the block of `slot` is `tip` or one of its ancestors.
+    /// Returns whether the block of `slot` is `tip` or one of its ancestors.
     pub fn is_on_chain(&self, tip: &Arc<Bank>, slot: Slot) -> bool {
         !self.blocks(tip, slot..=slot, 1).is_empty()
     }

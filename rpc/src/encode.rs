@@ -1,4 +1,4 @@
-//! From our records to the shapes of solana-transaction-status, which knows how clients want them.
+//! Converts history records to the types of solana-transaction-status, which encodes them for clients.
 
 use {
     solana_account_decoder::{parse_account_data::SplTokenAdditionalDataV2, parse_token::token_amount_to_ui_amount_v3},
@@ -13,7 +13,7 @@ use {
     tandem_types::{Pubkey, VersionedTransaction},
 };
 
-/// With those of its transactions that are wanted.
+/// Converts a block record, with only the transactions that `is_wanted` accepts.
 pub fn block(block: &BlockRecord, is_wanted: impl Fn(&TransactionRecord) -> bool) -> ConfirmedBlock {
     ConfirmedBlock {
         previous_blockhash: block.previous_blockhash.to_string(),
@@ -32,6 +32,7 @@ pub fn block(block: &BlockRecord, is_wanted: impl Fn(&TransactionRecord) -> bool
     }
 }
 
+/// Converts a transaction record to a transaction with its status metadata.
 pub fn transaction(record: &TransactionRecord) -> VersionedTransactionWithStatusMeta {
     let transaction = record.transaction();
     let info = &record.info;
@@ -56,7 +57,7 @@ pub fn transaction(record: &TransactionRecord) -> VersionedTransactionWithStatus
     VersionedTransactionWithStatusMeta { transaction, meta }
 }
 
-/// What lies behind the message's own keys, in the order the runtime puts them: writable ones first.
+/// Returns the addresses from lookup tables. The record has them after the static keys, the writable ones first.
 fn loaded_addresses(
     record: &TransactionRecord,
     VersionedTransaction { message, .. }: &VersionedTransaction,
@@ -68,6 +69,7 @@ fn loaded_addresses(
     LoadedAddresses { writable: writable.to_vec(), readonly: readonly.to_vec() }
 }
 
+/// Converts token balances, and adds their UI amounts.
 pub fn token_balances(balances: &[TokenBalance]) -> Vec<TransactionTokenBalance> {
     balances
         .iter()
@@ -84,7 +86,7 @@ pub fn token_balances(balances: &[TokenBalance]) -> Vec<TransactionTokenBalance>
         .collect()
 }
 
-/// The percentage is rounded down (solana-rpc-4.4.0 transaction_status_service.rs).
+/// Converts a reward, and rounds its commission down to a percentage (solana-rpc-4.4.0 transaction_status_service.rs).
 pub fn reward((pubkey, info): &(Pubkey, RewardInfo)) -> Reward {
     Reward {
         pubkey: pubkey.to_string(),

@@ -12,29 +12,32 @@ pub use jsonrpsee::types::ErrorObjectOwned as Error;
 
 pub type Reply<T> = Result<T, Error>;
 
-/// The text is no JSON-RPC.
+/// Returns the error for a request that cannot be parsed.
 pub fn unreadable() -> Error {
     plain(UNREADABLE, "Parse error")
 }
 
+/// Returns the error for an unknown or disabled method.
 pub fn no_method() -> Error {
     plain(NO_METHOD, "Method not found")
 }
 
+/// Returns an "invalid params" error.
 pub fn invalid(reason: impl fmt::Display) -> Error {
     plain(INVALID_PARAMS, reason)
 }
 
-/// Parameters of which there are too many. `got` is shown as agave's debug output has it.
+/// Returns the error for too many parameters. Like agave, it shows `got` in debug format.
 pub fn miscounted(expected: &str, got: impl fmt::Debug) -> Error {
     Error::owned(INVALID_PARAMS, format!("Invalid parameters: {expected}"), Some(format!("{got:?}")))
 }
 
-/// What agave answers where a request makes no sense at all, and where data does not fit base58.
+/// Returns an "invalid request" error, which agave also uses for account data that is too long for base58.
 pub fn refused(reason: impl fmt::Display) -> Error {
     plain(INVALID_REQUEST, reason)
 }
 
+/// Returns a JSON-RPC internal error.
 pub fn internal(reason: impl fmt::Display) -> Error {
     plain(INTERNAL, reason)
 }
@@ -45,6 +48,7 @@ pub fn of_one_slot<T>(read: impl FnOnce() -> Reply<T>) -> Reply<T> {
     tandem_accounts::read_one_slot(read).unwrap_or_else(lost)
 }
 
+/// Returns the error of an unhealthy node, with its distance from the cluster if that is known.
 pub fn unhealthy(slots_behind: Option<u64>) -> Error {
     let message = match slots_behind {
         Some(slots) => format!("Node is behind by {slots} slots"),
@@ -53,52 +57,60 @@ pub fn unhealthy(slots_behind: Option<u64>) -> Error {
     Error::owned(NODE_UNHEALTHY, message, Some(json!({ "numSlotsBehind": slots_behind })))
 }
 
+/// Returns the error for a transaction that has failed its preflight simulation.
 pub fn preflight(reason: impl fmt::Display, simulation: RpcSimulateTransactionResult) -> Error {
     let message = format!("Transaction simulation failed: {reason}");
     // A `Value` sorts its keys as agave does, and some clients compare the text.
     Error::owned(PREFLIGHT_FAILURE, message, Some(json!(simulation)))
 }
 
+/// Returns the error for a block that the node does not have at the requested commitment.
 pub fn block_not_available(slot: Slot) -> Error {
     plain(BLOCK_NOT_AVAILABLE, format!("Block not available for slot {slot}"))
 }
 
+/// Returns the error for a slot below `first`, the oldest available block.
 pub fn block_cleaned_up(slot: Slot, first: Slot) -> Error {
     let message = format!("Block {slot} cleaned up, does not exist on node. First available block: {first}");
     plain(BLOCK_CLEANED_UP, message)
 }
 
+/// Returns the error for a slot that has no block on the finalized chain.
 pub fn slot_skipped(slot: Slot) -> Error {
     plain(SLOT_SKIPPED, format!("Slot {slot} was skipped, or missing due to ledger jump to recent snapshot"))
 }
 
+/// Returns the error of a node that has no snapshot archive.
 pub fn no_snapshot() -> Error {
     plain(NO_SNAPSHOT, "No snapshot")
 }
 
+/// Returns the error for a missing or unreadable SlotHistory sysvar.
 pub fn no_slot_history() -> Error {
     plain(NO_SLOT_HISTORY, "No slot history")
 }
 
-/// Agave's text.
+/// Returns the error for a key that is excluded from the secondary indexes.
 pub fn excluded(key: &Pubkey) -> Error {
     plain(KEY_EXCLUDED, format!("{key} excluded from account secondary indexes; this RPC method unavailable for key"))
 }
 
-/// Agave's answer where the operator did not ask for `--enable-rpc-transaction-history`.
+/// Returns the error of a node that runs without `--enable-rpc-transaction-history`.
 pub fn no_transaction_history() -> Error {
     plain(NO_TRANSACTION_HISTORY, "Transaction history is not available from this node")
 }
 
-/// Agave says so where a scan of an index finds more than it is allowed to (accounts_db.rs: maybe_abort_scan).
+/// Returns the error for a scan whose results exceed the memory limit (accounts_db.rs: maybe_abort_scan).
 pub fn scan_too_large() -> Error {
     plain(SCAN_FAILED, "scan aborted: The accumulated scan results exceeded the limit")
 }
 
+/// Returns the error for an unknown `before` or `until` signature.
 pub fn transaction_not_found(signature: &Signature) -> Error {
     plain(FILTER_TRANSACTION_NOT_FOUND, format!("Transaction {signature} not found"))
 }
 
+/// Returns the error for a transaction above the client's `maxSupportedTransactionVersion`.
 pub fn not_encodable(error: EncodeError) -> Error {
     let EncodeError::UnsupportedTransactionVersion(version) = error;
     plain(
@@ -110,13 +122,14 @@ pub fn not_encodable(error: EncodeError) -> Error {
     )
 }
 
-/// Stakes are being paid, and not all of those asked for were.
+/// Returns the error for a stake reward whose partition has not been paid yet.
 pub fn rewards_are_paid(slot: Slot, block_height: u64, complete_height: u64) -> Error {
     let numbers =
         json!({ "currentBlockHeight": block_height, "rewardsCompleteBlockHeight": complete_height, "slot": slot });
     Error::owned(REWARDS_ARE_PAID, format!("Epoch rewards period still active at slot {slot}"), Some(numbers))
 }
 
+/// Returns the error for a reward query when the history lacks the epoch's first block.
 pub fn no_epoch_boundary(slot: Slot) -> Error {
     let message = format!(
         "Rewards cannot be found because slot {slot} is not the epoch boundary. This may be due to gap in the queried node's \
@@ -125,11 +138,12 @@ pub fn no_epoch_boundary(slot: Slot) -> Error {
     Error::owned(NO_EPOCH_BOUNDARY, message, Some(json!({ "slot": slot })))
 }
 
-/// The schedule was asked for a node that has no slot in it.
+/// Returns the error for an identity that has no slot in the requested leader schedule.
 pub fn no_leader(identity: &str) -> Error {
     plain(NO_LEADER, format!("Node {identity} was not in the leader schedule for specified epoch"))
 }
 
+/// Returns the error for a bank at `slot`, which is below the request's `minContextSlot`.
 pub fn min_context_slot(slot: Slot) -> Error {
     Error::owned(
         MIN_CONTEXT_SLOT_NOT_REACHED,

@@ -1,7 +1,7 @@
-//! Files over HTTP, for nodes that join: the genesis, and the snapshot archives that this node has (solana-rpc-4.4.0 rpc_service.rs).
+//! Serves the genesis and the snapshot archives over HTTP to bootstrapping nodes (solana-rpc-4.4.0 rpc_service.rs).
 //!
-//! A file is open only while a piece of it is read. So nobody who reads slowly, or not at all, keeps a removed archive on the disk or takes a
-//! file from the rest of the node.
+//! A file is open only while a piece of it is read. A slow client therefore neither keeps a deleted archive on disk nor
+//! holds a file descriptor for it.
 
 use {
     hyper::{
@@ -24,7 +24,7 @@ use {
     tokio::task::{JoinHandle, spawn_blocking},
 };
 
-/// Where they are.
+/// The folders from which the genesis and the snapshot archives are served.
 #[derive(Clone, Debug)]
 pub struct Files {
     pub ledger: PathBuf,
@@ -32,12 +32,12 @@ pub struct Files {
 }
 
 impl Files {
-    /// The full snapshot that others can have from here, and the increment on it.
+    /// Returns the newest full snapshot archive, and the newest incremental one that is based on it.
     pub fn highest(&self) -> Option<(ArchiveName, Option<ArchiveName>)> {
         find_highest(&self.archives).ok().flatten()
     }
 
-    /// `None`: there is never a file under this path. Nothing of the path gets to the disk but what is in the name of an archive.
+    /// Maps a URL path to a download, if it names one. Only a well-formed archive name reaches the file system.
     pub fn find(&self, path: &str) -> Option<Wanted> {
         let name = path.strip_prefix('/')?;
         match name {
@@ -51,7 +51,7 @@ impl Files {
         }
     }
 
-    /// To whoever asks for files and nothing else.
+    /// Answers an HTTP request on a port that serves only files.
     pub async fn respond(self, method: Method, path: &str, headers: HeaderMap) -> HttpResponse {
         match self.find(path) {
             Some(wanted) if [Method::GET, Method::HEAD].contains(&method) => self.answer(wanted, method, headers).await,
@@ -60,9 +60,9 @@ impl Files {
         }
     }
 
-    /// Of `GET` and `HEAD`; `headers` may ask for a part.
+    /// Answers a `GET` or `HEAD` request for a file, and honours its `Range` header.
     pub async fn answer(self, wanted: Wanted, method: Method, headers: HeaderMap) -> HttpResponse {
-        // A disk may be slow, and these threads are for others too.
+        // The disk may be slow, and must not block the async runtime.
         let answered = spawn_blocking(move || match wanted {
             Wanted::File(path) => file(&locate(&path), &headers),
             Wanted::Newest { is_full } => self.newest(is_full),
@@ -74,7 +74,7 @@ impl Files {
         response
     }
 
-    /// Says what it is called.
+    /// Redirects to the newest full or incremental snapshot archive.
     fn newest(&self, is_full: bool) -> HttpResponse {
         let name = self.highest().and_then(|(full, incremental)| if is_full { Some(full) } else { incremental });
         let Some(name) = name else { return empty(StatusCode::NOT_FOUND) };
@@ -84,7 +84,7 @@ impl Files {
     }
 }
 
-/// What a path stands for.
+/// The download that a URL path names: a file, or a redirect to the newest snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Wanted {
     File(PathBuf),
@@ -125,12 +125,12 @@ fn file(path: &Path, headers: &HeaderMap) -> HttpResponse {
 enum Part {
     All,
     Range(Range<u64>),
-    /// It lies behind the end.
+    /// The requested range starts beyond the end of the file.
     Nothing,
 }
 
-/// RFC 9110, 14.2: what is not understood is passed over, and so are several ranges at once. Nothing here ever changes under its name, but we give no
-/// validator, so a range that depends on one counts as outdated.
+/// Parses the `Range` header. Malformed and multiple ranges are ignored (RFC 9110, 14.2). So is a range with
+/// `If-Range`: the files never change, but we send no ETag or date that it could match.
 fn part(headers: &HeaderMap, size: u64) -> Part {
     let range = headers.get(header::RANGE).filter(|_| !headers.contains_key(header::IF_RANGE));
     let range = range.and_then(|range| range.to_str().ok()?.strip_prefix("bytes=")?.split_once('-'));
@@ -150,7 +150,7 @@ fn part(headers: &HeaderMap, size: u64) -> Part {
     }
 }
 
-/// The rest of a file.
+/// A response body that reads a range of a file piece by piece.
 struct Pieces {
     path: PathBuf,
     range: Range<u64>,
@@ -187,7 +187,7 @@ impl Body for Pieces {
     }
 }
 
-/// A link could lead out of the folder.
+/// Opens a file unless it is a symbolic link, which could lead out of the folder.
 fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW).open(path)
 }
@@ -204,7 +204,7 @@ fn set(response: &mut HttpResponse, name: header::HeaderName, value: &str) {
 }
 
 const GENESIS: &str = "genesis.tar.bz2";
-/// In memory for each download at a time.
+/// The bytes that each download reads into memory at a time.
 const PIECE_BYTES: usize = 1 << 18;
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
-//! JSON-RPC and WebSocket: what wallets, the `solana` CLI and web3.js ask of a node.
-//! Owns: methods, their shapes and errors, subscriptions.   Never knows: protocol decisions.
-//! In: published views (`Context`), requests.  Out: replies, notifications, transactions to send.
-//! Read first: `context.rs`, then `server.rs` (`whole.rs` for nearly all requests, `pages.rs` for the others), `methods/` and `pubsub.rs`.
-//! Must match: solana-rpc-4.4.0 rpc.rs and rpc_pubsub.rs, by the shapes of solana-rpc-client-types 4.4.0.
+//! Serves JSON-RPC and WebSocket subscriptions. It only reads the node's published state, and forwards transactions.
+//! Responses must match solana-rpc-4.4.0 rpc.rs and rpc_pubsub.rs, with the types of solana-rpc-client-types 4.4.0.
+//!
+//! Read `context.rs` first, then `server.rs`, `methods/` and `pubsub.rs`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

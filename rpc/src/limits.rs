@@ -1,16 +1,16 @@
 //! The limits of JSON-RPC that an operator can raise.
 
-/// The defaults are also the lowest values, because requests within them have always been served.
+/// The JSON-RPC limits. The defaults are also the minimums, because requests within them have always been served.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// The addresses in one `getMultipleAccounts` call.
+    /// The most addresses in one `getMultipleAccounts` call.
     pub multiple_accounts: usize,
     pub request_bytes: usize,
-    /// The subscriptions of all connections.
+    /// The most subscriptions of all connections together.
     pub subscriptions: usize,
-    /// The notifications that clients have not read yet.
+    /// The memory limit for notifications that clients have not read yet.
     pub notification_bytes: usize,
-    /// The accounts that running scans have found.
+    /// The memory limit for the results of running account scans.
     pub scan_bytes: usize,
 }
 

@@ -1,4 +1,4 @@
-//! The methods, grouped by what they are about.
+//! The JSON-RPC methods, grouped by subject.
 
 pub mod accounts;
 mod blocks;
@@ -12,6 +12,7 @@ pub mod transactions;
 
 use crate::table::Table;
 
+/// Adds all JSON-RPC methods to `table`.
 pub fn register(table: &mut Table) {
     accounts::register(table);
     blocks::register(table);

@@ -1,4 +1,4 @@
-//! One HTTP request: a page in plain text, a file, a call of JSON-RPC, or the wish to speak WebSocket.
+//! Routes an HTTP request to a plain-text page, a file, JSON-RPC or a WebSocket upgrade.
 
 use {
     crate::{
@@ -28,7 +28,7 @@ pub struct Site {
     methods: Arc<Table>,
     hub: Hub,
     stop: StopHandle,
-    /// Is set if this site has only the minimal API.
+    /// The operator's access to the full API, if other clients get only the minimal API.
     operator: Option<Arc<OperatorAccess>>,
 }
 
@@ -41,7 +41,7 @@ struct OperatorAccess {
 type Request = hyper::Request<Incoming>;
 
 impl Site {
-    /// Its WebSockets end with `stop`.
+    /// Returns a handler with all RPC methods. `stop` closes its WebSockets.
     pub fn new(context: Arc<Context>, stop: StopHandle) -> Self {
         let mut methods = Table::new(context.clone());
         methods::register(&mut methods);
@@ -54,10 +54,10 @@ impl Site {
         Self { methods: Arc::new(self.methods.minimal()), operator: Some(Arc::new(operator)), ..self }
     }
 
-    /// Whatever was asked, there is an answer.
+    /// Answers one HTTP request. Failures become error responses.
     pub async fn answer(&self, request: Request) -> HttpResponse {
         let path = request.uri().path();
-        // Load balancers ask with every method there is.
+        // These pages accept any HTTP method, because load balancers differ.
         if path == "/metrics" {
             return written(StatusCode::OK, OPENMETRICS, (self.context.metrics)());
         }
@@ -108,7 +108,7 @@ impl Site {
 
     async fn call(&self, request: Request) -> HttpResponse {
         let mut body = pin!(Limited::new(request.into_body(), self.context.limits.request_bytes).collect());
-        // Nearly always it is all here, and nobody has to look at the time.
+        // The body has nearly always arrived already, which saves setting a timer.
         let body = match poll_immediate(body.as_mut()).await {
             Some(body) => Ok(body),
             None => timeout(REQUEST_TIME_MAX, body).await,
@@ -156,14 +156,14 @@ pub fn serving_page(uri: &hyper::Uri, is_serving: &dyn Fn() -> bool) -> Option<(
         .then(|| if is_serving() { (StatusCode::OK, "ok") } else { (StatusCode::SERVICE_UNAVAILABLE, "not serving") })
 }
 
-/// Whether a content type is one of these. Only then browsers ask the page's owner first.
+/// Returns whether a content type is JSON. Requiring it makes browsers send a CORS preflight.
 pub fn is_json(kind: &[u8]) -> bool {
     ["application/json", JSON, "application/json;charset=utf-8"]
         .iter()
         .any(|known| kind.eq_ignore_ascii_case(known.as_bytes()))
 }
 
-/// Rounded as agave does, without zeros at the end.
+/// Formats lamports as SOL, rounded as in agave and without trailing zeros.
 fn in_sol(lamports: u64) -> String {
     let text = format!("{:.9}", lamports as f64 / LAMPORTS_PER_SOL);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
@@ -182,9 +182,9 @@ fn written(status: StatusCode, kind: &'static str, text: impl Into<HttpBody>) ->
 }
 
 pub const JSON: &str = "application/json; charset=utf-8";
-/// Under any other name Prometheus takes the page for its own older format, and refuses all of it for a type that this has not.
+/// The content type of `/metrics`. With any other, Prometheus assumes its older format and rejects the whole page.
 pub const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-/// Texts of jsonrpc-http-server 18 (response.rs).
+/// The error texts of jsonrpc-http-server 18 (response.rs), which agave uses.
 const NOT_JSON: &str = "Supplied content type is not allowed. Content-Type: application/json is required\n";
 const NOT_POSTED: &str = "Used HTTP Method is not allowed. POST or OPTIONS is required\n";
 const TOO_LONG: &str = "request body size exceeds allowed maximum";

@@ -1,5 +1,4 @@
-//! Reading parameters: positions, strings to keys, commitments, limits. Texts of errors are those of agave, whose are
-//! those of jsonrpc-derive and rpc.rs.
+//! Parses and checks RPC parameters. The error texts are agave's, which come from jsonrpc-derive and rpc.rs.
 
 use {
     crate::{
@@ -23,7 +22,7 @@ use {
 };
 
 impl Params {
-    /// As a tuple of as many as the method takes at most. Those beyond the least number are `Option`s: left out is the same as `null`.
+    /// Parses `count` parameters into a tuple. Optional ones must be `Option`s, and an omitted one is read as `null`.
     pub fn read<T: DeserializeOwned>(self, count: RangeInclusive<usize>) -> Reply<T> {
         let (least, most) = count.into_inner();
         if least == most {
@@ -49,12 +48,12 @@ impl Params {
         read(Value::Array(given))
     }
 
-    /// The one parameter, which may be left out.
+    /// Parses the parameters of a method that takes a single optional one.
     pub fn optional<T: DeserializeOwned>(self) -> Reply<Option<T>> {
         self.read(0..=1).map(|(only,)| only)
     }
 
-    /// For methods that take no parameter.
+    /// Fails if the call has any parameter.
     pub fn none(self) -> Reply<()> {
         match self {
             Self::None => Ok(()),
@@ -68,12 +67,12 @@ fn read<T: DeserializeOwned>(given: Value) -> Reply<T> {
     serde_json::from_value(given).map_err(|error| invalid(format!("Invalid params: {error}.")))
 }
 
-/// A key, a signature or a hash.
+/// Parses a public key, a signature or a hash from a parameter.
 pub fn parse<T: FromStr<Err: std::fmt::Debug>>(text: &str) -> Reply<T> {
     text.parse().map_err(|error| invalid(format!("Invalid param: {error:?}")))
 }
 
-/// The bank of a commitment, no older than `minContextSlot`.
+/// Returns the bank of a commitment level. Fails if its slot is below `min`, the request's `minContextSlot`.
 pub fn bank(context: &Context, commitment: Option<CommitmentConfig>, min: Option<Slot>) -> Reply<PinnedBank> {
     let bank = context.bank(commitment);
     match min {
@@ -82,21 +81,22 @@ pub fn bank(context: &Context, commitment: Option<CommitmentConfig>, min: Option
     }
 }
 
+/// Returns the bank that a request's `commitment` and `minContextSlot` select.
 pub fn bank_of(context: &Context, config: Option<RpcContextConfig>) -> Reply<PinnedBank> {
     let config = config.unwrap_or_default();
     bank(context, config.commitment, config.min_context_slot)
 }
 
-/// Left to itself it would be the version of the crate that has the type.
+/// The `apiVersion` of responses. The default would be the version of the crate that defines the type.
 static API_VERSION: LazyLock<RpcApiVersion> =
     LazyLock::new(|| serde_json::from_value(AGAVE_RELEASE.into()).expect("invariant: a release has three numbers"));
 
-/// A value with the slot it is from.
+/// Wraps a value in an RPC response with the bank's slot as its context.
 pub fn with_context<T>(bank: &Bank, value: T) -> Response<T> {
     Response { context: RpcResponseContext { slot: bank.slot(), api_version: Some(API_VERSION.clone()) }, value }
 }
 
-/// What is asked of blocks that were agreed on cannot be asked of the tip (rpc.rs: check_is_at_least_confirmed).
+/// Returns the commitment or its default, and refuses `processed` (rpc.rs: check_is_at_least_confirmed).
 pub fn at_least_confirmed(commitment: Option<CommitmentConfig>) -> Reply<CommitmentConfig> {
     let commitment = commitment.unwrap_or_default();
     if commitment.is_at_least_confirmed() {
@@ -106,7 +106,8 @@ pub fn at_least_confirmed(commitment: Option<CommitmentConfig>) -> Reply<Commitm
     }
 }
 
-/// Base58 was not extended to transactions of version 1, which are longer (rpc.rs: validate_max_supported_transaction_version_for_encoding).
+/// Refuses base58 for clients that accept the longer version 1 transactions (rpc.rs:
+/// validate_max_supported_transaction_version_for_encoding).
 pub fn check_encoding(encoding: UiTransactionEncoding, version_max: Option<u8>) -> Reply<()> {
     let is_base58 = matches!(encoding, UiTransactionEncoding::Binary | UiTransactionEncoding::Base58);
     if is_base58 && version_max.is_some_and(|version| version >= 1) {
@@ -115,7 +116,7 @@ pub fn check_encoding(encoding: UiTransactionEncoding, version_max: Option<u8>) 
     Ok(())
 }
 
-/// A transaction and its bytes, in base58 (the default of old clients) or base64.
+/// Decodes a transaction from base58 (the default) or base64, and returns it with its wire bytes.
 pub fn transaction(text: &str, encoding: Option<UiTransactionEncoding>) -> Reply<(Vec<u8>, VersionedTransaction)> {
     let encoding = encoding.unwrap_or(UiTransactionEncoding::Base58);
     let binary = encoding
@@ -127,7 +128,7 @@ pub fn transaction(text: &str, encoding: Option<UiTransactionEncoding>) -> Reply
     Ok((bytes, transaction))
 }
 
-/// A message without signatures, in base64.
+/// Decodes a transaction message from base64.
 pub fn message(text: &str) -> Reply<VersionedMessage> {
     let what = type_name::<VersionedMessage>();
     let bytes = decode(text, TransactionBinaryEncoding::Base64, what)?;
@@ -138,7 +139,7 @@ fn undecodable(what: &str, error: impl Display) -> Error {
     invalid(format!("failed to deserialize {what}: {error}"))
 }
 
-/// `what` it is to be: agave tells clients the name of the type.
+/// Decodes base58 or base64 within the size limits. `what` is the type name that agave's errors show.
 fn decode(text: &str, encoding: TransactionBinaryEncoding, what: &str) -> Reply<Vec<u8>> {
     // Messages of version 1 begin with 0x81 or more: that can be told from the first two characters (rpc.rs:
     // V1_BASE64_PREFIX_LOWER_BOUND). Base58 was not extended to them.
@@ -150,7 +151,7 @@ fn decode(text: &str, encoding: TransactionBinaryEncoding, what: &str) -> Reply<
         }
         TransactionBinaryEncoding::Base64 => ("base64", base64_length(PACKET_BYTES_MAX), PACKET_BYTES_MAX),
     };
-    // Before decoding: base58 takes time that grows with the square of the length.
+    // The length is checked first, because decoding base58 takes quadratic time.
     if text.len() > text_max {
         let length = text.len();
         return Err(invalid(format!(
@@ -173,7 +174,7 @@ const fn base64_length(bytes: usize) -> usize {
     bytes.div_ceil(3) * 4
 }
 
-/// 1232 bytes in base58 (rpc.rs: MAX_BASE58_SIZE).
+/// The longest base58 text of a packet of 1232 bytes (rpc.rs: MAX_BASE58_SIZE).
 const BASE58_TEXT_MAX: usize = 1683;
 
 #[cfg(test)]

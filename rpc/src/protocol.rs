@@ -1,5 +1,5 @@
-//! What a text says in JSON-RPC 2.0, and the text that answers it, as clients know both from agave. It reads with jsonrpc-core 18 (io.rs,
-//! types/request.rs), which tries one form after the other: that decides what is a call, what a notification, and whose error has no name.
+//! Parses JSON-RPC 2.0 requests and writes their responses as agave does. Its jsonrpc-core 18 (io.rs, types/request.rs)
+//! tries the forms in order, which decides between call and notification, and which errors have a null id.
 
 use {
     crate::{
@@ -11,12 +11,12 @@ use {
     std::future::Future,
 };
 
-/// Who answers the calls of a text.
+/// A handler that executes JSON-RPC method calls.
 pub trait Callee {
     fn call(&mut self, method: &str, params: Params) -> impl Future<Output = Reply<Answer>> + Send;
 }
 
-/// Holds the response to a call, up to its id.
+/// The JSON text of a successful response, which still lacks its trailing `id`.
 pub struct Answer(ResponseText);
 
 impl Answer {
@@ -107,7 +107,7 @@ async fn answer_one(said: Said, callee: &mut (impl Callee + Send)) -> Option<Res
                 Err(error) => refusal(Some(version), &error, &id),
             })
         }
-        // Agave knows no method that takes one.
+        // No method of agave accepts a notification.
         Said::Notification(_) => None,
         Said::Neither { id } => Some(refusal(Some(Version::V2), &error::refused("Invalid request"), &id)),
     }
@@ -198,7 +198,7 @@ impl TryFrom<Value> for Id {
     }
 }
 
-/// The names are told to clients, in errors.
+/// The parameters of a JSON-RPC call. Clients see the variants' names in errors.
 #[derive(Clone, Default, Debug, Deserialize)]
 #[serde(try_from = "Value")]
 pub enum Params {
@@ -221,14 +221,14 @@ impl TryFrom<Value> for Params {
     }
 }
 
-/// Room for most answers, so that they are not moved while they grow.
+/// The initial capacity of a response buffer, which spares most responses a reallocation.
 const ANSWER_BYTES: usize = 512;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Says what it was asked.
+    /// A handler that returns each call's method and parameters.
     struct Echo;
 
     impl Callee for Echo {
@@ -259,7 +259,7 @@ mod tests {
         }
     }
 
-    /// Each as agave-validator answered it.
+    /// The expected responses were recorded from agave-validator.
     #[test]
     fn what_is_no_call_gets_the_error_clients_know() {
         let invalid = |id| refused(-32600, "Invalid request", id);

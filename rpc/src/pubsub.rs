@@ -44,11 +44,11 @@ struct Inner {
     routers: Mutex<HashMap<Topic, UnboundedSender<Change>>>,
     recent: Mutex<Recent>,
     subscription_count: Count,
-    /// Includes the channels that have ended and that a late router still holds.
+    /// The number of channels, including ended ones that a lagging router still holds.
     channel_count: Count,
 }
 
-/// Counts its own clones.
+/// A token whose reference count serves as a counter of subscriptions.
 type Count = Arc<()>;
 
 struct Channel {
@@ -116,7 +116,7 @@ impl Hub {
     fn end(&self, channel: &Arc<Channel>) -> Vec<Line> {
         let listeners = std::mem::take(&mut *lock(&channel.listeners));
         let mut channels = lock(&self.0.channels);
-        // Another may have taken its place.
+        // A newer channel for the same parameters may have replaced this one.
         if channels.get(&channel.wanted).is_some_and(|known| Arc::ptr_eq(known, channel)) {
             channels.remove(&channel.wanted);
         }
@@ -239,11 +239,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// About this many bytes of notifications are written at once.
 const WRITE_BYTES: usize = 64 * 1024;
-/// This is half of what tokio lets a task do before others have their turn.
+/// The connections that one task notifies. This is half of tokio's cooperative budget for a task.
 const LINES_OF_A_ROUND: usize = 64;
 /// A connection may have this many subscriptions even if others have used up the node's limit.
 const SUBSCRIPTIONS_RESERVED: usize = 1_024;
-/// This is the most that both ports accept together.
+/// The most connections that the RPC and WebSocket ports accept together.
 const CONNECTIONS_MAX: usize = 2_000;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The listening side: JSON-RPC over HTTP and WebSocket, on the RPC port and (WebSocket, as clients expect) the next.
+//! Listens for JSON-RPC and WebSocket connections on the RPC port, and on the next one, where clients expect WebSocket.
 
 use {
     crate::{
@@ -24,7 +24,7 @@ pub struct ServeError {
     source: std::io::Error,
 }
 
-/// Stops when dropped.
+/// A running JSON-RPC server, which stops when it is dropped.
 pub struct RpcServer {
     handle: ServerHandle,
 }
@@ -80,7 +80,7 @@ async fn accept(listener: TcpListener, places: Places, site: Arc<Site>, stop: St
                 continue;
             }
         };
-        // An answer is one write: there is nothing to wait for.
+        // A response is usually one write, so Nagle's algorithm would only delay it.
         let _ = stream.set_nodelay(true);
         let Some(seated) = places.seat(from.ip(), stream) else {
             tracing::debug!("a JSON-RPC connection is turned away: all places are taken");
@@ -90,7 +90,7 @@ async fn accept(listener: TcpListener, places: Places, site: Arc<Site>, stop: St
     }
 }
 
-/// HTTP/1.1, as agave; what is in work when the server stops is answered.
+/// Serves one HTTP/1.1 connection. At shutdown, hyper still answers the request that it has in progress.
 async fn serve(stream: Seated<TcpStream>, site: Arc<Site>, stop: StopHandle) {
     let Some(stream) = whole::serve(WriteTimeout::new(stream), &site, stop.clone()).await else { return };
     let service = service_fn(move |request| {
@@ -117,7 +117,7 @@ async fn answer(site: Arc<Site>, request: Request<Incoming>) -> HttpResponse {
     if !is_of_a_page {
         return site.answer(request).await;
     }
-    // Browsers have to be told that pages from anywhere may ask.
+    // CORS headers allow web pages of any origin to call.
     let service = tower::service_fn(async |request| Ok::<_, Infallible>(site.answer(request).await));
     let Ok(response) = Box::pin(CorsLayer::permissive().layer(service).oneshot(request)).await;
     response
@@ -125,10 +125,10 @@ async fn answer(site: Arc<Site>, request: Request<Incoming>) -> HttpResponse {
 
 impl Drop for RpcServer {
     fn drop(&mut self) {
-        // Already stopped is as good.
+        // This fails only if the server has already stopped.
         let _ = self.handle.stop();
     }
 }
 
-/// When the process has no file left, others need time to close some.
+/// The pause after a failed `accept`, which lets other tasks free file descriptors.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The methods by name.
+//! Dispatches JSON-RPC calls by method name, inline or on a blocking thread.
 
 use {
     crate::{
@@ -28,7 +28,7 @@ enum Method {
     Scan(Arc<RunScan>),
 }
 
-/// What a method gives that only knows from what it is asked whether others would have to wait for it.
+/// The result of a method whose cost depends on its parameters: a value, or work for a blocking thread.
 pub enum Work<T> {
     Done(T),
     Long(Box<Rest<T>>),
@@ -37,20 +37,20 @@ pub enum Work<T> {
 type Rest<T> = dyn FnOnce(&Context) -> Reply<T> + Send;
 
 impl<T> Work<T> {
-    /// Done at once where it has only some kilobytes to write out: handing it to another thread would take longer.
+    /// Calls `run` inline if it encodes only a few kilobytes, and otherwise defers it to a blocking thread.
     pub fn of(bytes: usize, context: &Context, run: impl FnOnce(&Context) -> Reply<T> + Send + 'static) -> Reply<Self> {
         if bytes <= QUICK_BYTES_MAX { run(context).map(Self::Done) } else { Ok(Self::Long(Box::new(run))) }
     }
 }
 
 impl Table {
-    /// Without any method yet; all will read `context`.
+    /// Returns an empty table whose methods will read `context`.
     pub fn new(context: Arc<Context>) -> Self {
         let responses = ResponseMemory::new(RESPONSE_BYTES_MAX).with_overflow(&context.scans.responses);
         Self { context, methods: HashMap::new(), responses }
     }
 
-    /// A method that answers from what is at hand.
+    /// Adds a cheap method, which runs inline on the async runtime.
     pub fn quick<T: Serialize + 'static>(
         &mut self,
         name: &'static str,
@@ -59,7 +59,7 @@ impl Table {
         self.add(name, move |params, context| run(params, context).map(Work::Done), false);
     }
 
-    /// A method that is quick or slow, as it finds.
+    /// Adds a method that decides for each call whether it needs a blocking thread.
     pub fn sized<T: Serialize + 'static>(
         &mut self,
         name: &'static str,
@@ -68,7 +68,7 @@ impl Table {
         self.add(name, run, false);
     }
 
-    /// A method that reads from disk, executes, or writes out much: others must not wait for it.
+    /// Adds a method that runs on a blocking thread, because it reads the disk, executes or encodes much.
     pub fn slow<T: Serialize + 'static>(
         &mut self,
         name: &'static str,
@@ -170,5 +170,5 @@ const MINIMAL_METHODS: [&str; 12] = [
     "getVoteAccounts",
 ];
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
-/// Some microseconds of encoding.
+/// The most account data that is encoded inline. It takes microseconds, which is less than a switch of threads.
 const QUICK_BYTES_MAX: usize = 16 << 10;

@@ -1,5 +1,5 @@
-//! Calls of JSON-RPC that arrive in one piece, as nearly all do. For these the HTTP library takes longer than the method that answers them. Its parser reads them here, too;
-//! whatever is not plainly such a call goes to the library as it came, and with it the rest of the connection.
+//! A fast path for JSON-RPC requests that arrive in one read, as nearly all do. For these, hyper costs more than the
+//! method, so only its parser is used. At the first other request, the connection goes to hyper with its unread bytes.
 
 use {
     crate::{
@@ -26,7 +26,7 @@ use {
     },
 };
 
-/// Answers for as long as nothing else arrives. `None`: the connection is over.
+/// Serves requests on the fast path. Returns the stream at the first that needs hyper, or `None` once it is closed.
 pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
     mut stream: S,
     site: &Site,
@@ -48,10 +48,10 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
                 let part = select! {
                     biased;
                     part = site.next_part(&mut calls) => part,
-                    // Nobody waits for it any more, or the connection has to make room.
+                    // The client has left, or the connection was evicted.
                     () = ended(&mut stream, &mut more) => return None,
                 };
-                // Who asks is woken by an answer, and that costs more than to find one. When several answers go out together, only the first of them wakes anybody.
+                // Waking a client costs more than the call. Yielding groups responses into one wakeup.
                 yield_now().await;
                 write(&mut stream, part, is_first, calls.is_done()).await.ok()?;
                 if calls.is_done() {
@@ -64,7 +64,7 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
     }
 }
 
-/// What comes meanwhile is kept, up to some bytes.
+/// Completes when the connection closes. Bytes that arrive meanwhile go to `more`, up to about `READ_BYTES`.
 async fn ended(stream: &mut (impl AsyncRead + Unpin), more: &mut Vec<u8>) {
     while more.len() < READ_BYTES {
         if !matches!(stream.read_buf(more).await, Ok(1..)) {
@@ -107,12 +107,12 @@ async fn write(
 
 struct Call<'a> {
     text: &'a str,
-    /// With its head.
+    /// The size of the request in bytes, including its HTTP headers.
     length: usize,
 }
 
 impl<'a> Call<'a> {
-    /// `None`: it is not all there, or not for us.
+    /// Parses the first request in `bytes`. Returns `None` if it is incomplete or not a plain JSON-RPC POST.
     fn first_of(bytes: &'a [u8]) -> Option<Self> {
         let mut headers = [EMPTY_HEADER; HEADERS_MAX];
         let mut request = httparse::Request::new(&mut headers);
@@ -127,7 +127,7 @@ impl<'a> Call<'a> {
             } else if name.eq_ignore_ascii_case("content-type") && !is_of_json && is_json(value) {
                 is_of_json = true;
             } else if name.eq_ignore_ascii_case("connection") && value.eq_ignore_ascii_case(b"keep-alive") {
-                // As it is anyway.
+                // Keep-alive is the default in HTTP/1.1.
             } else if CHANGES_MUCH.iter().any(|known| name.eq_ignore_ascii_case(known)) {
                 return None;
             }
@@ -137,13 +137,13 @@ impl<'a> Call<'a> {
     }
 }
 
-/// Without a sign, as RFC 9110 has it (8.6).
+/// Parses a `Content-Length`, which must have only digits (RFC 9110, 8.6).
 fn number(text: &[u8]) -> Option<usize> {
     let is_number = !text.is_empty() && text.iter().all(u8::is_ascii_digit);
     std::str::from_utf8(text).ok().filter(|_| is_number)?.parse().ok()
 }
 
-/// A stream of which something was read already.
+/// A stream that first yields the bytes that the fast path has already read from it.
 pub struct Unread<S> {
     first: Vec<u8>,
     read: usize,
@@ -182,7 +182,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Unread<S> {
     }
 }
 
-/// As an answer has it, written anew each second.
+/// The cached value of the HTTP `Date` header, which is formatted once per second.
 #[derive(Default)]
 struct Date {
     second: u64,
@@ -204,13 +204,14 @@ thread_local! {
     static DATE: RefCell<Date> = RefCell::default();
 }
 
-/// All that decides how a request is read, who may ask, and how the connection goes on (hyper 1: proto/h1/role.rs, Server::parse). A second length or type counts, too.
+/// The headers that rule out the fast path, because they affect framing, CORS or the connection (hyper 1:
+/// proto/h1/role.rs, Server::parse). The content length and type do so when they are repeated.
 const CHANGES_MUCH: [&str; 7] =
     ["connection", "transfer-encoding", "content-length", "content-type", "expect", "upgrade", "origin"];
 /// A larger request goes to the library, which knows whether the operator allows it.
 const REQUEST_BYTES_MAX: usize = Limits::DEFAULT.request_bytes;
 const HEADERS_MAX: usize = 32;
-/// As much as the library reads at first.
+/// The size of a read, which equals hyper's initial buffer size.
 const READ_BYTES: usize = 8 * 1024;
 
 #[cfg(test)]

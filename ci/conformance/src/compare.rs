@@ -1,4 +1,4 @@
-//! Says in words what is different.
+//! Describes the differences between our bank and agave's.
 
 use {
     solana_account::{AccountSharedData, ReadableAccount},
@@ -7,7 +7,7 @@ use {
     tandem_types::{Pubkey, TransactionError, VersionedTransaction},
 };
 
-/// What became of a transaction.
+/// Describes how a transaction's outcome differs between the two banks, if it does.
 pub fn compare_outcome(
     tx: &VersionedTransaction,
     ours: &Outcome,
@@ -16,7 +16,7 @@ pub fn compare_outcome(
     (theirs.as_ref() != Ok(ours)).then(|| format!("ours {ours:?}, agave's {theirs:?}: {tx:?}"))
 }
 
-/// The frozen banks, field by field.
+/// Returns a line for each field in which the two frozen banks differ.
 pub fn compare_result(ours: &BankResult, theirs: &BankResult) -> Vec<String> {
     let ours = with_revenue_merged(ours.clone(), theirs);
     macro_rules! fields {
@@ -47,7 +47,7 @@ fn with_revenue_merged(mut ours: BankResult, theirs: &BankResult) -> BankResult 
     ours
 }
 
-/// Every account that one of the two wrote in the block.
+/// Compares every account that either bank wrote in the block, and describes the differences.
 pub fn compare_accounts(ours: &tandem_bank::Bank, theirs: &solana_runtime::bank::Bank) -> Vec<String> {
     let written = theirs.get_all_accounts_modified_since_parent();
     let keys: BTreeSet<Pubkey> = written.iter().map(|(key, ..)| *key).chain(ours.written_accounts()).collect();

@@ -1,4 +1,4 @@
-//! What a chain had in it that is rare: to know whether a rule was tried at all.
+//! Lists the rare events of a random chain, which shows whether a rule was exercised at all.
 
 use {
     agave_feature_set::FEATURE_NAMES,
@@ -9,7 +9,7 @@ use {
     tandem_types::{Pubkey, VersionedTransaction},
 };
 
-/// Of one block, each as a line of text.
+/// Returns a line of text for each rare event in the block.
 pub fn events(block: &Block, schedule: &EpochSchedule) -> Vec<String> {
     let (epoch, index) = schedule.get_epoch_and_slot_index(block.slot);
     let mut events = Vec::new();
@@ -47,7 +47,7 @@ fn boundary(block: &Block) -> Vec<String> {
     events
 }
 
-/// Upgrades and first deployments by loader v3, by the size of what was there before.
+/// Labels the transaction's loader v3 calls as first deployments, or as upgrades to a smaller or larger program.
 fn deployments(block: &Block, tx: &VersionedTransaction) -> Vec<&'static str> {
     let keys = tx.message.static_account_keys();
     let key = |index: &u8| keys.get(usize::from(*index)).copied().unwrap_or_default();
@@ -58,7 +58,7 @@ fn deployments(block: &Block, tx: &VersionedTransaction) -> Vec<&'static str> {
         2 => Some("deployed"),
         3 => {
             let (data, buffer) = (length(&key(call.accounts.first()?))?, length(&key(call.accounts.get(2)?))?);
-            // A buffer begins with eight bytes less than a program's data.
+            // A buffer's header is eight bytes shorter than that of a ProgramData account.
             Some(if buffer + 8 < data { "upgraded to a smaller one" } else { "upgraded to one as large or larger" })
         }
         _ => None,

@@ -1,4 +1,4 @@
-//! Chains made on our bank from their seeds, done again on agave's own: every block must come out the same.
+//! Checks that seeded random chains give the same blocks on our bank and on agave's. Read `oracle.rs` first.
 
 mod compare;
 mod events;
@@ -45,7 +45,8 @@ struct Options {
     /// Write there what the tests of the product hold their bank to
     #[arg(long)]
     golden: Option<PathBuf>,
-    /// Write each chain there, as `validator ledger verify --capture` reads it. These are other chains: all their signatures are good
+    /// Write each chain there, as `validator ledger verify --capture` reads it. These are other chains: all their
+    /// signatures are good
     #[arg(long)]
     captures: Option<PathBuf>,
     /// Also say how often transactions of each program ended how
@@ -74,7 +75,6 @@ impl FromStr for Seeds {
     }
 }
 
-/// What one chain had in it.
 #[derive(Default)]
 struct Counts {
     blocks: usize,
@@ -82,7 +82,7 @@ struct Counts {
     succeeded: usize,
     refused: usize,
     boundaries: usize,
-    /// How often transactions of a program ended how, and what happened at epoch boundaries.
+    /// The count of each transaction outcome by program, and of each event at epoch boundaries.
     outcomes: BTreeMap<String, usize>,
 }
 
@@ -156,7 +156,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// The first difference as text, if there is one.
+/// Runs one seed's chain on both banks. The error describes the first difference.
 fn run(seed: u64, options: &Options) -> Result<(Counts, String), String> {
     let chain = match (options.alpenglow, &options.captures) {
         (true, _) => Chain::alpenglow(seed),

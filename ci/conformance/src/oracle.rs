@@ -1,4 +1,4 @@
-//! agave's bank, made to do what ours did. The order of the steps is that of its replay (blockstore_processor.rs, transaction_execution.rs).
+//! Replays our blocks on agave's bank, in the steps of its replay (blockstore_processor.rs, transaction_execution.rs).
 
 use {
     crate::compare::{compare_accounts, compare_outcome, compare_result},
@@ -25,13 +25,13 @@ use {
     tandem_types::{BlockId, Slot, TransactionError, VersionedTransaction},
 };
 
-/// The same chain on agave's side.
+/// The agave banks that replay a random chain as the reference for ours.
 pub struct Oracle {
     forks: Arc<RwLock<BankForks>>,
 }
 
 impl Oracle {
-    /// Slot 0, frozen.
+    /// Creates and freezes agave's bank of slot 0.
     pub fn new(genesis: &Genesis) -> Result<Self, String> {
         let bank = panic::catch_unwind(AssertUnwindSafe(|| {
             Bank::new_from_genesis(
@@ -57,11 +57,11 @@ impl Oracle {
         Ok(Self { forks })
     }
 
-    /// What is different, if anything is.
+    /// Replays a block on agave's bank. The error describes how the result differs from ours.
     pub fn apply(&self, block: &Block) -> Result<(), String> {
         if let Some(root) = block.root {
             let mut forks = self.forks.write().expect("one thread uses a chain");
-            // As replay does it: without the first, programs of rooted slots would be loaded again for ever.
+            // agave's replay prunes too. Otherwise the programs of rooted slots would be reloaded forever.
             forks.prune_program_cache(root);
             drop(forks.set_root(root, None, None));
         }
@@ -144,7 +144,7 @@ fn leader_at(parent: &Bank, slot: Slot) -> Option<SlotLeader> {
     leader_schedule(epoch, parent).map(|schedule| schedule[index])
 }
 
-/// One transaction by itself, as the scheduler of agave's replay does it.
+/// Executes a single transaction, as agave's unified scheduler does.
 pub fn execute(bank: &Arc<Bank>, tx: &VersionedTransaction) -> Result<Outcome, TransactionError> {
     let bytes = wincode::serialize(tx).map_err(|_| TransactionError::SanitizeFailure)?;
     let view =

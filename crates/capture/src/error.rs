@@ -1,4 +1,4 @@
-//! Why a folder cannot be replayed. Each is one line and says what to do.
+//! The reasons why a capture cannot be replayed. Each message is one line and says what to do.
 
 use {std::path::PathBuf, tandem_genesis::GenesisError, tandem_ledger::LedgerError, tandem_types::Slot};
 

@@ -1,4 +1,4 @@
-//! The files of a capture.
+//! Reads the files of a capture: the genesis, the shreds and agave's log of frozen banks.
 
 use {
     crate::{Blocks, CaptureError},
@@ -12,7 +12,7 @@ use {
     tandem_types::Slot,
 };
 
-/// What agave logged of a bank.
+/// The fields of a frozen bank as agave logged them, which replay must reproduce.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Golden {
     pub slot: Slot,
@@ -40,7 +40,7 @@ pub fn test_capture(name: &str) -> PathBuf {
 }
 
 impl Capture {
-    /// Tells `progress` now and then how many shreds are in.
+    /// Reads the capture in `folder`, and periodically calls `progress` with the number of shreds read.
     pub fn read(folder: &Path, progress: &mut dyn FnMut(u64)) -> Result<Self, CaptureError> {
         if !folder.is_dir() {
             return Err(CaptureError::NoFolder(folder.to_owned()));

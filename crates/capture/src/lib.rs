@@ -1,8 +1,7 @@
-//! Captures of agave ledgers, replayed through our own ledger and bank and compared with what agave logged of each bank.
-//! Owns: reading a capture, the order of its replay, the comparison.   Never knows: networks, votes, the command line.
-//! In: a folder.  Out: `Report`.  Invariant: a bank counts as equal only if every field that agave logged is.
-//! Read first: `replay.rs`, then `files.rs`, `shreds.rs`.
-//! Must match: the format of the files in `testdata/README.md`.
+//! Replays captured agave ledgers through our blockstore and bank, and compares each bank with agave's log of it. A
+//! bank counts as equal only if every logged field is equal.
+//!
+//! Read `replay.rs` first. `testdata/README.md` describes the format of a capture.
 
 mod error;
 mod files;

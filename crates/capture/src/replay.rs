@@ -1,4 +1,4 @@
-//! Every full slot of a capture, replayed on its parent and compared.
+//! Replays every full slot of a capture on its parent, and compares the bank with agave's.
 
 use {
     crate::{Capture, CaptureError, Golden},
@@ -14,10 +14,10 @@ use {
     tandem_types::{Hash, Slot},
 };
 
-/// How to replay; the banks must not depend on it.
+/// The options of a capture's replay. They must not affect the resulting banks.
 #[derive(Clone, Copy)]
 pub struct How {
-    /// Roots agave's rooted line this many slots behind.
+    /// The distance in slots at which the root follows replay, along the fork that agave rooted.
     pub root_lag: u64,
     pub verify: Verify,
     pub in_parallel: bool,
@@ -29,7 +29,7 @@ pub struct Report {
     pub equal: usize,
     pub compared: usize,
     pub transactions: usize,
-    /// Slot, transactions, time from the parent to the frozen bank.
+    /// Each block's slot, transaction count and replay time.
     pub times: Vec<(Slot, usize, Duration)>,
     pub first_difference: Option<Difference>,
     pub dead: Vec<String>,
@@ -37,15 +37,15 @@ pub struct Report {
     pub last: Option<Arc<Bank>>,
 }
 
-/// The first slot that differs.
+/// A slot whose bank differs from agave's.
 #[derive(Clone, Debug, Serialize)]
 pub struct Difference {
     pub slot: Slot,
     pub parent: Slot,
-    /// Why our side has no bank of it, if it has none.
+    /// The reason why our replay marked the slot dead, if it did.
     pub dead: Option<String>,
     pub fields: Vec<Field>,
-    /// What our bank wrote in the slot.
+    /// The accounts that our bank wrote in the slot.
     pub accounts: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ pub struct Field {
 }
 
 impl Capture {
-    /// Replays every full slot on its parent. Tells `progress` how many banks of how many are done.
+    /// Replays every full slot on its parent. Calls `progress` with the number of finished slots and the total.
     pub fn replay(&self, how: How, progress: &mut dyn FnMut(usize, usize)) -> Result<Report, CaptureError> {
         let mut report = Report::default();
         let mut banks: HashMap<Slot, Arc<Bank>> = HashMap::new();
@@ -73,7 +73,7 @@ impl Capture {
                 })?;
                 self.execute(bank, genesis.hash, how)
             } else {
-                // A block on one that agave did not finish, or that is dead here.
+                // The parent has no bank if agave did not finish it, or if it is dead here.
                 let Some(parent) = banks.get(parent) else {
                     if golden.is_some() {
                         report.compared += 1;
@@ -130,7 +130,7 @@ impl Capture {
         Ok(report)
     }
 
-    /// The slots to replay with their parents. What agave froze without all shreds being kept cannot be replayed.
+    /// Returns the slots to replay, with their parents. Slots whose shreds were not all captured are left out.
     fn parents(&self) -> BTreeMap<Slot, Slot> {
         let slots = self.blocks.ledger.has_shreds(0).then_some(0).into_iter().chain(self.blocks.ledger.slots_from(0));
         let can_be = slots.filter(|slot| self.blocks.ledger.is_complete(*slot));
@@ -138,7 +138,7 @@ impl Capture {
         known.filter_map(|slot| Some((slot, self.blocks.ledger.slot_meta(slot)?.parent?))).collect()
     }
 
-    /// The bank, frozen, and how many transactions it had.
+    /// Executes the block, and returns the frozen bank with its transaction count.
     fn execute(&self, bank: Arc<Bank>, last_hash: Hash, how: How) -> Result<(Arc<Bank>, usize), String> {
         let transactions = execute(&bank, last_hash, self.entries(bank.slot())?, how)?;
         bank.freeze();
@@ -153,7 +153,7 @@ impl Capture {
         }
     }
 
-    /// Roots the latest slot of agave's rooted line that is at least `lag` old and that everything still to come stands on.
+    /// Roots the newest of agave's roots that is at least `lag` slots old and an ancestor of all remaining slots.
     fn advance_root(
         &self,
         slot: Slot,
@@ -185,7 +185,7 @@ fn stands_on(parents: &BTreeMap<Slot, Slot>, mut slot: Slot, root: Slot) -> bool
     slot == root
 }
 
-/// The same checks as a running node's. How many transactions there were.
+/// Verifies and executes the entries as a running node does, and returns their transaction count.
 fn execute(bank: &Arc<Bank>, last_hash: Hash, entries: Vec<Entry>, how: How) -> Result<usize, String> {
     let mut ticks = TickVerifier::new(bank.max_tick_height() - bank.tick_height(), bank.hashes_per_tick());
     ticks.check(&entries, true).map_err(|error| error.to_string())?;
@@ -208,6 +208,7 @@ fn execute(bank: &Arc<Bank>, last_hash: Hash, entries: Vec<Entry>, how: How) -> 
 }
 
 impl Report {
+    /// Returns whether at least one bank was compared, and all were equal to agave's.
     pub fn is_equal(&self) -> bool {
         self.compared > 0 && self.equal == self.compared
     }

@@ -1,4 +1,4 @@
-//! `shreds.bin.zst`: the shreds of many blocks, as they were on the wire.
+//! Reads `shreds.bin.zst`, which has a capture's shreds in their wire format.
 
 use {
     crate::CaptureError,
@@ -13,7 +13,7 @@ use {
     tempfile::TempDir,
 };
 
-/// The blocks of such a file, in a ledger of ours whose folder goes when this goes.
+/// A temporary blockstore with the shreds of a capture. Dropping it removes its folder.
 pub struct Blocks {
     pub ledger: LedgerReader,
     _writer: Ledger,
@@ -21,7 +21,7 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    /// Tells `progress` now and then how many shreds are in.
+    /// Loads the shred file at `path`, and periodically calls `progress` with the number of shreds read.
     pub fn read(path: &Path, progress: &mut dyn FnMut(u64)) -> Result<Self, CaptureError> {
         let folder = tempfile::tempdir().map_err(|source| CaptureError::Read { path: std::env::temp_dir(), source })?;
         let (mut writer, ledger) = Ledger::open(folder.path(), Options::default())?;
@@ -30,7 +30,7 @@ impl Blocks {
     }
 }
 
-/// Everything goes in before anything is rooted, so nothing can be too old.
+/// Inserts all shreds of the file at `path`. No slot is rooted meanwhile, so no shred is refused as too old.
 pub fn insert_shreds(path: &Path, ledger: &mut Ledger, progress: &mut dyn FnMut(u64)) -> Result<(), CaptureError> {
     let failed = |source| CaptureError::Read { path: path.to_owned(), source };
     let mut decoder = zstd::Decoder::new(BufReader::new(File::open(path).map_err(failed)?)).map_err(failed)?;
@@ -46,7 +46,7 @@ pub fn insert_shreds(path: &Path, ledger: &mut Ledger, progress: &mut dyn FnMut(
     };
     loop {
         let mut length = [0; 4];
-        // The end is where a record would begin, nowhere else.
+        // The file may end only between two records.
         if decoder.read(&mut length[..1]).map_err(ended(shreds))? == 0 {
             break;
         }
@@ -57,11 +57,11 @@ pub fn insert_shreds(path: &Path, ledger: &mut Ledger, progress: &mut dyn FnMut(
         }
         let mut bytes = vec![0; length as usize];
         decoder.read_exact(&mut bytes).map_err(ended(shreds))?;
-        // A capture holds what agave's blockstore gives: a data shred without the zeros at its end.
+        // agave's blockstore returns data shreds without their trailing zeros.
         bytes.resize(bytes.len().max(DATA_PAYLOAD_BYTES), 0);
         let shred = Shred::parse(bytes).map_err(|reject| no_shred(shreds, format!("{reject:?}")))?;
         shreds += 1;
-        // The ledger begins with slot 0 as its root, and wants no code of a rooted slot.
+        // The blockstore starts with slot 0 as its root, and refuses coding shreds of a rooted slot.
         if shred.slot() > 0 || shred.kind() == ShredKind::Data {
             batch.push(shred);
         }
@@ -84,8 +84,8 @@ fn insert(ledger: &mut Ledger, batch: &mut Vec<Shred>) -> Result<(), CaptureErro
     }
 }
 
-/// More is no shred; bounds what a damaged length makes us read.
+/// An upper bound for a shred's size, which limits the allocation for a corrupt length.
 const RECORD_BYTES_MAX: u32 = 1_280;
 const BATCH_SHREDS: usize = 1_024;
-/// What the largest window of `zstd --long=27` needs; a stream that asks for more is refused.
+/// The window of `zstd --long=27`. A stream that needs a larger one is refused.
 const WINDOW_LOG_MAX: u32 = 27;

@@ -1,4 +1,5 @@
-//! What the history on disk costs, with blocks as busy as a public cluster's: `cargo run --release -p tandem-chain --example history -- [blocks] [transactions a block]`.
+//! Measures the transaction history on disk, with blocks as busy as those of a public cluster. Usage: `cargo run
+//! --release -p tandem-chain --example history -- [blocks] [transactions a block]`.
 
 use {
     solana_message::{
@@ -58,7 +59,7 @@ fn main() {
     println!("opened in {:?}", start.elapsed());
 }
 
-/// Two of three are votes.
+/// Makes a block in which two of three transactions are votes.
 fn block(slot: Slot, transactions: u64, bytes: &mut Bytes) -> BlockRecord {
     let transactions = (0..transactions).map(|number| match number % 3 {
         0 => transaction(bytes, 12, 4, 24),
@@ -131,7 +132,7 @@ fn size(folder: &Path) -> u64 {
         .sum()
 }
 
-/// Bytes that do not compress (xorshift).
+/// A xorshift generator of incompressible bytes.
 struct Bytes(u64);
 
 impl Bytes {

@@ -1,13 +1,13 @@
-//! The history on disk: every final block with its transactions, found by slot, signature and address.
+//! Stores every finalized block with its transactions, indexed by slot, signature and address.
 //!
 //! ```text
-//! format                                which form all of this has
-//! blocks/<slot / 1000>/<slot>.frozen    a block that may become final
-//!                      <slot>.final     one that has
-//! index/<first>-<last>                  what is in the final blocks of these slots (`index.rs`)
-//! samples                               the pace of the chain
+//! format                                the format version
+//! blocks/<slot / 1000>/<slot>.frozen    a block that is not finalized yet
+//!                      <slot>.final     a finalized block
+//! index/<first>-<last>                  the index of these slots (`index.rs`)
+//! samples                               the performance samples
 //! ```
-//! Files of our own, as the ledger has them, for the same reasons: written once, deleted by slot, nothing to compact, nothing in memory.
+//! Like the blockstore's files, block files are written once and deleted by slot, so they need no compaction or memory.
 //!
 //! A block is written when it is frozen. The node syncs the blocks up to a root before it writes that root's accounts,
 //! unless this disk is full or slow. A kill or a power cut therefore loses only blocks that the next start replays, and
@@ -60,17 +60,17 @@ impl DiskError {
     }
 }
 
-/// What everybody may ask. What cannot be read is missing.
+/// The read side of the transaction history on disk. Unreadable data is logged and treated as missing.
 pub struct Disk {
     dir: PathBuf,
     state: RwLock<State>,
 }
 
 struct State {
-    /// Oldest first.
+    /// The index files, oldest first.
     runs: Arc<Vec<Run>>,
     tail: Tail,
-    /// What is below does not count any more.
+    /// The slot below which all blocks count as purged.
     purged_below: Slot,
     first: Option<Slot>,
     /// The final blocks up to this slot are durable.
@@ -79,35 +79,35 @@ struct State {
 }
 
 impl Disk {
-    /// The final block of `slot`, with all its transactions.
+    /// Returns the finalized block of `slot` with all its transactions.
     pub fn block(&self, slot: Slot) -> Option<BlockRecord> {
         self.open(slot).and_then(|file| self.told(slot, file.block()))
     }
 
-    /// What was paid in the block of `slot`.
+    /// Returns the rewards that were paid in the block of `slot`.
     pub fn rewards(&self, slot: Slot) -> Option<Vec<(Pubkey, RewardInfo)>> {
         Some(self.open(slot)?.head.block(Vec::new()).rewards)
     }
 
-    /// What programs saw as the time in the final block of `slot`.
+    /// Returns the Clock sysvar's timestamp in the finalized block of `slot`.
     pub fn block_time(&self, slot: Slot) -> Option<UnixTimestamp> {
         let found = self.pairs(Table::Slots, (slot, 0)..(slot.checked_add(1)?, 0), 1, End::Oldest);
         found.first().map(|(_, time)| time.cast_signed())
     }
 
-    /// Whether the block of `slot` is here and final.
+    /// Returns whether a finalized block of `slot` is stored.
     pub fn is_final(&self, slot: Slot) -> bool {
         slot >= self.read().purged_below && self.path(slot, FINAL).exists()
     }
 
-    /// Of final blocks, ascending, at most `limit`.
+    /// Returns at most `limit` slots of the range that have a finalized block, in ascending order.
     pub fn slots(&self, slots: Range<Slot>, limit: usize) -> Vec<Slot> {
         let start = slots.start.max(self.read().purged_below);
         let found = self.pairs(Table::Slots, (start, 0)..(slots.end, 0), limit, End::Oldest);
         found.into_iter().map(|(slot, _)| slot).collect()
     }
 
-    /// The oldest final block.
+    /// Returns the slot of the oldest stored finalized block.
     pub fn first(&self) -> Option<Slot> {
         self.read().first
     }
@@ -121,15 +121,15 @@ impl Disk {
         Ok(())
     }
 
-    /// Oldest first.
+    /// Returns the performance samples that were on disk at startup, oldest first.
     pub fn samples(&self) -> Vec<Sample> {
         self.read().samples.clone()
     }
 
-    /// In a final block, with its place there.
+    /// Looks up a finalized transaction and its position by signature.
     pub fn transaction(&self, signature: &Signature) -> Option<Found> {
         let key = key(signature.as_ref());
-        // More than one only where others begin with the same eight bytes.
+        // There are several positions only if other signatures begin with the same eight bytes.
         let places = self.pairs(Table::Signatures, (key, 0)..(key, u64::MAX), SAME_MAX, End::Newest);
         let mut found = places.into_iter().filter_map(|(_, place)| {
             let (slot, index) = of_place(place);
@@ -138,14 +138,14 @@ impl Disk {
         found.find(|found| found.record.info.signature == *signature)
     }
 
-    /// The newest transactions that name `address` and have their places in `range`, newest first, at most `limit`.
+    /// Returns at most `limit` transactions that mention `address`, newest first. `range` is of (slot, index in block).
     pub fn of_address(&self, address: &Pubkey, range: Range<(Slot, usize)>, limit: usize) -> Vec<Found> {
         let key = key(address.as_ref());
         // A merged file may list many purged blocks, which would each be looked for in vain.
         let mut range = (key, place(range.start.max((self.read().purged_below, 0))))..(key, place(range.end));
         let mut found: Vec<Found> = Vec::new();
         let mut open: Option<(Slot, Option<BlockFile>)> = None;
-        // Places whose block cannot be read, or that name another address, are made up for by older ones.
+        // A position may be unreadable or belong to another address, so the search continues with older ones.
         while found.len() < limit {
             let places = self.pairs(Table::Addresses, range.clone(), limit - found.len(), End::Newest);
             let Some(oldest) = places.last() else { break };
@@ -163,7 +163,7 @@ impl Disk {
         found
     }
 
-    /// Searches all runs. It searches again if a merge has replaced some of their files meanwhile.
+    /// Searches a table in all index files and in memory. Repeats the search if a merge has replaced files meanwhile.
     fn pairs(&self, table: Table, range: Range<Pair>, limit: usize, from: End) -> Vec<Pair> {
         loop {
             let (runs, tail) = {
@@ -261,5 +261,5 @@ const SAMPLES: &str = "samples";
 const FROZEN: &str = "frozen";
 const FINAL: &str = "final";
 const SLOTS_A_FOLDER: u64 = 1_000;
-/// Signatures that begin alike and are looked at.
+/// The most index entries with the same signature prefix that a lookup examines.
 const SAME_MAX: usize = 8;

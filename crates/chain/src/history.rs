@@ -35,25 +35,25 @@ struct Inner {
     blocks: BTreeMap<Slot, Arc<BlockRecord>>,
     by_signature: HashMap<Signature, (Slot, usize)>,
     bytes: usize,
-    /// Slots of the rooted chain and their times, without gaps from the first to the last; of these many more are kept than of blocks.
+    /// The block times of recent rooted slots, without gaps. They are kept much longer than the blocks.
     rooted: BTreeMap<Slot, UnixTimestamp>,
     sampler: Sampler,
-    /// Of the newest blocks that have any, those of dead forks too.
+    /// The prioritization fees of recent blocks with non-vote transactions, including blocks of dead forks.
     prices: BTreeMap<Slot, Arc<Prices>>,
-    /// Those of `blocks` that the disk does not have yet.
+    /// The slots in `blocks` that are not on disk yet.
     unwritten: BTreeSet<Slot>,
-    /// Those of `blocks` that are rooted, and the disk has not heard of it yet.
+    /// The rooted slots in `blocks` that are not yet marked as finalized on disk.
     unfiled: BTreeSet<Slot>,
-    /// Blocks that left before they were on disk.
     lost: u64,
 }
 
 impl History {
+    /// Returns an empty history that keeps up to `bytes_max` of blocks in memory, and none on disk.
     pub fn new(bytes_max: usize) -> Self {
         Self { bytes_max, disk: None, inner: RwLock::default() }
     }
 
-    /// What follows `root`; with it, if it is the genesis, of which nothing else will tell. `disk` has what was before.
+    /// Returns a history for a node that starts at `root`. It adds the genesis block itself, which replay never does.
     pub fn since(root: &Bank, bytes_max: usize, disk: Option<Arc<Disk>>) -> Self {
         let history = Self { disk, ..Self::new(bytes_max) };
         history.write().sampler = Sampler::after(history.disk.as_ref().map(|disk| disk.samples()).unwrap_or_default());
@@ -64,7 +64,7 @@ impl History {
         history
     }
 
-    /// A block was frozen. Blocks of forks that die are dropped by `root`, old ones by `make_room`.
+    /// Adds a frozen block. `root` later drops the blocks of dead forks, and `make_room` drops old ones.
     pub fn add(&self, block: BlockRecord) {
         let (slot, prices) = (block.slot, Prices::of(&block));
         let mut inner = self.write();
@@ -78,9 +78,9 @@ impl History {
         }
     }
 
-    /// After each block, when those who wait for it are told: to let go of a full one takes milliseconds.
+    /// Evicts old blocks beyond the memory limit. This takes milliseconds, so call it after notifying subscribers.
     pub fn make_room(&self) {
-        // Freed when the readers can go on.
+        // The evicted blocks are freed after the lock is released.
         let mut gone = Vec::new();
         let mut inner = self.write();
         while inner.bytes > self.bytes_max {
@@ -95,7 +95,7 @@ impl History {
         }
     }
 
-    /// The slots of `chain` are final, with their times; what lies between them is not.
+    /// Marks the slots of `chain` as rooted with their block times, and drops the other blocks between them.
     pub fn root(&self, chain: &[(Slot, UnixTimestamp)]) {
         let Some((highest, _)) = chain.iter().max() else { return };
         let mut inner = self.write();
@@ -112,7 +112,7 @@ impl History {
             let block = inner.blocks.get(&slot).cloned();
             inner.sampler.count(slot, time, block.as_deref());
             if let Some(block) = block {
-                // A transaction may have been in a block that died, too: now this one is where it is.
+                // A transaction may also have been in a block of a dead fork, so its signature is indexed again.
                 inner.index(&block);
                 if self.disk.is_some() {
                     inner.unfiled.insert(slot);
@@ -125,21 +125,23 @@ impl History {
         }
     }
 
+    /// Returns the block of `slot` from memory, or else from disk.
     pub fn block(&self, slot: Slot) -> Option<Arc<BlockRecord>> {
         self.recent(slot).or_else(|| self.disk.as_ref()?.block(slot).map(Arc::new))
     }
 
-    /// If it is still in memory: for those who must not wait for a disk.
+    /// Returns the block of `slot` if it is still in memory, for callers that must not wait for the disk.
     pub fn recent(&self, slot: Slot) -> Option<Arc<BlockRecord>> {
         self.read().blocks.get(&slot).cloned()
     }
 
-    /// What was paid in the block of `slot`.
+    /// Returns the rewards that were paid in the block of `slot`.
     pub fn rewards(&self, slot: Slot) -> Option<Vec<(Pubkey, RewardInfo)>> {
         let recent = self.recent(slot).map(|block| block.rewards.clone());
         recent.or_else(|| self.disk.as_ref()?.rewards(slot))
     }
 
+    /// Returns whether the history knows `slot` as rooted.
     pub fn is_rooted(&self, slot: Slot) -> bool {
         let inner = self.read();
         let is_older = inner.rooted.keys().next().is_none_or(|first| slot < *first);
@@ -148,7 +150,7 @@ impl History {
         is_here || is_older && self.disk.as_ref().is_some_and(|disk| disk.is_final(slot))
     }
 
-    /// Ascending, at most `limit`.
+    /// Returns at most `limit` rooted slots in `from..=to`, in ascending order.
     pub fn rooted(&self, from: Slot, to: Slot, limit: usize) -> Vec<Slot> {
         if from > to {
             return Vec::new();
@@ -161,17 +163,19 @@ impl History {
         slots
     }
 
+    /// Returns the highest slot that was rooted since startup.
     pub fn highest_rooted(&self) -> Option<Slot> {
         self.read().rooted.keys().next_back().copied()
     }
 
-    /// The oldest that is still here.
+    /// Returns the slot of the oldest block in memory or on disk.
     pub fn first_block(&self) -> Option<Slot> {
         let recent = self.read().blocks.keys().next().copied();
         let older = self.disk.as_ref().and_then(|disk| disk.first());
         recent.into_iter().chain(older).min()
     }
 
+    /// Returns the Clock sysvar's timestamp in the block of `slot`.
     pub fn block_time(&self, slot: Slot) -> Option<UnixTimestamp> {
         let inner = self.read();
         let time = inner.blocks.get(&slot).map(|block| block.block_time).or_else(|| inner.rooted.get(&slot).copied());
@@ -179,7 +183,7 @@ impl History {
         time.or_else(|| self.disk.as_ref()?.block_time(slot))
     }
 
-    /// `is_on_chain`: whether a recent block counts. All older ones do.
+    /// Looks up a transaction. A block in memory counts only if `is_on_chain` accepts its slot.
     pub fn transaction(&self, signature: &Signature, is_on_chain: impl Fn(Slot) -> bool) -> Option<Found> {
         let recent = || {
             let inner = self.read();
@@ -190,33 +194,33 @@ impl History {
         recent.and_then(|(block, index)| block.found(index)).or_else(|| self.disk.as_ref()?.transaction(signature))
     }
 
-    /// Recent blocks up to `highest`, newest first. A copy, so that whoever walks it does not hold up the chain.
+    /// Returns at most `limit` in-memory blocks up to `highest`, newest first. The copy keeps readers off the lock.
     pub fn newest(&self, highest: Slot, limit: usize) -> Vec<Arc<BlockRecord>> {
         self.read().blocks.range(..=highest).rev().take(limit).map(|(_, block)| block.clone()).collect()
     }
 
-    /// What a place has cost in recent blocks up to `highest`, on whatever fork; newest first.
+    /// Returns the prioritization fees of recent blocks on all forks up to `highest`, newest first.
     pub fn prices(&self, highest: Slot) -> Vec<(Slot, Arc<Prices>)> {
         self.read().prices.range(..=highest).rev().map(|(slot, prices)| (*slot, prices.clone())).collect()
     }
 
-    /// The newest transactions on disk that name `address` and have their places (slot, and number in the block) in `range`, newest first.
+    /// Returns transactions on disk that mention `address`, newest first. `range` is of (slot, index in block).
     pub fn older_of(&self, address: &Pubkey, range: Range<(Slot, usize)>, limit: usize) -> Vec<Found> {
         self.disk.as_ref().map(|disk| disk.of_address(address, range, limit)).unwrap_or_default()
     }
 
-    /// Newest first.
+    /// Returns at most `limit` performance samples, newest first.
     pub fn samples(&self, limit: usize) -> Vec<Sample> {
         self.read().sampler.samples().iter().rev().take(limit).copied().collect()
     }
 
-    /// The oldest block that is to be written to disk.
+    /// Returns the oldest block that still has to be written to disk.
     pub fn unwritten(&self) -> Option<Arc<BlockRecord>> {
         let inner = self.read();
         inner.unwritten.first().and_then(|slot| inner.blocks.get(slot)).cloned()
     }
 
-    /// It is on disk now. Another version of it may have come meanwhile, and is not.
+    /// Notes that `block` is on disk, unless another version of its slot has replaced it meanwhile.
     pub fn written(&self, block: &Arc<BlockRecord>) {
         let mut inner = self.write();
         if inner.blocks.get(&block.slot).is_some_and(|now| Arc::ptr_eq(now, block)) {
@@ -224,7 +228,7 @@ impl History {
         }
     }
 
-    /// The oldest block that became final and is not known on disk as such.
+    /// Returns the oldest rooted block that is not yet marked as finalized on disk.
     pub fn unfiled(&self) -> Option<Arc<BlockRecord>> {
         let inner = self.read();
         inner.unfiled.first().and_then(|slot| inner.blocks.get(slot)).cloned()
@@ -237,7 +241,7 @@ impl History {
         disk.sync(missing.map_or(slot, |missing| missing.saturating_sub(1))).map(|()| missing.is_none())
     }
 
-    /// Now it is.
+    /// Notes that the block of `slot` is now marked as finalized on disk.
     pub fn filed(&self, slot: Slot) {
         self.write().unfiled.remove(&slot);
     }
@@ -247,7 +251,7 @@ impl History {
         self.read().bytes
     }
 
-    /// Blocks that the disk was too slow for, since the start.
+    /// Returns how many blocks were evicted before they reached the disk, since startup.
     pub fn lost(&self) -> u64 {
         self.read().lost
     }
@@ -295,11 +299,11 @@ impl Inner {
     }
 }
 
-/// Over four days of 400 ms slots.
+/// The most rooted slots kept in memory, which is over four days of 400 ms slots.
 const ROOTED_MAX: usize = 1_000_000;
-/// Blocks that the disk does not have yet may take so many times the memory of the others.
+/// The factor by which blocks that wait for the disk may exceed the memory limit.
 const UNFILED_MAX: usize = 4;
-/// Clients are told of 150; the others may be dead, or not confirmed yet.
+/// The most blocks whose prioritization fees are kept. Clients get 150, and the others may be dead or unconfirmed.
 const PRICED_MAX: usize = 256;
-/// Prices may take one such part of the blocks' memory, beside it.
+/// The prioritization fees may use the blocks' memory limit divided by this, in addition to that limit.
 const PRICES_SHARE: usize = 2;

@@ -1,7 +1,7 @@
-//! What is published about the chain: the view by commitment, what happened to it, the history of blocks and transactions.
-//! Owns: immutable values that one writer replaces and everybody reads; the history on disk.   Never knows: who reads them, or how they travel.
-//! In: frozen banks and their transactions.  Out: `ChainView`, `ChainEvent`, `History`.
-//! Read first: `view.rs`, then `history.rs` (the newest blocks, in memory), `disk.rs` (the others).
+//! Publishes the chain to its readers: the bank of each commitment level, chain events, and the transaction history.
+//! Published values are immutable, and a single writer replaces them.
+//!
+//! Read `view.rs` first. `history.rs` keeps the newest blocks in memory, and `disk.rs` stores the finalized ones.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,5 +1,4 @@
-//! What a place in a block has cost, in millionths of a lamport for a compute unit (agave's prioritization_fee_cache.rs). It is kept for longer than full
-//! blocks are.
+//! A block's lowest compute unit prices in micro-lamports, which outlive it (agave's prioritization_fee_cache.rs).
 
 use {
     crate::record::{BlockRecord, TransactionRecord},
@@ -10,12 +9,12 @@ use {
 #[derive(Debug)]
 pub struct Prices {
     lowest: u64,
-    /// The lowest price of those that wrote to an account, where that is more. Sorted.
+    /// The lowest price paid to write each account, if it exceeds the block's lowest. Sorted by address.
     dearer: Vec<(Pubkey, u64)>,
 }
 
 impl Prices {
-    /// `None` for a block with nothing but votes.
+    /// Computes the lowest prices of a block. Returns `None` if it has only votes.
     pub(crate) fn of(block: &BlockRecord) -> Option<Self> {
         let paying = || block.transactions.iter().filter_map(|record| Some((record, record.info.unit_price?)));
         let lowest = paying().map(|(_, price)| price).min()?;
@@ -33,13 +32,13 @@ impl Prices {
         Some(Self { lowest, dearer })
     }
 
-    /// The lowest price of any transaction; or, if that is more, of one that wrote to the dearest of these accounts.
+    /// Returns the highest of the block's lowest price and the lowest prices paid to write each of `accounts`.
     pub fn to_write(&self, accounts: &[Pubkey]) -> u64 {
         let place = |account| self.dearer.binary_search_by_key(&account, |(key, _)| key).ok();
         accounts.iter().filter_map(place).map(|place| self.dearer[place].1).fold(self.lowest, u64::max)
     }
 
-    /// Roughly what it occupies in memory.
+    /// Returns the approximate size in memory.
     pub(crate) fn bytes(&self) -> usize {
         size_of::<Self>() + size_of_val(&self.dearer[..])
     }

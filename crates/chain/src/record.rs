@@ -1,4 +1,4 @@
-//! Blocks and transactions as they are remembered.
+//! The records of blocks and transactions that the transaction history keeps.
 
 use {
     solana_account::ReadableAccount,
@@ -20,7 +20,7 @@ pub struct TransactionRecord {
 
 #[derive(Clone, Debug)]
 enum Sent {
-    /// As the bank had it: nothing is copied until somebody asks.
+    /// The bank's sanitized transaction, which is converted only when a client requests it.
     Executed(SanitizedTransaction),
     Stored {
         transaction: VersionedTransaction,
@@ -29,18 +29,18 @@ enum Sent {
 }
 
 impl TransactionRecord {
-    /// A transaction as it was committed.
+    /// Returns the record of a transaction that the bank has committed.
     pub fn new(tx: PreparedTx, info: CommitInfo) -> Self {
         Self { sent: Sent::Executed(tx.into_inner_transaction()), info }
     }
 
-    /// As the disk has it. `looked_up`: its accounts from lookup tables.
+    /// Returns the record of a transaction read from disk. `looked_up` has its addresses from lookup tables.
     pub fn stored(transaction: VersionedTransaction, looked_up: &[Pubkey], info: CommitInfo) -> Self {
         let accounts = [transaction.message.static_account_keys(), looked_up].concat();
         Self { sent: Sent::Stored { transaction, accounts }, info }
     }
 
-    /// A copy of it as it was sent.
+    /// Returns a copy of the transaction as its sender signed it.
     pub fn transaction(&self) -> VersionedTransaction {
         match &self.sent {
             Sent::Executed(tx) => tx.to_versioned_transaction(),
@@ -48,7 +48,7 @@ impl TransactionRecord {
         }
     }
 
-    /// Of every block in memory; of none that was read from disk.
+    /// Returns the sanitized transaction, or `None` if the record was read from disk.
     pub(crate) fn executed(&self) -> Option<&SanitizedTransaction> {
         match &self.sent {
             Sent::Executed(tx) => Some(tx),
@@ -56,7 +56,7 @@ impl TransactionRecord {
         }
     }
 
-    /// Its own, then those from lookup tables: first the writable ones of these, then the read-only ones.
+    /// Returns the static account keys, then the writable and the read-only addresses from lookup tables.
     pub fn accounts(&self) -> impl Iterator<Item = &Pubkey> {
         match &self.sent {
             Sent::Executed(tx) => tx.message().account_keys().iter(),
@@ -64,7 +64,7 @@ impl TransactionRecord {
         }
     }
 
-    /// Whether it is one of its accounts.
+    /// Returns whether `account` is among the transaction's accounts.
     pub fn names(&self, account: &Pubkey) -> bool {
         self.accounts().any(|named| named == account)
     }
@@ -88,12 +88,12 @@ impl Committed for TransactionRecord {
     }
 }
 
-/// A transaction and where it is.
+/// A transaction from the history, with its position in the chain.
 #[derive(Clone, Debug)]
 pub struct Found {
     pub slot: Slot,
     pub block_time: UnixTimestamp,
-    /// Its number in the block.
+    /// The transaction's index in the block.
     pub index: usize,
     pub record: TransactionRecord,
 }
@@ -106,23 +106,23 @@ pub struct BlockRecord {
     pub previous_blockhash: Hash,
     pub block_height: u64,
     pub block_time: UnixTimestamp,
-    /// All since genesis, recorded or not.
+    /// The number of transactions since genesis, including those that the history lacks.
     pub transaction_count: u64,
     pub transactions: Vec<TransactionRecord>,
-    /// Fees, commissions, stake rewards.
+    /// The fees, commissions and stake rewards that the block paid.
     pub rewards: Vec<(Pubkey, RewardInfo)>,
-    /// Of an epoch's first block: in how many of the next ones stakes are paid.
+    /// The number of following blocks that pay stake rewards, if this is an epoch's first block.
     pub reward_partitions: Option<u64>,
 }
 
 impl BlockRecord {
-    /// Of a frozen bank that is not rooted yet.
+    /// Returns the record of a frozen bank, which must not be rooted yet.
     pub fn new(bank: &Bank, transactions: Vec<TransactionRecord>) -> Self {
         Self {
             slot: bank.slot(),
             parent: bank.parent_slot(),
             blockhash: bank.last_blockhash(),
-            // The genesis comes after itself.
+            // The genesis block has its own blockhash as the previous one.
             previous_blockhash: bank.parent().map_or(bank.last_blockhash(), |parent| parent.last_blockhash()),
             block_height: bank.block_height(),
             block_time: clock(bank).unix_timestamp,
@@ -133,19 +133,19 @@ impl BlockRecord {
         }
     }
 
-    /// The transaction with this number, with its place.
+    /// Returns the transaction at `index`, with its slot and block time.
     pub fn found(&self, index: usize) -> Option<Found> {
         let record = self.transactions.get(index)?.clone();
         Some(Found { slot: self.slot, block_time: self.block_time, index, record })
     }
 
-    /// Roughly what it occupies in memory.
+    /// Returns the approximate size in memory.
     pub(crate) fn bytes(&self) -> usize {
         256 + self.rewards.len() * 64 + self.transactions.iter().map(TransactionRecord::bytes).sum::<usize>()
     }
 }
 
-/// What programs see as the time of this bank.
+/// Returns the bank's Clock sysvar.
 pub fn clock(bank: &Bank) -> Clock {
     let account = bank.account(&sysvar::clock::id());
     account.and_then(|account| bincode::deserialize(account.data()).ok()).unwrap_or_default()

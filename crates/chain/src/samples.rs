@@ -1,4 +1,4 @@
-//! The pace of the chain, minute by minute, for `getRecentPerformanceSamples`.
+//! Counts slots and transactions per minute, for `getRecentPerformanceSamples`.
 
 use {
     crate::record::BlockRecord,
@@ -6,10 +6,10 @@ use {
     tandem_types::{Slot, UnixTimestamp},
 };
 
-/// What happened in about a minute.
+/// The slot and transaction counts of about one minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sample {
-    /// The last.
+    /// The last slot that the sample covers.
     pub slot: Slot,
     pub slots: u64,
     pub transactions: u64,
@@ -18,7 +18,7 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// As a line of the file that they are kept in.
+    /// Formats the sample as a line of the history's `samples` file.
     pub(crate) fn line(&self) -> String {
         let Self { slot, slots, transactions, non_votes, seconds } = self;
         format!("{slot} {slots} {transactions} {non_votes} {seconds}\n")
@@ -41,27 +41,27 @@ impl Sample {
 
 #[derive(Default)]
 pub struct Sampler {
-    /// Oldest first.
+    /// The finished samples, oldest first.
     done: Vec<Sample>,
     current: Option<Current>,
 }
 
-/// What has been counted since `start`.
+/// The unfinished sample, which began at the block time `start`.
 struct Current {
     start: UnixTimestamp,
-    /// Of the last block that was counted.
+    /// The slot of the last block that was counted.
     slot: Slot,
     transaction_count: Option<u64>,
     sample: Sample,
 }
 
 impl Sampler {
-    /// Goes on after these.
+    /// Returns a sampler that continues after the finished samples `done`.
     pub fn after(done: Vec<Sample>) -> Self {
         Self { done, current: None }
     }
 
-    /// Oldest first.
+    /// Returns the finished samples, oldest first.
     pub fn samples(&self) -> &[Sample] {
         &self.done
     }
@@ -93,7 +93,7 @@ impl Sampler {
     }
 }
 
-/// solana-core-4.4.0 sample_performance_service.rs: SAMPLE_INTERVAL.
+/// The length of a sample (solana-core-4.4.0 sample_performance_service.rs: SAMPLE_INTERVAL).
 const SAMPLE_SECONDS: i64 = 60;
-/// solana-rpc-4.4.0 rpc.rs: PERFORMANCE_SAMPLES_LIMIT.
+/// The most samples that are kept (solana-rpc-4.4.0 rpc.rs: PERFORMANCE_SAMPLES_LIMIT).
 pub const SAMPLES_MAX: usize = 720;

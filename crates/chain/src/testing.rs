@@ -11,7 +11,7 @@ use {
 /// The address that every transaction of a test names.
 pub const PROGRAM: Pubkey = Pubkey::new_from_array([200; 32]);
 
-/// One transaction for each of `bytes`: its signature and its payer are made of that.
+/// Returns a block with a transaction for each of `bytes`, whose signature and payer repeat that byte.
 pub fn block(slot: Slot, bytes: &[u8]) -> BlockRecord {
     let transaction = |byte: &u8| {
         let message = Message {

@@ -1,4 +1,4 @@
-//! The chain as everybody here sees it.
+//! The banks of each commitment level, and the chain events that subscribers receive.
 
 use {
     solana_commitment_config::{CommitmentConfig, CommitmentLevel},
@@ -7,18 +7,19 @@ use {
     tandem_types::{Hash, Pubkey, Signature, Slot, UnixTimestamp},
 };
 
-/// The chain at one moment, by commitment. Each is an ancestor of the one before it, or the same.
+/// The newest bank of each commitment level. Each field is the bank of the field above, or an ancestor of it.
 #[derive(Clone)]
 pub struct ChainView {
     /// The tip of the heaviest fork.
     pub processed: Arc<Bank>,
-    /// More than two thirds of the stake voted for it.
+    /// The newest bank that a supermajority of the stake has voted for.
     pub confirmed: Arc<Bank>,
-    /// More than two thirds of the stake rooted it.
+    /// The newest bank that the cluster has finalized.
     pub finalized: Arc<Bank>,
 }
 
 impl ChainView {
+    /// Returns the bank of a commitment level, which defaults to finalized.
     pub fn at(&self, commitment: Option<CommitmentConfig>) -> &Arc<Bank> {
         match commitment.unwrap_or_default().commitment {
             CommitmentLevel::Processed => &self.processed,
@@ -28,22 +29,21 @@ impl ChainView {
     }
 }
 
-/// What happened to the chain, for subscribers. Whoever sends one has put its block into `History` and the new view into
-/// the node's views before: that is what subscribers look at.
+/// A change of the chain, for subscribers. They read `History` and `ChainView`, so the sender must update those first.
 #[derive(Clone, Debug)]
 pub enum ChainEvent {
     /// The first shred of a slot came from the cluster.
     FirstShred(Slot),
-    /// All shreds of a slot are here.
+    /// All shreds of a slot have arrived.
     Complete(Slot),
-    /// From now on the block of a slot is being executed: another's, or our own.
+    /// A bank was created for a slot, to replay a block or to produce one.
     Created {
         slot: Slot,
         parent: Slot,
         root: Slot,
     },
     Frozen(Arc<Bank>),
-    /// It became the tip of the heaviest fork.
+    /// The bank has become the tip of the heaviest fork.
     Processed(Arc<Bank>),
     Confirmed(Arc<Bank>),
     Rooted(Slot),
@@ -53,18 +53,18 @@ pub enum ChainEvent {
     },
 }
 
-/// Transactions of a block that is coming in; they are not executed yet.
+/// The signatures of transactions that have arrived in a block's shreds, and are not executed yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Arrived {
     pub slot: Slot,
     pub signatures: Vec<Signature>,
 }
 
-/// A vote that another cast, seen on its way.
+/// A validator's vote that this node has observed, for `voteSubscribe`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VoteSeen {
     pub vote_account: Pubkey,
-    /// Ascending.
+    /// The voted slots, in ascending order.
     pub slots: Vec<Slot>,
     pub hash: Hash,
     pub timestamp: Option<UnixTimestamp>,

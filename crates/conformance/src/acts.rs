@@ -1,4 +1,4 @@
-//! What transactions do. Each act makes instructions that often succeed and sometimes cannot.
+//! Generates the instructions of random transactions. They often succeed, and sometimes must fail.
 
 use {
     crate::{dice::Dice, world::World},
@@ -23,12 +23,12 @@ pub(crate) use {
 
 type Act = fn(&mut World, &mut Dice, &Bank) -> Option<Vec<Instruction>>;
 
-/// Instructions for one transaction; none if the chain has not got so far.
+/// Returns random instructions for one transaction, or `None` if the accounts that they need do not exist yet.
 pub(crate) fn random(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
     let schedule = bank.epoch_schedule();
     let (epoch, index) = schedule.get_epoch_and_slot_index(bank.slot());
     if index + 1 == schedule.get_slots_in_epoch(epoch) && dice.percent(50) {
-        // What an epoch's last block deploys runs under the next one's rules.
+        // A program that is deployed in an epoch's last block runs under the next epoch's rules.
         return loader::deploy(world, dice, bank);
     }
     if schedule.get_epoch(bank.parent_slot()) < epoch && dice.percent(30) {

@@ -1,4 +1,4 @@
-//! What was done to a block's bank, and what ours said of it.
+//! Records the steps of a generated block, and their results on our bank.
 
 use {
     sha2::{Digest, Sha256},
@@ -8,29 +8,29 @@ use {
     tandem_types::{Hash, Pubkey, Slot, TransactionError, VersionedTransaction},
 };
 
-/// A block as it came to be, to be done again on another bank.
+/// A generated block, with everything that another bank needs to replay it.
 pub struct Block {
     pub slot: Slot,
     pub parent: Slot,
     /// The slot that is rooted before the block begins, if one is.
     pub root: Option<Slot>,
     pub steps: Vec<Step>,
-    /// Under Alpenglow the footer, which comes before the tick, and the footers that our bank has refused in its place.
+    /// The Alpenglow footer, which precedes the tick. `refused_footers` has those that our bank rejected first.
     pub footer: Option<Footer>,
     pub refused_footers: Vec<Footer>,
     pub result: BankResult,
-    /// Ours, frozen.
+    /// Our frozen bank of this block.
     pub bank: Arc<Bank>,
 }
 
 pub enum Step {
-    /// The next entry, of which everything was processed. One outcome per transaction; none for a tick.
+    /// An executed entry, with one outcome for each of its transactions.
     Entry(Entry, Vec<Outcome>),
-    /// A transaction with which the block would be dead. Nothing of it happened.
+    /// A transaction that would make the block dead. It has had no effect on the bank.
     Refused(VersionedTransaction, TransactionError),
 }
 
-/// What became of a transaction that is in the block.
+/// The execution result of a transaction in the block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     pub status: Result<(), TransactionError>,
@@ -39,7 +39,7 @@ pub struct Outcome {
     pub loaded_accounts_bytes: u32,
 }
 
-/// The frozen bank.
+/// The fields of a frozen bank that are compared with agave's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BankResult {
     pub hash: Hash,
@@ -47,16 +47,15 @@ pub struct BankResult {
     pub capitalization: u64,
     pub signature_count: u64,
     pub transaction_count: u64,
-    /// Cost units of the block.
     pub cost: u64,
-    /// Identity and vote account.
+    /// The leader's identity and vote account.
     pub leader: (Pubkey, Pubkey),
-    /// Account, kind, lamports and balance of each reward, in order of these.
+    /// The account, type, lamports and new balance of each reward, sorted.
     pub rewards: Vec<(Pubkey, String, i64, u64)>,
 }
 
 impl Block {
-    /// How many are in it.
+    /// Returns the number of transactions in the block.
     pub fn transactions(&self) -> usize {
         let count = |step: &Step| match step {
             Step::Entry(entry, _) => entry.transactions.len(),
@@ -65,7 +64,7 @@ impl Block {
         self.steps.iter().map(count).sum()
     }
 
-    /// As they would be in its shreds.
+    /// Returns the entries that the block's shreds would carry.
     pub fn entries(&self) -> Vec<Entry> {
         let entry = |step: &Step| match step {
             Step::Entry(entry, _) => Some(entry.clone()),
@@ -75,7 +74,7 @@ impl Block {
     }
 }
 
-/// The bank hashes of a chain, one after the other, as one.
+/// A running SHA-256 over the bank hashes of a chain.
 pub struct ChainHash(Sha256);
 
 impl Default for ChainHash {
@@ -85,12 +84,12 @@ impl Default for ChainHash {
 }
 
 impl ChainHash {
-    /// The next block's bank hash.
+    /// Adds the next block's bank hash.
     pub fn add(&mut self, bank: &Hash) {
         self.0.update(bank.as_ref());
     }
 
-    /// One hash for all of them.
+    /// Returns the hash over all added bank hashes.
     pub fn finish(self) -> Hash {
         Hash::new_from_array(self.0.finalize().into())
     }

@@ -1,4 +1,4 @@
-//! A chain as `validator ledger verify --capture` reads one (crates/capture).
+//! Writes a generated chain in the format that `validator ledger verify --capture` reads (crates/capture).
 
 use {
     crate::block::Block,
@@ -15,12 +15,12 @@ use {
     tandem_types::{BlockId, Hash, Keypair, Signer, Slot},
 };
 
-/// Writes shreds as blocks come, and what the banks were when it is finished.
+/// A writer of a capture. It stores shreds block by block, and the banks' results at the end.
 pub struct CaptureWriter {
     folder: PathBuf,
     shreds: zstd::Encoder<'static, File>,
     shred_version: u16,
-    /// Nobody asks whose key cut a block of a capture up.
+    /// The key that signs the shreds. Any key works, because replay of a capture does not check it.
     key: Keypair,
     written: BTreeMap<Slot, Written>,
 }
@@ -49,7 +49,7 @@ impl CaptureWriter {
         Ok(writer)
     }
 
-    /// The next block.
+    /// Shreds the next block and appends it to the capture.
     pub fn add(&mut self, block: &Block) -> io::Result<()> {
         let parent = self.written.get(&block.parent).ok_or_else(|| io::Error::other("its parent was not written"))?.id;
         let shredder = Shredder::new(block.slot, block.parent, self.shred_version, 0).map_err(io::Error::other)?;
@@ -62,7 +62,7 @@ impl CaptureWriter {
         Ok(())
     }
 
-    /// `tip` and what it stands on are marked as rooted.
+    /// Completes the capture, with `tip` and its ancestors marked as rooted.
     pub fn finish(mut self, tip: Slot) -> io::Result<()> {
         self.shreds.finish()?.sync_all()?;
         let mut slot = tip;

@@ -28,20 +28,20 @@ pub struct Chain {
     dice: Dice,
     world: World,
     footers: Footers,
-    /// From the root on, with side forks.
+    /// The banks of all forks, from the root on.
     banks: BTreeMap<Slot, Arc<Bank>>,
     tip: Slot,
     highest: Slot,
     sent: VecDeque<VersionedTransaction>,
     blockhashes: VecDeque<Hash>,
-    /// How many validators vote, in percent; drawn anew for each epoch.
+    /// The current epoch, and the randomly drawn percentage of validators that vote in it.
     turnout: (Epoch, u64),
     /// The gates that `Chain::activate` was called for.
     requested_gates: Vec<Pubkey>,
 }
 
 impl Chain {
-    /// Slot 0, frozen. Some signatures of the blocks will be false, as only so can every gate be activated while the chain runs.
+    /// Starts a chain with slot 0 frozen. Its blocks have some invalid signatures, which let it activate any gate.
     pub fn new(seed: u64) -> Result<Self, BankError> {
         Self::begin(seed, World::new(seed, true), false)
     }
@@ -51,7 +51,7 @@ impl Chain {
         Self::begin(seed, World::new(seed, true), true)
     }
 
-    /// Another chain than `new` makes of the seed, one whose signatures are all good.
+    /// Starts a chain whose signatures are all valid. It differs from the one that `new` makes of the same seed.
     pub fn signed(seed: u64) -> Result<Self, BankError> {
         Self::begin(seed, World::new(seed, false), false)
     }
@@ -78,12 +78,12 @@ impl Chain {
         })
     }
 
-    /// The frozen bank of slot 0.
+    /// Returns the frozen bank of slot 0.
     pub fn first(&self) -> &Arc<Bank> {
         &self.first
     }
 
-    /// The newest slot of the fork that the chain goes on with.
+    /// Returns the newest slot of the main fork.
     pub fn tip(&self) -> Slot {
         self.tip
     }
@@ -95,7 +95,7 @@ impl Chain {
         self.requested_gates.push(gate);
     }
 
-    /// None if the chain has come to its end, as nobody with stake may lead the epoch.
+    /// Generates the next block. Returns `None` if the epoch has no staked leader, which ends the chain.
     pub fn next_block(&mut self) -> Option<Block> {
         let root = self.advance_root();
         let parent = self.parent();
@@ -138,7 +138,7 @@ impl Chain {
         }
     }
 
-    /// The tip, or one before it that is not rooted away.
+    /// Picks the next block's parent: usually the tip, and sometimes a recent ancestor at or above the root.
     fn parent(&mut self) -> Arc<Bank> {
         let mut parent = self.banks[&self.tip].clone();
         if self.dice.percent(8) {
@@ -152,7 +152,7 @@ impl Chain {
         parent
     }
 
-    /// Mostly the next slot; never so late that nobody knows its leader.
+    /// Picks the next block's slot. It sometimes skips slots, but stays within the known leader schedules.
     fn slot_on(&mut self, parent: &Bank) -> Option<Slot> {
         let skipped = match self.dice.below(100) {
             0..=84 => 0,
@@ -201,7 +201,7 @@ impl Chain {
     fn transaction(&mut self, bank: &Bank) -> Option<VersionedTransaction> {
         let Self { dice, world, .. } = self;
         if dice.percent(3) {
-            // It may be in an ancestor, in another fork, or too old.
+            // This repeats a transaction, which may be in an ancestor, be in another fork, or have expired.
             let index = dice.below(self.sent.len() as u64);
             return self.sent.get(index as usize).cloned();
         }
@@ -264,7 +264,7 @@ impl Chain {
         Some(VersionedTransaction { signatures, message })
     }
 
-    /// Now and then an ancestor of the tip becomes the root; what does not stand on it is forgotten.
+    /// Occasionally roots an ancestor of the tip, and drops the banks that do not descend from it.
     fn advance_root(&mut self) -> Option<Slot> {
         if !self.dice.percent(15) {
             return None;
@@ -295,7 +295,7 @@ struct Maker<'a> {
 }
 
 impl Maker<'_> {
-    /// As one entry if all of them may be in the block, else each by itself.
+    /// Adds the transactions as one entry if the bank accepts it, and otherwise one by one.
     fn add(&mut self, txs: Vec<VersionedTransaction>) {
         if txs.is_empty() {
             return;

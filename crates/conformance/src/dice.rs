@@ -1,4 +1,4 @@
-//! One source of chance for a whole chain.
+//! The only source of randomness for a generated chain.
 
 use {
     rand_chacha::{
@@ -8,7 +8,7 @@ use {
     tandem_types::Hash,
 };
 
-/// Reduces random numbers itself: a library may change how it does that, and every recorded chain with it.
+/// A seeded generator. It maps numbers to ranges itself, so that a library update cannot change the recorded chains.
 pub(crate) struct Dice(ChaCha8Rng);
 
 impl Dice {
@@ -16,7 +16,7 @@ impl Dice {
         Self(ChaCha8Rng::seed_from_u64(seed))
     }
 
-    /// From 0 to `end - 1`; 0 if there is nothing to choose from.
+    /// Returns a random number in `0..end`, or 0 if `end` is 0.
     pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.0.next_u64() % end.max(1)
     }
@@ -30,7 +30,7 @@ impl Dice {
         from.get(index as usize).cloned()
     }
 
-    /// Small amounts as often as large ones.
+    /// Returns a random amount up to `max`, with each order of magnitude equally likely.
     pub(crate) fn amount(&mut self, max: u64) -> u64 {
         let bits = self.below(64 - u64::from(max.leading_zeros()) + 1);
         let range = 1_u64.checked_shl(bits as u32).unwrap_or(u64::MAX);

@@ -1,4 +1,4 @@
-//! How a chain begins: who has stake, which gates are on, which wait for the next epoch.
+//! Generates a random genesis, with its stakes and its active and pending feature gates.
 
 use {
     crate::{
@@ -59,7 +59,7 @@ pub(crate) fn random(world: &mut World, dice: &mut Dice, is_alpenglow: bool) -> 
         vary_vote_account(vote, account, dice);
     }
     config.epoch_schedule = match dice.below(5) {
-        // Epochs that grow: 32, 64, 64, …
+        // With warm-up, the epochs have 32, 64, 64, … slots.
         0 => EpochSchedule::custom(64, 64, true),
         _ => {
             let slots = 32 + 4 * dice.below(4);
@@ -100,9 +100,9 @@ fn features(dice: &mut Dice) -> Vec<(Pubkey, Account)> {
     accounts
 }
 
-/// Mostly a few; sometimes so many that rewards take several blocks.
+/// Generates stake accounts: usually a few, and sometimes so many that their rewards take several blocks.
 fn stakes(world: &mut World, dice: &mut Dice, rent: &Rent) -> Vec<(Pubkey, Account)> {
-    // The others have one stake each, and nobody when that ends.
+    // The other validators have one stake account each, and no stake once it is deactivated.
     let followed = 1 + dice.below(world.votes.len() as u64) as usize;
     let count = if dice.percent(10) { 3_000 + dice.below(7_000) } else { 10 + dice.below(50) };
     let inert = dice.below(50);
@@ -117,7 +117,7 @@ fn stakes(world: &mut World, dice: &mut Dice, rent: &Rent) -> Vec<(Pubkey, Accou
         .collect()
 }
 
-/// `inert` of a hundred were never active and never will be.
+/// Generates a delegated stake account. With a chance of about `inert` percent, it never becomes active.
 fn stake_account(vote: &Pubkey, owner: &Pubkey, dice: &mut Dice, rent: &Rent, lamports: u64, inert: u64) -> Account {
     let reserve = rent.minimum_balance(StakeStateV2::size_of());
     let mut delegation = Delegation::new(vote, lamports - reserve, Epoch::MAX);
@@ -152,7 +152,7 @@ fn vary_vote_account(key: &Pubkey, account: &mut Account, dice: &mut Dice) {
     account.data = bytes(&VoteStateVersions::new_v4(state), VoteStateV4::size_of());
 }
 
-/// Programs ready to be deployed.
+/// Generates loader buffers with programs that are ready to deploy.
 fn buffers(world: &mut World, dice: &mut Dice, rent: &Rent) -> Vec<(Pubkey, Account)> {
     let elfs = elfs(rent);
     let mut accounts = Vec::new();
@@ -166,7 +166,7 @@ fn buffers(world: &mut World, dice: &mut Dice, rent: &Rent) -> Vec<(Pubkey, Acco
     accounts
 }
 
-/// The machine code of the programs that come with agave, smallest first.
+/// Returns the ELF files of the programs that come with agave, smallest first.
 fn elfs(rent: &Rent) -> Vec<(Pubkey, Vec<u8>)> {
     let accounts: Vec<_> = core_bpf_programs(rent, |_| true).into_iter().chain(spl_programs(rent)).collect();
     let mut elfs: Vec<(Pubkey, Vec<u8>)> = accounts
@@ -208,12 +208,12 @@ fn bytes(value: &impl serde::Serialize, length: usize) -> Vec<u8> {
     data
 }
 
-/// Our bank still goes by these for the sake of older ledgers. Agave's does no more, so with one of them off there is nothing to compare.
+/// The gates that must stay active, because agave has removed their old behaviour. Our bank keeps it for older ledgers.
 const SETTLED: [Pubkey; 3] = [
     gate::deprecate_rent_exemption_threshold::ID,
     gate::replace_spl_token_with_p_token::ID,
     gate::upgrade_bpf_stake_program_to_v5::ID,
 ];
 const BUFFERS: usize = 30;
-/// Of the ten, those below 110 kB.
+/// The number of agave's ten bundled programs that are smaller than 110 kB.
 const SMALL_PROGRAMS: usize = 6;

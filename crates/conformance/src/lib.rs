@@ -1,8 +1,7 @@
-//! Random chains that touch what a bank does, each from its seed: made on our bank, written down so that another bank can be asked the same.
-//! Owns: the genesis, the accounts and transactions of such a chain, what our bank said of each block.   Never knows: the other bank.
-//! In: a seed.  Out: `Block`s.  Invariant: the same seed gives the same chain on every machine.
-//! Read first: `chain.rs`, then `world.rs`; what transactions do is in `acts/`.
-//! Must match: ci/conformance, which asks agave's own bank and writes `golden/`.
+//! Generates random chains on our bank, and records them so that another bank can replay them. The same seed gives the
+//! same chain on every machine. `ci/conformance` replays them on agave's bank and writes `golden/`.
+//!
+//! Read `chain.rs` first, then `world.rs`. The generators of instructions are in `acts/`.
 
 mod acts;
 mod block;

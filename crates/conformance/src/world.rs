@@ -1,4 +1,4 @@
-//! The accounts of a chain that its transactions are about.
+//! Tracks the accounts that a random chain's transactions use.
 
 use {
     crate::dice::Dice,
@@ -9,16 +9,16 @@ use {
     tandem_types::{Keypair, Pubkey, Signature, Signer},
 };
 
-/// Only addresses are remembered: what is in the accounts is asked of the bank at hand, which may be on any fork.
+/// The keys and addresses of a random chain. Account contents differ between forks, so they are read from the bank.
 pub(crate) struct World {
     seed: u64,
     made: u64,
     forges: bool,
-    /// Never walked: its order is that of the machine.
+    /// The keypairs by address. Do not iterate over them, because the order is not deterministic.
     keys: HashMap<Pubkey, Keypair>,
-    /// With much to spend.
+    /// The well-funded fee payers.
     pub(crate) payers: Vec<Pubkey>,
-    /// With little, so that fees and rent fail.
+    /// The accounts with so few lamports that fee and rent checks fail.
     pub(crate) poor: Vec<Pubkey>,
     pub(crate) identities: Vec<Pubkey>,
     pub(crate) votes: Vec<Pubkey>,
@@ -55,7 +55,7 @@ impl World {
         world
     }
 
-    /// A key that can sign.
+    /// Derives a new keypair from the seed, keeps it for signing, and returns its address.
     pub(crate) fn new_key(&mut self) -> Pubkey {
         self.made += 1;
         let secret = Sha256::new()
@@ -73,8 +73,8 @@ impl World {
         self.keys.get(key)
     }
 
-    /// What no key of ours can sign gets a false signature, if it may. Banks are not asked about signatures, and so a gate can be
-    /// activated whose key nobody here has.
+    /// Signs with `key`. For an unknown key it returns random bytes if `forges` is set. The banks do not verify
+    /// signatures here, so this can activate any feature gate.
     pub(crate) fn sign(&self, key: &Pubkey, message: &[u8], dice: &mut Dice) -> Option<Signature> {
         match self.keys.get(key) {
             Some(keypair) => Some(keypair.sign_message(message)),

@@ -232,7 +232,7 @@ impl Sent {
     }
 }
 
-/// No act names this address.
+/// The feature account of a control chain. No generated instruction uses this address otherwise.
 const CONTROL: Pubkey = Pubkey::new_from_array([213; 32]);
 const BLOCKS: usize = 130;
 const DEPLOY_WITH_MAX_DATA_LEN: u32 = 2;

@@ -1,5 +1,5 @@
-//! Chains that agave's bank agreed with, hash by hash: ours must still make them, one transaction after the other and side by side.
-//! `ci/conformance/run --golden` writes the file.
+//! Checks that our bank still reproduces the bank hashes that agave's confirmed, in serial and in parallel execution.
+//! `ci/conformance/run --golden` writes the expected hashes.
 
 use {
     std::{collections::BTreeMap, sync::Arc, thread},
@@ -30,7 +30,7 @@ fn check_all(file: &str, new_chain: NewChain) {
     });
 }
 
-/// A seed, how many blocks, and what all their bank hashes give.
+/// Checks one line of the golden file: a seed, a block count, and the hash over their bank hashes.
 fn check(line: &str, new_chain: NewChain) {
     let words: Vec<&str> = line.split_whitespace().collect();
     let [seed, blocks, expected] = words[..] else { panic!("not three words: {line}") };
@@ -47,7 +47,7 @@ fn check(line: &str, new_chain: NewChain) {
     assert_eq!(found, expected, "seed {seed}: `ci/conformance/run --seeds {seed}` names the first block that differs");
 }
 
-/// Gets the blocks as a node does, and executes entries that do not touch each other at the same time.
+/// A second set of banks, which replays the blocks as a node does, with independent entries in parallel.
 struct Follower(BTreeMap<Slot, Arc<Bank>>);
 
 impl Follower {

@@ -1,7 +1,7 @@
-//! The checks, seeds and mutator that the fuzz targets in `fuzz/` and the property tests share.
-//! Owns: what must hold for any input of each parser.   Never knows: libFuzzer.
-//! In: bytes.  Out: a panic for each finding.  Invariant: a check reaches only its own files and servers.
-//! Read first: `targets/gossip.rs`, then `mutate.rs`; docs/fuzzing.md explains how to run them.
+//! Provides the checks, seeds and mutator that the fuzz targets in `fuzz/` and the property tests share. A check takes
+//! any bytes, panics on a finding, and reaches only its own files and servers.
+//!
+//! Read `targets/gossip.rs` first, then `mutate.rs`. docs/fuzzing.md explains how to run them.
 
 #![allow(clippy::unwrap_used, reason = "a check reports a finding by panicking")]
 

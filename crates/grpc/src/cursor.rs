@@ -15,8 +15,8 @@ use {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cursor {
     next: u64,
-    /// At `confirmed` and `finalized` a bank comes whole when it reaches that level. This is the bank that is being
-    /// read, and the next position in it. It ends at `next`.
+    /// The id of the bank whose updates are being sent, and the next log position in it, up to `next`. At `confirmed`
+    /// and `finalized`, all updates of a bank are sent together when it reaches that level.
     whole_bank: Option<(u64, u64)>,
     commitment: Commitment,
     from_slot: Option<Slot>,

@@ -169,7 +169,7 @@ fn slot(update: &Update) -> proto::SubscribeUpdateSlot {
     proto::SubscribeUpdateSlot { slot: update.slot(), parent, status: status as i32, dead_error, bank_id }
 }
 
-/// A slice that reaches beyond the data is left out.
+/// Converts an account write to protobuf. A data slice that reaches beyond the data is left out.
 fn account(write: &AccountWrite, slices: &[Range<usize>]) -> proto::SubscribeUpdateAccountInfo {
     let AccountWrite { key, account, write_version, signature } = write;
     let parts = || Vec::from_iter(slices.iter().filter_map(|slice| account.data().get(slice.clone()))).concat();

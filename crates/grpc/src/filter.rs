@@ -31,9 +31,9 @@ pub struct Filters {
     pub(crate) statuses: Named<TransactionFilter>,
     pub(crate) blocks: Named<BlockFilter>,
     pub(crate) blocks_meta: Named<()>,
-    /// Each says whether it includes UpdateParent markers.
+    /// The entry filters, each with whether it includes UpdateParent markers.
     pub(crate) entries: Named<bool>,
-    /// Each says whether it includes the certificates.
+    /// The footer filters, each with whether it includes the certificates.
     pub(crate) footers: Named<bool>,
     /// These parts of an account's data are sent. Without any, all of it is.
     pub(crate) slices: Vec<Range<usize>>,

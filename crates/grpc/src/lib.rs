@@ -1,8 +1,7 @@
-//! Serves Yellowstone's gRPC protocol from the stream of updates that the node keeps in memory.
-//! Owns: the log, filters, protobuf, limits on subscribers.   Never knows: stages, the order of updates.
-//! In: the sequencer's updates, requests.  Out: streams.  Invariant: a stream with a gap ends with a status.
-//! Read first: `log.rs`, then `cursor.rs`, `filter.rs` and `subscriber.rs`.
-//! Must match: `geyser.proto` of yellowstone-grpc-proto 14.0.1.
+//! Serves Yellowstone's gRPC protocol (`geyser.proto` of yellowstone-grpc-proto 14.0.1) from an in-memory log of
+//! updates. A subscription that would have a gap ends with an error status instead.
+//!
+//! Read `log.rs` first, then `cursor.rs`, `filter.rs` and `subscriber.rs`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

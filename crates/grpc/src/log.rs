@@ -18,7 +18,7 @@ use {
 pub struct Log {
     state: RwLock<State>,
     bytes_max: usize,
-    /// Holds the position after the last update that subscribers were told of.
+    /// The log position after the last update for which subscribers were woken.
     pub(crate) announced: watch::Sender<u64>,
     pub(crate) subscribers: AtomicU64,
 }
@@ -53,7 +53,6 @@ pub(crate) struct Item {
     pub(crate) encoded: OnceLock<Box<[u8]>>,
 }
 
-/// Describes the log for the metrics.
 #[derive(Clone, Copy, Debug)]
 pub struct LogStats {
     pub subscribers: u64,
@@ -104,13 +103,13 @@ impl Log {
         drop(state);
     }
 
-    /// Tells the subscribers of the updates that were added since the last call.
+    /// Wakes the subscribers for the updates that were added since the last call.
     pub fn wake_subscribers(&self) {
         let end = self.read().end;
         self.announced.send_if_modified(|announced| std::mem::replace(announced, end) != end);
     }
 
-    /// Returns the figures for the metrics.
+    /// Returns the current values of the log's metrics.
     pub fn stats(&self) -> LogStats {
         let (state, subscribers) = (self.read(), self.subscribers.load(Relaxed));
         LogStats { subscribers, bytes: state.bytes as u64, first_available: state.first_available }
@@ -143,7 +142,7 @@ impl Chunk {
     }
 }
 
-/// A transaction counts with the encoded copy that a subscriber may add.
+/// Estimates an update's memory. A transaction includes the encoded copy that a subscriber may add.
 fn bytes_of(update: &Update) -> usize {
     let held = match update {
         Update::Account(_, write) => write.account.capacity() + 64,

@@ -1,4 +1,4 @@
-//! The playground when nobody plays it but its user: how to, and what happens meanwhile.
+//! Runs the interactive playground: it prints the commands to try, and reports what the cluster does.
 
 use {
     super::{
@@ -13,6 +13,7 @@ use {
     tandem_env::exit::Failure,
 };
 
+/// Prints example commands for an airdrop and a manual handover.
 pub fn print_hints(cluster: &Cluster) {
     let (program, keypair) = (cluster.program.display(), cluster.keys.join("validator-keypair.json"));
     let (keypair, secondary) = (keypair.display(), cluster.nodes[SECONDARY].ledger.display());

@@ -38,7 +38,8 @@ pub struct DistanceArgs {
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=500))]
     pub windows: u16,
 
-    /// Handovers, kills or disturbances in each row [default: 20, but 50 disturbances, 10 cuts of the link, 30 power cuts, and 8 for `mixed`]
+    /// Handovers, kills or disturbances in each row [default: 20, but 50 disturbances, 10 cuts of the link, 30 power
+    /// cuts, and 8 for `mixed`]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub rounds: Option<u32>,
 
@@ -55,7 +56,7 @@ pub struct DistanceArgs {
     pub dir: Option<PathBuf>,
 }
 
-/// What a row measures. The numbers are round trips between etcd members in milliseconds.
+/// The experiment of one benchmark row. The numbers are round trips between etcd members in milliseconds.
 #[derive(Clone, Copy)]
 enum Case {
     Steady(u64, EtcdLeader),

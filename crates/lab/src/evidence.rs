@@ -1,8 +1,8 @@
-//! What every run is judged by: whether anything released contradicts itself, and what became of the transfers.
+//! The checks that every run shares: no conflicting votes or blocks were sent, and the transfers landed.
 
 use {super::load::TransferCounts, tandem_witness::Verdict};
 
-/// Whatever must not be, in words.
+/// Describes each violation that the audit or the transfer counts show.
 pub fn breaches(audit: &Verdict, transfers: &TransferCounts) -> Vec<String> {
     [
         (audit.conflicting_votes > 0, format!("{} conflicting votes", audit.conflicting_votes)),
@@ -21,7 +21,7 @@ pub fn breaches(audit: &Verdict, transfers: &TransferCounts) -> Vec<String> {
     .collect()
 }
 
-/// For a report.
+/// Formats the audit's result and the transfer counts as lines of a report.
 pub fn lines(audit: &Verdict, transfers: &TransferCounts) -> Vec<String> {
     let mut lines = vec![
         format!(

@@ -1,5 +1,5 @@
-//! `validator fault-tests`: failover.md's section 7 on real processes. Each scenario breaks something, again and again; then what
-//! was released is judged, and what it cost is measured.
+//! Implements `validator fault-tests` on real processes. Each scenario injects a fault repeatedly, audits the votes and
+//! shreds that were sent, and measures the downtime.
 
 mod consensus;
 mod lab;
@@ -27,6 +27,7 @@ use {
     tandem_env::exit::Failure,
 };
 
+/// Runs or lists the fault scenarios. Fails if one was unsafe or did not recover.
 pub fn run(args: &FaultTestsArgs) -> Result<(), Failure> {
     if args.list {
         let of_pair = SCENARIOS.iter().map(|scenario| (scenario.name, scenario.what));
@@ -57,7 +58,7 @@ pub fn run(args: &FaultTestsArgs) -> Result<(), Failure> {
     let ended = ended.and_then(|()| consensus::play(args, &folder.path, &mut rows, started));
     report(&rows, ended.is_ok(), args)?;
     print!("\n{}", table::text(&rows));
-    // Whoever stops a long run wants to see what it had found.
+    // An interrupted run still prints its results so far.
     ended?;
     if rows.iter().all(Row::good) {
         return Ok(());
@@ -71,7 +72,7 @@ fn store_round_trip(args: &FaultTestsArgs) -> Duration {
     if args.two_cities { two_cities::ROUND_TRIP } else { Duration::ZERO }
 }
 
-/// After each scenario: a run takes long, and what it has found must not be lost with it.
+/// Writes the JSON report. It is called after each scenario, so that an aborted run keeps its results.
 fn report(rows: &[Row], complete: bool, args: &FaultTestsArgs) -> Result<(), Failure> {
     let Some(path) = &args.json else { return Ok(()) };
     let etcd = version(&args.etcd);
@@ -109,7 +110,7 @@ fn chosen(only: &[String]) -> Result<Vec<&'static Scenario>, Failure> {
         .collect()
 }
 
-/// One set of machines is used for all rounds, and made anew only when it cannot be mended.
+/// The cluster that the rounds share. It is replaced only when it cannot be restored.
 struct Labs<'a> {
     folder: &'a Path,
     args: &'a FaultTestsArgs,
@@ -140,7 +141,7 @@ impl Labs<'_> {
     }
 }
 
-/// `Err`: the run cannot go on. The rounds before that are in the row all the same.
+/// Runs a scenario's rounds. An error ends the whole run, but `row` still has the finished rounds.
 fn play(scenario: &'static Scenario, row: &mut Row, labs: &mut Labs<'_>, started: Instant) -> Result<(), Failure> {
     let mut rounds = Vec::new();
     let ended = play_rounds(scenario, row, &mut rounds, labs, started);
@@ -185,7 +186,7 @@ fn play_rounds(
             labs.current = None;
         }
         if !row.safe {
-            // What contradicts itself would be found again in every round after it.
+            // The audit would find the same conflict again in every later round on this cluster.
             labs.current = None;
             break;
         }
@@ -194,7 +195,7 @@ fn play_rounds(
 }
 
 impl Need {
-    /// Why the scenario cannot be played here.
+    /// Returns the reason why this machine does not meet the requirement, if it does not.
     fn missing(self, lab: &Lab) -> Option<String> {
         match self {
             Self::Network if lab.network.is_none() => {

@@ -1,5 +1,4 @@
-//! Ctrl-C, SIGTERM and a closed terminal end the playground in order: whatever waits here returns, and what is running is
-//! stopped and removed on the way out.
+//! Makes waits fail after Ctrl-C, SIGTERM or SIGHUP, so that the playground stops its processes and cleans up.
 
 use {
     std::{
@@ -12,6 +11,7 @@ use {
 
 static STOP: AtomicBool = AtomicBool::new(false);
 
+/// Installs the handler that notes SIGINT, SIGTERM and SIGHUP.
 pub fn catch_signals() {
     extern "C" fn stop(_: libc::c_int) {
         STOP.store(true, Ordering::Relaxed);
@@ -23,15 +23,17 @@ pub fn catch_signals() {
     }
 }
 
+/// Returns whether a termination signal has arrived.
 pub fn interrupted() -> bool {
     STOP.load(Ordering::Relaxed)
 }
 
+/// Fails if a termination signal has arrived.
 pub fn check() -> Result<(), Failure> {
     if interrupted() { Err(Failure::failed("interrupted")) } else { Ok(()) }
 }
 
-/// Sleeps, unless it is interrupted.
+/// Sleeps for `span`. Fails early if a termination signal arrives.
 pub fn pause(span: Duration) -> Result<(), Failure> {
     let until = Instant::now() + span;
     loop {

@@ -1,5 +1,5 @@
-//! The primary is killed at random moments, under load, again and again: what it left on disk must be whole each time, and it must come back as
-//! fast at the end as at the beginning. The other three run through, and their disk and memory must come to rest.
+//! Kills the primary repeatedly at random moments under load. Its ledger must stay intact, and its restarts must not
+//! get slower. The other three nodes keep running, and their disk and memory use must level off.
 
 use {
     super::{
@@ -31,13 +31,13 @@ struct Kills<'a> {
     started: Instant,
     restarts: Vec<Restart>,
     looks: Vec<Look>,
-    /// The root that the primary had on disk the last time.
+    /// The primary's root on disk after the latest kill.
     root: Slot,
     /// How much longer a claim may take because of `--store-latency`.
     store_delay: Duration,
 }
 
-/// Plays everything on a cluster whose four nodes run already. Whatever fails is in the report.
+/// Runs the kill test on a running cluster of four nodes. Failures go into the report.
 pub fn play(cluster: &mut Cluster, args: &DevArgs, kills: u32, started: Instant) -> KillsReport {
     let store_delay = handover_delay(args.store_round_trip());
     let mut run = Kills { cluster, started, restarts: Vec::new(), looks: Vec::new(), root: 0, store_delay };
@@ -75,7 +75,7 @@ impl Kills<'_> {
         let every = (kills / 20).max(1);
         let mut is_noted = true;
         for round in 1..=kills {
-            // Some are killed while they start.
+            // Every fourth start is cut short by the next kill.
             let in_the_start = round % 4 == 0;
             if !in_the_start && round > 1 {
                 interrupt::pause(random_time(RUN_TIME_MAX))?;
@@ -112,7 +112,7 @@ impl Kills<'_> {
         self.cluster.start(PRIMARY)
     }
 
-    /// Until it is who it was.
+    /// Waits until the primary has caught up and reclaimed its identity, and records both times.
     fn note_restart(&mut self) -> Result<(), Failure> {
         let started = Instant::now();
         let ms = || started.elapsed().as_secs_f64() * 1e3;
@@ -141,7 +141,7 @@ fn usage(node: &Node) -> Option<Usage> {
     Some(Usage { rss_mb, disk_mb: bytes_below(&node.ledger) >> 20 })
 }
 
-/// What the files take of the disk. One that goes meanwhile takes nothing.
+/// Returns the disk space of all files below `folder`. A file that is deleted meanwhile counts as 0.
 fn bytes_below(folder: &Path) -> u64 {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let size = |entry: fs::DirEntry| match entry.metadata() {
@@ -158,9 +158,9 @@ fn random_time(max: Duration) -> Duration {
 
 /// How long a start, or a check of the accounts, may take.
 const STEP_TIME_MAX: Duration = Duration::from_secs(120);
-/// A root is on disk some time after it is one.
+/// The time that a new root may take to reach the disk.
 const ROOT_TO_DISK: Duration = Duration::from_secs(5);
 const RUN_TIME_MAX: Duration = Duration::from_secs(10);
 const START_TIME_MAX: Duration = Duration::from_millis(2_500);
-/// How long transactions are waited for at the end; after a failure only what is on its way anyway.
+/// The longest wait for pending transactions at the end of a successful run.
 const FINALIZE_TIME_MAX: Duration = Duration::from_secs(150);

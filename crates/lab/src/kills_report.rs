@@ -1,4 +1,4 @@
-//! The report of many kills: what must hold, what is printed, and the JSON.
+//! The report of the kill test, with its pass criteria, as text and JSON.
 
 use {
     super::{evidence, load::TransferCounts, spread::Spread},
@@ -12,10 +12,10 @@ use {
 /// One start after a kill.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Restart {
-    /// On disk when it began, and how far the chain was when it had caught up.
+    /// The root on disk at startup. `tip` is the node's slot once it had caught up.
     pub root: Slot,
     pub tip: Slot,
-    /// From the start of the process.
+    /// The time from the start of the process until it had caught up.
     pub caught_up_ms: f64,
     pub active_ms: f64,
 }
@@ -26,10 +26,10 @@ pub struct Usage {
     pub disk_mb: u64,
 }
 
-/// What the nodes use at some moment, by name.
+/// A sample of each node's memory and disk use.
 #[derive(Clone, Debug, Serialize)]
 pub struct Look {
-    /// So many kills had been.
+    /// The number of kills before this sample.
     pub after: u32,
     pub slot: Slot,
     pub seconds: f64,
@@ -37,7 +37,7 @@ pub struct Look {
 }
 
 impl Look {
-    /// One line, in megabytes.
+    /// Formats the sample as one line, in megabytes.
     pub fn text(&self) -> String {
         let usage = |(name, usage): (&String, &Usage)| format!("{name} {}/{}", usage.rss_mb, usage.disk_mb);
         let nodes: Vec<String> = self.nodes.iter().map(usage).collect();
@@ -51,33 +51,33 @@ pub struct KillsReport {
     pub restarts: Vec<Restart>,
     pub caught_up_ms: Spread,
     pub active_ms: Spread,
-    /// `active_ms` by thousand slots of the chain.
+    /// The percentiles of `active_ms` for each range of 1,000 slots.
     pub active_ms_from: BTreeMap<Slot, Spread>,
     pub looks: Vec<Look>,
     pub transfers: TransferCounts,
     pub audit: Verdict,
     pub seconds: f64,
     pub failures: Vec<String>,
-    /// "pass" or "fail".
+    /// The result of the run: "pass" or "fail".
     pub verdict: String,
 }
 
-/// The ledger has its full length from about here on: a node keeps its last 1,024 rooted slots at least.
+/// The slot from which disk and memory use should be stable. A node keeps at least its last 1,024 rooted slots.
 const AT_REST_FROM: Slot = 1_500;
-/// From then on to the end a node may grow by this much.
+/// The allowed growth of a node's memory and disk use, from `AT_REST_FROM` to the end of the run.
 const GROWTH_PERCENT_MAX: u64 = 25;
 const GROWTH_MB_MAX: u64 = 64;
-/// Restarts are compared by so many slots of the chain.
+/// The size of the slot ranges by which restart times are grouped.
 const SPAN: Slot = 1_000;
 
 impl KillsReport {
-    /// Of a run that did not get as far as its first transaction.
+    /// Returns the report of a run that failed before its first transaction.
     pub fn of_failure(failure: &Failure, seconds: f64) -> Self {
         let failures = vec![failure.to_string()];
         Self { failures, seconds, verdict: "fail".to_owned(), ..Self::default() }
     }
 
-    /// Adds to `failures` whatever must not be, and derives the rest from what was measured.
+    /// Computes the summary from the measurements, and adds each violated criterion to `failures`.
     pub fn judge(&mut self) {
         self.caught_up_ms = Spread::of(self.restarts.iter().map(|restart| restart.caught_up_ms));
         self.active_ms = Spread::of(self.restarts.iter().map(|restart| restart.active_ms));
@@ -90,7 +90,7 @@ impl KillsReport {
         self.verdict = if self.failures.is_empty() { "pass" } else { "fail" }.to_owned();
     }
 
-    /// Nodes that go on growing. The primary's memory is a new one after each kill.
+    /// Describes the nodes whose memory or disk use kept growing. Each kill resets the primary's memory.
     fn grown(&self) -> Vec<String> {
         let rested = self.looks.iter().find(|look| look.slot >= AT_REST_FROM);
         let (Some(rested), Some(end)) = (rested, self.looks.last()) else { return Vec::new() };
@@ -111,7 +111,7 @@ impl KillsReport {
         grown
     }
 
-    /// For people; programs read the JSON.
+    /// Formats the report for the terminal.
     pub fn text(&self) -> String {
         let mut text = String::new();
         let mut line = |line: String| {

@@ -1,8 +1,7 @@
-//! Whole clusters of real processes on this machine: the playground (`validator dev`), the demonstration of the handovers, the fault
-//! tests; and the harness that these and the tests of other crates start their processes with.
-//! Owns: starting, breaking, measuring and judging them.   Never knows: what runs inside a validator.
-//! In: flags.  Out: a report, and an exit status that says whether all was well.
-//! Read first: `harness/spec.rs`, then `story.rs` or `faults/scenarios.rs`.
+//! Runs clusters of real processes on this machine: the playground (`validator dev`), the failover demo, the fault
+//! tests, and the harness for the tests of other crates. It observes validators only from the outside.
+//!
+//! Read `harness/spec.rs` first, then `faults/scenarios.rs`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -50,6 +49,7 @@ use {
     tandem_env::exit::Failure,
 };
 
+/// Runs `validator dev`: the playground, or the demo or soak test that `args` selects.
 pub fn run(args: &DevArgs) -> Result<(), Failure> {
     interrupt::catch_signals();
     let folder = Folder::open(args.dir.as_deref())?;
@@ -74,8 +74,7 @@ pub fn run(args: &DevArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Ends well only if the verdict is good. A demonstration that does not get far enough to be judged has failed, and says
-/// so in the same form.
+/// Runs the failover demo, and fails unless it passes. A cluster that does not start also gets a report.
 fn demonstrate(folder: &Path, args: &DevArgs) -> Result<(), Failure> {
     let started = Instant::now();
     let report = match Playground::start(folder, args) {
@@ -90,7 +89,7 @@ fn demonstrate(folder: &Path, args: &DevArgs) -> Result<(), Failure> {
     Err(Failure::failed(format!("the demonstration failed: {}", report.failures.join("; "))))
 }
 
-/// The same for many handovers without a restart.
+/// Runs many handovers without a restart, prints the report, and fails unless it passes.
 fn shuttle(folder: &Path, args: &DevArgs, handovers: u32) -> Result<(), Failure> {
     let started = Instant::now();
     let report = match Playground::start(folder, args) {
@@ -105,7 +104,7 @@ fn shuttle(folder: &Path, args: &DevArgs, handovers: u32) -> Result<(), Failure>
     Err(Failure::failed(format!("the handovers failed: {}", report.failures.join("; "))))
 }
 
-/// The same for many kills of the primary.
+/// Kills and restarts the primary many times, prints the report, and fails unless it passes.
 fn endure(folder: &Path, args: &DevArgs, kills: u32) -> Result<(), Failure> {
     let started = Instant::now();
     let report = match Playground::start(folder, args) {
@@ -169,7 +168,7 @@ impl Playground {
     }
 }
 
-/// Where everything lives: a folder of the user's, which stays, or a temporary one, which goes with this value.
+/// The cluster's folder: one that the user named, which is kept, or a temporary one, which is removed on drop.
 struct Folder {
     path: PathBuf,
     _temporary: Option<tempfile::TempDir>,
@@ -193,5 +192,5 @@ impl Folder {
     }
 }
 
-/// How often something that is being waited for is mentioned.
+/// The interval between progress messages during a wait.
 const TELL_EVERY: Duration = Duration::from_secs(5);

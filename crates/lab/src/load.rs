@@ -26,25 +26,25 @@ pub struct TransferCounts {
     pub sent: u64,
     pub confirmed: u64,
     pub finalized: u64,
-    /// Finalized with an error.
+    /// The transfers that were finalized with an error.
     pub failed: u64,
-    /// Accepted by the node, not finalized, and not able to be any more.
+    /// The transfers that the node accepted, and that expired without being finalized.
     pub lost: u64,
-    /// Neither finalized nor lost when the count was closed.
+    /// The transfers that were neither finalized nor expired at the end of the run.
     pub open: u64,
-    /// Refused at the door (the client knows and would try again).
+    /// The transfers for which `sendTransaction` failed, so that a client would know to retry.
     pub refused: u64,
 }
 
-/// What the transactions do.
+/// The kinds of transaction that the load sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Work {
     Transfers,
-    /// Every other one runs a program instead.
+    /// Transfers alternate with calls of the memo program.
     WithPrograms,
 }
 
-/// Runs until `finish` is called.
+/// A generator of transactions, which runs until `finish` is called.
 pub struct Load {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
@@ -60,7 +60,7 @@ struct Shared {
 
 struct Pending {
     signature: String,
-    /// No block above this height can hold it.
+    /// The last block height at which the transaction's blockhash is valid.
     last_valid_height: u64,
     confirmed: bool,
 }
@@ -72,7 +72,7 @@ struct Blockhash {
     since: Instant,
 }
 
-/// Payers in turn, so that transfers do not all lock one account.
+/// The number of payers, which take turns so that the transfers do not all debit one account.
 const PAYERS: usize = 8;
 /// A blockhash is good for about a minute; a new one every few seconds keeps each transfer far from that limit.
 const BLOCKHASH_AGE_MAX: Duration = Duration::from_secs(2);
@@ -84,7 +84,7 @@ impl Load {
         Self::start_with(rpc, per_second, Work::Transfers)
     }
 
-    /// The same with other transactions.
+    /// Funds the payers by airdrop, then sends `per_second` transactions of the kind `work` each second.
     pub fn start_with(rpc: RpcClient, per_second: u32, work: Work) -> Result<Self, Failure> {
         let payers: Vec<Keypair> = (0..PAYERS).map(|_| Keypair::new()).collect();
         let recipient = Keypair::new().pubkey();
@@ -111,8 +111,8 @@ impl Load {
         Ok(Self { shared, threads })
     }
 
-    /// Stops sending, waits until every transfer is finalized or cannot be any more, `patience` at most, and counts.
-    /// `progress` hears every few seconds how many are still on their way.
+    /// Stops sending, waits up to the given time until every transfer is finalized or expired, and returns the counts.
+    /// Calls `progress` every few seconds with the number of pending transfers.
     pub fn finish(mut self, patience: Duration, progress: impl Fn(&TransferCounts, usize)) -> TransferCounts {
         self.shared.stop_sending.store(true, Ordering::Relaxed);
         let deadline = Instant::now() + patience;
@@ -190,13 +190,13 @@ impl Shared {
             if self.stop_sending.load(Ordering::Relaxed) {
                 return;
             }
-            // After a stall, the pace is taken up again from a second ago at most.
+            // After a stall, at most one second of transactions is made up for.
             next = (next + pause).max(Instant::now().checked_sub(Duration::from_secs(1)).unwrap_or(next));
             if blockhash.is_none_or(|known| known.since.elapsed() > BLOCKHASH_AGE_MAX) {
                 blockhash = self.latest_blockhash().or(blockhash);
             }
             let Some(blockhash) = blockhash else { continue };
-            // The number makes each transaction of a payer and blockhash another one.
+            // The number makes the transactions of one payer and blockhash distinct.
             let transaction = match work {
                 Work::WithPrograms if number.is_multiple_of(2) => memo(payer, number, blockhash.hash),
                 Work::Transfers | Work::WithPrograms => {
@@ -232,7 +232,7 @@ impl Shared {
     fn watch(&self) {
         while !self.stop.load(Ordering::Relaxed) {
             thread::sleep(Duration::from_millis(200));
-            // The height first: what a later answer does not call finalized was not in a block up to this height.
+            // The height is read first, so a transfer that is then not finalized is in no block up to this height.
             let finalized_height: u64 =
                 self.rpc.call("getBlockHeight", json!([{ "commitment": "finalized" }])).unwrap_or_default();
             let signatures: Vec<String> = lock(&self.pending).iter().map(|pending| pending.signature.clone()).collect();
@@ -267,7 +267,7 @@ impl Shared {
     }
 }
 
-/// The memo program checks its text in the virtual machine.
+/// Returns a memo transaction, which exercises the SBPF virtual machine.
 fn memo(payer: &Keypair, number: u64, blockhash: Hash) -> Transaction {
     let instruction = Instruction::new_with_bytes(MEMO, number.to_string().as_bytes(), Vec::new());
     Transaction::new_signed_with_payer(&[instruction], Some(&payer.pubkey()), &[payer], blockhash)
@@ -277,7 +277,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
-/// Of every development genesis.
+/// The memo program, which every development genesis has.
 const MEMO: Pubkey = Pubkey::from_str_const("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr");
 const AIRDROP_LAMPORTS: u64 = 1_000_000_000_000;
 /// Agave rpc.rs: MAX_GET_SIGNATURE_STATUSES_QUERY_ITEMS.

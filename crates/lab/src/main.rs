@@ -1,4 +1,4 @@
-//! The `tandem-lab` binary: parse, play, report. `validator dev` starts it.
+//! The entry point of the `tandem-lab` binary, which `validator dev` starts.
 
 #[macro_use]
 extern crate tandem_env;

@@ -1,4 +1,4 @@
-//! What a handover cost, from the release logs and the chain itself.
+//! Measures the votes and leader slots that a handover cost, from the release logs and the chain.
 
 use {
     super::{
@@ -26,7 +26,7 @@ pub struct Trigger {
     pub report: HandoverReport,
 }
 
-/// What one machine released for the pair's vote account and identity, in order of time.
+/// The votes and blocks that one machine sent for the pair's identity, in order of time.
 #[derive(Default)]
 struct Released {
     votes: Vec<Event>,
@@ -40,14 +40,15 @@ struct Event {
     slot: Slot,
 }
 
-/// What is known when the demonstration is over.
+/// The data from which the handovers are measured after a run.
 struct Evidence {
     released: HashMap<usize, Released>,
-    /// The blocks that stayed.
+    /// The slots of the confirmed blocks.
     chain: BTreeSet<Slot>,
     leader_slots: BTreeSet<Slot>,
 }
 
+/// Returns the measurements of each handover in `triggers`.
 pub fn handovers(cluster: &Cluster, triggers: &[Trigger]) -> Result<Vec<HandoverRecord>, Failure> {
     measure(cluster, triggers).map(|measured| measured.handovers)
 }
@@ -55,12 +56,13 @@ pub fn handovers(cluster: &Cluster, triggers: &[Trigger]) -> Result<Vec<Handover
 #[derive(Default)]
 pub struct Measured {
     pub handovers: Vec<HandoverRecord>,
-    /// Blocks that stayed, from the first trigger to the last vote.
+    /// The number of confirmed blocks from the first handover to the last vote.
     pub blocks: u64,
-    /// Of these, those the identity never voted for, for whatever reason.
+    /// The number of those `blocks` that the identity never voted for, for any reason.
     pub blocks_without_vote: u64,
 }
 
+/// Measures each handover in `triggers`, and counts the blocks that got no vote in the whole run.
 pub fn measure(cluster: &Cluster, triggers: &[Trigger]) -> Result<Measured, Failure> {
     if triggers.is_empty() {
         return Ok(Measured::default());
@@ -74,7 +76,7 @@ pub fn measure(cluster: &Cluster, triggers: &[Trigger]) -> Result<Measured, Fail
     let moments: Vec<u64> = triggers.iter().map(|trigger| trigger.report.requested_unix_nanos).collect();
     let mut records = Vec::new();
     for (index, trigger) in triggers.iter().enumerate() {
-        // What happened before is counted from the handover before this one, what happened after until the next.
+        // The counts reach back to the previous handover, and forward to the next.
         let before = index.checked_sub(1).map_or(0, |index| moments[index])..moments[index];
         let after = moments[index]..moments.get(index + 1).copied().unwrap_or(u64::MAX);
         let (from, to) = (&cluster.nodes[trigger.from].name, &cluster.nodes[trigger.to].name);
@@ -107,7 +109,7 @@ fn record(
     let old_votes = from.votes.iter().filter(|event| first_new.is_none_or(|new| event.unix_nanos < new.unix_nanos));
     let last_old = old_votes.map(|event| event.slot).max();
     let last_known = evidence.chain.last().copied().unwrap_or_default();
-    // What comes after the next handover is counted there.
+    // Slots after the next handover count for that one.
     let last_new = within(&to.votes, &after).map(|event| event.slot).max().unwrap_or(last_known);
     let end = first_new.map_or(last_known, |new| new.slot + SLOTS_AFTER).min(last_known).min(last_new);
     let gap = last_old.map_or(end, |slot| slot + 1)..end + 1;
@@ -153,7 +155,7 @@ fn read(cluster: &Cluster, index: usize) -> Result<Released, Failure> {
     Ok(Released { votes, blocks })
 }
 
-/// Of the block that was voted for with this account. Under Alpenglow that is the first vote for it; what follows waits for others.
+/// Returns the slot of a logged Tower or notarize vote. Later Alpenglow votes wait for peers, so they do not count.
 pub fn voted_slot(record: &Record, account: &[u8; 32]) -> Option<Slot> {
     match record.kind {
         RecordKind::Vote => {
@@ -164,12 +166,12 @@ pub fn voted_slot(record: &Record, account: &[u8; 32]) -> Option<Slot> {
     }
 }
 
-/// The slot stands at bytes 65 to 72 of every shred.
+/// Returns a shred's slot, which is in its bytes 65 to 72.
 pub fn slot_of_shred(shred: &[u8]) -> Option<Slot> {
     Some(u64::from_le_bytes(shred.get(65..73)?.try_into().ok()?))
 }
 
-/// The confirmed blocks, as the first voter has them.
+/// Returns the slots of the confirmed blocks, according to the first voter.
 fn chain(cluster: &Cluster) -> Result<BTreeSet<Slot>, Failure> {
     let rpc = cluster.rpc(VOTER_A);
     let slots: Vec<Slot> =
@@ -177,7 +179,7 @@ fn chain(cluster: &Cluster) -> Result<BTreeSet<Slot>, Failure> {
     Ok(slots.into_iter().collect())
 }
 
-/// Of the first epoch, which is much longer than a demonstration.
+/// Returns the pair's leader slots in the first epoch, which is much longer than a demo.
 fn leader_slots(cluster: &Cluster) -> Result<BTreeSet<Slot>, Failure> {
     let identity = cluster.pair_identity.to_string();
     let schedule: Value = cluster
@@ -187,7 +189,7 @@ fn leader_slots(cluster: &Cluster) -> Result<BTreeSet<Slot>, Failure> {
     Ok(schedule[&identity].as_array().into_iter().flatten().filter_map(Value::as_u64).collect())
 }
 
-/// Slots looked at after the new owner's first vote: what it skipped there it skipped because of the handover.
+/// The number of slots after the new owner's first vote in which a missed vote is blamed on the handover.
 const SLOTS_AFTER: u64 = 4;
 
 #[cfg(test)]

@@ -59,6 +59,7 @@ impl<const N: usize> Peer<N> {
         Ok(Self { cluster, network, chain, identity, faucet })
     }
 
+    /// Returns the real validators of the cluster.
     pub fn clients(&self) -> &[Node; N] {
         self.cluster.nodes.first_chunk().expect("the spec has N nodes")
     }

@@ -1,11 +1,11 @@
-//! Which validator the playground runs: the one that started it, or the one beside it.
+//! Finds the validator binary that the playground runs.
 
 use {
     std::{ffi::OsString, path::PathBuf},
     tandem_env::exit::Failure,
 };
 
-/// `$TANDEM_VALIDATOR`, which `validator dev` sets, or `validator` in the folder of this program.
+/// Returns `$TANDEM_VALIDATOR`, which `validator dev` sets, or else `validator` in the folder of this program.
 pub fn path() -> Result<PathBuf, Failure> {
     let path = match std::env::var_os("TANDEM_VALIDATOR").filter(|path: &OsString| !path.is_empty()) {
         Some(path) => PathBuf::from(path),

@@ -1,4 +1,4 @@
-//! The report of a demonstration: what is printed, and the JSON.
+//! The report of the failover demo, as text and JSON.
 
 use {
     super::{evidence, load::TransferCounts, sampler::NodeReport},
@@ -13,18 +13,18 @@ pub struct HandoverRecord {
     pub kind: String,
     pub from: String,
     pub to: String,
-    /// From the trigger until the new owner may vote and lead.
+    /// The time from the handover request until the new owner may vote and lead.
     pub ms: f64,
-    /// From the trigger until the new owner's first vote was released; nothing if it never voted.
+    /// The time from the handover request until the new owner sent its first vote, if it did.
     pub first_vote_ms: Option<f64>,
-    /// How long the operator's command took, its start and its connection included; nothing for a reclaim.
+    /// The duration of the operator's command, including its startup. A reclaim has no command.
     pub command_ms: Option<f64>,
     pub phases_ms: BTreeMap<String, f64>,
-    /// Blocks that stayed on the chain and that the identity never voted on, around this handover.
+    /// The number of confirmed blocks around this handover that the identity never voted for.
     pub slots_missed: u64,
     pub leader_slots_missed: u64,
     pub term: u64,
-    /// By the old owner since the handover before, and by the new owner until the next.
+    /// The old owner's votes since the previous handover. `votes_after` has the new owner's until the next.
     pub votes_before: u64,
     pub votes_after: u64,
     pub blocks_before: u64,
@@ -69,16 +69,16 @@ pub struct Report {
     pub transfers: TransferCounts,
     pub audit: Verdict,
     pub nodes: Vec<NodeReport>,
-    /// Of handovers with both machines alive: planned ones and reclaims.
+    /// The durations of the handovers with both machines running, which are the planned ones and the reclaims.
     pub polite: Percentiles,
     pub seconds: f64,
     pub failures: Vec<String>,
-    /// "pass" or "fail".
+    /// The result of the run: "pass" or "fail".
     pub verdict: String,
 }
 
 impl Report {
-    /// `failures`: what went wrong before anything could be judged.
+    /// Builds the report and decides its verdict. `failures` has the errors that occurred during the run.
     pub fn judge(
         mut failures: Vec<String>,
         handovers: Vec<HandoverRecord>,
@@ -105,7 +105,7 @@ impl Report {
         Self { handovers, transfers, audit, nodes, polite, seconds, failures, verdict }
     }
 
-    /// Of a demonstration that did not get as far as its first transfer.
+    /// Returns the report of a demo that failed before its first transfer.
     pub fn of_failure(failure: &Failure, seconds: f64) -> Self {
         let nothing = (Vec::new(), TransferCounts::default(), Verdict::default(), Vec::new());
         let (handovers, transfers, audit, nodes) = nothing;
@@ -121,10 +121,12 @@ impl Report {
         }
     }
 
+    /// Returns whether the demo had no failure.
     pub fn passed(&self) -> bool {
         self.failures.is_empty()
     }
 
+    /// Formats the report for the terminal.
     pub fn text(&self) -> String {
         let mut text = String::new();
         let mut line = |line: String| {
@@ -183,7 +185,7 @@ impl Report {
     }
 }
 
-/// Planned, reclaim after restart, after kill -9, after SIGSTOP.
+/// The handovers of a complete demo: planned, reclaim after a restart, after SIGKILL, and after SIGSTOP.
 const HANDOVERS_MIN: usize = 4;
 
 #[cfg(test)]
@@ -240,7 +242,7 @@ mod tests {
         }
     }
 
-    /// Programs read it: the names that the issue fixed.
+    /// Scripts read the JSON report, so its field names must not change.
     #[test]
     fn the_json_has_the_agreed_fields() {
         let json = serde_json::to_value(judged(|_, _, _| {})).expect("plain data");

@@ -1,4 +1,4 @@
-//! Watches the four nodes while the demonstration runs: how far behind the tip, how much memory and processor.
+//! Samples each node's distance from the tip, memory and CPU use during a run.
 
 use {
     super::harness::Node,
@@ -21,12 +21,12 @@ use {
 #[derive(Clone, Debug, Serialize)]
 pub struct NodeReport {
     pub name: String,
-    /// 99th percentile and maximum of (highest tip of all nodes - its tip), while it was caught up.
+    /// The 99th percentile of the node's distance from the highest tip of all nodes, while it was caught up.
     pub p99_slots_behind: u64,
     pub max_slots_behind: u64,
     pub rss_mb: u64,
     pub cpu_percent: f64,
-    /// Of the process that released most votes.
+    /// The vote latencies of this node's process that sent the most votes.
     pub vote_path: VotePathReport,
 }
 
@@ -34,7 +34,7 @@ pub struct NodeReport {
 struct Samples {
     behind: Vec<u64>,
     rss_mb: u64,
-    /// (pid, processor ticks at its first sample, when) and what finished processes of this node used.
+    /// The pid of the node's current process, with the CPU ticks and the time of its first sample.
     current: Option<(u32, u64, Instant)>,
     used_seconds: f64,
     watched_seconds: f64,
@@ -49,6 +49,7 @@ pub struct Sampler {
 }
 
 impl Sampler {
+    /// Starts a thread that samples these nodes.
     pub fn start(nodes: &[Node]) -> Self {
         let ledgers: Vec<(String, PathBuf)> =
             nodes.iter().map(|node| (node.name.clone(), node.ledger.clone())).collect();
@@ -71,6 +72,7 @@ impl Sampler {
         Self { stop, samples, thread }
     }
 
+    /// Stops sampling, and returns a report for each node.
     pub fn finish(mut self) -> Vec<NodeReport> {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
@@ -111,7 +113,7 @@ impl Samples {
 }
 
 fn sample(ledgers: &[(String, PathBuf)], samples: &Mutex<Vec<(String, Samples)>>) {
-    // All at once: tips that were looked at one after another would differ by that alone.
+    // The nodes are polled concurrently, because tips that are read in turn would differ for that reason alone.
     let seen: Vec<Option<(NodeStatus, u32)>> = thread::scope(|scope| {
         let asked: Vec<_> = ledgers.iter().map(|(_, ledger)| scope.spawn(|| ask(ledger))).collect();
         asked.into_iter().map(|thread| thread.join().ok().flatten()).collect()
@@ -138,13 +140,13 @@ fn sample(ledgers: &[(String, PathBuf)], samples: &Mutex<Vec<(String, Samples)>>
     }
 }
 
-/// A stopped (SIGSTOP) node does not answer: its sample is left out.
+/// Returns a node's status and pid, or `None` if it does not answer, as after SIGSTOP.
 fn ask(ledger: &Path) -> Option<(NodeStatus, u32)> {
     let mut client = AdminClient::connect_within(ledger, Duration::from_millis(300)).ok()?;
     Some((client.call("tandemStatus", json!([])).ok()?, client.call("pid", json!([])).ok()?))
 }
 
-/// Processor ticks used and resident megabytes of a process, from /proc.
+/// Returns the CPU ticks and the resident megabytes of a process, from /proc.
 pub fn usage(pid: u32) -> Option<(u64, u64)> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();

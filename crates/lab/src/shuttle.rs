@@ -21,26 +21,25 @@ use {
     tandem_witness::{Record, RecordKind, Verdict, Vote, read_log, slot_of_ballot},
 };
 
-/// The identity is handed over when it has no leader slot within so many slots, as `wait-for-restart-window` has it.
+/// The slots without a leader slot that a planned handover waits for, like `wait-for-restart-window`.
 const IDLE_SLOTS: Slot = 3;
-/// And when the machine that takes over is at the tip: `catchup` would say so to an operator.
+/// The most slots that the standby may be behind when a handover starts.
 const BEHIND_MAX: Slot = 1;
-/// How long a slot takes on this cluster.
 const SLOT_MS: u64 = 400;
-/// How long a node may take to do what the next handover waits for.
+/// The timeout of each wait for a node between two handovers.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long a stopped owner sleeps after another machine took over.
 const STOPPED_FOR: Duration = Duration::from_millis(1_500);
 /// How long the pair runs before the first handover: its memory is measured from there.
 const WARM_UP: Duration = Duration::from_secs(5);
-/// How long transfers are waited for at the end; after a failure only what is on its way anyway.
+/// The longest wait for pending transfers at the end of a successful run.
 const FINALIZE_TIME_MAX: Duration = Duration::from_secs(150);
 
 struct Shuttle<'a> {
     cluster: &'a mut Cluster,
     started: Instant,
     owner: usize,
-    /// The owner is not asked to let go.
+    /// Whether the standby claims without first asking the owner to release the identity.
     unasked: bool,
     /// How much longer a handover may take because of `--store-latency`.
     store_delay: Duration,
@@ -50,7 +49,7 @@ struct Shuttle<'a> {
     memory: Vec<Memory>,
 }
 
-/// Plays everything on a cluster whose four nodes run already. Whatever fails is in the report.
+/// Runs the handovers on a running cluster of four nodes. Failures go into the report.
 pub fn play(cluster: &mut Cluster, args: &DevArgs, handovers: u32, started: Instant) -> ShuttleReport {
     let mut failures = Vec::new();
     let (triggers, turns, memory) = (Vec::new(), Vec::new(), Vec::new());
@@ -104,13 +103,13 @@ impl Shuttle<'_> {
     fn go(&mut self, handovers: u32, stops: u32) -> Result<(), Failure> {
         interrupt::pause(WARM_UP)?;
         self.note_memory(0);
-        // Told, and measured, a hundred times a thousand, and often enough in a short run.
+        // Memory is sampled ten times in a run, and at least every 100 handovers.
         let every = (handovers / 10).clamp(1, 100);
         let stops_until = |round: u32| u64::from(round) * u64::from(stops.min(handovers)) / u64::from(handovers);
         for round in 1..=handovers {
             // The stops are spread evenly over the run.
             let stop = stops_until(round) > stops_until(round - 1);
-            // At another moment within a slot each time, or all would come at the one just after a vote.
+            // The delay varies the moment within a slot. Otherwise every handover would directly follow a vote.
             interrupt::pause(Duration::from_millis(u64::from(round) * 137 % SLOT_MS))?;
             self.hand_over(stop)?;
             if round % every.min(10) == 0 || stop {
@@ -123,13 +122,13 @@ impl Shuttle<'_> {
         Ok(())
     }
 
-    /// To the machine that stands by, and back to rest.
+    /// Hands the identity to the standby. With `stop`, the owner is paused during the handover.
     fn hand_over(&mut self, stop: bool) -> Result<(), Failure> {
         let (from, to) = (self.owner, if self.owner == PRIMARY { SECONDARY } else { PRIMARY });
         // The gap between leader slots must hold the whole handover, and a longer gap is rarer.
         let idle_slots = IDLE_SLOTS + (self.store_delay.as_millis() as u64).div_ceil(SLOT_MS);
         let limit = STEP_TIME_MAX + 20 * self.store_delay;
-        // A pause comes when it likes, also in the middle of a leader slot.
+        // A pause does not wait for a gap between leader slots.
         self.cluster.wait_for(to, "caught up on standby", limit, |status| {
             let at_the_tip = status.caught_up && status.slots_behind.is_some_and(|slots| slots <= BEHIND_MAX);
             status.role == "STANDBY" && at_the_tip && (stop || is_idle(status, idle_slots))
@@ -164,7 +163,7 @@ impl Shuttle<'_> {
         Ok(())
     }
 
-    /// At any moment, and every second time in the middle of a block of its own.
+    /// Pauses the owner with SIGSTOP. Every second time, it first waits until the owner is producing a block.
     fn stop(&mut self, owner: usize) -> Result<(), Failure> {
         self.stops += 1;
         if self.stops.is_multiple_of(2) {
@@ -177,7 +176,7 @@ impl Shuttle<'_> {
         Ok(())
     }
 
-    /// `validator set-identity K`, as an operator would.
+    /// Runs `validator set-identity` on a node, and returns its report and the command's milliseconds.
     fn set_identity(&self, to: usize) -> Result<(HandoverReport, f64), Failure> {
         let started = Instant::now();
         let report = self.cluster.take_over(to)?;
@@ -225,7 +224,7 @@ impl Shuttle<'_> {
         Ok((self.cluster.audit()?, after_loss))
     }
 
-    /// What a machine released between the moment another one had claimed and its own next claim.
+    /// Counts the votes and shreds that a machine sent between the other machine's claim and its own next claim.
     fn look_after_loss(&self, machine: usize, records: &[Record], out: &mut AfterLoss) {
         for (index, trigger) in self.triggers.iter().enumerate().filter(|(_, trigger)| trigger.from == machine) {
             let Some(lost) = trigger.report.claimed_unix_nanos else { continue };

@@ -1,4 +1,4 @@
-//! The report of many handovers: what must hold, what is printed, and the JSON.
+//! The report of the handover soak test, with its pass criteria, as text and JSON.
 
 use {
     super::{evidence, load::TransferCounts, report::HandoverRecord, sampler::NodeReport, spread::Spread},
@@ -8,12 +8,12 @@ use {
     tandem_witness::Verdict,
 };
 
-/// One handover, as far as it is not in its `HandoverRecord`.
+/// The timings of one handover that its `HandoverRecord` lacks.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Turn {
-    /// "planned", "unasked" (the owner was not asked to let go), "stopped" (it was paused before and woken up after).
+    /// The kind of handover: "planned", "unasked" (the owner was not asked to release) or "stopped" (it was paused).
     pub kind: String,
-    /// The whole command, its start included.
+    /// The duration of the `set-identity` command, including its startup.
     pub command_ms: f64,
     /// When the claim was known to be durable, and when the old owner's keys were locked.
     pub claimed_unix_nanos: Option<u64>,
@@ -23,8 +23,8 @@ pub struct Turn {
 }
 
 impl Turn {
-    /// How long the old owner's keys stayed unlocked after the claim was known to be durable (or, paused meanwhile, after
-    /// it woke up); 0 when its watch was faster than the claim's answer. None for one that was asked, and let go before.
+    /// Returns how long the old owner could still sign after the claim was durable, or after it resumed from a pause.
+    /// It is 0 if its etcd watch fired first, and `None` for a planned handover, in which it released beforehand.
     fn demotion_ms(&self) -> Option<f64> {
         let lost = self.claimed_unix_nanos?.max(self.woken_unix_nanos.unwrap_or_default());
         let locked = self.locked_unix_nanos?;
@@ -34,32 +34,31 @@ impl Turn {
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Memory {
-    /// So many handovers were done.
+    /// The number of handovers before this sample.
     pub after: u32,
-    /// Resident megabytes by node.
     pub rss_mb: BTreeMap<String, u64>,
 }
 
-/// What old owners released after they had lost the identity.
+/// The votes and shreds that former owners sent after they had lost the identity.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct AfterLoss {
     pub votes: u64,
-    /// Of these, votes that the new owner cannot have known: there must be none.
+    /// The number of those `votes` that the new owner's vote history lacked. It must be 0.
     pub votes_past_the_tower: u64,
     /// Shreds of leader slots that the old owner had claimed before it lost the identity.
     pub shreds: u64,
 }
 
-/// Of the handovers of one kind.
+/// The statistics of all handovers of one kind.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct KindReport {
-    /// Until the new owner may vote and lead; until its first vote was released; the operator's whole command.
+    /// The time from the handover request until the new owner may vote and lead.
     pub ms: Spread,
     pub first_vote_ms: Spread,
     pub command_ms: Spread,
     pub phases_ms: BTreeMap<String, Spread>,
     pub demotion_ms: Spread,
-    /// Blocks around the handovers that the identity never voted for, and its leader slots there without a block.
+    /// The number of confirmed blocks around the handovers that the identity never voted for.
     pub slots_missed: u64,
     pub leader_slots_missed: u64,
 }
@@ -68,7 +67,7 @@ pub struct KindReport {
 pub struct ShuttleReport {
     pub asked_for: u32,
     pub kinds: BTreeMap<String, KindReport>,
-    /// The whole run: blocks of the chain, and those the identity never voted for.
+    /// The number of confirmed blocks in the whole run.
     pub blocks: u64,
     pub blocks_without_vote: u64,
     pub after_loss: AfterLoss,
@@ -76,17 +75,17 @@ pub struct ShuttleReport {
     pub audit: Verdict,
     pub nodes: Vec<NodeReport>,
     pub memory: Vec<Memory>,
-    /// What the rule for the memory's growth is, in words.
+    /// The limit on memory growth, in words.
     pub memory_bound: String,
     pub seconds: f64,
     pub failures: Vec<String>,
-    /// "pass" or "fail".
+    /// The result of the run: "pass" or "fail".
     pub verdict: String,
     pub handovers: Vec<HandoverRecord>,
     pub turns: Vec<Turn>,
 }
 
-/// A node may use this much more at the end than after the first tenth of the handovers (when caches have their size).
+/// The allowed growth of a node's memory after the first tenth of the handovers, when its caches are full.
 const GROWTH_PERCENT_MAX: u64 = 25;
 const GROWTH_MB_MAX: u64 = 64;
 /// The kinds of handovers: see `Turn::kind`.
@@ -97,13 +96,13 @@ pub const STOPPED: &str = "stopped";
 const SLOWEST: usize = 8;
 
 impl ShuttleReport {
-    /// Of a run that did not get as far as its first transfer.
+    /// Returns the report of a run that failed before its first transfer.
     pub fn of_failure(failure: &Failure, seconds: f64) -> Self {
         let failures = vec![failure.to_string()];
         Self { failures, seconds, verdict: "fail".to_owned(), ..Self::default() }
     }
 
-    /// Adds to `failures` whatever must not be, and derives the rest from what was measured.
+    /// Computes the summary from the measurements, and adds each violated criterion to `failures`.
     pub fn judge(&mut self) {
         self.memory_bound = format!(
             "resident memory of each node at the end at most {GROWTH_PERCENT_MAX} % and {GROWTH_MB_MAX} MB above that after a tenth of the handovers"
@@ -146,7 +145,7 @@ impl ShuttleReport {
         self.kinds = kinds.into_iter().map(|kind| (kind.clone(), report(kind))).collect();
     }
 
-    /// Nodes that use more than they may.
+    /// Describes the nodes whose memory has grown beyond the limit.
     fn grown(&self) -> Vec<String> {
         let warm = self.memory.iter().find(|memory| memory.after * 10 >= self.asked_for && memory.after > 0);
         let (Some(warm), Some(end)) = (warm, self.memory.last()) else { return Vec::new() };
@@ -161,6 +160,7 @@ impl ShuttleReport {
             .collect()
     }
 
+    /// Formats the report for the terminal.
     pub fn text(&self) -> String {
         let mut text = String::new();
         let mut line = |line: String| {

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// In milliseconds, like what it is made of.
+/// The percentiles of a set of durations, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Spread {
     pub count: usize,
@@ -13,7 +13,7 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// Of none, all is 0.
+    /// Computes the percentiles of `values`. All are 0 if there is no value.
     pub fn of(values: impl Iterator<Item = f64>) -> Self {
         let mut values: Vec<f64> = values.collect();
         values.sort_by(f64::total_cmp);
@@ -24,7 +24,7 @@ impl Spread {
         Self { count: values.len(), p50: at(50), p90: at(90), p99: at(99), max: at(100) }
     }
 
-    /// One line, with how many there were.
+    /// Formats the percentiles and the count as one line.
     pub fn text(&self) -> String {
         format!("p50 {:.1}, p99 {:.1}, max {:.1} ms ({})", self.p50, self.p99, self.max, self.count)
     }

@@ -1,4 +1,4 @@
-//! The demonstration: the handovers an operator does, played and narrated on a cluster under load.
+//! The failover demo, which performs and narrates an operator's handovers on a cluster under load.
 
 use {
     super::{
@@ -32,18 +32,18 @@ struct Story<'a> {
 
 /// How long a node may take to replay, catch up and take the identity back.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(60);
-/// How long a node may take to end once it has lost the identity.
+/// The time that a node may take to exit after losing the identity.
 const END_TIME_MAX: Duration = Duration::from_secs(15);
 /// The gap before the next leader slot that a planned handover waits for, with etcd on loopback.
 const IDLE_TIME_MIN: Duration = Duration::from_millis(1_200);
-/// Each owner votes and leads for a while before the identity moves on.
+/// The time for which each owner votes and leads before the next handover.
 const SETTLE: Duration = Duration::from_secs(8);
-/// The same between the many handovers of a measurement.
+/// The shorter pause between the repeated handovers of a measurement.
 const SETTLE_SHORT: Duration = Duration::from_secs(3);
-/// How long transfers are waited for at the end; after a failure only what is on its way anyway.
+/// The longest wait for pending transfers at the end of a successful run.
 const FINALIZE_TIME_MAX: Duration = Duration::from_secs(150);
 
-/// Plays everything on a cluster whose four nodes run already. Whatever fails is in the report.
+/// Runs the demo on a running cluster of four nodes. Failures go into the report.
 pub fn play(cluster: &mut Cluster, args: &DevArgs, started: Instant) -> Report {
     let mut failures = Vec::new();
     let store_delay = handover_delay(args.store_round_trip());
@@ -102,7 +102,7 @@ impl Story<'_> {
         Ok(())
     }
 
-    /// `wait-for-restart-window … && set-identity …` on the secondary; the primary ends by itself.
+    /// Runs `wait-for-restart-window` and `set-identity` on the secondary. The primary then exits as fenced.
     fn planned(&mut self, kind: &str, settle: Duration) -> Result<(), Failure> {
         self.say("on the secondary: wait-for-restart-window --identity K && set-identity K");
         let mut wait = self.cluster.command(SECONDARY);
@@ -118,7 +118,7 @@ impl Story<'_> {
         interrupt::pause(settle)
     }
 
-    /// `set-identity K` on the secondary.
+    /// Runs `set-identity` on the secondary, and records the handover.
     fn take_over(&mut self, kind: &str) -> Result<(), Failure> {
         let started = Instant::now();
         let report = self.cluster.take_over(SECONDARY)?;
@@ -127,7 +127,7 @@ impl Story<'_> {
         Ok(())
     }
 
-    /// The primary starts again, catches up, takes the identity back; the secondary ends and starts under its own key.
+    /// Restarts the primary, which catches up and reclaims. The secondary exits, and restarts as a standby.
     fn reclaim(&mut self, kind: &str, settle: Duration) -> Result<(), Failure> {
         self.say("the primary is restarted: it catches up and reclaims; the secondary ends");
         self.cluster.start(PRIMARY)?;
@@ -149,7 +149,7 @@ impl Story<'_> {
         self.triggers.push(Trigger { kind: kind.to_owned(), from, to, command_ms, report });
     }
 
-    /// Waits for the end of a node that has lost the identity.
+    /// Waits for the exit of a node that has lost the identity.
     fn fenced(&mut self, index: usize) -> Result<(), Failure> {
         self.cluster.gone(index, &[Status::Fenced], END_TIME_MAX + self.store_delay)?;
         self.say(&format!("  {} ended: it is fenced", self.cluster.nodes[index].name));

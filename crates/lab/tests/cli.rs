@@ -1,4 +1,4 @@
-//! The playground from outside: what it refuses, and how it says so.
+//! Tests which command lines the playground refuses, and with which messages.
 #![allow(clippy::unwrap_used)]
 
 use {

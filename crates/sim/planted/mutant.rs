@@ -1,7 +1,7 @@
-//! Which bug is planted. This file is part of `tandem-types` in the scratch copy that `cargo xtask sim --mutants` builds, and of nothing else.
+//! Selects the planted bug. Only the scratch build of `cargo xtask sim --mutants` has this file, in `tandem-types`.
 //!
-//! One bug at a time is chosen by a cell of the running thread: the cores take no configuration for this, and the simulator runs one world a
-//! thread, so a cell of the thread is a cell of the world. A test that is to fail with a bug has it planted by its environment.
+//! The choice is thread-local, because the state machines take no setting for it and each thread runs one simulation. A
+//! test that should fail with a bug selects it through an environment variable.
 
 use std::{cell::Cell, sync::OnceLock};
 
@@ -21,7 +21,7 @@ pub fn plant(name: &'static str) {
     REACHED.set(0);
 }
 
-/// Whether the bug of this name is planted.
+/// Returns whether the bug with this name is planted, and counts the hit if so.
 pub fn mutant(name: &str) -> bool {
     let planted = PLANTED.get() == name;
     if planted {
@@ -30,7 +30,7 @@ pub fn mutant(name: &str) -> bool {
     planted
 }
 
-/// How often the planted bug's place was passed since it was planted.
+/// Returns how often the planted bug's code was reached since it was planted.
 pub fn reached() -> u64 {
     REACHED.get()
 }

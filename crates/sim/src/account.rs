@@ -1,21 +1,21 @@
-//! The vote account as the chain has it: which identity it names, and whose key signs its votes, both by slot.
+//! Models the vote account's identity and authorized voter at each slot.
 
 use {
     crate::node::{heir, heir_key, identity, identity_key, voter},
     tandem_types::{Keypair, Pubkey, Slot},
 };
 
-/// What changes about it, and from which slot on.
+/// The scheduled changes of the simulated vote account.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Account {
-    /// `vote-update-validator`: it is given to another identity.
+    /// The slot from which the vote account has a new identity (`vote-update-validator`).
     pub heir_from: Option<Slot>,
-    /// `vote-authorize-voter`: another key than the first identity's signs its votes.
+    /// The slot from which the vote account has a new authorized voter (`vote-authorize-voter`).
     pub voter_from: Option<Slot>,
 }
 
 impl Account {
-    /// The same in a chain that begins so much sooner.
+    /// Returns the schedule with each change `slots` earlier.
     pub fn sooner(self, slots: Slot) -> Self {
         let sooner = |from: Slot| from - slots;
         Self { heir_from: self.heir_from.map(sooner), voter_from: self.voter_from.map(sooner) }
@@ -25,17 +25,17 @@ impl Account {
         self.heir_from.is_some_and(|from| slot >= from)
     }
 
-    /// The identity that it names at this slot.
+    /// Returns the vote account's identity at `slot`.
     pub fn identity(&self, slot: Slot) -> Pubkey {
         if self.is_given(slot) { heir() } else { identity() }
     }
 
-    /// The key of that identity.
+    /// Returns the keypair of the vote account's identity at `slot`.
     pub fn identity_key(&self, slot: Slot) -> Keypair {
         if self.is_given(slot) { heir_key() } else { identity_key() }
     }
 
-    /// Whose signature a vote for this slot needs.
+    /// Returns the key that must sign a vote for `slot`.
     pub fn authorized_voter(&self, slot: Slot) -> Pubkey {
         if self.voter_from.is_some_and(|from| slot >= from) { voter() } else { identity() }
     }

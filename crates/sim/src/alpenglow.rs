@@ -1,9 +1,9 @@
-//! The cluster of Alpenglow around the machines: four other voters on the product's core (`crates/votor`), who are always there, and whose stores
-//! never fail. What they lead in is another matter (`leaders.rs`); the machines' own side is `votes.rs`, and what must hold of it `record.rs`.
-//! Behind them there may be a fifth for a while: the machines' twin, which has the identity's keys and a record of its own.
+//! Simulates the Alpenglow cluster around the pair: four other validators that run the real Votor (`crates/votor`),
+//! never crash and never lose records. A twin with the pair's keys and its own vote history may join for a while.
+//! `leaders.rs` makes their blocks, `votes.rs` runs the pair's Votor, and `record.rs` checks the pair's votes.
 //!
-//! The machines need their BLS keys, as they do in a node, but leave their votes blank. What they hear has one signature for all, and the others do without: to sign
-//! costs more than all else here, and nobody forges any.
+//! BLS signing would dominate the run time, and nothing is forged here. So the pair needs its BLS keys but leaves its
+//! signatures blank, all votes that it receives share one signature, and the other validators use none.
 
 mod leaders;
 mod losses;
@@ -32,15 +32,15 @@ use {
 
 pub struct Cluster {
     others: Vec<Other>,
-    /// The highest slot that any of them knows to be final.
+    /// The highest slot that any of the other validators knows to be finalized.
     pub finalized: Slot,
-    /// Slots in which our own voter was heard, whoever spoke for it.
+    /// The slots for which the cluster has received a vote of our identity, from any process.
     own_said: BTreeSet<Slot>,
-    /// What the leader of a block knew to be final, which stands in its footer.
+    /// The finalization certificates in each block's footer, by block index.
     footers: BTreeMap<usize, Vec<Heard>>,
-    /// A person has told the last vote of a lost record: what was said up to there is not said again.
+    /// Whether an operator has run `failover recover --last-vote`, which closes the slots up to that vote.
     pub is_stated: bool,
-    /// Slots of which the others have at least a part of a block of ours.
+    /// The slots for which the cluster has received at least one shred of our block.
     pub parts: BTreeSet<Slot>,
 }
 
@@ -48,16 +48,16 @@ struct Other {
     voter: Voter<Token>,
     blocks: BTreeSet<usize>,
     wake: Option<Time>,
-    /// The last slot of the last window in which it led.
+    /// The last slot of this validator's latest leader window.
     led: Slot,
 }
 
-/// What happens to one of the others.
+/// An event for one of the cluster's other validators.
 pub enum News {
     Timer,
     Heard(Heard),
     Block(usize),
-    /// It has made a block, or two for one slot.
+    /// The validator has produced a block, or two versions of one slot.
     Made(Vec<usize>),
     /// This leader has made a block that reaches only the pair, unless others repair it.
     Withheld(usize),
@@ -69,18 +69,18 @@ static SIGNATURE: LazyLock<AggregateSignature> = LazyLock::new(|| {
     AggregateSignature::of_verified(signature).expect("invariant: what was signed here is a signature")
 });
 
-/// Of our own voter. The others come behind it, as in `chain::account`.
+/// The rank of our vote account. The other validators follow, as in `chain::account`.
 const OWN_RANK: usize = 0;
-/// Its place among the others.
+/// The twin's index in `Cluster::others`.
 const TWIN: usize = OTHERS;
 
-/// By which the cluster knows one of the others. The twin has ours.
+/// Returns the rank of one of the other validators. The twin has our rank.
 fn rank_of(other: usize) -> usize {
     if other == TWIN { OWN_RANK } else { other + 1 }
 }
 
 impl Cluster {
-    /// They begin where the chain does.
+    /// Returns the other validators, each rooted at the chain's first block.
     pub fn new(chain: &Chain) -> Self {
         Self {
             others: (0..OTHERS).map(|_| Other::new(chain, 0, Tick::ZERO)).collect(),
@@ -97,16 +97,16 @@ impl Cluster {
         (slot > PAID_AFTER).then(|| self.own_said.contains(&(slot - PAID_AFTER)))
     }
 
-    /// The newest vote of ours that the blocks up to this one have paid.
+    /// Returns the slot of our newest vote that the blocks up to `tip` have rewarded.
     pub fn own_paid(&self, tip: Slot) -> Option<Slot> {
         self.own_said.range(..=tip.checked_sub(PAID_AFTER)?).next_back().copied()
     }
 }
 
 impl Other {
-    /// It has all blocks up to this root, and has said nothing yet.
+    /// Returns a validator that has all blocks up to `root`, and has not voted yet.
     fn new(chain: &Chain, root: usize, now: Tick) -> Self {
-        // What it says at first, nobody needs: it has no block to lead on.
+        // The first effects are dropped, because the validator has no block to build on yet.
         let mut out = vec![];
         let mut voter = Voter::new(now, start(chain, root), &mut out);
         voter.handle(now, Event::Adopt(Record::default()), &mut out);
@@ -114,19 +114,19 @@ impl Other {
     }
 }
 
-/// Where a voter begins, whose newest root is this block.
+/// Returns the start parameters for a Votor that is rooted at this block.
 pub fn start(chain: &Chain, root: usize) -> Start {
     let stakes = (0..=OTHERS).map(|voter| chain.stake_of(&chain::account(voter))).collect();
     let epoch = Epoch { slots: 0..=Slot::MAX, stakes: Stakes::new(stakes), block_time: Duration::from_nanos(SLOT) };
     Start { root: block_of(chain.blocks[root].key), epochs: vec![epoch] }
 }
 
-/// Blocks here have their hash for an id.
+/// Converts a slot and bank hash to an Alpenglow block. The simulator uses the hash as the block id.
 pub fn block_of(BlockKey { slot, hash }: BlockKey) -> Block {
     Block { slot, id: BlockId(hash) }
 }
 
-/// The other way round.
+/// Converts an Alpenglow block to its slot and bank hash, which equals the block id in the simulator.
 pub fn key_of(Block { slot, id }: Block) -> BlockKey {
     BlockKey::new(slot, id.0)
 }
@@ -138,7 +138,7 @@ impl<S> From<&Certificate<S>> for Heard {
 }
 
 impl Heard {
-    /// `signature`: not the default one, which counts as absent.
+    /// Converts the message to a Votor event. `signature` must not be the default value, which counts as absent.
     fn event<S>(self, signature: S) -> Event<S> {
         match self {
             Heard::Vote { voter: rank, vote } => Event::Vote { rank, vote, signature },
@@ -148,7 +148,7 @@ impl Heard {
 }
 
 impl World {
-    /// A machine to which nothing comes asks what there is after its last block (`stages/repair/plan.rs` in `crates/node`).
+    /// Lets a node that receives no blocks ask for newer ones (`stages/repair/plan.rs` in `crates/node`).
     pub fn ask_for_more(&mut self, node: usize) {
         let Some(cluster) = &self.alpenglow else { return };
         let newest = cluster.others.iter().filter_map(|other| other.blocks.last()).max().copied();
@@ -166,12 +166,12 @@ impl World {
         }
     }
 
-    /// From now on time passes for the others.
+    /// Schedules the first timer of each of the other validators.
     pub fn begin_alpenglow(&mut self) {
         (0..OTHERS).for_each(|other| self.after(0, WorldEvent::Other { other, news: News::Timer }));
     }
 
-    /// Somebody starts another process with the identity's keys, and a record of its own. False: this is no cluster of Alpenglow.
+    /// Starts a twin with the identity's keys and its own vote history. Returns false under Tower BFT.
     pub(super) fn begin_alpenglow_twin(&mut self) -> bool {
         let Some(cluster) = &mut self.alpenglow else { return false };
         cluster.others.push(Other::new(&self.chain, self.chain.tip(), Tick(self.now)));
@@ -179,12 +179,12 @@ impl World {
         true
     }
 
-    /// Somebody has found the twin. What is still on its way to it comes too late.
+    /// Stops the twin. Messages that are still in flight to it are dropped.
     pub fn end_alpenglow_twin(&mut self) {
         self.alpenglow.iter_mut().for_each(|cluster| cluster.others.truncate(OTHERS));
     }
 
-    /// Something happens to one of the others.
+    /// Delivers an event to one of the other validators.
     pub fn other(&mut self, other: usize, news: News) {
         let Some(it) = self.alpenglow.as_mut().and_then(|cluster| cluster.others.get_mut(other)) else { return };
         match news {
@@ -259,14 +259,14 @@ impl World {
         }
     }
 
-    /// Somebody has heard two votes of a voter that may not stand together. What a restore has lost, nobody can know, nor what a twin says.
+    /// Reports conflicting votes of `rank`. Ours are excused in runs with a twin or with lost vote records.
     fn contradicted(&mut self, rank: usize, what: &str) {
         if rank != OWN_RANK || !self.oracle.has_broken() && !self.profile.twin {
             self.oracle.violate("I1", format!("{what} of voter {rank}"));
         }
     }
 
-    /// One of the others has voted: it counts that itself, and everybody hears of it.
+    /// Adds another validator's vote to its own pool, and broadcasts it.
     fn cast(&mut self, other: usize, vote: Vote) {
         if other == TWIN {
             self.oracle.votes.iter_mut().for_each(|votes| votes.said_elsewhere(vote));
@@ -277,7 +277,7 @@ impl World {
         self.send_machines(&heard);
     }
 
-    /// Votes go to voters: a machine that stands by is none, and hears certificates alone.
+    /// Sends a message to the pair's machines. A standby is no voter, so it receives only certificates.
     fn send_machines(&mut self, heard: &Heard) {
         for node in 0..self.hosts.len() {
             let Some(life) = &self.hosts[node].life else { continue };
@@ -287,7 +287,7 @@ impl World {
         }
     }
 
-    /// They hear each other, sooner or later.
+    /// Sends a message to the other validators, with a random delay and without loss.
     fn send_others(&mut self, from: Option<usize>, heard: &Heard) {
         if let (Heard::Vote { voter: OWN_RANK, vote }, Some(cluster)) = (heard, &mut self.alpenglow) {
             cluster.own_said.insert(vote.slot());
@@ -299,7 +299,7 @@ impl World {
         }
     }
 
-    /// To a machine, if it can be reached: a datagram that is lost is sent again in a standstill only.
+    /// Sends a message to one of our nodes, unless it is cut off. A lost one is resent only in a standstill.
     fn send_node(&mut self, node: usize, heard: Heard) {
         if self.hosts[node].cluster_cut || self.healed_at.is_none() && self.rng.permille(30) {
             return;

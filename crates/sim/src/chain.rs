@@ -1,5 +1,5 @@
-//! A small model of the cluster: blocks, forks, other voters, and whether our votes land. Enough for tower decisions, not
-//! a proof of consensus.
+//! A small model of the cluster: blocks, forks, other voters, and whether our votes land. It drives tower decisions,
+//! and does not prove consensus.
 //!
 //! ```text
 //!   40 (root) -- 41 -- 42 -- 44 -- 45 -- ...     main
@@ -16,9 +16,8 @@ use {
     tandem_vote::{FrozenBlock, LandedVote, OurVote, TowerState},
 };
 
-/// Where the chain begins that machines of Tower BFT know. One of Alpenglow is seen from its genesis.
+/// The first slot of a simulated Tower BFT chain. An Alpenglow chain starts at the genesis.
 pub const ROOT_SLOT: Slot = 40;
-/// Other voters: their stakes.
 const STAKES: [u64; OTHERS] = [240, 235, 235, 230];
 pub const OTHERS: usize = 4;
 const OTHERS_STAKE: u64 = STAKES[0] + STAKES[1] + STAKES[2] + STAKES[3];
@@ -31,7 +30,7 @@ pub struct Block {
     pub parent: usize,
     pub height: u64,
     pub own_leader: bool,
-    /// Landed towers: ours first, then those of the others.
+    /// The towers in the vote accounts at this block: ours first, then those of the other validators.
     towers: Vec<Arc<TowerState>>,
 }
 
@@ -45,37 +44,39 @@ pub struct Chain {
     others: Vec<Other>,
     main: usize,
     side: Option<usize>,
-    /// When the fork began: no fork lives long enough to lock a voter out for good.
+    /// The slot at which the side fork began. No fork lives long enough to lock a voter out permanently.
     side_since: Slot,
     /// Votes of ours that reached the cluster.
     own_tower_votes: Vec<(BlockKey, Arc<TowerState>)>,
-    /// The others follow the main fork at once, whatever they voted for: a harsher world for our own lockouts, since
-    /// there is proof enough to switch long before ours have passed.
+    /// Whether the other validators ignore their lockouts to follow the main fork. This stresses our lockouts, because
+    /// a switch proof then exists long before they expire.
     lawless: bool,
     own_stake: u64,
-    /// Where it begins.
+    /// The slot of the chain's first block.
     first: Slot,
     pub account: Account,
     pub reorgs: u64,
     pub forks: u64,
 }
 
+/// Returns the address of the pair's vote account.
 pub fn vote_account() -> Pubkey {
     Pubkey::new_from_array([5; 32])
 }
 
-/// Of our own voter, which is number 0, or of one of the others.
+/// Returns the vote account of a validator by its number. The pair is number 0.
 pub fn account(voter: usize) -> Pubkey {
     if voter == 0 { vote_account() } else { Pubkey::new_from_array([100 + voter as u8; 32]) }
 }
 
+/// Returns the slot and bank hash of the cluster's block at `slot`.
 pub fn key(slot: Slot) -> BlockKey {
     let mut hash = [9; 32];
     hash[..8].copy_from_slice(&slot.to_le_bytes());
     BlockKey::new(slot, Hash::new_from_array(hash))
 }
 
-/// A block that only its maker ever had.
+/// Returns the slot and bank hash of a block that only its producer ever had.
 pub fn stray_key(slot: Slot) -> BlockKey {
     let mut hash = [8; 32];
     hash[..8].copy_from_slice(&slot.to_le_bytes());
@@ -83,7 +84,7 @@ pub fn stray_key(slot: Slot) -> BlockKey {
 }
 
 impl Chain {
-    /// `history`: our identity has voted before it ever had a store.
+    /// Returns a chain with only its root. With `history`, our identity has voted before it had a vote store.
     pub fn new(history: bool, lawless: bool, own_stake: u64, account: Account) -> Self {
         let mut full = TowerState::default();
         for slot in ROOT_SLOT - 32..ROOT_SLOT {
@@ -115,7 +116,7 @@ impl Chain {
         }
     }
 
-    /// The same machines at the genesis of a cluster: nobody has voted.
+    /// Moves the chain's start to the genesis, where no validator has voted.
     pub fn at_genesis(mut self) -> Self {
         self.first = 0;
         (self.blocks[0].key, self.blocks[0].height) = (key(0), 0);
@@ -123,7 +124,7 @@ impl Chain {
         self
     }
 
-    /// The stake behind a vote account.
+    /// Returns the stake of a vote account, or 0 for an unknown one.
     pub fn stake_of(&self, vote_account: &Pubkey) -> u64 {
         (0..=OTHERS).find(|voter| account(*voter) == *vote_account).map_or(0, |voter| self.stake(voter))
     }
@@ -132,24 +133,24 @@ impl Chain {
         if voter == 0 { self.own_stake } else { STAKES[voter - 1] }
     }
 
-    /// All there is.
+    /// Returns the total stake of the cluster.
     pub fn total_stake(&self) -> u64 {
         self.own_stake + OTHERS_STAKE
     }
 
-    /// Whether nothing can become final without our identity's votes.
+    /// Returns whether our identity has at least a third of the stake, so that Tower BFT needs its votes to root.
     pub fn needs_us(&self) -> bool {
         self.own_stake * 3 >= self.total_stake()
     }
 
-    /// The cluster's own slot: perhaps a block, on the main fork or beside it; then the others vote.
+    /// Runs another leader's slot: usually adds a block to the main or the side fork, and lets the others vote.
     pub fn produce(&mut self, slot: Slot, rng: &mut Rng) -> Option<usize> {
         if slot > self.side_since + FORK_SLOTS_MAX {
             self.side = None;
         }
         let made = if rng.permille(80) { None } else { Some(self.add_somewhere(slot, rng)) };
         self.others_vote(rng);
-        // The cluster goes only where all of it ca vote: else it would never root anything again.
+        // The cluster moves only to a fork on which all of it can vote. Otherwise it would never root again.
         if let Some(side) = self.side
             && rng.permille(250)
             && self.others.iter().all(|other| self.may_vote(other, side))
@@ -161,7 +162,7 @@ impl Chain {
         made
     }
 
-    /// A block of our identity.
+    /// Adds a block that our identity has produced, and returns its index.
     pub fn add_own(&mut self, slot: Slot, parent: usize, rng: &mut Rng) -> usize {
         let block = self.add(slot, parent, true, rng);
         if parent == self.main {
@@ -173,7 +174,7 @@ impl Chain {
         block
     }
 
-    /// Under Alpenglow, where leaders go by what the voters have certified. `version`: of several blocks for this slot.
+    /// Adds an Alpenglow block on `parent`, and returns its index. `version` distinguishes blocks of one slot.
     pub fn add_version(&mut self, slot: Slot, parent: usize, version: u8) -> usize {
         let mut key = key(slot);
         let mut hash = key.hash.to_bytes();
@@ -185,12 +186,12 @@ impl Chain {
         self.blocks.len() - 1
     }
 
-    /// This block is final.
+    /// Makes a finalized block the tip of the main fork.
     pub fn settle(&mut self, block: usize) {
         self.main = block;
     }
 
-    /// What is missing below a block that has come is repaired with it: the blocks that are new `here`, the oldest first.
+    /// Adds `block` and its missing ancestors to `here`, as repair would. Returns the added blocks, oldest first.
     pub fn complete(&self, block: usize, here: &mut BTreeSet<usize>) -> Vec<usize> {
         let mut missing = Vec::new();
         let mut at = block;
@@ -202,7 +203,7 @@ impl Chain {
         missing
     }
 
-    /// The block, and what it is built on.
+    /// Returns the keys of a block and of its parent.
     pub fn with_parent(&self, block: usize) -> (BlockKey, BlockKey) {
         let made = &self.blocks[block];
         (made.key, self.blocks[made.parent].key)
@@ -283,31 +284,31 @@ impl Chain {
         self.lawless || self.allows(&other.tower, tip)
     }
 
-    /// Whether no lockout of the tower keeps its voter from the fork of `tip`.
+    /// Returns whether the lockouts of `tower` allow a vote for `tip`.
     pub fn allows(&self, tower: &TowerState, tip: usize) -> bool {
         let live = tower.live_at(self.blocks[tip].key.slot);
         tower.votes.iter().take(live).all(|vote| self.slot_on_fork(vote.slot(), tip))
     }
 
-    /// What the others voted for last.
+    /// Returns the last voted slot of each of the other validators.
     pub fn others_said(&self) -> [Slot; OTHERS] {
         std::array::from_fn(|voter| self.others[voter].tower.last_voted_slot().unwrap_or(0))
     }
 
-    /// The newest block of the main fork.
+    /// Returns the index of the main fork's newest block.
     pub fn tip(&self) -> usize {
         self.main
     }
 
-    /// Where this very block is, if anybody else has it.
+    /// Returns the index of the block with this slot and hash, if the cluster has it.
     pub fn find(&self, key: &BlockKey) -> Option<usize> {
         self.blocks.iter().rposition(|block| block.key == *key)
     }
 
-    /// The newest slot that two blocks' forks have in common. A block that nobody else has shares the root with the others.
+    /// Returns the slot of two blocks' newest common ancestor. An unknown block (`None`) forks at the root.
     pub fn common_slot(&self, one: Option<usize>, other: Option<usize>) -> Slot {
         let (Some(mut one), Some(mut other)) = (one, other) else { return self.first };
-        // Whoever was made later is no ancestor of the other.
+        // The block with the higher index cannot be an ancestor of the other.
         while one != other {
             if one > other {
                 one = self.blocks[one].parent;
@@ -318,7 +319,7 @@ impl Chain {
         self.blocks[one].key.slot
     }
 
-    /// What two thirds of the others have rooted on the main fork.
+    /// Returns the highest slot that two thirds of the other validators' stake has rooted on the main fork.
     pub fn rooted(&self) -> Slot {
         let towers = self.blocks[self.main].towers.iter().skip(1);
         let mut roots: Vec<(Slot, u64)> =
@@ -332,7 +333,7 @@ impl Chain {
         found.map_or(0, |(slot, _)| *slot)
     }
 
-    /// A vote of ours reached the cluster.
+    /// Queues one of our votes to land in a later block.
     pub fn take_vote(&mut self, voted: BlockKey, tower: TowerState) {
         self.own_tower_votes.push((voted, Arc::new(tower)));
         if self.own_tower_votes.len() > 64 {
@@ -340,7 +341,7 @@ impl Chain {
         }
     }
 
-    /// Whether `tip`'s fork has a block at `slot`. Before the root every slot had one.
+    /// Returns whether the fork of `tip` has a block at `slot`. Every slot up to the first block counts as having one.
     pub fn slot_on_fork(&self, slot: Slot, tip: usize) -> bool {
         slot <= self.first || self.at(slot, tip).is_some()
     }
@@ -357,10 +358,12 @@ impl Chain {
         self.at(voted.slot, tip).is_some_and(|at| self.blocks[at].key == *voted)
     }
 
+    /// Returns the tower in our vote account at this block.
     pub fn own_landed(&self, block: usize) -> &TowerState {
         &self.blocks[block].towers[0]
     }
 
+    /// Describes a block and its landed votes, as replay reports a frozen bank.
     pub fn frozen(&self, block: usize) -> FrozenBlock {
         let made = &self.blocks[block];
         let identity = self.account.identity(made.key.slot);

@@ -1,4 +1,4 @@
-//! What the world holds against a node while it runs; what needs the whole history is in `oracle.rs`.
+//! The checks on a simulated node while it runs. Those that need the whole history are in `oracle.rs`.
 
 use {
     crate::{
@@ -15,11 +15,11 @@ use {
 };
 
 impl World {
-    /// The last slot at which a vote in the store keeps its voter from the cluster's fork.
+    /// Returns the last slot in which the stored tower locks our identity out of the main fork.
     pub fn bound_until(&self) -> Slot {
         let towers = self.oracle.towers().zip(&self.towers).filter_map(|((identity, key), memo)| {
             let (bytes, _) = self.etcd.memory.entries.get(key)?;
-            // One that was taken over has the signature of the identity before.
+            // A tower that a new identity has inherited is still signed by the previous identity.
             let signers = [*identity, node::identity()];
             memo.decode(bytes, || signers.iter().find_map(|by| StoredTower::decode(bytes.clone(), by).ok()))
         });
@@ -33,7 +33,7 @@ impl World {
         votes.map(|(slot, count)| slot.saturating_add(1 << count)).max().unwrap_or(0)
     }
 
-    /// A vote was signed, or could not be: an owner that goes on for long without one keeps the identity from others.
+    /// Notes whether a vote could be signed. An owner that repeatedly cannot sign must release the identity.
     pub fn vote_signed(&mut self, node: usize, signed: bool) {
         let Some(life) = self.life(node) else { return };
         life.seen.unsigned = if signed { 0 } else { life.seen.unsigned + 1 };
@@ -44,7 +44,7 @@ impl World {
         }
     }
 
-    /// Each request is answered once, and truly.
+    /// Checks that an operator's request is answered only once, and that the answer matches the node's state.
     pub fn answered(
         &mut self,
         node: usize,
@@ -90,7 +90,7 @@ impl World {
         }
     }
 
-    /// "Keys first, store second": who gave the identity back in the store cannot sign any more.
+    /// Checks that each process locked its keys before it released the identity in the vote store.
     pub fn check_let_go(&mut self) {
         for instance in std::mem::take(&mut self.oracle.let_go) {
             let unlocked = self
@@ -105,7 +105,7 @@ impl World {
         }
     }
 
-    /// Somebody else has voted for this slot: by now the store has it, or the node is not the owner any more.
+    /// Checks that another process's vote for `slot` is in the vote store by now, or that the node has stepped down.
     pub fn check_behind(&mut self, node: usize, term: Term, slot: Slot) {
         if self.oracle.last_stored() < Some(slot) {
             let since = self.now.saturating_sub(JUDGED_WITHIN);
@@ -113,14 +113,14 @@ impl World {
         }
     }
 
-    /// The node had time enough to stop being the owner under this term.
+    /// Checks that a node is no longer active under `term`, after it has had time to step down.
     pub fn check_over(&mut self, node: usize, term: Term, why: &'static str, since: Time) {
-        // Time in which it was stopped does not count.
+        // Time in which the process was paused does not count.
         if self.hosts[node].woke_at > since {
             return self.node_after(JUDGED_WITHIN, node, What::OverBy(term, why, self.now));
         }
         let Some(life) = self.hosts[node].life.as_ref() else { return };
-        // A store from a backup gives a term twice.
+        // A store that was restored from a backup can issue the same term twice.
         if self.oracle.active_from(life.instance, term) > since {
             return;
         }
@@ -130,13 +130,13 @@ impl World {
         }
     }
 
-    /// Nothing is claimed that could not be used, as far as the node can tell.
+    /// Checks that a node claims the identity only when its own view of the chain shows that it could vote.
     pub fn check_claim(&mut self, node: usize) {
         let Some(life) = self.hosts[node].life.as_ref() else { return };
         let look = life.role.chain_status();
         let near = life.role.machine().caught_up_slots_max();
         let is_behind = !is_near(&look, near) || !is_final(&look);
-        // Who owns the identity has beaten in the store just now, and is in touch with the cluster where this node is not.
+        // The owner's fresh heartbeat may show that it follows the cluster better than this node does.
         let knows_better = |owner: OwnerSign| owner.tip > look.tip + near || owner.finalizes && !look.root_advancing;
         if is_behind {
             self.oracle.violate("order", format!("node {node} claims and has not caught up: {look:?}"));
@@ -161,7 +161,7 @@ impl World {
         look.is_halted && self.unattended.as_ref().is_some_and(|run| self.now < run.halted_until + SECOND)
     }
 
-    /// "From the claim to the first signature there are 30 s, waits that are there for safety not counted."
+    /// Checks that a node signs or releases within 30 s of its claim, not counting the waits that safety needs.
     pub fn check_patience(&mut self, node: usize) {
         let (now, hold) = (self.now, self.hosts[node].spec.config.chain_tower_hold_slots);
         let Some(life) = self.life(node) else { return };
@@ -176,7 +176,7 @@ impl World {
         }
     }
 
-    /// Once its root names another identity for the vote account, an owner votes for nobody.
+    /// Checks that an owner steps down once its root shows that the vote account has another identity.
     pub fn check_named(&mut self, node: usize) {
         let Some(life) = self.hosts[node].life.as_mut() else { return };
         let machine = life.role.machine();
@@ -188,7 +188,7 @@ impl World {
         }
     }
 
-    /// A machine that does not believe its store cannot take over: `failover plan` says so, and before somebody needs it.
+    /// Checks that `failover plan` on a standby soon reports a quarantined vote store, which would block a takeover.
     pub fn check_told(&mut self, node: usize) {
         let now = self.now;
         let host = &mut self.hosts[node];
@@ -209,11 +209,11 @@ impl World {
         }
     }
 
-    /// When the keys were unlocked: a claim of this term, a tower that was adopted, and nothing older than was seen (I6).
+    /// Checks that a node unlocks its keys only after it claimed `term` and adopted all votes that it has seen (I6).
     pub fn check_unlock(&mut self, node: usize, term: Term) {
         let Some(life) = self.hosts[node].life.as_ref() else { return };
         let (seen, adopted_vote) = (life.seen, life.role.adopted_vote());
-        // Votes build on no block: it is the record that binds.
+        // Under Alpenglow there is no tower, so the stored vote history gives the last vote.
         let bound_by = self.oracle.votes.as_ref().and_then(Votes::bound_until).max(seen.opened);
         let adopted = adopted_vote.map(|block| block.slot).max(bound_by);
         if seen.claimed != Some(term) {
@@ -231,7 +231,7 @@ impl World {
         let told = seen.vote_at_claim.max(look.own_vote_on_chain).max(look.own_vote_in_gossip).max(seen.in_store);
         let config = &self.hosts[node].spec.config;
         let hold = config.chain_tower_hold_slots;
-        // The chain's tower may lack votes that never landed, once they bind no more.
+        // The tower from the chain may lack votes that never landed, once their lockouts have expired.
         let outlived = seen.source == Some(TowerSource::Chain) && told.is_some_and(|slot| look.tip >= slot + hold);
         if told > adopted && !outlived {
             self.oracle.violate("I6", format!("node {node} adopted {adopted:?}, and was told of a vote for {told:?}"));
@@ -265,7 +265,7 @@ impl World {
         }
     }
 
-    /// What a reply has shown to this process (I6).
+    /// Notes the revision and the votes that an etcd reply has shown to a node, for the no-rollback check (I6).
     pub fn learn_from(&mut self, node: usize, answer: &Result<TxnReply, KvError>) {
         let doubts = self.hosts[node].doubts;
         let Some(life) = self.hosts[node].life.as_mut() else { return };
@@ -284,14 +284,14 @@ impl World {
         life.seen.in_store_before = life.seen.in_store;
         for last_vote in reply.reads.iter().flatten().filter_map(|entry| self.oracle.last_vote_in(entry)) {
             life.saw_vote(last_vote);
-            // What a store shows that is not believed may be anybody's.
+            // The contents of a quarantined or rolled-back store prove nothing.
             if !life.seen.went_back && !doubts {
                 life.seen.in_store = life.seen.in_store.max(last_vote);
             }
         }
     }
 
-    /// A person has spoken for the store. That it has lost nothing is believed only where nothing newer was seen, or a tower was forgotten.
+    /// Checks the result of `failover recover`. A store may pass as complete only if the node saw no newer vote in it.
     pub fn vouched(&mut self, node: usize, done: Option<bool>, as_it_is: bool) {
         self.count(match done {
             Some(false) => "towers given up",
@@ -304,7 +304,7 @@ impl World {
         let last_stored = self.oracle.last_stored();
         let Some(life) = self.life(node).filter(|_| done) else { return };
         (life.seen.store, life.seen.went_back) = (None, false);
-        // Nothing marks it in the store.
+        // The store keeps no record of this kind of recovery.
         if went_on {
             (life.seen.in_store, life.seen.in_store_before) = (None, None);
         }
@@ -316,7 +316,7 @@ impl World {
         }
     }
 
-    /// Who owns the identity, with the tower of all who owned it before, never meets a vote of theirs that it cannot place.
+    /// Handles a voter that stopped at an unknown own vote. For an owner with an intact store, that is a false alarm.
     pub fn check_doubt(&mut self, node: usize, reason: &str) {
         let owns = self.hosts[node].life.as_ref().is_some_and(|life| Some(life.instance) == self.oracle.owner());
         if owns && !self.oracle.has_broken() && !self.profile.twin {
@@ -326,7 +326,7 @@ impl World {
         self.voter_stopped(node);
     }
 
-    /// It votes no more, so this must not go on.
+    /// Schedules a check that a node whose voter has stopped also steps down.
     pub fn voter_stopped(&mut self, node: usize) {
         let term = self.life(node).and_then(|life| life.role.machine().term());
         if let Some(term) = term {
@@ -334,7 +334,7 @@ impl World {
         }
     }
 
-    /// Somebody else has voted past what the store holds (I7). An owner that catches up in time may go on.
+    /// Schedules a check that the owner steps down if the store still lacks another process's vote for `slot` (I7).
     pub fn must_yield(&mut self, node: usize, slot: Slot) {
         let term = self.life(node).and_then(|life| life.role.machine().term());
         if let Some(term) = term.filter(|_| self.oracle.last_stored() < Some(slot)) {
@@ -343,17 +343,17 @@ impl World {
     }
 }
 
-/// Or nobody says where the cluster is, and it is waited for this identity.
+/// Returns whether a node is within `near` slots of the cluster, or the silent cluster is halted or needs our stake.
 fn is_near(look: &ChainStatus, near: Slot) -> bool {
     look.slots_behind <= near || look.is_silent && (look.root_needs_us || look.is_halted)
 }
 
-/// Blocks become final, or need the identity's votes for it.
+/// Returns whether the cluster's root advances, or cannot because the cluster is halted or needs our stake.
 fn is_final(look: &ChainStatus) -> bool {
     look.root_advancing || look.root_needs_us || look.is_halted
 }
 
-/// What a look at a store shows that can be believed.
+/// Returns the state of a vote store that would not block a takeover.
 fn nothing_wrong() -> StoreFacts {
     StoreFacts {
         owner: None,
@@ -371,11 +371,11 @@ fn nothing_wrong() -> StoreFacts {
     }
 }
 
-/// An owner asks the store before it gives up, and the store may take as long as a write may.
+/// The time that an owner has to step down. It reads the store first, which may take a whole write timeout.
 const JUDGED_WITHIN: Time = 8 * SECOND;
-/// 30 s by the slowest of the clocks, and the stops that nobody counts.
+/// The time allowed from a claim to the first signature: 30 s on the slowest clock, plus a margin for pauses.
 const PATIENCE: Time = 60 * SECOND;
-/// Several looks of a standby at its store, and the longest that one takes.
+/// The time within which a standby must report a quarantine. It covers several polls of the store, and a slow one.
 const TOLD_AFTER: Time = 10 * SECOND;
-/// As many votes as fill the threshold's depth.
+/// The number of consecutive unsigned votes after which an owner must step down. It equals the threshold depth.
 const UNSIGNED_MAX: u32 = 8;

@@ -1,4 +1,4 @@
-//! The cluster around the machines: its slots, what spreads in it, and those who vote with the identity's key beside them.
+//! Simulates the cluster around the pair: slots, block and vote propagation, and other processes with the pair's keys.
 
 use {
     crate::{
@@ -11,14 +11,14 @@ use {
 };
 
 impl World {
-    /// A slot begins.
+    /// Runs one slot of the Tower BFT cluster, and schedules the next.
     pub fn slot(&mut self, slot: Slot) {
         let start = self.now;
         self.at(start + SLOT, Event::Slot(slot + 1));
         self.stray_vote(slot);
         self.twin_vote();
         let mut rng = self.rng.clone();
-        // Those of our identity are made by whoever owns it.
+        // The blocks of our identity's slots come from its owner.
         if !self.profile.leads(slot)
             && let Some(block) = self.chain.produce(slot, &mut rng)
         {
@@ -31,7 +31,7 @@ impl World {
         }
     }
 
-    /// The proof reaches some machines soon, some late, and some never.
+    /// Sends a duplicate-block proof for `slot`, which reaches each node after a random delay, or never.
     fn prove_duplicate(&mut self, slot: Slot) {
         self.count("slots with two blocks");
         for node in 0..self.hosts.len() {
@@ -42,7 +42,7 @@ impl World {
         }
     }
 
-    /// Gossip brings the others' votes, all of them at once here. One of them may claim to be anywhere: it has no third of the stake.
+    /// Gossips the other validators' latest votes. One of them, with less than a third of the stake, may lie.
     fn others_speak(&mut self, slot: Slot) {
         let mut said = self.chain.others_said();
         if self.profile.liar {
@@ -56,14 +56,14 @@ impl World {
         }
     }
 
-    /// A block is on its way to every machine that can be reached.
+    /// Sends a block to all of our nodes except `from`.
     pub fn spread(&mut self, block: usize, from: Option<usize>) {
         for node in (0..self.hosts.len()).filter(|node| from != Some(*node)) {
             self.send_block(node, block);
         }
     }
 
-    /// To one machine, if it can be reached.
+    /// Sends a block to one node with a random delay, unless it is cut off.
     pub fn send_block(&mut self, node: usize, block: usize) {
         if self.hosts[node].cluster_cut {
             return;
@@ -75,12 +75,12 @@ impl World {
         self.node_after(delay, node, What::Block(block));
     }
 
-    /// The process of before votes for a block of its own. Gossip tells of it soon, or much later, or never; no block ever does.
+    /// Lets the pre-migration validator vote on a private fork. The vote never lands, and gossip may delay or lose it.
     fn stray_vote(&mut self, slot: Slot) {
         if !self.rng.permille(600) {
             return;
         }
-        // Alone on a fork nobody stacks more votes than the threshold lets it, so the hold can be long enough.
+        // The threshold check limits the votes on a private fork, so a finite wait outlasts their lockouts.
         let Some(before) = self.before.as_mut().filter(|before| before.stack_at(slot) < STRAY_STACK) else { return };
         let block = chain::stray_key(slot);
         let Some(bytes) = before.vote(block) else { return };
@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    /// Somebody starts another process with the identity's key and a store of its own.
+    /// Starts a twin, which has the identity's key and its own vote store.
     pub fn begin_twin(&mut self) {
         if self.healed_at.is_none() {
             self.count("twins");
@@ -108,7 +108,7 @@ impl World {
         }
     }
 
-    /// The twin votes as any voter does, for what it takes for its own fork.
+    /// Usually lets the twin vote for the main fork's tip, if its lockouts allow it.
     fn twin_vote(&mut self) {
         let (tip, chance) = (self.chain.tip(), self.rng.permille(800));
         let block = self.chain.blocks[tip].key;
@@ -123,7 +123,7 @@ impl World {
         }
     }
 
-    /// A vote passes through gossip to everyone who can hear it.
+    /// Gossips a vote of our identity to the reachable nodes, with some loss.
     pub fn gossip(&mut self, from: Option<usize>, block: BlockKey, by: InstanceId) {
         for node in 0..self.hosts.len() {
             let cut = match from {
@@ -139,5 +139,6 @@ impl World {
     }
 }
 
-/// Of 2^5 slots, as the hold here is 64: an eighth of what it is in the product, where eight votes bind for 2^8.
+/// The most votes on a private fork, which lock for 2^5 slots. Like the simulated wait of 64 slots, this is an eighth
+/// of the real value, where eight votes lock for 2^8.
 const STRAY_STACK: usize = 5;

@@ -1,5 +1,4 @@
-//! A model of etcd as a client sees it: one history of revisions, transactions that compare, a lease, and all the ways in
-//! which it does not answer.
+//! Models etcd as a client sees it: revisions, compare-and-swap transactions, leases, and its ways of failing.
 
 use {
     crate::{oracle::Oracle, world::Time},
@@ -11,43 +10,43 @@ use {
     tandem_types::InstanceId,
 };
 
-/// Old states kept, for stale reads.
+/// The number of old states that are kept for stale reads.
 const HISTORY: usize = 6;
-/// How long the owner's sign of life outlives its last renewal.
+/// The time for which the owner's heartbeat key outlives its last renewal.
 const LEASE: Time = 3_000_000_000;
 
 pub struct Etcd {
     pub memory: Memory,
-    /// For stale reads, where there are any.
+    /// The previous states of the store, if this run has stale reads.
     older: Option<VecDeque<Memory>>,
     pub backup: Option<Memory>,
-    /// No leader until then: nothing is decided.
+    /// The time until which etcd has no leader and commits nothing.
     pub no_leader_until: Time,
     pub space: Space,
-    /// Keys on a lease, and when it ends.
+    /// The expiry time of each key that has a lease.
     leases: BTreeMap<String, Time>,
-    /// All that ever were on one.
+    /// Every key that has ever had a lease.
     leased: BTreeSet<String>,
 }
 
-/// `--quota-backend-bytes`, as it works (server/etcdserver/apply_quota.go, etcd 3.4 and 3.5).
+/// The state of etcd's `--quota-backend-bytes` (server/etcdserver/apply_quota.go, etcd 3.4 and 3.5).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Space {
     Enough,
-    /// The next transaction that puts anything crosses the quota: it is applied, answered as if it were not, and raises the alarm.
+    /// The next put crosses the quota. It is applied, but returns an error and raises the alarm.
     Short,
     /// Nothing is put until the alarm is disarmed; reads and deletes go on.
     Alarm,
 }
 
-/// What came of a transaction. Without a reply the answer is that there is no space.
+/// The result of an etcd transaction. Without a reply, the client gets the "database space exceeded" error.
 pub struct Verdict {
     pub reply: Option<TxnReply>,
     pub events: Vec<WatchEvent>,
 }
 
 impl Etcd {
-    /// `lags`: members answer plain reads with what they had some revisions ago.
+    /// Returns an empty etcd. With `lags`, it keeps old states to serve stale reads.
     pub fn new(store_id: u64, lags: bool) -> Self {
         Self {
             memory: Memory::new(store_id),
@@ -60,6 +59,7 @@ impl Etcd {
         }
     }
 
+    /// Applies a transaction unless the quota alarm forbids it, and lets the oracle check the change.
     pub fn apply(&mut self, now: Time, txn: &Txn, writer: Option<InstanceId>, oracle: &mut Oracle) -> Verdict {
         let puts = txn.then.iter().any(|op| matches!(op, Op::Put { .. } | Op::PutLeased { .. }));
         if puts && self.space == Space::Alarm {
@@ -98,14 +98,14 @@ impl Etcd {
         Verdict { events: events.collect(), reply: Some(reply).filter(|_| !crosses) }
     }
 
-    /// What a member that lags answers to a plain read.
+    /// Answers a read as a member would that is `back` writes behind.
     pub fn stale_read(&self, txn: &Txn, back: usize) -> TxnReply {
         let older = self.older.as_ref();
         let old = older.and_then(|older| older.get(older.len().checked_sub(back)?));
         old.unwrap_or(&self.memory).clone().apply(txn)
     }
 
-    /// A lease that nobody renewed.
+    /// Deletes one key whose lease has expired, if there is one, and returns the watch event.
     pub fn expire(&mut self, now: Time) -> Option<WatchEvent> {
         let key = self.leases.iter().find(|(_, until)| **until <= now).map(|(key, _)| key.clone())?;
         self.leases.remove(&key);
@@ -114,7 +114,7 @@ impl Etcd {
         Some(WatchEvent::Deleted { key, mod_revision: self.memory.revision })
     }
 
-    /// Puts a backup in place, as a new cluster or, by an operator's mistake, under the old id. Leases come back with it, and begin anew (tried with etcd 3.4.23).
+    /// Restores a backup under a new cluster id, or by mistake the old one. Its leases restart, as in etcd 3.4.23.
     pub fn restore(&mut self, now: Time, backup: Memory, new_id: Option<u64>) {
         self.older.iter_mut().for_each(VecDeque::clear);
         self.memory = backup;
@@ -126,7 +126,7 @@ impl Etcd {
     }
 }
 
-/// Whether a transaction only reads.
+/// Returns whether a transaction only reads.
 pub fn is_read(txn: &Txn) -> bool {
     txn.compares.is_empty() && txn.then.iter().all(|op| matches!(op, Op::Get { .. } | Op::GetPrefix { .. }))
 }

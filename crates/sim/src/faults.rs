@@ -1,4 +1,4 @@
-//! Faults, operators, and the end of both.
+//! Starts and kills simulated processes, injects faults, and checks liveness once the faults have ended.
 
 use {
     crate::{
@@ -19,6 +19,7 @@ use {
 };
 
 impl Host {
+    /// Returns a machine with an empty disk and no running process.
     pub fn new(spec: Spec) -> Self {
         Self {
             spec,
@@ -44,14 +45,13 @@ impl Host {
 }
 
 impl World {
-    // Processes.
-
+    /// Starts a machine's validator, unless it already runs or the machine is not set up.
     pub fn boot(&mut self, node: usize) {
         if self.hosts[node].life.is_some() || !self.hosts[node].membership.can_boot() {
             return;
         }
         let salt = self.rng.next();
-        // Whoever starts it may not know yet whose the vote account is.
+        // The operator may not know yet that the vote account has a new identity.
         let (now_at, root) = (self.tip_slot(), self.chain.blocks[self.hosts[node].ledger_root].key.slot);
         let is_late = self.healed_at.is_none() && self.rng.permille(300);
         let identity = self.chain.account.identity_key(if is_late { root } else { now_at });
@@ -68,7 +68,7 @@ impl World {
         host.life = Some(life);
         let instance = host.life.as_ref().map(|life| life.instance);
         host.instances.extend(instance);
-        // What the ledger kept is replayed; the rest comes with the next block.
+        // The blocks in the blockstore are replayed, and the rest is repaired when the next block arrives.
         let kept: Vec<usize> = host.blocks.iter().copied().filter(|block| *block > root).collect();
         self.note(node, "boots", number);
         for lane in [RECORDS, ERRANDS, PROMISES].into_iter().chain(BEATS) {
@@ -80,7 +80,7 @@ impl World {
         self.node_after(100 * MS, node, What::Look);
     }
 
-    /// The process is gone; what it had in memory with it. What it sent is on its way.
+    /// Kills a node's process. Its memory is lost, but its requests in flight can still arrive.
     pub fn kill(&mut self, node: usize) {
         let comes_through = self.rng.permille(500);
         let host = &mut self.hosts[node];
@@ -90,7 +90,7 @@ impl World {
         host.stopped_until = None;
     }
 
-    /// The process ended by itself: somebody starts it again, after a while.
+    /// Handles a process that has exited by itself, and schedules its restart.
     pub fn end(&mut self, node: usize) {
         self.kill(node);
         let span = self.rng.between(500 * MS, 5 * SECOND);
@@ -98,12 +98,11 @@ impl World {
         self.at(at, Event::Boot { node });
     }
 
-    /// What the cluster has rooted.
     fn rooted_slot(&self) -> Slot {
         self.alpenglow.as_ref().map_or_else(|| self.chain.rooted(), |cluster| cluster.finalized)
     }
 
-    /// Where the cluster is.
+    /// Returns the newest slot of the cluster's main fork.
     pub fn tip_slot(&self) -> Slot {
         self.chain.blocks[self.chain.tip()].key.slot
     }
@@ -130,13 +129,14 @@ impl World {
         self.after(span, Event::Continue { node });
     }
 
+    /// Resumes a paused process whose pause is over, and delivers the events that it has missed.
     pub fn carry_on(&mut self, node: usize) {
         if self.hosts[node].stopped_until.is_none_or(|until| until > self.now) {
             return;
         }
         self.note(node, "continues", 0);
         (self.hosts[node].stopped_until, self.hosts[node].woke_at) = (None, self.now);
-        // As the node's pulse finds out (`crates/env/src/pulse.rs`).
+        // A real node detects such a pause too (`crates/env/src/pulse.rs`).
         if self.now - self.hosts[node].stopped_at >= SECOND {
             self.slept(node);
         }
@@ -145,7 +145,7 @@ impl World {
         }
     }
 
-    /// Between two steps of a process: perhaps it is stopped here, or killed. `Some`: it goes on after so long.
+    /// Randomly pauses or kills a process between two of its steps. Returns the delay until it continues, if any.
     pub fn sharp(&mut self, node: usize, _name: &'static str) -> Option<Time> {
         if self.healed_at.is_some() || !self.rng.permille(self.profile.sharp) {
             return None;
@@ -165,13 +165,12 @@ impl World {
         }
     }
 
-    /// Mostly short, sometimes past a takeover.
+    /// Draws the duration of a fault. Half are below a second, and the others can outlast a takeover.
     fn long(&mut self) -> Time {
         if self.rng.permille(500) { self.rng.between(20 * MS, SECOND) } else { self.rng.between(SECOND, 9 * SECOND) }
     }
 
-    // Chaos.
-
+    /// Injects a random fault and schedules the next, until the fault phase ends.
     pub fn chaos(&mut self) {
         if self.healed_at.is_some() {
             return;
@@ -241,7 +240,7 @@ impl World {
         self.count("etcd without a leader");
     }
 
-    /// A backup is taken now; later the members are stopped for longer than a leader slot, and come back with it.
+    /// Takes a backup of etcd, and schedules its restore.
     fn begin_restore(&mut self) {
         if self.etcd.backup.is_none() {
             self.etcd.backup = Some(self.etcd.memory.clone());
@@ -251,6 +250,7 @@ impl World {
         }
     }
 
+    /// Restores etcd from the pending backup. etcd is then unavailable for four slots.
     pub fn backup(&mut self) {
         let Some(backup) = self.etcd.backup.take() else { return };
         if self.healed_at.is_some() {
@@ -264,9 +264,7 @@ impl World {
         self.note(0, "restored", self.etcd.memory.revision);
     }
 
-    // The end: no faults any more, and then somebody must be voting before long.
-
-    /// Faults end; what they have broken is there again.
+    /// Ends the fault phase, and restores etcd, the network and the machines.
     pub fn heal(&mut self) {
         self.healed_at = Some(self.now);
         self.note(0, "healed", 0);
@@ -292,10 +290,11 @@ impl World {
         self.after(2 * SECOND, Event::Monitor);
     }
 
+    /// Checks every second after the fault phase whether the identity votes again, and acts as an operator if not.
     pub fn monitor(&mut self) {
         self.after(SECOND, Event::Monitor);
         let since = self.now - self.healed_at.unwrap_or(self.now);
-        // Where the cluster itself roots nothing, because its voters are locked out on forks, nobody may take over (root_advancing).
+        // While the cluster's own lockouts keep it from rooting, no node may take over (`root_advancing`).
         let rooted = self.rooted_slot();
         if rooted > self.rooted.0 {
             self.rooted = (rooted, self.now);
@@ -304,7 +303,7 @@ impl World {
         }
         let active =
             |host: &Host| host.life.as_ref().is_some_and(|life| life.role.machine().role() == RoleState::Active);
-        // Where the others change forks at once, our own lockouts may rightly hold us back, for long or for ever.
+        // If the other validators ignore their lockouts, ours may rightly block us for long or forever.
         let (tip, bound) = (self.tip_slot(), self.bound_until());
         if bound > tip + BOUND_FOR_GOOD {
             self.count("bound for good");
@@ -317,7 +316,7 @@ impl World {
         let voting = self.oracle.released_votes() >= self.votes_at_heal + 3;
         let owner = self.oracle.owner();
         let impostor = |host: &Host| active(host) && host.life.as_ref().map(|life| life.instance) != owner;
-        // Whose the vote account is in the end.
+        // This is the vote account's final identity.
         let named = self.chain.account.identity(Slot::MAX);
         let speaks = |host: &Host| {
             active(host) && host.life.as_ref().and_then(|life| life.role.machine().identity()) == Some(named)
@@ -351,7 +350,7 @@ impl World {
             );
             return;
         }
-        // Monitoring asks one machine after the other, while none of them is on its way.
+        // The operator tries the machines in turn, while none of them is taking over.
         let idle = |host: &Host| host.life.as_ref().is_none_or(|life| life.role.machine().role() == RoleState::Standby);
         if since >= 6 * SECOND && self.hosts.iter().all(idle) && (since / SECOND).is_multiple_of(3) {
             let node = (since / SECOND / 3) as usize % self.hosts.len();
@@ -374,13 +373,13 @@ fn describe(host: &Host) -> String {
     }
 }
 
-/// The longest waits in it: a stack of eight votes on a fork that nobody else took binds for 2^8 slots, 102 s (seed 647); a tower taken from
-/// the chain is held for 64 slots, 26 s, after the claim, and who still cannot vote 30 s later gives the identity back, and the next claim
-/// begins its hold anew (seed 715).
+/// The time after the faults within which the identity must vote under Tower BFT. Eight votes on a dead fork lock for
+/// 2^8 slots, or 102 s (seed 647). A tower from the chain needs a wait of 64 slots, or 26 s. A node that still cannot
+/// vote 30 s later releases the identity, and the next claim waits again (seed 715).
 const LIVE_WITHIN: Time = 150 * SECOND;
-/// Nothing binds there past its own slot.
+/// The time after the faults within which the identity must vote under Alpenglow, which has no lockouts.
 const LIVE_WITHIN_UNDER_ALPENGLOW: Time = 60 * SECOND;
-/// No history is as long as the lockouts of a voter whom the cluster has left so deep.
+/// The length of a lockout that outlasts any run. Beyond it, the run ends without a liveness check.
 const BOUND_FOR_GOOD: Slot = 1_000;
-/// A world of which nothing can be said.
+/// The time after which a run is abandoned if the cluster itself has not recovered.
 const UNSOUND_MAX: Time = 900 * SECOND;

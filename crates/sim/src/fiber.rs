@@ -1,12 +1,10 @@
-//! A blocking stage as something the scheduler can hold in its hand.
+//! Runs blocking code as a fiber (a stackful coroutine) that the simulator can schedule.
 //!
-//! `PromiseStore` blocks in `Kv::txn` and `Pace::pause`: in the product it has a thread of its own. Here it has a stack of
-//! its own (a stackful coroutine) and gives the floor back wherever it would block, so the store under test is the
-//! product's, line for line, and any other node's step can come between any two of its calls. Threads passing a baton
-//! would do the same, twenty times slower.
+//! `PromiseStore` blocks in `Kv::txn` and `Pace::pause`, and has its own thread in a real node. A fiber yields wherever
+//! it would block. So the real store code runs unchanged, and any step of another node can come between two of its
+//! calls. Threads that take turns would be twenty times slower.
 //!
-//! What passes between a fiber and the world lies in a cell of the thread: one fiber runs at a time, and the world runs on
-//! one thread.
+//! A fiber and the simulator exchange data through a thread-local, because only one of them runs at a time.
 
 use {
     crate::{promise::Inbox, wire::RoleInput},
@@ -22,21 +20,20 @@ use {
     tandem_types::{Slot, UnixMillis},
 };
 
-/// Where a fiber stands while it waits.
+/// The reason why a fiber has yielded to the simulator.
 #[derive(Debug)]
 pub enum Ask {
-    /// For the next message in its inbox.
+    /// The fiber waits for the next message in its inbox.
     Input,
-    /// For a store's answer.
+    /// The fiber waits for etcd's reply to a transaction.
     Txn {
-        /// For this one alone.
+        /// The id of the only etcd cluster that may apply the transaction, if it is restricted.
         store: Option<u64>,
         txn: Txn,
         deadline: Duration,
     },
-    /// For time to pass.
     Pause(Duration),
-    /// For nothing: here the process could be stopped or killed.
+    /// The fiber is at a point where the simulator may pause or kill the process.
     Point(&'static str),
     Ended,
 }
@@ -47,27 +44,27 @@ pub enum Answer {
     Go,
 }
 
-/// What a fiber did before it stopped to wait.
+/// An output that a fiber produced before it yielded.
 pub enum Out {
     Role(RoleInput),
     Voter(VoterInput),
-    /// A request for the store worker, or its result for the promise shell.
+    /// A request for the store worker, or its result for the voting driver.
     Lane(Inbox),
     SlotClaimed(LeaderSlotClaim),
     SlotRefused(Slot),
     Release(Box<SignedTowerVote>),
     ReleaseVotes(SignedVotes),
-    /// The store refused a record, or was lost with it: this process must not go on as the owner.
+    /// The vote store refused a write or became unreachable, so this process must step down.
     Over(&'static str),
-    /// What became of a person's word for the store, and whether it was that nothing was lost.
+    /// The result of `failover recover`. `as_it_is` is set if the operator declared the store complete.
     Vouched {
-        /// Whether the store's records stay as they are.
+        /// Whether the store's records were kept, or `None` if the recovery was refused.
         done: Option<bool>,
         as_it_is: bool,
     },
-    /// A check in the shell found what must not be.
+    /// A check inside the fiber has found a violation.
     Broken(String),
-    /// The process cannot go on.
+    /// The process has hit a fatal error.
     Failed(String),
 }
 
@@ -81,11 +78,11 @@ struct Port {
 
 thread_local! {
     static PORT: RefCell<Port> = RefCell::default();
-    /// Never the same twice; nothing depends on which.
+    /// A counter for unique nonces, whose values do not affect a run.
     static NONCES: RefCell<u64> = const { RefCell::new(0) };
 }
 
-/// Words of stack: a quarter of a megabyte, touched only as far as it is used.
+/// The size of a fiber's stack in words. It is 256 KiB, of which only the used pages are touched.
 const STACK_WORDS: usize = 0x8000;
 
 pub struct Fiber {
@@ -93,6 +90,7 @@ pub struct Fiber {
 }
 
 impl Fiber {
+    /// Creates a fiber, which starts to run `body` at its first `resume`.
     pub fn spawn(body: impl FnOnce() + Send + 'static) -> Self {
         let coroutine = Gn::new_opt(STACK_WORDS, move || {
             body();
@@ -109,7 +107,7 @@ impl Fiber {
     }
 }
 
-/// From within a fiber: gives the floor back until the world has an answer.
+/// Yields from inside a fiber until the simulator resumes it with an answer.
 #[allow(
     deprecated,
     reason = "the scope that replaces it cannot reach into a `Box<dyn Kv>`, which lives as long as it likes"
@@ -119,6 +117,7 @@ fn ask(ask: Ask) -> Answer {
     PORT.with_borrow_mut(|port| port.answer.take()).expect("invariant: a fiber is resumed with an answer")
 }
 
+/// Yields until the fiber's next input arrives, and returns it.
 pub fn next_input() -> Inbox {
     loop {
         if let Answer::Input(input) = ask(Ask::Input) {
@@ -127,23 +126,27 @@ pub fn next_input() -> Inbox {
     }
 }
 
+/// Yields at a point where the simulator may pause or kill the process.
 pub fn point(name: &'static str) {
     ask(Ask::Point(name));
 }
 
+/// Queues an output, which the simulator handles when the fiber next yields.
 pub fn send(out: Out) {
     PORT.with_borrow_mut(|port| port.out.push(out));
 }
 
+/// Returns the monotonic time of the running fiber's process.
 pub fn now() -> Duration {
     PORT.with_borrow(|port| port.now)
 }
 
+/// Returns the wall-clock time of the running fiber's machine.
 pub fn wall_clock() -> UnixMillis {
     PORT.with_borrow(|port| port.wall)
 }
 
-/// The store as a node's fiber reaches it, and the lock on it, if there is one.
+/// A fiber's client for the simulated etcd. It may hold a token that models the lock of a file store.
 pub struct SimKv {
     pub _lock: Option<Arc<()>>,
 }

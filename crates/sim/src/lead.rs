@@ -1,4 +1,4 @@
-//! The lead shell of a running node in the world: its port, and who makes the blocks: three signed sets a slot, of nothing.
+//! Runs a simulated node's leader driver, and implements its I/O. A block is three signed, empty FEC sets.
 
 mod blocks;
 
@@ -27,7 +27,7 @@ use {
     tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Tick},
 };
 
-/// What the shell says is carried out when it has returned.
+/// The simulated I/O of the leader driver. It collects effects, which are performed after the driver returns.
 pub struct Wires<'a> {
     chain: &'a Chain,
     profile: &'a Profile,
@@ -166,7 +166,7 @@ impl LeadPort for Wires<'_> {
 }
 
 impl World {
-    /// Gives the lead shell of a node something to do, and carries out what it says.
+    /// Calls `act` on a node's leader driver, and performs the resulting effects.
     fn lead(&mut self, node: usize, act: impl FnOnce(&mut LeadShell, Tick, &mut Wires<'_>) -> Result<(), Failure>) {
         let now = self.now;
         let Some(life) = self.hosts[node].life.as_mut() else { return };
@@ -185,7 +185,7 @@ impl World {
                 Said::Post(what) => self.post(node, *what),
                 Said::Begun(slot) => {
                     self.note(node, "leads", slot);
-                    // Under Alpenglow the last one is signed when the shell ends the block.
+                    // Under Alpenglow the last FEC set is signed when the driver ends the block.
                     for set in 0..SETS - u32::from(self.alpenglow.is_some()) {
                         self.node_after(10 * MS + u64::from(set) * 180 * MS, node, What::LeadSet { slot, set });
                     }
@@ -212,8 +212,7 @@ impl World {
         self.arm_lead(node);
     }
 
-    /// With this chance in a thousand, the identity moves while the node's block is open: an operator asks another
-    /// machine for it, and the node may have crashed before.
+    /// Starts a takeover during the node's open block with a chance of `permille`, sometimes after a crash.
     fn fail_over_within_slot(&mut self, node: usize, permille: u64) {
         if self.healed_at.is_some() || !self.rng.permille(permille) {
             return;
@@ -237,6 +236,7 @@ impl World {
         }
     }
 
+    /// Fires the timer of a node's leader driver, if it is due.
     pub fn lead_timer(&mut self, node: usize) {
         let now = self.now;
         if !self.life(node).is_some_and(|life| life.takes_timer(2, now)) {
@@ -245,7 +245,7 @@ impl World {
         self.lead_event(node, Event::Timer);
     }
 
-    /// As the node's (`stages/producer.rs` in `crates/node`).
+    /// Gives an input to a node's leader driver, as `stages/producer.rs` in `crates/node` does.
     pub fn producer_take(&mut self, node: usize, input: ProducerInput) {
         if let (ProducerInput::Reset { block, .. }, Some(life)) = (&input, self.life(node)) {
             life.lead_parent = Some(*block);
@@ -268,12 +268,12 @@ impl World {
         }
     }
 
-    /// The process did not run for a while, and is told so before anything else.
+    /// Reports to a node's leader driver that the process was paused. This precedes all other events.
     pub fn slept(&mut self, node: usize) {
         self.lead(node, |shell, now, port| shell.slept(now, port));
     }
 
-    /// Under Alpenglow: a block is executed here. If it is of a slot that this node is at work on, somebody else had the identity.
+    /// Reports a replayed Alpenglow block to the leader driver. One for the slot in production came from another owner.
     pub fn lead_block(&mut self, node: usize, block: Block) {
         let is_at_work = |producing: &Producing| producing.slot == block.slot;
         if self.life(node).is_some_and(|life| life.producing.as_ref().is_some_and(is_at_work)) {
@@ -287,7 +287,7 @@ impl World {
     }
 }
 
-/// As far as the leader schedule is known.
+/// The number of slots ahead for which the leader schedule is known.
 const RUNS_SEEN_SLOTS: u64 = 256;
-/// A slot is over before the next one of ours can begin.
+/// The last FEC set of a block must be signed before the next slot begins.
 const _: () = assert!(370 * MS < SLOT);

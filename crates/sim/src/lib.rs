@@ -1,8 +1,8 @@
-//! The failover of a pair, in one thread and without time: the product's machines over a simulated world, by seed.
-//! Owns: clocks, networks, etcd, operators and faults that are made up; oracles that are not.   Never knows: how to mend what it finds.
-//! In: a seed.  Out: `Outcome`.  Invariant: same seed, same history; every oracle looks at what was released, not at what was meant.
-//! Read first: `world.rs` (the scheduler), `fiber.rs` (how blocking code runs in it), `oracle.rs`; then `faults.rs`, `role.rs` and `vote.rs`.
-//! Must match: docs/failover.md, sections 1-5; the shells are `crates/failover`'s.
+//! Simulates a failover pair deterministically. The real state machines and the drivers of `crates/failover` run on one
+//! thread, with simulated clocks, network, etcd, operators and faults. The same seed gives the same run. The oracles
+//! check the guarantees I1 to I7 of docs/failover.md against what the nodes really sent.
+//!
+//! Read `world.rs` (the scheduler) first, then `fiber.rs`, `oracle.rs` and `faults.rs`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

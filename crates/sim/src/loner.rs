@@ -1,5 +1,4 @@
-//! A process with the identity's keys that does not share the machines' store: agave before the migration, or a twin that somebody
-//! started with another store. It votes, and the machines' store knows nothing of it.
+//! Simulates a process that votes with the pair's keys but not its vote store: agave before a migration, or a twin.
 
 use {
     crate::{
@@ -20,7 +19,7 @@ use {
     tandem_vote::TowerState,
 };
 
-/// It signs as every other process does, with a store of its own in which nobody else is.
+/// A Tower BFT voter with the identity's keys and a private vote store.
 pub struct Loner {
     keys: VoteKeys,
     permit: Permit,
@@ -28,7 +27,7 @@ pub struct Loner {
     tower: TowerState,
 }
 
-/// Always there, and never full.
+/// An in-memory key-value store that never fails.
 struct Alone(Memory);
 
 impl Kv for Alone {
@@ -42,7 +41,7 @@ impl Kv for Alone {
 }
 
 impl Loner {
-    /// Bound by `tower`, as far as that goes.
+    /// Starts a voter that continues from `tower`.
     pub fn start(tower: TowerState) -> Option<Self> {
         let vault = Arc::new(Vault::new(standby_key(usize::from(STANDBY))));
         vault.hold_identity(identity_key());
@@ -73,17 +72,17 @@ impl Loner {
         Some(Self { keys: vault.vote_keys(), permit, store, tower })
     }
 
-    /// How many of its votes still bind it at `slot`.
+    /// Returns the number of votes in the tower whose lockouts have not expired at `slot`.
     pub fn stack_at(&self, slot: Slot) -> usize {
         self.tower.live_at(slot)
     }
 
-    /// What binds it.
+    /// Returns the voter's current tower.
     pub fn tower(&self) -> &TowerState {
         &self.tower
     }
 
-    /// The vote as it goes over the wire.
+    /// Votes for `block`, and returns the serialized vote transaction.
     pub fn vote(&mut self, block: BlockKey) -> Option<Vec<u8>> {
         let tower = self.tower.after_vote(block.slot);
         let identity = identity();
@@ -110,6 +109,6 @@ fn promised(tower: &TowerState) -> Tower {
     Tower { votes: tower.votes.iter().map(|vote| (vote.slot(), vote.confirmation_count())).collect(), root: tower.root }
 }
 
-/// Nobody's machine.
+/// A machine number that none of the pair's machines has.
 const STANDBY: u8 = 99;
 pub const LONER: InstanceId = InstanceId([STANDBY; 16]);

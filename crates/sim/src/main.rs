@@ -1,4 +1,4 @@
-//! `tandem-sim`: seeds, one after the other, on all cores. Started by `cargo xtask sim`.
+//! The `tandem-sim` binary, which runs seeds on all cores. `cargo xtask sim` starts it.
 
 #[cfg(feature = "mutants")]
 mod hunt;

@@ -40,7 +40,7 @@ pub enum Job {
     /// The last member gets no more writes, while the other two go on.
     FallBehind,
     LoseOthers,
-    /// `first_tip` is the survivor's tip at the operator's first look.
+    /// The operator tries `pair rescue`. `first_tip` is the survivor's tip at the first attempt.
     Rescue {
         first_tip: Option<Slot>,
     },
@@ -67,7 +67,7 @@ impl World {
         self.is_quorum_lost || self.hosts[node].membership != Membership::Member
     }
 
-    /// Takes one step of a job.
+    /// Performs one step of a machine replacement or a rescue.
     pub fn maintain(&mut self, job: Job) {
         let soon = self.rng.between(100 * MS, 2_500 * MS);
         match job {
@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    /// Like the command, this waits until the survivor has followed the cluster for a while.
+    /// Runs the rescue once the surviving machine has followed the cluster for a while, as `pair rescue` does.
     fn try_rescue(&mut self, first_tip: Option<Slot>) {
         let survivor = &self.hosts[SURVIVOR];
         let role = survivor.life.as_ref().filter(|_| survivor.stopped_until.is_none()).map(|life| &life.role);
@@ -133,7 +133,7 @@ impl World {
         self.post(SURVIVOR, What::Promise(Inbox::Order(PromiseInput::Store(command))));
     }
 
-    /// The new store must forbid all that the lost quorum has allowed, although it has not seen the end of that.
+    /// Checks that the rescued store forbids conflicts with all of the lost quorum's records, even unreplicated ones.
     fn check_rescued(&mut self, lost: &StoreSnapshot, new: &StoreSnapshot) {
         let term = |store: &StoreSnapshot| store.owner.as_ref().map(|owner| owner.term);
         let watermark = |store: &StoreSnapshot| store.window.map(|window| window.watermark);
@@ -194,5 +194,5 @@ impl Pace for CountingPace {
 const OLD: usize = 0;
 const SURVIVOR: usize = 1;
 const SPARE: usize = 2;
-/// The command watches for longer, which is only safer.
+/// The slots for which the survivor follows the cluster before a rescue. The real command waits longer.
 const WATCHED_SLOTS: Slot = 4;

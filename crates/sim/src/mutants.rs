@@ -1,5 +1,4 @@
-//! The table of planted bugs: each is switched on alone, and seeds are run until an oracle sees it. A bug that no oracle
-//! sees would be one that could be made by accident and shipped.
+//! Lists the planted bugs. An oracle must detect each one alone, or the same mistake could be shipped by accident.
 
 /// The names of all planted bugs, as `planted/bugs.toml` has them.
 pub const MUTANTS: &[&str] = &[

@@ -1,4 +1,4 @@
-//! One machine, and one life of its process: the shells and machines of a running node; what they say to each other goes through the world.
+//! A simulated machine and its validator process, whose drivers exchange messages through the simulator's event queue.
 
 use {
     crate::{
@@ -25,50 +25,50 @@ use {
     tandem_vote::Now,
 };
 
-/// What a machine is configured as, whatever becomes of its processes.
+/// The configuration of a simulated machine, which stays the same across restarts.
 #[derive(Clone, Debug)]
 pub struct Spec {
     pub config: Config,
     pub preference: Preference,
-    /// Started with the identity, or told which one it stands by for.
+    /// Whether the node knows the staked identity at startup, as its own or as the one that it stands by for.
     pub knows_identity: bool,
     pub auto: Option<AutoConfig>,
     /// Is false for a machine that writes its owner record as 0.2.0 does, and so is asked to release the identity.
     pub has_machine_id: bool,
-    /// How much faster than true time its monotonic clock runs.
+    /// The drift of the machine's monotonic clock from true time, in parts per million.
     pub clock_ppm: i64,
 }
 
-/// What outlives a process.
+/// A simulated machine, with the state that survives restarts of its validator.
 pub struct Host {
     pub spec: Spec,
     pub consensus: Consensus,
     pub life: Option<Life>,
     pub lives: u64,
-    /// Of each life, the first first.
+    /// The instance id of each process that has run on this machine, oldest first.
     pub instances: Vec<InstanceId>,
     pub blocks: BTreeSet<usize>,
     pub ledger_root: usize,
-    /// What it has seen of the store.
+    /// The machine's on-disk record of the newest state that it has seen in the vote store.
     pub memory: Memory,
-    /// `--authorized-voter`: somebody has thought of the vote account's next voter, and of its next identity.
+    /// Whether the machine has the vote account's next voter and next identity as `--authorized-voter` keys.
     pub has_voter: bool,
-    /// It was told that the store cannot be believed, and no person has said otherwise since.
+    /// Whether the machine has quarantined the vote store, and no operator has recovered it since.
     pub doubts: bool,
     pub wall_skew_ms: i64,
-    /// Stopped (SIGSTOP) until then; what arrives meanwhile waits.
+    /// The time until which the process is paused (SIGSTOP). Its events wait in `deferred` meanwhile.
     pub stopped_until: Option<Time>,
     pub stopped_at: Time,
     pub woke_at: Time,
     pub deferred: Vec<crate::world::Event>,
-    /// Links: to etcd, to the cluster.
+    /// The current fault of the machine's connection to etcd, if any.
     pub etcd_cut: Option<Cut>,
     pub cluster_cut: bool,
     pub membership: crate::maintenance::Membership,
 }
 
 impl Spec {
-    /// What the role shell needs to watch over a store that machines share.
+    /// Returns the role driver's settings for heartbeats and automatic failover.
     pub fn auto_setup(&self) -> AutoSetup {
         AutoSetup { host: self.config.host.clone(), version: "sim".into(), config: self.auto.clone() }
     }
@@ -81,14 +81,14 @@ pub enum Cut {
     RepliesDropped,
 }
 
-/// What in a running node has a thread of its own, and blocks there while it waits for the store.
+/// A fiber with its inbox. It stands for a thread of a real node that blocks on the vote store.
 pub struct Lane {
     pub fiber: Option<Fiber>,
     pub state: FiberState,
     pub inbox: VecDeque<Inbox>,
 }
 
-/// The lanes of the store worker, of the errands that nothing is decided by, and of the promise shell.
+/// The lane of the store worker. The next two are those of the background requests and of the voting driver.
 pub const RECORDS: usize = 0;
 pub const ERRANDS: usize = 1;
 pub const PROMISES: usize = 2;
@@ -104,7 +104,7 @@ impl Lane {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FiberState {
     Idle,
-    /// Waits for the answer, or the moment, with this number.
+    /// The fiber waits for the etcd reply or the timer with this call number.
     Waiting(u64),
     Dead,
 }
@@ -117,63 +117,62 @@ pub struct Life {
     pub sight: Sight,
     pub role: RoleShell,
     pub vote: TowerShell,
-    /// Under Alpenglow, in place of the one before.
+    /// The Votor driver, which replaces the Tower driver under Alpenglow.
     pub votes: Option<VotorShell>,
-    /// Under Alpenglow; the vote shell has its own.
+    /// The commitment tracker under Alpenglow. The Tower driver has its own.
     pub follower: Option<Follower>,
-    /// When a block has come last.
+    /// The time at which the last block arrived.
     pub heard_at: Time,
-    /// Since when others could be asked for more without a break, and nothing came.
+    /// The time since which the node has asked reachable peers for blocks without getting any.
     pub asks_since: Option<Time>,
-    /// What our voter has said under Alpenglow, as far as this process has said it or heard of it.
+    /// The Alpenglow votes of our vote account that this process has cast or received.
     pub own_votes: HashSet<Vote>,
     pub lanes: [Lane; 5],
-    /// Whose store is watched, and told that this machine is there.
+    /// The identity whose vote store this machine watches and announces itself in.
     pub met: Option<Pubkey>,
     /// Requests of operators that were not answered yet.
     pub requests: BTreeSet<RequestId>,
     pub lead: LeadShell,
-    /// The block that the next one of ours is built on.
+    /// The index of the block on which our next block is built.
     pub lead_parent: Option<usize>,
     pub producing: Option<Producing>,
-    /// Every `ParentReady` that the lead shell was given: the window's first slot, and the parent.
+    /// Every `ParentReady` that the leader driver was given: the window's first slot, and the parent.
     pub ready_parents: BTreeSet<(Slot, Block)>,
     pub timers: [Option<Time>; 3],
-    /// The newest confirmed slot that the role shell was told of, and the last vote that had landed by then.
+    /// The newest confirmed slot that was reported to the role driver, and the last vote that had landed by then.
     pub sampled: (Slot, Option<Slot>),
-    // What the oracles hold against it.
     pub seen: Seen,
 }
 
-/// The newest this process has seen of the identity (I6), from whatever source.
+/// The observations of one process that the oracles check it against, mainly for rollbacks (I6).
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Seen {
     pub vote: Option<Slot>,
-    /// As of when the last claim was sent.
+    /// The identity's newest vote that the node had seen on chain or in gossip when it sent its last claim.
     pub vote_at_claim: Option<Slot>,
-    /// Where the chain was then.
+    /// The node's tip when it sent its last claim.
     pub tip_at_claim: Slot,
-    /// And when the claim was answered: who votes for later slots is no owner of before.
+    /// The node's tip when its claim was answered. Votes for much later slots cannot be from a previous owner.
     pub tip_at_answer: Slot,
     /// The last slot that is closed, or has votes, in the record that the newest claim has opened.
     pub opened: Option<Slot>,
     pub source: Option<tandem_role::event::TowerSource>,
     pub free_from: Slot,
-    /// Since when it has owned the identity without signing, though nothing makes it wait for safety's sake.
+    /// The time since which the node has owned the identity without signing, and without a safety reason to wait.
     pub idle_since: Option<Time>,
-    /// Since when it has stood by with a store that it does not believe, and said nothing of it.
+    /// The time since which the standby has had a quarantined store that `failover plan` does not report.
     pub silent_since: Option<Time>,
-    /// The term under which its root named another identity.
+    /// The term in which the node's root showed another identity for the vote account.
     pub misnamed: Option<tandem_types::Term>,
     /// The newest vote that the store has shown to this machine, as far as its disk and this process know.
     pub in_store: Option<Slot>,
-    /// The same before the newest answer, which may be the one that makes the machine doubt the store.
+    /// The value of `in_store` before the newest reply, which may be the one that causes a quarantine.
     pub in_store_before: Option<Slot>,
-    /// Of the wish that is answered next: a claim was sent.
+    /// Whether a claim was sent for the takeover request that is answered next.
     pub claim_out: bool,
-    /// Votes in a row that could not be signed.
+    /// The number of consecutive votes that could not be signed.
     pub unsigned: u32,
-    /// A request of an operator who insists on a tower.
+    /// The pending `set-identity` request that has `--require-tower`, if any.
     pub insists: Option<RequestId>,
     pub store: Option<(u64, u64)>,
     /// The store worker's latest transaction has no write.
@@ -183,45 +182,48 @@ pub struct Seen {
     pub prepared: bool,
 }
 
-// Made once: to find a public key takes longer than most of what happens here.
+// The keypairs are cached, because deriving a public key costs more than most simulation steps.
 static IDENTITY: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([77; 32]));
 static HEIR: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([78; 32]));
 static VOTER: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([88; 32]));
 
+/// Returns the keypair of the pair's first staked identity.
 pub fn identity_key() -> Keypair {
     IDENTITY.insecure_clone()
 }
 
+/// Returns the public key of the pair's first staked identity.
 pub fn identity() -> Pubkey {
     IDENTITY.pubkey()
 }
 
-/// Of the identity that the vote account may be given to.
+/// Returns the keypair of the identity that the vote account may be moved to.
 pub fn heir_key() -> Keypair {
     HEIR.insecure_clone()
 }
 
-/// That identity.
+/// Returns the public key of the identity that the vote account may be moved to.
 pub fn heir() -> Pubkey {
     HEIR.pubkey()
 }
 
-/// Signs votes in place of the identity, from some epoch on.
+/// Returns the keypair of the vote account's next authorized voter.
 pub fn voter_key() -> Keypair {
     VOTER.insecure_clone()
 }
 
-/// The public one.
+/// Returns the public key of the vote account's next authorized voter.
 pub fn voter() -> Pubkey {
     VOTER.pubkey()
 }
 
+/// Returns the unstaked identity that a machine uses as a standby.
 pub fn standby_key(node: usize) -> Keypair {
     Keypair::new_from_array([10 + node as u8; 32])
 }
 
 impl Life {
-    /// `identity`: whose key and name the node is started with, if it is told.
+    /// Creates a validator process on `host`. It gets `identity` only if the machine is configured to know it.
     pub fn boot(node: usize, host: &Host, chain: &Chain, now: Time, salt: u64, identity: &Keypair) -> Self {
         let Host { spec, memory, ledger_root: root, .. } = host;
         let root = *root;
@@ -292,39 +294,44 @@ impl Life {
         }
     }
 
+    /// Returns the reading of this process's drifting monotonic clock at the true time `now`.
     pub fn tick(&self, now: Time) -> Tick {
         Tick(now.saturating_sub(self.boot) * (1_000_000 + self.clock_ppm) as u64 / 1_000_000)
     }
 
-    /// The true time of a moment of this process's clock.
+    /// Converts a reading of this process's monotonic clock to true time.
     pub fn time_of(&self, tick: Tick) -> Time {
         let age = i128::from(tick.0) * 1_000_000 / i128::from(1_000_000 + self.clock_ppm);
         self.boot + age as u64 + 1
     }
 
+    /// Returns this process's monotonic and wall-clock readings at the true time `now`.
     pub fn now(&self, now: Time, wall_skew_ms: i64) -> Now {
         Now { tick: self.tick(now), wall: wall(now, wall_skew_ms) }
     }
 
-    /// Whether a timer has run off; one that was set anew meanwhile has not.
+    /// Disarms a timer if it is due, and returns whether it was. A timer that was moved to a later time is not due.
     pub fn takes_timer(&mut self, timer: usize, now: Time) -> bool {
         self.timers[timer].take_if(|armed| *armed <= now).is_some()
     }
 
+    /// Notes that this process has seen a vote of the identity for `slot`.
     pub fn saw_vote(&mut self, slot: Option<Slot>) {
         self.seen.vote = self.seen.vote.max(slot);
     }
 }
 
+/// Returns the reading of a wall clock with this skew at the true time `now`.
 pub fn wall(now: Time, skew_ms: i64) -> UnixMillis {
     UnixMillis((1_700_000_000_000 + (now / 1_000_000) as i64 + skew_ms) as u64)
 }
 
+/// Converts a monotonic clock reading to the duration that fibers use as their clock.
 pub fn pace(now: Tick) -> Duration {
     Duration::from_nanos(now.0)
 }
 
-/// Without a new root for so long, a node does not call itself caught up (`joining.rs` in `crates/role`).
+/// The time without a new root after which a node is no longer caught up (`joining.rs` in `crates/role`).
 pub const ROOT_STALE: Time = 15_000_000_000;
-/// As the node's (`stages/producer.rs` in `crates/node`).
+/// The timing of leader slot claims under Tower BFT, as in `stages/producer.rs` in `crates/node`.
 const WINDOW: WindowConfig = WindowConfig { claim_lead: Duration::from_millis(150) };

@@ -1,4 +1,4 @@
-//! People: who ask for the identity, answer for a store, and add a key that is missing.
+//! Simulates operators, who run `set-identity`, recover a quarantined vote store, and add missing voter keys.
 
 use {
     crate::{
@@ -13,6 +13,7 @@ use {
 };
 
 impl World {
+    /// Performs a random operator command and schedules the next, until the fault phase ends.
     pub fn operator(&mut self) {
         if self.healed_at.is_some() {
             return;
@@ -25,7 +26,7 @@ impl World {
         match self.rng.below(100) {
             0..55 => self.node_after(0, node, contested),
             55..75 => {
-                // Two at once.
+                // Two machines are asked to take over at once.
                 let other = (node + 1) % self.hosts.len();
                 self.node_after(0, node, contested);
                 let delay = self.rng.below(30 * MS);
@@ -37,9 +38,9 @@ impl World {
         }
     }
 
-    /// Somebody brings the identity's key, or the one that the machine had before.
+    /// Runs `set-identity` on a node, with the staked identity if `contested`, and otherwise with its standby key.
     pub fn set_identity(&mut self, node: usize, contested: bool, require_tower: bool) {
-        // Between the tip and the root two identities may be meant; a refusal tells which.
+        // The vote account's identity may differ between the tip and the root. A refusal names the right one.
         let goes_by_root = self.healed_at.is_some() || self.rng.permille(200);
         let root = self.life(node).map_or(0, |life| life.sight.root);
         let named_at = if goes_by_root { root } else { self.tip_slot() };
@@ -56,7 +57,7 @@ impl World {
         self.role(node, |shell, now, port| shell.set_identity(now, request, keypair, flags, port));
     }
 
-    /// Somebody reads what `failover recover` says on each machine that does not believe the store, and does it.
+    /// Runs `failover recover` on each machine that has quarantined the store, and follows its advice.
     pub fn recover(&mut self) {
         for node in 0..self.hosts.len() {
             let Some(life) = self.hosts[node].life.as_ref() else { continue };
@@ -71,7 +72,7 @@ impl World {
                 continue;
             }
             let safe = known.safe_from.and_then(|slot| known.accepts(slot).ok());
-            // "If this is it, moved without a loss": it is believed only where nothing newer was seen.
+            // The operator may declare the store complete, which the node must refuse if it has seen newer records.
             let vouch = match safe {
                 Some(slot) if self.rng.permille(500) => Vouch::NoTower { slot, voted_since: known.voted_since },
                 Some(_) | None => Vouch::Store,
@@ -82,7 +83,7 @@ impl World {
         }
     }
 
-    /// "Add it with `authorized-voter add`": on machines that stand by and would be refused.
+    /// Runs `authorized-voter add` on the standbys whose takeover would be refused for a missing key.
     pub fn add_voters(&mut self) {
         for host in &mut self.hosts {
             let Some(life) = host.life.as_ref().filter(|life| !life.vault.is_unlocked()) else { continue };

@@ -1,4 +1,4 @@
-//! What must hold, whatever happens. Each finding names its oracle.
+//! Checks the safety invariants against every write to the store and every sent vote and shred.
 
 mod judge;
 mod one_block;
@@ -19,24 +19,24 @@ use {
     tandem_witness::{Record, RecordKind, Vote},
 };
 
-/// Something that must not be.
+/// A violated invariant, with the name of the oracle that found it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
     pub oracle: &'static str,
     pub what: String,
 }
 
-/// The record, if it is another than at the last look.
+/// Returns the value and revision of `key` if its revision differs from `seen`, and updates `seen`.
 fn changed<'a>(memory: &'a Memory, key: &str, seen: &mut Revision) -> Option<(&'a [u8], Revision)> {
     let (bytes, revision) = memory.entries.get(key).filter(|(_, revision)| revision != seen)?;
     *seen = *revision;
     Some((bytes, *revision))
 }
 
-/// By whom a vote was recorded, under which term, and as which record of all.
+/// The process and term that recorded a vote, and the record's sequence number.
 type Recording = (InstanceId, Term, u64);
 
-/// A vote that went out.
+/// A Tower BFT vote that one of the machines has sent.
 struct Cast {
     order: u64,
     by: (InstanceId, Term),
@@ -44,7 +44,7 @@ struct Cast {
     lockouts: Vec<(Slot, u32)>,
 }
 
-/// What one identity has in the store.
+/// The etcd keys of one identity, and the state of its records at the last check.
 struct Records {
     identity: Pubkey,
     keys: Keys,
@@ -52,50 +52,51 @@ struct Records {
     owner: String,
     tower: String,
     window: String,
-    /// As of when they were looked at.
+    /// The revision of the owner record at the last check.
     owner_revision: Revision,
     tower_revision: Revision,
     window_revision: Revision,
-    /// Somebody owns the identity, and may speak for the vote account.
+    /// Whether a process owns this identity, and so may vote for the vote account.
     owned: bool,
     last_window: Option<WindowRecord>,
 }
 
 pub struct Oracle {
-    /// Of those identities that the vote account has one after the other.
+    /// The records of each identity that the vote account has during the run.
     records: Vec<Records>,
     pub found: Vec<Violation>,
     term: Option<(Term, InstanceId, bool)>,
     /// The revision of the newest owner record.
     claimed_at: Revision,
-    /// Whoever recorded a vote for this block under a live term, the term, and the place in the order of records.
+    /// The recordings of a vote for each block, by owners that had not released their term.
     recorded: BTreeMap<(Slot, Hash), Vec<Recording>>,
     slot_claims: slot_claims::SlotClaims,
     pub signed_blocks: one_block::SignedBlocks,
     /// The last vote of the tower in the store.
     tower_last: Option<Slot>,
-    /// What each machine released, by machine; last, what was voted with the identity's keys past their store.
+    /// The votes and shreds that each machine has sent. The last entry has the votes that bypassed the vote store.
     released: Vec<Vec<Record>>,
     order: u64,
     casts: Vec<Cast>,
-    /// As of which record the store had another past than before: restored, or its tower was forgotten at a person's word.
+    /// The sequence numbers at which the store lost history, by a restore or because an operator discarded its tower.
     breaks: Vec<u64>,
-    /// Records that are in no store any more: after the first number, up to the second.
+    /// The ranges of sequence numbers whose records a restore has lost, each without its start and with its end.
     lost: Vec<(u64, u64)>,
     backed_up: u64,
-    /// When a process first heard of a vote, and when it became active.
+    /// The time at which each process first saw each vote.
     heard: BTreeMap<(InstanceId, BlockKey), Time>,
     unlocked: BTreeMap<(InstanceId, Term), Time>,
-    /// Terms whose instance let go of the identity in the store; judged by the world, which knows the vaults.
+    /// The processes that have just released the identity in the store. `World` checks that their keys are locked.
     pub let_go: Vec<InstanceId>,
     pub slots_led: BTreeSet<Slot>,
-    /// What left a machine that was cut off.
+    /// The sequence numbers of the messages that a machine sent while it was cut off.
     unheard: BTreeSet<u64>,
-    /// Under Alpenglow, in place of the towers.
+    /// The checker of Alpenglow votes, which replaces the tower checks.
     pub votes: Option<Votes>,
 }
 
 impl Oracle {
+    /// Returns an oracle for a run with these identities and this number of machines.
     pub fn new(genesis: &Hash, identities: &[Pubkey], machines: usize) -> Self {
         let records = identities.iter().map(|identity| {
             let keys = Keys::new(genesis, identity);
@@ -140,7 +141,7 @@ impl Oracle {
         }
     }
 
-    /// What the records of an identity are called.
+    /// Returns the etcd keys of an identity's records.
     pub fn keys(&self, identity: &Pubkey) -> Option<&Keys> {
         Some(&self.records.iter().find(|records| records.identity == *identity)?.keys)
     }
@@ -150,12 +151,12 @@ impl Oracle {
         Some(&self.records.iter().find(|records| records.identity == *identity)?.watched)
     }
 
-    /// The identities, and under which key the tower of each is.
+    /// Returns each identity with the etcd key of its tower.
     pub fn towers(&self) -> impl Iterator<Item = (&Pubkey, &String)> {
         self.records.iter().map(|records| (&records.identity, &records.tower))
     }
 
-    /// If this is a record of votes: the last of them.
+    /// Returns the last voted slot in `entry`, if that is a tower or the head of a vote history.
     pub fn last_vote_in(&self, entry: &KeyValue) -> Option<Option<Slot>> {
         let votes = self.votes.as_ref().and_then(|votes| votes.newest_in(entry));
         votes.map(Some).or_else(|| {
@@ -164,11 +165,12 @@ impl Oracle {
         })
     }
 
+    /// Records a violation, which ends the run.
     pub fn violate(&mut self, oracle: &'static str, what: String) {
         self.found.push(Violation { oracle, what });
     }
 
-    /// The store was changed by a process: I3, W, and who recorded what.
+    /// Checks a write to the store against the term (I3) and watermark rules, and notes who recorded which vote.
     pub fn stored(&mut self, memory: &Memory, writer: Option<InstanceId>) {
         for at in 0..self.records.len() {
             // A release gives slots back in the transaction that ends the term.
@@ -190,7 +192,7 @@ impl Oracle {
         let Some((bytes, revision)) = changed(memory, &records.owner, &mut records.owner_revision) else { return };
         match OwnerRecord::decode(bytes) {
             Err(error) => self.violate("I3", format!("unreadable owner: {error}")),
-            // The vote account's next identity has claimed, which is looked at under its own key.
+            // The vote account's next identity has claimed, which is checked under its own key.
             Ok(owner) if owner.moved_to.is_some() => records.owned = false,
             Ok(owner) => {
                 records.owned = !owner.released;
@@ -235,7 +237,7 @@ impl Oracle {
             self.violate("I6", format!("the tower in the store went back from {from:?} to {to:?}"));
         }
         self.tower_last = last.last_slot();
-        // With a claim it is taken over from the identity before, and nobody has voted.
+        // A tower that is written with a claim is inherited from the previous identity, and is no new vote.
         if let Some((term, instance, false)) = self.term.filter(|_| revision != self.claimed_at) {
             self.order += 1;
             let block = (last.last_slot().unwrap_or(0), last.hash());
@@ -243,13 +245,13 @@ impl Oracle {
         }
     }
 
-    /// At a person's word, and at no other.
+    /// Notes that the stored tower was discarded, which only an operator's recovery may do.
     fn tower_forgotten(&mut self) {
         self.breaks.push(self.order);
         self.tower_last = None;
     }
 
-    /// "One term, one owner; every write compares it."
+    /// Checks that the writer of a record is the owner of the current term (I3).
     fn written_by(&mut self, what: &str, writer: Option<InstanceId>) {
         let owner = self.term.filter(|(_, _, released)| !released).map(|(_, instance, _)| instance);
         if owner != writer {
@@ -275,17 +277,17 @@ impl Oracle {
         self.term = Some(now);
     }
 
-    /// What is recorded from now on is lost if this backup is restored.
+    /// Notes the moment of a backup. A restore loses everything that is recorded after it.
     pub fn backup_taken(&mut self) {
         self.backed_up = self.order;
     }
 
-    /// Since when a process may sign under this term.
+    /// Returns the time at which a process unlocked its keys under `term`, or 0 if it never did.
     pub fn active_from(&self, process: InstanceId, term: Term) -> Time {
         self.unlocked.get(&(process, term)).copied().unwrap_or(0)
     }
 
-    /// After a restore the store goes on from the backup; what was released since stays released.
+    /// Resets the oracle's view of the store to a restored backup. Votes that were sent since still count.
     pub fn restored(&mut self, memory: &Memory) {
         self.votes.iter_mut().for_each(|votes| votes.restored(memory));
         self.lost.push((self.backed_up, self.order));
@@ -306,27 +308,27 @@ impl Oracle {
         }
     }
 
-    /// The store was restored, or its tower forgotten at a person's word.
+    /// Returns whether the store has lost history, by a restore or because an operator discarded its tower.
     pub fn has_broken(&self) -> bool {
         !self.breaks.is_empty()
     }
 
-    /// The last vote in the store.
+    /// Returns the slot of the last vote in the store.
     pub fn last_stored(&self) -> Option<Slot> {
         self.votes.as_ref().map_or(self.tower_last, Votes::bound_until)
     }
 
-    /// A process hears of a vote, from whatever source.
+    /// Notes when a process first saw a vote, from any source.
     pub fn heard(&mut self, process: InstanceId, vote: BlockKey, at: Time) {
         self.heard.entry((process, vote)).or_insert(at);
     }
 
-    /// A process may sign under this term from now on.
+    /// Notes when a process unlocked its keys under `term`.
     pub fn unlocked(&mut self, process: InstanceId, term: Term, at: Time) {
         self.unlocked.insert((process, term), at);
     }
 
-    /// A vote leaves a machine: it must be in the store, under the term it was signed for.
+    /// Checks that a vote that is being sent was recorded by the same process under the term of its signature.
     pub fn vote_released(&mut self, machine: usize, life: &Life, vote: &Vote, term: Term, bytes: Vec<u8>) {
         let (slot, hash) = (vote.slot, Hash::new_from_array(vote.hash));
         let recorders = self.recorded.get(&(slot, hash)).into_iter().flatten().rev();
@@ -335,22 +337,20 @@ impl Oracle {
             let what = format!("node {machine} released a vote for {slot} that it had not recorded under {term}");
             return self.violate("recorded", what);
         };
-        // A process may be stopped between its record and its send, for as long as anyone likes; so may a packet in the
-        // network. Such a vote comes late, and is legal where it was promised: that order is judged.
+        // A pause or the network can delay a vote without limit, so votes are checked in the order of recording.
         self.released[machine].push(Record { kind: RecordKind::Vote, unix_nanos: order, promise: None, bytes });
         let (block, lockouts) = (BlockKey::new(slot, hash), vote.lockouts.clone());
         self.casts.push(Cast { order, by: (life.instance, term), block, lockouts });
     }
 
-    /// Somebody else has voted for the vote account, and no machine's store knows of it.
+    /// Notes a vote for our vote account that bypassed the pair's vote store.
     pub fn voted_outside(&mut self, bytes: Vec<u8>) {
         self.order += 1;
         let vote = Record { kind: RecordKind::Vote, unix_nanos: self.order, promise: None, bytes };
         self.released.last_mut().expect("invariant: one more than there are machines").push(vote);
     }
 
-    /// A part of a block leaves a machine: its slot must have been claimed under the term it was signed for.
-    /// `is_cut`: nobody gets it.
+    /// Checks that a sent shred's slot was claimed under `term`. With `is_cut`, the shred reaches no validator.
     pub fn shred_released(
         &mut self,
         machine: usize,
@@ -369,18 +369,19 @@ impl Oracle {
         self.released[machine].push(Record { kind: RecordKind::Shred, unix_nanos: self.order, promise: None, bytes });
     }
 
-    /// Both machines and the store are gone, and with them what no other has got.
+    /// Notes the loss of all machines and the store, and forgets the messages that no validator has received.
     pub fn all_lost(&mut self) {
         let unheard = std::mem::take(&mut self.unheard);
         self.released.iter_mut().for_each(|sent| sent.retain(|record| !unheard.contains(&record.unix_nanos)));
         self.votes.iter_mut().for_each(Votes::all_lost);
     }
 
-    /// Who owns the identity by the store's word.
+    /// Returns the process that owns the identity according to the store.
     pub fn owner(&self) -> Option<InstanceId> {
         self.term.filter(|(_, _, released)| !released).map(|(_, instance, _)| instance)
     }
 
+    /// Returns the number of Tower votes and notarize votes that were sent for the identity.
     pub fn released_votes(&self) -> usize {
         let votes = self.released.iter().flatten().filter(|record| record.kind == RecordKind::Vote).count();
         votes + self.votes.as_ref().map_or(0, Votes::notarized)

@@ -1,4 +1,4 @@
-//! What a seed stands for: how many machines, how they are configured, and which faults are about.
+//! Derives a run's parameters from its seed: the machines, their configuration and the enabled faults.
 
 use {
     crate::{
@@ -54,29 +54,29 @@ pub struct Profile {
     pub fault_span: Time,
     /// The identity has votes on chain from before it had a store.
     pub history: bool,
-    /// It also voted on a fork that nobody else took, until the first machine claims; of that nothing is on chain.
+    /// Whether a pre-migration validator votes on a private fork until the first claim. Those votes never land.
     pub strays: bool,
-    /// Somebody starts another process with the identity's key and a store of its own, and finds it before the end.
+    /// Whether a twin with the identity's key and its own vote store runs for part of the time.
     pub twin: bool,
-    /// Where the vote account changes its authorized voter, and its identity; some machines have the new keys by then, and some do not.
+    /// The changes of the vote account's voter and identity. Only some machines have the new keys in time.
     pub account: Account,
-    /// Leaders who make two blocks for one slot: there is proof of it, and everybody has the block that the others vote for.
+    /// Whether some leaders produce duplicate blocks. Under Tower BFT, nodes get a proof and the cluster's version.
     pub duplicates: bool,
     /// The cluster runs Alpenglow with fast leader handover (SIMD-0337).
     pub fast_handover: bool,
     pub weight: Weight,
-    /// Machines that know nothing, in a cluster of Alpenglow.
+    /// The way in which the machines come to lack all vote history under Alpenglow, if they do.
     pub blank: Option<Blank>,
     /// One of the other voters claims to be far ahead.
     pub liar: bool,
     pub stale_reads: bool,
     /// How long a call to the store takes on top of the usual few milliseconds.
     pub store_latency: Time,
-    /// The other voters change forks at once.
+    /// Whether the other validators switch forks regardless of their lockouts.
     pub lawless: bool,
-    /// Each how many windows of four slots one is ours.
+    /// Our identity leads one in this many leader windows.
     lead_every: u64,
-    /// Of a thousand passes of a point between two steps, how many are hit.
+    /// The chance in a thousand that a process is paused or killed at each point between two steps.
     pub sharp: u64,
 }
 
@@ -84,14 +84,14 @@ pub struct Profile {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Weight {
     Little,
-    /// Under Tower BFT nothing becomes final without its votes.
+    /// Tower BFT cannot finalize without our votes.
     Third,
-    /// Nor under Alpenglow.
+    /// Neither Tower BFT nor Alpenglow can finalize without our votes.
     Needed,
 }
 
 impl Weight {
-    /// Beside the 940 of the others.
+    /// Returns our identity's stake. The other validators have 940 together.
     pub fn stake(self) -> u64 {
         match self {
             Self::Little => 60,
@@ -101,20 +101,21 @@ impl Weight {
     }
 }
 
-/// What machines have none of, and when.
+/// A way in which all machines come to lack the identity's vote history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Blank {
-    /// All of them are replaced at once, and the store with them.
+    /// All machines and etcd are replaced at this time.
     Lost(Time),
-    /// They are started so long after another process that has the identity's keys, and a record of its own.
+    /// The machines start this long after a twin that has the identity's keys and its own vote history.
     Late(Time),
 }
 
-/// Forks live for five slots here, so six votes at most are stacked up on one that dies, and bind for 2^6 slots: twice that, as in the
-/// product, where it is eight votes and 512 slots.
+/// The wait after a lost tower. Simulated forks last five slots, so at most six votes lock for 2^6 slots. The wait is
+/// twice that, as in a real node, which allows for eight votes and waits 512 slots.
 const LOSS_HOLD_SLOTS: Slot = 128;
 
 impl Profile {
+    /// Draws the parameters of a Tower BFT run.
     pub fn draw(rng: &mut Rng) -> Self {
         let count = match rng.below(100) {
             0..60 => 2,
@@ -128,20 +129,20 @@ impl Profile {
         let faults: Vec<Fault> =
             FAULTS.iter().filter(|(_, chance)| rng.permille(*chance)).map(|(fault, _)| *fault).collect();
         let twin = rng.permille(50);
-        // Where the store is doubted, a person may let its tower be forgotten. Whoever takes the chain's then outwaits what a voter can
-        // stack up on a fork that dies. That is a law of the cluster, so it must be one that keeps it.
+        // An operator may discard a quarantined tower. The next owner then waits out the lockouts that a dead fork can
+        // cause. That bound holds only if the other validators respect their lockouts.
         let stale_reads = rng.permille(50);
         let may_lose = twin || stale_reads || faults.contains(&Fault::Restore);
         if may_lose {
             specs.iter_mut().for_each(|spec| spec.config.chain_tower_hold_slots = LOSS_HOLD_SLOTS);
         }
         let history = rng.permille(250);
-        // That is made up for sound stores alone.
+        // An identity change is simulated only with a store that loses nothing.
         let heir_from = (!may_lose && rng.permille(120)).then(|| rng.between(42, 70));
         Self {
             specs,
             faults,
-            // A root shows whose the vote account is 32 slots later.
+            // The root shows a new identity only 32 slots later.
             fault_span: rng.between(if heir_from.is_some() { 20 } else { 8 }, 36) * SECOND,
             history,
             strays: history && heir_from.is_none() && rng.permille(700),
@@ -194,7 +195,7 @@ impl Profile {
         }
     }
 
-    /// Without what only a tower can meet.
+    /// Adapts the parameters to Alpenglow, which drops the cases that need a tower and adds its own.
     pub fn under_alpenglow(self, rng: &mut Rng) -> Self {
         let is_weighty = self.weight != Weight::Little;
         let weight = if is_weighty && rng.permille(500) { Weight::Needed } else { self.weight };
@@ -205,7 +206,7 @@ impl Profile {
             _ => None,
         };
         let is_late = matches!(blank, Some(Blank::Late(_)));
-        // Who is cut off from all others cannot hear that the identity has an owner.
+        // A node that is cut off from the cluster could not detect the twin.
         let is_told = |fault: &Fault| !is_late || !matches!(fault, Fault::CutCluster | Fault::CutGossip);
         Self {
             weight,
@@ -217,8 +218,8 @@ impl Profile {
             strays: false,
             liar: false,
             lawless: false,
-            // Where more than a fifth of the stake speaks with two voices, two blocks may become final. Where it comes and goes, and leaders make two blocks, a
-            // cluster may stand still for ever.
+            // If over a fifth of the stake equivocates, two blocks may be finalized. If that much is intermittently
+            // offline while leaders equivocate, the cluster may halt forever.
             twin: is_late || self.twin && !is_weighty,
             duplicates: self.duplicates && !is_weighty && !is_late,
             ..self
@@ -235,7 +236,7 @@ impl Profile {
         Self { weight, account, twin: false, stale_reads: false, blank: None, ..self }
     }
 
-    /// When the first of the machines may be started.
+    /// Returns the earliest time at which a machine may start.
     pub fn starts_after(&self) -> Time {
         match self.blank {
             Some(Blank::Late(after)) => after,
@@ -243,18 +244,18 @@ impl Profile {
         }
     }
 
-    /// Whether the slot is our identity's.
+    /// Returns whether our identity is the leader of `slot`.
     pub fn leads(&self, slot: Slot) -> bool {
         (slot / 4).is_multiple_of(self.lead_every)
     }
 
-    /// What a loss costs besides: until a person may say that it binds no more, and again after the claim.
+    /// Returns the extra time that liveness allows for a lost tower: one wait before recovery, and one after the claim.
     pub fn loss_hold(&self) -> Time {
         let slots = self.specs.iter().map(|spec| spec.config.chain_tower_hold_slots).max().unwrap_or(0);
         if slots < LOSS_HOLD_SLOTS { 0 } else { 3 * slots * SLOT }
     }
 
-    /// Whether this kind of fault is about.
+    /// Returns whether this kind of fault is enabled.
     pub fn has(&self, fault: Fault) -> bool {
         self.faults.contains(&fault)
     }
@@ -290,7 +291,7 @@ fn spec(node: usize, auto: bool, two_primaries: bool, sticky: bool, rng: &mut Rn
         config,
         auto,
         has_machine_id: rng.permille(700),
-        // No safety may hang on a clock, so some are a fifth fast or slow.
+        // Safety must not depend on clocks, so some run up to a fifth fast or slow.
         clock_ppm: if rng.permille(300) { rng.between(0, 400_000) as i64 - 200_000 } else { 0 },
     }
 }

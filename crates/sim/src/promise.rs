@@ -1,5 +1,5 @@
-//! Runs a node's promise shell, store worker and errands (`crates/failover`) on one fiber each, as the node runs them
-//! on one thread each. This file also has the promise shell's port.
+//! Runs a node's voting driver, store worker and background requests (`crates/failover`) on one fiber each, in place of
+//! a real node's threads. This file also implements the voting driver's I/O.
 
 use {
     crate::{
@@ -26,10 +26,10 @@ use {
     tandem_types::{Hash, InstanceId, Pubkey, Slot, Tick},
 };
 
-/// What a fiber takes, one after the other.
+/// An input for one of a node's fibers.
 pub enum Inbox {
     Order(PromiseInput),
-    /// With the identity that it is about.
+    /// A background request, with the identity whose records it concerns.
     Errand(Box<Errand>, Pubkey),
     Request(Box<StoreRequest>),
 }
@@ -45,10 +45,10 @@ impl Inbox {
     }
 }
 
-/// What the stage starts with.
+/// The settings with which a node's store worker starts.
 pub struct Setup {
     pub vault: Arc<Vault>,
-    /// Whose store is opened at the start.
+    /// The identity whose vote store is opened at startup, if any.
     pub identity: Option<Pubkey>,
     pub vote_account: Pubkey,
     pub instance: InstanceId,
@@ -60,22 +60,22 @@ pub struct Setup {
 
 pub const LIMITS: Limits = Limits { call_deadline: Duration::from_millis(500), write_timeout: Duration::from_secs(5) };
 
-/// What a machine has seen of each identity's store, on its disk: outlives its processes.
+/// A machine's simulated files with the last seen state of each identity's vote store. They survive restarts.
 #[derive(Clone, Default)]
 pub struct Memory(Arc<Mutex<BTreeMap<Pubkey, Kept>>>);
 
-/// The same for one identity.
+/// The simulated file with the last seen state of one identity's vote store.
 struct MemoryOf(Memory, Pubkey);
 
 #[derive(Default)]
 struct Kept {
     durable: Option<Known>,
-    /// Written, and not yet synced.
+    /// The state that was written but not yet synced.
     written: Option<Known>,
 }
 
 impl Memory {
-    /// The process has ended: what was written last may have come through, or not.
+    /// Handles the exit of the process. Unsynced writes survive only if `comes_through` is set.
     pub fn end(&self, comes_through: bool) {
         for kept in self.lock().values_mut() {
             if let Some(written) = kept.written.take().filter(|_| comes_through) {
@@ -88,17 +88,17 @@ impl Memory {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What the next process will be told of this identity's store.
+    /// Returns the durable last seen state of an identity's store, which the next process reads.
     fn known(&self, identity: &Pubkey) -> Option<Known> {
         self.lock().get(identity)?.durable.clone()
     }
 
-    /// The newest vote that any store has shown.
+    /// Returns the newest vote that this machine has durably noted from any store.
     pub fn newest_vote(&self) -> Option<Slot> {
         self.lock().values().filter_map(|kept| kept.durable.as_ref()?.newest_vote).max()
     }
 
-    /// Whether that store is not believed.
+    /// Returns whether this machine has durably quarantined the identity's store.
     pub fn doubts(&self, identity: &Pubkey) -> bool {
         let known = self.lock();
         known.get(identity).and_then(|kept| kept.durable.as_ref()).is_some_and(|known| known.quarantine.is_some())
@@ -125,7 +125,7 @@ pub fn run_worker(setup: Setup) {
 
 fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
     let (vote_account, instance, memory) = (setup.vote_account, setup.instance, setup.memory);
-    // A store that is a folder has one lock.
+    // This models the exclusive lock of a file store.
     let lock = Arc::new(());
     let open = move |identity: &Pubkey| {
         if Arc::strong_count(&lock) > 1 {
@@ -163,7 +163,7 @@ fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
     }
 }
 
-/// Runs the promise shell for as long as the process lives.
+/// Runs the voting driver for as long as the process lives.
 pub fn run_shell(vault: Arc<Vault>, account: Account) {
     let setup = PromiseSetup { keys: vault.vote_keys(), vote_account: Some(chain::vote_account()), shred_version: 0 };
     let mut shell = PromiseShell::new(Wires { vault, account, owed: None }, setup);
@@ -175,7 +175,7 @@ pub fn run_shell(vault: Arc<Vault>, account: Account) {
     }
 }
 
-/// The body of the errands' fiber (`stages/role/errands.rs` in `crates/node`).
+/// Performs background requests on a fiber, as `stages/role/errands.rs` in `crates/node` does on a thread.
 pub fn run_errands(instance: InstanceId) {
     let mut keys: Option<(Pubkey, Keys)> = None;
     loop {
@@ -190,11 +190,11 @@ pub fn run_errands(instance: InstanceId) {
     }
 }
 
-/// Each call out of the shell is a place where the process may be stopped or killed.
+/// The simulated I/O of the voting driver. The process may be paused or killed at each call.
 struct Wires {
     vault: Arc<Vault>,
     account: Account,
-    /// The store has refused a record, and the role shell is still to be told that.
+    /// The reason for a failed write that has not been reported to the role driver yet.
     owed: Option<&'static str>,
 }
 
@@ -204,7 +204,7 @@ impl Wires {
         fiber::send(Out::Over(why));
     }
 
-    /// Whoever waited for the record is answered after the role shell, which may be the owner no longer.
+    /// Checks that a failed write was reported to the role driver before the stage that waits for it is answered.
     fn check_told(&mut self) {
         if let Some(why) = self.owed.take() {
             fiber::send(Out::Broken(format!("{why}, and the role shell was not told")));
@@ -282,7 +282,7 @@ impl PromisePort for Wires {
     }
 
     fn refused(&mut self, error: &RecordError) {
-        // The check is a pair of assertions with the voter: that it had to say no is a bug in one of them.
+        // The store's check repeats the voter's rules, so a refusal means a bug in one of them.
         match error {
             RecordError::Violation(violation) => fiber::send(Out::Broken(format!("the check said no: {violation}"))),
             RecordError::Contradicts(_) | RecordError::HistoryNotOpen | RecordError::TooManyOpenSlots { .. } => {
@@ -297,7 +297,7 @@ impl PromisePort for Wires {
     fn vote_took(&mut self, _frozen_at: Tick, _record_from: Tick, _record: Duration) {}
 }
 
-/// Returns the lane that performs an errand.
+/// Returns the lane that performs a background request.
 pub fn lane_of(errand: &Errand) -> usize {
     match errand {
         Errand::Beat { sign, .. } => BEATS[sign.beat as usize % BEATS.len()],

@@ -1,4 +1,4 @@
-//! The role shell of a running node in the world: its port, and what the oracles look at when it speaks.
+//! Runs a simulated node's role driver, implements its I/O, and passes its effects to the oracles.
 
 use {
     crate::{
@@ -31,25 +31,24 @@ use {
     tandem_vote::Adopted,
 };
 
-/// What the shell says is carried out when it has returned.
+/// The simulated I/O of the role driver. It collects effects, which are performed after the driver returns.
 pub struct Wires<'a> {
     chain: &'a Chain,
     sight: &'a Sight,
     wall: UnixMillis,
     spec: &'a Spec,
     met: &'a mut Option<Pubkey>,
-    /// How many errands wait in each lane.
+    /// The number of background requests that wait in each lane.
     waiting: [usize; 5],
     said: Vec<Said>,
 }
 
-/// As the node's (`stages/role/errands.rs` in `crates/node`).
 const ERRANDS_WAITING_MAX: usize = 4;
 
 enum Said {
     Post(What),
     Adopted(TowerSource),
-    /// These two have the term of the owner record that the write compares.
+    /// The node sends a claim, which compares the owner record of this term. So does the next variant's request.
     Claims(Term),
     Asks(Term),
     Unlocked(Permit),
@@ -57,7 +56,7 @@ enum Said {
     Transition(Transition),
     Alarm,
     Count(&'static str),
-    /// With whether the keys were unlocked then.
+    /// The answer to an operator's request, and whether the keys were unlocked at that moment.
     Answer(RequestId, Result<HandoverReport, Refused>, bool),
     End(ExitStatus),
 }
@@ -90,7 +89,7 @@ impl RolePort for Wires<'_> {
         self.sight.chain_tower(self.chain)
     }
 
-    /// As the node's (`wiring/failover.rs` in `crates/node`).
+    /// Starts watching the vote store of `identity`, as `wiring/failover.rs` in `crates/node` does.
     fn meet(&mut self, identity: Pubkey) -> Result<Option<AutoSetup>, Failure> {
         let vault = &self.sight.vault;
         if self.spec.auto.is_some() {
@@ -167,7 +166,7 @@ impl RolePort for Wires<'_> {
 }
 
 impl World {
-    /// Gives the role shell of a node something to do, and carries out what it says.
+    /// Calls `act` on a node's role driver, and performs the resulting effects.
     pub fn role(&mut self, node: usize, act: impl FnOnce(&mut RoleShell, Tick, &mut Wires<'_>) -> Result<(), Failure>) {
         let (now, skew) = (self.now, self.hosts[node].wall_skew_ms);
         let Host { life: Some(life), spec, .. } = &mut self.hosts[node] else { return };
@@ -195,6 +194,7 @@ impl World {
         self.arm_role(node);
     }
 
+    /// Gives a node's role driver an input from another stage.
     pub fn role_take(&mut self, node: usize, input: RoleInput) {
         match input {
             RoleInput::Event(event) => self.role_event(node, event),
@@ -216,6 +216,7 @@ impl World {
         }
     }
 
+    /// Notes an event for the oracles, and gives it to a node's role driver.
     pub fn role_event(&mut self, node: usize, event: Event) {
         if let Event::VoteReleased | Event::VoteUnreleased { .. } = &event {
             self.vote_signed(node, matches!(event, Event::VoteReleased));
@@ -245,6 +246,7 @@ impl World {
         }
     }
 
+    /// Fires the timer of a node's role driver, if it is due.
     pub fn role_timer(&mut self, node: usize) {
         let now = self.now;
         if !self.life(node).is_some_and(|life| life.takes_timer(0, now)) {
@@ -256,7 +258,7 @@ impl World {
         });
     }
 
-    /// The node looks at its chain.
+    /// Reports a node's chain status to its role driver, and schedules the next poll in 100 ms.
     pub fn look(&mut self, node: usize) {
         self.node_after(100 * MS, node, What::Look);
         self.ask_for_more(node);
@@ -294,7 +296,7 @@ impl World {
         });
     }
 
-    /// Tells the role shell whether the newest confirmed block has a vote of ours (`stages/role/health.rs` in `crates/node`).
+    /// Reports whether the newest confirmed block has our vote, as `stages/role/health.rs` in `crates/node` does.
     fn sample_votes(&mut self, node: usize) {
         let Some(life) = self.hosts[node].life.as_mut().filter(|life| life.sight.confirmed > life.sampled.0) else {
             return;
@@ -315,8 +317,9 @@ impl World {
         }
     }
 
+    /// Delivers an etcd watch event to a node's role driver.
     pub fn watch_event(&mut self, node: usize, event: WatchEvent) {
-        // A secondary that was not told yet whom it stands by for watches nothing.
+        // A secondary watches nothing until it knows the staked identity.
         let Some(identity) = self.life(node).and_then(|life| life.met) else { return };
         let Some(watched) = self.oracle.watched(&identity) else { return };
         for hint in watched.hints(event) {
@@ -346,14 +349,14 @@ impl World {
             Said::Asks(term) => self.check_takeover(node, term),
             Said::Claims(term) => {
                 self.check_takeover(node, term);
-                // What the machine was told; what the node learns later is looked at again, before the keys are unlocked.
+                // Votes that the node sees after this are checked when it unlocks its keys.
                 let Some(life) = self.life(node) else { return };
                 let look = life.role.chain_status();
                 life.seen.vote_at_claim = look.own_vote_on_chain.max(look.own_vote_in_gossip);
                 life.seen.tip_at_claim = look.tip;
                 life.seen.claim_out = true;
                 self.check_claim(node);
-                // Whoever migrates stops the old process first.
+                // An operator who migrates stops the old validator first.
                 self.before = None;
             }
             Said::Unlocked(permit) => self.check_unlock(node, permit.term()),
@@ -371,7 +374,7 @@ impl World {
                 }
             }
             Said::Count("automatic_promotions") => self.count("automatic promotions begun"),
-            // Counted where the event comes in.
+            // The other events are counted where they arrive.
             Said::Count(_) => {}
             Said::Answer(request, outcome, unlocked) => self.answered(node, request, outcome, unlocked),
             Said::End(status) => {

@@ -1,4 +1,4 @@
-//! One seed: its history and what the oracles found in it.
+//! Runs one seed, and returns what the oracles have found.
 
 use {
     crate::{oracle::Violation, world::World},
@@ -11,28 +11,29 @@ use {
 #[derive(Clone, Debug)]
 pub struct Outcome {
     pub seed: u64,
-    /// Of everything that happened, in order.
+    /// A hash of all events of the run, in order.
     pub trace: u64,
     pub violation: Option<Violation>,
-    /// How often what happened, so that nobody believes an empty run.
+    /// The count of each kind of event, which shows that the run exercised something.
     pub counts: BTreeMap<&'static str, u64>,
 }
 
+/// Runs a failover simulation under Tower BFT.
 pub fn run_seed(seed: u64) -> Outcome {
     run(seed, World::new(seed, false)).0
 }
 
-/// With its history in words.
+/// Runs a failover simulation under Tower BFT, and also returns its event log.
 pub fn run_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
     run(seed, World::new(seed, true))
 }
 
-/// The same machines, in a cluster that votes by Alpenglow.
+/// Runs a failover simulation under Alpenglow.
 pub fn run_alpenglow_seed(seed: u64) -> Outcome {
     run(seed, World::under_alpenglow(seed, false)).0
 }
 
-/// With its history in words.
+/// Runs a failover simulation under Alpenglow, and also returns its event log.
 pub fn run_alpenglow_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
     run(seed, World::under_alpenglow(seed, true))
 }
@@ -64,7 +65,7 @@ fn run(seed: u64, mut world: World) -> (Outcome, Vec<String>) {
     (Outcome { seed, trace: world.fingerprint(), violation, counts: std::mem::take(&mut world.counts) }, log)
 }
 
-/// A panic is a finding like others.
+/// Calls `run`, and returns a violation if it panics.
 pub(crate) fn guarded(run: impl FnOnce()) -> Option<Violation> {
     let panic = catch_unwind(AssertUnwindSafe(run)).err()?;
     let text = panic.downcast_ref::<String>().cloned();

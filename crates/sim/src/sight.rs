@@ -1,4 +1,4 @@
-//! What a process has seen of the chain, and what it makes of a tower: the simulated side of the shells' ports.
+//! A simulated process's view of the chain, which answers the drivers' queries about blocks and towers.
 
 use {
     crate::chain::{self, Chain},
@@ -20,28 +20,29 @@ use {
 pub struct Sight {
     pub vault: Arc<Vault>,
     pub replayed: BTreeMap<Slot, BlockKey>,
-    /// The block the next one is built on, and the root, as the voter has them.
+    /// The index of the block that fork choice has selected as the tip.
     pub processed: usize,
     pub root: Slot,
-    /// The newest block here that two thirds of the stake voted for.
+    /// The newest confirmed slot that this process has replayed.
     pub confirmed: Slot,
     joining: Joining,
     pub own_vote_seen: Slot,
     /// The newest own vote in any replayed block. A node sees it even if its block is on another fork than the tip.
     pub own_vote_replayed: Option<Slot>,
-    /// The newest slot of which a block has come, executed or not.
+    /// The newest slot for which a block has arrived, whether or not it was replayed.
     pub newest: Slot,
-    /// Of which others have given it a part of a block.
+    /// The slots for which repair has brought at least part of a block.
     pub parts: BTreeSet<Slot>,
     pub has_certificate: bool,
-    /// Where the others are, by their own word.
+    /// The cluster's tip, as estimated from the other validators' votes.
     pub reach: Reach,
 }
 
-/// As the node's (`stages/role.rs` in `crates/node`).
+/// The most slots that a caught-up node may be behind, as in `stages/role/status.rs` in `crates/node`.
 pub const CAUGHT_UP_SLOTS_MAX: Slot = 8;
 
 impl Sight {
+    /// Returns the view of a process that has only its root block.
     pub fn new(vault: Arc<Vault>, root: usize, key: BlockKey) -> Self {
         let start =
             Start { cluster: joining::Cluster::Joined, replay_until: key.slot, near_slots_max: CAUGHT_UP_SLOTS_MAX };
@@ -61,11 +62,12 @@ impl Sight {
         }
     }
 
+    /// Returns the slot of this process's tip.
     pub fn tip(&self, chain: &Chain) -> Slot {
         chain.blocks[self.processed].key.slot
     }
 
-    /// Whoever signs the next vote, and whether its key is here. `with`: a key that is about to be given to this node.
+    /// Describes whether this node has the keys for the next vote. `with` is a key that it is about to get.
     pub fn candidate(&self, chain: &Chain, with: Option<&Pubkey>) -> Candidate {
         let tip = self.tip(chain);
         let voter = chain.account.authorized_voter(tip + 1);
@@ -79,13 +81,13 @@ impl Sight {
         }
     }
 
-    /// How far a third of the stake has got, by the others' word. 0: they were not heard.
+    /// Returns the slot that a third of the stake has reached by the other validators' votes, or 0 without such votes.
     pub fn others(&self, chain: &Chain) -> Slot {
         let stake_of = |account: &Pubkey| chain.stake_of(account);
         self.reach.slot_of_others(Some(&chain::vote_account()), stake_of, chain.total_stake())
     }
 
-    /// What the role machine judges by (`stages/role/chain.rs` in `crates/node`).
+    /// Returns the chain status for the role state machine, as `stages/role/chain.rs` in `crates/node` does.
     pub fn status(
         &mut self,
         now: Tick,
@@ -138,19 +140,19 @@ impl Sight {
         }
     }
 
-    /// The newest slot after the genesis of which there is a part of a block here.
+    /// Returns the newest slot above 0 that `is_wanted` accepts and for which this process has any shred.
     pub fn newest_block(&self, is_wanted: impl Fn(Slot) -> bool) -> Option<Slot> {
         let slots = self.replayed.keys().chain(&self.parts).copied();
         slots.filter(|slot| *slot > 0 && is_wanted(*slot)).max()
     }
 
-    /// As the ledger has it, which keeps what is rooted.
+    /// Returns the bank hash of a replayed or rooted slot, as the blockstore would.
     pub fn bank_hash(&self, slot: Slot, chain: &Chain) -> Option<Hash> {
         let is_rooted = || slot <= self.root && chain.slot_on_fork(slot, self.processed);
         self.replayed.get(&slot).map(|key| key.hash).or_else(|| is_rooted().then(|| chain::key(slot).hash))
     }
 
-    /// From what is stored to what the voter adopts (`stages/role/tower.rs` in `crates/node`).
+    /// Converts a stored tower to the one that the voter adopts, as `stages/role/tower.rs` in `crates/node` does.
     pub fn adopted(&self, stored: &StoredTower, chain: &Chain) -> Adopted {
         let tower = state_of(stored.tower());
         let last_vote = stored.last_vote().map(|last| LastVote {
@@ -163,7 +165,7 @@ impl Sight {
         Adopted { tower, last_vote, last_timestamp, rooted, outlived: None }
     }
 
-    /// The vote account's own tower.
+    /// Returns the vote account's tower at this process's tip, in the forms for the voter and for the vote store.
     pub fn chain_tower(&self, chain: &Chain) -> Result<(Adopted, Tower), String> {
         let tower = chain.own_landed(self.processed).clone();
         let votes = tower.votes.iter().map(|vote| (vote.slot(), vote.confirmation_count())).collect();

@@ -42,7 +42,7 @@ struct MachineState {
 pub enum VoteLoss {
     #[default]
     None,
-    /// Only the votes for one leader window in five arrive.
+    /// The votes of four leader windows in five are dropped.
     Most,
     All,
 }
@@ -54,7 +54,7 @@ pub enum Action {
     Check,
     /// Kills a machine's validator, which stays down for the given time.
     Kill(usize, Time),
-    /// Stops it with SIGTERM.
+    /// Stops a machine's validator with SIGTERM.
     Terminate(usize, Time),
     /// Runs `validator exit`.
     Exit(usize),

@@ -1,4 +1,4 @@
-//! The vote shell of a running node in the world: its port, and where its votes go.
+//! Runs a simulated node's Tower driver, implements its I/O, and delivers its votes.
 
 use {
     crate::{
@@ -19,7 +19,7 @@ use {
     tandem_vote::{Decision, DecisionKind, Event, Hold, Ignored, Lockout, Now},
 };
 
-/// What the shell says is carried out when it has returned; what it learns of the chain is the node's at once.
+/// The simulated I/O of the Tower driver. It updates the node's view of the chain at once, and defers other effects.
 pub struct Wires<'a> {
     chain: &'a Chain,
     sight: &'a mut Sight,
@@ -90,7 +90,7 @@ impl TowerPort for Wires<'_> {
 }
 
 impl World {
-    /// Gives the vote shell of a node something to do, and carries out what it says.
+    /// Calls `act` on a node's Tower driver, and performs the resulting effects.
     fn vote(&mut self, node: usize, act: impl FnOnce(&mut TowerShell, Now, &mut Wires<'_>) -> Result<(), Failure>) {
         let (now, skew) = (self.now, self.hosts[node].wall_skew_ms);
         let Some(life) = self.hosts[node].life.as_mut() else { return };
@@ -106,6 +106,7 @@ impl World {
         self.arm_voter(node);
     }
 
+    /// Gives a node's Tower driver a frozen block, gossiped votes or a duplicate-block proof.
     pub fn vote_take(&mut self, node: usize, input: TowerInput) {
         match input {
             TowerInput::Frozen(block) => {
@@ -120,7 +121,7 @@ impl World {
                 let Some(life) = self.hosts[node].life.as_mut() else { return };
                 self.oracle.heard(life.instance, block, at);
                 life.saw_vote(Some(block.slot));
-                // As the node does (`stages/observe.rs` in `crates/node`).
+                // This mirrors `stages/observe.rs` in `crates/node`.
                 let is_foreign = life.vault.is_unlocked() && by != life.instance;
                 self.vote(node, |shell, now, port| shell.seen(now, vec![(chain::vote_account(), block)], port));
                 if is_foreign {
@@ -139,7 +140,7 @@ impl World {
                 for (account, block) in votes.clone() {
                     life.sight.reach.note(tick, account, block.slot);
                 }
-                // Only there does it matter to the voter who has voted for what before it lands.
+                // The voter needs the other validators' gossip votes only to resolve duplicate blocks.
                 if self.profile.duplicates {
                     self.vote(node, |shell, now, port| shell.seen(now, votes.collect(), port));
                 }
@@ -193,13 +194,14 @@ impl World {
         let Some(life) = self.life(node) else { return };
         let Some(deadline) = life.vote.next_deadline() else { return };
         let at = life.time_of(deadline);
-        // Due, but nothing can be done about it now: not to be asked again at once.
+        // A deadline that has already passed is not armed again, because that would spin.
         if at > now && life.timers[1].is_none_or(|armed| at < armed) {
             life.timers[1] = Some(at);
             self.node_after(at - now, node, What::VoteTimer);
         }
     }
 
+    /// Fires the timer of a node's Tower driver or Votor driver, if it is due.
     pub fn vote_timer(&mut self, node: usize) {
         let now = self.now;
         if !self.life(node).is_some_and(|life| life.takes_timer(1, now)) {
@@ -211,6 +213,7 @@ impl World {
         self.vote(node, |shell, now, port| shell.timer(now, port).map(drop));
     }
 
+    /// Checks a node's signed Tower vote, and sends it to the cluster.
     pub fn release_vote(&mut self, node: usize, vote: &SignedTowerVote) {
         let bytes = vote.bytes();
         let Some(parsed) = tandem_witness::Vote::from_transaction(&bytes) else {
@@ -232,7 +235,7 @@ impl World {
         self.gossip(Some(node), key, by);
     }
 
-    /// A block came, and all that is missing below it.
+    /// Delivers a block with its missing ancestors to a node, which replays them.
     pub fn block_arrives(&mut self, node: usize, block: usize) {
         let (now, slot) = (self.now, self.chain.blocks[block].key.slot);
         if let Some(life) = self.life(node) {
@@ -244,7 +247,7 @@ impl World {
         }
     }
 
-    /// By a node that has executed its parent before.
+    /// Reports a replayed block to a node's consensus driver. The parent must have been replayed before.
     pub fn executed(&mut self, node: usize, block: usize) {
         match self.alpenglow {
             Some(_) => self.votor_block(node, block),

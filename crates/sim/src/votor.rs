@@ -1,5 +1,5 @@
-//! A cluster of Alpenglow: a dozen voters on the product's core (`crates/votor`), in one thread and without time, by seed.
-//! One of them is a twin: two processes with the same key and a record each. The others must never contradict themselves, nor each other.
+//! Simulates an Alpenglow cluster of up to twelve validators on the real Votor (`crates/votor`), by seed. One may run
+//! twice, with separate vote histories. The others must never cast conflicting votes or finalize conflicting blocks.
 
 mod faults;
 mod judge;
@@ -18,12 +18,12 @@ use {
     world::World,
 };
 
-/// One history of a cluster that votes by Votor.
+/// Runs one simulation of a whole Alpenglow cluster.
 pub fn run_votor_seed(seed: u64) -> Outcome {
     run(seed, false).0
 }
 
-/// With its history in words.
+/// Runs one simulation of a whole Alpenglow cluster, and also returns its event log.
 pub fn run_votor_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
     run(seed, true)
 }

@@ -1,4 +1,4 @@
-//! What passes between the stages of one node in the world: the node's `topology.rs`, with blocks that are numbers.
+//! The messages between the stages of a simulated node. They mirror the node's `topology.rs`, with indexes for blocks.
 
 use {
     crate::chain::OTHERS,
@@ -22,21 +22,21 @@ pub enum RoleInput {
 
 pub enum TowerInput {
     Frozen(usize),
-    /// A vote of our identity comes by, cast by this process or another.
+    /// Gossip has delivered a vote of our identity, which this process or another has cast.
     Seen {
         block: BlockKey,
         by: InstanceId,
     },
-    /// The others' newest votes, by voter.
+    /// The last voted slot of each of the other validators.
     Others([Slot; OTHERS]),
-    /// Somebody has proof of two blocks for this slot.
+    /// A duplicate-block proof for this slot has arrived.
     Duplicate(Slot),
 }
 
-/// What voters send each other, without the signatures.
+/// An Alpenglow vote or certificate, without its signature.
 #[derive(Clone)]
 pub enum Heard {
-    /// Number 0 is our own voter.
+    /// A vote of the validator with the rank `voter`. Ours has rank 0.
     Vote {
         voter: usize,
         vote: Vote,
@@ -62,7 +62,7 @@ pub enum ProducerInput {
     Halt {
         abandon: bool,
     },
-    /// Under Alpenglow, in place of `Reset`.
+    /// The parent of the leader window at `first` is ready. This replaces `Reset` under Alpenglow.
     ParentReady {
         first: Slot,
         parent: Block,

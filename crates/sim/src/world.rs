@@ -1,5 +1,5 @@
-//! The scheduler: one queue of events in true time, each node's clock derived from it, every message and every answer on
-//! its way for a while. Nothing happens but by an event, and all chance comes from the seed.
+//! The simulator's scheduler: one queue of events in true time, from which each node's clock is derived. Every message
+//! has a delay, every change is an event, and all randomness comes from the seed.
 
 mod event;
 mod setup;
@@ -29,7 +29,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Nanoseconds of true time since the world began.
+/// The true time in nanoseconds since the start of the simulation.
 pub type Time = u64;
 
 pub const MS: Time = 1_000_000;
@@ -45,31 +45,31 @@ pub struct World {
     pub hosts: Vec<Host>,
     pub etcd: Etcd,
     pub chain: Chain,
-    /// The other voters, where the chain is one of Alpenglow.
+    /// The other validators, if the cluster runs Alpenglow.
     pub alpenglow: Option<Cluster>,
-    /// The identity's process of before there was a store, on a fork that nobody else takes, until the first machine claims.
+    /// The pre-migration validator, which votes on a private fork until the first machine claims the identity.
     pub before: Option<Loner>,
     /// A process with a store of its own that votes while the machines do.
     pub twin: Option<Loner>,
-    /// Is present in a run in which no operator helps.
+    /// The state of a run in which no operator helps, if this is one.
     pub unattended: Option<Unattended>,
     pub oracle: Oracle,
     pub owner_record: Memo<OwnerRecord>,
-    /// Has one entry for the identity and one for its heir.
+    /// The decoded stored towers of the vote account's first and next identity.
     pub towers: [Memo<StoredTower>; 2],
     pub counts: BTreeMap<&'static str, u64>,
-    /// Faults are over.
+    /// The time at which the fault phase ended, if it has.
     pub healed_at: Option<Time>,
     pub gossip_cut: bool,
-    /// Replies are lost, requests late, watches lossy, until `Calm`.
+    /// Whether etcd's replies, requests and watch events are being lost or delayed, until `Event::Calm`.
     pub storm: bool,
     /// Two etcd members are gone for good, and the pair has not been rescued yet.
     pub is_quorum_lost: bool,
     pub done: bool,
     pub votes_at_heal: usize,
-    /// What the cluster had rooted at the last look, and since when it has rooted nothing more.
+    /// The cluster's root at the last check, and the time at which it last advanced.
     pub rooted: (Slot, Time),
-    /// From when on somebody must be voting soon: the faults are over, and the cluster roots again.
+    /// The time from which the liveness deadline counts, because the faults are over and the cluster roots again.
     pub sound_since: Time,
     next_call: u64,
     last_post: Vec<Time>,
@@ -78,7 +78,7 @@ pub struct World {
 }
 
 impl World {
-    /// Runs to the end, or to the first finding.
+    /// Runs the simulation to its end, or to the first violation.
     pub fn run(&mut self) {
         while !self.done && self.oracle.found.is_empty() {
             let Some(Queued { at, event, .. }) = self.queue.pop() else { break };
@@ -92,15 +92,17 @@ impl World {
         *self.counts.entry("reorgs").or_default() += self.chain.reorgs;
     }
 
+    /// Returns the hash of the trace so far, which is the same in every run of a seed.
     pub fn fingerprint(&self) -> u64 {
         self.hash
     }
 
+    /// Increments the named event counter.
     pub fn count(&mut self, what: &'static str) {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    /// Into the trace: its hash is what "same seed, same history" is checked by.
+    /// Adds an event to the trace, whose hash shows that a seed always gives the same run.
     pub fn note(&mut self, node: usize, what: &str, number: u64) {
         let mut hash = self.hash;
         let numbers = [self.now, node as u64, number];
@@ -114,22 +116,24 @@ impl World {
         }
     }
 
+    /// Schedules an event at a true time. Events of the same time keep their order.
     pub fn at(&mut self, at: Time, event: Event) {
         self.order += 1;
         self.queue.push(Queued { at, order: self.order, event: Box::new(event) });
     }
 
+    /// Schedules an event `span` nanoseconds from now.
     pub fn after(&mut self, span: Time, event: Event) {
         self.at(self.now + span, event);
     }
 
-    /// For the present life of a node.
+    /// Schedules an event for a node's current process. It is dropped if that process exits first.
     pub fn node_after(&mut self, span: Time, node: usize, what: What) {
         let life = self.hosts[node].lives;
         self.after(span, Event::Node { node, life, what });
     }
 
-    /// From one stage of a node to another: soon, and in order.
+    /// Sends a message between two stages of a node, in order and with a short random delay.
     pub fn post(&mut self, node: usize, what: What) {
         let mut delay = self.rng.between(5_000, 120_000);
         if self.rng.permille(3) {
@@ -141,6 +145,7 @@ impl World {
         self.at(at, Event::Node { node, life, what });
     }
 
+    /// Returns a node's running process, if it has one.
     pub fn life(&mut self, node: usize) -> Option<&mut Life> {
         self.hosts[node].life.as_mut()
     }
@@ -215,7 +220,7 @@ impl World {
             }
             What::Answer { call, answer } => {
                 let Some(lane) = self.waiting_for(node, call) else { return };
-                // A beat or a watchdog's look: nothing is decided by its answer, so it is not what I6 is about.
+                // Replies to heartbeats and background reads decide nothing, so I6 does not cover them.
                 if lane == RECORDS {
                     self.learn_from(node, &answer);
                 }
@@ -243,8 +248,6 @@ impl World {
             What::Behind(term, slot) => self.check_behind(node, term, slot),
         }
     }
-
-    // The fibers.
 
     fn waiting_for(&self, node: usize, call: u64) -> Option<usize> {
         let life = self.hosts[node].life.as_ref()?;
@@ -332,5 +335,5 @@ impl World {
     }
 }
 
-/// What a stage of a node has learned, the others know by then.
+/// The time within which news from one stage of a node reaches its other stages.
 const TOLD_WITHIN: Time = 100 * MS;

@@ -1,5 +1,4 @@
-//! A thousand histories of failovers, some hundred more under Alpenglow, and as many of whole clusters there, each judged; and the same seed gives the same
-//! history.
+//! Runs fixed ranges of seeds in each mode of the simulator, and checks that a seed always gives the same run.
 #![allow(clippy::unwrap_used)]
 
 use {
@@ -39,11 +38,11 @@ fn run_all(run: fn(u64) -> Outcome, seeds: u64) -> Vec<Outcome> {
     all.into_inner().unwrap()
 }
 
-/// Nothing was found, and all this happened so often at least: a simulation in which little happens shows little.
+/// Asserts that no run had a violation, and that each listed event occurred often enough for that to mean something.
 fn assert_sound(all: &[Outcome], happened: &[(&str, u64)]) {
     let found: Vec<_> =
         all.iter().filter_map(|outcome| outcome.violation.as_ref().map(|v| (outcome.seed, v))).collect();
-    // The coroutines' panic hook keeps a message to itself.
+    // The coroutines' panic hook swallows the assertion's message.
     found.iter().for_each(|violation| eprintln!("{violation:?}"));
     assert!(found.is_empty(), "{found:#?}");
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
@@ -151,8 +150,8 @@ fn clusters_under_alpenglow_agree_and_go_on() {
     assert_sound(&run_all(run_votor_seed, VOTOR_SEEDS), &happened);
 }
 
-/// Histories that once ended badly, beyond the first thousand. Cases of the machines hold most of them too: a seed is another history once the
-/// simulator changes.
+/// Runs the seeds above 1,000 that once found bugs. Unit tests cover most of those bugs too, because a change to the
+/// simulator gives a seed another run.
 #[test]
 fn what_was_found_stays_mended() {
     for seed in [6_109, 7_939, 10_931, 20_201, 23_257, 23_889, 26_377, 40_812, 42_196, 48_548, 54_839] {

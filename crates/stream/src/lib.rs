@@ -1,7 +1,7 @@
-//! Puts what replay, the producer and the follower report into the one order that every gRPC subscriber sees.
-//! Owns: the order of a bank's updates, write versions, commitment statuses.   Never knows: subscribers, protobuf.
-//! In: `Input`.  Out: numbered `Update`s.  Invariant: a status follows its bank's content, and no gap is silent.
-//! Read first: `update.rs`, then `sequencer.rs`.
+//! Puts the events of replay, block production and commitment into the one order that every gRPC subscriber sees. A
+//! commitment status always follows its bank's content, and every gap is reported.
+//!
+//! Read `update.rs` first, then `sequencer.rs`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -25,7 +25,7 @@ struct BankState {
     bank: BankRef,
     parent: Slot,
     created_at: u64,
-    /// Is `None` once the bank is frozen.
+    /// The progress of the bank's execution, or `None` once it is frozen.
     open: Option<Open>,
     frozen: Option<(Hash, Commitment)>,
 }
@@ -52,7 +52,7 @@ pub struct Output<T, M> {
 }
 
 impl Sequencer {
-    /// Begins after the block that the node starts from.
+    /// Returns a sequencer that begins after `root`, the block that the node starts from.
     pub fn new(root: Slot) -> Self {
         Self {
             banks: BTreeMap::new(),
@@ -64,7 +64,7 @@ impl Sequencer {
         }
     }
 
-    /// Takes the next event.
+    /// Turns one event of a stage into updates for subscribers.
     pub fn handle<T: Committed, M>(&mut self, input: Input<T, M>) -> Output<T, M> {
         let mut out = Output { first: self.next_position, updates: Vec::new(), overwritten: Vec::new(), gap: None };
         match input {

@@ -1,4 +1,4 @@
-//! Defines what subscribers are told. For each bank the order is:
+//! Defines the updates that subscribers receive. For each bank the order is:
 //!
 //! ```text
 //! Created, the opening writes, (each transaction's writes, the transaction)* and their entry …, the closing writes,
@@ -65,7 +65,7 @@ pub struct AccountWrite {
     pub account: AccountSharedData,
     /// Rises with each write of the account, and is the same on every node.
     pub write_version: u64,
-    /// Is `None` for a write that the runtime makes.
+    /// The signature of the writing transaction, or `None` for a write by the runtime.
     pub signature: Option<Signature>,
 }
 

@@ -1,4 +1,4 @@
-//! Accounts: balances, data, programs' accounts.
+//! The RPC methods for balances, account data and program accounts.
 
 use {
     super::tokens,
@@ -29,6 +29,7 @@ use {
     tandem_types::Pubkey,
 };
 
+/// Adds the account methods to `table`.
 pub fn register(table: &mut Table) {
     table.quick("getBalance", |params, context| {
         let (key, config): (String, Option<RpcContextConfig>) = params.read(1..=2)?;
@@ -55,10 +56,10 @@ pub fn register(table: &mut Table) {
         let keys = keys.iter().map(|text| parse(text)).collect::<Reply<Vec<Pubkey>>>()?;
         let config = config.unwrap_or_default();
         let bank = bank(context, config.commitment, config.min_context_slot)?;
-        // Not as for one account, where agave kept the old default.
+        // The default differs from that of `getAccountInfo`, as in agave.
         let encoding = config.encoding.unwrap_or(UiAccountEncoding::Base64);
         let slice = config.data_slice;
-        // Each may have to come from the disk.
+        // Each account may need a disk read.
         if keys.len() > FEW_ACCOUNTS {
             return Ok(Work::Long(Box::new(move |context| several(context, bank, keys, encoding, slice))));
         }
@@ -142,7 +143,7 @@ fn program_accounts(
     })
 }
 
-/// Filters whose bytes are decoded, once for all accounts.
+/// Validates account filters, and decodes their memcmp bytes once for all accounts.
 pub fn checked(filters: Option<Vec<RpcFilterType>>) -> Reply<Vec<RpcFilterType>> {
     let mut filters = filters.unwrap_or_default();
     if filters.len() > FILTERS_MAX {
@@ -157,6 +158,7 @@ pub fn checked(filters: Option<Vec<RpcFilterType>>) -> Reply<Vec<RpcFilterType>>
     Ok(filters)
 }
 
+/// Returns whether `account` passes `filter`.
 pub fn matches(filter: &RpcFilterType, account: &AccountSharedData) -> bool {
     match filter {
         RpcFilterType::DataSize(size) => account.data().len() as u64 == *size,
@@ -206,6 +208,7 @@ fn sliced(account: &AccountSharedData, slice: Option<UiDataSliceConfig>) -> Acco
     AccountSharedData::create_from_existing_shared_data(lamports, data, owner, is_executable, account.rent_epoch())
 }
 
+/// Encodes an account for a response. Fails if its data is too long for base58.
 pub fn encode(
     bank: &Bank,
     key: &Pubkey,
@@ -246,7 +249,7 @@ fn check_base58(account: &AccountSharedData, slice: Option<UiDataSliceConfig>) -
     Ok(())
 }
 
-/// As `encode`, with an error's text where base58 data is too long: for subscriptions, as agave's.
+/// Encodes an account without failing. Data too long for base58 becomes an error text, as in agave's subscriptions.
 pub fn show(
     bank: &Bank,
     key: &Pubkey,
@@ -289,5 +292,5 @@ const FILTERS_MAX: usize = 4;
 const ACCOUNT_BYTES_MAX: usize = 10 * 1024 * 1024;
 /// The JSON of an account and its address takes this much without the data.
 const KEYED_BYTES_MIN: usize = 160;
-/// As many are read at once, without a thread of their own.
+/// The most accounts that `getMultipleAccounts` reads without moving to a blocking thread.
 const FEW_ACCOUNTS: usize = 8;

@@ -1,4 +1,4 @@
-//! Blocks of the recent past, and what was paid in them.
+//! The RPC methods for blocks and prioritization fees.
 
 use {
     crate::{
@@ -17,6 +17,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
+/// Adds the block methods to `table`.
 pub fn register(table: &mut Table) {
     table.slow("getBlock", |params, context| {
         let (slot, config): (Slot, Option<RpcEncodingConfigWrapper<RpcBlockConfig>>) = params.read(1..=2)?;
@@ -33,7 +34,7 @@ pub fn register(table: &mut Table) {
         time.ok_or_else(|| missing(context, slot))
     });
     table.slow("getBlocks", |params, context| {
-        // The end may be left out, and the config stand in its place.
+        // The second parameter is the end slot or the config.
         let (start, second, config): (Slot, Option<RpcBlocksConfigWrapper>, Option<RpcContextConfig>) =
             params.read(1..=3)?;
         let (end, second_config) = second.map(|second| second.unzip()).unwrap_or_default();
@@ -74,7 +75,7 @@ fn confirmed_tip(context: &Context, config: Option<RpcContextConfig>) -> Reply<P
     bank_of(context, config)
 }
 
-/// Why there is no block of `slot` to show.
+/// Returns the error that explains why `slot` has no block to serve.
 fn missing(context: &Context, slot: Slot) -> Error {
     let first = context.history.first_block().unwrap_or_default();
     if slot > context.bank(None).slot() {
@@ -100,9 +101,8 @@ fn block(context: &Context, slot: Slot, config: RpcBlockConfig) -> Reply<UiConfi
     encode::block(&block, |_| true).encode_with_options(encoding, options).map_err(not_encodable)
 }
 
-/// Of each recent block the lowest price, in millionths of a lamport per compute unit, that bought a transaction a place in
-/// it: of any transaction, or, if that is more, of one that wrote to one of `keys`. Blocks with nothing but votes say nothing
-/// (prioritization_fee_cache.rs).
+/// Returns each recent block's lowest compute unit price for a transaction that writes `keys`, in micro-lamports.
+/// Blocks with only votes are left out (prioritization_fee_cache.rs).
 fn prioritization_fees(context: &Context, keys: &[Pubkey]) -> Vec<RpcPrioritizationFee> {
     let tip = context.bank(Some(CommitmentConfig::confirmed()));
     let blocks = context.history.prices(tip.slot()).into_iter();

@@ -1,4 +1,4 @@
-//! The node and the cluster: identity, version, health, contacts, slots, who made blocks.
+//! The RPC methods for the node and the cluster: identity, version, health, contacts, slots and block production.
 
 use {
     crate::{
@@ -26,6 +26,7 @@ use {
     tandem_types::{AGAVE_RELEASE, Pubkey, Slot},
 };
 
+/// Adds the node and cluster methods to `table`.
 pub fn register(table: &mut Table) {
     table.quick("getHealth", |params, context| {
         params.none()?;
@@ -50,7 +51,7 @@ pub fn register(table: &mut Table) {
     table.quick("getSlot", |params, context| Ok(bank_of(context, params.optional()?)?.slot()));
     table.quick("getBlockHeight", |params, context| Ok(bank_of(context, params.optional()?)?.block_height()));
     table.quick("getTransactionCount", |params, context| Ok(bank_of(context, params.optional()?)?.transaction_count()));
-    // Shreds that come in time are sent on when they come.
+    // Timely shreds are retransmitted on arrival, so both methods report the same slot.
     for name in ["getMaxRetransmitSlot", "getMaxShredInsertSlot"] {
         table.slow(name, |params, context| {
             params.none()?;
@@ -64,7 +65,7 @@ pub fn register(table: &mut Table) {
     });
     table.quick("getAgGenesisCert", |params, context| {
         params.none()?;
-        // Null in a cluster of Tower BFT.
+        // The result is null under Tower BFT.
         Ok(context.bank(None).alpenglow_certificate().map(|Certificate { slot, block, signature, signers }| {
             json!({
                 "block": { "slot": slot, "blockId": block.0.to_bytes() },
@@ -76,7 +77,7 @@ pub fn register(table: &mut Table) {
         let (slot,): (Slot,) = params.read(1..=1)?;
         let tip = context.bank(Some(CommitmentConfig::processed()));
         if tip.is_alpenglow() {
-            // It has no confirmations to count.
+            // Alpenglow has no confirmation counts.
             return Ok(RpcBlockCommitment { commitment: None, total_stake: 0 });
         }
         let commitment = Commitment::of(&tip);
@@ -107,10 +108,12 @@ pub fn register(table: &mut Table) {
     });
 }
 
+/// Returns the result of `getVersion`, which names the agave release that Tandem follows.
 pub fn version(context: &Context) -> RpcVersionInfo {
     RpcVersionInfo { solana_core: AGAVE_RELEASE.to_owned(), feature_set: Some(context.feature_set) }
 }
 
+/// Returns the "node unhealthy" error unless `health` is `Ok`.
 pub fn health_reply(health: Health) -> Reply<()> {
     match health {
         Health::Ok => Ok(()),
@@ -150,11 +153,12 @@ fn block_production(context: &Context, config: RpcBlockProductionConfig) -> Repl
     Ok(with_context(&bank, RpcBlockProduction { by_identity, range }))
 }
 
+/// Returns the error for an epoch whose leader schedule is unknown.
 pub fn no_schedule(epoch: u64) -> Error {
     invalid(format!("Invalid slot range: leader schedule for epoch {epoch} is unavailable"))
 }
 
-/// Which of the last million slots have a block on this fork; a sysvar of 128 kB.
+/// Reads the SlotHistory sysvar (128 kB), which says which of the last million slots have a block on this fork.
 fn slot_history(bank: &Bank) -> Reply<SlotHistory> {
     let account = bank.account(&sysvar::slot_history::id()).ok_or_else(no_slot_history)?;
     bincode::deserialize(account.data()).map_err(|_| no_slot_history())

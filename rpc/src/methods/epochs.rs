@@ -1,4 +1,4 @@
-//! Epochs: schedule, leaders, stakes, inflation.
+//! The RPC methods for epochs, leader schedules, vote accounts and inflation.
 
 use {
     super::cluster::no_schedule,
@@ -27,6 +27,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
+/// Adds the epoch methods to `table`.
 pub fn register(table: &mut Table) {
     table.quick("getEpochInfo", |params, context| {
         let bank = bank_of(context, params.optional()?)?;
@@ -45,7 +46,7 @@ pub fn register(table: &mut Table) {
         Ok(context.bank(None).epoch_schedule().clone())
     });
     table.slow("getLeaderSchedule", |params, context| {
-        // The slot, or the config in its place.
+        // The first parameter is the slot or the config.
         let (first, config): (Option<RpcLeaderScheduleConfigWrapper>, Option<RpcLeaderScheduleConfig>) =
             params.read(0..=2)?;
         let (slot, first_config) = first.map(|first| first.unzip()).unwrap_or_default();
@@ -102,7 +103,7 @@ fn leader_schedule(
     let by_vote_account = config.key_by_vote_account.unwrap_or_default();
     let bank = context.bank(config.commitment);
     let epoch = bank.epoch_schedule().get_epoch(slot.unwrap_or(bank.slot()));
-    // A younger bank may know one epoch more.
+    // The processed bank may know the schedule of one more epoch.
     let newest = context.bank(Some(CommitmentConfig::processed()));
     let Some(schedule) = bank.leader_schedule(epoch).or_else(|| newest.leader_schedule(epoch)) else { return Ok(None) };
     let mut slots: HashMap<Pubkey, Vec<usize>> = HashMap::new();
@@ -193,7 +194,7 @@ struct Payment {
     revenue: u64,
 }
 
-/// Rewards for an epoch are in the first blocks of the next one: commissions in the first, stakes' in those after it.
+/// Finds an epoch's rewards. The next epoch's first block pays commissions, and the following blocks pay stakes.
 fn inflation_rewards(
     context: &Context,
     addresses: &[Pubkey],

@@ -1,4 +1,4 @@
-//! What became of transactions.
+//! The RPC methods that look up transactions and their statuses.
 
 use {
     crate::{
@@ -25,6 +25,7 @@ use {
     tandem_types::{Pubkey, Signature, Slot},
 };
 
+/// Adds the transaction history methods to `table`.
 pub fn register(table: &mut Table) {
     table.slow("getSignatureStatuses", |params, context| {
         let (signatures, config): (Vec<String>, Option<RpcSignatureStatusConfig>) = params.read(1..=2)?;
@@ -37,7 +38,7 @@ pub fn register(table: &mut Table) {
         let commitment = config.commitment.unwrap_or_else(CommitmentConfig::processed);
         let bank = bank(context, Some(commitment), config.min_context_slot)?;
         let statuses = statuses(context, &bank, &signatures, in_history);
-        // "Never seen" is a word that only a history can give.
+        // Only a node with transaction history can report that a signature never landed.
         if in_history && statuses.value.contains(&None) {
             context.check_history()?;
         }
@@ -91,7 +92,7 @@ fn transaction(
     transaction.encode(encoding, config.max_supported_transaction_version).map(Some).map_err(not_encodable)
 }
 
-/// Newest first: those before `before`, if given, down to the one after `until`.
+/// Lists the transactions of `address`, newest first, between the exclusive bounds `before` and `until`.
 fn signatures_for_address(
     context: &Context,
     address: &Pubkey,
@@ -105,21 +106,22 @@ fn signatures_for_address(
     }
     at_least_confirmed(config.commitment)?;
     let tip = bank(context, config.commitment, config.min_context_slot)?;
-    // Neither needs to name the address.
+    // The transactions `before` and `until` need not mention the address.
     let place = |signature: Signature| {
         let found = context.transaction(&tip, &signature);
         found.map(|found| (found.slot, found.index)).ok_or_else(|| transaction_not_found(&signature))
     };
     let (before, until) = (before.map(place).transpose()?, until.map(place).transpose()?);
     let is_wanted = |place: Place| {
-        // Of the block with `before` all that is older counts, even if `until` is newer (blockstore.rs: get_confirmed_signatures_for_address2).
+        // The older transactions in the block of `before` count even if `until` is newer (blockstore.rs:
+        // get_confirmed_signatures_for_address2).
         let is_of_before = before.is_some_and(|before| place.0 == before.0);
         before.is_none_or(|before| place < before)
             && until.is_none_or(|until| place > until || place.0 != until.0 && is_of_before)
     };
     let newest = before.map_or(tip.slot(), |(slot, _)| slot);
     let blocks = context.history.newest(newest, usize::MAX);
-    // What the disk has besides.
+    // The disk is searched below the oldest block in memory.
     let older = (0, 0)..blocks.last().map_or((newest.saturating_add(1), 0), |oldest| (oldest.slot, 0));
     let blocks = blocks.iter().filter(|block| context.is_on_chain(&tip, block.slot));
     let all = blocks.flat_map(|block| (0..block.transactions.len()).rev().map(move |index| (block, index)));
@@ -140,7 +142,7 @@ fn signatures_for_address(
 
 type Place = (Slot, usize);
 
-/// The part of `places` that is wanted, by the rule of `is_wanted` above.
+/// Narrows a range of transaction positions by `before` and `until`, as `signatures_for_address` does in memory.
 fn within(places: Range<Place>, before: Option<Place>, until: Option<Place>) -> Range<Place> {
     let end = before.map_or(places.end, |before| before.min(places.end));
     let start = match (until, before) {

@@ -1,4 +1,4 @@
-//! Who may vote under Alpenglow in an epoch, in the order in which certificates count them.
+//! The RPC method that lists an epoch's Alpenglow voters by rank, which is their order in certificate bitmaps.
 
 use {
     crate::{
@@ -13,9 +13,9 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Into the table of all methods.
+/// Adds the rank map method to `table`.
 pub fn register(table: &mut Table) {
-    // The second is what the first versions of agave 4.5 call it.
+    // Early versions of agave 4.5 use the second name.
     for name in ["getVatActiveSetRankMap", "getRankMap"] {
         table.slow(name, |params, context| {
             let (slot, config): (Slot, Option<Config>) = params.read(1..=2)?;
@@ -27,12 +27,12 @@ pub fn register(table: &mut Table) {
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Config {
-    /// Only this validator; the total stays everybody's.
+    /// The only validator to list. The total stake still covers all validators.
     identity: Option<String>,
     min_context_slot: Option<Slot>,
 }
 
-/// Of the slot's epoch, as the newest final block has it; null for an epoch whose stakes it does not know.
+/// Returns the rank map of the slot's epoch from the finalized bank, or null if that bank lacks the epoch's stakes.
 fn rank_map(context: &Context, slot: Slot, config: Config) -> Reply<Response<Option<Value>>> {
     let wanted: Option<Pubkey> = config.identity.as_deref().map(parse).transpose()?;
     let bank = bank(context, None, config.min_context_slot)?;

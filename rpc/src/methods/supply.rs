@@ -1,4 +1,4 @@
-//! How many lamports there are, and who has most of them.
+//! The RPC methods for the supply and the largest accounts.
 
 use {
     crate::{context::Context, error::Reply, params::with_context, scans::Scan, table::Table},
@@ -20,6 +20,7 @@ use {
     tandem_types::Pubkey,
 };
 
+/// Adds the supply methods to `table`.
 pub fn register(table: &mut Table) {
     table.scan("getSupply", |params, context, scan| {
         supply(context, scan, params.optional::<RpcSupplyConfig>()?.unwrap_or_default())
@@ -41,7 +42,7 @@ fn supply(context: &Context, scan: &Scan<'_>, config: RpcSupplyConfig) -> Reply<
     Ok(with_context(&bank, RpcSupply { total, circulating, non_circulating, non_circulating_accounts }))
 }
 
-/// Lamports that can be spent.
+/// Returns the circulating supply in lamports.
 pub fn circulating(scan: &Scan<'_>, bank: &Bank) -> Reply<u64> {
     Ok(bank.capitalization().saturating_sub(lamports(bank, &held_back(scan, bank)?)))
 }
@@ -50,8 +51,8 @@ fn lamports(bank: &Bank, keys: &HashSet<Pubkey>) -> u64 {
     keys.iter().filter_map(|key| bank.account(key)).map(|account| account.lamports()).sum()
 }
 
-/// Accounts that do not circulate: those named on mainnet, and stakes that are locked up or whose withdrawer is one of those named
-/// (solana-runtime-4.4.0 non_circulating_supply.rs).
+/// Returns the non-circulating accounts: mainnet's fixed list, and stakes that are locked up or have a listed
+/// withdrawer (solana-runtime-4.4.0 non_circulating_supply.rs).
 fn held_back(scan: &Scan<'_>, bank: &Bank) -> Reply<HashSet<Pubkey>> {
     let clock = clock(bank);
     let is_held = |account: &AccountSharedData| match bincode::deserialize(account.data()) {
@@ -87,11 +88,12 @@ fn largest_accounts(
     Ok(with_context(&bank, largest.descending().map(balance).collect()))
 }
 
-/// The twenty largest of what is offered.
+/// The twenty accounts with the largest amounts seen so far.
 #[derive(Default)]
 pub struct Largest(BinaryHeap<Reverse<(u64, Pubkey)>>);
 
 impl Largest {
+    /// Adds an account, and drops the smallest if there are more than twenty.
     pub fn offer(&mut self, amount: u64, key: Pubkey) {
         self.0.push(Reverse((amount, key)));
         if self.0.len() > LARGEST_SHOWN {
@@ -99,6 +101,7 @@ impl Largest {
         }
     }
 
+    /// Returns the amounts and addresses, largest first.
     pub fn descending(self) -> impl Iterator<Item = (u64, Pubkey)> {
         self.0.into_sorted_vec().into_iter().map(|Reverse(entry)| entry)
     }

@@ -1,4 +1,4 @@
-//! SPL token accounts: balances, supplies, holders.
+//! The RPC methods for SPL token balances, supplies and holders.
 
 use {
     super::{accounts::find, supply::Largest},
@@ -39,6 +39,7 @@ use {
     tandem_types::Pubkey,
 };
 
+/// Adds the token methods to `table`.
 pub fn register(table: &mut Table) {
     table.quick("getTokenAccountBalance", |params, context| {
         let (key, commitment): (String, Option<CommitmentConfig>) = params.read(1..=2)?;
@@ -106,7 +107,8 @@ fn largest_holders(
     Ok(with_context(bank, largest.descending().map(holder).collect()))
 }
 
-/// Parameters: whose they are, which mint or token program, and how to show. `found_by`: what agave's indexes have them by, of whose they are and the mint.
+/// Serves `getTokenAccountsByOwner` and `getTokenAccountsByDelegate`. `found_by` picks the secondary index that agave
+/// would use for the wallet and mint, and `is_of` matches account data with the wallet.
 fn token_accounts(
     context: &Context,
     scan: &Scan<'_>,
@@ -139,7 +141,7 @@ fn token_accounts(
     Ok(with_context(&bank, find(scan, &bank, &Selection { token_mint: mint, ..selection }, is_wanted, &config)?))
 }
 
-/// Token accounts with their amounts written out. What cannot be parsed is left out.
+/// Encodes token accounts as `jsonParsed`, and leaves out those that cannot be parsed.
 pub fn parsed(bank: &Bank, found: Vec<(Pubkey, AccountSharedData)>) -> Vec<RpcKeyedAccount> {
     let mut mints: HashMap<Pubkey, Option<AccountAdditionalDataV3>> = HashMap::new();
     found
@@ -154,13 +156,14 @@ pub fn parsed(bank: &Bank, found: Vec<(Pubkey, AccountSharedData)>) -> Vec<RpcKe
         .collect()
 }
 
+/// Encodes one account of a token program as `jsonParsed`, with its mint's decimals.
 pub fn show(bank: &Bank, key: &Pubkey, account: &AccountSharedData) -> UiAccount {
     let data = get_token_account_mint(account.data()).and_then(|mint| additional(bank, &mint));
     encode_ui_account(key, account, UiAccountEncoding::JsonParsed, data, None)
 }
 
-/// Filters of `getProgramAccounts` that agave answers from an index of its own: a key has to be whole, and accounts that are not in use are left
-/// out (rpc.rs: get_spl_token_owner_filter, get_spl_token_mint_filter). Returns that index and the key.
+/// Returns the token index and key that agave would use for these filters. A key must have 32 bytes, and an added
+/// filter excludes uninitialized accounts (rpc.rs: get_spl_token_owner_filter, get_spl_token_mint_filter).
 pub fn refine(program: &Pubkey, filters: &mut Vec<RpcFilterType>) -> Reply<Option<(IndexedBy, Pubkey)>> {
     if !is_token_program(program) {
         return Ok(None);
@@ -193,10 +196,12 @@ pub fn refine(program: &Pubkey, filters: &mut Vec<RpcFilterType>) -> Reply<Optio
     Ok(None)
 }
 
+/// Returns whether `program` is SPL Token or Token-2022.
 pub fn is_token_program(program: &Pubkey) -> bool {
     TOKEN_PROGRAMS.contains(program)
 }
 
+/// Returns whether `data` is that of an initialized token account.
 pub fn is_token_account_data(data: &[u8]) -> bool {
     TokenAccount::valid_account_data(data)
 }
@@ -206,7 +211,7 @@ fn additional(bank: &Bank, mint: &Pubkey) -> Option<AccountAdditionalDataV3> {
     Some(AccountAdditionalDataV3 { spl_token_additional_data: Some(data) })
 }
 
-/// A mint's program, and how its amounts are written.
+/// Returns a mint's token program, and the data needed to format its UI amounts.
 fn mint_of(bank: &Bank, mint: &Pubkey) -> Reply<(Pubkey, SplTokenAdditionalDataV2)> {
     if *mint == NATIVE_MINT {
         return Ok((TOKEN_PROGRAMS[0], SplTokenAdditionalDataV2::with_decimals(NATIVE_DECIMALS)));
@@ -217,7 +222,7 @@ fn mint_of(bank: &Bank, mint: &Pubkey) -> Reply<(Pubkey, SplTokenAdditionalDataV
     Ok((*account.owner(), data))
 }
 
-/// Supply, and how amounts are written.
+/// Parses a mint into its supply and the data needed to format its UI amounts.
 fn read_mint(bank: &Bank, data: &[u8]) -> Option<(u64, SplTokenAdditionalDataV2)> {
     let mint = StateWithExtensions::<Mint>::unpack(data).ok()?;
     let now = || clock(bank).unix_timestamp;
@@ -246,6 +251,6 @@ const PUBKEY_BYTES: usize = 32;
 const ACCOUNT_BYTES: usize = 165;
 const OWNER_OFFSET: usize = 32;
 const DELEGATE_OFFSET: usize = 72;
-/// Wrapped SOL has no mint account at first.
+/// The mint of wrapped SOL, whose account may not exist.
 const NATIVE_MINT: Pubkey = Pubkey::from_str_const("So11111111111111111111111111111111111111112");
 const NATIVE_DECIMALS: u8 = 9;

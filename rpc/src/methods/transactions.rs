@@ -1,4 +1,4 @@
-//! Sending and simulating transactions; the faucet.
+//! The RPC methods for blockhashes, fees, airdrops, and sending and simulating transactions.
 
 use {
     super::{accounts::Several, cluster::health_reply},
@@ -37,6 +37,7 @@ use {
 /// `getHealth` is stricter, because operators read it to learn whether this machine could take over.
 const PREFLIGHT_SLOTS_BEHIND_MAX: u64 = 128;
 
+/// Adds the methods that send and simulate transactions to `table`.
 pub fn register(table: &mut Table) {
     table.quick("getLatestBlockhash", |params, context| {
         let bank = bank_of(context, params.optional()?)?;
@@ -44,7 +45,7 @@ pub fn register(table: &mut Table) {
     });
     table.quick("isBlockhashValid", |params, context| {
         let (blockhash, config): (String, Option<RpcContextConfig>) = params.read(1..=2)?;
-        // Without the words that other methods put before it.
+        // This error lacks the "Invalid param" prefix of other methods.
         let blockhash: Hash = blockhash.parse().map_err(|error| invalid(format!("{error:?}")))?;
         let bank = bank_of(context, config)?;
         Ok(with_context(&bank, bank.is_blockhash_valid(&blockhash)))
@@ -55,7 +56,7 @@ pub fn register(table: &mut Table) {
         let bank = bank_of(context, config)?;
         Ok(with_context(&bank, fee(&bank, message)?))
     });
-    // Checking signatures and executing takes a millisecond, or many; passing bytes on takes neither.
+    // A preflight takes a millisecond or more, so only it needs a blocking thread.
     table.sized("sendTransaction", |params, context| {
         let (text, config): (String, Option<RpcSendTransactionConfig>) = params.read(1..=2)?;
         let config = config.unwrap_or_default();
@@ -101,8 +102,7 @@ pub fn latest_blockhash(bank: &Bank) -> RpcBlockhash {
     }
 }
 
-/// A blockhash the bank does not know may be a nonce, or newer than the bank: its transaction is tried for as long as one
-/// with a fresh blockhash.
+/// Returns the last valid block height of `blockhash`. An unknown one may be a nonce or new, so it counts as fresh.
 fn last_valid_block_height(bank: &Bank, blockhash: &Hash) -> u64 {
     let fresh = bank.block_height().saturating_add(BLOCKHASH_AGE_MAX);
     bank.blockhash_last_valid_block_height(blockhash).unwrap_or(fresh)
@@ -121,7 +121,7 @@ fn send(context: &Context, text: &str, config: RpcSendTransactionConfig) -> Repl
     let first = transaction.signatures.first().copied().unwrap_or_default();
     let prepared = match prepare(&bank, transaction)? {
         Ok(prepared) => prepared,
-        // No leader would take it.
+        // No leader would accept the transaction, so it is not sent.
         Err(_) if config.skip_preflight => return Ok(first.to_string()),
         Err(error) => return Err(preflight(error.clone(), failed(error))),
     };
@@ -157,7 +157,7 @@ fn send(context: &Context, text: &str, config: RpcSendTransactionConfig) -> Repl
     )
 }
 
-/// The inner error is told as that of a simulation: clients know an account named twice as one, though the engine refuses it sooner.
+/// Sanitizes a transaction. The inner error is `AccountLoadedTwice`, which clients expect as a simulation error.
 fn prepare(bank: &Bank, transaction: VersionedTransaction) -> Reply<Result<PreparedTx, TransactionError>> {
     match bank.prepare(transaction, Verify::Done) {
         Err(error) if error != TransactionError::AccountLoadedTwice => {
@@ -301,7 +301,7 @@ fn shown(
     map_inner_instructions(lists).map(one).collect()
 }
 
-/// Of a transaction that was not executed.
+/// Returns the simulation result of a transaction that failed before execution.
 fn failed(error: TransactionError) -> RpcSimulateTransactionResult {
     RpcSimulateTransactionResult {
         err: Some(error.into()),
@@ -353,7 +353,7 @@ fn check_preflight_health(context: &Context) -> Reply<()> {
     }
 }
 
-/// solana-clock: MAX_PROCESSING_AGE.
+/// The number of blocks for which a blockhash is valid (solana-clock: MAX_PROCESSING_AGE).
 const BLOCKHASH_AGE_MAX: u64 = 150;
 
 #[cfg(test)]

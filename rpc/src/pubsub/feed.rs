@@ -90,7 +90,7 @@ fn stats(context: &Context, slot: Slot) -> SlotTransactionStats {
     let records = || block.iter().flat_map(|block| &block.transactions);
     SlotTransactionStats {
         num_transaction_entries: 0,
-        // Agave counts failed ones here too: they paid.
+        // agave counts failed transactions here too, because they paid their fees.
         num_successful_transactions: records().count() as u64,
         num_failed_transactions: records().filter(|record| record.info.status.is_err()).count() as u64,
         max_transactions_per_entry: 0,

@@ -1,5 +1,5 @@
-//! The connection of one WebSocket. Whoever has news writes them to it at once, in the same words for all, as long as nothing else is on its way there. Its own task writes what the
-//! client had no room for: to wake a thousand tasks, each for one short message, would take 40 % longer.
+//! The connection of one WebSocket. A notifier writes its shared frames directly to an idle socket. The connection's
+//! task writes only the backlog, because waking a thousand tasks for one short message each takes 40 % longer.
 
 use {
     super::{Channel, Count, lock},
@@ -22,38 +22,38 @@ pub struct Line(Arc<Mutex<State>>);
 
 struct State {
     stream: TokioIo<Upgraded>,
-    /// Of a message that has begun. Nothing else is written before it.
+    /// The rest of a partly written message, which must be written before anything else.
     rest: Bytes,
     waiting: VecDeque<News>,
-    /// What the client subscribed to, by the name it has for each.
+    /// The client's subscriptions, by subscription id.
     channels: HashMap<u64, (Arc<Channel>, Count)>,
-    /// The connection's task, while it has nothing to do. Only then others write.
+    /// The waker of the connection's task while it is idle. Only then may notifiers write directly.
     idle: Option<Waker>,
     is_lost: bool,
 }
 
-/// Notifications of one subscription, as the frames of WebSocket. They are gone for who is too far behind.
+/// The WebSocket frames of one subscription's notifications. They expire if the client falls too far behind.
 #[derive(Clone)]
 pub struct News {
     pub subscription: u64,
     pub frames: Weak<Bytes>,
-    /// The subscription is over.
+    /// Whether the subscription ends with these notifications.
     pub is_last: bool,
 }
 
 impl Line {
-    /// Over a connection that has just agreed to speak WebSocket.
+    /// Wraps a connection that was just upgraded to WebSocket.
     pub fn new(stream: TokioIo<Upgraded>) -> Self {
         let (rest, waiting, channels) = (Bytes::new(), VecDeque::new(), HashMap::new());
         Self(Arc::new(Mutex::new(State { stream, rest, waiting, channels, idle: None, is_lost: false })))
     }
 
-    /// The same connection.
+    /// Returns whether both handles refer to the same connection.
     pub fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Now, or when the client has room for it. Who does not read fast enough is cut off, as by agave: a gap it does not know of would be worse.
+    /// Writes or queues notifications. As in agave, a slow client is disconnected, because a silent gap would be worse.
     pub fn tell(&self, news: News) {
         let mut state = lock(&self.0);
         let state = &mut *state;
@@ -67,17 +67,17 @@ impl Line {
         let told = state.begin(&news).map(|()| state.write(&mut Context::from_waker(Waker::noop())));
         if !matches!(told, Ok(Poll::Ready(Ok(())))) {
             state.is_lost = !matches!(told, Ok(Poll::Pending));
-            // It waits for room, or ends.
+            // The connection's task waits until the socket is writable, or closes it.
             state.idle.take().into_iter().for_each(Waker::wake);
         }
     }
 
-    /// For the connection's task: from now on what others have to tell waits, until it is `idle` again. So an answer comes before the notifications that follow from it.
+    /// Makes notifications queue until the next `idle`, so that a response precedes the notifications that it causes.
     pub fn start_work(&self) {
         lock(&self.0).idle = None;
     }
 
-    /// For the connection's task: until something waits. `None`: the client is gone, or too far behind.
+    /// Waits until there is a backlog to write. Returns `None` if the client has left or is too far behind.
     pub async fn idle(&self) -> Option<()> {
         poll_fn(|context| {
             let mut state = lock(&self.0);
@@ -93,7 +93,7 @@ impl Line {
         .await
     }
 
-    /// For the connection's task: writes the next of what waits.
+    /// Writes the next message of the backlog. Only the connection's task calls this.
     pub async fn catch_up(&self) -> io::Result<()> {
         poll_fn(|context| {
             let mut state = lock(&self.0);
@@ -114,29 +114,29 @@ impl Line {
         state.idle.take().into_iter().for_each(Waker::wake);
     }
 
-    /// How many there are.
+    /// Returns the number of the client's subscriptions.
     pub fn subscriptions(&self) -> usize {
         lock(&self.0).channels.len()
     }
 
-    /// What the channel tells is for this client, until `ends`.
+    /// Adds a subscription, so that the client gets the channel's notifications.
     pub fn begins(&self, channel: Arc<Channel>, counted: Count) {
         lock(&self.0).channels.insert(channel.id, (channel, counted));
     }
 
-    /// `None`: the client has no such subscription, or all of it was told.
+    /// Removes a subscription and returns its channel, or `None` if it is unknown or has already ended.
     pub fn ends(&self, subscription: u64) -> Option<Arc<Channel>> {
         lock(&self.0).channels.remove(&subscription).map(|(channel, _)| channel)
     }
 
-    /// The client is gone.
+    /// Removes all subscriptions of a client that has left, and returns their channels.
     pub fn end_all(&self) -> impl Iterator<Item = Arc<Channel>> {
         std::mem::take(&mut lock(&self.0).channels).into_values().map(|(channel, _)| channel)
     }
 }
 
 impl State {
-    /// What is told of a subscription that has ended meanwhile is left out.
+    /// Makes these frames the next to write, unless their subscription has ended. Fails if they have expired.
     fn begin(&mut self, news: &News) -> io::Result<()> {
         if self.channels.contains_key(&news.subscription) {
             self.rest = news.frames.upgrade().ok_or(io::ErrorKind::TimedOut)?.as_ref().clone();
@@ -166,7 +166,7 @@ impl AsyncRead for Line {
 }
 
 impl AsyncWrite for Line {
-    /// Takes all there is, which the library gives in whole frames: nobody writes between their parts.
+    /// Accepts all of `bytes`, which are whole frames, so that no notification is written into the middle of a frame.
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let mut state = lock(&self.0);
         ready!(state.write(context))?;
@@ -186,5 +186,5 @@ impl AsyncWrite for Line {
     }
 }
 
-/// Several blocks full of transactions, for whoever wants the logs of all.
+/// The longest backlog of a connection. It holds several full blocks for a subscriber to all logs.
 const NEWS_WAITING_MAX: usize = 1 << 16;

@@ -52,7 +52,7 @@ impl Topic {
 }
 
 pub enum Change {
-    /// The bank is the newest block that is no news to the subscriber.
+    /// Adds a subscription, which is notified only of blocks after this bank.
     Add(Arc<Channel>, PinnedBank),
     Remove(Arc<Channel>),
 }
@@ -118,7 +118,7 @@ async fn run(
     }
 }
 
-/// Lost arrivals are not made up for, because the result is sent all the same.
+/// Awaits the next received signatures. Missed ones are skipped, because subscribers still get the final result.
 async fn next_arrival(arrivals: &mut Option<Receiver<Arc<Arrived>>>) -> Option<Arc<Arrived>> {
     match arrivals {
         Some(arrivals) => arrivals.recv().await.ok(),
@@ -173,7 +173,7 @@ impl Router {
 }
 
 impl Drop for Router {
-    /// After a panic, the subscribers must not wait for notifications that never come.
+    /// Disconnects all subscribers, so that they do not wait in vain after a panic.
     fn drop(&mut self) {
         self.routes.disconnect_before(Slot::MAX);
     }

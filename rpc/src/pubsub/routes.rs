@@ -52,7 +52,7 @@ pub struct Route {
 }
 
 impl Route {
-    /// `bank` is the newest block before the subscription.
+    /// Returns the route of a subscription that begins after `bank`.
     pub fn new(channel: Arc<Channel>, bank: &Bank) -> Self {
         let written_in = match &channel.wanted {
             Wanted::Account { key, .. } => bank.account_with_slot(key).map(|(_, slot)| slot),
@@ -263,7 +263,7 @@ fn send_status(hub: &Hub, channel: &Arc<Channel>) -> bool {
     true
 }
 
-/// Unlike responses, notifications do not name a version.
+/// Wraps a notification's value with its slot. Unlike a response, it has no `apiVersion`.
 fn of_slot<T>(slot: Slot, value: T) -> Response<T> {
     Response { context: RpcResponseContext { slot, api_version: None }, value }
 }

@@ -1,4 +1,4 @@
-//! One WebSocket: what it subscribed to, and its notifications.
+//! Serves one WebSocket: its subscribe and unsubscribe calls, and its backlog of notifications.
 
 use {
     super::{Hub, line::Line, wanted::Wanted},
@@ -24,13 +24,13 @@ use {
 
 type Socket = WebSocketStream<Line>;
 
-/// Whether the request asks to speak WebSocket from here on.
+/// Returns whether the request asks for a WebSocket upgrade.
 pub fn is_wanted(request: &hyper::Request<Incoming>) -> bool {
     let upgrade = request.headers().get(header::UPGRADE).and_then(|upgrade| upgrade.to_str().ok());
     upgrade.is_some_and(|upgrade| upgrade.eq_ignore_ascii_case("websocket"))
 }
 
-/// Agrees to speak WebSocket, and does so until one side has enough.
+/// Accepts a WebSocket upgrade, and spawns a task that serves the connection until it closes.
 pub fn open(mut request: hyper::Request<Incoming>, hub: Hub, stop: StopHandle) -> HttpResponse {
     let response = match create_response_with_body(&request, HttpBody::empty) {
         Ok(response) => response,
@@ -50,7 +50,6 @@ pub fn open(mut request: hyper::Request<Incoming>, hub: Hub, stop: StopHandle) -
                     .max_frame_size(Some(MESSAGE_BYTES_MAX));
                 let line = Line::new(TokioIo::new(upgraded));
                 let socket = WebSocketStream::from_raw_socket(line.clone(), Role::Server, Some(config)).await;
-                // `None` only says that it is over.
                 let _ = serve(socket, Subscriber { hub, line }, stop).await;
             }
             Err(error) => tracing::debug!("a WebSocket did not open: {error}"),
@@ -66,7 +65,7 @@ async fn serve(mut socket: Socket, mut subscriber: Subscriber, stop: StopHandle)
         tokio::select! {
             biased;
             () = &mut stopped => return None,
-            // Before the notifications: whoever ends a subscription must not wait behind them.
+            // Calls come first, so that an unsubscribe does not wait behind notifications.
             message = socket.next() => {
                 line.start_work();
                 match message?.ok()? {
@@ -140,10 +139,10 @@ impl Drop for Subscriber {
     }
 }
 
-/// `None`: the other side is gone, or reads nothing.
+/// Awaits a write. Returns `None` if it fails or takes longer than `WRITE_TIME_MAX`.
 async fn in_time<T, E>(written: impl Future<Output = Result<T, E>>) -> Option<T> {
     let mut written = pin!(written);
-    // Nearly always there is room, and nobody has to look at the time.
+    // The socket is nearly always writable, which saves setting a timer.
     let done = match poll_immediate(written.as_mut()).await {
         Some(done) => done,
         None => timeout(WRITE_TIME_MAX, written).await.ok()?,
@@ -151,9 +150,9 @@ async fn in_time<T, E>(written: impl Future<Output = Result<T, E>>) -> Option<T>
     done.ok()
 }
 
-/// Agave rpc_pubsub_service.rs: set_max_message_size.
+/// The largest message that a client may send (agave's rpc_pubsub_service.rs: set_max_message_size).
 const MESSAGE_BYTES_MAX: usize = 4_096;
-/// The library fills as much with zeros whenever it looks whether something has come, and keeps it: with its own 128 kB that was half the work of a notification.
-/// Subscriptions are shorter; a longer message is read in parts.
+/// The size of the read buffer, which the library zeroes on every poll. With its default of 128 kB, that was half the
+/// cost of a notification. Subscribe calls are shorter, and a longer message is read in parts.
 const READ_BYTES: usize = 512;
 const WRITE_TIME_MAX: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! What can be subscribed to, as parameters say it. Two who say the same in other words want the same.
+//! Parses subscription parameters and fills in the defaults, so that equivalent subscriptions compare equal.
 
 use {
     crate::{
@@ -39,7 +39,7 @@ pub enum Wanted {
         of: Mentioned,
         commitment: CommitmentConfig,
     },
-    /// `with_arrival`: it is told as well when its block comes in.
+    /// A signature subscription. With `with_arrival`, the client is also notified when the transaction is received.
     Signature {
         signature: Signature,
         commitment: CommitmentConfig,
@@ -69,7 +69,7 @@ pub struct WantedBlock {
 }
 
 impl Wanted {
-    /// `kind`: the method without `Subscribe`.
+    /// Parses the parameters of a subscribe call. `kind` is the method's name without `Subscribe`.
     pub fn read(kind: &str, params: Params, context: &Context) -> Reply<Self> {
         match kind {
             "account" => account(params),
@@ -91,7 +91,7 @@ impl Wanted {
     pub const KINDS: [&str; 9] =
         ["account", "program", "logs", "signature", "block", "slot", "slotsUpdates", "root", "vote"];
 
-    /// Whether the operator wants it to be there.
+    /// Returns whether this kind of subscription is enabled on the node.
     pub fn is_offered(kind: &str, context: &Context) -> bool {
         match kind {
             "block" => context.pubsub.blocks,
@@ -100,7 +100,7 @@ impl Wanted {
         }
     }
 
-    /// The method under which clients hear of it.
+    /// Returns the method name of this subscription's notifications.
     pub fn notification(&self) -> &'static str {
         match self {
             Self::Account { .. } => "accountNotification",
@@ -116,7 +116,7 @@ impl Wanted {
     }
 }
 
-/// As `params::parse`, with the text of rpc_pubsub.rs:param.
+/// Parses a public key or a signature, with the error text of agave's rpc_pubsub.rs: param.
 fn parse<T: FromStr>(text: &str, what: &str) -> Reply<T> {
     text.parse().map_err(|_| invalid(format!("Invalid Request: Invalid {what} provided")))
 }
@@ -134,7 +134,7 @@ fn account(params: Params) -> Reply<Wanted> {
 fn program(params: Params) -> Reply<Wanted> {
     let (program, config): (String, Option<RpcProgramAccountsConfig>) = params.read(1..=2)?;
     let config = config.unwrap_or_default();
-    // Agave puts its words for a wrong parameter before these once more.
+    // agave adds a second "Invalid params" prefix to these errors.
     let twice = |error: Error| invalid(format!("Invalid params: {}", error.message()));
     Ok(Wanted::Program {
         filters: accounts::checked(config.filters).map_err(twice)?,
@@ -148,7 +148,7 @@ fn logs(params: Params) -> Reply<Wanted> {
     let (filter, config): (RpcTransactionLogsFilter, Option<RpcTransactionLogsConfig>) = params.read(1..=2)?;
     let of = match filter {
         RpcTransactionLogsFilter::All => Mentioned::Anybody { with_votes: false },
-        // Under Tower BFT votes are transactions still.
+        // Under Tower BFT, votes are still transactions.
         #[allow(deprecated)]
         RpcTransactionLogsFilter::AllWithVotes => Mentioned::Anybody { with_votes: true },
         RpcTransactionLogsFilter::Mentions(keys) => match keys.as_slice() {

@@ -1,4 +1,4 @@
-//! Leaders, stakes, and what is paid for them.
+//! Tests the RPC methods for leader schedules, stakes and rewards.
 
 use {
     crate::{
@@ -33,7 +33,7 @@ fn epochs_leaders_and_votes() {
     assert_eq!(node.error("getSlotLeaders", json!([64 * 9, 1]))["code"], -32602);
     assert_eq!(node.result("getSlotLeader", json!([])), node.identity.to_string());
     let votes: RpcVoteAccountStatus = read(node.result("getVoteAccounts", json!([])));
-    // It has not voted yet.
+    // The validator has not voted yet.
     assert_eq!(votes.current, []);
     assert_eq!(votes.delinquent[0].vote_pubkey, node.vote.to_string());
     assert_eq!(votes.delinquent[0].inflation_rewards_commission_bps, Some(10_000));
@@ -96,7 +96,7 @@ fn stakes_are_paid_in_the_blocks_after_the_first_of_an_epoch() {
     assert!(node.result("getBlock", json!([65, { "commitment": "confirmed" }])).get("numRewardPartitions").is_none());
 }
 
-/// Before any cluster has one: what clients ask of a vote account is answered for the fifth layout as for those before it.
+/// Checks that a version 5 vote account, which no cluster has yet, is served like those of earlier versions.
 #[test]
 fn a_vote_account_with_a_place_is_shown_like_others() {
     let node = Node::start();

@@ -1,4 +1,4 @@
-//! Files for nodes that join.
+//! Tests the downloads of the genesis and of snapshots.
 
 use {
     crate::node::{Node, agent},
@@ -16,7 +16,7 @@ fn increment(base: Slot, slot: Slot) -> String {
     format!("incremental-snapshot-{base}-{slot}-{}.tar.zst", Hash::new_from_array([8; 32]))
 }
 
-/// The answer itself, not what it leads to.
+/// Sends a GET request without following redirects.
 fn get(node: &Node, path: &str, range: Option<&str>) -> Response<Body> {
     let request = agent().get(format!("http://{}/{path}", node.address)).config().max_redirects(0).build();
     range.into_iter().fold(request, |request, range| request.header("range", range)).call().unwrap()
@@ -33,7 +33,7 @@ fn whoever_joins_gets_the_newest_archives_and_the_genesis() {
     assert_eq!(get(&node, "snapshot.tar.bz2", None).status(), 404);
     assert_eq!(get(&node, "genesis.tar.bz2", None).status(), 404);
 
-    // More than is read at once.
+    // The file is larger than one read.
     let content: Vec<u8> = (0..1_000_000u32).flat_map(|n| n.to_le_bytes()).collect();
     let write = |name: &str| fs::write(node.folder.path().join(name), &content).unwrap();
     [full(100), full(200), increment(100, 300), increment(200, 250), "genesis.tar.bz2".to_owned()]

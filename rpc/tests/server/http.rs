@@ -1,4 +1,4 @@
-//! Requests and answers.
+//! Tests JSON-RPC over HTTP.
 
 use {
     crate::node::{Node, SOL, agent, key},
@@ -323,7 +323,7 @@ fn the_node_names_itself_and_its_health() {
     );
     *node.health.lock().unwrap() = Health::Unknown;
     assert_eq!(health(), "unknown");
-    // Load balancers differ in how they ask.
+    // Load balancers use different HTTP methods.
     let url = |path: &str| format!("http://{}{path}", node.address);
     assert_eq!(agent().head(url("/health")).call().unwrap().status(), 200);
     assert_eq!(agent().post(url("/health")).send("").unwrap().body_mut().read_to_string().unwrap(), "unknown");
@@ -355,7 +355,7 @@ fn signatures_are_listed_between_two_bounds() {
     assert_eq!(between(None, None, 9), [f, e, d, c, b, a].map(String::clone));
     assert_eq!(between(Some(e), Some(b), 9), [d, c].map(String::clone));
     assert_eq!(between(Some(f), None, 2), [e, d].map(String::clone));
-    // Asked the wrong way round, what is left of the block of `before` is listed all the same.
+    // Even with the bounds reversed, the older transactions in the block of `before` are listed.
     assert_eq!(between(Some(d), Some(e), 9), [c].map(String::clone));
     assert_eq!(between(Some(c), Some(d), 9), Vec::<String>::new());
 }

@@ -41,12 +41,12 @@ pub struct Node {
     pub identity: Pubkey,
     pub vote: Pubkey,
     pub stake: Pubkey,
-    /// Has the genesis, and the snapshots.
+    /// The folder with the genesis and the snapshot archives.
     pub folder: TempDir,
 }
 
 impl Node {
-    /// At slot 0, which is final.
+    /// Starts a server on a chain that has only the finalized slot 0.
     pub fn start() -> Self {
         Self::start_with(PubsubConfig { blocks: false, votes: false }, AccountIndex::default())
     }
@@ -168,7 +168,7 @@ impl Node {
         }
     }
 
-    /// A processed block with these transactions.
+    /// Adds a block with these transactions on the tip, at the commitment `processed`.
     pub fn block(&self, transactions: &[VersionedTransaction]) -> Arc<Bank> {
         let parent = self.chain.load().processed.clone();
         self.block_on(&parent, parent.slot() + 1, transactions)
@@ -216,7 +216,7 @@ impl Node {
         self.chain.store(Arc::new(view));
     }
 
-    /// From the faucet, with the latest blockhash.
+    /// Returns a transfer from the faucet, with the latest blockhash.
     pub fn transfer(&self, to: Pubkey, lamports: u64) -> VersionedTransaction {
         let blockhash = self.chain.load().processed.last_blockhash();
         solana_system_transaction::transfer(&self.faucet, &to, lamports, blockhash).into()
@@ -255,7 +255,7 @@ impl Drop for Node {
     }
 }
 
-/// A vote account of the fifth layout (SIMD-0701) in Frankfurt, which no program here can make: its fields are put at their places by hand.
+/// Builds a version 5 vote account (SIMD-0701), located in Frankfurt, from raw bytes. No linked program can create one.
 fn placed_vote_account() -> Account {
     let mut data = vec![0; 951];
     let fields: [(usize, &[u8]); 12] = [
@@ -264,12 +264,12 @@ fn placed_vote_account() -> Account {
         (132, &4_051_542_i32.to_le_bytes()),
         (136, &618_526_i32.to_le_bytes()),
         (140, &4_870_645_i32.to_le_bytes()),
-        // One commission of each kind: how many, and basis points.
+        // These are the counts of both kinds of commission, and then the basis points.
         (152, &[1]),
         (156, &[1]),
         (192, &1_234_u16.to_le_bytes()),
         (240, &[7; 48]),
-        // Its latest vote is slot 0. No root, one voter, no rank.
+        // The latest vote is for slot 0. There is one authorized voter, and no root or rank.
         (296, &[255; 8]),
         (304, &[1]),
         (608, &[255; 10]),
@@ -286,7 +286,7 @@ pub fn key(byte: u8) -> Pubkey {
     Pubkey::new_from_array([byte; 32])
 }
 
-/// On a loopback address of this test's own (Linux has millions), so that its ports are free.
+/// Starts the server on a loopback address that only this test uses, so that its ports are free.
 fn serve(runtime: &Runtime, context: Context) -> (SocketAddr, RpcServer) {
     static NODES: AtomicU8 = AtomicU8::new(1);
     let [_, _, high, low] = std::process::id().to_be_bytes();
@@ -305,7 +305,7 @@ fn finish(bank: &Bank) {
     bank.freeze();
 }
 
-/// Enough for a few stakes, and not for the sysvars.
+/// The memory limit of scans, which fits a few stake accounts but not the sysvars.
 const SCAN_BYTES: usize = 64 << 10;
-/// As many transactions as the node of a test takes.
+/// The capacity of the test node's queue of submitted transactions.
 const QUEUE: usize = 3;

@@ -1,4 +1,4 @@
-//! What others have paid for a place in a block.
+//! Tests `getRecentPrioritizationFees`.
 
 use {
     crate::node::{Node, key},
@@ -11,7 +11,7 @@ use {
 const HEADER: MessageHeader =
     MessageHeader { num_required_signatures: 1, num_readonly_signed_accounts: 0, num_readonly_unsigned_accounts: 2 };
 
-/// It names a price for each unit, writes to an account, and reads the account 99.
+/// Returns a legacy transaction with a compute unit price. It writes `key(writes)` and reads `key(99)`.
 fn priced(node: &Node, writes: u8, (units, price): (u32, u64)) -> VersionedTransaction {
     let set = |tag: u8, value: &[u8]| CompiledInstruction::new_from_raw_parts(3, [&[tag], value].concat(), vec![]);
     let message = legacy::Message {
@@ -23,7 +23,7 @@ fn priced(node: &Node, writes: u8, (units, price): (u32, u64)) -> VersionedTrans
     VersionedTransaction::try_new(VersionedMessage::Legacy(message), &[&node.faucet]).unwrap()
 }
 
-/// The same of version 1, which names lamports for all of its units.
+/// Returns a version 1 transaction, which states its total priority fee in lamports. It writes `key(writes)`.
 fn tipped(node: &Node, writes: u8, (units, lamports): (u32, u64)) -> VersionedTransaction {
     let message = v1::Message {
         header: HEADER,
@@ -35,7 +35,7 @@ fn tipped(node: &Node, writes: u8, (units, lamports): (u32, u64)) -> VersionedTr
     VersionedTransaction::try_new(VersionedMessage::V1(message), &[&node.faucet]).unwrap()
 }
 
-/// For each block that has one.
+/// Returns the fee of each block that `getRecentPrioritizationFees` lists for these accounts.
 fn prices(node: &Node, accounts: &[u8]) -> Vec<u64> {
     let accounts: Vec<String> = accounts.iter().map(|n| key(*n).to_string()).collect();
     let all = node.result("getRecentPrioritizationFees", json!([accounts]));

@@ -31,7 +31,7 @@ fn earn_without_commission(genesis: &mut GenesisConfig, inflation: u64) {
 
 /// The rewards that the RPC server reports for the stake account after an epoch with one transaction.
 struct Paid {
-    /// By how much the account's balance grew.
+    /// The increase of the account's balance.
     lamports: u64,
     /// The type and lamports of each of its entries in the block that paid it.
     entries: Vec<(String, u64)>,

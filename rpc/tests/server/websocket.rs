@@ -1,4 +1,4 @@
-//! Subscriptions.
+//! Tests WebSocket subscriptions.
 
 use {
     crate::node::{Node, SOL, key},
@@ -17,7 +17,7 @@ use {
 pub struct Client(pub WebSocket<TcpStream>);
 
 impl Client {
-    /// On the port after the RPC port, as clients expect it.
+    /// Connects to the port after the RPC port, as clients do.
     pub fn connect(node: &Node) -> Self {
         Self::on(SocketAddr::new(node.address.ip(), node.address.port() + 1))
     }
@@ -46,7 +46,7 @@ impl Client {
         self.call(method, params)["result"].as_u64().expect("the id of a subscription is a number")
     }
 
-    /// The next message is a notification of this kind to that subscription.
+    /// Reads the next message, which must be a notification of this kind for `subscription`.
     pub fn expect(&mut self, kind: &str, subscription: u64) -> Value {
         let mut message = self.read();
         assert_eq!(
@@ -152,7 +152,7 @@ fn who_subscribes_twice_is_told_once() {
     let (mut client, mut other) = (Client::connect(&node), Client::connect(&node));
     let key = key(50).to_string();
     let id = client.subscribe("accountSubscribe", json!([key, { "commitment": "processed", "encoding": "binary" }]));
-    // In other words, and by somebody else: it is the same that is wanted.
+    // Equivalent parameters get the same id, even for another client.
     assert_eq!(client.subscribe("accountSubscribe", json!([key, { "commitment": "processed" }])), id);
     assert_eq!(other.subscribe("accountSubscribe", json!([key, { "commitment": "processed" }])), id);
     assert_ne!(client.subscribe("accountSubscribe", json!([key])), id, "finalized");
@@ -252,12 +252,12 @@ fn nonsense_is_refused_and_heartbeats_are_not_answered() {
     );
     assert_eq!(client.call("logsSubscribe", json!([{ "mentions": [] }]))["error"]["code"], -32602);
     assert_eq!(client.call("getBalance", json!([key(50).to_string()]))["error"]["code"], -32601, "that is for HTTP");
-    // What web3.js sends every five seconds.
+    // web3.js sends this ping every five seconds.
     client.0.send(Message::text(r#"{"jsonrpc":"2.0","method":"ping"}"#)).unwrap();
     assert_eq!(client.call("getVersion", json!([]))["result"]["feature-set"], 7);
 }
 
-/// 64 kB as JSON, and so more than goes with others in one piece.
+/// Returns a vote of 64 kB as JSON, which is too large to share a write with other notifications.
 fn long_vote(node: &Node, number: u64) -> VoteSeen {
     let slots = vec![1_000_000 + number; 8_192];
     VoteSeen { vote_account: node.vote, slots, hash: Hash::default(), timestamp: None, signature: Signature::default() }
@@ -275,13 +275,13 @@ fn who_reads_late_misses_nothing_and_who_reads_too_late_is_cut_off() {
             assert_eq!(keen.expect("voteNotification", id)["slots"][0], 1_000_000 + number);
         }
     };
-    // More than the kernel keeps for it, less than the node does.
+    // This backlog exceeds the socket's buffer, but not the node's limit.
     tell(0..1_000);
     late.send("getVersion", json!([]));
     let mut next = 0;
     while next < 1_000 {
         let message = late.read();
-        // The answer comes when there is room for it, before what still waits.
+        // The response overtakes the queued notifications.
         if message["id"].is_null() {
             assert_eq!(message["params"]["result"]["slots"][0], 1_000_000 + next);
             next += 1;

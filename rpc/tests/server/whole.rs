@@ -1,4 +1,4 @@
-//! What a client gets does not depend on how its request arrives: in one piece, or so that the HTTP library has to put it together.
+//! Tests that the fast path and hyper give the same responses, however a request is split into writes.
 
 use {
     crate::node::Node,
@@ -19,7 +19,7 @@ fn post(headers: &str, body: &str) -> String {
     )
 }
 
-/// Everything until the connection ends, without the time of day.
+/// Sends the pieces, and returns all responses until the connection closes, without their dates.
 fn answers(node: &Node, pieces: &[&[u8]]) -> String {
     let mut stream = TcpStream::connect(node.address).unwrap();
     stream.set_nodelay(true).unwrap();

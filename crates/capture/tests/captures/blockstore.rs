@@ -37,7 +37,7 @@ fn check_shuffled_order(names: &[&str]) {
             assert!(report.conflicts.is_empty());
         }
         drop((ledger, reader));
-        // Once more from disk alone.
+        // Reopening shows that everything is on disk.
         let (_ledger, reader) = Ledger::open(dir.path(), Options::default()).expect("opens again");
         assert_eq!(reader.corrupt_records(), 0);
         let (mut chained, mut transactions) = (0, 0);
@@ -71,7 +71,7 @@ fn check_recovery_from_any_half(names: &[&str]) {
         for (slot, mut shreds) in read_shreds(&capture) {
             let code = shreds.iter().filter(|shred| shred.kind() == ShredKind::Code).count();
             let data = shreds.len() - code;
-            // Only the first slots of a capture have their code shreds, and slot 0's root is the root itself.
+            // Only the first slots of a capture have their coding shreds, and slot 0 is already rooted.
             if code != data || slot == 0 {
                 continue;
             }

@@ -1,5 +1,5 @@
-//! From a capture's genesis alone we must find the cluster's shred version, the last blockhash of bank 0, the shreds of
-//! slot 0 apart from their signature, and the block id that slot 1 names.
+//! Checks the values that we derive from a capture's genesis: the shred version, the last blockhash of bank 0, the
+//! shreds of slot 0 apart from their signature, and the block id that slot 1 names.
 
 use {
     crate::{OLDER, TOWER, slots},
@@ -22,8 +22,8 @@ fn slot_zero_is_that_of_agave_4_2_needs_captures() {
     OLDER.into_iter().for_each(check);
 }
 
-/// Two validators with 80 % and 20 % of the stake: each shred is signed by whom the schedule names. The stakes of epoch 2 are
-/// those at the end of epoch 0, which are the genesis' as well.
+/// Checks that the scheduled leader signed each shred, in a cluster with stakes of 80 % and 20 %. Epoch 2 uses the
+/// stakes at the end of epoch 0, which still equal those of the genesis.
 #[test]
 fn leaders_of_the_first_epochs_signed_their_shreds_needs_captures() {
     let folder = test_capture(OLDER[0]);
@@ -86,7 +86,7 @@ fn check(name: &str) {
     println!("{name}: genesis {}, block id {}", genesis.hash, zero.block_id);
 }
 
-/// All that is not made with the throw-away key.
+/// Returns a shred's payload without the signature.
 fn unsigned(shred: &Shred) -> Vec<u8> {
     shred.payload()[64..].to_vec()
 }

@@ -13,13 +13,13 @@ fn tower_all_features() {
     check(TOWER, &[(32, true), (0, false), (u64::MAX, true)]);
 }
 
-/// From the genesis on, over two epoch boundaries: times, votes, tickets and rewards come from the blocks' own footers.
+/// Replays from the genesis over two epoch boundaries. Times, votes, admission tickets and rewards come from footers.
 #[test]
 fn alpenglow_two_epochs() {
     check(ALPENGLOW, &[(32, true), (0, false)]);
 }
 
-/// Each variant: how many slots the root is behind, and whether entries run side by side.
+/// Replays a capture once for each variant: the root's lag in slots, and whether entries execute in parallel.
 fn check(name: &str, variants: &[(u64, bool)]) {
     let capture = Capture::read(&test_capture(name), &mut |_| ()).expect("a capture");
     for (root_lag, in_parallel) in variants {

@@ -64,8 +64,8 @@ fn check_simd_0504(names: &[&str], tail: Tail) {
     }
 }
 
-/// How a slot's last batch was cut up. What was too long for one resigned set had a short plain one before it until agave 4.4.0, and
-/// has full ones since.
+/// The way in which the leader shredded a slot's last batch if it exceeded one resigned FEC set. Until agave 4.4.0 a
+/// short plain set came before the resigned one, and since then full sets do.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Tail {
     Today,
@@ -100,16 +100,16 @@ struct Counts {
     banks_matched: usize,
 }
 
-/// What is known of a capture before its shreds are read, and of the slots read so far.
+/// The values that a capture's shreds are checked against.
 struct Capture {
     genesis_hash: Hash,
     version: u16,
     ticks_per_slot: u64,
     hashes_per_tick: Option<u64>,
     leaders: Vec<Pubkey>,
-    /// Frozen banks whose shreds are all there: last blockhash and signature count.
+    /// The last blockhash and the signature count of each frozen bank whose shreds were all captured.
     banks: HashMap<Slot, (String, u64)>,
-    /// Full slots read: last entry's hash, and the block id.
+    /// The last entry hash and the block id of each full slot read so far.
     ends: HashMap<Slot, (Hash, BlockId)>,
     rng: SmallRng,
     tail: Tail,
@@ -189,7 +189,7 @@ impl Capture {
         } else {
             match self.ends.get(&parent) {
                 Some(end) => *end,
-                None => return, // A block on one that is not full.
+                None => return, // The parent slot is not full.
             }
         };
         let mut previous = parent_id.0;
@@ -209,8 +209,8 @@ impl Capture {
             assert_eq!(encode_entries(&entries).expect("entries have a wire form"), component.bytes, "slot {slot}");
             assert_eq!(decode_entries(&component.bytes).as_ref(), Ok(&entries));
             assert_eq!(ticks.check(&entries, component.last_in_slot), Ok(()), "slot {slot}");
-            // Hashing all of a real chain again takes longer than all else here: every fourth slot, and those that tick
-            // over skipped ones. The others still have to end with agave's hash (below).
+            // Verifying PoH dominates the run time, so it covers only every fourth slot and those after skipped slots.
+            // The others must still end with agave's hash (below).
             if self.hashes_per_tick.is_none() || slot.is_multiple_of(4) || slot - parent > 1 {
                 assert!(verify_chain(&hash, &entries), "slot {slot}: hash chain");
                 seen.chained += 1;
@@ -259,7 +259,7 @@ fn check_set(set: &[Shred]) {
     }
 }
 
-/// Loses 32 of the 64 and wants them back, byte for byte but for the signature of the last sender.
+/// Drops 32 of an FEC set's 64 shreds, and checks that recovery restores all but their retransmitter signatures.
 fn check_recovery(set: &[Shred], rng: &mut SmallRng) -> usize {
     let mut order: Vec<&Shred> = set.iter().collect();
     order.shuffle(rng);
@@ -277,7 +277,7 @@ fn check_recovery(set: &[Shred], rng: &mut SmallRng) -> usize {
     recovered.len()
 }
 
-/// Cuts one batch up as the captured leader did; returns where the next one goes.
+/// Checks that shredding one batch gives the captured shreds, and returns the cursor for the next batch.
 fn check_reshred(
     slot: Slot,
     parent: Slot,
@@ -308,7 +308,7 @@ fn check_reshred(
     made.next
 }
 
-/// Everything but the last sender's signature.
+/// Returns a shred's payload without the retransmitter signature.
 fn signed_part(shred: &Shred) -> &[u8] {
     let own = shred.payload().len() - if shred.resigned() { 64 } else { 0 };
     &shred.payload()[..own]

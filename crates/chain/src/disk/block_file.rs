@@ -1,7 +1,7 @@
-//! One block on disk: its facts, then its transactions in parts that are read, and unpacked, each for itself.
+//! A block's history file: a bincode header, then the transactions in separately compressed zstd parts.
 //!
 //! ```text
-//! magic (8) | checksum of the head (4) | bytes of the head (4) | head | part | part | ...
+//! magic (8) | CRC-32 of the header (4) | size of the header (4) | header | part | part | ...
 //! ```
 
 use {
@@ -19,7 +19,7 @@ use {
     tandem_types::Slot,
 };
 
-/// The whole file of a block.
+/// Returns the contents of a block's history file.
 pub fn encode(block: &BlockRecord) -> io::Result<Vec<u8>> {
     let (mut parts, mut packed) = (Vec::new(), Vec::new());
     for records in block.transactions.chunks(TRANSACTIONS_A_PART) {
@@ -42,7 +42,7 @@ fn length(bytes: &[u8]) -> io::Result<u32> {
     u32::try_from(bytes.len()).map_err(io::Error::other)
 }
 
-/// Writes what `encode` made. A process that is killed meanwhile leaves a file that `BlockFile::open` refuses, or some of whose parts it does.
+/// Writes the result of `encode`. A crash can leave a truncated file, which `BlockFile` reports as damaged.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder)?;
@@ -53,14 +53,14 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
 pub struct BlockFile {
     file: File,
     pub head: Head,
-    /// Where the first part begins.
+    /// The file offset of the first compressed part.
     parts_at: u64,
-    /// The part that was unpacked last: neighbours are often asked for together.
+    /// The last decompressed part and its number. Adjacent transactions are often requested together.
     last: Option<(usize, Vec<TransactionRecord>)>,
 }
 
 impl BlockFile {
-    /// Damage is an error, as is the file of another slot.
+    /// Opens a block's file and reads its header. Fails if the header is damaged or names another slot.
     pub fn open(path: &Path, slot: Slot) -> io::Result<Self> {
         let file = File::open(path)?;
         let mut start = [0; START_BYTES];
@@ -78,7 +78,7 @@ impl BlockFile {
         Ok(Self { file, head, parts_at: START_BYTES as u64 + u64::from(bytes), last: None })
     }
 
-    /// All of it; an error if any part is damaged.
+    /// Reads the whole block. Fails if any part is damaged.
     pub fn block(self) -> io::Result<BlockRecord> {
         let mut transactions = Vec::new();
         for number in 0..self.head.parts.len() {
@@ -87,7 +87,7 @@ impl BlockFile {
         Ok(self.head.block(transactions))
     }
 
-    /// The transaction with this number in the block.
+    /// Reads the transaction with this index in the block.
     pub fn transaction(&mut self, index: usize) -> io::Result<Found> {
         let number = index / TRANSACTIONS_A_PART;
         if self.last.as_ref().is_none_or(|(last, _)| *last != number) {
@@ -122,7 +122,7 @@ fn damaged() -> io::Error {
 
 const MAGIC: &[u8; 8] = b"TNDBLCK1";
 const START_BYTES: usize = 16;
-/// Enough to compress well, and few enough to unpack for one of them.
+/// The number of transactions compressed together: enough to compress well, and few enough for a fast lookup.
 const TRANSACTIONS_A_PART: usize = 64;
-/// Of zstd: the fastest but for the negative ones.
+/// The zstd compression level, which is the fastest non-negative one.
 const LEVEL: i32 = 1;

@@ -1,8 +1,9 @@
-//! What is in a run of final blocks: their slots, and where each signature and each address occurs.
+//! Indexes finalized blocks by slot, signature and address. A run is the index of one range of slots.
 //!
-//! Three tables of pairs of numbers, each in order: slot and time; signature and place; address and place. Of signatures and addresses the first
-//! eight bytes stand for the rest: whoever finds a place looks there. The newest run is in memory; one that has grown enough becomes a file, which
-//! is searched where it lies. So memory does not grow with the history. `merge.rs` keeps the files few.
+//! A run has three sorted tables of u64 pairs: slot and time, signature and position, address and position. Signatures
+//! and addresses are cut to eight bytes, so a reader must check the transaction that it finds. The newest run is in
+//! memory. A full run becomes a file that is searched in place, so memory use is bounded. `merge.rs` keeps the files
+//! few.
 
 use {
     super::checksum_of,
@@ -27,35 +28,35 @@ pub enum Table {
     Addresses,
 }
 
-/// Which end of a range comes first.
+/// The end of a range at which a search starts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum End {
     Oldest,
     Newest,
 }
 
-/// A transaction by the slot of its block and its number in it, as one number in the same order.
+/// Packs a transaction's slot and index in the block into one number that sorts in the same order.
 pub fn place((slot, index): (Slot, usize)) -> u64 {
     let index = u64::try_from(index).unwrap_or(u64::MAX).min((1 << INDEX_BITS) - 1);
     slot.min((1 << (u64::BITS - INDEX_BITS)) - 1) << INDEX_BITS | index
 }
 
-/// Slot and number of the transaction: `place` the other way round.
+/// Unpacks a position into the transaction's slot and its index in the block.
 pub fn of_place(place: u64) -> (Slot, usize) {
     (place >> INDEX_BITS, (place & ((1 << INDEX_BITS) - 1)) as usize)
 }
 
-/// What stands for a signature or an address.
+/// Returns the index key of a signature or an address, which is its first eight bytes.
 pub fn key(bytes: &[u8]) -> u64 {
     bytes.first_chunk().map_or(0, |start| u64::from_le_bytes(*start))
 }
 
-/// The run in memory.
+/// The in-memory index of the newest finalized blocks, which no index file covers yet.
 #[derive(Default)]
 pub struct Tail([BTreeSet<Pair>; 3]);
 
 impl Tail {
-    /// A final block: newer than all before it.
+    /// Indexes a finalized block, which must be newer than all earlier ones.
     pub fn add(&mut self, block: &BlockRecord) {
         let [slots, signatures, addresses] = &mut self.0;
         slots.insert((block.slot, block.block_time.cast_unsigned()));
@@ -66,11 +67,12 @@ impl Tail {
         }
     }
 
-    /// It has grown enough to become a file.
+    /// Returns whether the in-memory index is large enough to be written to a file.
     pub fn is_full(&self) -> bool {
         self.0[0].len() >= SLOTS_MAX || self.0[2].len() >= ADDRESSES_MAX
     }
 
+    /// Returns at most `limit` of a table's pairs in `range`, starting at the end `from`.
     pub fn pairs(&self, table: Table, range: Range<Pair>, limit: usize, from: End) -> Vec<Pair> {
         if range.is_empty() {
             return Vec::new();
@@ -91,7 +93,7 @@ impl Tail {
     }
 }
 
-/// A run that is a file.
+/// An index file, which covers the finalized blocks from `first` to `last`.
 #[derive(Clone, Debug)]
 pub struct Run {
     pub path: PathBuf,
@@ -101,7 +103,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// `None`: this is no whole file of a run.
+    /// Opens an index file. Returns `None` if it is truncated or has a bad header.
     pub fn open(path: PathBuf) -> io::Result<Option<Self>> {
         let file = File::open(&path)?;
         let mut head = [0; HEAD_BYTES];
@@ -192,7 +194,7 @@ impl TableReader {
         Ok(Self { file: File::open(&run.path)?, begin, count, window: (0, Vec::new()) })
     }
 
-    /// Returns the pairs with these numbers.
+    /// Reads the table's entries at these indexes.
     pub fn read(&self, numbers: Range<u64>) -> io::Result<Vec<Pair>> {
         let count = usize::try_from(numbers.end.saturating_sub(numbers.start)).map_err(io::Error::other)?;
         let mut bytes = vec![0; count * PAIR_BYTES];
@@ -228,16 +230,16 @@ impl TableReader {
 
 /// The extension of a run's file while it is written.
 pub const UNFINISHED: &str = "new";
-/// Of a place: 16 million transactions in a block, and slots for 13,000 years.
+/// The bits of a position that hold the transaction index. They allow 16 million a block, and slots for 13,000 years.
 const INDEX_BITS: u32 = 24;
 const MAGIC: &[u8; 8] = b"TNDFIND1";
 const HEAD_BYTES: usize = 64;
 const PAIR_BYTES: usize = 16;
-/// A first guess in the file of one run is rarely off by more than half of this.
+/// The pairs that one search step reads. In an unmerged file, the first guess is rarely off by more than half of this.
 const PAIRS_AT_ONCE: u64 = 1_024;
 const GUESSES_MAX: u32 = 4;
 /// A merge syncs after each 16 MiB, so that no vote's sync waits behind gigabytes.
 const PAIRS_A_SYNC: u64 = 1 << 20;
-/// What makes a run full: 25 MB of memory, or as many blocks as are quickly read again at a start.
+/// The limits of the in-memory index: about 25 MB, and as many blocks as startup can quickly index again.
 const ADDRESSES_MAX: usize = 1 << 20;
 const SLOTS_MAX: usize = 4_096;

@@ -102,8 +102,8 @@ impl Iterator for MergedTable {
 }
 
 const RUNS_A_MERGE: usize = 16;
-/// A pair is copied only if its file grows by this factor.
+/// The least factor by which a merge must grow an index file, which limits how often an entry is copied.
 const GROWTH_MIN: u64 = 4;
-/// A file stays until all of its slots are purged, so none may be much of the disk.
+/// The size limit of a merged index file, which stays on disk until all of its slots are purged.
 const MERGED_BYTES_MAX: u64 = 16 << 30;
 const PAIRS_A_READ: u64 = 16_384;

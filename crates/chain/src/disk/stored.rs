@@ -1,4 +1,4 @@
-//! Blocks and transactions as they lie on disk. Whoever changes a field here, or the order of two, gives the format a new number.
+//! The stored forms of blocks and transactions. Changing or reordering a field needs a new version in `FORMAT`.
 
 use {
     crate::record::{BlockRecord, TransactionRecord},
@@ -10,7 +10,7 @@ use {
     tandem_types::{Hash, Pubkey, Slot, TransactionError, UnixTimestamp},
 };
 
-/// What a block's file begins with.
+/// The header of a block's history file.
 #[derive(Serialize, Deserialize)]
 pub struct Head {
     pub slot: Slot,
@@ -22,11 +22,11 @@ pub struct Head {
     transaction_count: u64,
     reward_partitions: Option<u64>,
     rewards: Vec<Reward>,
-    /// Where its transactions are, some in each.
+    /// The compressed groups of transactions that follow the header.
     pub parts: Vec<Part>,
 }
 
-/// A piece of the file that is compressed for itself.
+/// The size and checksum of one separately compressed group of transactions.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub struct Part {
     pub bytes: u32,
@@ -43,7 +43,7 @@ struct Reward {
 }
 
 impl Head {
-    /// What a file begins with; `parts` are the transactions behind it.
+    /// Returns the file header for `block`, whose transactions are stored in `parts`.
     pub fn new(block: &BlockRecord, parts: Vec<Part>) -> Self {
         let reward = |(account, info): &(Pubkey, RewardInfo)| Reward {
             account: *account,
@@ -66,7 +66,7 @@ impl Head {
         }
     }
 
-    /// The block that this is the head of.
+    /// Combines the header with its transactions into a block record.
     pub fn block(self, transactions: Vec<TransactionRecord>) -> BlockRecord {
         let reward = |reward: Reward| {
             let Reward { account, kind: reward_type, lamports, post_balance, commission_bps } = reward;
@@ -87,12 +87,12 @@ impl Head {
     }
 }
 
-/// A transaction and what became of it. What follows from the transaction itself is left out.
+/// A stored transaction and its execution result, without the fields that can be derived from the transaction.
 #[derive(Serialize, Deserialize)]
 pub struct Transaction {
-    /// As it goes over the wire.
+    /// The transaction in its wire format.
     bytes: Vec<u8>,
-    /// Accounts from lookup tables.
+    /// The addresses loaded from lookup tables.
     looked_up: Vec<Pubkey>,
     status: Result<(), TransactionError>,
     fee: u64,
@@ -133,7 +133,7 @@ struct Token {
 }
 
 impl Transaction {
-    /// `None`: it cannot go over the wire, and so was in no block.
+    /// Converts a record for storage. Returns `None` if serializing fails, which no transaction of a block does.
     pub fn new(record: &TransactionRecord) -> Option<Self> {
         let info = &record.info;
         let inner = |inner: &InnerInstruction| Inner {
@@ -162,7 +162,7 @@ impl Transaction {
         })
     }
 
-    /// `None`: these are no bytes of a transaction.
+    /// Converts back to a record. Returns `None` if the stored bytes are not a transaction.
     pub fn record(self) -> Option<TransactionRecord> {
         let transaction: tandem_types::VersionedTransaction = wincode::deserialize(&self.bytes).ok()?;
         let inner = |inner: Inner| InnerInstruction {

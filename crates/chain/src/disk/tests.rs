@@ -17,7 +17,7 @@ use {
     tempfile::TempDir,
 };
 
-/// A block with everything that a transaction can have, and one that has next to nothing.
+/// Returns a block with one transaction that has every optional field, and one minimal transaction.
 fn rich_block() -> BlockRecord {
     let mut block = block(7, &[1, 2]);
     let record = &mut block.transactions[0];
@@ -75,7 +75,7 @@ fn put(writer: &mut DiskWriter, blocks: impl IntoIterator<Item = BlockRecord>) {
 fn a_block_comes_back_as_it_was() {
     let folder = TempDir::new().unwrap();
     let mut writer = DiskWriter::open(folder.path(), 0).unwrap();
-    // More than one part.
+    // This block needs several compressed parts.
     let long = block(8, &(0..200).collect::<Vec<u8>>());
     put(&mut writer, [rich_block(), long.clone()]);
     same(&writer.disk().block(7).unwrap(), &rich_block());
@@ -86,7 +86,7 @@ fn a_block_comes_back_as_it_was() {
     assert!(writer.disk().transaction(&Signature::from([250; 64])).is_none());
 }
 
-/// Files of earlier versions must stay readable: if this fails, the form has changed, and needs another name in `FORMAT`.
+/// Files of earlier versions must stay readable. If this test fails, the format needs a new version in `FORMAT`.
 #[test]
 fn the_form_on_disk_is_the_one_that_its_name_stands_for() {
     let stored = stored::Transaction::new(&rich_block().transactions[0]).unwrap();
@@ -176,15 +176,15 @@ fn signatures_and_addresses_that_begin_alike_are_told_apart() {
     assert_eq!(disk.of_address(&Pubkey::from([3; 32]), (0, 0)..(9, 0), 1).len(), 1);
 }
 
-/// Blocks on forks are frozen, roots move on, and the process ends at any moment: sometimes within a write, sometimes with a state of the node that is
-/// older than the history. Its next life replays from its root. After each of that the history is the chain, whole.
+/// Simulates crashes at random moments, some during a write and some with accounts that are older than the history.
+/// After each restart and replay from the root, the history must have exactly the finalized chain.
 #[test]
 fn it_is_the_chain_whenever_the_process_ends() {
     for seed in 1..=40 {
         let mut random = Random(seed);
         let folder = TempDir::new().unwrap();
         let mut writer = DiskWriter::open(folder.path(), 0).unwrap();
-        // The chain that will be final, and what is said of it when: blocks are frozen four slots before they are final.
+        // These slots will be finalized, each four slots after it is frozen.
         let chain: Vec<Slot> = (1..=60).filter(|_| random.below(4) > 0).collect();
         let parent = |slot: Slot| chain.iter().rev().find(|before| **before < slot).copied().unwrap_or(0);
         let made = |slot| BlockRecord { parent: parent(slot), ..block(slot, &[slot as u8, 100]) };
@@ -203,7 +203,7 @@ fn it_is_the_chain_whenever_the_process_ends() {
             if random.below(6) > 0 {
                 continue;
             }
-            // The node's own state may know of a root that the history has not been told of, or have lost the last ones.
+            // The root of the node's accounts may be ahead of the history or behind it.
             root = match random.below(3) {
                 0 => parent(root),
                 1 => chain.iter().copied().find(|next| *next > root && *next < slot).unwrap_or(root),
@@ -228,7 +228,7 @@ fn it_is_the_chain_whenever_the_process_ends() {
     }
 }
 
-/// What a process leaves that is killed while it writes a block above the root, or a run.
+/// Leaves the partial block file and index file of a process that was killed while writing.
 fn tear(dir: &Path, slot: Slot, random: &mut Random) {
     let path = folder(dir, slot).join(format!("{slot}.{FROZEN}"));
     fs::create_dir_all(folder(dir, slot)).unwrap();
@@ -237,7 +237,7 @@ fn tear(dir: &Path, slot: Slot, random: &mut Random) {
     fs::write(dir.join(INDEX).join("1-9.new"), "TND").unwrap();
 }
 
-/// SplitMix64.
+/// A SplitMix64 random number generator.
 struct Random(u64);
 
 impl Random {

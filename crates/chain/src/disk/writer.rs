@@ -19,18 +19,18 @@ use {
     tandem_types::Slot,
 };
 
-/// Writes blocks, and what finds them.
+/// The writer of the transaction history's block files and index.
 pub struct DiskWriter {
     disk: Arc<Disk>,
-    /// Blocks on disk that are not final.
+    /// The slots whose blocks are on disk but not finalized.
     frozen: BTreeSet<Slot>,
     samples: Vec<Sample>,
     merging: Option<Merging>,
 }
 
 impl DiskWriter {
-    /// The history in `dir`, which may not be there yet, of the chain that ends with `root`: the block that the node goes on from. Reads the newest
-    /// few thousand blocks.
+    /// Opens or creates the history in `dir`, and discards everything above `root`, where replay resumes. Reads the
+    /// newest few thousand blocks to index them again.
     pub fn open(dir: &Path, root: Slot) -> Result<Self, DiskError> {
         for folder in [dir.join(BLOCKS), dir.join(INDEX)] {
             fs::create_dir_all(&folder).map_err(DiskError::io("creating", &folder))?;
@@ -55,7 +55,7 @@ impl DiskWriter {
             let block = BlockFile::open(&path, slot).and_then(BlockFile::block);
             match block.ok().filter(|_| slot <= root) {
                 Some(block) => writer.index(&block)?,
-                // Damaged, or to be replayed.
+                // The block is damaged, or will be replayed.
                 None => remove(&path)?,
             }
         }
@@ -65,12 +65,12 @@ impl DiskWriter {
         Ok(writer)
     }
 
-    /// What it writes, for those who ask.
+    /// Returns the read side of this history.
     pub fn disk(&self) -> &Arc<Disk> {
         &self.disk
     }
 
-    /// A block was frozen: perhaps another version of one that was before.
+    /// Writes a frozen block, and replaces any earlier version of its slot.
     pub fn write(&mut self, block: &BlockRecord) -> Result<(), DiskError> {
         let path = self.disk.path(block.slot, FROZEN);
         let written = block_file::encode(block).and_then(|bytes| block_file::write(&path, &bytes));
@@ -79,7 +79,7 @@ impl DiskWriter {
         Ok(())
     }
 
-    /// It became final: those before it that did not are of no use any more. To be said of each, ascending.
+    /// Marks a block as finalized, and deletes older unfinalized ones. Call it for each root in ascending order.
     pub fn finalize(&mut self, block: &BlockRecord) -> Result<(), DiskError> {
         if !self.frozen.contains(&block.slot) {
             self.write(block)?;
@@ -100,7 +100,7 @@ impl DiskWriter {
         self.disk.change(|state| state.purged_below = state.purged_below.max(slot));
         for old in old {
             remove(&self.disk.path(old, FINAL))?;
-            // Only an empty folder goes, and a failure leaves nothing worse than an empty folder.
+            // This removes only an empty folder, so a failure is harmless.
             let _ = fs::remove_dir(folder(&self.disk.dir, old));
         }
         let (gone, runs): (Vec<_>, Vec<_>) = self.disk.read().runs.iter().cloned().partition(|run| run.last < slot);
@@ -128,14 +128,14 @@ impl DiskWriter {
             self.disk.change(|state| state.runs = Arc::new(runs));
             sources.iter().try_for_each(|run| remove(&run.path))?;
         }
-        // A start drops every file that reaches beyond its root, so only files that no start can fall behind are merged.
+        // Startup drops every file that reaches beyond its root, so only files below any such root are merged.
         let state = self.disk.read();
         let durable = &state.runs[..state.runs.partition_point(|run| run.last + RESTART_SLOTS_MAX <= state.synced)];
         self.merging = Merging::start(&folder, durable).map_err(DiskError::io("merging files in", &folder))?;
         Ok(self.merging.is_some())
     }
 
-    /// Keeps these, oldest first, if they are others than before.
+    /// Stores the performance samples, oldest first, unless they are unchanged.
     pub fn keep_samples(&mut self, samples: Vec<Sample>) -> Result<(), DiskError> {
         if samples == self.samples {
             return Ok(());
@@ -154,7 +154,7 @@ impl DiskWriter {
             state.tail.add(block);
             state.first = state.first.or(Some(block.slot));
         });
-        // Nobody else changes it: others may go on reading while it is written.
+        // Only this writer changes the index, so a read lock suffices while the file is written.
         let run = {
             let state = self.disk.read();
             if !state.tail.is_full() {
@@ -173,7 +173,7 @@ impl DiskWriter {
         Ok(())
     }
 
-    /// Blocks that had become final when the last process ended, and it had not got to say so: the root and its ancestors. The others go.
+    /// Finalizes `root` and its ancestors if the last process exited before it could. Deletes the other frozen blocks.
     fn finish_roots(&mut self, root: Slot) -> Result<(), DiskError> {
         let mut chain = Vec::new();
         let mut next = root;
@@ -195,7 +195,7 @@ impl DiskWriter {
     }
 }
 
-/// The runs up to `root`. What lies above it comes again, also the blocks of a run that ends there.
+/// Opens the index files up to `root`, and deletes those that reach beyond it. Their blocks are indexed again.
 fn open_runs(folder: &Path, root: Slot) -> Result<Vec<Run>, DiskError> {
     let mut runs = Vec::new();
     for path in list(folder)? {
@@ -213,7 +213,7 @@ fn open_runs(folder: &Path, root: Slot) -> Result<Vec<Run>, DiskError> {
     Ok(kept)
 }
 
-/// Files of blocks from `slot` on, ascending.
+/// Lists the block files with this extension from `slot` on, in ascending order.
 pub(super) fn blocks_from(dir: &Path, slot: Slot, extension: &str) -> Result<Vec<(Slot, PathBuf)>, DiskError> {
     let number = |path: &Path| path.file_stem()?.to_str()?.parse::<Slot>().ok();
     let mut blocks = Vec::new();
@@ -246,7 +246,7 @@ fn check_format(dir: &Path) -> Result<(), DiskError> {
     };
     match found.trim() {
         FORMAT => Ok(()),
-        // Empty: the process that made it was killed before it wrote.
+        // The file is missing, or its creator was killed before writing it.
         "" => fs::write(&path, FORMAT).map_err(DiskError::io("writing", path)),
         other => Err(DiskError::Format { dir: dir.to_owned(), found: other.to_owned() }),
     }

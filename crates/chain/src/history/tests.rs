@@ -3,7 +3,7 @@ use {
     crate::{disk::DiskWriter, testing::block},
 };
 
-/// As replay does.
+/// Adds a block and evicts old ones, as replay does.
 fn add(history: &History, slot: Slot) {
     history.add(block(slot, &[slot as u8]));
     history.make_room();

@@ -1,4 +1,4 @@
-//! Feature gates activated while the chain runs: on from the next epoch.
+//! Generates activations of feature gates, which take effect in the next epoch.
 
 use {
     crate::{

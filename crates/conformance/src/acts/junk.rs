@@ -1,4 +1,4 @@
-//! Instructions that make little sense, compute budgets, and signatures to be verified by a precompile.
+//! Generates garbage instructions, compute budget instructions and calls of the Ed25519 precompile.
 
 use {
     crate::{dice::Dice, world::World},
@@ -24,14 +24,14 @@ pub(crate) fn random_instruction(world: &mut World, dice: &mut Dice, _: &Bank) -
         }
     });
     let accounts = accounts.collect();
-    // Most programs read the number of what they are asked for from the first four bytes.
+    // Most programs read the instruction's discriminant from the first four bytes.
     let length = dice.below(60) as usize;
     let mut data = [(dice.below(20) as u32).to_le_bytes().to_vec(), dice.bytes(length)].concat();
     data.truncate(length);
     Some(vec![Instruction { program_id, accounts, data }])
 }
 
-/// One signature, which is right three times out of four (agave-precompiles ed25519.rs: Ed25519SignatureOffsets).
+/// Verifies one signature, which is valid three times in four (agave-precompiles ed25519.rs: Ed25519SignatureOffsets).
 pub(crate) fn ed25519(world: &mut World, dice: &mut Dice, _: &Bank) -> Option<Vec<Instruction>> {
     let message = dice.bytes(20);
     let signer = world.payer(dice);
@@ -52,7 +52,7 @@ pub(crate) fn ed25519(world: &mut World, dice: &mut Dice, _: &Bank) -> Option<Ve
     Some(vec![Instruction { program_id: ed25519_program::id(), accounts: Vec::new(), data }])
 }
 
-/// What a transaction asks of the compute budget; sometimes more than there is (compute-budget-interface lib.rs).
+/// Returns random compute budget instructions, some beyond the limits (compute-budget-interface lib.rs).
 pub(crate) fn budget(dice: &mut Dice) -> Vec<Instruction> {
     let mut instructions = Vec::new();
     let mut add = |tag: u8, value: &[u8]| {

@@ -1,4 +1,4 @@
-//! Transactions at the limits that gates move: bytes for the loader, instructions, accounts. Most fit into version 1 only.
+//! Generates transactions at feature-gated limits: loader bytes, instructions and accounts. Most need version 1.
 
 use {
     super::{
@@ -15,13 +15,14 @@ use {
     tandem_types::{PACKET_BYTES_MAX, Pubkey},
 };
 
-/// Whether they are too much for a packet, and so for the older versions.
+/// Returns whether the instructions may exceed a packet, and so need a version 1 transaction.
 pub(crate) fn need_v1(instructions: &[Instruction]) -> bool {
     let is_large = |instruction: &Instruction| instruction.data.len() > 1000 || instruction.accounts.len() > 30;
     instructions.len() > 30 || instructions.iter().any(is_large)
 }
 
-/// SIMD-0648. A buffer gets the bytes that it has, so that it can still be deployed; sometimes some are left over, or missing.
+/// Makes a long loader write (SIMD-0648) of the bytes that a buffer already has, so that it stays deployable. The
+/// instruction sometimes has extra or missing bytes.
 pub(crate) fn long_write(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
     let buffer = existing(&world.buffers, dice, bank)?;
     let longest_before = (PACKET_BYTES_MAX - WRITE_HEADER_BYTES) as u64;
@@ -37,7 +38,7 @@ pub(crate) fn long_write(world: &mut World, dice: &mut Dice, bank: &Bank) -> Opt
     Some(vec![write])
 }
 
-/// SIMD-0582. The first instruction calls four others; with those behind it the trace is nearly full, or too full.
+/// Nearly fills or overflows the instruction trace (SIMD-0582). The first instruction makes four CPIs.
 pub(crate) fn full_trace(world: &mut World, dice: &mut Dice, _: &Bank) -> Option<Vec<Instruction>> {
     let (payer, owner, mint) = (world.payer(dice), world.new_key(), dice.pick(&world.mints)?);
     let (address, _) =
@@ -59,5 +60,5 @@ pub(crate) fn many_accounts(world: &mut World, dice: &mut Dice, _: &Bank) -> Opt
 }
 
 const ASSOCIATED_TOKEN: Pubkey = Pubkey::from_str_const("ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL");
-/// What it is, where to, and how many bytes.
+/// The size of a loader write's discriminant, offset and length.
 const WRITE_HEADER_BYTES: usize = 16;

@@ -1,4 +1,4 @@
-//! Programs: deployed, upgraded to smaller and larger ones, extended, closed, called.
+//! Generates instructions that deploy, upgrade, extend, close and call programs.
 
 use {
     crate::{dice::Dice, world::World},
@@ -44,14 +44,14 @@ pub(crate) fn change(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<
     }])
 }
 
-/// In the block of its deployment, too, where it is not to be seen yet.
+/// Calls a deployed program, possibly in the block of its deployment, where it is not visible yet.
 pub(crate) fn call(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
     let program = existing(&world.programs, dice, bank)?;
     let text: Vec<u8> = (0..dice.below(40)).map(|_| b'a' + dice.below(26) as u8).collect();
     Some(vec![Instruction::new_with_bytes(program, &text, Vec::new())])
 }
 
-/// Most of what was to be deployed is not there, and buffers are used up.
+/// Picks a key whose account exists. Many do not, because most deployments fail and buffers get used up.
 pub(super) fn existing(keys: &[Pubkey], dice: &mut Dice, bank: &Bank) -> Option<Pubkey> {
     (0..20).filter_map(|_| dice.pick(keys)).find(|key| bank.account(key).is_some())
 }

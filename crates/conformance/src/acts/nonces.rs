@@ -1,4 +1,4 @@
-//! Durable nonces: made, changed, and paid with instead of a recent blockhash.
+//! Generates instructions that create, change and use durable nonces.
 
 use {
     crate::{
@@ -37,7 +37,7 @@ pub(crate) fn change(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<
     }])
 }
 
-/// The instruction that comes first in a transaction which names the nonce instead of a blockhash, and that hash.
+/// Returns the first instruction and the blockhash for a durable nonce transaction.
 pub(crate) fn use_nonce(world: &World, dice: &mut Dice, bank: &Bank) -> Option<(Instruction, Hash)> {
     let nonce = dice.pick(&world.nonces)?;
     let data = read(bank, &nonce)?;

@@ -1,4 +1,4 @@
-//! Stake accounts: what rewards, warm-up and the stakes of an epoch are made of.
+//! Generates stake instructions, which exercise rewards, warm-up and epoch stakes.
 
 use {
     crate::{
@@ -38,7 +38,7 @@ pub(crate) fn change(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<
     let (staker, withdrawer) = authorities(bank, &account).unwrap_or_else(|| (world.payer(dice), world.payer(dice)));
     let balance = lamports(bank, &account);
     let (to, vote) = (world.payer(dice), dice.pick(&world.votes)?);
-    // Of the same owner, where that matters.
+    // Some instructions need a second account with the same staker.
     let other = (0..20)
         .filter_map(|_| dice.pick(&world.stakes))
         .find(|other| *other != account && authorities(bank, other).is_some_and(|(of_other, _)| of_other == staker))
@@ -68,7 +68,7 @@ pub(crate) fn change(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<
     })
 }
 
-/// Everybody who staked with one validator leaves it.
+/// Deactivates the stakes that are delegated to one random validator.
 pub(crate) fn abandon(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
     let vote = dice.pick(&world.votes)?;
     let leaving = world.stakes.iter().rev().take(LOOKED_AT).filter_map(|stake| {
@@ -79,7 +79,7 @@ pub(crate) fn abandon(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option
     Some(leaving.take(STAKES_IN_ONE_MAX).collect())
 }
 
-/// Stakes that have just ended are written to, before what they earned in their last epoch is paid.
+/// Writes to deactivated stake accounts before the rewards of their last epoch are paid.
 pub(crate) fn touch_ended(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
     let payer = world.payer(dice);
     let ended =
@@ -99,7 +99,7 @@ fn authorities(bank: &Bank, account: &Pubkey) -> Option<(Pubkey, Pubkey)> {
     state.authorized().map(|authorized| (authorized.staker, authorized.withdrawer))
 }
 
-/// Of the newest; some chains have thousands.
+/// The number of newest stake accounts that are searched. Some chains have thousands.
 const LOOKED_AT: usize = 100;
-/// So many fit into a transaction with their addresses.
+/// The most stake accounts that fit into one transaction.
 const STAKES_IN_ONE_MAX: usize = 8;

@@ -1,4 +1,4 @@
-//! Transfers, new accounts, and what becomes of accounts that are emptied.
+//! Generates system instructions that transfer lamports, create accounts and drain them.
 
 use {
     crate::{
@@ -21,7 +21,7 @@ pub(crate) fn transfer(world: &mut World, dice: &mut Dice, bank: &Bank) -> Optio
     Some(transfers.collect())
 }
 
-/// Sometimes with too little for its rent.
+/// Creates an account, sometimes with less than the rent-exempt minimum.
 pub(crate) fn create(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
     let (from, new) = (world.payer(dice), world.new_key());
     let space = dice.amount(12_000);
@@ -40,7 +40,7 @@ pub(crate) fn create(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<
     }
 }
 
-/// All it holds, or nearly; it may be there again in the next transaction.
+/// Transfers all or nearly all of an account's lamports. The next transaction may create it again.
 pub(crate) fn empty_account(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
     let from = dice.pick(&world.poor)?;
     let balance = lamports(bank, &from);
@@ -82,7 +82,7 @@ fn recipient(world: &mut World, dice: &mut Dice) -> Option<Pubkey> {
     }
 }
 
-/// Payers must not run dry, or nothing else would be tried; `empty_account` takes everything from others.
+/// Picks a transfer amount that does not drain a payer, which later transactions still need.
 fn amount(dice: &mut Dice, balance: u64) -> u64 {
     match dice.below(12) {
         0 => 0,

@@ -31,7 +31,7 @@ pub(crate) fn change(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<
     }])
 }
 
-/// A table with its addresses, the newest of which may not be usable yet.
+/// Picks a lookup table. Its newest addresses may not be active yet.
 pub(crate) fn usable_table(world: &World, dice: &mut Dice, bank: &Bank) -> Option<AddressLookupTableAccount> {
     let key = dice.pick(&world.tables)?;
     let account = bank.account(&key)?;

@@ -1,4 +1,4 @@
-//! The token program: mints, accounts, transfers. Written down by hand, as there are few of them (spl-token instruction.rs).
+//! Generates token mints, accounts and transfers. The few instructions are encoded here (spl-token instruction.rs).
 
 use {
     crate::{
@@ -11,7 +11,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// A mint, or an account of one. The first payer owns them all.
+/// Creates a mint or a token account, which the first payer owns.
 pub(crate) fn create(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
     let (from, new, owner) = (world.payer(dice), world.new_key(), world.payers[0]);
     let new_account =

@@ -18,21 +18,21 @@ use {
     tandem_types::{Hash, Pubkey, Slot},
 };
 
-/// The vote of one validator on the block before this one, as its account there allows it.
+/// Votes for the parent block, if the tower in the vote account `key` allows it.
 pub(crate) fn cast(key: &Pubkey, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
     let state = read(bank, key)?;
     let slot = bank.parent_slot();
     let hash = bank.slot_hash(slot)?;
     let voter = state.authorized_voters.get_authorized_voter(bank.epoch())?;
     let now = bank.clock().unix_timestamp + dice.below(4) as i64 - 1;
-    // An older time than the last is an error.
+    // A timestamp before the previous one makes the vote fail.
     let earliest = if dice.percent(98) { state.last_timestamp.timestamp } else { 0 };
     let timestamp = dice.percent(70).then(|| now.max(earliest));
     let tower = TowerSync { timestamp, ..next_tower(&state, slot, hash)? };
     Some(vec![vote::tower_sync(key, &voter, tower)])
 }
 
-/// Tower BFT's rules for one more vote (vote_state/handler.rs: process_next_vote_slot).
+/// Returns the tower after one more vote (vote_state/handler.rs: process_next_vote_slot).
 fn next_tower(state: &VoteStateV4, slot: Slot, hash: Hash) -> Option<TowerSync> {
     let mut lockouts: VecDeque<Lockout> = state.votes.iter().map(|vote| vote.lockout).collect();
     let mut root = state.root_slot;
@@ -109,7 +109,7 @@ pub(crate) fn create(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<
     Some([vec![fund], create].concat())
 }
 
-/// Possible only when it earned nothing in the last epoch; made again from time to time under the same key.
+/// Closes a vote account, or recreates a closed one. Closing fails if the account earned credits in the last epoch.
 pub(crate) fn close(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
     let key = dice.pick(&world.votes)?;
     match read(bank, &key) {
@@ -134,7 +134,7 @@ fn read(bank: &Bank, key: &Pubkey) -> Option<VoteStateV4> {
     VoteStateV4::deserialize(bank.account(key)?.data(), key).ok()
 }
 
-/// What a BLS key signs to show that it is there (solana-vote-program vote_state/mod.rs: generate_pop_message).
+/// Returns the message of a BLS proof of possession (solana-vote-program vote_state/mod.rs: generate_pop_message).
 fn proof_message(vote: &Pubkey) -> Vec<u8> {
     [b"ALPENGLOW".as_slice(), vote.as_ref()].concat()
 }

@@ -1,4 +1,4 @@
-//! The promise store's JSON records, and the file that holds them on a node without etcd.
+//! The vote store's JSON records, and the file that holds them on a node without etcd.
 
 use {
     crate::{

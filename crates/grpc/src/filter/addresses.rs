@@ -11,7 +11,7 @@ use {
 pub(crate) struct Addresses {
     pub(super) listed: AHashSet<Pubkey>,
     cuckoo: Option<CuckooFilter<[u8; 32]>>,
-    /// Counts the cuckoo filter's entries too.
+    /// The number of addresses, including the cuckoo filter's entries.
     count: usize,
 }
 
@@ -55,7 +55,6 @@ impl Addresses {
         Ok(Self { listed, cuckoo: cuckoo.as_ref().map(CuckooFilter::from), count })
     }
 
-    /// Applies the operator's limits.
     pub(super) fn check(&self, max: Count, rejected: &[Pubkey]) -> Result<(), Status> {
         max.check(self.count, "addresses")?;
         match rejected.iter().find(|address| self.contains(address)) {

@@ -3,7 +3,6 @@
 /// Numbers a register. Calls preserve 6 to 9, and 10 is the frame pointer.
 pub(super) type Register = u8;
 
-/// Holds the instructions so far.
 #[derive(Default)]
 pub(super) struct Assembler {
     text: Vec<u8>,

@@ -8,7 +8,6 @@ use {
     tandem_types::{Hash, Keypair, Signature, Signer, Slot},
 };
 
-/// Each bundle pays this tip.
 pub const TIP_LAMPORTS: u64 = 1_000_000;
 
 /// Holds a bundle's transactions as they go over the wire, and their signatures.

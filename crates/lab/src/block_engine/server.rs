@@ -28,7 +28,7 @@ use {
     tower::service_fn,
 };
 
-/// Serves until it is dropped.
+/// A mock block engine, which serves until it is dropped.
 pub struct Engine {
     pub url: String,
     state: Arc<Mutex<State>>,
@@ -44,9 +44,8 @@ pub struct State {
     pub round_trip: Duration,
     /// Access tokens live this many seconds, and refresh tokens four times as long.
     pub token_seconds: u64,
-    /// Without these, the engine does not know the method that lists them.
+    /// The endpoints that the engine lists. With `None`, it does not implement that method.
     pub endpoints: Option<EndpointsResponse>,
-    /// Every call fails.
     pub is_down: bool,
     /// The engine names this account as its builder's, and not the usual one.
     pub builder: Option<Pubkey>,

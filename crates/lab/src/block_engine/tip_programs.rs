@@ -137,7 +137,6 @@ fn distribution_program() -> Vec<u8> {
     code.link()
 }
 
-/// Describes a number or an address.
 #[derive(Clone, Copy)]
 enum Word {
     Value(u64),

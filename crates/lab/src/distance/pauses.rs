@@ -27,7 +27,7 @@ use {
     tandem_witness::{RecordKind, read_log},
 };
 
-/// The thing that happens in one round.
+/// The handover or failure that one round of the benchmark causes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Incident {
@@ -201,7 +201,7 @@ fn longest_gap<'a>(votes: impl Iterator<Item = &'a Vote>, times: &Range<u64>) ->
 }
 
 const SETTLE: Duration = Duration::from_secs(1);
-/// In an empty network namespace, Alpenglow's port is this far above the gossip port.
+/// The offset of Alpenglow's vote port from the gossip port, in an empty network namespace.
 const VOTE_PORT: u16 = 9;
 
 #[cfg(test)]

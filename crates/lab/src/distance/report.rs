@@ -27,7 +27,6 @@ pub struct Row {
     measurement: Measurement,
 }
 
-/// What one row has found.
 #[derive(Serialize)]
 pub struct Measurement {
     outcome: Outcome,
@@ -47,7 +46,7 @@ enum Outcome {
 }
 
 impl Measurement {
-    /// Returns a result with one line for the table and all figures for the JSON file.
+    /// Returns a result with one line for the table and all measured values for the JSON file.
     pub fn new(meets_aim: bool, summary: String, figures: Value) -> Self {
         Self { outcome: if meets_aim { Outcome::Met } else { Outcome::Missed }, summary, figures, audit: None }
     }

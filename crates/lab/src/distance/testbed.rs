@@ -24,7 +24,6 @@ use {
     tandem_witness::{Judge, Verdict, read_log},
 };
 
-/// The kinds of cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Setup {
     /// The pair has a third of the stake, and hands over only on command.

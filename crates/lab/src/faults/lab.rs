@@ -1,4 +1,4 @@
-//! The machines that are broken and mended: four validators (two voters, the pair), three etcd members.
+//! The cluster of the fault scenarios: two voters, the failover pair and three etcd members.
 
 use {
     super::{round::Round, setup::Setup, store_round_trip, two_cities::Store},
@@ -34,9 +34,9 @@ pub struct Lab {
     pub etcd: Etcd,
     pub pki: Arc<Pki>,
     pub dir: PathBuf,
-    /// Nothing where namespaces are not permitted.
+    /// The network namespaces, or `None` if this process may not create them.
     pub network: Option<Network>,
-    /// Other identities that the pair's vote account was given.
+    /// The further identities that the pair's vote account was moved to.
     pub rotated: Vec<Pubkey>,
     pub setup: Setup,
     pub is_alpenglow: bool,
@@ -44,28 +44,29 @@ pub struct Lab {
     pub round_trip: Duration,
     _relays: Option<Relays>,
     capture: Option<Process>,
-    // Dropped last: the processes above live in it.
+    // The mounts are dropped last, because the processes above use them.
     mounts: Vec<Mount>,
 }
 
-/// What the pair's release logs and the wire say together.
+/// The audit of the votes and shreds that the pair sent, from its release logs and the packet capture.
 pub struct Audit {
     pub verdict: Verdict,
-    /// Of a voter's identity, if it had a twin.
+    /// The audit of voter B, if a second process ran with its keys.
     pub voter: Option<Verdict>,
-    /// Votes and shreds seen on the wire, where it was captured.
+    /// The numbers of votes and shreds in the packet capture, if there is one.
     pub wire: Option<(u64, u64)>,
 }
 
-/// Machines of the network: the nodes by their numbers, then the members of etcd.
+/// The hosts of the network: the validators in index order, then the etcd members.
 const MACHINES: [&str; 7] = ["voter-a", "voter-b", "primary", "secondary", "etcd0", "etcd1", "etcd2"];
 pub const FIRST_MEMBER: usize = 4;
 /// How long a node may take to replay, catch up and take the identity back.
 pub const CATCH_UP: Duration = Duration::from_secs(90);
-/// How long a node may take to end once it has lost the identity or the store.
+/// The time that a node may take to exit after losing the identity or the vote store.
 pub const END: Duration = Duration::from_secs(20);
 
 impl Lab {
+    /// Starts etcd and the validators in `dir`, in network namespaces if that is permitted.
     pub fn start(dir: &Path, args: &FaultTestsArgs, setup: Setup) -> Result<Self, Failure> {
         fs::create_dir_all(dir).map_err(|error| Failure::failed(format!("{}: {error}", dir.display())))?;
         let network = match Network::create(&MACHINES) {
@@ -127,7 +128,7 @@ impl Lab {
         Ok(lab)
     }
 
-    /// Whoever was to begin from a snapshot has done so, in its newest life or an earlier one.
+    /// Checks that each node that should bootstrap from a snapshot has logged loading one.
     pub fn began_from_snapshots(&self) -> Result<(), Failure> {
         let began = |index: &usize| !self.cluster.nodes[*index].fetches || self.says(*index, "the snapshot is loaded");
         match (0..self.cluster.nodes.len()).find(|index| !began(index)) {
@@ -136,7 +137,7 @@ impl Lab {
         }
     }
 
-    /// Everything mended: the primary votes, the secondary stands by.
+    /// Undoes all faults, and waits until the primary votes and the secondary stands by.
     pub fn ready(&mut self) -> Result<(), Failure> {
         if let Some(network) = &self.network {
             network.heal()?;
@@ -167,7 +168,7 @@ impl Lab {
             }
         }
         self.cluster.wait_for(PRIMARY, "become ACTIVE again", CATCH_UP, active)?;
-        // A secondary that owned the identity ends when the primary has it back, and needs a moment for it.
+        // A secondary that owned the identity exits shortly after the primary reclaims it.
         let deadline = Instant::now() + CATCH_UP;
         while !self.cluster.status(SECONDARY).is_ok_and(|status| standing_by(&status)) {
             let secondary = &mut self.cluster.nodes[SECONDARY];
@@ -193,7 +194,7 @@ impl Lab {
         limit + handover_delay(self.round_trip)
     }
 
-    /// The true data is back, and only a person's word ends a quarantine. True: one was ended.
+    /// Ends a node's quarantine with `failover recover --accept-store`. Returns whether it was quarantined.
     fn vouch_for_the_store(&mut self, index: usize) -> Result<bool, Failure> {
         if !self.cluster.status(index).is_ok_and(|status| status.quarantine.is_some()) {
             return Ok(false);
@@ -201,7 +202,7 @@ impl Lab {
         let mut command = self.cluster.command(index);
         command.args(["failover", "recover", "--accept-store"]);
         process::output(command, Duration::from_secs(20))?;
-        // The status is published now and then: asked again at once, it would still show what has just been ended.
+        // The status is published periodically, so it shows the quarantine for a moment longer.
         self.cluster.wait_for(index, "believe its store", CATCH_UP, |status| status.quarantine.is_none())?;
         Ok(true)
     }
@@ -213,30 +214,31 @@ impl Lab {
         self.cluster.wait_for(index, "voted", limit, newer).map(drop)
     }
 
-    /// SIGTERM: the node releases its identity and ends well.
+    /// Sends SIGTERM, and waits until the node has released its identity and exited with success.
     pub fn end(&mut self, index: usize) -> Result<(), Failure> {
         self.cluster.signal(index, Signal::TERM);
         self.cluster.gone(index, &[Status::Done], self.with_store_delay(END))
     }
 
+    /// Reads the keypair with this name from the cluster's key folder.
     pub fn key(&self, name: &str) -> Result<Keypair, Failure> {
         tandem_identity::read_keypair_file(&self.cluster.keys.join(format!("{name}.json"))).map_err(Failure::failed)
     }
 
-    /// Whether the node has said this, in its present life or an earlier one.
+    /// Returns whether the node's log contains `wanted`, including the log of earlier starts.
     pub fn says(&self, index: usize, wanted: &str) -> bool {
         let log = self.dir.join(format!("{}.log", self.cluster.nodes[index].name));
         fs::read_to_string(log).is_ok_and(|log| log.contains(wanted))
     }
 
-    /// The line that the newest process to end by itself has ended with.
+    /// Returns the last `error:` line in the node's log, which a process prints when it exits with a failure.
     pub fn last_error(&self, index: usize) -> Option<String> {
         let log = self.dir.join(format!("{}.log", self.cluster.nodes[index].name));
         let log = fs::read_to_string(log).ok()?;
         log.lines().rev().find(|line| line.starts_with("error: ")).map(str::to_owned)
     }
 
-    /// What `failover recover` prints there. It ends with an error where something stands in the way.
+    /// Runs `failover recover` on a node, and returns its JSON output even if the command exits with a failure.
     pub fn recover(&self, index: usize, more: &[&str]) -> Result<serde_json::Value, Failure> {
         let mut command = self.cluster.command(index);
         command.args(["failover", "recover", "--output", "json"]).args(more);
@@ -246,25 +248,27 @@ impl Lab {
             .map_err(|_| Failure::failed(format!("recover {more:?}: {text}{}", String::from_utf8_lossy(&ended.stderr))))
     }
 
+    /// Cuts the network between two hosts. Fails without network namespaces.
     pub fn cut(&self, from: usize, to: usize, cut: Cut) -> Result<(), Failure> {
         let network = self.network.as_ref().ok_or_else(|| Failure::failed("no network namespaces"))?;
         network.cut(from, to, cut)
     }
 
+    /// Cuts a node off from all etcd members.
     pub fn cut_from_etcd(&self, index: usize, cut: Cut) -> Result<(), Failure> {
         (0..etcd::MEMBERS).try_for_each(|member| self.cut(index, FIRST_MEMBER + usize::from(member), cut))
     }
 
-    /// Takes all that is left of the file system of the primary's ledger.
+    /// Fills the file system that holds the primary's ledger.
     pub fn fill_disk(&self) -> Result<(), Failure> {
         let path = self.cluster.nodes[PRIMARY].ledger.join(FILLER);
         let mut file = fs::File::create(&path).map_err(Failure::failed)?;
-        // It ends with an error, and that is what it is for.
+        // The copy fails once the disk is full, as intended.
         let _ = std::io::copy(&mut std::io::repeat(1), &mut file);
         Ok(())
     }
 
-    /// What the pair and its twins released since this harness began, and what passed on the wire since the last audit.
+    /// Audits the whole release logs of the pair and its twins, and the packets captured since the last audit.
     pub fn audit(&mut self) -> Result<Audit, Failure> {
         let mut judge = self.judge_of(PRIMARY, &[&[self.cluster.pair_identity], self.rotated.as_slice()].concat())?;
         let voter = match self.cluster.with_keys_of(VOTER_B).len() {
@@ -284,7 +288,7 @@ impl Lab {
         Ok(Audit { verdict: judge.verdict(), voter, wire })
     }
 
-    /// What every process with the keys of the node `of` has released.
+    /// Returns an auditor with the release logs of every process that has the keys of node `of`.
     fn judge_of(&self, of: usize, identities: &[Pubkey]) -> Result<Judge, Failure> {
         let mut judge = Judge::of_identities(identities.iter().map(Pubkey::to_bytes).collect());
         for node in self.cluster.with_keys_of(of).into_iter().map(|index| &self.cluster.nodes[index]) {
@@ -312,10 +316,12 @@ impl Lab {
         Ok(())
     }
 
+    /// Returns whether the primary's ledger is on a small file system that a scenario may fill.
     pub fn has_small_disk(&self) -> bool {
         !self.mounts.is_empty()
     }
 
+    /// Measures the downtime from `since` (Unix nanoseconds) until node `to` voted.
     pub fn round(&self, since: u64, to: usize, ms: f64) -> Result<Round, Failure> {
         Round::measure(&self.cluster, since, to, ms)
     }
@@ -323,7 +329,7 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        // The nodes are asked first: they release their identity in etcd, which ends after them.
+        // The validators stop first, because they need etcd to release their identity.
         for index in [PRIMARY, SECONDARY, VOTER_A, VOTER_B] {
             if let Some(process) = &mut self.cluster.nodes[index].process {
                 process.ask_to_end();
@@ -358,7 +364,7 @@ impl Drop for Mount {
     }
 }
 
-/// Waits until `wanted` holds; says what was waited for when it does not in time.
+/// Waits until `wanted` holds, and returns the milliseconds that it took. The timeout error names `what`.
 pub fn until(what: &str, limit: Duration, mut wanted: impl FnMut() -> bool) -> Result<f64, Failure> {
     let started = Instant::now();
     harness::until(what, limit, &mut [], || wanted().then_some(()).ok_or_else(String::new))?;

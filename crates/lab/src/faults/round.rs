@@ -1,4 +1,4 @@
-//! What one round cost.
+//! Measures the downtime in one round of a fault scenario.
 
 use {
     crate::{
@@ -14,16 +14,16 @@ use {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Round {
-    /// From the trigger until the identity's owner was ACTIVE, or until whatever the scenario is about was over.
+    /// The time from the fault until an owner was ACTIVE, or until the scenario's own end condition.
     pub ms: f64,
-    /// From the trigger until the owner's next vote.
+    /// The time from the fault until the owner's next vote.
     pub first_vote_ms: Option<f64>,
-    /// Blocks that stayed and that the identity never voted on, from the last vote before the trigger to the newest.
+    /// The number of confirmed blocks that the identity never voted for, since its last vote before the fault.
     pub slots_missed: u64,
 }
 
 impl Round {
-    /// `since`: the trigger, in Unix nanoseconds. `to`: whose vote ends the gap.
+    /// Measures the gap in votes from the fault at `since` (Unix nanoseconds) until node `to` voted.
     pub fn measure(cluster: &Cluster, since: u64, to: usize, ms: f64) -> Result<Self, Failure> {
         let mut votes: Vec<(u64, usize, Slot)> = Vec::new();
         for index in [PRIMARY, SECONDARY] {

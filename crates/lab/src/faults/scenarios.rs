@@ -1,5 +1,5 @@
-//! The scenarios. Each begins with the primary ACTIVE and voting and the secondary standing by, breaks something, sees that what
-//! is promised comes to pass, and may leave anything behind: `Lab::ready` mends it.
+//! The table of fault scenarios. Each starts with a voting primary and a standby, injects a fault, and checks the
+//! expected behaviour. It need not clean up, because `Lab::ready` restores the cluster.
 
 mod empty;
 mod lost;
@@ -21,7 +21,6 @@ use {
 
 const NETWORK: &[Need] = &[Need::Network];
 
-/// The default settings of a fault scenario.
 const USUAL: Scenario = Scenario {
     name: "",
     what: "",

@@ -1,4 +1,4 @@
-//! The table of a run, and its JSON.
+//! The results of the fault tests, as a table and as JSON.
 
 use {
     super::{lab::Audit, round::Round, scenarios::Scenario},
@@ -10,17 +10,17 @@ use {
 pub struct Row {
     pub scenario: &'static str,
     pub what: &'static str,
-    /// What the design promises for this case, in milliseconds or words.
+    /// The design's target for this scenario, in milliseconds or in words.
     pub target: String,
     pub rounds: u32,
-    /// Nothing contradicted itself, in the release logs and on the wire.
+    /// Whether the release logs and the captured packets are free of conflicting votes and blocks.
     pub safe: bool,
-    /// The wire was captured and judged too, in each round.
+    /// Whether packets were captured and audited in every round.
     pub wire: bool,
-    /// Of the identity, seen on the wire.
+    /// The number of the identity's votes in the captured packets.
     pub wire_votes: u64,
     pub wire_shreds: u64,
-    /// Rounds in which what is promised came to pass.
+    /// The number of rounds in which the pair behaved as the scenario expects.
     pub live: u32,
     pub p50_ms: f64,
     pub p99_ms: f64,
@@ -31,7 +31,7 @@ pub struct Row {
     pub shreds_checked: u64,
     /// The finalized blocks that were compared between all nodes, in the scenarios without a pair.
     pub blocks_compared: u64,
-    /// One line for each round of those scenarios, which shows that the fault reached the nodes.
+    /// One line for each round of a scenario without a pair, which shows that the fault reached the nodes.
     pub evidence: Vec<String>,
     pub failures: Vec<String>,
     pub skipped: Option<String>,
@@ -69,16 +69,17 @@ impl Row {
         }
     }
 
+    /// Adds a round's audit to the row. A conflict, or an audit without any vote, makes the row unsafe.
     pub fn judge(&mut self, audit: &Audit) {
         let verdict = &audit.verdict;
         let (votes, shreds) = audit.wire.unwrap_or_default();
-        // A capture without the pair in it has shown nothing.
+        // A capture without the pair's votes proves nothing.
         self.wire &= votes > 0;
         self.wire_votes += votes;
         self.wire_shreds += shreds;
         self.votes_checked = verdict.votes_checked;
         self.shreds_checked = verdict.shreds_checked;
-        // It may not have led yet, but it has voted.
+        // The identity may not have been leader yet, but it must have voted.
         if verdict.votes_checked == 0 {
             self.safe = false;
             self.failures.push("the audit saw no vote".to_owned());
@@ -92,6 +93,7 @@ impl Row {
         }
     }
 
+    /// Computes the row's percentiles from its finished rounds.
     pub fn close(&mut self, rounds: &[Round]) {
         let at = |mut values: Vec<f64>, percent: usize| {
             values.sort_by(f64::total_cmp);
@@ -105,12 +107,13 @@ impl Row {
         self.slots_missed = rounds.iter().map(|round| round.slots_missed).sum();
     }
 
+    /// Returns whether the scenario was skipped, or was safe and live in every round.
     pub fn good(&self) -> bool {
         self.skipped.is_some() || (self.safe && self.live == self.rounds && self.rounds > 0)
     }
 }
 
-/// For people, as Markdown, so that it can be put into a page.
+/// Formats the rows as a Markdown table.
 pub fn text(rows: &[Row]) -> String {
     let mut text = String::new();
     let mut line = |line: String| {

@@ -15,7 +15,7 @@ use {
 };
 
 pub struct Bench {
-    /// The flags of a store, for which the word `+` stands.
+    /// The vote store flags that replace the word `+` in a command line.
     pub store: Vec<String>,
     program: PathBuf,
     folder: TempDir,
@@ -23,7 +23,7 @@ pub struct Bench {
 }
 
 impl Bench {
-    /// An empty folder, and a hundred ports. `program`: whose commands are typed, as `env!("CARGO_BIN_EXE_validator")` names it.
+    /// Reserves an empty folder and 100 ports. `program` is usually `env!("CARGO_BIN_EXE_validator")`.
     pub fn new(program: &str) -> Self {
         Self {
             store: Vec::new(),
@@ -33,21 +33,23 @@ impl Bench {
         }
     }
 
+    /// Returns the test's temporary folder.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
+    /// Returns the path of `name` in the test's folder.
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder().join(name)
     }
 
-    /// One of the hundred.
+    /// Returns the test's reserved port with this number, which must be below 99.
     pub fn port(&self, number: u16) -> u16 {
         assert!(number < 99, "the last port of the hundred is held");
         self.ports.first() + number
     }
 
-    /// The words of `line`, where `@` stands for the folder.
+    /// Builds a validator command from `line`, in which `@` stands for the test's folder and `+` for the store flags.
     pub fn command(&self, line: &str) -> Command {
         let prefix = format!("{}/", self.folder().display());
         let mut command = Command::new(&self.program);
@@ -61,6 +63,7 @@ impl Bench {
         command
     }
 
+    /// Runs a command line, and returns its output whatever its exit status is.
     #[track_caller]
     pub fn run(&self, line: &str) -> Output {
         process::run(self.command(line), LIMIT).unwrap_or_else(|failure| panic!("{failure}"))
@@ -72,6 +75,7 @@ impl Bench {
         process::output(self.command(line), LIMIT).unwrap_or_else(|failure| panic!("{failure}"))
     }
 
+    /// Runs a command that must succeed with `--output json`, and parses its output.
     #[track_caller]
     pub fn json(&self, line: &str) -> Value {
         let text = self.text(&format!("{line} --output json"));
@@ -94,7 +98,7 @@ impl Bench {
         ));
     }
 
-    /// A start of that validator, with `more` behind what it needs. Where a flag is given twice it is `more`'s that counts.
+    /// Builds the command that starts a validator. The flags in `more` are added to the defaults, or replace them.
     pub fn validator(&self, more: &str) -> Command {
         let range = format!("--dynamic-port-range {}-{}", self.port(1), self.port(30));
         let needed = ["-l @ledger", "-i @i.json", "--vote-account @v.json", "--bind-address 127.0.0.1", &range];
@@ -103,24 +107,26 @@ impl Bench {
         self.command(&kept.chain([more]).collect::<Vec<_>>().join(" "))
     }
 
-    /// The same, running, with a new log.
+    /// Starts a validator with the further flags `more` and an empty log.
     #[track_caller]
     pub fn start(&self, more: &str) -> Process {
         self.spawn("log", self.validator(more))
     }
 
+    /// Starts `command`, whose output replaces the file `log` in the test's folder.
     #[track_caller]
     pub fn spawn(&self, log: &str, command: Command) -> Process {
-        // There is none before the first start.
+        // The log does not exist before the first start.
         let _ = fs::remove_file(self.path(log));
         Process::spawn("the validator", command, &self.path(log)).unwrap_or_else(|failure| panic!("{failure}"))
     }
 
-    /// Of the validator at `@ledger`; nothing while it does not answer.
+    /// Returns the status of the validator at `@ledger`, or `None` if it does not answer.
     pub fn status(&self) -> Option<NodeStatus> {
         status(&self.path("ledger")).ok()
     }
 
+    /// Returns a JSON-RPC client for a port on loopback.
     pub fn rpc(&self, port: u16) -> RpcClient {
         RpcClient::new(([127, 0, 0, 1], port).into())
     }
@@ -145,22 +151,22 @@ impl Drop for Bench {
     }
 }
 
-/// What tests ask of a process.
 impl Process {
-    /// The process must live on meanwhile.
+    /// Waits until `holds` returns true. Panics on a timeout, or if the process exits first.
     #[track_caller]
     pub fn wait_until(&mut self, what: &str, mut holds: impl FnMut() -> bool) {
         let waited = until(what, LIMIT, &mut [self], || holds().then_some(()).ok_or_else(String::new));
         waited.unwrap_or_else(|failure| panic!("{failure}"));
     }
 
+    /// Panics with the process's log if it has exited.
     #[track_caller]
     pub fn still_runs(&mut self) {
         let ended = self.try_wait();
         assert!(ended.is_none(), "{} ended ({ended:?}):\n{}", self.name, self.log());
     }
 
-    /// Its exit status, once it has ended by itself.
+    /// Waits for the process to exit, and returns its exit code. Panics on a timeout.
     #[track_caller]
     pub fn ends(&mut self, within: Duration) -> Option<i32> {
         self.wait(within).unwrap_or_else(|| panic!("{} runs on after {within:?}:\n{}", self.name, self.log())).code()

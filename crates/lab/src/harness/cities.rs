@@ -22,7 +22,7 @@ use {
 
 /// A running etcd whose members are a configurable round trip apart.
 pub struct Cities {
-    /// Its own `endpoints` and `ctl` reach every member directly, without delay.
+    /// The etcd cluster, whose `endpoints` and `ctl` reach every member without delay.
     pub etcd: Etcd,
     /// This field comes after `etcd`, so that the members can still reach each other while they shut down.
     relays: Relays,

@@ -27,7 +27,7 @@ use {
     tempfile::TempDir,
 };
 
-/// The fields are dropped in order, so the validators stop before their store and their network.
+/// A local cluster. The fields are dropped in order, so the validators stop before etcd and the network.
 pub struct Cluster {
     pub nodes: Vec<Node>,
     pub etcd: Option<Etcd>,

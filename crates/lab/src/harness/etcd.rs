@@ -18,16 +18,16 @@ use {
 };
 
 pub struct Etcd {
-    /// Of the members, in order.
+    /// The client URL of each member.
     pub endpoints: Vec<String>,
-    /// By number; nothing where a member was ended.
+    /// The process of each member, or `None` if it was stopped.
     pub members: Vec<Option<Process>>,
     plan: Plan,
-    /// Where no folder and no ports were given.
+    /// The temporary folder and the ports, if this value has reserved them itself.
     _own: Option<(TempDir, Ports)>,
 }
 
-/// How members are started.
+/// The settings with which etcd members are started.
 pub struct Plan {
     /// The program, found in PATH when it is a bare name.
     pub program: PathBuf,
@@ -35,9 +35,9 @@ pub struct Plan {
     /// Client ports are `port`, `port + 1`, …; peer ports follow at `port + 10`.
     pub port: u16,
     pub members: u16,
-    /// Nothing: plain HTTP for everybody.
+    /// The certificates for mutual TLS, or `None` for plain HTTP.
     pub pki: Option<Arc<Pki>>,
-    /// Where each member runs; loopback where none is given.
+    /// The host of each member. Members without an entry run on loopback.
     pub places: Vec<Place>,
     /// Flags besides the usual ones, for members that are started from now on.
     pub more: Vec<String>,
@@ -58,7 +58,7 @@ impl ProcessIds {
 }
 
 impl Plan {
-    /// Debian's etcd on loopback, three members.
+    /// Returns the settings for three members on loopback, with the `etcd` in PATH.
     pub fn new(folder: &Path, port: u16, pki: Option<Arc<Pki>>) -> Self {
         Self {
             program: "etcd".into(),
@@ -86,6 +86,7 @@ impl Plan {
         self.places.get(usize::from(index)).cloned().unwrap_or_else(Place::here)
     }
 
+    /// Returns the URL at which a member serves clients.
     pub fn client_url(&self, index: u16) -> String {
         self.url(index, self.port)
     }
@@ -100,12 +101,13 @@ impl Plan {
         self.url(index, self.port + PEER_PORTS)
     }
 
-    /// All members, as `--initial-cluster` wants them.
+    /// Returns the value of etcd's `--initial-cluster` flag.
     pub fn initial_cluster(&self) -> String {
         let peers: Vec<String> = (0..self.members).map(|index| format!("m{index}={}", self.peer_url(index))).collect();
         peers.join(",")
     }
 
+    /// Returns a member's data folder.
     pub fn data_dir(&self, index: u16) -> PathBuf {
         self.folder.join(format!("etcd-m{index}"))
     }
@@ -139,7 +141,7 @@ impl Plan {
 }
 
 impl Etcd {
-    /// Returns when every member answers linearizable reads.
+    /// Starts all members, and waits until each answers linearizable reads.
     pub fn start(plan: Plan) -> Result<Self, Failure> {
         let endpoints = (0..plan.members).map(|index| plan.client_url(index)).collect();
         let mut etcd = Self { endpoints, members: (0..plan.members).map(|_| None).collect(), plan, _own: None };
@@ -147,7 +149,7 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// For a test: with mutual TLS, in a folder and on ports of its own, and quick to elect another leader.
+    /// Starts an etcd for a test, with mutual TLS, fast elections, and its own folder and ports.
     pub fn alone(members: u16) -> Result<Self, Failure> {
         let folder = TempDir::with_prefix("tandem-etcd-").map_err(Failure::failed)?;
         let ports = Ports::take(1)?;
@@ -182,7 +184,7 @@ impl Etcd {
         Ok(())
     }
 
-    /// New machines in the place of all members: the data is gone.
+    /// Kills all members, deletes their data, and starts them again.
     pub fn lose_all(&mut self) -> Result<(), Failure> {
         (0..self.members.len()).for_each(|member| self.kill(member));
         for member in 0..self.plan.members {
@@ -191,6 +193,7 @@ impl Etcd {
         self.revive()
     }
 
+    /// Returns the settings with which the members are started.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
@@ -203,18 +206,19 @@ impl Etcd {
         self.revive()
     }
 
-    /// As `kill -9`.
+    /// Kills a member with SIGKILL.
     pub fn kill(&mut self, member: usize) {
         if let Some(mut process) = self.members[member].take() {
             process.kill();
         }
     }
 
+    /// Sends a signal to a member, if it runs.
     pub fn signal(&self, member: usize, signal: Signal) {
         self.members[member].iter().for_each(|process| process.signal(signal));
     }
 
-    /// How a client reaches this store.
+    /// Returns the endpoints and certificates that a client of this etcd needs.
     pub fn options(&self) -> EtcdOptions {
         let file = |path: fn(&Pki) -> &PathBuf| self.plan.pki.as_deref().map(path).cloned();
         EtcdOptions {
@@ -225,7 +229,7 @@ impl Etcd {
         }
     }
 
-    /// How a validator is told of it.
+    /// Returns the flags that make a validator use this etcd as its vote store.
     pub fn flags(&self) -> Vec<String> {
         self.flags_with(&self.endpoints)
     }
@@ -266,12 +270,12 @@ impl Etcd {
 
 impl Drop for Etcd {
     fn drop(&mut self) {
-        // All at once, then each is waited for as it is dropped.
+        // All members are signalled first, and dropping each then waits for it.
         self.members.iter_mut().flatten().for_each(Process::ask_to_end);
     }
 }
 
-/// Of the playground and the fault tests.
+/// The number of etcd members in the playground and the fault tests.
 pub const MEMBERS: u16 = 3;
 /// Distance of the peer ports from the client ports.
 pub const PEER_PORTS: u16 = 10;

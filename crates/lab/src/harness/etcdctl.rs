@@ -1,4 +1,4 @@
-//! `etcdctl`, the one that belongs to the etcd that runs, with the cluster's certificates.
+//! Runs the `etcdctl` that belongs to the running etcd, with the cluster's certificates.
 
 use {
     super::{etcd::Etcd, process, until},
@@ -7,12 +7,12 @@ use {
 };
 
 impl Etcd {
-    /// Runs `words` against one member, or against all. Returns what it printed.
+    /// Runs `etcdctl` with the arguments `words` against one member or all, and returns its output.
     pub fn ctl<S: AsRef<OsStr>>(&self, member: Option<u16>, words: &[S]) -> Result<String, Failure> {
         process::output(self.ctl_command(member, words), Duration::from_secs(20))
     }
 
-    /// For a value that is no text.
+    /// Builds an `etcdctl` command without running it, for callers with binary input or output.
     pub fn ctl_command<S: AsRef<OsStr>>(&self, member: Option<u16>, words: &[S]) -> Command {
         let endpoints = member.map_or_else(|| self.endpoints.join(","), |member| self.plan().client_url(member));
         let mut command = self.ctl_program();
@@ -24,7 +24,7 @@ impl Etcd {
         command
     }
 
-    /// Beside the etcd that runs.
+    /// Returns a command without arguments for the `etcdctl` next to the etcd binary.
     pub fn ctl_program(&self) -> Command {
         let mut command = Command::new(self.plan().program.with_file_name("etcdctl"));
         command.env("ETCDCTL_API", "3");

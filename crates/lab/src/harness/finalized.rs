@@ -24,7 +24,7 @@ pub struct Observer {
     pub vote_account: Pubkey,
 }
 
-/// What the finalized chain has of one validator in a range of slots.
+/// One validator's blocks and rewarded votes in a range of finalized slots.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct ChainCounts {
     pub slots: Range<Slot>,

@@ -14,8 +14,8 @@ impl Cluster {
         self.hard_fork_with(asked, 0, "")
     }
 
-    /// Works like `hard_fork`, with flags of `create-snapshot` that change accounts. The restart is then one slot later.
-    /// The hard fork lies `fork_offset` slots after the last replayed block.
+    /// Works like `hard_fork`, with flags of `create-snapshot` that change accounts. The restart is then one slot
+    /// later. The hard fork lies `fork_offset` slots after the last replayed block.
     pub fn hard_fork_with(&mut self, asked: &[&str], fork_offset: u64, changes: &str) -> Result<(Slot, u64), Failure> {
         let mut newest = (0, asked[0]);
         for node in asked {

@@ -14,7 +14,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// What a sender sees of a cut.
+/// The way in which a network cut appears to a sender.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cut {
     /// The sender gets a TCP reset or an ICMP error at once.
@@ -37,7 +37,6 @@ pub struct Line {
 /// A filter for the packets that reach a host from outside, including those from the process that owns the network.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Firewall {
-    /// Accepts everything.
     Open,
     /// A stateful `policy drop`: accepts only these ports, and answers to what the host has sent.
     AllowOnly { udp: Vec<u16>, tcp: Vec<u16> },

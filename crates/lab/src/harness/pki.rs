@@ -1,4 +1,4 @@
-//! Certificates for etcd and the validators that use it, of an authority that only this process has.
+//! Issues certificates for etcd and its clients from a throwaway certificate authority.
 
 use {
     std::{
@@ -17,10 +17,10 @@ pub struct Pki {
     pub ca: PathBuf,
     pub server: Pair,
     pub client: Pair,
-    /// A client's whose time was over on 1 January 2021.
+    /// A client certificate that expired on 1 January 2021.
     pub expired: Pair,
     folder: PathBuf,
-    /// Its key is in no file: nobody renews these certificates.
+    /// The certificate authority. Its key stays in memory, because these certificates are never renewed.
     authority: Authority,
     names: Vec<String>,
 }
@@ -31,12 +31,12 @@ pub struct Pair {
 }
 
 impl Pki {
-    /// Makes everything anew in `folder`.
+    /// Creates a new authority and its certificates in `folder`.
     pub fn create(folder: &Path) -> Result<Self, Failure> {
         Self::create_for(folder, &[])
     }
 
-    /// The same, good for further addresses than those of this machine.
+    /// Creates a new authority and its certificates in `folder`, valid for this machine and for `hosts`.
     pub fn create_for(folder: &Path, hosts: &[IpAddr]) -> Result<Self, Failure> {
         let failed =
             |error: &dyn Error| Failure::failed(format!("making certificates in {}: {error}", folder.display()));
@@ -58,13 +58,13 @@ impl Pki {
         })
     }
 
-    /// One more, as `FILE.pem` and `FILE-key.pem` in the folder; one of that name is replaced.
+    /// Issues a certificate that lasts for `span`, and writes or replaces `FILE.pem` and `FILE-key.pem`.
     pub fn issue(&self, file: &str, span: Duration) -> Result<Pair, Failure> {
         issue(&self.authority, &self.folder, file, &self.names, Validity::lasting(span))
     }
 }
 
-/// Etcd's members are each other's clients too, and so all get a certificate for both uses.
+/// Issues a certificate for both server and client use, because etcd members are also each other's clients.
 fn issue(authority: &Authority, folder: &Path, file: &str, names: &[String], valid: Validity) -> Result<Pair, Failure> {
     let pair = Pair { cert: folder.join(format!("{file}.pem")), key: folder.join(format!("{file}-key.pem")) };
     let make = || -> Result<(), Box<dyn Error>> {
@@ -85,7 +85,7 @@ fn long_over() -> Validity {
     Validity { from, until }
 }
 
-/// A name that nobody resolves, for who verifies another than the address.
+/// An unresolvable host name, for clients that verify another TLS name than the address that they dial.
 pub const ELSEWHERE: &str = "etcd.test";
-/// A playground may stand for a while.
+/// The validity of the certificates, which is long because a playground may be kept.
 const DAYS: u32 = 3_650;

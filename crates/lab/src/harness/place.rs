@@ -1,4 +1,4 @@
-//! Where a process of the playground runs: on this machine's own network, or in a network namespace with an address of its own.
+//! The host on which a process runs: this machine's own network, or a network namespace with its own address.
 
 use std::{
     ffi::OsStr,
@@ -10,17 +10,17 @@ use std::{
 pub struct Place {
     pub ip: IpAddr,
     pub netns: Option<String>,
-    /// Comes before the program, and becomes it: `env` with what the program is to find there.
+    /// A command prefix that execs the program, such as `env` with variables.
     pub wrapper: Vec<String>,
 }
 
 impl Place {
-    /// Loopback, shared with everything else.
+    /// Returns the host for processes on this machine's loopback.
     pub fn here() -> Self {
         Self { ip: Ipv4Addr::LOCALHOST.into(), netns: None, wrapper: Vec::new() }
     }
 
-    /// `program` in this place. `ip netns exec` and the wrapper become the program, so that its pid is the child's.
+    /// Builds a command that runs `program` on this host. All prefixes exec, so the child's pid is the program's.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut words: Vec<&OsStr> = Vec::new();
         if let Some(netns) = &self.netns {

@@ -1,4 +1,4 @@
-//! Ports: those that two tests running at the same time cannot both get, and what a cluster does with them.
+//! Reserves ports so that concurrent tests do not collide, and assigns them to a cluster's nodes.
 
 use {
     super::etcd,
@@ -9,17 +9,17 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Hundreds of ports in a row on 127.0.0.1, nobody else's as long as this value lives.
+/// Consecutive blocks of 100 ports on 127.0.0.1, which are reserved until this value is dropped.
 pub struct Ports {
     first: u16,
-    /// The last port of each hundred, held open: whoever else looks for ports here finds it taken. The kernel gives it back
-    /// when the process ends, however it ends.
+    /// A socket on each block's last port, which marks the block as taken. The kernel frees it even after a crash.
     _guards: Vec<UdpSocket>,
 }
 
 impl Ports {
+    /// Reserves `hundreds` consecutive blocks of 100 free ports.
     pub fn take(hundreds: u16) -> Result<Self, Failure> {
-        // Neighbours begin to look in different places: what a test just left may still get late datagrams.
+        // Each process starts its search elsewhere, because recently freed ports may still get late datagrams.
         let begin = u16::try_from(std::process::id() % u32::from(HUNDREDS)).unwrap_or_default();
         (0..HUNDREDS)
             .map(|step| (begin + step) % HUNDREDS)
@@ -31,7 +31,7 @@ impl Ports {
     fn at(first: u16, hundreds: u16) -> Option<Self> {
         let guard = |hundred: u16| UdpSocket::bind((Ipv4Addr::LOCALHOST, first + 100 * hundred + GUARD)).ok();
         let guards: Vec<UdpSocket> = (0..hundreds).map(guard).collect::<Option<_>>()?;
-        // Only who has the guard looks at the rest; what is used there belongs to somebody who asked nobody.
+        // Only the holder of the guard probes the other ports, which an unrelated program may be using.
         let is_free = |port: u16| {
             let address = (Ipv4Addr::LOCALHOST, port);
             port % 100 == GUARD || (UdpSocket::bind(address).is_ok() && TcpListener::bind(address).is_ok())
@@ -39,24 +39,26 @@ impl Ports {
         (first..first + 100 * hundreds).all(is_free).then_some(Self { first, _guards: guards })
     }
 
+    /// Returns the first reserved port.
     pub fn first(&self) -> u16 {
         self.first
     }
 }
 
-/// A node's hundred, after the hundred that is etcd's.
+/// The ports of one node. Each node has a block of 100, after the block for etcd.
 #[derive(Clone, Copy)]
 pub struct NodePorts {
     pub gossip: u16,
     pub first_dynamic: u16,
     pub last_dynamic: u16,
-    /// WebSocket is on the next one.
+    /// The JSON-RPC port. WebSocket uses the next one.
     pub rpc: u16,
     pub dashboard: u16,
     pub grpc: u16,
 }
 
 impl NodePorts {
+    /// Returns the ports of node `index` in a cluster whose ports begin at `base_port`.
     pub fn of(base_port: u16, index: u16) -> Self {
         let gossip = base_port + 100 * (index + 1);
         let (rpc, dashboard, grpc) = (gossip + 50, gossip + 60, gossip + 61);
@@ -64,7 +66,7 @@ impl NodePorts {
     }
 }
 
-/// Fails while nothing is started yet when a port of a cluster of so many nodes is taken.
+/// Checks before anything is started that the ports for a cluster of `nodes` validators are free.
 pub fn check_ports(base_port: u16, nodes: u16) -> Result<(), Failure> {
     let taken = |port: u16, error: io::Error| {
         Failure::failed(format!("port {port} of 127.0.0.1 cannot be used: {error}"))
@@ -80,7 +82,7 @@ pub fn check_ports(base_port: u16, nodes: u16) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Below the ports that the system gives out by itself (32768 on), above the playground's and the fault tests'.
+/// The first port for tests: above those of the playground and the fault tests, and below the ephemeral ones (32768).
 const FIRST: u16 = 20_000;
 const HUNDREDS: u16 = 120;
 const GUARD: u16 = 99;

@@ -22,7 +22,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `command` with its output appended to `log`. Call it on a thread that lives as long as the process shall.
+    /// Starts `command` with its output appended to `log`. The process is killed when the calling thread exits.
     pub fn spawn(name: &str, mut command: Command, log: &Path) -> Result<Self, Failure> {
         let log_failure = |error: io::Error| Failure::failed(format!("{name}: log file {}: {error}", log.display()));
         let file = OpenOptions::new().create(true).append(true).open(log).map_err(log_failure)?;
@@ -31,15 +31,15 @@ impl Process {
         Ok(Self { name: name.to_owned(), log: log.to_owned(), child: spawn_bound(name, &mut command)? })
     }
 
-    /// The same with the standard input and output that `command` names, and so without a log.
+    /// Starts `command` with the standard input and output that it already has.
     pub fn spawn_without_log(name: &str, mut command: Command) -> Result<Self, Failure> {
         Ok(Self { name: name.to_owned(), log: PathBuf::new(), child: spawn_bound(name, &mut command)? })
     }
 
-    /// A process that is to stop has stopped when this returns: its threads do so one after the other, and the last may still answer somebody.
+    /// Sends a signal. For SIGSTOP it waits until all threads have stopped, because the last could still answer.
     pub fn signal(&self, signal: Signal) {
         if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
-            // A process that has gone already needs no signal; until it is waited for, its pid is nobody else's.
+            // An exited process needs no signal, and its pid is not reused until it is reaped.
             let _ = kill_process(pid, signal);
             if signal == Signal::STOP {
                 let stopped_or_gone = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
@@ -48,6 +48,7 @@ impl Process {
         }
     }
 
+    /// Returns the process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -57,6 +58,7 @@ impl Process {
         crate::sampler::usage(self.pid()).map(|(hundredths, _)| Duration::from_millis(10 * hundredths))
     }
 
+    /// Returns the exit status without blocking, or `None` if the process still runs.
     pub fn try_wait(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
@@ -75,7 +77,7 @@ impl Process {
         }
     }
 
-    /// Asks for the end without waiting for it; a stopped process is woken to hear it.
+    /// Sends SIGTERM without waiting, and SIGCONT in case the process is paused.
     pub fn ask_to_end(&mut self) {
         if self.try_wait().is_none() {
             self.signal(Signal::TERM);
@@ -92,12 +94,12 @@ impl Process {
         }
     }
 
-    /// All that it has written so far.
+    /// Returns the contents of the process's log file.
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 
-    /// The last lines of the log, indented, for a failure's report.
+    /// Returns the last lines of the log, indented for a failure report.
     pub fn log_tail(&self, lines: usize) -> String {
         let text = self.log();
         let all: Vec<&str> = text.lines().collect();
@@ -107,7 +109,7 @@ impl Process {
 }
 
 impl Drop for Process {
-    /// Asks, waits, insists.
+    /// Sends SIGTERM, and kills the process if it does not exit in time.
     fn drop(&mut self) {
         self.ask_to_end();
         if self.wait(END_TIME_MAX).is_none() {
@@ -116,8 +118,7 @@ impl Drop for Process {
     }
 }
 
-/// Runs a command to its end and returns what it printed to standard output; a failure has what it printed to standard
-/// error. Ends it after `limit`, or when the playground is interrupted.
+/// Runs a command that must succeed within `limit`, and returns its standard output. The error has both outputs.
 pub fn output(command: Command, limit: Duration) -> Result<String, Failure> {
     let shown = format!("{command:?}");
     let ended = run(command, limit)?;
@@ -128,7 +129,7 @@ pub fn output(command: Command, limit: Duration) -> Result<String, Failure> {
     }
 }
 
-/// The same, however it ends.
+/// Runs a command, and returns its output whatever its exit status is. Fails after `limit` or on an interrupt.
 pub fn run(mut command: Command, limit: Duration) -> Result<Output, Failure> {
     let shown = format!("{command:?}");
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -136,7 +137,7 @@ pub fn run(mut command: Command, limit: Duration) -> Result<Output, Failure> {
     let drain = |pipe: Option<Box<dyn Read + Send>>| {
         thread::spawn(move || {
             let mut bytes = Vec::new();
-            // What was read before an error is all there is.
+            // A read error only cuts the output short.
             let _ = pipe.map(|mut pipe| pipe.read_to_end(&mut bytes));
             bytes
         })
@@ -160,13 +161,13 @@ pub fn run(mut command: Command, limit: Duration) -> Result<Output, Failure> {
     Ok(Output { status: ended?, stdout, stderr })
 }
 
-/// Starts a child that the kernel kills when this thread ends: whoever started it may be killed without a chance to clean up.
-/// It is in a process group of its own, so that Ctrl-C reaches the playground alone, which then ends it in order.
+/// Starts a child that the kernel kills when this thread exits, even without cleanup. The child has its own process
+/// group, so that Ctrl-C reaches only this process, which then stops its children in order.
 fn spawn_bound(name: &str, command: &mut Command) -> Result<Child, Failure> {
     let program = command.get_program().to_string_lossy().into_owned();
     let parent = std::process::id();
     command.process_group(0);
-    // SAFETY: between fork and exec only prctl and getppid are called, which are async-signal-safe and allocate nothing.
+    // SAFETY: between fork and exec only prctl and getppid run, which are async-signal-safe and do not allocate.
     unsafe {
         command.pre_exec(move || {
             if libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) != 0 {

@@ -206,7 +206,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 const CHUNK_BYTES: usize = 16 * 1024;
-/// With this many chunks waiting in one direction, the relay stops reading and TCP slows the sender down.
+/// The most chunks that wait in one direction. Beyond it the relay stops reading, and TCP slows the sender down.
 const CHUNKS_IN_FLIGHT_MAX: usize = 4096;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -20,7 +20,7 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// Keeps its connections for as long as it can, and never repeats a transaction.
+/// A TPU client that keeps its connections for as long as it can, and never repeats a transaction.
 pub struct Sender {
     client: TpuSender,
     _runtime: Runtime,

@@ -1,4 +1,4 @@
-//! A voter of the cluster whose node never runs, and whose votes say what it likes: signed and genuine.
+//! Sends validly signed votes for arbitrary slots, as a low-stake validator whose node never runs.
 
 use {
     super::until,
@@ -36,13 +36,14 @@ impl SmallVoter {
         Transaction::new_signed_with_payer(&[instruction], payer.as_ref(), &[&self.node], Hash::default()).into()
     }
 
+    /// Sends a Tower BFT vote transaction for `slot` to each of these UDP ports.
     pub fn send_to_vote_ports(&self, slot: Slot, ports: &[SocketAddr]) -> Result<(), Failure> {
         let socket = UdpSocket::bind("0.0.0.0:0").map_err(Failure::failed)?;
         let bytes = bincode::serialize(&self.vote(slot)).map_err(Failure::failed)?;
         ports.iter().try_for_each(|port| socket.send_to(&bytes, port).map(drop)).map_err(Failure::failed)
     }
 
-    /// Under Alpenglow: notarizes and finalizes a block that nobody has made, over a connection to this voter.
+    /// Sends Alpenglow notarize and finalize votes for a nonexistent block to the validator `to`.
     pub fn send_votes(&self, slot: Slot, shred_version: u16, to: &ContactInfo) -> Result<(), Failure> {
         let address = to.socket(SocketTag::Alpenglow).ok_or_else(|| Failure::failed("it takes no ballots"))?;
         let secret = BlsSecretKey::derive(&self.node).ok_or_else(|| Failure::failed("no BLS key"))?;
@@ -62,7 +63,7 @@ impl SmallVoter {
         })
     }
 
-    /// Is a node of the cluster's gossip for a while, and shows the vote there, until both have answered it several times. Returns whom it has heard of.
+    /// Gossips a vote for `slot` until `nodes` have each answered several times. Returns the contacts that it learned.
     pub fn gossip(&self, slot: Slot, shred_version: u16, nodes: &[SocketAddr]) -> Result<Vec<ContactInfo>, Failure> {
         let socket = UdpSocket::bind("0.0.0.0:0").map_err(Failure::failed)?;
         socket.set_read_timeout(Some(Duration::from_millis(20))).map_err(Failure::failed)?;
@@ -93,7 +94,7 @@ impl SmallVoter {
             }
             for effect in effects.drain(..) {
                 if let Effect::Send { to, bytes } = effect {
-                    // Whoever is not there does not hear it.
+                    // An unreachable peer is not an error.
                     let _ = socket.send_to(&bytes, to);
                 }
             }
@@ -106,7 +107,7 @@ impl SmallVoter {
     }
 }
 
-/// Where those nodes can answer to.
+/// Returns the address at which `nodes` can reach `socket`.
 fn own_address(socket: &UdpSocket, nodes: &[SocketAddr]) -> Result<SocketAddr, Failure> {
     let probe = UdpSocket::bind("0.0.0.0:0").map_err(Failure::failed)?;
     if let Some(node) = nodes.first() {
@@ -126,7 +127,7 @@ impl tandem_gossip::Signer for SmallVoter {
     }
 }
 
-/// A ping is answered, a pull, and pushes come.
+/// The gossip packets to await from each node, which cover a pong, a pull response and pushes.
 const ANSWERS: u32 = 5;
 const VOTES: u64 = 10;
 const SHOWN_FOR: Duration = Duration::from_secs(5);

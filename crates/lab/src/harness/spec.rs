@@ -52,7 +52,6 @@ pub enum Store {
     Cities(Duration),
 }
 
-/// The network of the nodes.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Hosts {
     Loopback,

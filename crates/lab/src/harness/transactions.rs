@@ -1,4 +1,4 @@
-//! A transaction, sent as a wallet does it and followed until it has landed.
+//! Sends a transaction over JSON-RPC as a wallet does, and waits until it has landed.
 
 use {
     super::{Cluster, until},
@@ -15,7 +15,7 @@ use {
     tandem_types::{Hash, Keypair, Pubkey, Signer},
 };
 
-/// `signed` gets a recent blockhash. Fails if the transaction does.
+/// Sends the transaction that `signed` builds from a recent blockhash, and waits for it. Fails if the transaction does.
 pub fn send(rpc: &RpcClient, signed: impl FnOnce(Hash) -> Transaction) -> Result<(), Failure> {
     let ask = |method: &str, params: Value| rpc.call::<Value>(method, params).map_err(Failure::failed);
     let hash = ask("getLatestBlockhash", json!([{ "commitment": "processed" }]))?;
@@ -34,8 +34,8 @@ pub fn send(rpc: &RpcClient, signed: impl FnOnce(Hash) -> Transaction) -> Result
     }
 }
 
-/// Gives the pair's vote account a new authorized voter, as `solana vote-authorize-voter-checked` does. The change takes
-/// effect two epochs later.
+/// Gives the pair's vote account a new authorized voter, as `solana vote-authorize-voter-checked` does. The change
+/// takes effect two epochs later.
 pub fn authorize_voter(cluster: &Cluster, new_voter: &Keypair) -> Result<(), Failure> {
     let (voter, account) = (cluster.keypair("validator-keypair")?, cluster.vote_account);
     let kind = if cluster.spec.is_alpenglow() { with_bls_key(new_voter, &account)? } else { VoteAuthorize::Voter };

@@ -1,4 +1,4 @@
-//! Waiting, with a limit, for what processes are to do.
+//! Waits for a condition on child processes, with a timeout.
 
 use {
     super::process::Process,
@@ -7,8 +7,8 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Asks `probe` until it has found something; its `Err` says what is seen meanwhile. A process of `watched` that ends before
-/// that is a failure. A failure says what was waited for, and the ends of the logs are printed with it.
+/// Polls `probe` until it returns `Ok`; its `Err` describes the current state. Fails after `limit`, or if a process in
+/// `watched` exits. A failure names `what` and prints the ends of the logs.
 pub fn until<T>(
     what: &str,
     limit: Duration,
@@ -44,7 +44,6 @@ pub fn until<T>(
 
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// How much of a log a failure shows.
 const LOG_LINES: usize = 30;
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Leaders among the others: some are late, some are gone before their window ends, and some make two blocks for one slot. The identity's own windows are
-//! the machines' (`windows.rs`), and their twin's.
+//! Produces the blocks of the other validators. Some are late, some stop within their window, and some equivocate. The
+//! identity's own windows belong to the pair (`lead.rs`) and to its twin.
 
 use {
     super::{News, TWIN, key_of},
@@ -17,7 +17,7 @@ impl World {
         if self.profile.leads(slot) { TWIN } else { window as usize % OTHERS }
     }
 
-    /// The window that begins with this slot can be built on something.
+    /// Handles `ParentReady` for the window at `first`, and produces its blocks if `other` is the leader.
     pub(super) fn lead_window(&mut self, other: usize, first: Slot) {
         if self.leader(first) != other {
             return;
@@ -38,7 +38,7 @@ impl World {
         let mut at = self.now + if is_late { self.rng.below(1_500 * MS) } else { 0 };
         let blocks = if goes { self.rng.below(NUM_CONSECUTIVE_LEADER_SLOTS) } else { NUM_CONSECUTIVE_LEADER_SLOTS };
         let double = if is_double { Some(first + self.rng.below(NUM_CONSECUTIVE_LEADER_SLOTS)) } else { None };
-        // The machines may make blocks for a slot of the twin's, too.
+        // The twin uses other version numbers, because the pair may produce the same slot.
         let version = if other == TWIN { 2 } else { 0 };
         for slot in first..end.min(first + blocks) {
             let mut versions = vec![self.chain.add_version(slot, parent, version)];
@@ -56,7 +56,7 @@ impl World {
         }
     }
 
-    /// Of two versions each takes the one that comes first. The other one it asks for, if others hold on to it.
+    /// Sends each validator a random one of a slot's versions. It must repair the other if the cluster chooses that.
     pub fn publish(&mut self, versions: &[usize]) {
         let others = self.alpenglow.as_ref().map_or(0, |cluster| cluster.others.len());
         for other in 0..others {

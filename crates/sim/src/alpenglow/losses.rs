@@ -1,4 +1,4 @@
-//! Machines that know nothing: replaced all at once, or started beside somebody who has long spoken for the identity. And the person who knows what they do not.
+//! Simulates machines without any vote history: all replaced at once, or started beside a long-running twin.
 
 use {
     crate::{
@@ -14,7 +14,7 @@ use {
 };
 
 impl World {
-    /// Both machines and etcd burn down. What they have said stays said.
+    /// Destroys all machines and etcd. The votes that reached the cluster still count.
     pub fn lose_all(&mut self) {
         if self.healed_at.is_some() {
             return;
@@ -36,7 +36,7 @@ impl World {
         self.oracle.all_lost();
     }
 
-    /// Where the cluster waits for the identity, and no record is left, somebody looks up its last vote (`failover recover --last-vote`).
+    /// Runs `failover recover --last-vote` if the cluster needs our stake and the vote history is lost or quarantined.
     pub fn state_last_vote(&mut self, node: usize, known: &Recovery, is_doubted: bool) {
         let Some(votes) = &self.oracle.votes else { return };
         let is_lost = known.unrecorded.is_some() && votes.bound_until().is_none();
@@ -56,18 +56,18 @@ impl World {
         self.post(node, What::Promise(Inbox::Order(PromiseInput::Store(command))));
     }
 
-    /// Whether a machine is right to say that nothing was ever final.
+    /// Returns whether a node both reports a new cluster (`is_said`) and is right that nothing was finalized yet.
     pub fn begins_now(&self, is_said: bool) -> bool {
         is_said && self.alpenglow.as_ref().is_some_and(|cluster| cluster.finalized == 0)
     }
 
-    /// The cluster waits in a slot that our last votes were for, and they never reached it. Nobody knows them any more, so it takes a restart of the cluster.
+    /// Returns whether only a cluster restart helps, because it waits for votes of ours that were lost for good.
     pub fn needs_restart(&self) -> bool {
         let closed = self.oracle.votes.as_ref().and_then(Votes::closed);
         self.alpenglow.as_ref().is_some_and(|cluster| cluster.is_stated && closed > Some(cluster.finalized))
     }
 
-    /// Votes have left a machine that was started long after somebody else began to speak for the identity.
+    /// Checks the votes of a node that was started long after a twin began to vote for the identity.
     pub(super) fn check_alone(&mut self, node: usize) {
         let is_late = self.profile.starts_after() > 0;
         if is_late && self.alpenglow.as_ref().is_some_and(|cluster| cluster.others.len() > TWIN) {

@@ -1,4 +1,4 @@
-//! What must hold of all votes that the machines ever release, judged by the history of the store and by the table of contradictions alone.
+//! Checks every Alpenglow vote that the pair sends, using only the store's history and the rules for conflicting votes.
 
 use {
     super::OWN_RANK,
@@ -23,28 +23,28 @@ use {
 
 pub struct Votes {
     keys: Keys,
-    /// The newest head that was looked at.
+    /// The newest head record of the vote history that was checked, with its etcd revision.
     head: Option<(HistoryHead, Revision)>,
-    /// By whom, and under which term. After a restore revisions come again.
+    /// The process and term that wrote each revision. Revisions repeat after a restore.
     writes: BTreeMap<Revision, Vec<(InstanceId, Term)>>,
-    /// All that ever was in the store, and whether a restore has lost it.
+    /// Every vote that was ever in the vote store, and whether a restore has lost it.
     recorded: BTreeMap<Slot, Vec<(Vote, bool)>>,
     released: BTreeMap<Slot, Vec<Vote>>,
-    /// Released by a machine that was not cut off.
+    /// The votes that have reached the cluster.
     arrived: HashSet<Vote>,
-    /// By a twin, which is not judged.
+    /// The votes of a twin, which are not checked.
     elsewhere: BTreeMap<Slot, Vec<Vote>>,
     /// When a process first heard of a vote of ours that another one had cast.
     heard: BTreeMap<Slot, Vec<(InstanceId, Vote, Time)>>,
-    /// All was lost at once, so that each owner knows that it knows nothing.
+    /// Whether lost votes excuse no conflict, because each owner knows that the vote history was lost.
     is_strict: bool,
 }
 
-/// Who owns the identity by the store's word, and whether it was given back.
+/// The term and process in the store's owner record, and whether it has released the identity.
 type Owner = Option<(Term, InstanceId, bool)>;
 
 impl Votes {
-    /// `keys`: of any identity of the vote account.
+    /// Returns a checker without any votes. `keys` may be the etcd keys of any identity of the vote account.
     pub fn new(keys: Keys) -> Self {
         Self {
             keys: keys.for_account(&chain::vote_account()),
@@ -59,19 +59,19 @@ impl Votes {
         }
     }
 
-    /// All is lost at once. What nobody has got was never said; of all else no loss excuses anything from now on.
+    /// Notes the loss of all machines and etcd. Undelivered votes are forgotten, and the others must be respected.
     pub fn all_lost(&mut self) {
         self.is_strict = true;
         self.released.values_mut().for_each(|said| said.retain(|vote| self.arrived.contains(vote)));
         self.released.retain(|_, said| !said.is_empty());
     }
 
-    /// From now on, a vote that the store has lost does not excuse a conflict with it.
+    /// Makes every later conflict a violation, even one with a vote that the store has lost.
     pub fn excuse_nothing(&mut self) {
         self.is_strict = true;
     }
 
-    /// A certificate has reached others, and with it what it has of ours.
+    /// Notes that our vote has reached the cluster inside a certificate, if `bitmap` has our rank.
     pub fn arrived_in(&mut self, proves: Certified, bitmap: &[u8]) {
         let (first, fallback) = votes_in(proves);
         for (_, is_fallback) in signers(bitmap).into_iter().filter(|(rank, _)| *rank == OWN_RANK) {
@@ -79,44 +79,44 @@ impl Votes {
         }
     }
 
-    /// It has left a machine, and others have it.
+    /// Notes that one of our votes has reached the cluster.
     pub fn arrived(&mut self, vote: Vote) {
         self.arrived.insert(vote);
     }
 
-    /// The last slot that anybody has spoken of for us.
+    /// Returns the highest slot that the pair or its twin has voted in.
     pub fn last_said(&self) -> Option<Slot> {
         let last = |said: &BTreeMap<Slot, Vec<Vote>>| said.last_key_value().map(|(slot, _)| *slot);
         last(&self.released).max(last(&self.elsewhere))
     }
 
-    /// How many blocks the machines have voted for. (To skip what it never sees, a voter needs no cluster.)
+    /// Returns the number of slots with our notarize vote. Skip votes do not count, as an isolated node casts them too.
     pub fn notarized(&self) -> usize {
         let is_notarize = |vote: &Vote| matches!(vote, Vote::Notarize { .. });
         self.released.values().filter(|said| said.iter().any(is_notarize)).count()
     }
 
-    /// No vote is cast up to this slot.
+    /// Returns the slot up to which the stored vote history allows no new votes.
     pub fn closed(&self) -> Option<Slot> {
         self.head.map(|(head, _)| head.closed)
     }
 
-    /// The last slot that the record has votes for, or in which none will ever be cast.
+    /// Returns the last slot that the stored vote history has a vote for or has closed.
     pub fn bound_until(&self) -> Option<Slot> {
         self.head.map(|(head, _)| head.newest.unwrap_or(0).max(head.closed))
     }
 
-    /// A twin has cast it: what the machines pass on may hold it.
+    /// Notes a twin's vote, which may then appear in certificates that the pair forwards.
     pub fn said_elsewhere(&mut self, vote: Vote) {
         self.elsewhere.entry(vote.slot()).or_default().push(vote);
     }
 
-    /// If this is the head: the last slot that was voted in.
+    /// Returns the last voted slot if `entry` is the head record of the vote history.
     pub fn newest_in(&self, entry: &KeyValue) -> Option<Slot> {
         if entry.key == self.keys.votes() { HistoryHead::decode(&entry.value).ok()?.newest } else { None }
     }
 
-    /// The store was changed by a process.
+    /// Checks a write to the vote store, and notes the votes that it has recorded.
     pub fn stored(&mut self, memory: &Memory, writer: Option<InstanceId>, owner: Owner) -> Result<(), Violation> {
         let Some((bytes, revision)) = memory.entries.get(&self.keys.votes()) else { return Ok(()) };
         if self.head.is_some_and(|(_, seen)| seen == *revision) {
@@ -128,7 +128,7 @@ impl Votes {
         let windows = memory.entries.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
         let changed: Vec<_> = windows.filter(|(_, (_, at))| at == revision).collect();
         let is_owner = owner.is_some() && owner == writer.map(|writer| (writer, head.term));
-        // `failover recover` closes slots, on a machine that stands by, and casts nothing.
+        // `failover recover` closes slots from a standby, and records no vote.
         let before = self.head.map_or(Term(0), |(before, _)| before.term);
         let is_recover = changed.is_empty() && before == head.term;
         if !is_owner && !is_recover {
@@ -158,13 +158,13 @@ impl Votes {
         self.check_kept(memory, head.closed)
     }
 
-    /// Of open slots the record forgets nothing: the next owner goes by it.
+    /// Checks that the store still has every recorded vote above `closed`, because the next owner relies on them.
     fn check_kept(&self, memory: &Memory, closed: Slot) -> Result<(), Violation> {
         let missing = self.missing(memory, closed);
         missing.first().map_or(Ok(()), |lost| Err(found("recorded", format!("the record has lost {lost:?}"))))
     }
 
-    /// What was recorded of open slots, and is not in the store.
+    /// Returns the recorded votes above `closed` that are no longer in the store.
     fn missing(&self, memory: &Memory, closed: Slot) -> Vec<Vote> {
         let mut window = (None, WindowVotes::default());
         let mut missing = vec![];
@@ -180,7 +180,7 @@ impl Votes {
         missing
     }
 
-    /// The store goes on from a backup.
+    /// Notes that the store was restored from a backup, and marks the votes that it lacks as lost.
     pub fn restored(&mut self, memory: &Memory) {
         let head = memory.entries.get(&self.keys.votes());
         self.head = head.and_then(|(bytes, revision)| Some((HistoryHead::decode(bytes).ok()?, *revision)));
@@ -191,7 +191,7 @@ impl Votes {
         }
     }
 
-    /// A process hears of a vote of ours.
+    /// Notes that a process has received a vote of our vote account.
     pub fn heard(&mut self, process: InstanceId, vote: Vote, at: Time) {
         let slot = self.heard.entry(vote.slot()).or_default();
         if !slot.iter().any(|(by, known, _)| (*by, *known) == (process, vote)) {
@@ -199,7 +199,7 @@ impl Votes {
         }
     }
 
-    /// Nobody could know it: it is in no store any more, and this process had not heard of it when it became active.
+    /// Returns whether a restore lost `earlier`, and the process `by` had not seen that vote when it became active.
     fn is_excused(&self, earlier: Vote, by: InstanceId, active_from: Time) -> bool {
         if self.is_strict {
             return false;
@@ -212,7 +212,7 @@ impl Votes {
         is_lost && !self.heard.get(&slot).is_some_and(has_heard)
     }
 
-    /// They leave a machine. Those of a process that was stopped between its record and its send may come late: they were promised in time.
+    /// Checks votes as they are sent. A paused process may send late, which is safe if it recorded them in its term.
     fn released(&mut self, by: InstanceId, signed: &SignedVotes, active_from: Time) -> Result<(), Violation> {
         let at = signed.at();
         if !self.writes.get(&at.revision).is_some_and(|writes| writes.contains(&(by, at.term))) {
@@ -241,7 +241,7 @@ impl Votes {
         Ok(())
     }
 
-    /// Our votes leave in certificates too.
+    /// Checks our vote inside a forwarded certificate, because that publishes the vote too.
     fn certified(&self, proves: Certified, bitmap: &[u8]) -> Result<(), Violation> {
         let (first, fallback) = votes_in(proves);
         for (_, is_fallback) in signers(bitmap).into_iter().filter(|(rank, _)| *rank == OWN_RANK) {
@@ -260,14 +260,14 @@ fn found(oracle: &'static str, what: String) -> Violation {
 }
 
 impl Oracle {
-    /// Votes leave a machine.
+    /// Checks the Alpenglow votes that a node sends, and records any violation.
     pub fn votes_released(&mut self, node: usize, by: InstanceId, signed: &SignedVotes) {
         let active_from = self.active_from(by, signed.at().term);
         let judged = self.votes.as_mut().map_or(Ok(()), |votes| votes.released(by, signed, active_from));
         self.found.extend(judged.err().map(|it| Violation { what: format!("node {node}: {}", it.what), ..it }));
     }
 
-    /// A machine passes on a certificate.
+    /// Checks a certificate that one of our nodes forwards.
     pub fn certified(&mut self, node: usize, proves: Certified, bitmap: &[u8]) {
         let judged = self.votes.as_ref().map_or(Ok(()), |votes| votes.certified(proves, bitmap));
         self.found.extend(judged.err().map(|it| Violation { what: format!("node {node}: {}", it.what), ..it }));

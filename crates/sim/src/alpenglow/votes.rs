@@ -1,4 +1,4 @@
-//! The Votor shell of a running node in the world: its port, and where its votes go.
+//! Runs a simulated node's Votor driver, implements its I/O, and delivers its votes.
 
 use {
     super::{OWN_RANK, SIGNATURE, block_of, key_of},
@@ -23,7 +23,7 @@ use {
     tandem_votor::{Block, Certificate, Event, Ignored},
 };
 
-/// What the shell says is carried out when it has returned.
+/// The simulated I/O of the Votor driver. It collects effects, which are performed after the driver returns.
 #[derive(Default)]
 struct Wires(Vec<Said>);
 
@@ -79,7 +79,7 @@ impl VotorPort for Wires {
 }
 
 impl World {
-    /// Gives the Votor shell of a node something to do, and carries out what it says.
+    /// Calls `act` on a node's Votor driver, and performs the resulting effects.
     fn votes(&mut self, node: usize, act: impl FnOnce(&mut VotorShell, Tick, &mut Wires) -> Result<(), Failure>) {
         let now = self.now;
         let Some(life) = self.hosts[node].life.as_mut() else { return };
@@ -105,7 +105,7 @@ impl World {
         }
     }
 
-    /// Its deadline has come.
+    /// Fires the timer of a node's Votor.
     pub fn votor_timer(&mut self, node: usize) {
         self.votes(node, |shell, now, port| shell.event(now, Event::Timer, port));
     }
@@ -116,7 +116,7 @@ impl World {
         self.votes(node, |shell, now, port| shell.event(now, heard.event(*SIGNATURE), port));
     }
 
-    /// Gives a node's Votor an input of the role shell or the promise shell, as the node's Votor stage does.
+    /// Gives a node's Votor an input from the role driver or the voting driver, as the node's Votor stage does.
     pub fn votor_take(&mut self, node: usize, input: VoterInput) {
         if let (VoterInput::HistoryOpened { recorded, .. }, Some(life)) = (&input, self.life(node)) {
             life.seen.opened = recorded.newest.max(Some(recorded.closed));
@@ -130,7 +130,7 @@ impl World {
         }
     }
 
-    /// What the node makes of it besides (`stages/votes/intake.rs` in `crates/node`).
+    /// Tracks the cluster's tip and our own votes in a received message (`stages/votor/intake.rs` in `crates/node`).
     fn heard(&mut self, node: usize, heard: &Heard) {
         let now = self.now;
         let Some(life) = self.life(node) else { return };
@@ -153,7 +153,7 @@ impl World {
         }
     }
 
-    /// Our voter has said this, and perhaps on another machine.
+    /// Handles a received vote of our own vote account, which another machine may have cast.
     fn own_elsewhere(&mut self, node: usize, vote: Vote) {
         let (now, slot) = (self.now, vote.slot());
         let Some(life) = self.life(node) else { return };
@@ -207,7 +207,7 @@ impl World {
         }
     }
 
-    /// Repair asks until somebody answers.
+    /// Delivers a repaired block, or retries later if the node is cut off.
     pub fn fetched(&mut self, node: usize, block: usize) {
         if self.hosts[node].cluster_cut {
             self.node_after(RETRY, node, What::Fetched(block));
@@ -216,7 +216,7 @@ impl World {
         }
     }
 
-    /// A block is executed, and its parent was before.
+    /// Reports a replayed block and its footer to a node's Votor. The parent must have been replayed before.
     pub fn votor_block(&mut self, node: usize, block: usize) {
         let (key, parent) = self.chain.with_parent(block);
         let footer =
@@ -224,7 +224,7 @@ impl World {
         let Some(life) = self.life(node) else { return };
         life.sight.replayed.insert(key.slot, key);
         let (block, parent) = (block_of(key), block_of(parent));
-        // Its footer's certificates are heard below.
+        // The footer's certificates are delivered below.
         self.follow(node, certified::Event::Frozen { block, parent, finalizes: None });
         self.votes(node, |shell, now, port| shell.frozen(now, (block, parent), now, port));
         for proof in footer {
@@ -233,7 +233,7 @@ impl World {
         self.lead_block(node, block);
     }
 
-    /// As the node's (`stages/follow.rs` in `crates/node`).
+    /// Updates a node's commitment levels, as `stages/follow.rs` in `crates/node` does.
     fn follow(&mut self, node: usize, event: certified::Event) {
         let host = &mut self.hosts[node];
         let Some(life) = &mut host.life else { return };
@@ -250,7 +250,7 @@ impl World {
         }
     }
 
-    /// They leave a node: who can be reached hears of them.
+    /// Checks a node's signed votes, and sends them to every validator that it can reach.
     pub fn release_votes(&mut self, node: usize, signed: &SignedVotes) {
         let Some(life) = self.hosts[node].life.as_ref() else { return };
         self.oracle.votes_released(node, life.instance, signed);

@@ -29,7 +29,7 @@ impl Producing {
 }
 
 impl World {
-    /// Signs and sends one of the `SETS` ordinary sets of the block in production. The last one completes the block.
+    /// Signs and sends one of the `SETS` ordinary FEC sets of the open block. The last one completes the block.
     pub fn lead_set(&mut self, node: usize, slot: Slot, set: u32) {
         if !self.send_set(node, slot, None) || set + 1 < SETS {
             return;
@@ -57,7 +57,7 @@ impl World {
         self.block_arrives(node, block);
     }
 
-    /// Signs and sends the UpdateParent marker that names the block's current parent, in a set of its own.
+    /// Signs and sends the UpdateParent marker that names the block's current parent, in its own FEC set.
     pub(super) fn send_marker(&mut self, node: usize, slot: Slot) {
         // The marker is never the first set, which holds the header.
         if self.producing(node, slot).is_some_and(|producing| producing.next_set == 0) {
@@ -110,8 +110,8 @@ fn marker(parent: Block) -> Vec<u8> {
     [&[0; 8][..], &[1, 0, 2, 41, 0, 1], &parent.slot.to_le_bytes(), &parent.id.0.to_bytes()].concat()
 }
 
-/// Returns as much of a data shred as the witness reads: signature, variant (six proof nodes), slot, index, version,
-/// set, the data-complete flag, size and content. The witness computes the Merkle root itself.
+/// Returns as much of a data shred as the auditor reads: signature, variant (six proof nodes), slot, index, version,
+/// FEC set, the data-complete flag, size and content. The auditor computes the Merkle root itself.
 fn shred(signature: &[u8], slot: Slot, set: u32, content: &[u8]) -> Vec<u8> {
     let mut bytes = signature.to_vec();
     bytes.push(0x96);
@@ -128,5 +128,5 @@ fn shred(signature: &[u8], slot: Slot, set: u32, content: &[u8]) -> Vec<u8> {
 
 /// The FEC sets of a block, without that of an UpdateParent marker.
 pub const SETS: u32 = 3;
-/// Blocks of two machines for one slot are two.
+/// The first version number of our own blocks. Each machine has its own, so their blocks for one slot differ.
 const OWN_VERSIONS: u8 = 100;

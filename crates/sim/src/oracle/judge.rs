@@ -1,4 +1,4 @@
-//! What needs the whole history: all votes against each other, and all blocks.
+//! Checks all votes and blocks of a finished run against each other.
 
 use {
     super::Oracle,
@@ -8,8 +8,8 @@ use {
 };
 
 impl Oracle {
-    /// I1 and I2, by the witness, which shares no code with what made the votes. It goes by towers alone, and those of different pasts
-    /// of the store do not continue each other; all votes together are held against each other by the chain's forks.
+    /// Checks for conflicting votes (I1) and blocks (I2) with the auditor, which shares no code with the voter. It sees
+    /// only towers, so it gets each span between two losses of the store alone. The chain's forks then check all votes.
     pub fn judge(&mut self, chain: &Chain) {
         let released = std::mem::take(&mut self.released);
         let mut from = 0;
@@ -48,9 +48,8 @@ impl Oracle {
         }
     }
 
-    /// A vote that an earlier one forbade, by the chain's forks: a locked voter may vote for what descends from its vote, and nothing else.
-    /// Excused is only what nobody could know: the earlier one is in no store any more, and whoever cast the later one had not heard of
-    /// it when it became active.
+    /// Describes a vote that violates an earlier vote's lockout, if there is one. It is excused only if the store has
+    /// lost the earlier vote, and the later voter had not seen that vote when it became active.
     fn contradiction(&self, chain: &Chain) -> Option<String> {
         let places: Vec<Option<usize>> = self.casts.iter().map(|cast| chain.find(&cast.block)).collect();
         for (later, at) in self.casts.iter().zip(&places) {

@@ -5,7 +5,7 @@ use {
     tandem_types::{InstanceId, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// Tracks what each process has signed of each slot. The witness compares the processes with each other.
+/// The FEC sets that each process has signed in each slot. The auditor compares the processes with each other.
 #[derive(Default)]
 pub struct SignedBlocks(BTreeMap<(InstanceId, Slot), Signed>);
 
@@ -16,7 +16,7 @@ struct Signed {
 }
 
 impl SignedBlocks {
-    /// Notes a signed set, and says why it cannot continue the block that this process has signed of the slot so far.
+    /// Notes a signed FEC set. Fails if it does not continue the block that this process has signed so far.
     pub fn add(&mut self, (process, slot): (InstanceId, Slot), set: u32, is_marker: bool) -> Result<(), String> {
         let signed = self.0.entry((process, slot)).or_default();
         if set != signed.sets {

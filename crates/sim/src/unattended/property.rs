@@ -12,9 +12,9 @@ use {
 };
 
 pub(super) struct Property {
-    /// The identity has owed a vote since this time.
+    /// The time since which the identity should have voted.
     owed_since: Time,
-    /// Since this time the owner has been a machine whose votes are lost, although another machine could vote.
+    /// The time since which the owner's votes have been lost, although another machine could vote.
     failing_since: Time,
     /// When a vote last reached the cluster from a machine without a fault.
     voted_at: Time,
@@ -195,7 +195,7 @@ const SILENT_MAX: Time = 6 * SECOND;
 const FAILING_MAX: Time = 18 * SECOND;
 /// Machines that all lose their votes try in turns, with at most this delay.
 const RETRY_DELAY_MAX: Time = 32 * SECOND;
-/// Under Tower BFT there is no vote without a block, and votes are lost only after more blocks.
+/// The extra time allowed under Tower BFT, where a vote needs a block and its loss shows only after more blocks.
 const TOWER_SLACK: Time = 10 * SECOND;
 /// The chain shows lost votes for this long after the fault has ended.
 const EVIDENCE_LASTS: Time = 25 * SECOND;

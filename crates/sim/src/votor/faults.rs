@@ -1,32 +1,32 @@
-//! What goes wrong in a history, drawn before it begins.
+//! Draws the faults of a Votor simulation before it starts.
 
 use {crate::rng::Rng, std::time::Duration, tandem_types::Tick};
 
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub faults: Vec<(Tick, Fault)>,
-    /// From here on all is well.
+    /// The time at which all faults end.
     pub heals_at: Tick,
     pub loss_permille: u64,
     pub delay_max_ms: u64,
     /// A leader takes this much longer for a window, at most.
     pub leader_delay_max_ms: u64,
-    /// How often a record is refused, because the term is over.
+    /// The chance in a thousand that the vote store refuses a write because the term has ended.
     pub refused_permille: u64,
-    /// This voter runs twice, with a record each.
+    /// The validator that runs as two processes with separate vote histories, if any.
     pub twin: Option<usize>,
 }
 
 #[derive(Clone, Debug)]
 pub enum Fault {
-    /// The process ends, and another one begins later.
+    /// The node's process crashes, and restarts after `lasts`.
     Crash { node: usize, lasts: Duration, record_is_lost: bool },
-    /// These do not hear the others.
+    /// The network is partitioned. `side` has each node's partition.
     Cut { side: Vec<u8>, lasts: Duration },
 }
 
 impl Plan {
-    /// `stakes`: by voter. The twin has less than a fifth.
+    /// Draws the faults for validators with these stakes. A twin always has less than a fifth of the stake.
     pub fn draw(rng: &mut Rng, stakes: &[u64]) -> Self {
         let heals_at = Tick::from_millis(rng.between(8_000, 25_000));
         let total: u64 = stakes.iter().sum();

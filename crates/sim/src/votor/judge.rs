@@ -1,14 +1,14 @@
-//! What must hold among voters, judged from what they recorded and released, with rules of its own.
+//! Checks the votes that the validators recorded and sent, with rules that share no code with Votor.
 //!
-//! | oracle | says |
+//! | oracle | invariant |
 //! |---|---|
-//! | V1 | nobody releases two votes that may not stand together |
-//! | V2 | what is released was recorded before, and the store is asked for nothing that it would refuse |
-//! | V3 | each vote had its reasons, by all that was ever released; each certificate holds |
-//! | V4 | one block a slot |
-//! | V5 | no vote for a slot that was given up |
-//! | V7 | all final blocks are on one chain |
-//! | V8 | after the faults all vote and root |
+//! | V1 | No validator sends two conflicting votes. |
+//! | V2 | A vote is recorded before it is sent, and no write is one that the vote store would refuse. |
+//! | V3 | The votes sent so far justify each vote, and each certificate is valid. |
+//! | V4 | A leader produces one block per slot. |
+//! | V5 | No validator votes in a slot that it gave up after losing its vote history. |
+//! | V7 | All finalized blocks are on one chain. |
+//! | V8 | After the faults, all validators vote and root. |
 
 use {
     super::{
@@ -22,16 +22,16 @@ use {
     tandem_votor::{Block, Certificate, Proposal, Signatures},
 };
 
-/// By slot: who, and what, each once and in the order in which it came.
+/// The distinct votes of each slot with their voters, in order of arrival.
 type Votes = BTreeMap<Slot, Vec<(usize, Vote)>>;
 
 pub struct Judge {
     cluster: Cluster,
-    /// Runs twice, and is not judged.
+    /// The validator that runs twice, whose votes are not checked.
     twin: Option<usize>,
     released: Votes,
     recorded: Votes,
-    /// Parents of all blocks there are.
+    /// The parent of every block that was produced.
     blocks: BTreeMap<Block, Block>,
     /// The highest final block.
     tip: Block,
@@ -39,18 +39,18 @@ pub struct Judge {
 }
 
 impl Judge {
-    /// `twin`: this voter runs twice.
+    /// Returns an oracle that checks every validator except `twin`, which runs twice.
     pub fn new(cluster: Cluster, twin: Option<usize>, genesis: Block) -> Self {
         let (released, recorded, blocks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Self { cluster, twin, released, recorded, blocks, tip: genesis, found: vec![] }
     }
 
-    /// Notes a finding.
+    /// Records a violation of the named oracle.
     pub fn fail(&mut self, oracle: &'static str, what: String) {
         self.found.push(Violation { oracle, what });
     }
 
-    /// A leader sends a block.
+    /// Notes a produced block, and checks that it is the only one of its slot.
     pub fn produced(&mut self, leader: usize, block: Block, parent: Block) {
         let has_other = self.blocks.keys().any(|other| other.slot == block.slot);
         if has_other && self.is_judged(leader) {
@@ -59,7 +59,7 @@ impl Judge {
         self.blocks.insert(block, parent);
     }
 
-    /// `closed`: the highest root of which the store was told.
+    /// Checks that the vote store would accept a proposed vote. `closed` is the highest root that the store has.
     pub fn proposed(&mut self, voter: usize, proposal: Proposal, closed: Slot) {
         let parent = match proposal.vote {
             Vote::Notarize { slot, block } => self.blocks.get(&Block { slot, id: block }).copied(),
@@ -70,12 +70,12 @@ impl Judge {
         }
     }
 
-    /// It is in the store.
+    /// Notes that a vote is durable in the voter's vote store.
     pub fn recorded(&mut self, voter: usize, vote: Vote) {
         add(&mut self.recorded, voter, vote);
     }
 
-    /// `floor`: the last slot that this voter has given up.
+    /// Checks a vote as it is sent. The voter may not vote up to `floor`, because it has lost that vote history.
     pub fn released(&mut self, voter: usize, vote: Vote, floor: Slot) {
         if self.is_judged(voter) {
             let own = |log: &Votes| {
@@ -103,7 +103,7 @@ impl Judge {
         add(&mut self.released, voter, vote);
     }
 
-    /// Somebody built this certificate, or passes it on.
+    /// Checks that a certificate has enough stake, and that each signer has cast its vote.
     pub fn certified(&mut self, certificate: &Certificate<Token>) {
         let (first, fallback) = votes_in(certificate.proves);
         let percent = if matches!(certificate.proves, Certified::FinalizedFast { .. }) { 80 } else { 60 };
@@ -121,7 +121,7 @@ impl Judge {
         }
     }
 
-    /// A machine takes this block for final.
+    /// Checks that a block that a node has finalized is on one chain with all other finalized blocks.
     pub fn finalized(&mut self, node: usize, block: Block) {
         let (low, high) = if block.slot > self.tip.slot { (self.tip, block) } else { (block, self.tip) };
         if !self.descends(high, low) {
@@ -130,12 +130,12 @@ impl Judge {
         self.tip = high;
     }
 
-    /// The slot that leaders have come to.
+    /// Returns the highest slot for which a block was produced.
     pub fn highest_block(&self) -> Slot {
         self.blocks.keys().next_back().map_or(0, |block| block.slot)
     }
 
-    /// The highest slot for which a voter has released a first vote.
+    /// Returns the highest slot in which a validator has sent a notarize or skip vote.
     pub fn last_vote(&self, voter: usize) -> Slot {
         let is_first = |vote: &Vote| matches!(vote, Vote::Notarize { .. } | Vote::Skip { .. });
         let has_voted = |(_, votes): &(&Slot, &Vec<(usize, Vote)>)| {
@@ -157,7 +157,7 @@ impl Judge {
         at == from
     }
 
-    /// `own`: what this voter has recorded for the slot.
+    /// Returns whether the protocol justifies `vote`. `own` has the voter's recorded votes in that slot.
     fn has_reason(&self, voter: usize, vote: Vote, own: &[Vote]) -> bool {
         let slot = vote.slot();
         let has_notarized = |Block { slot, id }: Block| {
@@ -176,7 +176,7 @@ impl Judge {
                 let is_certified = parent.slot == 0 || self.is_certified(*parent);
                 is_certified && (parent.slot + 1..slot).all(|slot| self.may_be_skipped(slot))
             }
-            // That a timer ran out, nobody else can know.
+            // A timeout cannot be verified from the outside.
             Vote::Skip { .. } => true,
             Vote::Finalize { .. } => own.iter().any(|vote| match vote {
                 Vote::Notarize { block, .. } => self.is_enough(notarized(*block), 60),
@@ -211,7 +211,7 @@ impl Judge {
         self.is_enough(stake, 60)
     }
 
-    /// Of those who have released such a vote.
+    /// Returns the stake of the validators that have sent a vote in `slot` that `is_such` accepts.
     fn stake(&self, slot: Slot, is_such: impl Fn(Vote) -> bool) -> u64 {
         let released = self.released.get(&slot).map_or(&[][..], Vec::as_slice);
         let has_cast = |voter: &usize| released.iter().any(|(other, vote)| other == voter && is_such(*vote));
@@ -230,7 +230,7 @@ fn add(log: &mut Votes, voter: usize, vote: Vote) {
     }
 }
 
-/// What those have cast whom a certificate names, and those whom it names as having fallen back.
+/// Returns the vote that a certificate aggregates, and its fallback vote if it has one.
 pub fn votes_in(proves: Certified) -> (Vote, Option<Vote>) {
     match proves {
         Certified::Notarized { slot, block } | Certified::FinalizedFast { slot, block } => {
@@ -244,7 +244,7 @@ pub fn votes_in(proves: Certified) -> (Vote, Option<Vote>) {
     }
 }
 
-/// Two votes of one voter for one slot.
+/// Returns whether one validator may cast both of these votes in the same slot.
 pub fn may_stand_together(one: Vote, other: Vote) -> bool {
     let is_notarize = |vote: Vote, of: Option<BlockId>| match vote {
         Vote::Notarize { block, .. } => of.is_none_or(|of| of == block),

@@ -1,4 +1,4 @@
-//! One process, and what it leaves on its disk and in its store.
+//! A node of the Votor simulation, with the disk and the vote store that survive its restarts.
 
 use {
     super::token::Token,
@@ -9,44 +9,44 @@ use {
 };
 
 pub struct Node {
-    /// Whose keys it has.
+    /// The index of the validator whose keys this node has.
     pub voter: usize,
-    /// Counts its processes.
+    /// The number of times that the node's process has exited.
     pub life: u32,
-    /// `None` while no process runs.
+    /// The Votor state machine, or `None` while the node is down.
     pub machine: Option<Voter<Token>>,
     pub disk: Disk,
     /// Blocks that this process has executed.
     pub executed: BTreeSet<Block>,
-    /// Blocks that it asks others for.
+    /// The blocks that the node is repairing.
     pub wanted: BTreeSet<Block>,
-    /// The newest epoch that the machine was told of.
+    /// The newest epoch whose stakes Votor has been given.
     pub epoch: u64,
-    /// Records on their way to the store, and those that have arrived and are not answered.
+    /// The writes in flight to the vote store. `written` has those that are applied but not yet acknowledged.
     pub writes: BTreeMap<RecordId, Vec<Vote>>,
     pub written: BTreeMap<RecordId, Vec<Vote>>,
-    /// When the last of them arrives: the store takes one after the other.
+    /// The time at which the last write reaches the vote store, which applies them in order.
     pub last_write: Tick,
     pub wake: Option<Tick>,
-    /// It may vote and lead.
+    /// Whether the node may vote and lead.
     pub is_active: bool,
 }
 
 pub struct Disk {
     pub root: Block,
-    /// With their parents.
+    /// The stored blocks, each with its parent.
     pub blocks: BTreeMap<Block, Block>,
-    /// `None`: it is lost.
+    /// The stored vote history, or `None` if it was lost.
     pub record: Option<Vec<Vote>>,
     pub floor: Slot,
-    /// The highest root that came with a record.
+    /// The highest root that was written to the vote store.
     pub closed: Slot,
-    /// The last slot that was claimed to lead in.
+    /// The highest leader slot that the node has claimed.
     pub led: Slot,
 }
 
 impl Node {
-    /// With an empty disk, and before its first process.
+    /// Returns a node with an empty disk that has not started yet.
     pub fn new(voter: usize, genesis: Block) -> Self {
         let disk = Disk { root: genesis, blocks: BTreeMap::new(), record: Some(vec![]), floor: 0, closed: 0, led: 0 };
         Self {
@@ -65,7 +65,7 @@ impl Node {
         }
     }
 
-    /// The process ends. What was on its way to the store is for the caller.
+    /// Kills the process, and returns the writes that were still in flight to the vote store.
     pub fn end(&mut self) -> Vec<Vec<Vote>> {
         self.life += 1;
         self.machine = None;

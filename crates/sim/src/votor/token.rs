@@ -1,11 +1,11 @@
-//! Signatures for the price of an addition. As with BLS, a sum tells exactly whose votes are in it. Anybody could forge them, and nobody here does.
+//! Cheap, insecure stand-ins for BLS signatures. As with BLS, an aggregate identifies exactly the votes in it.
 
 use {tandem_bls::Vote, tandem_votor::Signatures};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Token(u64);
 
-/// For those who do not ask whose it is.
+/// A placeholder signature for receivers that do not verify it.
 pub const ANYBODY: Token = Token(1);
 
 impl Signatures for Token {
@@ -14,13 +14,14 @@ impl Signatures for Token {
     }
 }
 
-/// The signature of this voter, which is no secret.
+/// Returns a validator's mock signature of a vote, which needs no secret key.
 pub fn sign(voter: usize, vote: Vote) -> Token {
     let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3).rotate_left(23);
     Token(vote.signed_bytes(0).into_iter().fold(0x9e37_79b9_7f4a_7c15 ^ voter as u64, mix))
 }
 
-/// Ranks in a certificate's bitmap, and whether each cast the fallback. Read by the words of the specification, not by the code that wrote them.
+/// Decodes a certificate's bitmap into ranks, each with whether it cast the fallback vote. It follows the
+/// specification, and shares no code with the encoder.
 pub fn signers(bitmap: &[u8]) -> Vec<(usize, bool)> {
     let [form, _, _, data @ ..] = bitmap else { return vec![] };
     let digits = |base: u8, count: u32| {

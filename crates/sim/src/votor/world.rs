@@ -1,4 +1,4 @@
-//! The scheduler: one queue of all that happens. All chance comes from the seed.
+//! The event queue of the Votor simulation. All randomness comes from the seed.
 
 mod blocks;
 mod machine;
@@ -28,9 +28,9 @@ pub struct World {
     plan: Plan,
     nodes: Vec<Node>,
     is_healed: bool,
-    /// Since when everybody has heard everybody.
+    /// The time since which the network has had no partition.
     whole_since: Option<Tick>,
-    /// The highest block when the faults were over.
+    /// The highest slot with a block when the faults ended.
     healed_at: Slot,
     pub judge: Judge,
     pub counts: BTreeMap<&'static str, u64>,
@@ -43,7 +43,7 @@ enum What {
         to: usize,
         message: Message,
     },
-    /// Void when that process has ended.
+    /// A local event of one process, which is dropped if that process has exited.
     Own {
         node: usize,
         life: u32,
@@ -77,7 +77,7 @@ enum Own {
 const GENESIS: Block = Block { slot: 0, id: BlockId(Hash::new_from_array([0; 32])) };
 
 impl World {
-    /// With all its faults drawn. `verbose`: it keeps a log.
+    /// Draws the cluster and the faults of a seed. With `verbose`, the run keeps an event log.
     pub fn new(seed: u64, verbose: bool) -> Self {
         let mut rng = Rng::new(seed);
         let cluster = Cluster::draw(&mut rng);
@@ -103,7 +103,7 @@ impl World {
         }
     }
 
-    /// To its end, or to the first finding.
+    /// Runs the simulation to its end, or to the first violation.
     pub fn run(&mut self) {
         for node in 0..self.nodes.len() {
             let late = Duration::from_millis(self.rng.below(300));
@@ -166,7 +166,7 @@ impl World {
 
     fn crash(&mut self, at: usize) {
         let writes = self.nodes[at].end();
-        // The store took them one after the other, and somewhere it ended.
+        // The store applies writes in order, so a random prefix of them survives.
         let happened = self.rng.index(writes.len() + 1);
         writes.into_iter().take(happened).for_each(|votes| self.write(at, votes));
     }
@@ -196,7 +196,7 @@ impl World {
         self.wake(at);
     }
 
-    /// Something from the network.
+    /// Delivers a network message to a node, unless it is down.
     fn receive(&mut self, at: usize, message: Message) {
         if self.nodes[at].machine.is_none() {
             return;
@@ -207,7 +207,7 @@ impl World {
                 self.tell(at, Event::Vote { rank, vote, signature: token });
             }
             Message::Certificate(certificate) => {
-                // Without the ranks nobody can check it.
+                // A certificate cannot be verified without the ranks of its epoch.
                 if certificate.proves.slot() / EPOCH <= self.nodes[at].epoch {
                     self.tell(at, Event::Certificate(certificate));
                 }
@@ -215,7 +215,7 @@ impl World {
             Message::Block { block, parent, was_asked_for } => {
                 let disk = &mut self.nodes[at].disk;
                 let has_version = disk.blocks.keys().any(|other| other.slot == block.slot);
-                // Of what comes by turbine the first version is kept.
+                // Only the first version of a slot is accepted from Turbine.
                 if disk.blocks.contains_key(&block) || has_version && !was_asked_for || block.slot <= disk.root.slot {
                     return;
                 }
@@ -261,7 +261,7 @@ impl World {
         }
     }
 
-    /// To all others, and at once to itself.
+    /// Sends a message to all other nodes, and without delay to the sender itself.
     fn broadcast(&mut self, from: usize, message: &Message) {
         self.at(self.now, What::Message { to: from, message: message.clone() });
         for to in (0..self.nodes.len()).filter(|to| *to != from) {
@@ -293,8 +293,8 @@ impl World {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    /// V8: all vote and root past where the faults have left them. The protocol promises that while less than a fifth of the stake is faulty, and
-    /// who has given up slots with its record is as good as that: the others may lack its votes there for ever.
+    /// Checks that all nodes vote and root after the faults (V8), if less than a fifth of the stake is faulty. A
+    /// validator that lost its vote history counts as faulty, because its votes in some slots may be missing forever.
     fn judge_liveness(&mut self) {
         let is_faulty = |voter: &usize| {
             let gave_up = |node: &Node| node.voter == *voter && (node.disk.record.is_none() || node.disk.floor > 0);
@@ -315,7 +315,7 @@ impl World {
     }
 }
 
-/// Of a voter without its record.
+/// The time for which a validator that lost its vote history only listens before it votes again.
 const SILENCE: Duration = Duration::from_secs(10);
-/// How long a history goes on without faults: ten seconds until nodes say again what was lost, and as many until all have what they need.
+/// The length of a run after the faults. Nodes resend lost votes after ten seconds, and need as long to catch up.
 const SOUND: Duration = Duration::from_secs(30);

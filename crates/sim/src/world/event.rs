@@ -1,4 +1,4 @@
-//! All that can happen, to the world and to one node in it.
+//! The events of the simulation as a whole, and those of a single node.
 
 use {
     super::Time,
@@ -16,7 +16,7 @@ use {
 };
 
 pub enum Event {
-    /// Something for one life of one node; void when that life is over.
+    /// An event for one process of a node, which is dropped if that process has exited.
     Node {
         node: usize,
         life: u64,
@@ -27,19 +27,18 @@ pub enum Event {
         node: usize,
         life: u64,
         call: u64,
-        /// The one that it is meant for.
+        /// The id of the only etcd cluster that may apply the request, if it is restricted.
         store: Option<u64>,
         txn: Box<Txn>,
     },
-    /// Something for one of the cluster's other voters, under Alpenglow.
+    /// An event for one of the other validators of an Alpenglow cluster.
     Other {
         other: usize,
         news: alpenglow::News,
     },
-    /// The slot begins.
     Slot(Slot),
     VoteAtCluster(BlockKey, Box<TowerState>, InstanceId),
-    /// Gossip brings a vote that was cast before, whoever runs there by now.
+    /// Gossip delivers an earlier vote of our identity to whichever process now runs on the node.
     Hears {
         node: usize,
         block: BlockKey,
@@ -74,7 +73,7 @@ pub enum Event {
 pub enum What {
     Role(RoleInput),
     Vote(TowerInput),
-    /// Under Alpenglow: a vote or a certificate of the cluster arrives.
+    /// An Alpenglow vote or certificate arrives from the cluster.
     Heard(Heard),
     Voter(VoterInput),
     Producer(ProducerInput),
@@ -91,7 +90,7 @@ pub enum What {
     VoteTimer,
     Watch(WatchEvent),
     Block(usize),
-    /// One that was asked for.
+    /// A block arrives that the node has requested through repair.
     Fetched(usize),
     SetIdentity {
         contested: bool,
@@ -103,13 +102,13 @@ pub enum What {
         slot: Slot,
         set: u32,
     },
-    /// An oracle's: the node has learned that it must not go on as the owner under this term, how, and when.
+    /// A check that the node has stepped down from this term. It has the reason, and the time when the node learned it.
     OverBy(Term, &'static str, Time),
-    /// An oracle's: somebody else has voted for this slot, which the store does not have.
+    /// A check that the node has stepped down if the store still lacks another process's vote for this slot.
     Behind(Term, Slot),
 }
 
-/// When it happens, and as what number of all that were put in.
+/// A scheduled event, with its time and a sequence number that breaks ties.
 pub(super) struct Queued {
     pub at: Time,
     pub order: u64,
@@ -129,7 +128,7 @@ impl PartialOrd for Queued {
     }
 }
 impl Ord for Queued {
-    /// The heap gives the greatest first: the earliest, and of one moment the first that was put in.
+    /// Orders in reverse, so that the max-heap yields the earliest event first, and ties in order of insertion.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.order).cmp(&(self.at, self.order))
     }

@@ -33,7 +33,7 @@ impl World {
         world
     }
 
-    /// The same machines in a cluster of Alpenglow.
+    /// Returns the simulation of a seed in an Alpenglow cluster.
     pub fn under_alpenglow(seed: u64, verbose: bool) -> Self {
         let mut rng = Rng::new(seed);
         let profile = Profile::draw(&mut rng).under_alpenglow(&mut rng);
@@ -74,7 +74,7 @@ impl World {
         let mut hosts: Vec<Host> = profile.specs.iter().map(|spec| Host::new(spec.clone())).collect();
         hosts.iter_mut().for_each(|host| host.has_voter = rng.permille(700));
         let count = hosts.len();
-        // Of one that is never named nobody opens a store.
+        // The next identity has records only if the vote account is moved to it.
         let identities = [node::identity(), node::heir()];
         let identities = &identities[..if profile.account.heir_from.is_some() { 2 } else { 1 }];
         let mut world = Self {

@@ -1,4 +1,4 @@
-//! The way to etcd and back: requests that are late or lost, answers that are, and watches.
+//! Carries requests, replies and watch events between the nodes and etcd, with delay and loss.
 
 use {
     super::{Event, MS, SECOND, What, World},
@@ -47,7 +47,7 @@ impl World {
         }
         if self.now < self.etcd.no_leader_until {
             if self.rng.permille(400) {
-                // It waits for a leader; by then the client may have given up.
+                // The request waits for a leader, and the client may have given up by then.
                 let at = self.etcd.no_leader_until + self.rng.below(50 * MS);
                 return self.at(at, Event::Arrives { node, life, call, store, txn });
             }
@@ -85,7 +85,7 @@ impl World {
             }
             return;
         }
-        // Whether it crossed the quota and happened, or came after that and did not, the answer does not tell.
+        // The error does not show whether the write crossed the quota and was applied, or came later and was not.
         let reason = "mvcc: database space exceeded".to_owned();
         self.answer(node, life, call, reply.ok_or(KvError::Unknown { endpoint: "etcd".into(), reason }));
     }
@@ -95,7 +95,7 @@ impl World {
         self.after(delay, Event::Node { node, life, what: What::Answer { call, answer } });
     }
 
-    /// A change of the store goes out to the watches, late or never.
+    /// Sends a change of the store to each node's watch, with random delay and loss.
     pub(super) fn watched(&mut self, event: WatchEvent) {
         for node in 0..self.hosts.len() {
             if self.hosts[node].etcd_cut.is_some() || self.is_shut_out(node) || (self.storm && self.rng.permille(300)) {
@@ -109,7 +109,7 @@ impl World {
         }
     }
 
-    /// A watch that was interrupted says so, mostly.
+    /// Reports an interrupted etcd watch to a node, in seven of ten cases.
     pub fn gap(&mut self, node: usize) {
         if self.rng.permille(700) {
             self.node_after(MS, node, What::Watch(WatchEvent::Gap));

@@ -22,7 +22,7 @@ pub struct Defi {
 }
 
 impl Defi {
-    /// Every run makes the same offers.
+    /// Returns a generator with a fixed seed, so that every run sends the same load.
     pub fn new(is_burst: bool) -> Self {
         Self { draws: Draws(76), is_burst }
     }
@@ -104,7 +104,7 @@ fn book(number: usize) -> Key {
     named("book", number)
 }
 
-/// Returns a pool's token vault, and then its own accounts.
+/// Returns a pool's token account, followed by its state accounts.
 fn pool_keys(pool: usize) -> [Key; 12] {
     std::array::from_fn(|at| named("pool", 12 * pool + at))
 }
@@ -186,9 +186,9 @@ fn message(payer: &Key, calls: Vec<Call>, pools: &[usize], blockhash: &Key) -> V
 }
 
 const POOLS: usize = 400;
-/// A swap writes the vault and the first five of these accounts.
+/// The sizes of a pool's state accounts. A swap writes the first five, and the pool's token account.
 const POOL_BYTES: [usize; 11] = [1_544, 4_483, 10_240, 10_240, 653, 10_240, 1_832, 752, 165, 117, 82];
 const WRITTEN_KEYS: usize = 6;
 const PROGRAM_MIB: [usize; 3] = [1, 2, 5];
-/// Only the burst writes the last book.
+/// The sizes of the order books. Only the burst load writes the last one.
 const BOOK_KIB: [usize; 7] = [256, 512, 1_024, 2_048, 5_120, 10_240, 10_240];

@@ -1,16 +1,17 @@
 //! Loads a validator with transactions over its TPU's QUIC port, on loopback only.
 //!
-//!   load accounts COUNT                    a primordial accounts file for solana-genesis: COUNT accounts that this program can sign for, some with tokens
-//!   load defi-accounts                     the further accounts of the kinds defi and burst (see `defi.rs`)
-//!   load nonces COUNT FILE                 work for signatures, done ahead (see below)
-//!   load send KIND RPC_PORT SECONDS RATE IDENTITY ACCOUNTS NONCES
+//! - `load accounts COUNT` prints primordial accounts for solana-genesis: COUNT payers, some with tokens.
+//! - `load defi-accounts` prints the further accounts of the kinds defi and burst (see `defi.rs`).
+//! - `load nonces COUNT FILE` precomputes signature nonces (see below).
+//! - `load send KIND RPC_PORT SECONDS RATE IDENTITY ACCOUNTS NONCES` sends the load.
 //!
-//! KIND: cheap (asks for what it uses), plain (no budget), greedy (asks for 200,000 units and uses 450), hot (cheap, all to one account),
-//! token (a transfer of tokens), memo (BYTES of a memo: real work), as `memo:200`.
-//! The kinds mainnet, contended, unpayable and overload are those of `market.rs`, and list their transactions in the file $ARRIVALS.
+//! KIND is cheap (requests the compute units that it uses), plain (no budget), greedy (requests 200,000 and uses 450),
+//! hot (cheap, all to one account), token (a token transfer) or `memo:BYTES` (real execution). The kinds mainnet,
+//! contended, unpayable and overload are in `market.rs`, and list their transactions in the file $ARRIVALS.
 //!
-//! A signature of Ed25519 is (R, r + H(R, A, M) a). The costly part, R = r B, does not depend on the message: `nonces` makes pairs (r, R) ahead of time, and while
-//! the load runs a signature costs a hash and a multiplication. So blockhashes can always be fresh. The keys are test keys.
+//! An Ed25519 signature is (R, r + H(R, A, M) a). The costly part, R = r B, does not depend on the message. With
+//! precomputed pairs (r, R), signing costs a hash and a multiplication, so blockhashes can be fresh. All keys are test
+//! keys.
 mod defi;
 mod market;
 mod swap_program;
@@ -85,7 +86,7 @@ fn program(name: &str) -> [u8; 32] {
     bs58::decode(name).into_vec().expect("a key").try_into().expect("32 bytes")
 }
 
-/// A legacy message: payer, (receiver,) programs. `number` makes each another one.
+/// Builds a legacy message with the keys payer, receiver (if any) and programs. `number` makes it unique.
 fn message(kind: &Kind, payer: &[u8; 32], receiver: &[u8; 32], blockhash: &[u8; 32], number: u64) -> Vec<u8> {
     let system = [0u8; 32];
     let mut keys: Vec<[u8; 32]> = vec![*payer];
@@ -238,7 +239,7 @@ async fn main() {
 async fn send(kind: Kind, port: u16, seconds: f64, rate: f64, identity: &str, accounts: &[Account], nonces: &[u8]) {
     let nodes = rpc(port, "getClusterNodes", "[]");
     let me = identity_of(identity);
-    // Of several nodes: the one that has the identity's key, which is the leader.
+    // The leader is the node that has the identity's key.
     let own = nodes.split("},{").find(|node| node.contains(&me.1)).expect("the leader is in getClusterNodes");
     let tpu: SocketAddr = field(own, "tpuQuic").expect("the leader has a TPU").parse().expect("an address");
     assert!(tpu.ip().is_loopback(), "only loopback is loaded");
@@ -268,11 +269,11 @@ async fn send(kind: Kind, port: u16, seconds: f64, rate: f64, identity: &str, ac
             }
             hash_at = Instant::now();
         }
-        // What was due but could not be sent is not made up for.
+        // The rate does not make up for the time in which sending was blocked.
         let due = ((begin.elapsed() - credit_waits).as_secs_f64() * rate) as u64;
         let until = due.min(all).min(sent + 512);
         while sent < until {
-            // Payers in turn, so that neighbours share no account.
+            // The payers take turns, so that consecutive transactions share no account.
             let (from, to) = match kind {
                 Kind::Hot => (1 + sent % (n - 1), 0),
                 _ => (sent % n, (sent + n / 2 + sent / n) % n),
@@ -343,7 +344,7 @@ fn cpu() -> f64 {
     (fields[11].parse::<f64>().expect("ticks") + fields[12].parse::<f64>().expect("ticks")) / 100.0
 }
 
-/// Seed and base58 key of a keypair file.
+/// Returns the seed and the base58 public key of a keypair file.
 fn identity_of(file: &str) -> (Vec<u8>, String) {
     let text = fs::read_to_string(file).expect("the identity's keypair file");
     let bytes: Vec<u8> =

@@ -5,12 +5,11 @@ use {
     std::fmt::Write,
 };
 
-/// Names a load.
 #[derive(Clone, Copy)]
 pub enum Profile {
     /// Contention and prices have heavy tails, programs are mixed, and a fifth of the offers are worthless.
     Mainnet,
-    /// Three dear transactions write one account for each cheap one that writes others.
+    /// Three high-priced transactions write one hot account for each cheap one that writes others.
     Contended,
     /// Twenty offers with a high price and a payer without lamports come for each cheap transaction.
     Unpayable,
@@ -55,7 +54,7 @@ enum Flaw {
 }
 
 impl Market {
-    /// Every run of a profile makes the same offers.
+    /// Returns a generator with a fixed seed, so that every run of a profile sends the same load.
     pub fn new(profile: Profile, funded_accounts: usize) -> Self {
         let penniless = (funded_accounts..funded_accounts + 2_000).map(account).collect();
         Self { profile, draws: Draws(57), penniless, last: Vec::new(), arrivals: String::new() }

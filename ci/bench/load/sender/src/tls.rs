@@ -49,7 +49,7 @@ fn hex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex")).collect()
 }
 
-/// The node on loopback that the run itself has started: any key will do.
+/// A verifier that accepts any certificate, because the benchmark itself has started the node on loopback.
 #[derive(Debug)]
 struct AnyNode(Arc<rustls::crypto::CryptoProvider>);
 

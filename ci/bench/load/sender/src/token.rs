@@ -1,4 +1,4 @@
-//! One token of the SPL token program, and accounts that hold it from the genesis on.
+//! Makes an SPL token mint and its token accounts for the genesis.
 
 use {
     base64::{Engine, engine::general_purpose::STANDARD},
@@ -7,21 +7,22 @@ use {
 
 const NAME: &str = "TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA";
 pub static PROGRAM: LazyLock<[u8; 32]> = LazyLock::new(|| crate::program(NAME));
-/// Not all payers: a genesis may have 10 MB.
+/// The number of payers that have a token account. It is limited because a genesis may have only 10 MB.
 pub const OWNERS: usize = 4_000;
 pub const MINT: [u8; 32] = [7; 32];
 const AMOUNT: u64 = 1 << 40;
 
+/// Returns the address of an owner's token account.
 pub fn account_of(owner: &[u8; 32]) -> [u8; 32] {
     owner.map(|byte| !byte)
 }
 
-/// The instruction's data. Its accounts: from, to, the owner.
+/// Returns the data of a token transfer instruction, whose accounts are source, destination and owner.
 pub fn transfer(amount: u64) -> Vec<u8> {
     [&[3][..], &amount.to_le_bytes()].concat()
 }
 
-/// The mint, and an account for each owner, as solana-genesis reads them.
+/// Prints the mint and a token account for each owner, in the format that solana-genesis reads.
 pub fn print_accounts(owners: impl Iterator<Item = [u8; 32]>) {
     let (nobody, initialized, decimals) = ([0; 36], 1, 6);
     print(MINT, &[&nobody, &(AMOUNT * OWNERS as u64).to_le_bytes(), &[decimals, initialized], &nobody]);

@@ -57,7 +57,7 @@ pub(super) fn duplicate_block(mixed: &mut Mixed, round: usize) -> Result<Outcome
     Ok(Outcome { took, evidence: evidence.join("; ") })
 }
 
-/// Stops inside a FEC set, after the transactions, or one shred before the end.
+/// Sends only part of a block: it stops inside an FEC set, after the transactions, or one shred before the end.
 pub(super) fn partial_block(mixed: &mut Mixed, round: usize) -> Result<Outcome, Failure> {
     let (position, sent) = [(1, 64), (0, 48), (3, 127)][round % 3];
     for _ in 0..TRIES_MAX {

@@ -127,7 +127,6 @@ fn certified_blocks(peer: &Peer<3>) -> impl Iterator<Item = Block> {
     })
 }
 
-/// The indexes of the clients.
 pub(super) const AGAVE: usize = 0;
 pub(super) const TANDEM: usize = 1;
 pub(super) const SMALL: usize = 2;

@@ -1,4 +1,4 @@
-//! A machine that knows nothing: its ledger is empty, and perhaps the store too; or nobody sends it anything.
+//! The scenarios in which a machine has an empty ledger, an empty vote store, or no contact with the cluster.
 
 use {
     crate::{
@@ -28,13 +28,13 @@ use {
     tandem_witness::{RecordKind, read_log, skipped_slot, slot_of_ballot},
 };
 
-/// Several times what a node listens for before it may take itself for the first, and longer than anything that holds it off by the clock alone.
+/// The time for which a node that must not vote is watched. It exceeds every timer that could delay its claim.
 const WATCH: Duration = Duration::from_secs(25);
 const MOVES_ON: Duration = Duration::from_secs(5);
-/// Eight slots are near enough to claim, and the two nodes are asked one after the other.
+/// The slots that a new owner may be behind. A claim allows eight, and the two tips are not read at the same time.
 const NEAR: u64 = 10;
 
-/// The primary's disk was replaced. The store has all that its identity has said.
+/// Restarts the primary with an empty ledger and an intact vote store. It must catch up before it claims.
 pub fn ledger(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     lab.end(PRIMARY)?;
@@ -44,7 +44,7 @@ pub fn ledger(lab: &mut Lab) -> Result<Round, Failure> {
     let started = Instant::now();
     lab.cluster.wait_for(PRIMARY, "caught up and claimed the identity by itself", CATCH_UP, active)?;
     let ms = started.elapsed().as_secs_f64() * 1e3;
-    // Not by its own word: a node that does not know where the cluster is takes itself for the tip.
+    // Another node supplies the cluster's tip, because a node without peers takes its own tip for it.
     let (own, other) = (lab.cluster.status(PRIMARY)?, lab.cluster.status(VOTER_A)?);
     if own.tip + NEAR < other.tip {
         let what = format!("it became ACTIVE at slot {}, and the cluster is at {}", own.tip, other.tip);
@@ -60,7 +60,7 @@ pub fn ledger(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// Up to this slot.
+/// Returns the confirmed blocks up to slot `until` that the primary has voted to skip since the time `since`.
 fn skipped_blocks(lab: &Lab, since: u64, until: u64) -> Result<Vec<u64>, Failure> {
     let released = read_log(&lab.cluster.nodes[PRIMARY].release_log).map_err(Failure::failed)?;
     let said = released.iter().filter(|record| record.kind == RecordKind::Ballot && record.unix_nanos >= since);
@@ -71,13 +71,13 @@ fn skipped_blocks(lab: &Lab, since: u64, until: u64) -> Result<Vec<u64>, Failure
     Ok(blocks.into_iter().filter(|slot| skipped.contains(slot)).collect())
 }
 
-/// Both machines and etcd were replaced, and nothing becomes final without them: nobody is left who knows what the identity has said last.
+/// Wipes both machines and etcd in a cluster that needs their stake. The last vote is unknown, so neither may vote.
 pub fn everything(lab: &mut Lab) -> Result<Round, Failure> {
     lab.end(PRIMARY)?;
     replaced(lab)
 }
 
-/// The same after a crash, and with the flag that an operator finds for a store without a tower.
+/// Wipes both machines and etcd after a crash, and restarts the primary with `--adopt-chain-tower`.
 pub fn everything_adopting(lab: &mut Lab) -> Result<Round, Failure> {
     lab.cluster.kill(PRIMARY);
     lab.cluster.nodes[PRIMARY].changes.insert("--adopt-chain-tower", None);
@@ -93,9 +93,9 @@ fn replaced(lab: &mut Lab) -> Result<Round, Failure> {
     stays_silent(lab)?;
     let started = Instant::now();
     if lab.setup == crate::faults::setup::Setup::Weighty && lab.is_alpenglow {
-        // Somebody has its last vote in his monitoring.
+        // The operator finds the last vote in the monitoring system.
         let last_vote = last_vote.ok_or_else(|| Failure::failed("the release logs have no vote"))?;
-        // A node that was slow to start has not watched the cluster stand still for long enough yet, and says so.
+        // The command is refused until the node has watched the halted cluster for long enough.
         harness::until("the last vote is believed", END, &mut [], || {
             lab.recover(PRIMARY, &["--last-vote", &last_vote.to_string()]).map_err(|refusal| refusal.to_string())
         })?;
@@ -140,7 +140,7 @@ fn stays_silent(lab: &mut Lab) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The cluster goes on, and the standby hears nothing of it: then it does not know how far behind it is.
+/// Cuts the standby off from all validators. It must report that its distance from the cluster's tip is unknown.
 pub fn deaf(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     for other in [VOTER_A, VOTER_B, PRIMARY] {
@@ -157,7 +157,7 @@ pub fn deaf(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// The owner sleeps and is succeeded; the first that it hears when it wakes up is an operator who wants it to be the owner.
+/// Pauses the owner during a takeover, and sends it `set-identity` as it resumes. It must not rely on its old term.
 pub fn woken_by_set_identity(lab: &mut Lab) -> Result<Round, Failure> {
     let term = lab.cluster.status(PRIMARY)?.term;
     let since = unix_nanos();

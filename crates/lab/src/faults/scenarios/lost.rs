@@ -1,4 +1,4 @@
-//! The store has lost what it knew: its data is wiped, or a backup takes its place.
+//! The scenarios in which the vote store loses records, because etcd is wiped or restored from a backup.
 
 use {
     super::store::patient,
@@ -25,20 +25,21 @@ use {
     },
 };
 
-/// What must be true of the pair on other data, given the owner's last vote on the true data.
+/// A check of the pair after etcd's data was replaced. It gets the slot of the owner's last vote before that.
 type Judge = fn(&mut Lab, Option<u64>) -> Result<Round, Failure>;
 
-/// How often a supervisor starts it again, and how long it is watched once it could claim.
+/// The number of times that the simulated supervisor restarts the owner.
 const RESTARTS: u32 = 3;
 const SILENT: Duration = Duration::from_secs(12);
-/// 512 slots, and what a loaded machine needs more.
+/// The time in which lockouts of 512 slots expire, with a margin for a busy machine.
 const LOCKOUTS: Duration = Duration::from_secs(300);
 
+/// Restores etcd from an old backup. Neither machine may vote.
 pub fn restored_backup(lab: &mut Lab) -> Result<Round, Failure> {
     from_backup(lab, refuses_to_vote)
 }
 
-/// The same, and then somebody restarts both machines: what they knew must not be forgotten.
+/// Restores etcd from an old backup and restarts both machines, which must still detect the rollback.
 pub fn restored_backup_restarts(lab: &mut Lab) -> Result<Round, Failure> {
     from_backup(lab, |lab, last_vote| {
         let round = refuses_to_vote(lab, last_vote)?;
@@ -57,13 +58,13 @@ pub fn restored_backup_restarts(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
-/// A person gives up what the backup lacks: on one machine before it takes over, and on the other while that one votes.
+/// Restores an old backup, and recovers with `--accept-slot`: first on the machine that takes over, then on the other.
 pub fn given_up(lab: &mut Lab) -> Result<Round, Failure> {
     from_backup(lab, |lab, last_vote| {
         refuses_to_vote(lab, last_vote)?;
         lab.cluster.start(PRIMARY)?;
         give_up(lab, SECONDARY, false)?;
-        // It waits until no vote that it cannot know binds the identity.
+        // The takeover waits until the lockouts of all lost votes have expired.
         let mut takeover = lab.cluster.command(SECONDARY);
         takeover.args(["set-identity", "--output", "json"]).arg(lab.cluster.keys.join("validator-keypair.json"));
         process::output(takeover, LOCKOUTS)?;
@@ -80,7 +81,7 @@ pub fn given_up(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
-/// Does what `failover recover` says, as soon as it may be done.
+/// Waits for the slot that `failover recover` reports as safe, and then accepts the loss of the vote records.
 fn give_up(lab: &mut Lab, index: usize, tower_stays: bool) -> Result<(), Failure> {
     let mut slot = None;
     until("the lockouts have passed", LOCKOUTS, || {
@@ -100,7 +101,7 @@ fn from_backup(lab: &mut Lab, judge: Judge) -> Result<Round, Failure> {
     let _ = fs::remove_file(&backup);
     patient(lab)?;
     lab.etcd.ctl(Some(0), &["snapshot".as_ref(), "save".as_ref(), backup.as_os_str()])?;
-    // Votes that the backup knows nothing of.
+    // The backup lacks these votes.
     for _ in 0..3 {
         lab.wait_vote(PRIMARY, CATCH_UP)?;
     }
@@ -123,12 +124,13 @@ fn from_backup(lab: &mut Lab, judge: Judge) -> Result<Round, Failure> {
     )
 }
 
+/// Wipes etcd's data. Neither machine may vote.
 pub fn wiped(lab: &mut Lab) -> Result<Round, Failure> {
     patient(lab)?;
     with_other_data(lab, |_| Ok(()), refuses_to_vote)
 }
 
-/// The same under a supervisor that starts the owner again whatever it ended with (`Restart=always`).
+/// Wipes etcd's data, and restarts the owner after every exit, as `Restart=always` does. It must never vote.
 pub fn wiped_restart_always(lab: &mut Lab) -> Result<Round, Failure> {
     patient(lab)?;
     with_other_data(
@@ -146,7 +148,7 @@ pub fn wiped_restart_always(lab: &mut Lab) -> Result<Round, Failure> {
     )
 }
 
-/// Started on a store that is not the one it knew: it ends with a reason, or stands by; it never votes.
+/// Checks that a node that started on replaced etcd data exits with a reason or stands by, and never claims.
 fn stays_silent(lab: &mut Lab, index: usize) -> Result<(), Failure> {
     let started = Instant::now();
     let mut caught_up_at = None;
@@ -156,7 +158,7 @@ fn stays_silent(lab: &mut Lab, index: usize) -> Result<(), Failure> {
             return lab.cluster.gone(index, &[Status::Refused, Status::TowerMissing], END);
         }
         if let Ok(status) = lab.cluster.status(index) {
-            // A claim would be too much already: it would begin to take the chain's tower for its own.
+            // Even a claim is a failure, because the node would then adopt the tower from the chain.
             if status.role == ACTIVE || status.term.is_some() {
                 let (name, role) = (&lab.cluster.nodes[index].name, status.role);
                 return Err(Failure::failed(format!(
@@ -177,8 +179,7 @@ fn stays_silent(lab: &mut Lab, index: usize) -> Result<(), Failure> {
     }
 }
 
-/// Puts other data in the place of etcd's, under the running nodes; sees that neither votes on its word, also when it is told to
-/// take over; then puts the true data back.
+/// Replaces etcd's data under the running nodes with what `make` creates, runs `judge`, and restores the data.
 fn with_other_data(
     lab: &mut Lab,
     make: impl FnOnce(&mut Lab) -> Result<(), Failure>,
@@ -194,7 +195,7 @@ fn with_other_data(
     make(lab)?;
     lab.etcd.revive()?;
     let judged = judge(lab, last_vote);
-    // The true data is put back whatever was seen.
+    // The original data is restored even if the check has failed.
     (0..usize::from(MEMBERS)).for_each(|member| lab.etcd.kill(member));
     lab.cluster.kill(PRIMARY);
     lab.cluster.kill(SECONDARY);
@@ -209,7 +210,7 @@ fn with_other_data(
 
 fn refuses_to_vote(lab: &mut Lab, last_vote: Option<u64>) -> Result<Round, Failure> {
     let started = Instant::now();
-    // One record may have been on its way.
+    // One more vote may have been in flight.
     let allowed = last_vote.map(|slot| slot + 1);
     let taken = lab.cluster.set_identity(SECONDARY, "validator-keypair", &[]);
     if let Ok(report) = &taken

@@ -1,4 +1,4 @@
-//! The machine itself fails: killed, stopped, its clock wrong, its disk full.
+//! The scenarios in which a validator is killed or paused, has a wrong clock, or has a full disk.
 
 use {
     crate::{
@@ -20,12 +20,14 @@ use {
     },
 };
 
+/// Kills the owner, and lets the secondary take over.
 pub fn kill(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     lab.cluster.kill(PRIMARY);
     taken_over(lab, since)
 }
 
+/// Pauses the owner during a takeover. When it resumes, it must exit as fenced.
 pub fn pause(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     lab.cluster.signal(PRIMARY, Signal::STOP);
@@ -36,22 +38,24 @@ pub fn pause(lab: &mut Lab) -> Result<Round, Failure> {
     Ok(round)
 }
 
+/// Hands over to a secondary whose clock is ten seconds ahead.
 pub fn clock_ahead(lab: &mut Lab) -> Result<Round, Failure> {
     skewed(lab, "+10s")
 }
 
+/// Hands over to a secondary whose clock is ten seconds behind.
 pub fn clock_behind(lab: &mut Lab) -> Result<Round, Failure> {
     skewed(lab, "-10s")
 }
 
-/// By less than what peers stop listening for: with 15 seconds and more a node hears and gets nothing, as agave's.
+/// Hands over to a secondary with a wrong clock. From an offset of 15 seconds on, peers would ignore it, as in agave.
 fn skewed(lab: &mut Lab, offset: &str) -> Result<Round, Failure> {
     lab.end(SECONDARY)?;
-    // The program `faketime` would stay between us and the validator, which then outlives it: only its library is used.
+    // Only the library is used. The `faketime` program would be the validator's parent, and not take it down on exit.
     let mut ask = Command::new("faketime");
     ask.args(["-f", offset, "printenv", "LD_PRELOAD"]);
     let library = process::output(ask, Duration::from_secs(5))?;
-    // A clock that is wrong says so of the time of day alone: with the other one off as well, whoever waits for a moment waits for ten seconds more.
+    // Only the wall clock is shifted. A shifted monotonic clock would add the offset to every timed wait.
     let library = format!("LD_PRELOAD={}", library.trim());
     lab.cluster.nodes[SECONDARY].place.wrapper =
         vec!["env".to_owned(), library, format!("FAKETIME={offset}"), "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned()];
@@ -60,13 +64,14 @@ fn skewed(lab: &mut Lab, offset: &str) -> Result<Round, Failure> {
     let report = lab.cluster.take_over(SECONDARY)?;
     lab.cluster.gone(PRIMARY, &[Status::Fenced], END)?;
     lab.wait_vote(SECONDARY, CATCH_UP)?;
-    // Its release log has its own clock, so the time of its first vote says nothing.
+    // The release log has the shifted clock, so the time of the first vote is meaningless.
     Ok(Round { ms: report.ms, ..Round::default() })
 }
 
+/// Fills the owner's disk, and lets the secondary take over.
 pub fn disk_full(lab: &mut Lab) -> Result<Round, Failure> {
     lab.fill_disk()?;
-    // Time for it to run into the wall.
+    // The owner needs a moment to hit the full disk.
     interrupt::pause(Duration::from_secs(3))?;
     let since = unix_nanos();
     let round = taken_over(lab, since)?;
@@ -74,7 +79,7 @@ pub fn disk_full(lab: &mut Lab) -> Result<Round, Failure> {
     Ok(round)
 }
 
-/// The secondary takes over, and votes.
+/// Lets the secondary take over, waits for its vote, and measures the downtime from `since` (Unix nanoseconds).
 pub fn taken_over(lab: &mut Lab, since: u64) -> Result<Round, Failure> {
     let report = lab.cluster.take_over(SECONDARY)?;
     lab.wait_vote(SECONDARY, CATCH_UP)?;

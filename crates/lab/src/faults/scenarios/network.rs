@@ -1,4 +1,4 @@
-//! The network fails between two that go on.
+//! The scenarios in which the network fails between running processes.
 
 use {
     super::{machine::taken_over, scenario::RESUME_TIME_MAX},
@@ -24,17 +24,19 @@ use {
     tandem_witness::{Record, RecordKind, read_log},
 };
 
-/// What --etcd-write-timeout gives a record, and then some for ending.
+/// The `--etcd-write-timeout`, plus time for the process to exit.
 const WRITE_TIMEOUT_AND_END: Duration = Duration::from_secs(10);
 /// An owner claims a leader window up to four windows before it begins. This covers those, the claimed window itself,
 /// and one more for the slot in progress and the age of the status.
 const CLAIMED_AHEAD_SLOTS: u64 = 6 * 4;
 
+/// Rejects the owner's packets to etcd. The owner must exit, and the secondary takes over.
 pub fn etcd_refused(lab: &mut Lab) -> Result<Round, Failure> {
     lab.cut_from_etcd(PRIMARY, Cut::Refused)?;
     replace_owner_without_etcd(lab)
 }
 
+/// Silently drops the owner's packets to etcd. The owner must exit, and the secondary takes over.
 pub fn etcd_dropped(lab: &mut Lab) -> Result<Round, Failure> {
     lab.cut_from_etcd(PRIMARY, Cut::Dropped)?;
     replace_owner_without_etcd(lab)
@@ -49,7 +51,7 @@ pub fn etcd_answers_dropped(lab: &mut Lab) -> Result<Round, Failure> {
 
 /// Lets the secondary take over from an owner that has just lost etcd, and checks what that owner still releases.
 fn replace_owner_without_etcd(lab: &mut Lab) -> Result<Round, Failure> {
-    // It answers its operator while it waits for the store: nothing hangs.
+    // The admin socket must answer while the owner waits for the vote store.
     let asked = Instant::now();
     let status = lab.cluster.status(PRIMARY)?;
     if asked.elapsed() > Duration::from_secs(1) {
@@ -74,6 +76,7 @@ fn replace_owner_without_etcd(lab: &mut Lab) -> Result<Round, Failure> {
     }
 }
 
+/// Cuts the owner off from etcd's leader. It must keep voting through another member.
 pub fn one_member_dropped(lab: &mut Lab) -> Result<Round, Failure> {
     let leader = lab.etcd.leader()?;
     let since = unix_nanos();
@@ -91,6 +94,7 @@ pub fn one_member_dropped(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
+/// Hands over while the two machines can reach etcd but not each other.
 pub fn nodes_cut(lab: &mut Lab) -> Result<Round, Failure> {
     lab.cut(PRIMARY, SECONDARY, Cut::Dropped)?;
     let since = unix_nanos();
@@ -99,6 +103,7 @@ pub fn nodes_cut(lab: &mut Lab) -> Result<Round, Failure> {
     Ok(round)
 }
 
+/// Cuts the owner off from all hosts, lets the secondary take over, and heals the network.
 pub fn isolated(lab: &mut Lab) -> Result<Round, Failure> {
     for other in [VOTER_A, VOTER_B, SECONDARY] {
         lab.cut(PRIMARY, other, Cut::Dropped)?;

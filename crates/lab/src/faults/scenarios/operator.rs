@@ -1,4 +1,4 @@
-//! What operators do, at the worst moment, or twice.
+//! The scenarios with operator commands, including badly timed and concurrent ones.
 
 use {
     super::machine::taken_over,
@@ -28,12 +28,14 @@ use {
 /// A primary's claim may be this far behind the tip when it is made.
 const BEHIND_MAX: u64 = 8;
 
+/// Hands over to the secondary while both machines are healthy.
 pub fn planned(lab: &mut Lab) -> Result<Round, Failure> {
     let round = taken_over(lab, unix_nanos())?;
     lab.cluster.gone(PRIMARY, &[Status::Fenced], END)?;
     Ok(round)
 }
 
+/// Hands over while the owner is producing a block.
 pub fn mid_leader_slot(lab: &mut Lab) -> Result<Round, Failure> {
     let identity = lab.cluster.pair_identity.to_string();
     let rpc = lab.cluster.rpc(VOTER_A);
@@ -47,6 +49,7 @@ pub fn mid_leader_slot(lab: &mut Lab) -> Result<Round, Failure> {
     planned(lab)
 }
 
+/// Starts both machines with the staked identity at once. Exactly one must end up ACTIVE.
 pub fn two_primaries(lab: &mut Lab) -> Result<Round, Failure> {
     lab.end(PRIMARY)?;
     lab.end(SECONDARY)?;
@@ -56,7 +59,7 @@ pub fn two_primaries(lab: &mut Lab) -> Result<Round, Failure> {
     let started = Instant::now();
     lab.cluster.start(PRIMARY)?;
     lab.cluster.start(SECONDARY)?;
-    // One votes on. The other has lost the identity and ends, or comes later, sees that there is an owner, and stands by.
+    // The loser exits as fenced, or stands by if it saw the owner before claiming.
     let (mut found, mut since_when) = (None, Instant::now());
     until("one of two primaries is ACTIVE and the other has ended or stands by", CATCH_UP, || {
         let roles = [PRIMARY, SECONDARY].map(|index| {
@@ -74,7 +77,7 @@ pub fn two_primaries(lab: &mut Lab) -> Result<Round, Failure> {
         if found != before {
             since_when = Instant::now();
         }
-        // Who stands by at first may still claim: it has to catch up before.
+        // A node that stands by at first may still claim once it has caught up.
         found.is_some_and(|(.., has_ended)| has_ended || since_when.elapsed() > Duration::from_secs(5))
     })?;
     let ms = started.elapsed().as_secs_f64() * 1e3;
@@ -91,6 +94,7 @@ pub fn two_primaries(lab: &mut Lab) -> Result<Round, Failure> {
     Ok(round)
 }
 
+/// Runs `set-identity` concurrently. Every command must get an answer, and one owner must remain.
 pub fn two_takeovers(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     let lab_ref = &*lab;
@@ -119,21 +123,23 @@ pub fn two_takeovers(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, owner, ms)
 }
 
+/// Restarts the owner, which must catch up before it claims again.
 pub fn restart(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     lab.end(PRIMARY)?;
-    // Long enough for the cluster to move on, so that claiming before catching up would show.
+    // The cluster advances meanwhile, so that a claim before catching up would show.
     interrupt::pause(Duration::from_secs(5))?;
     claims_when_caught_up(lab, since)
 }
 
+/// Hands over and restarts the primary, which must reclaim the identity from the secondary.
 pub fn reclaim(lab: &mut Lab) -> Result<Round, Failure> {
     planned(lab)?;
     let since = unix_nanos();
     let started_voting = lab.cluster.status(SECONDARY)?.last_vote;
     let mut round = claims_when_caught_up(lab, since)?;
     let status = lab.cluster.status(PRIMARY)?;
-    // The owner before went on voting until the claim: downtime is the handover's alone.
+    // The secondary voted until the claim, so only the handover counts as downtime.
     round.ms = status.last_handover.map_or(round.ms, |report| report.ms);
     lab.cluster.gone(SECONDARY, &[Status::Fenced], END)?;
     if status.last_vote <= started_voting {
@@ -142,7 +148,7 @@ pub fn reclaim(lab: &mut Lab) -> Result<Round, Failure> {
     Ok(round)
 }
 
-/// Starts the primary, and sees that it is not the owner before it has caught up.
+/// Starts the primary, and checks that it does not claim the identity before it has caught up.
 pub(super) fn claims_when_caught_up(lab: &mut Lab, since: u64) -> Result<Round, Failure> {
     let started = Instant::now();
     lab.cluster.start(PRIMARY)?;
@@ -163,6 +169,7 @@ pub(super) fn claims_when_caught_up(lab: &mut Lab, since: u64) -> Result<Round, 
     lab.round(since, PRIMARY, ms)
 }
 
+/// Follows the upgrade guide: hand over, restart the primary, and restart the secondary.
 pub fn upgrade(lab: &mut Lab) -> Result<Round, Failure> {
     let round = planned(lab)?;
     // The primary's new version starts, and reclaims; the secondary ends.
@@ -176,6 +183,7 @@ pub fn upgrade(lab: &mut Lab) -> Result<Round, Failure> {
     Ok(round)
 }
 
+/// Gives the owner an unstaked identity and then the staked one. It must step down without exiting.
 pub fn junk_identity(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     // Any other key will do; the faucet's is at hand.
@@ -202,12 +210,12 @@ pub fn junk_identity(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, back.ms)
 }
 
-/// `wait-for-restart-window` refuses for delinquent stake even when it is told to skip the check of snapshots.
+/// Checks that `wait-for-restart-window --skip-new-snapshot-check` still applies the limit on delinquent stake.
 pub fn window_refused(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     let started = Instant::now();
     let mut wait = lab.cluster.command(SECONDARY);
-    // With no share of delinquent stake allowed, none at all is too much.
+    // A limit of 0 fails even without any delinquent stake.
     wait.args(["wait-for-restart-window", "--skip-new-snapshot-check", "--max-delinquent-stake", "0"]);
     wait.args(["--min-idle-time", "0", "--timeout", "2", "--identity"]);
     wait.arg(lab.cluster.keys.join("validator-keypair.json"));

@@ -1,5 +1,5 @@
-//! The pair's vote account is given to another identity (`vote-update-validator`) while the pair runs: its promises go on under the new one,
-//! and whoever still speaks as the old one finds out at its first word. Under Alpenglow the change holds from an epoch on.
+//! The scenarios in which `vote-update-validator` moves the vote account to a new identity. The vote history carries
+//! over, and the old identity's next write is fenced. Under Alpenglow the change takes effect at an epoch boundary.
 
 use {
     crate::{
@@ -28,13 +28,12 @@ use {
 };
 
 const NEW: &str = "rotated-identity";
-/// Enough for a process to be stopped before the boundary.
+/// The margin in slots that leaves time to pause a process before the epoch boundary.
 const BEFORE_SLOTS: u64 = 6;
-/// For the fees of its votes.
+/// The balance from which the new identity pays its vote fees.
 const LAMPORTS: u64 = 5_000_000_000;
 
-/// The owner sleeps from before any root of its own shows the change until the new identity votes: it learns nothing of it from the chain,
-/// and is asked to let go in vain.
+/// Pauses the owner from before its root shows the new identity until that identity votes. It must exit as fenced.
 pub fn asleep(lab: &mut Lab) -> Result<Round, Failure> {
     let new = rotate(lab)?;
     wait_until_due(lab)?;
@@ -52,7 +51,7 @@ pub fn asleep(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, SECONDARY, ms)
 }
 
-/// Both are awake: the old identity's owner gives it back, because the root says so or because it is asked to, whichever comes first.
+/// Changes the identity while the owner runs. The owner releases when its root shows the change or it is asked to.
 pub fn awake(lab: &mut Lab) -> Result<Round, Failure> {
     rotate(lab)?;
     wait_until_due(lab)?;
@@ -63,7 +62,7 @@ pub fn awake(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, SECONDARY, ms)
 }
 
-/// By the authorized withdrawer, which is the old identity, and the new one.
+/// Moves the vote account to a new identity, and returns that. The old identity signs as the authorized withdrawer.
 fn rotate(lab: &mut Lab) -> Result<Pubkey, Failure> {
     let path = lab.cluster.keys.join(format!("{NEW}.json"));
     tandem_identity::write_keypair_file(&Keypair::new(), &path).map_err(Failure::failed)?;
@@ -78,7 +77,7 @@ fn rotate(lab: &mut Lab) -> Result<Pubkey, Failure> {
     Ok(new.pubkey())
 }
 
-/// Until a few slots before the epoch in which the account's votes count as the new identity's. Meanwhile the old one votes on.
+/// Waits until a few slots before the epoch in which the new identity takes effect, under Alpenglow.
 fn wait_until_due(lab: &mut Lab) -> Result<(), Failure> {
     if !lab.is_alpenglow {
         return Ok(());
@@ -96,7 +95,7 @@ fn wait_until_due(lab: &mut Lab) -> Result<(), Failure> {
     lab.wait_vote(PRIMARY, CATCH_UP)
 }
 
-/// As an operator would: again, until the root of the machine that is to take over shows the change. Milliseconds of the one that did.
+/// Retries `set-identity` until the secondary's root shows the new identity. Returns the handover's milliseconds.
 fn take_over(lab: &Lab) -> Result<f64, Failure> {
     let started = Instant::now();
     loop {

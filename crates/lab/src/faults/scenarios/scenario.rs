@@ -1,4 +1,4 @@
-//! What a scenario is: a row of the table, and what it takes to play it.
+//! The description of a fault scenario, with its target and its requirements.
 
 use {
     crate::{
@@ -13,16 +13,16 @@ use {
 pub struct Scenario {
     pub name: &'static str,
     pub what: &'static str,
-    /// What the round is held to: milliseconds p50 / p99 from the trigger until the new owner is ACTIVE, votes missed.
+    /// The downtime that the scenario aims for.
     pub target: Target,
     pub needs: &'static [Need],
     pub setup: Setup,
-    /// What it leaves cannot be mended: the next round gets other machines.
+    /// Whether the scenario leaves the cluster unusable, so that the next round needs a new one.
     pub ruins: bool,
     pub run: fn(&mut Lab) -> Result<Round, Failure>,
 }
 
-/// What a scenario aims for with etcd on loopback.
+/// The downtime that a scenario aims for with etcd on loopback.
 #[derive(Clone, Copy)]
 pub enum Target {
     /// The p50 and p99 of a handover in milliseconds, and the words that follow them.
@@ -61,8 +61,8 @@ pub enum Need {
     Network,
     Program(&'static str),
     SmallDisk,
-    /// Seven of them: played once, however many rounds are asked for.
+    /// A round takes about seven minutes, so the scenario runs only once.
     Minutes,
-    /// Each round begins a cluster: in its first seconds the chain does not show yet that the owner votes.
+    /// Each round needs a cluster so new that the chain does not show the owner's votes yet.
     NewCluster,
 }

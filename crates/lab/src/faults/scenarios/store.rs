@@ -1,4 +1,4 @@
-//! The store fails: members die, there is no space, certificates do not hold.
+//! The scenarios in which etcd loses members, runs out of space, or rejects certificates.
 
 use {
     super::{machine::taken_over, scenario::RESUME_TIME_MAX},
@@ -27,9 +27,10 @@ use {
     },
 };
 
-/// One value: less than what a program may be given as one argument.
+/// The size of a value that fills etcd. It must fit into one command-line argument.
 const FILLER_BYTES: u64 = 100_000;
 
+/// Kills etcd's leader. The owner must keep voting.
 pub fn leader_killed(lab: &mut Lab) -> Result<Round, Failure> {
     let leader = lab.etcd.leader()?;
     goes_on(lab, |lab| {
@@ -38,6 +39,7 @@ pub fn leader_killed(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
+/// Kills an etcd follower. The owner must keep voting.
 pub fn member_killed(lab: &mut Lab) -> Result<Round, Failure> {
     let follower = (lab.etcd.leader()? + 1) % usize::from(MEMBERS);
     goes_on(lab, |lab| {
@@ -46,6 +48,7 @@ pub fn member_killed(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
+/// Takes etcd's quorum away for less than the write timeout. The owner must resume voting.
 pub fn quorum_lost_short(lab: &mut Lab) -> Result<Round, Failure> {
     goes_on(lab, |lab| {
         lab.etcd.kill(0);
@@ -56,6 +59,7 @@ pub fn quorum_lost_short(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
+/// Takes etcd's quorum away for longer than the write timeout. The owner must exit.
 pub fn quorum_lost_long(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     let started = Instant::now();
@@ -71,6 +75,7 @@ pub fn quorum_lost_long(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
+/// Raises etcd's NOSPACE alarm, and disarms it within the write timeout. The owner must resume voting.
 pub fn no_space(lab: &mut Lab) -> Result<Round, Failure> {
     goes_on(lab, |lab| {
         let pki = &lab.pki;
@@ -91,8 +96,7 @@ pub fn no_space(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
-/// No alarm by hand: the database grows past its quota, and it may be the owner's own record that crosses it. That one etcd keeps and
-/// answers with an error.
+/// Fills etcd past its quota. The owner's write may cross it, which etcd then applies but reports as failed.
 pub fn quota_crossed(lab: &mut Lab) -> Result<Round, Failure> {
     patient(lab)?;
     let size = database_bytes(lab)?;
@@ -102,14 +106,14 @@ pub fn quota_crossed(lab: &mut Lab) -> Result<Round, Failure> {
         let filler = "x".repeat(usize::try_from(FILLER_BYTES).unwrap_or_default());
         let mut number = 0;
         until("etcd has no space left", CATCH_UP, || {
-            // Close to the quota the owner's records do the rest; etcd's file grows in steps, so a little more now and then.
+            // Near the quota, small values give the owner's writes a chance to cross it. etcd's file grows in steps.
             number += 1;
             let value = if number <= 3 { filler.as_str() } else { &filler[..1024] };
             let _ = lab.etcd.ctl(None, &["put", &format!("/filler/{number}"), value]);
             lab.etcd.ctl(None, &["alarm", "list"]).is_ok_and(|alarms| alarms.contains("NOSPACE"))
         })?;
         interrupt::pause(Duration::from_secs(2))?;
-        // What a runbook says: delete, compact, defragment, disarm.
+        // These are the runbook's steps: delete, compact, defragment and disarm.
         lab.etcd.ctl(None, &["del", "--prefix", "/filler/"])?;
         compact(lab)?;
         lab.etcd.ctl(None, &["alarm", "disarm"]).map(drop)
@@ -128,11 +132,12 @@ fn database_bytes(lab: &Lab) -> Result<u64, Failure> {
     Ok(largest)
 }
 
+/// Compacts and defragments etcd. The owner must keep voting.
 pub fn compaction(lab: &mut Lab) -> Result<Round, Failure> {
     goes_on(lab, |lab| compact(lab))
 }
 
-/// Forgets all revisions but the last, and gives their space back.
+/// Compacts etcd to its newest revision, and defragments every member.
 fn compact(lab: &Lab) -> Result<(), Failure> {
     let status = lab.etcd.ctl(Some(0), &["endpoint", "status", "-w", "json"])?;
     let status: serde_json::Value = serde_json::from_str(&status).map_err(Failure::failed)?;
@@ -144,7 +149,7 @@ fn compact(lab: &Lab) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Breaks something that the owner must outlive: it votes again in time, and neither ends nor loses the identity.
+/// Injects `fault`, and checks that the owner votes again in time without exiting or losing the identity.
 fn goes_on(lab: &mut Lab, fault: impl FnOnce(&mut Lab) -> Result<(), Failure>) -> Result<Round, Failure> {
     let before = lab.cluster.status(PRIMARY)?;
     let since = unix_nanos();
@@ -162,8 +167,7 @@ fn goes_on(lab: &mut Lab, fault: impl FnOnce(&mut Lab) -> Result<(), Failure>) -
     lab.round(since, PRIMARY, ms)
 }
 
-/// Starts the owner anew with a write timeout that outlasts the change of etcd's data: it must meet the other data, not end
-/// because there is none.
+/// Restarts the owner with a write timeout of two minutes, so that it survives while etcd's data is changed.
 pub(super) fn patient(lab: &mut Lab) -> Result<(), Failure> {
     lab.end(PRIMARY)?;
     lab.cluster.nodes[PRIMARY].changes.insert("--etcd-write-timeout", Some("120000".to_owned()));
@@ -172,7 +176,7 @@ pub(super) fn patient(lab: &mut Lab) -> Result<(), Failure> {
     lab.wait_vote(PRIMARY, CATCH_UP)
 }
 
-/// A value that is no text.
+/// Writes a binary value to etcd.
 fn put(lab: &Lab, key: &str, value: &[u8]) -> Result<(), Failure> {
     let mut command = lab.etcd.ctl_command(None, &["put", key]);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
@@ -182,6 +186,7 @@ fn put(lab: &Lab, key: &str, value: &[u8]) -> Result<(), Failure> {
     if ended.success() { Ok(()) } else { Err(Failure::failed(format!("etcdctl put {key} ended with {ended}"))) }
 }
 
+/// Restarts the primary with an expired etcd certificate. It must not claim, and the secondary takes over.
 pub fn certificate_expired(lab: &mut Lab) -> Result<Round, Failure> {
     let pair = &lab.pki.expired;
     let (cert, key) = (pair.cert.display().to_string(), pair.key.display().to_string());
@@ -189,6 +194,7 @@ pub fn certificate_expired(lab: &mut Lab) -> Result<Round, Failure> {
     without_the_store(lab, changes)
 }
 
+/// Restarts the primary with the wrong CA for etcd. It must not claim, and the secondary takes over.
 pub fn wrong_ca(lab: &mut Lab) -> Result<Round, Failure> {
     let other = Pki::create(&lab.dir.join("other-certs"))?;
     let ca = other.ca.display().to_string();
@@ -196,7 +202,7 @@ pub fn wrong_ca(lab: &mut Lab) -> Result<Round, Failure> {
     without_the_store(lab, [("--etcd-cacert-file", ca), ("--etcd-key-file", key)])
 }
 
-/// The primary is restarted with credentials that etcd does not take: it must take nothing, and say why.
+/// Restarts the primary with unusable etcd credentials. It must not claim the identity, and must report why.
 fn without_the_store(lab: &mut Lab, changes: [(&'static str, String); 2]) -> Result<Round, Failure> {
     lab.end(PRIMARY)?;
     let since = unix_nanos();
@@ -208,7 +214,7 @@ fn without_the_store(lab: &mut Lab, changes: [(&'static str, String); 2]) -> Res
     taken_over(lab, since)
 }
 
-/// The tower, or what stands for it under Alpenglow, is taken out of the store while the owner is stopped, as if this were the wrong store.
+/// Deletes the tower or the vote history from etcd while the owner is paused. `--require-tower` must refuse a takeover.
 pub fn require_tower(lab: &mut Lab) -> Result<Round, Failure> {
     let started = Instant::now();
     lab.cluster.signal(PRIMARY, rustix::process::Signal::STOP);
@@ -226,7 +232,7 @@ pub fn require_tower(lab: &mut Lab) -> Result<Round, Failure> {
     let ms = started.elapsed().as_secs_f64() * 1e3;
     match refused {
         Ok(report) => return Err(Failure::failed(format!("not refused: {}", report.role))),
-        // 9, the tower is missing; or 5, by a node that has seen the tower that is missing now.
+        // Status 9 means a missing tower. A node that has seen the tower before exits with 5.
         Err(failure) if ["exit status: 9", "exit status: 5"].iter().any(|text| failure.to_string().contains(text)) => {}
         Err(failure) => return Err(Failure::failed(format!("refused, but not for the tower: {failure}"))),
     }
@@ -241,7 +247,7 @@ pub fn require_tower(lab: &mut Lab) -> Result<Round, Failure> {
     if secondary.role != "STANDBY" {
         return Err(Failure::failed(format!("the refused node is {}", secondary.role)));
     }
-    // The owner finds its tower gone and must not vote on; it is started anew, with the tower back where it was.
+    // The owner could not vote on without its tower, so it is killed and the tower is restored.
     lab.cluster.kill(PRIMARY);
     put(lab, tower, bytes)?;
     Ok(Round { ms, ..Round::default() })

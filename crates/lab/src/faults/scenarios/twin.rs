@@ -1,4 +1,4 @@
-//! A second process with the same keys and a store of its own (I7): the fence cannot part the two, so each must find out by itself.
+//! The scenarios with a twin: a process with the same keys and another vote store. It must be detected unfenced (I7).
 
 use {
     crate::{
@@ -24,16 +24,15 @@ use {
     },
 };
 
-/// How long a twin that must not vote is watched once it has caught up. Nothing that holds a newcomer off by the clock alone lasts longer than 20 s.
+/// The time for which a caught-up twin is watched for a claim. No timer delays a claim by more than 20 s.
 const WATCH: Duration = Duration::from_secs(25);
-/// Until the copy is found the cluster sends its shreds to the newer address. A leader that hears nobody makes its blocks on an old tip and
-/// votes for them, up to the depth at which two thirds of the stake must have followed (8): the first of these votes is locked for 2^8
-/// slots, some 103 s.
+/// The time for which a voter may be locked out after a twin. Turbine goes to the twin's newer address, so the voter
+/// builds its own fork and votes on it up to the threshold depth of 8. That locks it for 2^8 slots, or about 103 s.
 const LOCKED_OUT: Duration = Duration::from_secs(180);
-/// What it must have said: the remedy, in its log.
+/// The advice that a node must log when it detects a twin.
 const REMEDY: &str = "find the other process and stop it";
 
-/// `--tower-storage etcd` was forgotten: a file store of its own, in a folder of its own.
+/// Starts a twin without `--tower-storage etcd`, so that it has its own file store. It must exit.
 pub fn file_store(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     let term = lab.cluster.status(PRIMARY)?.term;
@@ -48,12 +47,12 @@ pub fn file_store(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// The same flags with the endpoints of another etcd.
+/// Starts a twin that uses another etcd cluster. It must never become ACTIVE.
 pub fn second_etcd(lab: &mut Lab) -> Result<Round, Failure> {
     with_second_etcd(lab, true)
 }
 
-/// The same when the owner has voted for a few seconds only, so that the chain hardly has it, and without the operator's second mistake.
+/// Starts a twin on another etcd without `--adopt-chain-tower`, when the owner has voted for only a few seconds.
 pub fn young(lab: &mut Lab) -> Result<Round, Failure> {
     with_second_etcd(lab, false)
 }
@@ -74,10 +73,10 @@ fn with_second_etcd(lab: &mut Lab, insists: bool) -> Result<Round, Failure> {
     let started = Instant::now();
     lab.cluster.start(twin)?;
     lab.cluster.wait_for(twin, "caught up", CATCH_UP, |status| status.caught_up)?;
-    // It stands by, tries again, and is told again.
+    // The twin stands by, and each further attempt to claim is refused.
     never_active(lab, twin, WATCH, false)?;
     let ms = started.elapsed().as_secs_f64() * 1e3;
-    // Doctor and monitor speak from it.
+    // `doctor` and `monitor` report from this status.
     let shows = |status: &NodeStatus| if insists { status.twin.is_some() } else { status.quarantine.is_some() };
     lab.cluster.wait_for(twin, "a status that shows that somebody else votes", END, shows)?;
     if insists {
@@ -90,8 +89,7 @@ fn with_second_etcd(lab: &mut Lab, insists: bool) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// A voter with a file store, and the same voter from another folder. A folder cannot tell who is right: whoever finds the other
-/// ends, and both may.
+/// Runs a voter twice, each with its own file store. Neither store can decide between them, so one or both exit.
 pub fn second_folder(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     let twin = lab.cluster.add_twin(VOTER_B, insisting(Vec::new()))?;
@@ -110,8 +108,8 @@ pub fn second_folder(lab: &mut Lab) -> Result<Round, Failure> {
             says_why(lab, index)?;
         }
     }
-    // Whoever is left may find out too. Then the operator ends the copy, and starts the voter if it has gone; what the copy said last may
-    // reach it only after that, and it is started once more.
+    // The survivor may detect the twin too. The operator stops the twin and restarts the voter, twice if the twin's
+    // last votes arrive late.
     interrupt::pause(Duration::from_secs(5))?;
     lab.cluster.kill(twin);
     start_if_ended(lab, VOTER_B)?;
@@ -124,7 +122,7 @@ pub fn second_folder(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// What has found a twin has ended with that status, and is started again. True: it was.
+/// Restarts a node if it has exited, which must have been for a twin. Returns whether it was restarted.
 fn start_if_ended(lab: &mut Lab, index: usize) -> Result<bool, Failure> {
     let process = lab.cluster.nodes[index].process.as_mut();
     let ended = process.is_none_or(|process| process.try_wait().is_some());
@@ -140,14 +138,13 @@ fn votes_again(lab: &mut Lab, index: usize) -> Result<(), Failure> {
     lab.wait_vote(index, LOCKED_OUT)
 }
 
-/// Without this a store that has no tower is quarantined, and nothing is ever claimed in it: the operator's second mistake is what
-/// these scenarios are about.
+/// Adds `--adopt-chain-tower`. Without this second mistake, a twin's empty store is quarantined and never claimed.
 fn insisting(mut store: Vec<String>) -> Vec<String> {
     store.push("--adopt-chain-tower".to_owned());
     store
 }
 
-/// Watches until it has ended (if it must) or the time is up.
+/// Checks that the twin never becomes ACTIVE, until it exits (if `must_end`) or `limit` has passed.
 fn never_active(lab: &mut Lab, twin: usize, limit: Duration, must_end: bool) -> Result<(), Failure> {
     let started = Instant::now();
     loop {
@@ -174,12 +171,12 @@ fn says_why(lab: &Lab, index: usize) -> Result<(), Failure> {
     said.then_some(()).ok_or_else(|| Failure::failed(format!("{} does not say what to do", node.name)))
 }
 
-/// Under the same term, voting.
+/// Checks that the primary still votes under `term`.
 fn owner_goes_on(lab: &mut Lab, term: Option<u64>) -> Result<(), Failure> {
     lab.wait_vote(PRIMARY, CATCH_UP)?;
     let after = lab.cluster.status(PRIMARY)?.term;
     (after == term).then_some(()).ok_or_else(|| Failure::failed(format!("term {term:?} became {after:?}")))
 }
 
-/// From the first etcd's ports: past its members' and their peers'.
+/// The offset of the second etcd's ports, which clears the client and peer ports of the first.
 const PORTS_APART: u16 = 20;

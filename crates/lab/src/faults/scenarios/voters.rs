@@ -1,4 +1,4 @@
-//! What voters can do to the pair by what they sign: a small one's word about a far slot, and the vote account's own change of voter.
+//! The scenarios with a small validator's vote for a far future slot, and with a change of the authorized voter.
 
 use {
     super::operator,
@@ -28,9 +28,10 @@ use {
     tandem_types::{Keypair, Signer},
 };
 
-/// Past anything that a node could take for the tip, and within the epochs whose voters are known.
+/// The distance of the false vote: far beyond any plausible tip, but within the epochs with known stakes.
 const FAR_SLOTS: u64 = 2_000;
 
+/// Sends a small validator's vote for a far future slot. Both machines must still count as caught up.
 pub fn far_vote(lab: &mut Lab) -> Result<Round, Failure> {
     let small = SmallVoter { node: lab.key("voter-small-identity")?, account: lab.key("voter-small-vote")?.pubkey() };
     let before = lab.cluster.status(PRIMARY)?;
@@ -47,7 +48,7 @@ pub fn far_vote(lab: &mut Lab) -> Result<Round, Failure> {
         let owner = nodes.iter().find(|node| node.pubkey == lab.cluster.pair_identity);
         small.send_votes(far, version, owner.ok_or_else(|| Failure::failed("gossip does not show the owner"))?)?;
     }
-    // Looked at many times while it is the newest word of that voter.
+    // The status is polled repeatedly while this is that validator's newest vote.
     let started = Instant::now();
     while started.elapsed() < Duration::from_secs(3) {
         for index in [PRIMARY, SECONDARY] {
@@ -65,13 +66,14 @@ pub fn far_vote(lab: &mut Lab) -> Result<Round, Failure> {
     operator::planned(lab)
 }
 
+/// Changes the authorized voter. An owner without the new key must release the identity, and claim once it has it.
 pub fn rotated(lab: &mut Lab) -> Result<Round, Failure> {
     let new = lab.cluster.keys.join("new-voter.json");
     tandem_identity::write_keypair_file(&Keypair::new(), &new).map_err(Failure::failed)?;
     authorize_voter(&lab.cluster, &lab.key("new-voter")?)?;
-    // Due two epochs later. The owner has not got the key: it must not keep an identity that it cannot vote for.
+    // The change takes effect two epochs later. The owner lacks the key, so it must release the identity.
     lab.cluster.gone(PRIMARY, &[Status::Refused], 2 * CATCH_UP)?;
-    // Neither has the secondary, nor the primary as it was.
+    // The secondary and the restarted primary lack the key too.
     if lab.cluster.set_identity(SECONDARY, "validator-keypair", &[]).is_ok() {
         return Err(Failure::failed("a machine without the voter's key took the identity"));
     }

@@ -47,7 +47,7 @@ impl Server {
     }
 }
 
-/// Only requests for snapshots meet the fault. JSON-RPC and the genesis always work.
+/// Serves one connection. The peer's fault affects only snapshot requests, and not JSON-RPC or the genesis.
 fn answer(port: Port, mut client: &TcpStream, origin: SocketAddr) -> io::Result<()> {
     let mut request = [0; 256];
     let size = client.peek(&mut request)?;

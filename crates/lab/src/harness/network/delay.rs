@@ -170,7 +170,7 @@ const ETHERTYPE_IPV4: [u8; 2] = [0x08, 0x00];
 const PACKET_BYTES_MAX: usize = 1500;
 /// A line drops packets beyond this number, like a router with a full buffer.
 const PACKETS_IN_FLIGHT_MAX: usize = 20_000;
-/// After this many packets from one host, the frames that are due get their turn.
+/// The most packets that are read from one host before due frames are delivered.
 const READ_BATCH: usize = 64;
 /// How often an idle relay checks whether it was stopped.
 const IDLE_WAIT: Duration = Duration::from_millis(50);

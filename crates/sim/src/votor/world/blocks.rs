@@ -1,4 +1,4 @@
-//! Blocks: made by leaders, executed by all, and asked for where they are lacking.
+//! Produces, replays and repairs the blocks of the Votor simulation.
 
 use {
     super::{Message, Own, World},
@@ -9,7 +9,7 @@ use {
 };
 
 impl World {
-    /// A block is on the disk: executed next, or its parent is asked for.
+    /// Schedules the replay of a stored block, or the repair of its missing parent.
     pub(super) fn have(&mut self, at: usize, block: Block, parent: Block) {
         let node = &self.nodes[at];
         if node.executed.contains(&parent) {
@@ -30,7 +30,7 @@ impl World {
         if !self.nodes[at].executed.insert(block) {
             return;
         }
-        // Its bank knows the stakes of the epoch after its own.
+        // A bank knows the stakes of the epoch after its own.
         let epoch = block.slot / EPOCH + 1;
         if epoch > self.nodes[at].epoch {
             self.nodes[at].epoch = epoch;
@@ -46,7 +46,7 @@ impl World {
         }
     }
 
-    /// A window of ours, if its parent is executed soon.
+    /// Produces a node's leader window. Retries up to `tries` times while the parent is not replayed.
     pub(super) fn lead(&mut self, at: usize, slot: Slot, tries: u8) {
         let node = &mut self.nodes[at];
         let parent = node.machine.as_ref().and_then(|machine| machine.parent_for(slot));
@@ -71,7 +71,7 @@ impl World {
         }
     }
 
-    /// Somebody who has the block sends it; until it is here, others are asked.
+    /// Requests a block from a random peer, and repeats that until the block arrives.
     pub(super) fn ask(&mut self, at: usize, block: Block) {
         let node = &self.nodes[at];
         if !node.wanted.contains(&block) || block.slot <= node.disk.root.slot {

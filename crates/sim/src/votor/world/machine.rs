@@ -1,4 +1,4 @@
-//! A node around its machine: events in, effects out, and the store between what is decided and what is released.
+//! Feeds events to a node's Votor and performs its effects. Votes pass through the vote store before they are sent.
 
 use {
     super::{Message, Own, SILENCE, What, World},
@@ -13,7 +13,7 @@ impl World {
         let node = &mut self.nodes[at];
         let Some(machine) = &node.machine else { return };
         if node.disk.record.is_none() {
-            // A person sees to it that the machine hears the cluster for so long.
+            // The operator makes sure that the node has listened to the whole cluster for long enough.
             if self.whole_since.is_none_or(|since| self.now < since + SILENCE) {
                 self.own_after(at, Duration::from_secs(1), Own::Adopt);
                 return;
@@ -29,7 +29,7 @@ impl World {
         self.tell(at, Event::Adopt(record));
     }
 
-    /// The term is over; a new one begins after a while, with what the store has by then.
+    /// Refuses a write because the term has ended. A new term begins later, with the votes that are stored by then.
     pub(super) fn refuse(&mut self, at: usize, id: RecordId) {
         self.count("terms lost");
         let node = &mut self.nodes[at];
