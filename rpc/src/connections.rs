@@ -220,7 +220,7 @@ fn household(address: IpAddr) -> IpAddr {
 }
 
 fn leave() -> io::Error {
-    io::Error::new(io::ErrorKind::ConnectionAborted, "another connection got the place of this quiet one")
+    io::Error::new(io::ErrorKind::ConnectionAborted, "this idle connection was evicted for a new one")
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Seated<S> {

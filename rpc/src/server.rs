@@ -83,14 +83,14 @@ async fn accept(listener: TcpListener, places: Places, site: Arc<Site>, stop: St
         // A response is usually one write, so Nagle's algorithm would only delay it.
         let _ = stream.set_nodelay(true);
         let Some(seated) = places.seat(from.ip(), stream) else {
-            tracing::debug!("a JSON-RPC connection is turned away: all places are taken");
+            tracing::debug!("a JSON-RPC connection was refused at the connection limit");
             continue;
         };
         tokio::spawn(serve(seated, site.clone(), stop.clone()));
     }
 }
 
-/// Serves one HTTP/1.1 connection. At shutdown, hyper still answers the request that it has in progress.
+/// Serves one HTTP/1.1 connection. A request that is in progress at shutdown is still answered.
 async fn serve(stream: Seated<TcpStream>, site: Arc<Site>, stop: StopHandle) {
     let Some(stream) = whole::serve(WriteTimeout::new(stream), &site, stop.clone()).await else { return };
     let service = service_fn(move |request| {

@@ -49,7 +49,7 @@ pub enum DiskError {
         #[source]
         source: io::Error,
     },
-    #[error("{} has the form {found:?}, and this version reads and writes {FORMAT:?}", dir.display())]
+    #[error("{} has the format {found:?}, and this version reads and writes {FORMAT:?}", dir.display())]
     Format { dir: PathBuf, found: String },
 }
 

@@ -25,7 +25,7 @@ pub fn breaches(audit: &Verdict, transfers: &TransferCounts) -> Vec<String> {
 pub fn lines(audit: &Verdict, transfers: &TransferCounts) -> Vec<String> {
     let mut lines = vec![
         format!(
-            "transfers: {} sent, {} confirmed, {} finalized, {} failed, {} lost, {} open; {} refused at the door",
+            "transfers: {} sent, {} confirmed, {} finalized, {} failed, {} lost, {} open; {} refused by RPC",
             transfers.sent,
             transfers.confirmed,
             transfers.finalized,

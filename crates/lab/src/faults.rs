@@ -64,7 +64,7 @@ pub fn run(args: &FaultTestsArgs) -> Result<(), Failure> {
         return Ok(());
     }
     let bad: Vec<&str> = rows.iter().filter(|row| !row.good()).map(|row| row.scenario).collect();
-    Err(Failure::failed(format!("not as promised: {}", bad.join(", "))))
+    Err(Failure::failed(format!("scenarios failed: {}", bad.join(", "))))
 }
 
 /// Returns the round trip between the members of etcd.
@@ -127,7 +127,7 @@ impl Labs<'_> {
             && let Err(failure) = lab.ready()
         {
             interrupt::check()?;
-            println!("these machines cannot be mended, so others are made: {failure}");
+            println!("the cluster cannot be restored, so a new one is started: {failure}");
             self.current = None;
         }
         if self.current.is_none() {

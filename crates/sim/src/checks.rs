@@ -234,7 +234,7 @@ impl World {
         // The tower from the chain may lack votes that never landed, once their lockouts have expired.
         let outlived = seen.source == Some(TowerSource::Chain) && told.is_some_and(|slot| look.tip >= slot + hold);
         if told > adopted && !outlived {
-            self.oracle.violate("I6", format!("node {node} adopted {adopted:?}, and was told of a vote for {told:?}"));
+            self.oracle.violate("I6", format!("node {node} adopted {adopted:?}, but had seen a vote for {told:?}"));
         }
         let after_claim = told.filter(|slot| *slot > seen.tip_at_answer + 2 * config.caught_up_slots_max);
         if let Some(slot) = after_claim.filter(|_| seen.source == Some(TowerSource::Chain)) {

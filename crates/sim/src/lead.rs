@@ -207,7 +207,7 @@ impl World {
             }
         }
         if let Err(failure) = done {
-            self.oracle.violate("order", format!("node {node}: the lead shell failed: {failure}"));
+            self.oracle.violate("order", format!("node {node}: the leader driver failed: {failure}"));
         }
         self.arm_lead(node);
     }

@@ -170,7 +170,7 @@ pub fn run_shell(vault: Arc<Vault>, account: Account) {
     loop {
         let Inbox::Order(input) = fiber::next_input() else { continue };
         if let Err(failure) = shell.take(input).and_then(|()| shell.submit_next()) {
-            return fiber::send(Out::Broken(format!("the promise shell failed: {failure}")));
+            return fiber::send(Out::Broken(format!("the voting driver failed: {failure}")));
         }
     }
 }
@@ -207,7 +207,7 @@ impl Wires {
     /// Checks that a failed write was reported to the role driver before the stage that waits for it is answered.
     fn check_told(&mut self) {
         if let Some(why) = self.owed.take() {
-            fiber::send(Out::Broken(format!("{why}, and the role shell was not told")));
+            fiber::send(Out::Broken(format!("{why}, and the role driver was not told")));
         }
     }
 }

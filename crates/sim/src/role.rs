@@ -186,10 +186,10 @@ impl World {
             self.role_said(node, said);
         }
         if forgotten {
-            self.oracle.violate("keys", format!("node {node} keeps a key that came with a wish that was answered"));
+            self.oracle.violate("keys", format!("node {node} keeps a key that came with an answered request"));
         }
         if let Err(failure) = done {
-            self.oracle.violate("names", format!("node {node}: the role shell failed: {failure}"));
+            self.oracle.violate("names", format!("node {node}: the role driver failed: {failure}"));
         }
         self.arm_role(node);
     }

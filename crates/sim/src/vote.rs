@@ -101,7 +101,7 @@ impl World {
             self.vote_said(node, said);
         }
         if let Err(failure) = done {
-            self.oracle.violate("order", format!("node {node}: the vote shell failed: {failure}"));
+            self.oracle.violate("order", format!("node {node}: the Tower driver failed: {failure}"));
         }
         self.arm_voter(node);
     }
@@ -217,7 +217,7 @@ impl World {
     pub fn release_vote(&mut self, node: usize, vote: &SignedTowerVote) {
         let bytes = vote.bytes();
         let Some(parsed) = tandem_witness::Vote::from_transaction(&bytes) else {
-            return self.oracle.violate("I1", "a vote that the witness cannot read".into());
+            return self.oracle.violate("I1", "a vote that the auditor cannot read".into());
         };
         let key = BlockKey::new(parsed.slot, Hash::new_from_array(parsed.hash));
         let Some(life) = self.hosts[node].life.as_ref() else { return };

@@ -45,7 +45,7 @@ impl SmallVoter {
 
     /// Sends Alpenglow notarize and finalize votes for a nonexistent block to the validator `to`.
     pub fn send_votes(&self, slot: Slot, shred_version: u16, to: &ContactInfo) -> Result<(), Failure> {
-        let address = to.socket(SocketTag::Alpenglow).ok_or_else(|| Failure::failed("it takes no ballots"))?;
+        let address = to.socket(SocketTag::Alpenglow).ok_or_else(|| Failure::failed("the node has no Alpenglow port"))?;
         let secret = BlsSecretKey::derive(&self.node).ok_or_else(|| Failure::failed("no BLS key"))?;
         let runtime = Runtime::new().map_err(Failure::failed)?;
         let socket = UdpSocket::bind("0.0.0.0:0").map_err(Failure::failed)?;
@@ -54,7 +54,7 @@ impl SmallVoter {
             .map_err(Failure::failed)?;
         sender.connect([(to.pubkey, address)].into());
         let block = BlockId(Hash::new_from_array([7; 32]));
-        until("the ballots were sent several times", Duration::from_secs(60), &mut [], || {
+        until("the votes were sent several times", Duration::from_secs(60), &mut [], || {
             for vote in [Vote::Notarize { slot, block }, Vote::Finalize { slot }] {
                 sender.send(Message::Vote { vote, signature: secret.sign(vote, shred_version) }.write(shred_version));
             }

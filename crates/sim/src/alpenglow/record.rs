@@ -132,7 +132,7 @@ impl Votes {
         let before = self.head.map_or(Term(0), |(before, _)| before.term);
         let is_recover = changed.is_empty() && before == head.term;
         if !is_owner && !is_recover {
-            return Err(found("I3", format!("ballots were written by {writer:?} under {}, not {owner:?}", head.term)));
+            return Err(found("I3", format!("votes were written by {writer:?} under {}, not {owner:?}", head.term)));
         }
         self.writes.entry(*revision).or_default().extend(owner.filter(|_| is_owner));
         let before = self.head.replace((head, *revision)).map_or(0, |(head, _)| head.closed);

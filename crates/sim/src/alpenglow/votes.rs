@@ -89,7 +89,7 @@ impl World {
         let done = act(shell, tick, &mut wires);
         wires.0.into_iter().for_each(|said| self.votor_said(node, said));
         if let Err(failure) = done {
-            self.oracle.violate("order", format!("node {node}: the ballot shell failed: {failure}"));
+            self.oracle.violate("order", format!("node {node}: the Votor driver failed: {failure}"));
         }
         self.arm_votor(node);
     }

@@ -32,7 +32,7 @@ impl Oracle {
             self.violate("I2", finding.map(ToString::to_string).unwrap_or_default());
         }
         if verdict.unreadable > 0 {
-            self.violate("I2", "a release that the witness cannot read".into());
+            self.violate("I2", "a release that the auditor cannot read".into());
         }
     }
 
@@ -44,7 +44,7 @@ impl Oracle {
         let verdict = judge.verdict();
         if verdict.conflicting_votes + verdict.lockout_violations + verdict.unreadable > 0 {
             let first = verdict.findings.first().map(ToString::to_string);
-            self.violate("I1", first.unwrap_or_else(|| "a vote that the witness cannot read".into()));
+            self.violate("I1", first.unwrap_or_else(|| "a vote that the auditor cannot read".into()));
         }
     }
 
