@@ -167,7 +167,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         contact: Arc::new(ArcSwap::from_pointee(contact)),
         identity: Arc::new(ArcSwap::from_pointee(vault.node().pubkey())),
         status: Arc::new(ArcSwap::from_pointee(NodeStatus::starting(&vault))),
-        ledger: reader.clone(),
+        blockstore: reader.clone(),
         history: Arc::new(History::since(
             &root,
             HISTORY_BYTES_MAX,

@@ -364,7 +364,7 @@ fn the_ledger_of_a_stopped_validator_is_looked_at_and_made_smaller() {
     bench.fails(
         "-l @ledger ledger replay",
         1,
-        &[&format!("and slot {slot} the ledger has not every block"), "--snapshots"],
+        &[&format!("and slot {slot} the ledger is missing a block"), "--snapshots"],
     );
     bench.fails("-l @ledger ledger stats", 1, &[&path.display().to_string(), "shred 1", "check the disk"]);
 

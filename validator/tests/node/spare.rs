@@ -223,7 +223,7 @@ fn a_pair_removes_the_file_at_a_later_term_and_only_warns_of_bad_ones() -> Resul
     step_down(&cluster, "a")?;
     fs::write(file(&cluster, "b"), b"damaged").unwrap();
     take_over(&mut cluster, "b", "--require-tower")?;
-    assert!(cluster.node("b").read_log().contains("is ignored: it is no vote history"));
+    assert!(cluster.node("b").read_log().contains("is ignored: it is not a vote history"));
     wait_until_file_is_gone(&mut cluster, "a")?;
 
     fs::create_dir(file(&cluster, "b")).unwrap();

@@ -92,7 +92,7 @@ pub fn start(
         history: views.history.clone(),
         transaction_history: config.transaction_history,
         highest_shred: {
-            let ledger = views.ledger.clone();
+            let ledger = views.blockstore.clone();
             Box::new(move || ledger.highest_slot().unwrap_or_default())
         },
         health,

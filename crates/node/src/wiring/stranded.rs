@@ -170,7 +170,7 @@ impl Watch {
         let before = newest();
         let here = Here {
             folder: &config.ledger,
-            ledger: &views.ledger,
+            ledger: &views.blockstore,
             snapshots: Some(folder),
             kept: Some((root, Duration::MAX)),
             genesis_hash: Some(views.genesis_hash),

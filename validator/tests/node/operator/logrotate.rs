@@ -37,7 +37,7 @@ fn logrotate_takes_the_log_away_and_no_vote_is_missed() {
         let rotated = rotate.output().unwrap();
         assert!(rotated.status.success(), "{}", String::from_utf8_lossy(&rotated.stderr));
         let text = || fs::read_to_string(&log).unwrap_or_default();
-        wait_until("it writes a new log", || text().contains("USR1: the log file was opened anew"));
+        wait_until("it writes a new log", || text().contains("USR1: the log file was reopened"));
         let old = fs::metadata(bench.path("validator.log.1")).unwrap().len();
         let before = voted();
         wait_until("it votes on", || voted() > before.map(|slot| slot + 4));
