@@ -6,7 +6,7 @@ mod testing;
 
 use {
     std::time::Instant,
-    tandem_ledger::{Ledger, Options, Source},
+    tandem_ledger::{Blockstore, Options, Source},
     tandem_types::UnixMillis,
 };
 
@@ -18,22 +18,22 @@ fn main() {
     let number = |at: usize, default: u64| std::env::args().nth(at).and_then(|arg| arg.parse().ok()).unwrap_or(default);
     let (slots, sets) = (number(1, 1000), number(2, 4) as u32);
     let dir = tempfile::tempdir().expect("a temporary folder");
-    let (mut ledger, reader) = Ledger::open(dir.path(), Options::default()).expect("opens");
+    let (mut blockstore, reader) = Blockstore::open(dir.path(), Options::default()).expect("opens");
     let (mut shreds, mut spent) = (0, std::time::Duration::ZERO);
     for slot in 1..=slots {
         let made = testing::slot(slot, slot - 1, sets).data;
         shreds += made.len();
         let start = Instant::now();
         for part in made.chunks(64) {
-            ledger.insert(part.to_vec(), Source::Turbine, UnixMillis(1)).expect("inserts");
+            blockstore.insert(part.to_vec(), Source::Turbine, UnixMillis(1)).expect("inserts");
         }
         if slot > 32 {
-            ledger.mark_root(slot - 32).expect("writes");
+            blockstore.mark_root(slot - 32).expect("writes");
         }
         spent += start.elapsed();
     }
     println!("{shreds} shreds in {spent:?}: {:.0} a second; {}", shreds as f64 / spent.as_secs_f64(), resident());
-    drop((ledger, reader));
+    drop((blockstore, reader));
     let this = std::env::current_exe().expect("this program");
     std::process::Command::new(this).arg("open").arg(dir.path()).status().expect("runs");
 }
@@ -41,7 +41,7 @@ fn main() {
 fn read(dir: &std::path::Path) {
     println!("before opening: {}", resident());
     let start = Instant::now();
-    let (_ledger, reader) = Ledger::open(dir, Options::default()).expect("opens");
+    let (_blockstore, reader) = Blockstore::open(dir, Options::default()).expect("opens");
     println!("opened in {:?}; {}", start.elapsed(), resident());
     let start = Instant::now();
     let (mut slots, mut entries) = (0, 0);

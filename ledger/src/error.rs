@@ -7,7 +7,7 @@ use {
 };
 
 #[derive(Debug, thiserror::Error)]
-pub enum LedgerError {
+pub enum BlockstoreError {
     #[error(
         "{} is used by another running validator; stop that one, or give this one a ledger folder of its own (--ledger)",
         dir.display()
@@ -38,7 +38,7 @@ pub enum LedgerError {
     OwnShredsRefused { slot: Slot, refused: usize },
 }
 
-impl LedgerError {
+impl BlockstoreError {
     pub(crate) fn io(doing: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io { doing, path: path.into(), source }
     }

@@ -28,7 +28,7 @@ pub(crate) struct SlotInsert<'a> {
     pub is_strict: bool,
     /// The slot is fetched again, so its shreds are kept even if they name different parents.
     pub is_refetched: bool,
-    pub told: &'a mut BTreeSet<(Slot, ConflictKind)>,
+    pub reported: &'a mut BTreeSet<(Slot, ConflictKind)>,
     /// Reads a data shred of this slot from disk, for those that are no longer cached.
     pub read: &'a dyn Fn(u32) -> Option<Shred>,
     pub report: &'a mut InsertReport,
@@ -167,7 +167,7 @@ impl SlotInsert<'_> {
                     ConflictKind::LastIndex => Rejection::ConflictLastIndex,
                 });
                 if let Some(held) = held
-                    && self.told.insert((shred.slot(), kind))
+                    && self.reported.insert((shred.slot(), kind))
                 {
                     let slot = shred.slot();
                     self.report.conflicts.push(DuplicateEvidence { slot, kind, shred1: *held, shred2: shred });

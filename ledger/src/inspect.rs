@@ -2,8 +2,8 @@
 
 use {
     crate::{
-        error::LedgerError,
-        reader::LedgerReader,
+        error::BlockstoreError,
+        reader::BlockstoreReader,
         slot_file::{self, Record},
         source::Source,
     },
@@ -30,14 +30,14 @@ impl Inspection {
     }
 }
 
-impl LedgerReader {
+impl BlockstoreReader {
     /// Reads and checks every record of the slot's file. Returns `None` if the slot has no file.
-    pub fn inspect(&self, slot: Slot) -> Result<Option<Inspection>, LedgerError> {
+    pub fn inspect(&self, slot: Slot) -> Result<Option<Inspection>, BlockstoreError> {
         let path = self.path_of(slot);
         let file = match File::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(LedgerError::io("opening", path)(error)),
+            Err(error) => return Err(BlockstoreError::io("opening", path)(error)),
         };
         let (mut shreds, mut damaged) = (BTreeMap::new(), Vec::new());
         let mut read = || {
@@ -48,7 +48,7 @@ impl LedgerReader {
             })?;
             Ok(file.metadata()?.len())
         };
-        let bytes = read().map_err(LedgerError::io("reading", &path))?;
+        let bytes = read().map_err(BlockstoreError::io("reading", &path))?;
         // The root that a snapshot brought was never replayed, so the ledger need not have its block.
         let is_replayed_root = self.is_root(slot) && self.bank_hash(slot).is_some();
         let is_incomplete_root = is_replayed_root && !self.is_complete(slot);

@@ -5,7 +5,7 @@
 //! when most of it is obsolete, while the writer continues.
 
 use {
-    crate::{checksum::checksum, error::LedgerError},
+    crate::{checksum::checksum, error::BlockstoreError},
     std::{
         collections::{BTreeMap, BTreeSet},
         fs::{self, File, OpenOptions},
@@ -142,11 +142,11 @@ pub struct Contents {
 
 impl Contents {
     /// Reads the journal without changing it. A missing file counts as empty.
-    pub fn read(path: &Path) -> Result<Self, LedgerError> {
+    pub fn read(path: &Path) -> Result<Self, BlockstoreError> {
         let bytes = match fs::read(path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-            Err(error) => return Err(LedgerError::io("reading", path)(error)),
+            Err(error) => return Err(BlockstoreError::io("reading", path)(error)),
         };
         let present = bytes.len() / RECORD_BYTES;
         // Without a commit file, as earlier versions wrote the journal, every complete record counts as committed.
@@ -186,46 +186,46 @@ struct Tail {
 
 impl Journal {
     /// Opens or creates `path`, and returns its facts and its damage. Damaged records stay in the file.
-    pub fn open(path: PathBuf) -> Result<(Self, Facts, Option<JournalDamage>), LedgerError> {
+    pub fn open(path: PathBuf) -> Result<(Self, Facts, Option<JournalDamage>), BlockstoreError> {
         let Contents { facts, damage, records } = Contents::read(&path)?;
         let file = Arc::new(append_to(&path)?);
         let end = end_of(records);
-        file.set_len(end.at).and_then(|()| file.sync_data()).map_err(LedgerError::io("truncating", &path))?;
+        file.set_len(end.at).and_then(|()| file.sync_data()).map_err(BlockstoreError::io("truncating", &path))?;
         let commit_file = CommitFile::create(&commit_path(&path), LOG_ID, end)?;
         let tail = Mutex::new(Tail { file, records, live: facts.len() });
         Ok((Self { path, commit_file, tail, syncing: Mutex::default() }, facts, damage))
     }
 
     /// Appends a fact and applies it. A killed process keeps what was appended, and a power cut what was synced.
-    pub fn add(&self, facts: &mut Facts, fact: Fact) -> Result<(), LedgerError> {
+    pub fn add(&self, facts: &mut Facts, fact: Fact) -> Result<(), BlockstoreError> {
         let mut tail = self.tail();
-        tail.file.as_ref().write_all(&encode(fact)).map_err(LedgerError::io("appending to", &self.path))?;
+        tail.file.as_ref().write_all(&encode(fact)).map_err(BlockstoreError::io("appending to", &self.path))?;
         facts.apply(fact);
         (tail.records, tail.live) = (tail.records + 1, facts.len());
         Ok(self.commit_file.set_written(end_of(tail.records))?)
     }
 
     /// Makes the facts so far durable, after a compaction if one is due.
-    pub fn sync(&self) -> Result<(), LedgerError> {
+    pub fn sync(&self) -> Result<(), BlockstoreError> {
         let _alone = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.tail().clone();
         if before.records >= before.live.saturating_mul(2).saturating_add(RECORDS_SPARE) {
             self.compact(&before)?;
         }
         let Tail { file, records, .. } = self.tail().clone();
-        file.sync_data().map_err(LedgerError::io("syncing", &self.path))?;
+        file.sync_data().map_err(BlockstoreError::io("syncing", &self.path))?;
         Ok(self.commit_file.set_synced(end_of(records))?)
     }
 
     /// Rewrites the records up to `old`. The writer waits only while those that it has added since are copied.
-    fn compact(&self, old: &Tail) -> Result<(), LedgerError> {
+    fn compact(&self, old: &Tail) -> Result<(), BlockstoreError> {
         // The commit file must hold for the old journal and for the shorter new one, whichever a crash leaves.
         self.commit_file.set_synced(end_of(0))?;
         let read = |from: usize, to: usize| {
             let mut bytes = vec![0; (to - from) * RECORD_BYTES];
             old.file.read_exact_at(&mut bytes, end_of(from).at).map(|()| bytes)
         };
-        let (fresh, failed) = (self.path.with_extension("new"), || LedgerError::io("rewriting", &self.path));
+        let (fresh, failed) = (self.path.with_extension("new"), || BlockstoreError::io("rewriting", &self.path));
         let (records, mut facts) = (read(0, old.records).map_err(failed())?, Facts::default());
         records.chunks_exact(RECORD_BYTES).filter_map(decode).for_each(|fact| facts.apply(fact));
         let mut file = append_to(&fresh)?;
@@ -256,13 +256,13 @@ fn commit_path(journal: &Path) -> PathBuf {
 }
 
 /// Syncs the folder that contains `path`, which makes its file names durable.
-pub fn sync_folder_of(path: &Path) -> Result<(), LedgerError> {
+pub fn sync_folder_of(path: &Path) -> Result<(), BlockstoreError> {
     let Some(folder) = path.parent() else { return Ok(()) };
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(LedgerError::io("syncing", folder))
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(BlockstoreError::io("syncing", folder))
 }
 
-fn append_to(path: &Path) -> Result<File, LedgerError> {
-    OpenOptions::new().read(true).append(true).create(true).open(path).map_err(LedgerError::io("opening", path))
+fn append_to(path: &Path) -> Result<File, BlockstoreError> {
+    OpenOptions::new().read(true).append(true).create(true).open(path).map_err(BlockstoreError::io("opening", path))
 }
 
 fn encode(fact: Fact) -> [u8; RECORD_BYTES] {

@@ -6,18 +6,18 @@ mod strict;
 
 use {
     crate::{
-        error::LedgerError,
+        error::BlockstoreError,
         insert::SlotInsert,
         journal::{self, Fact, Journal},
-        limit::Kept,
+        limit::BlockstoreCleanup,
         options::Options,
-        reader::LedgerReader,
+        reader::BlockstoreReader,
         report::{ConflictKind, InsertReport, Rejection},
         shared::{Cell, Shared},
         slot_file::{self, Record},
         source::Source,
         state::SlotState,
-        syncer::LedgerSyncer,
+        syncer::BlockstoreSyncer,
     },
     folder::{check_format, lock_folder},
     rayon::ThreadPool,
@@ -32,12 +32,12 @@ use {
     tracing::error,
 };
 
-pub struct Ledger {
+pub struct Blockstore {
     shared: Arc<Shared>,
     options: Options,
     journal: Arc<Journal>,
     /// The duplicate-block conflicts that have already been reported.
-    told: BTreeSet<(Slot, ConflictKind)>,
+    reported: BTreeSet<(Slot, ConflictKind)>,
     /// The open files of recently written slots. Reopening one for each batch would cost more than the write.
     files: BTreeMap<Slot, File>,
     /// The number of cached data shreds per slot. `code` counts coding shreds, and `Options` limits both.
@@ -46,7 +46,7 @@ pub struct Ledger {
     /// The leader slots that this process has opened with `begin_own_slot`.
     own_open: BTreeSet<Slot>,
     /// The tracker of the blockstore's size, if `Options::limit` is set.
-    pub(crate) kept: Option<Kept>,
+    pub(crate) cleanup: Option<BlockstoreCleanup>,
     pool: Option<Arc<ThreadPool>>,
     strict_from: Option<Slot>,
     /// The slots that were purged for the cluster's version. That version is stored whatever its form, because replay
@@ -55,11 +55,11 @@ pub struct Ledger {
     _lock: File,
 }
 
-impl Ledger {
+impl Blockstore {
     /// Opens or creates the blockstore in `dir`. It reads all slots from the root on, so an old root makes it slower.
-    pub fn open(dir: &Path, options: Options) -> Result<(Ledger, LedgerReader), LedgerError> {
+    pub fn open(dir: &Path, options: Options) -> Result<(Blockstore, BlockstoreReader), BlockstoreError> {
         let slots_dir = dir.join("slots");
-        fs::create_dir_all(&slots_dir).map_err(LedgerError::io("creating", &slots_dir))?;
+        fs::create_dir_all(&slots_dir).map_err(BlockstoreError::io("creating", &slots_dir))?;
         let lock = lock_folder(dir)?;
         check_format(dir)?;
         let (opened, slots) =
@@ -70,15 +70,15 @@ impl Ledger {
         }
         let root = facts.root();
         let shared = Arc::new(Shared::open(slots_dir, slots?, facts)?);
-        let reader = LedgerReader::new(shared.clone());
-        let kept = options.limit.map(|limit| Kept::of(limit, &shared.dir, shared.slots_in(..=root)));
-        let kept = kept.transpose().map_err(LedgerError::io("starting to measure", dir))?;
-        let ledger = Ledger {
-            kept,
+        let reader = BlockstoreReader::new(shared.clone());
+        let cleanup = options.limit.map(|limit| BlockstoreCleanup::of(limit, &shared.dir, shared.slots_in(..=root)));
+        let cleanup = cleanup.transpose().map_err(BlockstoreError::io("starting to measure", dir))?;
+        let blockstore = Blockstore {
+            cleanup,
             shared,
             options,
             journal: Arc::new(journal),
-            told: BTreeSet::new(),
+            reported: BTreeSet::new(),
             files: BTreeMap::new(),
             recent: BTreeMap::new(),
             code: BTreeMap::new(),
@@ -88,7 +88,7 @@ impl Ledger {
             refetched: BTreeSet::new(),
             _lock: lock,
         };
-        Ok((ledger, reader))
+        Ok((blockstore, reader))
     }
 
     /// Sets the thread pool for inserts that recover several FEC sets.
@@ -98,7 +98,12 @@ impl Ledger {
 
     /// Inserts verified shreds that passed `tandem_shred::Policy`. Accepted data shreds survive a kill of the process
     /// once this returns, and a power cut only after a sync.
-    pub fn insert(&mut self, shreds: Vec<Shred>, source: Source, now: UnixMillis) -> Result<InsertReport, LedgerError> {
+    pub fn insert(
+        &mut self,
+        shreds: Vec<Shred>,
+        source: Source,
+        now: UnixMillis,
+    ) -> Result<InsertReport, BlockstoreError> {
         let mut report = InsertReport::default();
         let mut by_slot: BTreeMap<Slot, Vec<Shred>> = BTreeMap::new();
         for shred in shreds {
@@ -118,12 +123,12 @@ impl Ledger {
 
     /// Marks `slot` as one that this node produces. Fails if the slot has any shred or was begun before, even by an
     /// earlier process. The mark is not synced, because the vote store's watermark already covers a power cut.
-    pub fn begin_own_slot(&mut self, slot: Slot) -> Result<(), LedgerError> {
+    pub fn begin_own_slot(&mut self, slot: Slot) -> Result<(), BlockstoreError> {
         let root = self.shared.facts().root();
         // The rest of a late block looks like a second block once the root has passed it.
         let taken = |what| match slot < root {
-            true => Err(LedgerError::OwnSlotPassed { slot, root }),
-            false => Err(LedgerError::OwnSlotTaken { slot, what }),
+            true => Err(BlockstoreError::OwnSlotPassed { slot, root }),
+            false => Err(BlockstoreError::OwnSlotTaken { slot, what }),
         };
         if self.shared.facts().own.contains(&slot) {
             return taken("a block of ours");
@@ -140,9 +145,14 @@ impl Ledger {
     }
 
     /// Inserts our shreds of a slot that `begin_own_slot` opened. On an error, the block must not be broadcast.
-    pub fn insert_own(&mut self, slot: Slot, shreds: Vec<Shred>, now: UnixMillis) -> Result<InsertReport, LedgerError> {
+    pub fn insert_own(
+        &mut self,
+        slot: Slot,
+        shreds: Vec<Shred>,
+        now: UnixMillis,
+    ) -> Result<InsertReport, BlockstoreError> {
         if !self.own_open.contains(&slot) || shreds.iter().any(|shred| shred.slot() != slot) {
-            return Err(LedgerError::OwnSlotNotBegun { slot });
+            return Err(BlockstoreError::OwnSlotNotBegun { slot });
         }
         // Coding shreds are not needed here, and could trigger the recovery of data shreds that are about to follow.
         let (data, code): (Vec<_>, Vec<_>) = shreds.into_iter().partition(Shred::is_data);
@@ -150,17 +160,17 @@ impl Ledger {
         report.unneeded += code.len();
         match report.rejected_count() + report.duplicates + report.chain_broken.len() {
             0 => Ok(report),
-            refused => Err(LedgerError::OwnShredsRefused { slot, refused }),
+            refused => Err(BlockstoreError::OwnShredsRefused { slot, refused }),
         }
     }
 
     /// Returns a handle with which other threads make blocks durable.
-    pub fn syncer(&self) -> LedgerSyncer {
-        LedgerSyncer { shared: self.shared.clone(), journal: self.journal.clone() }
+    pub fn syncer(&self) -> BlockstoreSyncer {
+        BlockstoreSyncer { shared: self.shared.clone(), journal: self.journal.clone() }
     }
 
     /// Makes everything from the root on durable, for an orderly exit.
-    pub fn sync(&self) -> Result<(), LedgerError> {
+    pub fn sync(&self) -> Result<(), BlockstoreError> {
         self.syncer().sync(self.shared.settled()..)
     }
 
@@ -171,13 +181,13 @@ impl Ledger {
     }
 
     /// Marks `slot` as rooted. Call it for each rooted slot in ascending order, also when replaying old roots.
-    pub fn mark_root(&mut self, slot: Slot) -> Result<(), LedgerError> {
+    pub fn mark_root(&mut self, slot: Slot) -> Result<(), BlockstoreError> {
         let settled = self.shared.settle(slot);
         let is_new = self.shared.facts().roots.last().is_none_or(|root| slot > *root);
         if is_new {
             self.add(Fact::Root(slot))?;
         }
-        self.told = self.told.split_off(&(slot, ConflictKind::Root));
+        self.reported = self.reported.split_off(&(slot, ConflictKind::Root));
         self.own_open = self.own_open.split_off(&slot);
         self.refetched = self.refetched.split_off(&slot);
         for passed in self.code.keys().copied().take_while(|held| *held <= slot).collect::<Vec<_>>() {
@@ -188,16 +198,16 @@ impl Ledger {
     }
 
     /// Records that the slot's block is invalid.
-    pub fn mark_dead(&mut self, slot: Slot) -> Result<(), LedgerError> {
+    pub fn mark_dead(&mut self, slot: Slot) -> Result<(), BlockstoreError> {
         self.add(Fact::Dead(slot))
     }
 
     /// Records the slot's bank hash, and clears any dead mark.
-    pub fn set_bank_hash(&mut self, slot: Slot, hash: Hash) -> Result<(), LedgerError> {
+    pub fn set_bank_hash(&mut self, slot: Slot, hash: Hash) -> Result<(), BlockstoreError> {
         self.add(Fact::BankHash(slot, hash))
     }
 
-    fn add(&mut self, fact: Fact) -> Result<(), LedgerError> {
+    fn add(&mut self, fact: Fact) -> Result<(), BlockstoreError> {
         self.journal.add(&mut self.shared.facts_mut(), fact)
     }
 
@@ -208,7 +218,7 @@ impl Ledger {
         source: Source,
         now: UnixMillis,
         report: &mut InsertReport,
-    ) -> Result<(), LedgerError> {
+    ) -> Result<(), BlockstoreError> {
         let root = self.shared.settled();
         let cell = self.shared.cell_or_new(slot, now);
         let mut guard = cell.write();
@@ -224,7 +234,7 @@ impl Ledger {
             root,
             is_strict: self.is_strict(slot, source),
             is_refetched: self.refetched.contains(&slot),
-            told: &mut self.told,
+            reported: &mut self.reported,
             read: &read,
             report: &mut *report,
             writes: BTreeMap::new(),
@@ -279,12 +289,12 @@ impl Ledger {
         path: &Path,
         writes: &[(Shred, Source)],
         now: UnixMillis,
-    ) -> Result<(), LedgerError> {
+    ) -> Result<(), BlockstoreError> {
         let file = match self.files.entry(slot) {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(place) => place.insert(slot_file::open_for_writing(path, slot, now)?),
         };
-        slot_file::write(file, writes).map_err(LedgerError::io("writing", path))?;
+        slot_file::write(file, writes).map_err(BlockstoreError::io("writing", path))?;
         if self.files.len() > self.options.files_open_max {
             // Slots are filled in ascending order, by and large.
             self.files.pop_first();

@@ -32,17 +32,17 @@ mod tests;
 mod update_parent;
 
 pub use {
-    error::LedgerError,
+    error::BlockstoreError,
     inspect::Inspection,
     journal::JournalDamage,
-    ledger::Ledger,
+    ledger::Blockstore,
     options::{Limit, Options},
-    read_only::ReadOnlyLedger,
-    reader::LedgerReader,
+    read_only::ReadOnlyBlockstore,
+    reader::BlockstoreReader,
     report::{ConflictKind, DuplicateEvidence, InsertReport, Progress, Rejection},
     source::Source,
     state::{ShredForm, SlotMeta},
     strict::{FecCheckError, InvalidFecSet},
-    syncer::LedgerSyncer,
+    syncer::BlockstoreSyncer,
     update_parent::{ParentUpdate, UpdateParentError},
 };

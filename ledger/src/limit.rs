@@ -14,7 +14,8 @@ use {
     tracing::warn,
 };
 
-pub struct Kept {
+#[doc(alias = "BlockstoreCleanupService")]
+pub struct BlockstoreCleanup {
     limit: Limit,
     dir: PathBuf,
     /// Lists the rooted slots with their data shreds, oldest first.
@@ -25,18 +26,19 @@ pub struct Kept {
     removing: Option<JoinHandle<()>>,
 }
 
-impl Kept {
+impl BlockstoreCleanup {
     /// Takes the slots that were rooted before, ascending, whose files are in `dir`.
     pub fn of(limit: Limit, dir: &Path, slots: Vec<Slot>) -> std::io::Result<Self> {
         let (slots_known, dir) = (VecDeque::new(), dir.to_owned());
-        let mut kept = Self { limit, dir: dir.clone(), slots: slots_known, shreds: 0, measuring: None, removing: None };
+        let mut cleanup =
+            Self { limit, dir: dir.clone(), slots: slots_known, shreds: 0, measuring: None, removing: None };
         if slots.len() <= MEASURED_AT_ONCE_MAX {
-            slots.into_iter().for_each(|slot| kept.add(slot));
+            slots.into_iter().for_each(|slot| cleanup.add(slot));
         } else {
             let measure = move || slots.into_iter().map(|slot| (slot, slot_file::shreds(&dir, slot))).collect();
-            kept.measuring = Some(thread::Builder::new().name("ledger-measure".into()).spawn(measure)?);
+            cleanup.measuring = Some(thread::Builder::new().name("ledger-measure".into()).spawn(measure)?);
         }
-        Ok(kept)
+        Ok(cleanup)
     }
 
     /// Adds a new root.
@@ -83,7 +85,7 @@ impl Kept {
     }
 }
 
-impl Drop for Kept {
+impl Drop for BlockstoreCleanup {
     /// The next owner of the folder must not list files that are about to go.
     fn drop(&mut self) {
         self.removing.take().map(JoinHandle::join);
@@ -100,8 +102,8 @@ const REMOVED_AT_ONCE_MAX: usize = 1_000;
 #[cfg(test)]
 mod tests {
     use {
-        super::Kept,
-        crate::{Ledger, Limit, Options, Source, slot_file, testing},
+        super::BlockstoreCleanup,
+        crate::{Blockstore, Limit, Options, Source, slot_file, testing},
         tandem_types::UnixMillis,
     };
 
@@ -110,17 +112,17 @@ mod tests {
         for (slots_min, lowest) in [(2, 34), (10, 30)] {
             let dir = tempfile::tempdir().unwrap();
             let options = Options { limit: Some(Limit { shreds_max: 200, slots_min }), ..Options::default() };
-            let open = || Ledger::open(dir.path(), options).unwrap();
-            let (mut ledger, mut reader) = open();
+            let open = || Blockstore::open(dir.path(), options).unwrap();
+            let (mut blockstore, mut reader) = open();
             for slot in 1..40 {
                 // Each slot has 32 data shreds.
                 let made = testing::slot(slot, slot - 1, 1);
-                ledger.insert(made.data, Source::Turbine, UnixMillis(1)).unwrap();
-                ledger.mark_root(slot).unwrap();
-                ledger.kept.as_mut().unwrap().removing.take().map(std::thread::JoinHandle::join);
+                blockstore.insert(made.data, Source::Turbine, UnixMillis(1)).unwrap();
+                blockstore.mark_root(slot).unwrap();
+                blockstore.cleanup.as_mut().unwrap().removing.take().map(std::thread::JoinHandle::join);
                 if slot == 20 {
-                    drop(ledger);
-                    (ledger, reader) = open();
+                    drop(blockstore);
+                    (blockstore, reader) = open();
                 }
             }
             assert_eq!((reader.lowest_slot(), reader.root()), (Some(lowest), 39));
@@ -137,12 +139,13 @@ mod tests {
             let file = slot_file::open_for_writing(&slot_file::path(dir.path(), slot), slot, UnixMillis(1)).unwrap();
             slot_file::write(&file, &shreds).unwrap();
         }
-        let mut kept = Kept::of(Limit { shreds_max: 100, slots_min: 1 }, dir.path(), (0..2_499).collect()).unwrap();
-        kept.add(2_499);
-        assert_eq!(kept.shreds, 1);
-        while !kept.measuring.as_ref().unwrap().is_finished() {
+        let mut cleanup =
+            BlockstoreCleanup::of(Limit { shreds_max: 100, slots_min: 1 }, dir.path(), (0..2_499).collect()).unwrap();
+        cleanup.add(2_499);
+        assert_eq!(cleanup.shreds, 1);
+        while !cleanup.measuring.as_ref().unwrap().is_finished() {
             std::thread::yield_now();
         }
-        assert_eq!(Vec::from_iter(std::iter::from_fn(|| kept.make_room())), [1_000, 2_000, 2_400]);
+        assert_eq!(Vec::from_iter(std::iter::from_fn(|| cleanup.make_room())), [1_000, 2_000, 2_400]);
     }
 }

@@ -2,10 +2,10 @@
 
 use {
     crate::{
-        error::LedgerError,
+        error::BlockstoreError,
         journal::{self, Contents, JournalDamage},
         ledger::folder::{has_format, lock_folder_shared},
-        reader::LedgerReader,
+        reader::BlockstoreReader,
         shared::Shared,
         slot_file,
     },
@@ -13,15 +13,15 @@ use {
 };
 
 /// A ledger that no validator can open while this value lives.
-pub struct ReadOnlyLedger {
-    reader: LedgerReader,
+pub struct ReadOnlyBlockstore {
+    reader: BlockstoreReader,
     journal_damage: Option<JournalDamage>,
     _lock: Option<File>,
 }
 
-impl ReadOnlyLedger {
+impl ReadOnlyBlockstore {
     /// Opens the ledger in `dir` without creating or changing any file. A folder without a ledger reads as empty.
-    pub fn open(dir: &Path) -> Result<Self, LedgerError> {
+    pub fn open(dir: &Path) -> Result<Self, BlockstoreError> {
         let lock = lock_folder_shared(dir)?;
         has_format(dir)?;
         let Contents { facts, damage, .. } = Contents::read(&dir.join(journal::FILE_NAME))?;
@@ -30,12 +30,12 @@ impl ReadOnlyLedger {
         }
         let slots_dir = dir.join("slots");
         let slots = if slots_dir.exists() { slot_file::list(&slots_dir)? } else { Vec::new() };
-        let reader = LedgerReader::new(Arc::new(Shared::open(slots_dir, slots, facts)?));
+        let reader = BlockstoreReader::new(Arc::new(Shared::open(slots_dir, slots, facts)?));
         Ok(Self { reader, journal_damage: damage, _lock: lock })
     }
 
     /// Returns a reader of this blockstore.
-    pub fn reader(&self) -> LedgerReader {
+    pub fn reader(&self) -> BlockstoreReader {
         self.reader.clone()
     }
 

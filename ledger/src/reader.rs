@@ -15,11 +15,11 @@ use {
 };
 
 #[derive(Clone)]
-pub struct LedgerReader {
+pub struct BlockstoreReader {
     pub(crate) shared: Arc<Shared>,
 }
 
-impl LedgerReader {
+impl BlockstoreReader {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self { shared }
     }

@@ -39,6 +39,7 @@ pub struct Progress {
 
 /// Two conflicting shreds that prove a duplicate block. It is reported once per slot, kind and process.
 #[derive(Clone, Debug)]
+#[doc(alias = "PossibleDuplicateShred")]
 pub struct DuplicateEvidence {
     pub slot: Slot,
     pub kind: ConflictKind,

@@ -5,7 +5,7 @@
 
 use {
     crate::{
-        error::LedgerError,
+        error::BlockstoreError,
         journal::Facts,
         slot_file::{self, Record},
         state::{SlotState, first_of_set},
@@ -59,7 +59,7 @@ impl Cell {
 
 impl Shared {
     /// Takes the slots that have a file in `dir`, and loads those from the root on.
-    pub fn open(dir: PathBuf, slots: Vec<Slot>, facts: Facts) -> Result<Self, LedgerError> {
+    pub fn open(dir: PathBuf, slots: Vec<Slot>, facts: Facts) -> Result<Self, BlockstoreError> {
         let root = facts.root();
         let shared = Self::new(dir, slots, facts);
         for slot in shared.slots_in(root..) {
@@ -196,9 +196,9 @@ impl Shared {
     }
 
     /// Rebuilds a slot's state from its file. A missing file gives an empty state.
-    pub fn load(&self, slot: Slot) -> Result<SlotState, LedgerError> {
+    pub fn load(&self, slot: Slot) -> Result<SlotState, BlockstoreError> {
         let path = slot_file::path(&self.dir, slot);
-        let failed = |error| LedgerError::io("reading", &path)(error);
+        let failed = |error| BlockstoreError::io("reading", &path)(error);
         let file = match File::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SlotState::new(slot, UnixMillis(0))),

@@ -11,7 +11,7 @@
 //! A record that a kill has torn fails its checksum, and counts as missing.
 
 use {
-    crate::{checksum::checksum, error::LedgerError, source::Source},
+    crate::{checksum::checksum, error::BlockstoreError, source::Source},
     rayon::prelude::*,
     std::{
         ffi::OsString,
@@ -45,10 +45,12 @@ pub fn shreds(dir: &Path, slot: Slot) -> u64 {
 }
 
 /// Removes the slot's file if there is one, and its folder if that is empty then.
-pub fn remove(dir: &Path, slot: Slot) -> Result<(), LedgerError> {
+pub fn remove(dir: &Path, slot: Slot) -> Result<(), BlockstoreError> {
     let path = path(dir, slot);
     match fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(LedgerError::io("removing", path)(error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(BlockstoreError::io("removing", path)(error));
+        }
         Ok(()) | Err(_) => {}
     }
     // A failure leaves nothing worse than an empty folder.
@@ -57,10 +59,10 @@ pub fn remove(dir: &Path, slot: Slot) -> Result<(), LedgerError> {
 }
 
 /// Returns the slots that have a file below `dir`, ascending.
-pub fn list(dir: &Path) -> Result<Vec<Slot>, LedgerError> {
-    let names = |path: &Path| -> Result<Vec<OsString>, LedgerError> {
+pub fn list(dir: &Path) -> Result<Vec<Slot>, BlockstoreError> {
+    let names = |path: &Path| -> Result<Vec<OsString>, BlockstoreError> {
         let read = || fs::read_dir(path)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>();
-        read().map_err(LedgerError::io("listing", path))
+        read().map_err(BlockstoreError::io("listing", path))
     };
     // A name that `path` would not make is left alone.
     let number = |name: &str| name.parse::<Slot>().ok().filter(|_| name == "0" || !name.starts_with(['0', '+']));
@@ -73,16 +75,16 @@ pub fn list(dir: &Path) -> Result<Vec<Slot>, LedgerError> {
         Ok(found.filter(|slot| slot / SLOTS_PER_FOLDER == folder).collect())
     };
     let mut slots =
-        names(dir)?.into_par_iter().map(in_folder).collect::<Result<Vec<Vec<Slot>>, LedgerError>>()?.concat();
+        names(dir)?.into_par_iter().map(in_folder).collect::<Result<Vec<Vec<Slot>>, BlockstoreError>>()?.concat();
     slots.sort_unstable();
     Ok(slots)
 }
 
 /// Opens or creates a slot's file, and writes its header if it has no valid one.
-pub fn open_for_writing(path: &Path, slot: Slot, now: UnixMillis) -> Result<File, LedgerError> {
-    let failed = |doing| LedgerError::io(doing, path);
+pub fn open_for_writing(path: &Path, slot: Slot, now: UnixMillis) -> Result<File, BlockstoreError> {
+    let failed = |doing| BlockstoreError::io(doing, path);
     if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder).map_err(LedgerError::io("creating", folder))?;
+        fs::create_dir_all(folder).map_err(BlockstoreError::io("creating", folder))?;
     }
     let file =
         OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path).map_err(failed("opening"))?;

@@ -62,14 +62,15 @@ pub(crate) struct SlotState {
     ends: Bits,
     pub consumed: u32,
     pub last_index: Option<u32>,
-    pub sets: BTreeMap<u32, SetState>,
+    pub sets: BTreeMap<u32, FecSetState>,
     /// The data shreds that are cached in memory, by index.
     pub recent: BTreeMap<u32, Shred>,
 }
 
 /// The Merkle roots and the recovery state of one FEC set.
 #[derive(Clone, Debug)]
-pub(crate) struct SetState {
+#[doc(alias("ErasureMeta", "MerkleRootMeta"))]
+pub(crate) struct FecSetState {
     pub root: Hash,
     pub chained: Hash,
     /// The coding shreds, which are kept only in memory and only until all data shreds are present.
@@ -151,8 +152,8 @@ impl SlotState {
     }
 
     /// Returns the state of the shred's FEC set, creating it if necessary.
-    pub fn set_of(&mut self, shred: &Shred) -> &mut SetState {
-        self.sets.entry(shred.fec_set_index()).or_insert_with(|| SetState {
+    pub fn set_of(&mut self, shred: &Shred) -> &mut FecSetState {
+        self.sets.entry(shred.fec_set_index()).or_insert_with(|| FecSetState {
             root: shred.merkle_root(),
             chained: shred.chained_root(),
             code: Vec::new(),
@@ -191,7 +192,7 @@ impl SlotState {
 
     /// Returns the FEC sets of a complete block. A leader may sign coding shreds beyond its end, which are no part of
     /// it.
-    pub fn block_sets(&self) -> Option<impl Iterator<Item = (&u32, &SetState)> + Clone> {
+    pub fn block_sets(&self) -> Option<impl Iterator<Item = (&u32, &FecSetState)> + Clone> {
         Some(self.sets.range(..=self.last_index.filter(|_| self.is_complete())?))
     }
 

@@ -4,7 +4,7 @@
 //! in memory only, so the sets that were stored before a restart, or before the node knew, are checked here.
 
 use {
-    crate::{reader::LedgerReader, state::range_of_set},
+    crate::{reader::BlockstoreReader, state::range_of_set},
     rayon::prelude::*,
     tandem_shred::{RecoverError, Violation, check_and_recover},
     tandem_types::Slot,
@@ -19,7 +19,7 @@ pub struct InvalidFecSet {
     pub violation: Violation,
 }
 
-/// Why a stored block did not pass `LedgerReader::check_fec_sets`.
+/// Why a stored block did not pass `BlockstoreReader::check_fec_sets`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FecCheckError {
     #[error("{0}")]
@@ -28,7 +28,7 @@ pub enum FecCheckError {
     Incomplete,
 }
 
-impl LedgerReader {
+impl BlockstoreReader {
     /// Succeeds only if the slot is complete and each of its FEC sets obeys SIMD-0504. Sets that passed when they were
     /// inserted are not encoded again.
     pub fn check_fec_sets(&self, slot: Slot) -> Result<(), FecCheckError> {

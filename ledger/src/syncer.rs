@@ -1,7 +1,7 @@
 //! Makes blocks survive a power cut, from another thread than the blockstore's writer.
 
 use {
-    crate::{error::LedgerError, journal::Journal, shared::Shared, slot_file},
+    crate::{error::BlockstoreError, journal::Journal, shared::Shared, slot_file},
     std::{fs, ops::RangeBounds, sync::Arc},
     tandem_env::{sync_files, write_durably},
     tandem_types::Slot,
@@ -9,25 +9,25 @@ use {
 
 /// Syncs a blockstore while its writer goes on.
 #[derive(Clone)]
-pub struct LedgerSyncer {
+pub struct BlockstoreSyncer {
     pub(crate) shared: Arc<Shared>,
     pub(crate) journal: Arc<Journal>,
 }
 
-impl LedgerSyncer {
+impl BlockstoreSyncer {
     /// Syncs the shreds that these slots have now.
-    pub fn sync_shreds(&self, slots: impl IntoIterator<Item = Slot>) -> Result<(), LedgerError> {
+    pub fn sync_shreds(&self, slots: impl IntoIterator<Item = Slot>) -> Result<(), BlockstoreError> {
         Ok(sync_files(slots.into_iter().map(|slot| slot_file::path(&self.shared.dir, slot)))?)
     }
 
     /// Syncs the shreds of all slots in the range, and all roots and bank hashes.
-    pub fn sync(&self, slots: impl RangeBounds<Slot>) -> Result<(), LedgerError> {
+    pub fn sync(&self, slots: impl RangeBounds<Slot>) -> Result<(), BlockstoreError> {
         self.sync_shreds(self.shared.slots_in(slots))?;
         self.journal.sync()
     }
 
     /// Notes the root whose accounts are on disk. A start needs every later block.
-    pub fn set_durable_root(&self, slot: Slot) -> Result<(), LedgerError> {
+    pub fn set_durable_root(&self, slot: Slot) -> Result<(), BlockstoreError> {
         Ok(write_durably(&self.shared.dir.with_file_name(DURABLE_ROOT_FILE), format!("{slot}\n").as_bytes())?)
     }
 

@@ -3,7 +3,7 @@
 use {
     std::convert::Infallible,
     tandem_entry::{Entry, create_ticks},
-    tandem_shred::{Cursor, Shred, Shredded, Shredder},
+    tandem_shred::{Cursor, Shred, ShredBatch, Shredder},
     tandem_types::{BlockId, Hash, Keypair, Signature, Signer, Slot},
 };
 
@@ -20,18 +20,18 @@ pub fn sign(root: &Hash) -> Result<Signature, Infallible> {
 }
 
 /// Shreds a complete block with `batches` batches of ticks, chained to a made-up parent.
-pub fn slot(slot: Slot, parent: Slot, batches: u32) -> Shredded {
+pub fn slot(slot: Slot, parent: Slot, batches: u32) -> ShredBatch {
     version_of(slot, parent, batches, 0)
 }
 
 /// Shreds a block like `slot` does. Each `flavour` gives a different block for the same slot.
-pub fn version_of(slot: Slot, parent: Slot, batches: u32, flavour: u8) -> Shredded {
+pub fn version_of(slot: Slot, parent: Slot, batches: u32, flavour: u8) -> ShredBatch {
     chained(slot, parent, batches, flavour, BlockId(Hash::new_from_array([flavour; 32])))
 }
 
 /// Shreds a complete block of ticks that is chained to `parent_id`.
-pub fn chained(slot: Slot, parent: Slot, batches: u32, flavour: u8, parent_id: BlockId) -> Shredded {
-    let mut all = Shredded { data: vec![], code: vec![], next: Cursor::start(parent_id) };
+pub fn chained(slot: Slot, parent: Slot, batches: u32, flavour: u8, parent_id: BlockId) -> ShredBatch {
+    let mut all = ShredBatch { data: vec![], code: vec![], next: Cursor::start(parent_id) };
     for batch in 0..batches {
         let shredder = Shredder::new(slot, parent, VERSION, 1).expect("a parent below the slot");
         let entries = entries(slot, batch, flavour);
@@ -53,6 +53,6 @@ pub fn entries(slot: Slot, batch: u32, flavour: u8) -> Vec<Entry> {
 
 /// Returns the data shreds followed by the coding shreds.
 #[allow(dead_code)] // Not everybody who includes this file needs it.
-pub fn all(made: &Shredded) -> Vec<Shred> {
+pub fn all(made: &ShredBatch) -> Vec<Shred> {
     made.data.iter().chain(&made.code).cloned().collect()
 }

@@ -7,7 +7,7 @@ use {
     },
     proptest::prelude::*,
     std::{collections::BTreeSet, fs, path::Path},
-    tandem_shred::{Shred, Shredded},
+    tandem_shred::{Shred, ShredBatch},
     tandem_types::{BlockId, Hash, Slot, UnixMillis},
 };
 
@@ -22,7 +22,7 @@ const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
 struct Run {
     dir: tempfile::TempDir,
     /// The open blockstore. It is `None` only during a reopen, because the folder cannot be opened twice.
-    open: Option<(Ledger, LedgerReader)>,
+    open: Option<(Blockstore, BlockstoreReader)>,
 }
 
 impl Run {
@@ -32,25 +32,25 @@ impl Run {
 
     fn with(options: Options) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let open = Some(Ledger::open(dir.path(), options).unwrap());
+        let open = Some(Blockstore::open(dir.path(), options).unwrap());
         Self { dir, open }
     }
 
     fn reopen(&mut self) {
         self.open = None;
-        self.open = Some(Ledger::open(self.dir.path(), Options::default()).unwrap());
+        self.open = Some(Blockstore::open(self.dir.path(), Options::default()).unwrap());
     }
 
-    fn ledger(&mut self) -> &mut Ledger {
+    fn blockstore(&mut self) -> &mut Blockstore {
         &mut self.open.as_mut().unwrap().0
     }
 
-    fn reader(&self) -> &LedgerReader {
+    fn reader(&self) -> &BlockstoreReader {
         &self.open.as_ref().unwrap().1
     }
 
     fn insert(&mut self, shreds: impl IntoIterator<Item = Shred>) -> InsertReport {
-        self.ledger().insert(shreds.into_iter().collect(), Source::Turbine, NOW).unwrap()
+        self.blockstore().insert(shreds.into_iter().collect(), Source::Turbine, NOW).unwrap()
     }
 
     fn file_of(&self, slot: Slot) -> std::path::PathBuf {
@@ -58,7 +58,7 @@ impl Run {
     }
 
     #[track_caller]
-    fn assert_holds(&self, slot: Slot, made: &Shredded) {
+    fn assert_holds(&self, slot: Slot, made: &ShredBatch) {
         let meta = self.reader().slot_meta(slot).expect("slot is known");
         assert!(meta.is_complete(), "{meta:?}");
         assert_eq!(meta.received as usize, made.data.len());
@@ -113,10 +113,10 @@ fn everything_is_there_again_after_a_restart() {
         run.insert(all(made));
     }
     run.insert(testing::slot(7, 4, 1).data[..3].to_vec());
-    run.ledger().mark_root(1).unwrap();
-    run.ledger().mark_root(2).unwrap();
-    run.ledger().mark_dead(5).unwrap();
-    run.ledger().set_bank_hash(2, Hash::new_from_array([1; 32])).unwrap();
+    run.blockstore().mark_root(1).unwrap();
+    run.blockstore().mark_root(2).unwrap();
+    run.blockstore().mark_dead(5).unwrap();
+    run.blockstore().set_bank_hash(2, Hash::new_from_array([1; 32])).unwrap();
     for _ in 0..2 {
         for (slot, made) in &blocks {
             run.assert_holds(*slot, made);
@@ -136,8 +136,8 @@ fn everything_is_there_again_after_a_restart() {
 #[test]
 fn one_at_a_time_in_one_folder() {
     let run = Run::new();
-    let Err(busy) = Ledger::open(run.dir.path(), Options::default()).map(drop) else { panic!("opened twice") };
-    assert!(matches!(busy, LedgerError::Busy { .. }));
+    let Err(busy) = Blockstore::open(run.dir.path(), Options::default()).map(drop) else { panic!("opened twice") };
+    assert!(matches!(busy, BlockstoreError::Busy { .. }));
     assert!(busy.to_string().contains(run.dir.path().to_str().unwrap()), "{busy}");
 }
 
@@ -146,7 +146,7 @@ fn another_format_is_not_touched() {
     let mut run = Run::new();
     run.open = None;
     fs::write(run.dir.path().join("format"), "tandem-ledger-9").unwrap();
-    let Err(error) = Ledger::open(run.dir.path(), Options::default()).map(drop) else { panic!("opened") };
+    let Err(error) = Blockstore::open(run.dir.path(), Options::default()).map(drop) else { panic!("opened") };
     assert!(error.to_string().contains("tandem-ledger-9"), "{error}");
 }
 
@@ -214,7 +214,7 @@ fn one_parent_a_slot_and_none_below_the_root() {
     run.insert([testing::slot(10, 9, 2).data[0].clone()]);
     let report = run.insert([testing::slot(10, 8, 4).data[96].clone()]);
     assert_eq!(report.rejected[&Rejection::Parent], 1);
-    run.ledger().mark_root(9).unwrap();
+    run.blockstore().mark_root(9).unwrap();
     let report = run.insert([
         testing::slot(11, 8, 1).data[0].clone(),
         testing::slot(9, 8, 1).data[0].clone(),
@@ -230,35 +230,35 @@ fn one_parent_a_slot_and_none_below_the_root() {
 fn our_own_slot_is_begun_once_and_never_over_foreign_shreds() {
     let mut run = Run::new();
     let made = testing::slot(10, 9, 2);
-    let refused = run.ledger().insert_own(10, made.data.clone(), NOW);
-    assert!(matches!(refused, Err(LedgerError::OwnSlotNotBegun { slot: 10 })));
-    run.ledger().begin_own_slot(10).unwrap();
-    assert_eq!(run.ledger().insert_own(10, made.data[..32].to_vec(), NOW).unwrap().accepted, 32);
-    run.ledger().syncer().sync(10..).unwrap();
-    run.ledger().insert_own(10, all(&made)[32..].to_vec(), NOW).unwrap();
+    let refused = run.blockstore().insert_own(10, made.data.clone(), NOW);
+    assert!(matches!(refused, Err(BlockstoreError::OwnSlotNotBegun { slot: 10 })));
+    run.blockstore().begin_own_slot(10).unwrap();
+    assert_eq!(run.blockstore().insert_own(10, made.data[..32].to_vec(), NOW).unwrap().accepted, 32);
+    run.blockstore().syncer().sync(10..).unwrap();
+    run.blockstore().insert_own(10, all(&made)[32..].to_vec(), NOW).unwrap();
     run.assert_holds(10, &made);
-    let again = run.ledger().insert_own(10, testing::version_of(10, 9, 2, 7).data, NOW);
-    assert!(matches!(again, Err(LedgerError::OwnShredsRefused { slot: 10, refused: 64 })));
+    let again = run.blockstore().insert_own(10, testing::version_of(10, 9, 2, 7).data, NOW);
+    assert!(matches!(again, Err(BlockstoreError::OwnShredsRefused { slot: 10, refused: 64 })));
     for _ in 0..2 {
-        assert!(matches!(run.ledger().begin_own_slot(10), Err(LedgerError::OwnSlotTaken { slot: 10, .. })));
+        assert!(matches!(run.blockstore().begin_own_slot(10), Err(BlockstoreError::OwnSlotTaken { slot: 10, .. })));
         assert!(run.reader().is_own(10));
         run.reopen();
     }
     // The slot stays taken after a purge, because its shreds may have been broadcast.
-    run.ledger().purge_slot(10).unwrap();
-    assert!(matches!(run.ledger().begin_own_slot(10), Err(LedgerError::OwnSlotTaken { .. })));
+    run.blockstore().purge_slot(10).unwrap();
+    assert!(matches!(run.blockstore().begin_own_slot(10), Err(BlockstoreError::OwnSlotTaken { .. })));
     run.insert([testing::slot(11, 10, 1).data[0].clone()]);
-    assert!(matches!(run.ledger().begin_own_slot(11), Err(LedgerError::OwnSlotTaken { .. })));
+    assert!(matches!(run.blockstore().begin_own_slot(11), Err(BlockstoreError::OwnSlotTaken { .. })));
     // One code shred of somebody's version is enough.
     run.insert([testing::slot(12, 10, 1).code[0].clone()]);
-    assert!(matches!(run.ledger().begin_own_slot(12), Err(LedgerError::OwnSlotTaken { .. })));
-    run.ledger().begin_own_slot(13).unwrap();
+    assert!(matches!(run.blockstore().begin_own_slot(12), Err(BlockstoreError::OwnSlotTaken { .. })));
+    run.blockstore().begin_own_slot(13).unwrap();
     let mut mixed = all(&testing::slot(13, 10, 1));
     mixed.reverse();
-    assert_eq!(run.ledger().insert_own(13, mixed, NOW).unwrap().unneeded, 32);
-    run.ledger().sync().unwrap();
-    run.ledger().mark_root(14).unwrap();
-    assert!(matches!(run.ledger().begin_own_slot(13), Err(LedgerError::OwnSlotPassed { slot: 13, root: 14 })));
+    assert_eq!(run.blockstore().insert_own(13, mixed, NOW).unwrap().unneeded, 32);
+    run.blockstore().sync().unwrap();
+    run.blockstore().mark_root(14).unwrap();
+    assert!(matches!(run.blockstore().begin_own_slot(13), Err(BlockstoreError::OwnSlotPassed { slot: 13, root: 14 })));
 }
 
 #[test]
@@ -266,10 +266,10 @@ fn a_purged_slot_takes_another_version() {
     let mut run = Run::new();
     let (one, two) = (testing::version_of(10, 9, 2, 1), testing::version_of(10, 8, 1, 2));
     run.insert(one.data.clone());
-    run.ledger().set_bank_hash(10, Hash::default()).unwrap();
-    run.ledger().mark_dead(10).unwrap();
+    run.blockstore().set_bank_hash(10, Hash::default()).unwrap();
+    run.blockstore().mark_dead(10).unwrap();
     let old = run.reader().clone();
-    run.ledger().purge_slot(10).unwrap();
+    run.blockstore().purge_slot(10).unwrap();
     assert_eq!(run.reader().slot_meta(10), None);
     assert_eq!(run.reader().bank_hash(10), None);
     assert!(!run.reader().is_dead(10));
@@ -286,9 +286,9 @@ fn purging_below_leaves_nothing_behind() {
     let mut run = Run::new();
     for slot in 995..1005 {
         run.insert(testing::slot(slot, slot - 1, 1).data);
-        run.ledger().mark_root(slot).unwrap();
+        run.blockstore().mark_root(slot).unwrap();
     }
-    assert_eq!(run.ledger().purge_below(1002).unwrap(), 7);
+    assert_eq!(run.blockstore().purge_below(1002).unwrap(), 7);
     assert_eq!(run.reader().lowest_slot(), Some(1002));
     assert_eq!(run.reader().slot_meta(1001), None);
     assert!(!run.dir.path().join("slots/0").exists());

@@ -10,7 +10,7 @@ use {
         process::{Child, Command, Stdio},
         time::Duration,
     },
-    tandem_ledger::{Ledger, LedgerError, Options, Source},
+    tandem_ledger::{Blockstore, BlockstoreError, Options, Source},
     tandem_types::{Hash, Slot, UnixMillis},
 };
 
@@ -22,7 +22,7 @@ const NOW: UnixMillis = UnixMillis(5);
 #[ignore = "this is the child process of killed_again_and_again"]
 fn child() {
     let dir = PathBuf::from(std::env::var_os(DIR).expect("the parent names a folder"));
-    let (mut ledger, reader) = Ledger::open(&dir, Options::default()).expect("opens");
+    let (mut blockstore, reader) = Blockstore::open(&dir, Options::default()).expect("opens");
     let first = reader.highest_slot().map_or(1, |highest| highest + 1);
     for slot in first.. {
         let made = testing::slot(slot, slot - 1, 2);
@@ -31,27 +31,27 @@ fn child() {
             if reader.is_own(slot) {
                 continue;
             }
-            ledger.begin_own_slot(slot).expect("a new slot");
+            blockstore.begin_own_slot(slot).expect("a new slot");
             println!("own {slot}");
             for part in testing::all(&made).chunks(16) {
-                ledger.insert_own(slot, part.to_vec(), NOW).expect("fits");
+                blockstore.insert_own(slot, part.to_vec(), NOW).expect("fits");
             }
         } else {
             // Every seventh shred is lost, and erasure recovery replaces it.
             let shreds = testing::all(&made).into_iter().rev().enumerate();
             let shreds: Vec<_> = shreds.filter(|(at, _)| at % 7 != 0).map(|(_, shred)| shred).collect();
             for part in shreds.chunks(11) {
-                ledger.insert(part.to_vec(), Source::Turbine, NOW).expect("inserts");
+                blockstore.insert(part.to_vec(), Source::Turbine, NOW).expect("inserts");
             }
         }
         println!("full {slot}");
-        ledger.set_bank_hash(slot, hash_of(slot)).expect("writes");
+        blockstore.set_bank_hash(slot, hash_of(slot)).expect("writes");
         if slot > 5 {
-            ledger.mark_root(slot - 5).expect("writes");
+            blockstore.mark_root(slot - 5).expect("writes");
             println!("root {}", slot - 5);
         }
         if slot % 50 == 0 {
-            ledger.purge_below(slot.saturating_sub(40)).expect("purges");
+            blockstore.purge_below(slot.saturating_sub(40)).expect("purges");
         }
     }
 }
@@ -61,21 +61,21 @@ fn killed_again_and_again() {
     let dir = tempfile::tempdir().expect("a temporary folder");
     let mut before = 0;
     for round in 0..8u64 {
-        let told = run_and_kill(dir.path(), Duration::from_millis(60 + 37 * round));
-        let highest = check(dir.path(), &told);
+        let reported = run_and_kill(dir.path(), Duration::from_millis(60 + 37 * round));
+        let highest = check(dir.path(), &reported);
         assert!(highest > before, "round {round} got somewhere");
         before = highest;
     }
 }
 
 #[derive(Default)]
-struct Told {
+struct ChildReport {
     full: Vec<Slot>,
     own: Vec<Slot>,
     root: Slot,
 }
 
-fn run_and_kill(dir: &Path, after: Duration) -> Told {
+fn run_and_kill(dir: &Path, after: Duration) -> ChildReport {
     let mut child = Command::new(std::env::current_exe().expect("this test"))
         .args(["--ignored", "--exact", "child", "--nocapture", "--test-threads=1"])
         .env(DIR, dir)
@@ -87,19 +87,19 @@ fn run_and_kill(dir: &Path, after: Duration) -> Told {
     // The timer starts at the child's first complete slot, so that a slow start does not use it up.
     let first = lines.by_ref().map_while(Result::ok).find(|line| line.starts_with("full"));
     let kill = std::thread::spawn(move || kill_after(child, after));
-    let mut told = Told::default();
+    let mut reported = ChildReport::default();
     for line in first.into_iter().chain(lines.map_while(Result::ok)) {
         let Some((word, slot)) = line.split_once(' ') else { continue };
         let Ok(slot) = slot.parse() else { continue };
         match word {
-            "full" => told.full.push(slot),
-            "own" => told.own.push(slot),
-            "root" => told.root = slot,
+            "full" => reported.full.push(slot),
+            "own" => reported.own.push(slot),
+            "root" => reported.root = slot,
             _ => {}
         }
     }
     kill.join().expect("killed");
-    told
+    reported
 }
 
 fn kill_after(mut child: Child, after: Duration) {
@@ -109,18 +109,18 @@ fn kill_after(mut child: Child, after: Duration) {
     assert!(!status.success(), "it was killed, it did not end: {status}");
 }
 
-fn check(dir: &Path, told: &Told) -> Slot {
-    let (mut ledger, reader) = Ledger::open(dir, Options::default()).expect("opens after a kill");
+fn check(dir: &Path, reported: &ChildReport) -> Slot {
+    let (mut blockstore, reader) = Blockstore::open(dir, Options::default()).expect("opens after a kill");
     let lowest = reader.lowest_slot().expect("something is there");
-    for slot in told.full.iter().copied().filter(|slot| *slot >= lowest) {
+    for slot in reported.full.iter().copied().filter(|slot| *slot >= lowest) {
         assert!(reader.is_complete(slot), "slot {slot} was said to be complete");
     }
-    assert!(reader.root() >= told.root);
-    for slot in &told.own {
+    assert!(reader.root() >= reported.root);
+    for slot in &reported.own {
         assert!(reader.is_own(*slot) || *slot < lowest);
         assert!(matches!(
-            ledger.begin_own_slot(*slot),
-            Err(LedgerError::OwnSlotTaken { .. } | LedgerError::OwnSlotPassed { .. })
+            blockstore.begin_own_slot(*slot),
+            Err(BlockstoreError::OwnSlotTaken { .. } | BlockstoreError::OwnSlotPassed { .. })
         ));
     }
     let highest = reader.highest_slot().expect("something is there");
@@ -140,7 +140,7 @@ fn check(dir: &Path, told: &Told) -> Slot {
             assert!(meta.is_complete(), "slot {slot} has a bank hash, which came after its last shred");
         }
         if !meta.is_complete() && slot > reader.root() {
-            let report = ledger.insert(made.data, Source::Repair, NOW).expect("inserts");
+            let report = blockstore.insert(made.data, Source::Repair, NOW).expect("inserts");
             assert_eq!(report.rejected_count(), 0);
             assert!(reader.is_complete(slot), "what was missing can be repaired");
         }

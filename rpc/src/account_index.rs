@@ -17,7 +17,7 @@ pub(crate) fn check_indexed(index: &AccountIndex, asked: impl IntoIterator<Item 
 mod tests {
     use {
         super::*,
-        tandem_accounts::{IndexedBy::*, OwnerFilter, TOKEN_PROGRAMS},
+        tandem_accounts::{IndexKind::*, OwnerFilter, TOKEN_PROGRAMS},
         tandem_types::Pubkey,
     };
 

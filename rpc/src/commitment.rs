@@ -3,6 +3,7 @@
 use {std::sync::Arc, tandem_bank::Bank, tandem_epoch::VoteState, tandem_types::Slot};
 
 /// A calculator of Tower BFT block commitment from the vote accounts of one bank.
+#[doc(alias("BlockCommitment", "AggregateCommitmentService"))]
 pub struct Commitment<'a>(&'a Arc<Bank>);
 
 /// The stake behind a block by confirmation count, starting at one. The last element is the stake that rooted it.

@@ -27,95 +27,95 @@ use {
 };
 
 #[derive(Clone)]
-pub(crate) struct Places {
+pub(crate) struct ConnectionLimiter {
     opened: Instant,
     table: Arc<Mutex<Table>>,
 }
 
 /// A time in milliseconds since the connection limiter was created.
-type Moment = u64;
+type Millis = u64;
 
 struct Table {
     max: usize,
     next: u64,
-    open: BTreeMap<u64, Arc<Guest>>,
+    open: BTreeMap<u64, Arc<Activity>>,
     /// The number of connections that are not being evicted, by address. No count is 0.
     staying: HashMap<IpAddr, usize>,
     staying_count: usize,
     /// The earliest time at which a connection can be evicted as idle. Until then a flood causes no search for one.
-    nobody_quiet_before: Moment,
+    nobody_quiet_before: Millis,
 }
 
 /// The activity of one connection. It changes several times per request, so it uses atomics instead of a lock.
-struct Guest {
+struct Activity {
     from: IpAddr,
     has_asked: AtomicBool,
     heard: AtomicU64,
     /// The time of the first byte of the unanswered request, or `NEVER` if there is none.
     asks_since: AtomicU64,
     /// Whether the connection is being evicted.
-    leaves: AtomicBool,
+    is_evicted: AtomicBool,
     reader: AtomicWaker,
 }
 
-impl Guest {
-    fn new(from: IpAddr, now: Moment) -> Self {
+impl Activity {
+    fn new(from: IpAddr, now: Millis) -> Self {
         Self {
             from,
             has_asked: AtomicBool::new(false),
             heard: AtomicU64::new(now),
             asks_since: AtomicU64::new(NEVER),
-            leaves: AtomicBool::new(false),
+            is_evicted: AtomicBool::new(false),
             reader: AtomicWaker::new(),
         }
     }
 
     /// Returns the time since which the connection counts as idle. The value never decreases.
-    fn quiet_since(&self) -> Moment {
+    fn quiet_since(&self) -> Millis {
         self.heard.load(Relaxed).min(self.asks_since.load(Relaxed).saturating_add(ANSWER_TIME_MAX))
     }
 
     /// Returns the time from which the connection can be evicted if it stays idle.
-    fn loses_at(&self) -> Moment {
-        let patience = if self.has_asked.load(Relaxed) { QUIET_MIN } else { FIRST_QUESTION_WITHIN };
-        self.quiet_since().saturating_add(patience)
+    fn evictable_at(&self) -> Millis {
+        let idle_max = if self.has_asked.load(Relaxed) { QUIET_MIN } else { FIRST_REQUEST_WITHIN };
+        self.quiet_since().saturating_add(idle_max)
     }
 }
 
 impl Table {
     /// Returns the connection to evict for a new one from `from`, if any.
-    fn least_useful(&mut self, now: Moment, from: IpAddr) -> Option<u64> {
+    fn eviction_candidate(&mut self, now: Millis, from: IpAddr) -> Option<u64> {
         if now >= self.nobody_quiet_before {
-            let loser = self.staying().filter(|(_, guest)| guest.loses_at() <= now);
-            let loser = loser.min_by_key(|(_, guest)| (guest.has_asked.load(Relaxed), guest.quiet_since()));
+            let loser = self.staying().filter(|(_, activity)| activity.evictable_at() <= now);
+            let loser = loser.min_by_key(|(_, activity)| (activity.has_asked.load(Relaxed), activity.quiet_since()));
             if let Some((number, _)) = loser {
                 return Some(number);
             }
-            self.nobody_quiet_before = self.staying().map(|(_, guest)| guest.loses_at()).min().unwrap_or(now);
+            self.nobody_quiet_before = self.staying().map(|(_, activity)| activity.evictable_at()).min().unwrap_or(now);
         }
         let (greediest, places) = self.staying.iter().max_by_key(|(_, places)| **places)?;
         let own = self.staying.get(&from).copied().unwrap_or(0);
         if own + 1 >= *places {
             return None;
         }
-        let theirs = self.staying().filter(|(_, guest)| guest.from == *greediest);
-        theirs.min_by_key(|(_, guest)| guest.quiet_since()).map(|(number, _)| number)
+        let theirs = self.staying().filter(|(_, activity)| activity.from == *greediest);
+        theirs.min_by_key(|(_, activity)| activity.quiet_since()).map(|(number, _)| number)
     }
 
-    fn staying(&self) -> impl Iterator<Item = (u64, &Guest)> {
-        let open = self.open.iter().map(|(number, guest)| (*number, &**guest));
-        open.filter(|(_, guest)| !guest.leaves.load(Relaxed))
+    fn staying(&self) -> impl Iterator<Item = (u64, &Activity)> {
+        let open = self.open.iter().map(|(number, activity)| (*number, &**activity));
+        open.filter(|(_, activity)| !activity.is_evicted.load(Relaxed))
     }
 
-    fn send_away(&mut self, number: u64) {
-        let Some(guest) = self.open.get(&number).cloned() else { return };
-        guest.leaves.store(true, Relaxed);
-        guest.reader.wake();
-        self.goes(guest.from);
+    fn evict(&mut self, number: u64) {
+        let Some(activity) = self.open.get(&number).cloned() else { return };
+        activity.is_evicted.store(true, Relaxed);
+        activity.reader.wake();
+        self.uncount(activity.from);
     }
 
     /// Subtracts one connection of `from` from the counts.
-    fn goes(&mut self, from: IpAddr) {
+    fn uncount(&mut self, from: IpAddr) {
         if let Some(places) = self.staying.get_mut(&from) {
             self.staying_count -= 1;
             *places -= 1;
@@ -126,7 +126,7 @@ impl Table {
     }
 }
 
-impl Places {
+impl ConnectionLimiter {
     /// Returns a limiter that admits at most `max` connections.
     pub fn new(max: usize) -> Self {
         let table = Table {
@@ -141,33 +141,33 @@ impl Places {
     }
 
     /// Admits a new connection, evicting another if needed. Returns `None` if it is refused.
-    pub fn seat<S>(&self, from: IpAddr, stream: S) -> Option<Seated<S>> {
-        self.seat_at(self.now(), from, stream)
+    pub fn admit<S>(&self, from: IpAddr, stream: S) -> Option<AdmittedStream<S>> {
+        self.admit_at(self.now(), from, stream)
     }
 
-    fn now(&self) -> Moment {
-        self.opened.elapsed().as_millis() as Moment
+    fn now(&self) -> Millis {
+        self.opened.elapsed().as_millis() as Millis
     }
 
-    fn seat_at<S>(&self, now: Moment, from: IpAddr, stream: S) -> Option<Seated<S>> {
-        let from = household(from);
+    fn admit_at<S>(&self, now: Millis, from: IpAddr, stream: S) -> Option<AdmittedStream<S>> {
+        let from = client_prefix(from);
         let mut table = self.table();
         if table.staying_count >= table.max {
             // Evicted connections still hold their sockets, so their number is limited too.
             if table.open.len() - table.staying_count > table.max / LEAVING_SHARE {
                 return None;
             }
-            let loser = table.least_useful(now, from)?;
-            table.send_away(loser);
+            let loser = table.eviction_candidate(now, from)?;
+            table.evict(loser);
         }
         let number = table.next;
         table.next += 1;
-        let guest = Arc::new(Guest::new(from, now));
-        table.nobody_quiet_before = table.nobody_quiet_before.min(guest.loses_at());
-        table.open.insert(number, guest.clone());
+        let activity = Arc::new(Activity::new(from, now));
+        table.nobody_quiet_before = table.nobody_quiet_before.min(activity.evictable_at());
+        table.open.insert(number, activity.clone());
         *table.staying.entry(from).or_default() += 1;
         table.staying_count += 1;
-        Some(Seated { stream, number, guest, places: self.clone() })
+        Some(AdmittedStream { stream, number, activity, places: self.clone() })
     }
 
     fn table(&self) -> std::sync::MutexGuard<'_, Table> {
@@ -176,63 +176,63 @@ impl Places {
 }
 
 /// An admitted connection, which counts against the limit until it is dropped.
-pub(crate) struct Seated<S> {
+pub(crate) struct AdmittedStream<S> {
     stream: S,
     number: u64,
-    guest: Arc<Guest>,
-    places: Places,
+    activity: Arc<Activity>,
+    places: ConnectionLimiter,
 }
 
-impl<S> Seated<S> {
+impl<S> AdmittedStream<S> {
     fn stays(&self) -> bool {
-        !self.guest.leaves.load(Relaxed)
+        !self.activity.is_evicted.load(Relaxed)
     }
 
-    fn has_asked_at(&self, now: Moment) {
-        self.guest.heard.store(now, Relaxed);
-        if self.guest.asks_since.load(Relaxed) == NEVER {
-            self.guest.asks_since.store(now, Relaxed);
+    fn has_asked_at(&self, now: Millis) {
+        self.activity.heard.store(now, Relaxed);
+        if self.activity.asks_since.load(Relaxed) == NEVER {
+            self.activity.asks_since.store(now, Relaxed);
         }
-        self.guest.has_asked.store(true, Relaxed);
+        self.activity.has_asked.store(true, Relaxed);
     }
 
-    fn is_answered_at(&self, now: Moment) {
-        self.guest.heard.store(now, Relaxed);
-        self.guest.asks_since.store(NEVER, Relaxed);
+    fn is_answered_at(&self, now: Millis) {
+        self.activity.heard.store(now, Relaxed);
+        self.activity.asks_since.store(NEVER, Relaxed);
     }
 }
 
-impl<S> Drop for Seated<S> {
+impl<S> Drop for AdmittedStream<S> {
     fn drop(&mut self) {
         let mut table = self.places.table();
         if table.open.remove(&self.number).is_some() && self.stays() {
-            table.goes(self.guest.from);
+            table.uncount(self.activity.from);
         }
     }
 }
 
 /// Returns the address by which connections are counted. For IPv6 it is the /64 prefix, which one client controls.
-fn household(address: IpAddr) -> IpAddr {
+fn client_prefix(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
         address @ IpAddr::V4(_) => address,
     }
 }
 
-fn leave() -> io::Error {
+fn eviction_error() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, "this idle connection was evicted for a new one")
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Seated<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for AdmittedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         // The waker is registered first, so that an eviction after the check below wakes this task.
-        self.guest.reader.register(context.waker());
+        self.activity.reader.register(context.waker());
         if !self.stays() {
-            return Poll::Ready(Err(leave()));
+            return Poll::Ready(Err(eviction_error()));
         }
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
@@ -243,13 +243,13 @@ impl<S: AsyncRead + Unpin> AsyncRead for Seated<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Seated<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for AdmittedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
         if matches!(polled, Poll::Ready(Ok(_))) {
             self.is_answered_at(self.places.now());
         }
-        if self.stays() { polled } else { Poll::Ready(Err(leave())) }
+        if self.stays() { polled } else { Poll::Ready(Err(eviction_error())) }
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -261,16 +261,16 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Seated<S> {
     }
 }
 
-const SECOND: Moment = 1_000;
-const NEVER: Moment = Moment::MAX;
+const SECOND: Millis = 1_000;
+const NEVER: Millis = Millis::MAX;
 /// The time after which a new connection that has sent nothing can be evicted.
-const FIRST_QUESTION_WITHIN: Moment = SECOND;
+const FIRST_REQUEST_WITHIN: Millis = SECOND;
 /// Evicted connections that are still open may number the connection limit divided by this.
 const LEAVING_SHARE: usize = 8;
 /// The idle time after which a connection can be evicted. It allows for account scans, which take seconds.
-const QUIET_MIN: Moment = 10 * SECOND;
+const QUIET_MIN: Millis = 10 * SECOND;
 /// The time from a request's first byte after which the connection counts as idle, unless a response has begun.
-const ANSWER_TIME_MAX: Moment = 30 * SECOND;
+const ANSWER_TIME_MAX: Millis = 30 * SECOND;
 
 #[cfg(test)]
 mod tests {
@@ -279,93 +279,93 @@ mod tests {
     const HOME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
     const ELSEWHERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
 
-    fn asks(guest: &Seated<()>, now: Moment) {
-        guest.has_asked_at(now);
-        guest.is_answered_at(now);
+    fn asks(activity: &AdmittedStream<()>, now: Millis) {
+        activity.has_asked_at(now);
+        activity.is_answered_at(now);
     }
 
     #[test]
     fn who_never_ends_its_request_makes_room() {
-        let places = Places::new(2);
+        let places = ConnectionLimiter::new(2);
         let after = |seconds| seconds * SECOND;
-        let [slow, honest] = [0, 0].map(|second| places.seat_at(after(second), HOME, ()).unwrap());
+        let [slow, honest] = [0, 0].map(|second| places.admit_at(after(second), HOME, ()).unwrap());
         for second in 0..40 {
             slow.has_asked_at(after(second));
             asks(&honest, after(second));
-            assert!(places.seat_at(after(second), HOME, ()).is_none(), "second {second}");
+            assert!(places.admit_at(after(second), HOME, ()).is_none(), "second {second}");
         }
-        assert!(places.seat_at(after(41), HOME, ()).is_some());
+        assert!(places.admit_at(after(41), HOME, ()).is_some());
         assert!(!slow.stays() && honest.stays());
     }
 
     #[test]
     fn the_quietest_makes_room_and_nobody_else_does() {
-        let places = Places::new(2);
+        let places = ConnectionLimiter::new(2);
         let after = |seconds| seconds * SECOND;
         let [one, two] = [0, 5].map(|second| {
-            let guest = places.seat_at(after(second), HOME, ()).unwrap();
-            asks(&guest, after(second));
-            guest
+            let activity = places.admit_at(after(second), HOME, ()).unwrap();
+            asks(&activity, after(second));
+            activity
         });
-        assert!(places.seat_at(after(9), HOME, ()).is_none(), "both spoke within ten seconds");
-        let three = places.seat_at(after(11), HOME, ()).expect("one was quiet for longer");
+        assert!(places.admit_at(after(9), HOME, ()).is_none(), "both spoke within ten seconds");
+        let three = places.admit_at(after(11), HOME, ()).expect("one was quiet for longer");
         asks(&three, after(11));
         assert!(!one.stays() && two.stays() && three.stays());
-        assert!(places.seat_at(after(100), HOME, ()).is_none(), "not before one has gone");
+        assert!(places.admit_at(after(100), HOME, ()).is_none(), "not before one has gone");
         drop(one);
-        assert!(places.seat_at(after(100), HOME, ()).is_some(), "now two");
+        assert!(places.admit_at(after(100), HOME, ()).is_some(), "now two");
         assert!(!two.stays());
     }
 
     #[test]
     fn who_asks_nothing_makes_room_at_once() {
-        let places = Places::new(64);
+        let places = ConnectionLimiter::new(64);
         let start = 5 * SECOND;
-        let idle: Vec<_> = (0..63).map(|_| places.seat_at(start, HOME, ()).unwrap()).collect();
-        let honest = places.seat_at(start, HOME, ()).unwrap();
+        let idle: Vec<_> = (0..63).map(|_| places.admit_at(start, HOME, ()).unwrap()).collect();
+        let honest = places.admit_at(start, HOME, ()).unwrap();
         asks(&honest, start);
-        assert!(places.seat_at(start + FIRST_QUESTION_WITHIN / 2, HOME, ()).is_none(), "a question may be on its way");
-        let later = start + FIRST_QUESTION_WITHIN;
-        let newcomers: Vec<_> = std::iter::from_fn(|| places.seat_at(later, HOME, ())).collect();
+        assert!(places.admit_at(start + FIRST_REQUEST_WITHIN / 2, HOME, ()).is_none(), "a question may be on its way");
+        let later = start + FIRST_REQUEST_WITHIN;
+        let newcomers: Vec<_> = std::iter::from_fn(|| places.admit_at(later, HOME, ())).collect();
         assert_eq!(newcomers.len(), 64 / LEAVING_SHARE + 1, "several at a time, and not all");
-        assert_eq!(idle.iter().filter(|guest| !guest.stays()).count(), newcomers.len());
+        assert_eq!(idle.iter().filter(|activity| !activity.stays()).count(), newcomers.len());
         assert!(honest.stays());
     }
 
     #[test]
     fn a_silent_newcomer_is_no_safer_than_those_before_it() {
-        let places = Places::new(2);
-        let [one, two] = [0, 0].map(|now| places.seat_at(now, HOME, ()).unwrap());
-        [&one, &two].into_iter().for_each(|guest| asks(guest, 0));
-        assert!(places.seat_at(SECOND, HOME, ()).is_none(), "nobody is quiet for long enough before ten seconds");
+        let places = ConnectionLimiter::new(2);
+        let [one, two] = [0, 0].map(|now| places.admit_at(now, HOME, ()).unwrap());
+        [&one, &two].into_iter().for_each(|activity| asks(activity, 0));
+        assert!(places.admit_at(SECOND, HOME, ()).is_none(), "nobody is quiet for long enough before ten seconds");
         drop(one);
-        let silent = places.seat_at(2 * SECOND, HOME, ()).unwrap();
-        assert!(places.seat_at(3 * SECOND, HOME, ()).is_some() && !silent.stays() && two.stays());
+        let silent = places.admit_at(2 * SECOND, HOME, ()).unwrap();
+        assert!(places.admit_at(3 * SECOND, HOME, ()).is_some() && !silent.stays() && two.stays());
     }
 
     #[test]
     fn no_address_keeps_the_others_out() {
-        let places = Places::new(4);
+        let places = ConnectionLimiter::new(4);
         let now = SECOND;
-        let greedy: Vec<_> = (0..4).map(|_| places.seat_at(now, HOME, ()).unwrap()).collect();
-        greedy.iter().for_each(|guest| asks(guest, now));
-        assert!(places.seat_at(now, HOME, ()).is_none());
-        let guest = places.seat_at(now, ELSEWHERE, ()).expect("a place of the greedy");
-        let (leaving, staying): (Vec<_>, Vec<_>) = greedy.into_iter().partition(|guest| !guest.stays());
+        let greedy: Vec<_> = (0..4).map(|_| places.admit_at(now, HOME, ()).unwrap()).collect();
+        greedy.iter().for_each(|activity| asks(activity, now));
+        assert!(places.admit_at(now, HOME, ()).is_none());
+        let activity = places.admit_at(now, ELSEWHERE, ()).expect("a place of the greedy");
+        let (leaving, staying): (Vec<_>, Vec<_>) = greedy.into_iter().partition(|activity| !activity.stays());
         assert_eq!((leaving.len(), staying.len()), (1, 3));
         drop(leaving);
-        let second = places.seat_at(now, ELSEWHERE, ()).expect("another");
-        let (leaving, staying): (Vec<_>, Vec<_>) = staying.into_iter().partition(|guest| !guest.stays());
+        let second = places.admit_at(now, ELSEWHERE, ()).expect("another");
+        let (leaving, staying): (Vec<_>, Vec<_>) = staying.into_iter().partition(|activity| !activity.stays());
         drop(leaving);
-        assert!(guest.stays() && second.stays());
-        assert!(places.seat_at(now, ELSEWHERE, ()).is_none(), "two and two");
-        drop((guest, second, staying));
+        assert!(activity.stays() && second.stays());
+        assert!(places.admit_at(now, ELSEWHERE, ()).is_none(), "two and two");
+        drop((activity, second, staying));
         assert_eq!(places.table().staying.values().sum::<usize>(), 0, "nobody is counted for ever");
     }
 
     #[test]
     fn one_household_has_many_addresses() {
-        let address = |text: &str| household(text.parse().unwrap());
+        let address = |text: &str| client_prefix(text.parse().unwrap());
         assert_eq!(address("2001:db8:1:2::1"), address("2001:db8:1:2:ffff::9"));
         assert_ne!(address("2001:db8:1:2::1"), address("2001:db8:1:3::1"));
         assert_eq!(address("::ffff:10.0.0.1"), HOME);

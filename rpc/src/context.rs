@@ -19,12 +19,13 @@ use {
     },
     tandem_accounts::Pin,
     tandem_bank::Bank,
-    tandem_chain::{Arrived, ChainEvent, ChainView, Found, History, VoteSeen},
+    tandem_chain::{ChainEvent, ChainView, History, LocatedTransaction, ObservedVote, ReceivedSignatures},
     tandem_types::{Hash, Keypair, Pubkey, Signature, Slot},
     tokio::sync::broadcast,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(alias("RpcHealthStatus", "RpcHealth"))]
 pub enum Health {
     Ok,
     Behind {
@@ -83,6 +84,7 @@ pub struct ClusterNode {
     pub tpu_vote: Option<SocketAddr>,
 }
 
+#[doc(alias = "JsonRpcRequestProcessor")]
 pub struct Context {
     pub chain: Arc<ArcSwap<ChainView>>,
     pub nodes: Arc<ArcSwap<Vec<ClusterNode>>>,
@@ -106,8 +108,8 @@ pub struct Context {
     /// Queues a transaction for sending to the leaders.
     pub submit: Box<Submit>,
     pub events: broadcast::Sender<ChainEvent>,
-    pub arrivals: broadcast::Sender<Arc<Arrived>>,
-    pub votes: broadcast::Sender<Arc<VoteSeen>>,
+    pub arrivals: broadcast::Sender<Arc<ReceivedSignatures>>,
+    pub votes: broadcast::Sender<Arc<ObservedVote>>,
     pub pubsub: PubsubConfig,
     pub account_index: AccountIndex,
     pub files: Files,
@@ -178,7 +180,7 @@ impl Context {
     }
 
     /// Looks up a transaction in `tip` and its ancestors.
-    pub fn transaction(&self, tip: &Arc<Bank>, signature: &Signature) -> Option<Found> {
+    pub fn transaction(&self, tip: &Arc<Bank>, signature: &Signature) -> Option<LocatedTransaction> {
         let found = self.history.transaction(signature, |slot| self.is_on_chain(tip, slot));
         found.filter(|found| found.slot <= tip.slot())
     }

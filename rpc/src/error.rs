@@ -28,7 +28,7 @@ pub fn invalid(reason: impl fmt::Display) -> Error {
 }
 
 /// Returns the error for too many parameters. Like agave, it shows `got` in debug format.
-pub fn miscounted(expected: &str, got: impl fmt::Debug) -> Error {
+pub fn too_many_params(expected: &str, got: impl fmt::Debug) -> Error {
     Error::owned(INVALID_PARAMS, format!("Invalid parameters: {expected}"), Some(format!("{got:?}")))
 }
 
@@ -123,10 +123,10 @@ pub fn not_encodable(error: EncodeError) -> Error {
 }
 
 /// Returns the error for a stake reward whose partition has not been paid yet.
-pub fn rewards_are_paid(slot: Slot, block_height: u64, complete_height: u64) -> Error {
+pub fn rewards_period_active(slot: Slot, block_height: u64, complete_height: u64) -> Error {
     let numbers =
         json!({ "currentBlockHeight": block_height, "rewardsCompleteBlockHeight": complete_height, "slot": slot });
-    Error::owned(REWARDS_ARE_PAID, format!("Epoch rewards period still active at slot {slot}"), Some(numbers))
+    Error::owned(REWARDS_PERIOD_ACTIVE, format!("Epoch rewards period still active at slot {slot}"), Some(numbers))
 }
 
 /// Returns the error for a reward query when the history lacks the epoch's first block.
@@ -167,7 +167,7 @@ const NO_TRANSACTION_HISTORY: i32 = -32011;
 const SCAN_FAILED: i32 = -32012;
 const UNSUPPORTED_TRANSACTION_VERSION: i32 = -32015;
 const MIN_CONTEXT_SLOT_NOT_REACHED: i32 = -32016;
-const REWARDS_ARE_PAID: i32 = -32017;
+const REWARDS_PERIOD_ACTIVE: i32 = -32017;
 const NO_EPOCH_BOUNDARY: i32 = -32018;
 const FILTER_TRANSACTION_NOT_FOUND: i32 = -32020;
 const NO_SLOT_HISTORY: i32 = -32021;

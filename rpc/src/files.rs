@@ -38,15 +38,15 @@ impl Files {
     }
 
     /// Maps a URL path to a download, if it names one. Only a well-formed archive name reaches the file system.
-    pub fn find(&self, path: &str) -> Option<Wanted> {
+    pub fn find(&self, path: &str) -> Option<Download> {
         let name = path.strip_prefix('/')?;
         match name {
-            GENESIS => Some(Wanted::File(self.ledger.join(GENESIS))),
-            "snapshot.tar.bz2" => Some(Wanted::Newest { is_full: true }),
-            "incremental-snapshot.tar.bz2" => Some(Wanted::Newest { is_full: false }),
+            GENESIS => Some(Download::File(self.ledger.join(GENESIS))),
+            "snapshot.tar.bz2" => Some(Download::Newest { is_full: true }),
+            "incremental-snapshot.tar.bz2" => Some(Download::Newest { is_full: false }),
             _ => {
                 let archive = ArchiveName::of(Path::new(name)).ok()?.to_string();
-                (archive == name).then(|| Wanted::File(self.archives.join(archive)))
+                (archive == name).then(|| Download::File(self.archives.join(archive)))
             }
         }
     }
@@ -61,11 +61,11 @@ impl Files {
     }
 
     /// Answers a `GET` or `HEAD` request for a file, and honours its `Range` header.
-    pub async fn answer(self, wanted: Wanted, method: Method, headers: HeaderMap) -> HttpResponse {
+    pub async fn answer(self, wanted: Download, method: Method, headers: HeaderMap) -> HttpResponse {
         // The disk may be slow, and must not block the async runtime.
         let answered = spawn_blocking(move || match wanted {
-            Wanted::File(path) => file(&locate(&path), &headers),
-            Wanted::Newest { is_full } => self.newest(is_full),
+            Download::File(path) => file(&locate(&path), &headers),
+            Download::Newest { is_full } => self.newest(is_full),
         });
         let mut response = answered.await.unwrap_or_else(|_| empty(StatusCode::INTERNAL_SERVER_ERROR));
         if method == Method::HEAD {
@@ -86,7 +86,7 @@ impl Files {
 
 /// The download that a URL path names: a file, or a redirect to the newest snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Wanted {
+pub enum Download {
     File(PathBuf),
     Newest { is_full: bool },
 }
@@ -110,7 +110,7 @@ fn file(path: &Path, headers: &HeaderMap) -> HttpResponse {
         }
     };
     let Range { start, end } = range;
-    let mut response = HttpResponse::new(HttpBody::new(Pieces { path: path.to_owned(), range, reading: None }));
+    let mut response = HttpResponse::new(HttpBody::new(FileBody { path: path.to_owned(), range, reading: None }));
     *response.status_mut() = status;
     set(&mut response, header::CONTENT_LENGTH, &(end - start).to_string());
     set(&mut response, header::ACCEPT_RANGES, "bytes");
@@ -151,13 +151,13 @@ fn part(headers: &HeaderMap, size: u64) -> Part {
 }
 
 /// A response body that reads a range of a file piece by piece.
-struct Pieces {
+struct FileBody {
     path: PathBuf,
     range: Range<u64>,
     reading: Option<JoinHandle<io::Result<Vec<u8>>>>,
 }
 
-impl Body for Pieces {
+impl Body for FileBody {
     type Data = Bytes;
     type Error = io::Error;
 
@@ -235,8 +235,8 @@ mod tests {
     fn no_path_leads_out_of_the_folder() {
         let files = Files { ledger: "/ledger".into(), archives: "/archives".into() };
         let name = format!("snapshot-5-{}.tar.zst", tandem_types::Hash::new_from_array([7; 32]));
-        assert_eq!(files.find(&format!("/{name}")), Some(Wanted::File(PathBuf::from("/archives").join(&name))));
-        assert_eq!(files.find("/genesis.tar.bz2"), Some(Wanted::File("/ledger/genesis.tar.bz2".into())));
+        assert_eq!(files.find(&format!("/{name}")), Some(Download::File(PathBuf::from("/archives").join(&name))));
+        assert_eq!(files.find("/genesis.tar.bz2"), Some(Download::File("/ledger/genesis.tar.bz2".into())));
         let others = ["", "/", "/genesis.bin", "/../ledger/genesis.tar.bz2", "/admin.rpc", "/snapshot-5-x.tar.zst"];
         let around = [
             format!("/../{name}"),

@@ -34,5 +34,5 @@ pub use {
     pages::{OPENMETRICS, serving_page},
     scans::{SCANS_RUNNING_MAX, Scans},
     server::{RpcServer, ServeError},
-    tandem_accounts::{AccountIndex, IndexedBy},
+    tandem_accounts::{AccountIndex, IndexKind},
 };

@@ -10,10 +10,10 @@ pub mod supply;
 pub mod tokens;
 pub mod transactions;
 
-use crate::table::Table;
+use crate::table::MethodTable;
 
 /// Adds all JSON-RPC methods to `table`.
-pub fn register(table: &mut Table) {
+pub fn register(table: &mut MethodTable) {
     accounts::register(table);
     blocks::register(table);
     cluster::register(table);

@@ -5,10 +5,10 @@ use {
         context::Context,
         methods::{self, supply},
         protocol::Calls,
-        pubsub::{Hub, socket},
+        pubsub::{RpcSubscriptions, socket},
         responses::ResponseText,
         scans,
-        table::Table,
+        table::MethodTable,
     },
     futures_util::{StreamExt, future::poll_immediate, stream},
     http_body_util::{BodyExt, LengthLimitError, Limited, StreamBody},
@@ -23,10 +23,10 @@ use {
 };
 
 #[derive(Clone)]
-pub struct Site {
+pub struct HttpHandler {
     context: Arc<Context>,
-    methods: Arc<Table>,
-    hub: Hub,
+    methods: Arc<MethodTable>,
+    hub: RpcSubscriptions,
     stop: StopHandle,
     /// The operator's access to the full API, if other clients get only the minimal API.
     operator: Option<Arc<OperatorAccess>>,
@@ -35,22 +35,22 @@ pub struct Site {
 /// Holds the full API that a minimal site offers under a secret path, for commands such as `doctor`.
 struct OperatorAccess {
     path: String,
-    site: Site,
+    handler: HttpHandler,
 }
 
 type Request = hyper::Request<Incoming>;
 
-impl Site {
+impl HttpHandler {
     /// Returns a handler with all RPC methods. `stop` closes its WebSockets.
     pub fn new(context: Arc<Context>, stop: StopHandle) -> Self {
-        let mut methods = Table::new(context.clone());
+        let mut methods = MethodTable::new(context.clone());
         methods::register(&mut methods);
-        Self { hub: Hub::new(context.clone()), methods: Arc::new(methods), context, stop, operator: None }
+        Self { hub: RpcSubscriptions::new(context.clone()), methods: Arc::new(methods), context, stop, operator: None }
     }
 
     /// Limits the site to agave's minimal API. Calls that are posted to `operator_path` still get every method.
     pub fn into_minimal(self, operator_path: String) -> Self {
-        let operator = OperatorAccess { path: operator_path, site: self.clone() };
+        let operator = OperatorAccess { path: operator_path, handler: self.clone() };
         Self { methods: Arc::new(self.methods.minimal()), operator: Some(Arc::new(operator)), ..self }
     }
 
@@ -85,7 +85,7 @@ impl Site {
                 if request.headers().get(header::CONTENT_TYPE).is_some_and(|kind| is_json(kind.as_bytes())) =>
             {
                 let operator = self.operator.as_deref().filter(|operator| operator.path == request.uri().path());
-                operator.map_or(self, |operator| &operator.site).call(request).await
+                operator.map_or(self, |operator| &operator.handler).call(request).await
             }
             Method::POST => plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, NOT_JSON),
             _ => plain(StatusCode::METHOD_NOT_ALLOWED, NOT_POSTED),
@@ -129,8 +129,8 @@ impl Site {
         let mut calls = Calls::parse(text);
         let first = self.next_part(&mut calls).await;
         let length = calls.is_done().then(|| first.size());
-        let later = stream::unfold((self.clone(), calls), |(site, mut calls)| async move {
-            if calls.is_done() { None } else { Some((site.next_part(&mut calls).await, (site, calls))) }
+        let later = stream::unfold((self.clone(), calls), |(handler, mut calls)| async move {
+            if calls.is_done() { None } else { Some((handler.next_part(&mut calls).await, (handler, calls))) }
         });
         let pieces = stream::iter([first]).chain(later).flat_map(|part| stream::iter(part.into_pieces()));
         let body = StreamBody::new(pieces.map(|piece| Ok::<_, Infallible>(Frame::data(piece))));

@@ -3,7 +3,7 @@
 use {
     crate::{
         context::{Context, PinnedBank},
-        error::{Error, Reply, invalid, min_context_slot, miscounted},
+        error::{Error, Reply, invalid, min_context_slot, too_many_params},
         protocol::Params,
     },
     base64::{Engine, prelude::BASE64_STANDARD},
@@ -42,7 +42,7 @@ impl Params {
         }
         if given.len() > most {
             let expected = format!("Expected from {least} to {most} parameters.");
-            return Err(miscounted(&expected, format!("Got: {}", given.len())));
+            return Err(too_many_params(&expected, format!("Got: {}", given.len())));
         }
         given.resize(most, Value::Null);
         read(Value::Array(given))
@@ -58,7 +58,7 @@ impl Params {
         match self {
             Self::None => Ok(()),
             Self::Array(given) if given.is_empty() => Ok(()),
-            given @ (Self::Array(_) | Self::Map(_)) => Err(miscounted("No parameters were expected", given)),
+            given @ (Self::Array(_) | Self::Map(_)) => Err(too_many_params("No parameters were expected", given)),
         }
     }
 }

@@ -12,7 +12,7 @@ use {
 };
 
 /// A handler that executes JSON-RPC method calls.
-pub trait Callee {
+pub trait CallHandler {
     fn call(&mut self, method: &str, params: Params) -> impl Future<Output = Reply<Answer>> + Send;
 }
 
@@ -32,7 +32,7 @@ impl Answer {
 /// Holds the calls of a request that are not answered yet. A batch is answered in parts, each after the client has
 /// taken the one before, because 50 kB of calls can ask for gigabytes.
 pub struct Calls {
-    left: std::vec::IntoIter<Said>,
+    left: std::vec::IntoIter<RequestItem>,
     is_batch: bool,
     has_answered: bool,
 }
@@ -42,14 +42,14 @@ impl Calls {
     pub fn parse(text: &str) -> Self {
         // Nearly every request has only well-formed calls, and trying all forms takes three times as long.
         let (calls, is_batch) = if let Ok(call) = serde_json::from_str(text) {
-            (vec![Said::Call(call)], false)
+            (vec![RequestItem::Call(call)], false)
         } else if let Ok(calls) = serde_json::from_str::<Vec<Call>>(text) {
-            (calls.into_iter().map(Said::Call).collect(), true)
+            (calls.into_iter().map(RequestItem::Call).collect(), true)
         } else {
             match serde_json::from_str(text) {
                 Ok(Request::One(said)) => (vec![said], false),
                 Ok(Request::Several(all)) => (all, true),
-                Err(_) => (vec![Said::Unreadable], false),
+                Err(_) => (vec![RequestItem::Unreadable], false),
             }
         };
         Self { left: calls.into_iter(), is_batch, has_answered: false }
@@ -66,7 +66,7 @@ impl Calls {
     }
 
     /// Answers calls until their responses fill a piece, and returns that part of the response.
-    pub async fn next_part(&mut self, callee: &mut (impl Callee + Send)) -> ResponseText {
+    pub async fn next_part(&mut self, callee: &mut (impl CallHandler + Send)) -> ResponseText {
         let mut part = ResponseText::default();
         while part.size() < PIECE_BYTES
             && let Some(said) = self.left.next()
@@ -87,7 +87,7 @@ impl Calls {
 }
 
 /// Returns the whole response to a request whose methods have short results, or `None` if it needs no response.
-pub async fn answer(text: &str, callee: &mut (impl Callee + Send)) -> Option<Vec<u8>> {
+pub async fn answer(text: &str, callee: &mut (impl CallHandler + Send)) -> Option<Vec<u8>> {
     let (mut calls, mut whole) = (Calls::parse(text), Vec::new());
     while !calls.is_done() {
         calls.next_part(callee).await.into_pieces().for_each(|piece| whole.extend_from_slice(&piece));
@@ -95,21 +95,21 @@ pub async fn answer(text: &str, callee: &mut (impl Callee + Send)) -> Option<Vec
     calls.has_answered().then_some(whole)
 }
 
-async fn answer_one(said: Said, callee: &mut (impl Callee + Send)) -> Option<ResponseText> {
+async fn answer_one(said: RequestItem, callee: &mut (impl CallHandler + Send)) -> Option<ResponseText> {
     match said {
-        Said::Unreadable => Some(refusal(Some(Version::V2), &error::unreadable(), &Id::Null)),
-        Said::Call(Call { jsonrpc: None, id, .. }) => {
+        RequestItem::Unreadable => Some(refusal(Some(Version::V2), &error::unreadable(), &Id::Null)),
+        RequestItem::Call(Call { jsonrpc: None, id, .. }) => {
             Some(refusal(None, &error::refused("Unsupported JSON-RPC protocol version"), &id))
         }
-        Said::Call(Call { jsonrpc: Some(version), method, params, id }) => {
+        RequestItem::Call(Call { jsonrpc: Some(version), method, params, id }) => {
             Some(match callee.call(&method, params).await {
                 Ok(Answer(begun)) => ended(begun, &id),
                 Err(error) => refusal(Some(version), &error, &id),
             })
         }
         // No method of agave accepts a notification.
-        Said::Notification(_) => None,
-        Said::Neither { id } => Some(refusal(Some(Version::V2), &error::refused("Invalid request"), &id)),
+        RequestItem::Notification(_) => None,
+        RequestItem::Neither { id } => Some(refusal(Some(Version::V2), &error::refused("Invalid request"), &id)),
     }
 }
 
@@ -134,13 +134,13 @@ fn append(text: &mut ResponseText, value: &impl Serialize) {
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Request {
-    One(Said),
-    Several(Vec<Said>),
+    One(RequestItem),
+    Several(Vec<RequestItem>),
 }
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Said {
+enum RequestItem {
     Call(Call),
     Notification(#[expect(dead_code, reason = "only its form matters")] Notification),
     Neither {
@@ -231,7 +231,7 @@ mod tests {
     /// A handler that returns each call's method and parameters.
     struct Echo;
 
-    impl Callee for Echo {
+    impl CallHandler for Echo {
         async fn call(&mut self, method: &str, params: Params) -> Reply<Answer> {
             Answer::with(&format!("{method} {params:?}"), &ResponseMemory::new(0))
         }

@@ -9,7 +9,7 @@ mod wanted;
 
 use {
     crate::context::Context,
-    line::{Line, News},
+    line::{Connection, Frames},
     router::{Change, Topic},
     serde::Serialize,
     std::{
@@ -30,19 +30,20 @@ use {
             coding::{Data, OpCode},
         },
     },
-    wanted::Wanted,
+    wanted::SubscriptionParams,
 };
 
 /// Holds all subscriptions of this node.
 #[derive(Clone)]
-pub struct Hub(Arc<Inner>);
+#[doc(alias("SubscriptionControl", "SubscriptionsTracker"))]
+pub struct RpcSubscriptions(Arc<Inner>);
 
 struct Inner {
     context: Arc<Context>,
     next_id: AtomicU64,
-    channels: Mutex<HashMap<Wanted, Arc<Channel>>>,
+    channels: Mutex<HashMap<SubscriptionParams, Arc<Channel>>>,
     routers: Mutex<HashMap<Topic, UnboundedSender<Change>>>,
-    recent: Mutex<Recent>,
+    recent: Mutex<RecentNotifications>,
     subscription_count: Count,
     /// The number of channels, including ended ones that a lagging router still holds.
     channel_count: Count,
@@ -53,14 +54,14 @@ type Count = Arc<()>;
 
 struct Channel {
     id: u64,
-    wanted: Wanted,
+    wanted: SubscriptionParams,
     /// A channel without listeners has ended for good.
-    listeners: Mutex<Vec<Line>>,
+    listeners: Mutex<Vec<Connection>>,
     has_ended: Notify,
     _counted: Count,
 }
 
-impl Hub {
+impl RpcSubscriptions {
     /// Creates a hub without subscriptions.
     pub fn new(context: Arc<Context>) -> Self {
         let (next_id, channels, routers, recent, subscription_count, channel_count) = Default::default();
@@ -68,20 +69,20 @@ impl Hub {
     }
 
     /// Sends `line` what happens from now on, and returns the subscription's id. Returns `None` at the node's limit.
-    fn subscribe(&self, wanted: Wanted, line: &Line) -> Option<u64> {
+    fn subscribe(&self, wanted: SubscriptionParams, connection: &Connection) -> Option<u64> {
         let Inner { context, subscription_count, channel_count, .. } = &*self.0;
         let limit = context.limits.subscriptions;
-        if (line.subscriptions() >= SUBSCRIPTIONS_RESERVED && Arc::strong_count(subscription_count) > limit)
+        if (connection.subscriptions() >= SUBSCRIPTIONS_RESERVED && Arc::strong_count(subscription_count) > limit)
             || Arc::strong_count(channel_count) > limit.saturating_add(SUBSCRIPTIONS_RESERVED * CONNECTIONS_MAX)
         {
             return None;
         }
         let mut channels = lock(&self.0.channels);
-        let channel = channels.get(&wanted).filter(|channel| channel.join(line)).cloned().unwrap_or_else(|| {
+        let channel = channels.get(&wanted).filter(|channel| channel.join(connection)).cloned().unwrap_or_else(|| {
             let channel = Arc::new(Channel {
                 id: self.0.next_id.fetch_add(1, Relaxed),
                 wanted: wanted.clone(),
-                listeners: Mutex::new(vec![line.clone()]),
+                listeners: Mutex::new(vec![connection.clone()]),
                 has_ended: Notify::new(),
                 _counted: channel_count.clone(),
             });
@@ -90,7 +91,7 @@ impl Hub {
             channel
         });
         drop(channels);
-        line.begins(channel.clone(), subscription_count.clone());
+        connection.add_subscription(channel.clone(), subscription_count.clone());
         Some(channel.id)
     }
 
@@ -103,9 +104,9 @@ impl Hub {
         let _the_node_stops = routers[&topic].send(Change::Add(channel, self.0.context.bank(Some(topic.1))));
     }
 
-    fn unsubscribe(&self, channel: &Arc<Channel>, line: &Line) {
+    fn unsubscribe(&self, channel: &Arc<Channel>, connection: &Connection) {
         let mut listeners = lock(&channel.listeners);
-        listeners.retain(|known| !known.is(line));
+        listeners.retain(|known| !known.is(connection));
         if listeners.is_empty() {
             drop(listeners);
             self.end(channel);
@@ -113,7 +114,7 @@ impl Hub {
     }
 
     /// Ends a channel, and returns the listeners that it still had.
-    fn end(&self, channel: &Arc<Channel>) -> Vec<Line> {
+    fn end(&self, channel: &Arc<Channel>) -> Vec<Connection> {
         let listeners = std::mem::take(&mut *lock(&channel.listeners));
         let mut channels = lock(&self.0.channels);
         // A newer channel for the same parameters may have replaced this one.
@@ -130,7 +131,7 @@ impl Hub {
 
     /// Closes the connections of a channel that has missed something. A gap that they do not know of would be worse.
     fn disconnect(&self, channel: &Arc<Channel>) {
-        self.end(channel).iter().for_each(Line::cut_off);
+        self.end(channel).iter().for_each(Connection::cut_off);
     }
 
     fn publish<T: Serialize>(&self, channel: &Channel, results: impl IntoIterator<Item = T>) {
@@ -143,22 +144,28 @@ impl Hub {
         self.send(channel, [result], &self.end(channel), true);
     }
 
-    fn send<T: Serialize>(&self, channel: &Channel, results: impl IntoIterator<Item = T>, to: &[Line], is_last: bool) {
+    fn send<T: Serialize>(
+        &self,
+        channel: &Channel,
+        results: impl IntoIterator<Item = T>,
+        to: &[Connection],
+        is_last: bool,
+    ) {
         let mut results = results.into_iter();
-        while let Some(news) = self.encode(channel, &mut results, is_last) {
-            to.iter().for_each(|line| line.tell(news.clone()));
+        while let Some(batch) = self.encode(channel, &mut results, is_last) {
+            to.iter().for_each(|connection| connection.notify(batch.clone()));
         }
     }
 
     /// Works like `publish` on all threads of the runtime, because thousands of clients may follow the slots.
     async fn publish_in_parallel(&self, channel: &Channel, result: impl Serialize) {
-        let Some(news) = self.encode(channel, &mut [result].into_iter(), false) else { return };
+        let Some(batch) = self.encode(channel, &mut [result].into_iter(), false) else { return };
         let listeners = lock(&channel.listeners).clone();
-        let tell = |lines: Vec<Line>, news: News| async move {
-            lines.iter().for_each(|line| line.tell(news.clone()));
+        let notify = |lines: Vec<Connection>, batch: Frames| async move {
+            lines.iter().for_each(|connection| connection.notify(batch.clone()));
             yield_now().await;
         };
-        let rounds = listeners.chunks(LINES_OF_A_ROUND).map(|lines| tell(lines.to_vec(), news.clone()));
+        let rounds = listeners.chunks(CONNECTIONS_PER_TASK).map(|lines| notify(lines.to_vec(), batch.clone()));
         // The next notification must not overtake this one.
         rounds.collect::<JoinSet<()>>().join_all().await;
     }
@@ -169,7 +176,7 @@ impl Hub {
         channel: &Channel,
         results: &mut impl Iterator<Item = T>,
         is_last: bool,
-    ) -> Option<News> {
+    ) -> Option<Frames> {
         let mut frames = Vec::new();
         while let Some(result) = (frames.len() < WRITE_BYTES).then(|| results.next()).flatten() {
             let params = Params { result, subscription: channel.id };
@@ -179,21 +186,21 @@ impl Hub {
             frame.format(&mut frames).expect("invariant: writing to memory does not fail");
         }
         let frames = Arc::new(Bytes::from(Some(frames).filter(|frames| !frames.is_empty())?));
-        let news = News { subscription: channel.id, frames: Arc::downgrade(&frames), is_last };
+        let batch = Frames { subscription: channel.id, frames: Arc::downgrade(&frames), is_last };
         lock(&self.0.recent).keep(frames, self.0.context.limits.notification_bytes);
-        Some(news)
+        Some(batch)
     }
 }
 
 impl Channel {
     /// Returns false if the channel has ended.
-    fn join(&self, line: &Line) -> bool {
+    fn join(&self, connection: &Connection) -> bool {
         let mut listeners = lock(&self.listeners);
         if listeners.is_empty() {
             return false;
         }
-        if !listeners.iter().any(|known| known.is(line)) {
-            listeners.push(line.clone());
+        if !listeners.iter().any(|known| known.is(connection)) {
+            listeners.push(connection.clone());
         }
         true
     }
@@ -218,12 +225,12 @@ struct Params<T> {
 
 /// Owns the latest notifications. Connections hold only weak references, so all queues together have a limit in bytes.
 #[derive(Default)]
-struct Recent {
+struct RecentNotifications {
     writes: VecDeque<Arc<Bytes>>,
     bytes: usize,
 }
 
-impl Recent {
+impl RecentNotifications {
     fn keep(&mut self, frames: Arc<Bytes>, bytes_max: usize) {
         self.bytes += frames.len();
         self.writes.push_back(frames);
@@ -240,7 +247,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// About this many bytes of notifications are written at once.
 const WRITE_BYTES: usize = 64 * 1024;
 /// The connections that one task notifies. This is half of tokio's cooperative budget for a task.
-const LINES_OF_A_ROUND: usize = 64;
+const CONNECTIONS_PER_TASK: usize = 64;
 /// A connection may have this many subscriptions even if others have used up the node's limit.
 const SUBSCRIPTIONS_RESERVED: usize = 1_024;
 /// The most connections that the RPC and WebSocket ports accept together.
@@ -252,7 +259,7 @@ mod tests {
 
     #[test]
     fn queued_notifications_have_a_limit() {
-        let mut recent = Recent::default();
+        let mut recent = RecentNotifications::default();
         let keep = |_| {
             let frames = Arc::new(Bytes::from(vec![0; 25]));
             recent.keep(frames.clone(), 100);

@@ -81,7 +81,7 @@ impl Drop for Client {
     }
 }
 
-pub struct Found {
+pub struct ScannedAccount {
     pub key: Pubkey,
     /// The account's data is cut to the request's `dataSlice`, if there is one.
     pub account: AccountSharedData,
@@ -90,6 +90,7 @@ pub struct Found {
 }
 
 /// One request's access to all accounts. Its results count against the memory limit until it is dropped.
+#[doc(alias = "ScanConfig")]
 pub struct Scan<'a> {
     all: &'a Scans,
     is_abandoned: &'a AtomicBool,
@@ -124,11 +125,11 @@ impl Scan<'_> {
         bank: &Bank,
         selection: &Selection,
         select: impl Fn(&AccountSharedData) -> Option<AccountSharedData>,
-    ) -> Reply<Vec<Found>> {
+    ) -> Reply<Vec<ScannedAccount>> {
         let mut found = Vec::new();
         self.visit(bank, selection, |key, whole| {
             if let Some(account) = select(whole).filter(|account| self.reserve(account)) {
-                found.push(Found { key: *key, account, space: whole.data().len() as u64 });
+                found.push(ScannedAccount { key: *key, account, space: whole.data().len() as u64 });
             }
         })?;
         Ok(found)

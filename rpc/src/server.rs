@@ -2,9 +2,9 @@
 
 use {
     crate::{
-        connections::{Places, Seated},
+        connections::{AdmittedStream, ConnectionLimiter},
         context::Context,
-        pages::Site,
+        pages::HttpHandler,
         whole,
         write_timeout::WriteTimeout,
     },
@@ -25,6 +25,7 @@ pub struct ServeError {
 }
 
 /// A running JSON-RPC server, which stops when it is dropped.
+#[doc(alias("JsonRpcService", "PubSubService"))]
 pub struct RpcServer {
     handle: ServerHandle,
 }
@@ -33,7 +34,8 @@ impl RpcServer {
     /// Listens on `address` and on the port after it, and keeps at most `connections_max` connections on each.
     pub async fn start(address: SocketAddr, connections_max: u32, context: Context) -> Result<Self, ServeError> {
         let pubsub_address = SocketAddr::new(address.ip(), address.port().saturating_add(1));
-        Self::listen(&[address, pubsub_address], connections_max, |stop| Site::new(Arc::new(context), stop)).await
+        Self::listen(&[address, pubsub_address], connections_max, |stop| HttpHandler::new(Arc::new(context), stop))
+            .await
     }
 
     /// Serves what agave does without `--full-rpc-api`: a few methods, the genesis and snapshots, and no WebSocket.
@@ -44,27 +46,27 @@ impl RpcServer {
         context: Context,
         operator_path: String,
     ) -> Result<Self, ServeError> {
-        let site = |stop| Site::new(Arc::new(context), stop).into_minimal(operator_path);
-        Self::listen(&[address], connections_max, site).await
+        let handler = |stop| HttpHandler::new(Arc::new(context), stop).into_minimal(operator_path);
+        Self::listen(&[address], connections_max, handler).await
     }
 
     async fn listen(
         addresses: &[SocketAddr],
         connections_max: u32,
-        site: impl FnOnce(StopHandle) -> Site,
+        handler: impl FnOnce(StopHandle) -> HttpHandler,
     ) -> Result<Self, ServeError> {
         let (stop, handle) = stop_channel();
-        let site = Arc::new(site(stop.clone()));
+        let handler = Arc::new(handler(stop.clone()));
         for &address in addresses {
             let listener = TcpListener::bind(address).await.map_err(|source| ServeError { address, source })?;
-            let places = Places::new(usize::try_from(connections_max).unwrap_or(usize::MAX));
-            tokio::spawn(accept(listener, places, site.clone(), stop.clone()));
+            let limiter = ConnectionLimiter::new(usize::try_from(connections_max).unwrap_or(usize::MAX));
+            tokio::spawn(accept(listener, limiter, handler.clone(), stop.clone()));
         }
         Ok(Self { handle })
     }
 }
 
-async fn accept(listener: TcpListener, places: Places, site: Arc<Site>, stop: StopHandle) {
+async fn accept(listener: TcpListener, limiter: ConnectionLimiter, handler: Arc<HttpHandler>, stop: StopHandle) {
     let stopped = stop.clone().shutdown();
     tokio::pin!(stopped);
     loop {
@@ -82,20 +84,20 @@ async fn accept(listener: TcpListener, places: Places, site: Arc<Site>, stop: St
         };
         // A response is usually one write, so Nagle's algorithm would only delay it.
         let _ = stream.set_nodelay(true);
-        let Some(seated) = places.seat(from.ip(), stream) else {
+        let Some(admitted) = limiter.admit(from.ip(), stream) else {
             tracing::debug!("a JSON-RPC connection was refused at the connection limit");
             continue;
         };
-        tokio::spawn(serve(seated, site.clone(), stop.clone()));
+        tokio::spawn(serve(admitted, handler.clone(), stop.clone()));
     }
 }
 
 /// Serves one HTTP/1.1 connection. A request that is in progress at shutdown is still answered.
-async fn serve(stream: Seated<TcpStream>, site: Arc<Site>, stop: StopHandle) {
-    let Some(stream) = whole::serve(WriteTimeout::new(stream), &site, stop.clone()).await else { return };
+async fn serve(stream: AdmittedStream<TcpStream>, handler: Arc<HttpHandler>, stop: StopHandle) {
+    let Some(stream) = whole::serve(WriteTimeout::new(stream), &handler, stop.clone()).await else { return };
     let service = service_fn(move |request| {
-        let site = site.clone();
-        async move { Ok::<_, Infallible>(answer(site, request).await) }
+        let handler = handler.clone();
+        async move { Ok::<_, Infallible>(answer(handler, request).await) }
     });
     let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service).with_upgrades();
     let stopped = stop.shutdown();
@@ -112,13 +114,13 @@ async fn serve(stream: Seated<TcpStream>, site: Arc<Site>, stop: StopHandle) {
     }
 }
 
-async fn answer(site: Arc<Site>, request: Request<Incoming>) -> HttpResponse {
+async fn answer(handler: Arc<HttpHandler>, request: Request<Incoming>) -> HttpResponse {
     let is_of_a_page = request.headers().contains_key(header::ORIGIN) || request.method() == Method::OPTIONS;
     if !is_of_a_page {
-        return site.answer(request).await;
+        return handler.answer(request).await;
     }
     // CORS headers allow web pages of any origin to call.
-    let service = tower::service_fn(async |request| Ok::<_, Infallible>(site.answer(request).await));
+    let service = tower::service_fn(async |request| Ok::<_, Infallible>(handler.answer(request).await));
     let Ok(response) = Box::pin(CorsLayer::permissive().layer(service).oneshot(request)).await;
     response
 }

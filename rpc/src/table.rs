@@ -4,7 +4,7 @@ use {
     crate::{
         context::Context,
         error::{self, Reply, of_one_slot},
-        protocol::{Answer, Callee, Params},
+        protocol::{Answer, CallHandler, Params},
         responses::ResponseMemory,
         scans::{self, Scan},
     },
@@ -12,7 +12,7 @@ use {
     std::{collections::HashMap, sync::Arc},
 };
 
-pub struct Table {
+pub struct MethodTable {
     context: Arc<Context>,
     methods: HashMap<&'static str, Method>,
     responses: ResponseMemory,
@@ -31,10 +31,10 @@ enum Method {
 /// The result of a method whose cost depends on its parameters: a value, or work for a blocking thread.
 pub enum Work<T> {
     Done(T),
-    Long(Box<Rest<T>>),
+    Long(Box<DeferredWork<T>>),
 }
 
-type Rest<T> = dyn FnOnce(&Context) -> Reply<T> + Send;
+type DeferredWork<T> = dyn FnOnce(&Context) -> Reply<T> + Send;
 
 impl<T> Work<T> {
     /// Calls `run` inline if it encodes only a few kilobytes, and otherwise defers it to a blocking thread.
@@ -43,7 +43,7 @@ impl<T> Work<T> {
     }
 }
 
-impl Table {
+impl MethodTable {
     /// Returns an empty table whose methods will read `context`.
     pub fn new(context: Arc<Context>) -> Self {
         let responses = ResponseMemory::new(RESPONSE_BYTES_MAX).with_overflow(&context.scans.responses);
@@ -125,7 +125,7 @@ impl Table {
     }
 }
 
-impl Callee for &Table {
+impl CallHandler for &MethodTable {
     async fn call(&mut self, method: &str, params: Params) -> Reply<Answer> {
         let (run, takes_long) = match self.methods.get(method).ok_or_else(error::no_method)? {
             Method::Plain { run, takes_long } => (run, takes_long),

@@ -4,7 +4,7 @@
 use {
     crate::{
         Limits,
-        pages::{JSON, Site, is_json},
+        pages::{HttpHandler, JSON, is_json},
         protocol::Calls,
         responses::ResponseText,
     },
@@ -29,9 +29,9 @@ use {
 /// Serves requests on the fast path. Returns the stream at the first that needs hyper, or `None` once it is closed.
 pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
     mut stream: S,
-    site: &Site,
+    handler: &HttpHandler,
     stop: StopHandle,
-) -> Option<Unread<S>> {
+) -> Option<PrefixedStream<S>> {
     let mut stopped = pin!(stop.shutdown());
     let mut unread = Vec::new();
     loop {
@@ -42,12 +42,14 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
             () = &mut stopped => return None,
         }
         while !unread.is_empty() {
-            let Some(call) = Call::first_of(&unread) else { return Some(Unread { first: unread, read: 0, stream }) };
+            let Some(call) = Call::first_of(&unread) else {
+                return Some(PrefixedStream { first: unread, read: 0, stream });
+            };
             let (mut calls, length, mut more) = (Calls::parse(call.text), call.length, Vec::new());
             for is_first in std::iter::once(true).chain(std::iter::repeat(false)) {
                 let part = select! {
                     biased;
-                    part = site.next_part(&mut calls) => part,
+                    part = handler.next_part(&mut calls) => part,
                     // The client has left, or the connection was evicted.
                     () = ended(&mut stream, &mut more) => return None,
                 };
@@ -128,7 +130,7 @@ impl<'a> Call<'a> {
                 is_of_json = true;
             } else if name.eq_ignore_ascii_case("connection") && value.eq_ignore_ascii_case(b"keep-alive") {
                 // Keep-alive is the default in HTTP/1.1.
-            } else if CHANGES_MUCH.iter().any(|known| name.eq_ignore_ascii_case(known)) {
+            } else if SLOW_PATH_HEADERS.iter().any(|known| name.eq_ignore_ascii_case(known)) {
                 return None;
             }
         }
@@ -144,13 +146,13 @@ fn number(text: &[u8]) -> Option<usize> {
 }
 
 /// A stream that first yields the bytes that the fast path has already read from it.
-pub struct Unread<S> {
+pub struct PrefixedStream<S> {
     first: Vec<u8>,
     read: usize,
     stream: S,
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Unread<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for PrefixedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -168,7 +170,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Unread<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Unread<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for PrefixedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
@@ -206,7 +208,7 @@ thread_local! {
 
 /// The headers that rule out the fast path, because they affect framing, CORS or the connection (hyper 1:
 /// proto/h1/role.rs, Server::parse). The content length and type do so when they are repeated.
-const CHANGES_MUCH: [&str; 7] =
+const SLOW_PATH_HEADERS: [&str; 7] =
     ["connection", "transfer-encoding", "content-length", "content-type", "expect", "upgrade", "origin"];
 /// A larger request goes to the library, which knows whether the operator allows it.
 const REQUEST_BYTES_MAX: usize = Limits::DEFAULT.request_bytes;

@@ -10,7 +10,7 @@ use {
 
 /// The result of comparing two towers.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Relation {
+pub enum TowerRelation {
     Same,
     /// The second tower can result from the first by legal votes.
     Newer,
@@ -37,18 +37,18 @@ pub enum Contradiction {
 }
 
 /// Returns whether `second` equals, continues, precedes or contradicts `first`.
-pub fn relation(first: &Tower, second: &Tower) -> Relation {
+pub fn relation(first: &Tower, second: &Tower) -> TowerRelation {
     if first == second {
-        return Relation::Same;
+        return TowerRelation::Same;
     }
     let by_age = first.last_slot().cmp(&second.last_slot()).then(first.root.cmp(&second.root));
     let (older, newer, relation) = match by_age {
-        Ordering::Less | Ordering::Equal => (first, second, Relation::Newer),
-        Ordering::Greater => (second, first, Relation::Older),
+        Ordering::Less | Ordering::Equal => (first, second, TowerRelation::Newer),
+        Ordering::Greater => (second, first, TowerRelation::Older),
     };
     match contradiction(older, newer) {
         None => relation,
-        Some(contradiction) => Relation::Contradiction(contradiction),
+        Some(contradiction) => TowerRelation::Contradiction(contradiction),
     }
 }
 
@@ -99,9 +99,9 @@ mod tests {
             (tower(&[(9, 5), (10, 4), (11, 3), (12, 2), (13, 1)], Some(5)), "vote for slot 9"),
             (tower(&[(10, 2), (14, 1)], Some(5)), "lost confirmations"),
         ] {
-            let Relation::Contradiction(contradiction) = relation(&old, &newer) else { panic!("{newer:?}") };
+            let TowerRelation::Contradiction(contradiction) = relation(&old, &newer) else { panic!("{newer:?}") };
             assert!(contradiction.to_string().contains(part), "{contradiction}");
-            assert_eq!(relation(&newer, &old), Relation::Contradiction(contradiction), "whichever comes first");
+            assert_eq!(relation(&newer, &old), TowerRelation::Contradiction(contradiction), "whichever comes first");
         }
     }
 
@@ -120,9 +120,9 @@ mod tests {
                 slot += gap;
                 second = after_vote(&second, slot);
             }
-            prop_assert_eq!(relation(&first, &second), Relation::Newer);
-            prop_assert_eq!(relation(&second, &first), Relation::Older);
-            prop_assert_eq!(relation(&second, &second), Relation::Same);
+            prop_assert_eq!(relation(&first, &second), TowerRelation::Newer);
+            prop_assert_eq!(relation(&second, &first), TowerRelation::Older);
+            prop_assert_eq!(relation(&second, &second), TowerRelation::Same);
         }
 
         /// Two machines start from one tower and vote on different forks, within each other's lockouts.
@@ -136,7 +136,7 @@ mod tests {
             }
             let one = after_vote(&tower, slot + 1);
             let other = after_vote(&tower, slot + 1 + gap);
-            let contradicts = matches!(relation(&one, &other), Relation::Contradiction(_));
+            let contradicts = matches!(relation(&one, &other), TowerRelation::Contradiction(_));
             // A lone vote locks out two slots.
             prop_assert!(contradicts);
         }

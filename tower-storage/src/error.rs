@@ -1,7 +1,7 @@
 //! Defines the vote store's errors, with messages that an operator can act on.
 
 use {
-    crate::{check::Violation, store::StoreSnapshot, votes::Contradicts},
+    crate::{check::Violation, store::StoreSnapshot, votes::VoteViolation},
     tandem_fence::{kv::KvError, records::OwnerRecord},
     tandem_types::{Pubkey, Slot},
     thiserror::Error,
@@ -26,7 +26,7 @@ pub enum StoreError {
 
 /// The reason why `failover recover` could not discard the stored tower or vote history.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
-pub enum NotForgotten {
+pub enum RecoverError {
     #[error("somebody wrote to the store at the same moment")]
     Changed,
     #[error("another machine owns the identity and is active, so its vote history stays")]
@@ -69,7 +69,7 @@ pub enum RecordError {
     #[error("the vote is not legal, nothing was recorded: {0}")]
     Violation(#[from] Violation),
     #[error("the vote is not legal, nothing was recorded: {0}")]
-    Contradicts(#[from] Contradicts),
+    Contradicts(#[from] VoteViolation),
     #[error("the votes of this vote account were not read since the claim")]
     HistoryNotOpen,
     #[error(

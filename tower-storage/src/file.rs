@@ -11,7 +11,7 @@ mod power;
 #[cfg(test)]
 mod tests;
 
-pub use look::FileLook;
+pub use look::FileKvReader;
 
 use {
     disk::{Disk, RealDisk},
@@ -22,7 +22,7 @@ use {
     },
     tandem_fence::{
         kv::{Kv, KvError, Txn, TxnReply},
-        memory::Memory,
+        memory::MemoryKv,
     },
     thiserror::Error,
 };
@@ -63,10 +63,11 @@ pub enum FileKvError {
     },
 }
 
+#[doc(alias("FileTowerStorage", "FileVoteHistoryStorage"))]
 pub struct FileKv {
     folder: PathBuf,
     disk: Box<dyn Disk>,
-    state: Memory,
+    state: MemoryKv,
     /// The error of a failed rename or sync, after which the state on disk is unknown: a second fsync would report
     /// success. Only a new process that reads the file again may continue.
     poisoned: Option<String>,
@@ -92,7 +93,7 @@ impl FileKv {
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 // The new store is written at once: its id must not change before the first transaction.
-                let state = Memory::new(new_id);
+                let state = MemoryKv::new(new_id);
                 write_durably(disk.as_mut(), &folder, &state)
                     .map_err(|(_, source)| FileKvError::Write { file, source })?;
                 state
@@ -102,17 +103,17 @@ impl FileKv {
         Ok(Self { folder, disk, state, poisoned: None })
     }
 
-    fn change(&mut self, next: Memory) -> Result<(), KvError> {
+    fn change(&mut self, next: MemoryKv) -> Result<(), KvError> {
         match write_durably(self.disk.as_mut(), &self.folder, &next) {
             Ok(()) => {
                 self.state = next;
                 Ok(())
             }
             // The old file is untouched.
-            Err((Reached::Nothing, error)) => {
+            Err((WriteProgress::Nothing, error)) => {
                 Err(KvError::Refused { endpoint: self.describe(), reason: error.to_string() })
             }
-            Err((Reached::Perhaps, error)) => {
+            Err((WriteProgress::Perhaps, error)) => {
                 let reason = format!("{error}; the file must be read anew by a new process");
                 self.poisoned = Some(reason.clone());
                 Err(KvError::Unknown { endpoint: self.describe(), reason })
@@ -156,16 +157,16 @@ fn make_folder(disk: &mut dyn Disk, folder: &Path) -> io::Result<()> {
 }
 
 /// The effect that a failed write has had on the store's file.
-enum Reached {
+enum WriteProgress {
     Nothing,
     /// The new file may or may not be in place, or may not survive a power cut.
     Perhaps,
 }
 
-fn write_durably(disk: &mut dyn Disk, folder: &Path, state: &Memory) -> Result<(), (Reached, io::Error)> {
+fn write_durably(disk: &mut dyn Disk, folder: &Path, state: &MemoryKv) -> Result<(), (WriteProgress, io::Error)> {
     let (new, file) = (folder.join(NEW), folder.join(STATE));
-    let nothing = |error| (Reached::Nothing, error);
-    let perhaps = |error| (Reached::Perhaps, error);
+    let nothing = |error| (WriteProgress::Nothing, error);
+    let perhaps = |error| (WriteProgress::Perhaps, error);
     disk.write(&new, &format::encode(state)).map_err(nothing)?;
     disk.sync_file(&new).map_err(nothing)?;
     disk.rename(&new, &file).map_err(perhaps)?;

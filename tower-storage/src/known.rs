@@ -11,7 +11,7 @@ use {
 };
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Known {
+pub struct LastSeen {
     pub store_id: Option<u64>,
     pub revision: Revision,
     #[serde(default)]
@@ -33,7 +33,7 @@ pub struct Known {
     pub shred_version: Option<u16>,
 }
 
-impl Known {
+impl LastSeen {
     pub(crate) fn chain(&self) -> ChainKey {
         ChainKey { fork: self.fork, shred_version: self.shred_version }
     }
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn kept_and_found_again() {
-        let known = Known {
+        let known = LastSeen {
             store_id: Some(u64::MAX),
             revision: 7,
             term: Term(4),
@@ -72,9 +72,9 @@ mod tests {
             fork: Some(2),
             shred_version: Some(5),
         };
-        assert_eq!(Known::decode(&known.encode()), Ok(known.clone()));
+        assert_eq!(LastSeen::decode(&known.encode()), Ok(known.clone()));
         let elsewhere = known.of_another_store();
         assert_eq!((elsewhere.newest_vote, elsewhere.store_id, elsewhere.term), (Some(3), None, Term(0)));
-        assert!(Known::decode(b"{").is_err() && Known::decode(b"{}").is_err() && Known::decode(b"").is_err());
+        assert!(LastSeen::decode(b"{").is_err() && LastSeen::decode(b"{}").is_err() && LastSeen::decode(b"").is_err());
     }
 }

@@ -9,7 +9,7 @@ use {
     tandem_fence::records::Nonce,
 };
 
-pub trait Pace: Send {
+pub trait RetryClock: Send {
     /// Returns the monotonic time since an arbitrary start.
     fn now(&mut self) -> Duration;
 
@@ -19,18 +19,18 @@ pub trait Pace: Send {
     fn nonce(&mut self) -> Nonce;
 }
 
-pub struct SystemPace {
+pub struct SystemRetryClock {
     start: Instant,
 }
 
-impl SystemPace {
+impl SystemRetryClock {
     /// Creates a clock that counts from now.
     pub fn start() -> Self {
         Self { start: Instant::now() }
     }
 }
 
-impl Pace for SystemPace {
+impl RetryClock for SystemRetryClock {
     fn now(&mut self) -> Duration {
         self.start.elapsed()
     }

@@ -42,12 +42,12 @@ mod votes;
 pub use {
     batch::{BATCH_DECISIONS_MAX, Batch, RecordedBatch},
     forks::{ChainFork, IMPORT_HOST, StoredChain, chain_flags},
-    hints::{Beater, SignOfLife, Skipped, announce, look},
+    hints::{HeartbeatError, HeartbeatStatus, HeartbeatWriter, announce, read_activity},
     merge::{Comparison, VoteFile},
-    promise::{LeaderSlotClaim, PromisedAt, PromisedTowerVote},
+    promise::{LeaderSlotClaim, RecordPosition, RecordedTowerVote},
     rescue::{RescueError, copy_for_rescue},
     snapshot::{Record, StoreSnapshot},
-    votes::{PromisedVotes, Recorded},
+    votes::{RecordedVotes, StoredHistory},
 };
 
 use {
@@ -55,22 +55,22 @@ use {
         check::well_formed,
         decision::Tower,
         error::{ClaimError, RecordError, StoreError},
-        known::Known,
-        pace::Pace,
+        known::LastSeen,
+        pace::RetryClock,
         tower::StoredTower,
     },
     leader_slots::LeaderSlots,
     seal::Purpose,
     snapshot::last_vote,
     std::time::Duration,
-    succession::Seen,
+    succession::ClaimBasis,
     tandem_fence::{
         agave_keys::AgaveView,
         keys::Keys,
         kv::{Kv, KvError, Revision},
         protocol::{
-            self, ClaimOptions, ClaimOutcome, Fault, Held, IntentOutcome, Knowledge, Quarantine, ReadLogs,
-            RecordTowerVote, Release, StoreView, Versioned,
+            self, ClaimOptions, ClaimOutcome, Fault, IntentOutcome, Ownership, Quarantine, ReadLogs, RecordTowerVote,
+            Release, SeenRevision, StoreView, Versioned,
         },
         records::{AccountRecord, IntentRecord, LogRecord, OwnerRecord, Preference, WindowRecord},
         votes::HistoryHead,
@@ -81,7 +81,7 @@ use {
 
 /// The settings for opening the vote store of one identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Opening {
+pub struct VoteStoreConfig {
     pub genesis_hash: Hash,
     pub identity: Pubkey,
     /// The vote account, whose record is part of the fence. Read-only tools need none.
@@ -98,9 +98,10 @@ pub struct Limits {
     pub write_timeout: Duration,
 }
 
-pub struct PromiseStore {
+#[doc(alias("TowerStorage", "VoteHistoryStorage"))]
+pub struct VoteStore {
     kv: Box<dyn Kv>,
-    pace: Box<dyn Pace>,
+    retry_clock: Box<dyn RetryClock>,
     keys: Keys,
     identity: Pubkey,
     vote_account: Pubkey,
@@ -110,7 +111,7 @@ pub struct PromiseStore {
     instance: InstanceId,
     limits: Limits,
     // The newest state ever seen. A store that later shows less is quarantined (I6).
-    knowledge: Knowledge,
+    seen_revision: SeenRevision,
     newest_term: Term,
     newest_vote: Option<Slot>,
     highest_watermark: Option<Slot>,
@@ -118,17 +119,17 @@ pub struct PromiseStore {
     /// The slot up to which an operator has accepted the loss of votes.
     accepted: Option<Slot>,
     /// The latest read of the store, on which a claim is based.
-    seen: Option<Seen>,
-    tenure: Result<Tenure, String>,
+    seen: Option<ClaimBasis>,
+    owned_term: Result<OwnedTerm, String>,
     /// Holds the term that a planned handover has ended, until its audit entry is completed.
-    handed_over: Option<Tenure>,
+    handed_over: Option<OwnedTerm>,
     /// The time at which the last operation timed out, if it did.
     gave_up_at: Option<Duration>,
 }
 
 /// The state of the term in which this process owns the identity.
-struct Tenure {
-    held: Held,
+struct OwnedTerm {
+    held: Ownership,
     owner: OwnerRecord,
     log: LogRecord,
     tower: Option<StoredTower>,
@@ -164,7 +165,7 @@ pub struct Claim {
     pub tower: Option<StoredTower>,
     pub window: Option<WindowRecord>,
     pub votes: Option<HistoryHead>,
-    pub beater: Beater,
+    pub heartbeat_writer: HeartbeatWriter,
 }
 
 impl Claim {
@@ -179,18 +180,18 @@ impl Claim {
     }
 }
 
-enum Ended {
+enum OperationError {
     Fault(Fault),
     TimedOut { unresolved: bool, source: KvError },
 }
 
-impl PromiseStore {
+impl VoteStore {
     /// Creates the vote store over `kv`, without reading or claiming anything.
-    pub fn open(kv: Box<dyn Kv>, pace: Box<dyn Pace>, opening: Opening) -> Self {
+    pub fn open(kv: Box<dyn Kv>, retry_clock: Box<dyn RetryClock>, opening: VoteStoreConfig) -> Self {
         let keys = Keys::new(&opening.genesis_hash, &opening.identity);
         Self {
             kv,
-            pace,
+            retry_clock,
             keys: opening.vote_account.iter().fold(keys, Keys::for_account),
             identity: opening.identity,
             vote_account: opening.vote_account.unwrap_or_default(),
@@ -198,7 +199,7 @@ impl PromiseStore {
             chain: forks::Selection::default(),
             instance: opening.instance,
             limits: opening.limits,
-            knowledge: Knowledge::default(),
+            seen_revision: SeenRevision::default(),
             newest_term: Term(0),
             newest_vote: None,
             highest_watermark: None,
@@ -206,7 +207,7 @@ impl PromiseStore {
             accepted: None,
             seen: None,
             gave_up_at: None,
-            tenure: Err("it was not claimed yet".into()),
+            owned_term: Err("it was not claimed yet".into()),
             handed_over: None,
         }
     }
@@ -229,10 +230,10 @@ impl PromiseStore {
     }
 
     /// Returns the store's last-seen state, which is saved beside the ledger for the next run.
-    pub fn known(&self) -> Known {
-        Known {
-            store_id: self.knowledge.store_id,
-            revision: self.knowledge.revision,
+    pub fn known(&self) -> LastSeen {
+        LastSeen {
+            store_id: self.seen_revision.store_id,
+            revision: self.seen_revision.revision,
             term: self.newest_term,
             newest_vote: self.newest_vote,
             highest_watermark: self.highest_watermark,
@@ -244,9 +245,9 @@ impl PromiseStore {
     }
 
     /// Merges the last-seen state of earlier runs, so that a store that shows less is quarantined (I6).
-    pub fn remember(&mut self, known: &Known) {
-        self.knowledge.store_id = known.store_id.or(self.knowledge.store_id);
-        self.knowledge.revision = self.knowledge.revision.max(known.revision);
+    pub fn remember(&mut self, known: &LastSeen) {
+        self.seen_revision.store_id = known.store_id.or(self.seen_revision.store_id);
+        self.seen_revision.revision = self.seen_revision.revision.max(known.revision);
         self.newest_vote = self.newest_vote.max(known.newest_vote);
         self.highest_watermark = self.highest_watermark.max(known.highest_watermark);
         self.newest_term = self.newest_term.max(known.term);
@@ -262,23 +263,23 @@ impl PromiseStore {
 
     /// Returns the current term if this process owns the identity.
     pub fn term(&self) -> Option<Term> {
-        self.tenure.as_ref().ok().map(|tenure| tenure.held.fence.term)
+        self.owned_term.as_ref().ok().map(|owned_term| owned_term.held.fence.term)
     }
 
     /// Returns the tower that the next vote is checked against.
     pub fn tower(&self) -> Option<&StoredTower> {
-        self.tenure.as_ref().ok()?.tower.as_ref()
+        self.owned_term.as_ref().ok()?.tower.as_ref()
     }
 
     /// Returns the highest leader slot that this owner cannot claim any more.
     pub fn watermark(&self) -> Option<Slot> {
-        self.tenure.as_ref().ok()?.leader_slots.highest()
+        self.owned_term.as_ref().ok()?.leader_slots.highest()
     }
 
     /// Reads all of the identity's records, and quarantines the store if they are damaged or have gone back.
     pub fn read(&mut self) -> Result<StoreSnapshot, StoreError> {
         self.trusted()?;
-        let view = self.look_at_all()?;
+        let view = self.read_all()?;
         self.snapshot(view).map_err(|reason| self.distrust(reason))
     }
 
@@ -301,11 +302,11 @@ impl PromiseStore {
         if request.require_tower && is_unused(self.read().map_err(claim_error)?) {
             return Err(ClaimError::TowerMissing { identity: self.identity });
         }
-        let Some(mut seen) = self.seen_by(&request)? else {
+        let Some(mut seen) = self.basis_for(&request)? else {
             return Err(ClaimError::Refused(Box::new(self.read().map_err(claim_error)?)));
         };
-        (self.tenure, self.handed_over) = (Err("a new claim is being made".into()), None);
-        let until = self.pace.now() + self.limits.write_timeout;
+        (self.owned_term, self.handed_over) = (Err("a new claim is being made".into()), None);
+        let until = self.retry_clock.now() + self.limits.write_timeout;
         loop {
             let request = self.protocol_request(&request, &seen, purpose)?;
             let claim = protocol::Claim::new(&self.keys, request);
@@ -314,18 +315,18 @@ impl PromiseStore {
             let refused = match self.drive(claim) {
                 Ok(ClaimOutcome::Claimed(claimed)) => return self.take_over(*claimed, owner, log, account),
                 Ok(ClaimOutcome::Refused(view)) => view,
-                Err(Ended::TimedOut { unresolved: true, source }) => {
+                Err(OperationError::TimedOut { unresolved: true, source }) => {
                     return Err(ClaimError::Unresolved { store: self.kv.describe(), source });
                 }
-                Err(ended @ (Ended::TimedOut { .. } | Ended::Fault(_))) => {
+                Err(ended @ (OperationError::TimedOut { .. } | OperationError::Fault(_))) => {
                     return Err(claim_error(self.store_error(ended)));
                 }
             };
-            let view = if self.follow(&refused) { *refused } else { self.look_at_all().map_err(claim_error)? };
+            let view = if self.follow(&refused) { *refused } else { self.read_all().map_err(claim_error)? };
             let snapshot = self.snapshot(view).map_err(|reason| claim_error(self.distrust(reason)))?;
             match self.seen.take_if(|now| now.is_only_a_vote_later(&seen)) {
                 // The vote account's previous identity has voted between our read and our claim.
-                Some(now) if self.pace.now() < until => seen = now,
+                Some(now) if self.retry_clock.now() < until => seen = now,
                 Some(_) | None => return Err(ClaimError::Refused(Box::new(snapshot))),
             }
         }
@@ -333,12 +334,12 @@ impl PromiseStore {
 
     fn take_over(
         &mut self,
-        claimed: protocol::Claimed,
+        claimed: protocol::GrantedClaim,
         owner: OwnerRecord,
         log: LogRecord,
         account: Option<AccountRecord>,
     ) -> Result<Claim, ClaimError> {
-        let protocol::Claimed { held, found } = claimed;
+        let protocol::GrantedClaim { held, found } = claimed;
         let fence = held.fence;
         self.keys = self.keys.clone().after(None);
         let stored = [&found.tower, &found.agave_tower].map(|tower| tower.as_ref().map(|tower| tower.value.clone()));
@@ -352,8 +353,8 @@ impl PromiseStore {
             account: account.map(|value| Versioned { value, mod_revision: fence.owner_revision }),
             before: None,
             beat: 0,
-            revision: self.knowledge.revision,
-            store_id: self.knowledge.store_id.unwrap_or(0),
+            revision: self.seen_revision.revision,
+            store_id: self.seen_revision.store_id.unwrap_or(0),
         };
         let snapshot = match self.snapshot(view) {
             Ok(snapshot) => snapshot,
@@ -368,7 +369,7 @@ impl PromiseStore {
         };
         let StoreSnapshot { tower, window, votes, .. } = snapshot;
         let leader_slots = LeaderSlots::new(window.as_ref(), fence.term);
-        let tenure = Tenure {
+        let owned_term = OwnedTerm {
             held,
             owner,
             log,
@@ -378,26 +379,26 @@ impl PromiseStore {
             history_at_claim: found.history,
             leader_slots,
         };
-        let beater = Beater::of(&self.keys, &tenure);
-        self.tenure = Ok(tenure);
+        let heartbeat_writer = HeartbeatWriter::of(&self.keys, &owned_term);
+        self.owned_term = Ok(owned_term);
         if let Some(tower) = &tower
             && self.keys.agave().is_some()
             && stored.iter().any(|stored| stored.as_deref() != Some(tower.bytes()))
         {
-            self.bring_into_step(tower)?;
+            self.sync_tower_keys(tower)?;
         }
-        Ok(Claim { term: fence.term, tower, window, votes, beater })
+        Ok(Claim { term: fence.term, tower, window, votes, heartbeat_writer })
     }
 
     /// Writes the newer tower to both our key and agave's before the claim counts, so that agave cannot load an older
     /// one. They differ after votes by agave, or by Tandem without mirroring.
-    fn bring_into_step(&mut self, tower: &StoredTower) -> Result<(), ClaimError> {
-        let Ok(tenure) = &mut self.tenure else { return Ok(()) };
-        let write = RecordTowerVote::new(&self.keys, &tenure.held, tower.bytes().to_vec());
+    fn sync_tower_keys(&mut self, tower: &StoredTower) -> Result<(), ClaimError> {
+        let Ok(owned_term) = &mut self.owned_term else { return Ok(()) };
+        let write = RecordTowerVote::new(&self.keys, &owned_term.held, tower.bytes().to_vec());
         match self.write(write) {
             Ok(revision) => {
-                if let Ok(tenure) = &mut self.tenure {
-                    tenure.held.tower_revision = revision;
+                if let Ok(owned_term) = &mut self.owned_term {
+                    owned_term.held.tower_revision = revision;
                 }
                 Ok(())
             }
@@ -411,25 +412,25 @@ impl PromiseStore {
     /// Sets the on-chain tower that the first vote is checked against, if the store has no tower.
     pub fn adopt_chain_tower(&mut self, base: Tower) -> Result<(), RecordError> {
         well_formed(&base)?;
-        let tenure = self.tenure_mut()?;
-        if tenure.tower.is_none() {
-            tenure.base = base;
+        let owned_term = self.owned_term_mut()?;
+        if owned_term.tower.is_none() {
+            owned_term.base = base;
         }
         Ok(())
     }
 
     /// Puts the tower of agave's tower file into the store, unless a newer one is there.
     pub fn import(&mut self, tower: StoredTower) -> Result<bool, RecordError> {
-        let tenure = self.tenure()?;
-        if tenure.tower.as_ref().is_some_and(|present| present.last_slot() >= tower.last_slot()) {
+        let owned_term = self.owned_term()?;
+        if owned_term.tower.as_ref().is_some_and(|present| present.last_slot() >= tower.last_slot()) {
             return Ok(false);
         }
-        let write = RecordTowerVote::new(&self.keys, &tenure.held, tower.bytes().to_vec());
+        let write = RecordTowerVote::new(&self.keys, &owned_term.held, tower.bytes().to_vec());
         let revision = self.write(write)?;
         self.newest_vote = self.newest_vote.max(tower.last_slot());
-        let tenure = self.tenure_mut()?;
-        tenure.held.tower_revision = revision;
-        tenure.tower = Some(tower);
+        let owned_term = self.owned_term_mut()?;
+        owned_term.held.tower_revision = revision;
+        owned_term.tower = Some(tower);
         Ok(true)
     }
 
@@ -440,28 +441,28 @@ impl PromiseStore {
         intent: IntentRecord,
     ) -> Result<Option<StoreSnapshot>, StoreError> {
         self.trusted()?;
-        let write = self.wish(owner_revision, intent);
+        let write = self.requested(owner_revision, intent);
         match self.drive(write).map_err(|ended| self.store_error(ended))? {
             IntentOutcome::Written => Ok(None),
             IntentOutcome::OwnerChanged(view) => {
-                let view = if self.follow(&view) { *view } else { self.look_at_all()? };
+                let view = if self.follow(&view) { *view } else { self.read_all()? };
                 self.snapshot(view).map(Some).map_err(|reason| self.distrust(reason))
             }
         }
     }
 
-    fn tenure(&self) -> Result<&Tenure, RecordError> {
-        self.tenure.as_ref().map_err(|why| RecordError::NotOwner { why: why.clone() })
+    fn owned_term(&self) -> Result<&OwnedTerm, RecordError> {
+        self.owned_term.as_ref().map_err(|why| RecordError::NotOwner { why: why.clone() })
     }
 
-    fn tenure_mut(&mut self) -> Result<&mut Tenure, RecordError> {
-        self.tenure.as_mut().map_err(|why| RecordError::NotOwner { why: why.clone() })
+    fn owned_term_mut(&mut self) -> Result<&mut OwnedTerm, RecordError> {
+        self.owned_term.as_mut().map_err(|why| RecordError::NotOwner { why: why.clone() })
     }
 
     /// Decodes a read and compares it with the last-seen state (I6). An error says why the store cannot be trusted.
     fn snapshot(&mut self, view: StoreView) -> Result<StoreSnapshot, String> {
         let owner_revision = view.owner_revision();
-        let seen = self.seen_in(&view)?;
+        let seen = self.basis_from(&view)?;
         // No tower was ever made in a chain that began with Alpenglow.
         let tower = seen.tower.clone().filter(|_| self.keys.chain().fork.is_none());
         let votes = view.votes.as_ref().map(|votes| votes.value);
@@ -480,7 +481,7 @@ impl PromiseStore {
             return Err(format!("it is at term {term}, and was at term {} before", self.newest_term));
         }
         (self.newest_vote, self.highest_watermark, self.newest_term) = (last_vote, watermark, term);
-        let (owner, signed_by, speaker) = (seen.owner.clone(), seen.signed_by, seen.speaker());
+        let (owner, signed_by, predecessor) = (seen.owner.clone(), seen.signed_by, seen.predecessor());
         let is_sealed = seen.is_sealed();
         self.seen = Some(seen);
         Ok(StoreSnapshot {
@@ -488,7 +489,7 @@ impl PromiseStore {
             owner_revision,
             tower,
             signed_by,
-            speaker,
+            predecessor,
             window: view.window.map(|window| window.value),
             intent: view.intent.map(|intent| intent.value),
             votes,
@@ -510,19 +511,19 @@ impl PromiseStore {
 
     fn distrust(&mut self, reason: String) -> StoreError {
         self.quarantine = Some(reason.clone());
-        self.tenure = Err(reason.clone());
+        self.owned_term = Err(reason.clone());
         StoreError::Quarantined { store: self.kv.describe(), reason }
     }
 
-    fn store_error(&mut self, ended: Ended) -> StoreError {
+    fn store_error(&mut self, ended: OperationError) -> StoreError {
         match ended {
-            Ended::Fault(Fault::Fenced { owner }) => {
+            OperationError::Fault(Fault::Fenced { owner }) => {
                 let by = protocol::describe_owner(owner.as_deref());
-                self.tenure = Err(by.clone());
+                self.owned_term = Err(by.clone());
                 StoreError::Fenced { by }
             }
-            Ended::Fault(Fault::Quarantined(quarantine)) => self.distrust(quarantine.to_string()),
-            Ended::TimedOut { source, .. } => StoreError::Unavailable { store: self.kv.describe(), source },
+            OperationError::Fault(Fault::Quarantined(quarantine)) => self.distrust(quarantine.to_string()),
+            OperationError::TimedOut { source, .. } => StoreError::Unavailable { store: self.kv.describe(), source },
         }
     }
 }

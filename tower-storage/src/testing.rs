@@ -4,8 +4,8 @@ use {
     crate::{
         check::after_vote,
         decision::{Tower, TowerVoteDecision, TowerVoteKind},
-        pace::Pace,
-        store::{ClaimRequest, Limits, Opening, PromiseStore, StoreSnapshot},
+        pace::RetryClock,
+        store::{ClaimRequest, Limits, StoreSnapshot, VoteStore, VoteStoreConfig},
         tower::TowerSigner,
     },
     std::{
@@ -15,7 +15,7 @@ use {
     },
     tandem_fence::{
         kv::{Kv, KvError, Op, Txn, TxnReply},
-        memory::Memory,
+        memory::MemoryKv,
         records::{Nonce, Preference},
     },
     tandem_types::{Hash, InstanceId, Keypair, Pubkey, Signature, Signer, Slot, Term, UnixMillis},
@@ -48,7 +48,7 @@ pub fn network() -> impl proptest::strategy::Strategy<Value = Vec<Network>> {
 
 #[derive(Debug)]
 pub struct Shared {
-    pub memory: Memory,
+    pub memory: MemoryKv,
     /// The faults for the next calls. Calls succeed once it is empty.
     pub plan: VecDeque<Network>,
     /// The fault that applies to every call, if any.
@@ -64,7 +64,7 @@ pub struct SharedKv(pub Arc<Mutex<Shared>>);
 impl SharedKv {
     /// Creates an empty store without faults.
     pub fn new() -> Self {
-        let memory = Memory::new(77);
+        let memory = MemoryKv::new(77);
         Self(Arc::new(Mutex::new(Shared {
             memory,
             plan: VecDeque::new(),
@@ -86,12 +86,12 @@ impl SharedKv {
     }
 
     /// Returns a copy of the store's contents.
-    pub fn memory(&self) -> Memory {
+    pub fn memory(&self) -> MemoryKv {
         self.0.lock().unwrap().memory.clone()
     }
 
     /// Replaces the store's contents, as a restore from a backup does.
-    pub fn restore(&self, memory: Memory) {
+    pub fn restore(&self, memory: MemoryKv) {
         self.0.lock().unwrap().memory = memory;
     }
 
@@ -147,9 +147,9 @@ impl Kv for SharedKv {
 
 /// A test clock that advances only in `pause`.
 #[derive(Default)]
-pub struct FakePace(Duration);
+pub struct FakeClock(Duration);
 
-impl Pace for FakePace {
+impl RetryClock for FakeClock {
     fn now(&mut self) -> Duration {
         self.0
     }
@@ -188,20 +188,20 @@ pub fn vote_account() -> Pubkey {
 }
 
 /// Opens the test identity's vote store as process `node`.
-pub fn open(kv: &SharedKv, node: u8) -> PromiseStore {
+pub fn open(kv: &SharedKv, node: u8) -> VoteStore {
     open_with(kv, node, Hash::default())
 }
 
 /// Opens the test identity's vote store for the cluster with this genesis hash.
-pub fn open_with(kv: &SharedKv, node: u8, genesis_hash: Hash) -> PromiseStore {
-    let opening = Opening {
+pub fn open_with(kv: &SharedKv, node: u8, genesis_hash: Hash) -> VoteStore {
+    let opening = VoteStoreConfig {
         genesis_hash,
         identity: TestSigner::new().identity(),
         vote_account: Some(vote_account()),
         instance: InstanceId([node; 16]),
         limits: Limits { call_deadline: Duration::from_millis(500), write_timeout: Duration::from_secs(5) },
     };
-    PromiseStore::open(Box::new(kv.clone()), Box::new(FakePace::default()), opening)
+    VoteStore::open(Box::new(kv.clone()), Box::new(FakeClock::default()), opening)
 }
 
 /// Returns a request to claim the identity from the owner in `snapshot`.

@@ -33,6 +33,7 @@ pub struct LastVote {
 
 /// A tower whose signature, identity and form were checked.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "SavedTowerVersions")]
 pub struct StoredTower {
     bytes: Vec<u8>,
     tower: Tower,

@@ -2,10 +2,10 @@
 
 mod check;
 
-pub use check::Contradicts;
+pub use check::VoteViolation;
 
 use {
-    check::{admissible, stands_with},
+    check::{admissible, check_conflicts},
     std::collections::{BTreeMap, BTreeSet},
     tandem_bls::Vote,
     tandem_fence::votes::{WindowVotes, window_of},
@@ -17,13 +17,13 @@ use {
 pub struct VoteDecision {
     pub identity: Pubkey,
     pub vote_account: Pubkey,
-    pub votes: Vec<Cast>,
+    pub votes: Vec<ProposedVote>,
     /// Slots up to this one need no vote any more. It never goes down.
     pub root: Slot,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Cast {
+pub struct ProposedVote {
     pub vote: Vote,
     /// The block's parent for a Notarize vote, and `None` for other votes.
     pub parent: Option<(Slot, BlockId)>,
@@ -31,14 +31,15 @@ pub struct Cast {
 
 /// The Alpenglow vote history by leader window, as it is stored or about to be written.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Book {
+#[doc(alias = "VoteHistory")]
+pub(crate) struct HistoryWindows {
     pub closed: Slot,
     /// The highest slot that was ever voted in.
     pub newest: Option<Slot>,
     pub windows: BTreeMap<u64, WindowVotes>,
 }
 
-impl Book {
+impl HistoryWindows {
     /// Returns the votes of `slot` in the order in which they were cast.
     pub fn said(&self, slot: Slot) -> &[Vote] {
         let window = self.windows.get(&window_of(slot));
@@ -52,7 +53,7 @@ impl Book {
     }
 
     /// Checks and adds votes, and returns the changed windows. A repeated vote is allowed and changes nothing.
-    pub fn cast(&mut self, votes: &[Cast]) -> Result<BTreeSet<u64>, Contradicts> {
+    pub fn cast(&mut self, votes: &[ProposedVote]) -> Result<BTreeSet<u64>, VoteViolation> {
         let mut changed = BTreeSet::new();
         for cast in votes {
             let slot = cast.vote.slot();
@@ -69,12 +70,12 @@ impl Book {
 
     /// Adds votes that were cast elsewhere, and returns the changed windows. It checks only for contradictions, because
     /// only the original voter could check each vote's preconditions.
-    pub fn take_in(&mut self, root: Slot, said: &[Vote]) -> Result<BTreeSet<u64>, Contradicts> {
+    pub fn add_imported(&mut self, root: Slot, said: &[Vote]) -> Result<BTreeSet<u64>, VoteViolation> {
         let mut changed = BTreeSet::new();
         // The root's votes determine what is allowed in the next slot.
         for vote in said.iter().filter(|vote| vote.slot() >= root.max(self.closed)) {
             let slot = vote.slot();
-            if !stands_with(self.said(slot), *vote)? {
+            if !check_conflicts(self.said(slot), *vote)? {
                 continue;
             }
             self.windows.entry(window_of(slot)).or_default().0.entry(slot).or_default().push(*vote);

@@ -25,10 +25,12 @@ pub use {
 
 pub use features::features;
 use {
-    crate::args::{Failback, FailoverMode, Fate, FetchArgs, OnLoss, OnRestart, RunArgs, TowerStorageKind, UseArchives},
+    crate::args::{
+        Failback, FailoverMode, FetchArgs, FlagOutcome, OnLoss, OnRestart, RunArgs, TowerStorageKind, UseArchives,
+    },
     std::{fs, path::Path, time::Duration},
     tandem_env::exit::{Failure, Status},
-    tandem_node::config::{Config, Fetch, Keys, Roles},
+    tandem_node::config::{Config, FailoverConfig, FetchOptions, Keys},
     tandem_telemetry::influx::Target,
     tandem_types::{Hash, Keypair, Pubkey, Signer, Slot},
 };
@@ -58,7 +60,7 @@ fn read_with_keys(
         return Err(Failure::usage("--vote-account is the identity itself")
             .remedy("give the vote account's address; `solana validators` lists it beside the identity"));
     }
-    let roles = Roles {
+    let roles = FailoverConfig {
         host: host_name(&ledger),
         failback: match args.failback {
             Failback::Preferred => tandem_role::Failback::Preferred,
@@ -168,7 +170,7 @@ fn keypair(flag: &str, path: &Path) -> Result<Keypair, Failure> {
     })
 }
 
-fn fetch(args: &FetchArgs) -> Result<Fetch, Failure> {
+fn fetch(args: &FetchArgs) -> Result<FetchOptions, Failure> {
     let known = args.known_validator.iter().map(|text| {
         text.parse().map_err(|error| {
             Failure::usage(format!("--known-validator {text}: {error}"))
@@ -180,7 +182,7 @@ fn fetch(args: &FetchArgs) -> Result<Fetch, Failure> {
             Failure::usage(format!("--snapshot-url: {why}")).remedy("write it as https://HOST or https://HOST/FOLDER")
         })
     });
-    Ok(Fetch {
+    Ok(FetchOptions {
         genesis: !args.no_genesis_fetch,
         snapshots: !args.no_snapshot_fetch,
         known_validators: known.collect::<Result<_, _>>()?,
@@ -207,7 +209,7 @@ fn vote_account(text: &str) -> Result<Pubkey, Failure> {
 /// Refuses the agave flags that operators rely on and that Tandem does not implement.
 fn refuse_what_is_missing(args: &RunArgs) -> Result<(), Failure> {
     for (group, flags) in args.agave.given() {
-        if let Fate::Refused { remedy } = group.fate {
+        if let FlagOutcome::Refused { remedy } = group.treatment {
             return Err(Failure::usage(format!("{}: {}", flags.join(" "), group.why)).remedy(remedy));
         }
     }

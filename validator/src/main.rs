@@ -61,7 +61,7 @@ fn dispatch(cli: &Cli, words: &[OsString]) -> Result<(), Failure> {
         signals::answer()?;
         return commands::test_validator(cli, args, words);
     }
-    signals::let_go();
+    signals::unblock();
     let ledger = &cli.ledger;
     match &cli.command {
         None | Some(Command::Run(_) | Command::Shadow(_) | Command::TestValidator(_)) => Ok(()),

@@ -9,12 +9,12 @@ use {
         ops::ControlFlow,
         path::Path,
     },
-    tandem_accounts::{Accounts, FrozenAccounts, StoreError, Visit},
+    tandem_accounts::{Accounts, FrozenAccounts, StoreError, Visitor},
     tandem_bank::{RestoreError, RootView},
-    tandem_capture::{Capture, Golden, insert_shreds, test_capture},
+    tandem_capture::{Capture, GoldenBank, insert_shreds, test_capture},
     tandem_genesis::Genesis,
     tandem_lab::harness::Bench,
-    tandem_ledger::{Ledger, LedgerReader, Options},
+    tandem_ledger::{Blockstore, BlockstoreReader, Options},
     tandem_snapshot::{Compression, Snapshot, SnapshotError, Source, find_newest, load, write},
     tandem_types::{Pubkey, Slot},
 };
@@ -29,7 +29,7 @@ fn agaves_blocks_on_top_of_a_snapshot() {
     let golden = Capture::read(&capture, &mut |_| ()).unwrap();
     // This is the ledger of a stopped node of that cluster. Its state becomes an archive.
     let ledger = bench.path("ledger");
-    let (mut writer, _) = Ledger::open(&ledger, Options::default()).unwrap();
+    let (mut writer, _) = Blockstore::open(&ledger, Options::default()).unwrap();
     insert_shreds(&capture.join("shreds.bin.zst"), &mut writer, &mut |_| ()).unwrap();
     drop(writer);
     fs::write(ledger.join("genesis.bin"), golden.genesis.encode().unwrap()).unwrap();
@@ -90,7 +90,7 @@ fn a_snapshot_of_a_cluster_that_is_gone_is_read_and_refused_needs_captures() {
     // Load the snapshot as a starting node would.
     let genesis = Genesis::load(&folder).unwrap();
     let loaded = load(&Source { full, incremental }, &genesis, Accounts::new(), |_| {});
-    assert!(matches!(loaded, Err(SnapshotError::Restore(RestoreError::BeyondUs(_)))));
+    assert!(matches!(loaded, Err(SnapshotError::Restore(RestoreError::UnsupportedChain(_)))));
 }
 
 /// Blocks of a cluster with obsolete features replay until the rules differ, and the error then gives that reason.
@@ -108,13 +108,14 @@ fn a_capture_of_a_cluster_that_is_gone_is_replayed_as_far_as_it_goes_needs_captu
 }
 
 /// Asserts that each complete bank that agave logged after `from` matches ours, and returns their number.
-fn compare(printed: &str, banks: &BTreeMap<Slot, Golden>, from: Slot) -> usize {
+fn compare(printed: &str, banks: &BTreeMap<Slot, GoldenBank>, from: Slot) -> usize {
     let ours: BTreeMap<Slot, Value> = printed
         .lines()
         .map(|line| serde_json::from_str::<Value>(line).unwrap())
         .map(|line| (line["slot"].as_u64().unwrap(), line))
         .collect();
-    let wanted: Vec<&Golden> = banks.range(from + 1..).map(|(_, golden)| golden).filter(|golden| golden.full).collect();
+    let wanted: Vec<&GoldenBank> =
+        banks.range(from + 1..).map(|(_, golden)| golden).filter(|golden| golden.full).collect();
     for golden in &wanted {
         let Some(ours) = ours.get(&golden.slot) else { panic!("slot {} was not replayed", golden.slot) };
         let (hash, checksum) = (golden.hash.as_str(), golden.lt_hash_checksum.as_str());
@@ -127,7 +128,7 @@ fn compare(printed: &str, banks: &BTreeMap<Slot, Golden>, from: Slot) -> usize {
 }
 
 /// Copies the snapshot without the plain accounts that no later block uses, and returns how many were dropped.
-fn cut(whole: &Path, to: &Path, genesis: &Genesis, blocks: &LedgerReader) -> usize {
+fn cut(whole: &Path, to: &Path, genesis: &Genesis, blocks: &BlockstoreReader) -> usize {
     let (full, incremental) = find_newest(whole).unwrap().unwrap();
     let bank = load(&Source { full, incremental }, genesis, Accounts::new(), |_| {}).unwrap().bank;
     let entries = blocks.slots_from(FROM).filter_map(|slot| blocks.block(slot)?.ok()).flatten();
@@ -148,7 +149,7 @@ struct Part {
 }
 
 impl FrozenAccounts for Part {
-    fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+    fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visitor<'_>) -> Result<(), StoreError> {
         use solana_account::ReadableAccount;
         self.all.for_each_after(slot, &mut |key, account, written| {
             let is_plain = account.owner() == &Pubkey::default() && account.data().is_empty();

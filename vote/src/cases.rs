@@ -5,7 +5,7 @@ use {
         RoleView,
         harness::{block, check, play},
     },
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 fn chain(from: u64, to: u64) -> String {
@@ -277,7 +277,7 @@ fn a_vote_that_did_not_land_is_sent_again() {
     let tip = |name: &str| block(name).hash;
     assert_eq!(times, [(Some(1001), tip("26")), (Some(1002), tip("43")), (Some(1003), tip("60"))]);
     assert!(refreshes.iter().all(|refresh| (refresh.hash, refresh.block_id) == (vote.hash, vote.block_id)));
-    assert_eq!(world.voter.next_deadline(), Some(Tick::from_millis(20_000)), "five seconds after the last");
+    assert_eq!(world.voter.next_deadline(), Some(MonoTime::from_millis(20_000)), "five seconds after the last");
     let landed = play(
         "
         voters me=10 a=20 b=70

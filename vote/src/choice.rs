@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        Config, Hold, LastVote, TowerState,
+        Config, HoldReason, LastVote, TowerState,
         info::{BlockInfo, Forks},
         propagation::Propagation,
         switch::{self, Switch},
@@ -13,7 +13,7 @@ use {
 };
 
 /// The state from which the vote and reset blocks are selected. The tower holds only recorded votes.
-pub(crate) struct Situation<'a> {
+pub(crate) struct ChoiceContext<'a> {
     pub config: &'a Config,
     pub forks: &'a Forks,
     pub voters: &'a Voters,
@@ -31,7 +31,7 @@ pub(crate) struct Choice {
     /// The tip of the last vote's fork, where a refreshed vote could land.
     pub same_fork: Option<BlockKey>,
     /// The reason for not voting for the heaviest block, if that is newer than our last vote.
-    pub hold: Option<Hold>,
+    pub hold: Option<HoldReason>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct Vote {
     pub switch: bool,
 }
 
-impl Situation<'_> {
+impl ChoiceContext<'_> {
     /// Selects the vote and reset blocks (agave consensus/fork_choice.rs:select_vote_and_reset_forks).
     pub fn choose(&self, propagation: &mut Propagation) -> Choice {
         let heaviest = self.forks.heaviest();
@@ -53,13 +53,13 @@ impl Situation<'_> {
             Switch::Failed { stake, total } => {
                 // Keep building on our own fork. It may look light only because its votes have not landed, and if all
                 // its voters left it, no block would be produced in which they could land.
-                let hold = Hold::Switch { slot: heaviest.slot, stake, total };
+                let hold = HoldReason::Switch { slot: heaviest.slot, stake, total };
                 let candidate = same_fork.filter(|tip| !self.last_vote_can_land(tip)).map(|tip| (tip, false));
                 (candidate, same_fork, Some(hold))
             }
             // Somebody has to start a fork without the duplicate, for both sides to switch to.
             Switch::Rollback { duplicate } => {
-                (None, Some(heaviest), Some(Hold::DuplicateRollback { slot: heaviest.slot, duplicate }))
+                (None, Some(heaviest), Some(HoldReason::DuplicateRollback { slot: heaviest.slot, duplicate }))
             }
         };
         let choice = Choice { vote: None, reset, same_fork, hold };
@@ -109,17 +109,17 @@ impl Situation<'_> {
 
     /// Returns the lockout, threshold or propagation rule that forbids a vote for `block`, if any (agave
     /// fork_choice.rs:can_vote_on_candidate_bank, consensus.rs:is_locked_out).
-    fn forbidden(&self, block: &BlockKey, propagation: &mut Propagation) -> Option<Hold> {
+    fn forbidden(&self, block: &BlockKey, propagation: &mut Propagation) -> Option<HoldReason> {
         let path = self.forks.path_to_root(block);
         let is_ancestor = |slot: Slot| on_path(&path, slot).is_some() || self.rooted.contains(slot, self.forks);
         let slot = block.slot;
         let live = self.tower.votes.iter().take(self.tower.live_at(slot));
         if let Some(vote) = live.rev().find(|vote| !is_ancestor(vote.slot())) {
-            return Some(Hold::LockedOut { slot, by: vote.slot(), until: vote.last_locked_out_slot() });
+            return Some(HoldReason::LockedOut { slot, by: vote.slot(), until: vote.last_locked_out_slot() });
         }
         let after = self.tower.after_vote(slot);
         if let Some(root) = after.root.filter(|root| !is_ancestor(*root)) {
-            return Some(Hold::RootMissing { slot, root });
+            return Some(HoldReason::RootMissing { slot, root });
         }
         if let Some(hold) = self.threshold(block, &after) {
             return Some(hold);
@@ -127,12 +127,12 @@ impl Situation<'_> {
         // Our vote is what propagates our own block.
         let is_own = self.forks.get(block).is_some_and(|node| node.info.leader == self.config.identity);
         let missing = if is_own { None } else { propagation.missing(self.config, self.forks, self.voters, &path) };
-        missing.map(|own| Hold::NotPropagated { slot, own: own.slot })
+        missing.map(|own| HoldReason::NotPropagated { slot, own: own.slot })
     }
 
     /// Checks that a vote whose lockout would grow to 2^9 slots has landed votes of 2/3 of the stake on it or its
     /// descendants. Agave also computes shallower thresholds, but only logs them (consensus.rs).
-    fn threshold(&self, block: &BlockKey, after: &TowerState) -> Option<Hold> {
+    fn threshold(&self, block: &BlockKey, after: &TowerState) -> Option<HoldReason> {
         let deep = after.nth_recent(THRESHOLD_DEPTH)?;
         // After many votes have expired, the tower grows again over votes that already passed the threshold.
         let is_unchanged = self.tower.votes.contains(deep);
@@ -141,7 +141,7 @@ impl Situation<'_> {
         }
         let tally = &self.forks.get(block)?.tally;
         let stake = tally.stake_voted(deep.slot());
-        (!is_supermajority(stake, tally.total_stake)).then_some(Hold::Threshold {
+        (!is_supermajority(stake, tally.total_stake)).then_some(HoldReason::Threshold {
             slot: block.slot,
             deep: deep.slot(),
             stake,

@@ -2,15 +2,15 @@
 
 use {
     crate::{
-        Decision, DecisionId, DecisionKind, Effect, Now,
-        choice::{Choice, Situation, Vote},
-        voter::{Active, Pending, Role, Voter},
+        ClockReadings, Decision, DecisionId, DecisionKind, Effect,
+        choice::{Choice, ChoiceContext, Vote},
+        voter::{ActiveState, PendingVote, Role, Voter},
     },
     tandem_types::{BlockKey, UnixMillis, UnixTimestamp},
 };
 
 impl Voter {
-    pub(crate) fn decide(&mut self, now: Now, out: &mut Vec<Effect>) {
+    pub(crate) fn decide(&mut self, now: ClockReadings, out: &mut Vec<Effect>) {
         self.follow_finality(out);
         self.refresh_at = None;
         self.recheck_at = None;
@@ -53,7 +53,7 @@ impl Voter {
     /// Tracks the supermajority root, and makes it our root unless we vote. A voting node uses its tower's root. A
     /// standby has no tower, but must prune the tree and the blockstore and stay ready to take over at the tip.
     fn follow_finality(&mut self, out: &mut Vec<Effect>) {
-        let block = self.follow(out, |follower, told| follower.final_block(told));
+        let block = self.follow(out, |follower, effects| follower.final_block(effects));
         if let (Role::Standby | Role::Quarantined, Some(root)) = (&self.role, block) {
             self.set_root(root, out);
         }
@@ -64,7 +64,7 @@ impl Voter {
         let Role::Active(active) = &self.role else {
             return Choice { vote: None, reset: Some(heaviest), same_fork: None, hold: None };
         };
-        let situation = Situation {
+        let situation = ChoiceContext {
             config: &self.config,
             forks: self.follower.forks(),
             voters: self.follower.voters(),
@@ -76,7 +76,7 @@ impl Voter {
         situation.choose(&mut self.propagation)
     }
 
-    fn vote(&self, active: &Active, vote: &Vote, wall: UnixMillis) -> Option<Pending> {
+    fn vote(&self, active: &ActiveState, vote: &Vote, wall: UnixMillis) -> Option<PendingVote> {
         let info = &self.forks().get(&vote.block)?.info;
         let decision = Decision {
             id: self.next_id,
@@ -89,12 +89,12 @@ impl Voter {
             recent_blockhash: info.last_blockhash,
             switch: vote.switch,
         };
-        Some(Pending { decision, sent_height: info.block_height })
+        Some(PendingVote { decision, sent_height: info.block_height })
     }
 
     /// Returns a refresh of the last vote if an earlier vote has landed, this one has not, and its blockhash is old
     /// (agave replay_stage.rs:maybe_refresh_last_vote). `tip` is the tip of the last vote's fork.
-    fn refresh(&self, active: &Active, tip: &BlockKey) -> Option<Pending> {
+    fn refresh(&self, active: &ActiveState, tip: &BlockKey) -> Option<PendingVote> {
         let last = active.last?;
         let info = &self.forks().get(tip)?.info;
         let is_landed = info.our_last_landed? >= last.block.slot;
@@ -115,11 +115,11 @@ impl Voter {
             recent_blockhash: info.last_blockhash,
             switch: false,
         };
-        Some(Pending { decision, sent_height: info.block_height })
+        Some(PendingVote { decision, sent_height: info.block_height })
     }
 }
 
-impl Active {
+impl ActiveState {
     /// Returns the vote's timestamp, or `None` if the clock went back, since a voter's timestamps must not decrease.
     fn timestamp(&self, vote: &Vote, wall: UnixMillis) -> Option<UnixTimestamp> {
         let unix = wall.as_secs();

@@ -4,13 +4,13 @@ use {
     crate::{TowerFault, TowerState},
     std::sync::Arc,
     tandem_follow::landed,
-    tandem_types::{BlockKey, Epoch, Hash, Pubkey, Slot, Tick, UnixMillis, UnixTimestamp},
+    tandem_types::{BlockKey, Epoch, Hash, MonoTime, Pubkey, Slot, UnixMillis, UnixTimestamp},
 };
 
 /// The current monotonic and wall-clock time. The wall clock is used only for vote timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Now {
-    pub tick: Tick,
+pub struct ClockReadings {
+    pub tick: MonoTime,
     pub wall: UnixMillis,
 }
 
@@ -39,7 +39,7 @@ pub enum Event {
     /// The vote store has not recorded this vote and never will, so it is discarded.
     Refused { id: DecisionId },
     /// This node may start voting with this tower.
-    Adopt(Adopted),
+    Adopt(AdoptedTower),
     /// This node must stop voting until the next `Adopt`.
     StandDown,
     /// The time that `Voter::next_deadline` returned has passed.
@@ -48,7 +48,7 @@ pub enum Event {
 
 /// The tower that a new owner loads from the vote store.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Adopted {
+pub struct AdoptedTower {
     pub tower: TowerState,
     /// The newest vote of `tower` with its bank hash. It is `None` exactly if the tower has no votes.
     pub last_vote: Option<LastVote>,
@@ -155,10 +155,10 @@ pub enum Effect {
     /// More than 2/3 of the stake has this slot or a later one as its root.
     SupermajorityRoot(Slot),
     /// A voting rule forbids a vote for the heaviest block. This is emitted when the reason changes.
-    Held(Hold),
+    Held(HoldReason),
     /// The adopted tower is malformed or lacks a vote of ours, so voting stops until the next `Adopt`.
     Quarantine(Quarantine),
-    Ignored(Ignored),
+    Ignored(IgnoreReason),
 }
 
 impl From<landed::Effect> for Effect {
@@ -167,13 +167,14 @@ impl From<landed::Effect> for Effect {
             landed::Effect::OptimisticallyConfirmed(block) => Self::OptimisticallyConfirmed(block),
             landed::Effect::DuplicateConfirmed(block) => Self::DuplicateConfirmed(block),
             landed::Effect::SupermajorityRoot(slot) => Self::SupermajorityRoot(slot),
-            landed::Effect::Ignored(what) => Self::Ignored(Ignored::Followed(what)),
+            landed::Effect::Ignored(what) => Self::Ignored(IgnoreReason::Followed(what)),
         }
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Hold {
+#[doc(alias = "HeaviestForkFailures")]
+pub enum HoldReason {
     /// An earlier vote on another fork forbids slots up to and including `until`.
     LockedOut { slot: Slot, by: Slot, until: Slot },
     /// The tower's root is not an ancestor of the block, because our ledger is behind the tower or on another fork.
@@ -199,9 +200,9 @@ pub enum Quarantine {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ignored {
+pub enum IgnoreReason {
     /// Fork choice ignored a frozen block or a vote.
-    Followed(landed::Ignored),
+    Followed(landed::IgnoreReason),
     /// The vote store replied to a decision that is no longer pending.
     StaleAnswer(DecisionId),
 }

@@ -21,14 +21,14 @@
 
 use {
     crate::{
-        Adopted, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock, Hold, LandedVote, LastVote,
-        Now, OurVote, Quarantine, TowerState, VoteTime, Voter,
+        AdoptedTower, ClockReadings, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock,
+        HoldReason, LandedVote, LastVote, OurVote, Quarantine, TowerState, VoteTime, Voter,
     },
     std::{
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
     },
-    tandem_types::{BlockKey, Hash, Pubkey, Slot, Tick, UnixMillis},
+    tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot, UnixMillis},
 };
 
 pub(crate) fn check(case: &str) {
@@ -57,7 +57,7 @@ pub(crate) struct World {
     led: BTreeSet<Slot>,
     known: Vec<Slot>,
     pub voter: Voter,
-    pub now: Now,
+    pub now: ClockReadings,
     holds: bool,
     pub outstanding: Option<Decision>,
     pub decisions: Vec<Decision>,
@@ -69,7 +69,7 @@ impl World {
         let root = block("0");
         let parents = BTreeMap::new();
         let accounts = BTreeMap::from([(root, BTreeMap::new())]);
-        let now = Now { tick: Tick::ZERO, wall: UnixMillis(1_000_000) };
+        let now = ClockReadings { tick: MonoTime::ZERO, wall: UnixMillis(1_000_000) };
         let mut world = Self {
             stakes: BTreeMap::new(),
             parents,
@@ -125,7 +125,7 @@ impl World {
             "refused" => self.answer(false, &mut out),
             "time" => {
                 let ms: u64 = rest.parse().expect("milliseconds");
-                self.now.tick = Tick(self.now.tick.0 + ms * 1_000_000);
+                self.now.tick = MonoTime(self.now.tick.0 + ms * 1_000_000);
                 self.now.wall = UnixMillis(self.now.wall.0 + ms);
                 self.send(Event::Timer, &mut out);
             }
@@ -190,7 +190,7 @@ impl World {
         let last_timestamp = last.map(|block| VoteTime { slot: block.slot, unix: 1 });
         let rooted = std::mem::take(&mut self.known);
         let outlived = outlived.trim().parse().ok();
-        self.send(Event::Adopt(Adopted { tower, last_vote, last_timestamp, rooted, outlived }), out);
+        self.send(Event::Adopt(AdoptedTower { tower, last_vote, last_timestamp, rooted, outlived }), out);
     }
 
     fn freeze(&mut self, key: BlockKey, votes: &str, out: &mut Vec<Effect>) {
@@ -306,12 +306,14 @@ fn render(effect: &Effect) -> String {
         Effect::DuplicateConfirmed(key) => format!("agreed {}", name(key)),
         Effect::SupermajorityRoot(slot) => format!("final {slot}"),
         Effect::Held(hold) => match hold {
-            Hold::LockedOut { slot, by, until } => format!("hold {slot}: locked by {by} until {until}"),
-            Hold::RootMissing { slot, root } => format!("hold {slot}: root {root} missing"),
-            Hold::Threshold { slot, deep, stake, total } => format!("hold {slot}: threshold {deep} {stake}/{total}"),
-            Hold::Switch { slot, stake, total } => format!("hold {slot}: switch {stake}/{total}"),
-            Hold::DuplicateRollback { slot, duplicate } => format!("hold {slot}: rollback {duplicate}"),
-            Hold::NotPropagated { slot, own } => format!("hold {slot}: own {own} unseen"),
+            HoldReason::LockedOut { slot, by, until } => format!("hold {slot}: locked by {by} until {until}"),
+            HoldReason::RootMissing { slot, root } => format!("hold {slot}: root {root} missing"),
+            HoldReason::Threshold { slot, deep, stake, total } => {
+                format!("hold {slot}: threshold {deep} {stake}/{total}")
+            }
+            HoldReason::Switch { slot, stake, total } => format!("hold {slot}: switch {stake}/{total}"),
+            HoldReason::DuplicateRollback { slot, duplicate } => format!("hold {slot}: rollback {duplicate}"),
+            HoldReason::NotPropagated { slot, own } => format!("hold {slot}: own {own} unseen"),
         },
         Effect::Quarantine(reason) => match reason {
             Quarantine::ChainAhead { on_chain, .. } => format!("quarantine chain {on_chain}"),

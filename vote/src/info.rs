@@ -39,13 +39,13 @@ impl BlockInfo {
 }
 
 impl FrozenBlock {
-    pub(crate) fn followed(&self) -> landed::Frozen {
+    pub(crate) fn followed(&self) -> landed::BlockVotes {
         let vote = |LandedVote { vote_account, node, stake, tower }: &LandedVote| {
             let live = tower.live_at(self.key.slot).checked_sub(1).and_then(|index| tower.votes.get(index));
             let (newest, live) = (tower.last_voted_slot(), live.map(|lockout| lockout.slot()));
             landed::Vote { account: *vote_account, node: *node, stake: *stake, newest, live, root: tower.root }
         };
         let Self { key, parent, epoch, total_stake, .. } = *self;
-        landed::Frozen { key, parent, epoch, total_stake, votes: self.votes.iter().map(vote).collect() }
+        landed::BlockVotes { key, parent, epoch, total_stake, votes: self.votes.iter().map(vote).collect() }
     }
 }

@@ -22,8 +22,8 @@ mod cases;
 mod harness;
 
 pub use event::{
-    Adopted, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock, Hold, Ignored, LandedVote,
-    LastVote, Now, OurVote, Quarantine, VoteTime,
+    AdoptedTower, ClockReadings, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock, HoldReason,
+    IgnoreReason, LandedVote, LastVote, OurVote, Quarantine, VoteTime,
 };
 pub use solana_vote_interface::state::{INITIAL_LOCKOUT, Lockout, MAX_LOCKOUT_HISTORY};
 pub use tower::{TowerFault, TowerState};

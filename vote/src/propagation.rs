@@ -10,6 +10,7 @@ use {
 
 /// Our leader blocks that are known to have reached more than a third of the stake.
 #[derive(Debug, Default)]
+#[doc(alias = "PropagatedStats")]
 pub(crate) struct Propagation {
     seen: BTreeSet<BlockKey>,
 }

@@ -1,7 +1,7 @@
 //! Computes how long a tower's votes for missing blocks or other forks lock a node out, before it adopts the tower.
 
 use {
-    crate::{Adopted, Voter},
+    crate::{AdoptedTower, Voter},
     tandem_follow::landed::on_path,
     tandem_types::Slot,
 };
@@ -12,7 +12,7 @@ impl Voter {
     /// The previous owner may have voted for a block that no other node received, such as its own during a partition.
     /// Such votes expire after a few slots. Votes on our own fork are not waited for: they forbid nothing here, and
     /// their lockouts may last for years.
-    pub fn free_from(&self, adopted: &Adopted) -> Slot {
+    pub fn free_from(&self, adopted: &AdoptedTower) -> Slot {
         let path = self.forks().path_to_root(&self.forks().heaviest());
         let root = self.forks().root().slot;
         let on_our_fork = |slot: Slot| match adopted.last_vote {
@@ -33,18 +33,18 @@ impl Voter {
 mod tests {
     use {
         crate::{
-            Adopted, LastVote, TowerState,
+            AdoptedTower, LastVote, TowerState,
             harness::{block, play},
         },
         tandem_types::Hash,
     };
 
-    fn tower(votes: &[&str]) -> Adopted {
+    fn tower(votes: &[&str]) -> AdoptedTower {
         let mut tower = TowerState::default();
         votes.iter().for_each(|name| tower.vote(block(name).slot));
         let last = votes.last().map(|name| block(name));
         let last_vote = last.map(|block| LastVote { block, block_id: Hash::default(), timestamp: None });
-        Adopted { tower, last_vote, last_timestamp: None, rooted: vec![], outlived: None }
+        AdoptedTower { tower, last_vote, last_timestamp: None, rooted: vec![], outlived: None }
     }
 
     #[test]

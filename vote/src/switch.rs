@@ -9,6 +9,7 @@ use {
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(alias = "SwitchForkDecision")]
 pub(crate) enum Switch {
     SameFork,
     Proven,

@@ -14,6 +14,7 @@ use {
 ///   conf    4   3   2   1      vote 4 until 6, vote 3 until 7, vote 2 until 10, vote 1 until 17
 /// ```
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[doc(alias("Tower", "TowerVoteState"))]
 pub struct TowerState {
     pub votes: VecDeque<Lockout>,
     pub root: Option<Slot>,

@@ -10,21 +10,21 @@
 
 use {
     crate::{
-        Adopted, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock, Hold, Ignored, LastVote, Now,
-        Quarantine, TowerFault, TowerState, VoteTime,
+        AdoptedTower, ClockReadings, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock,
+        HoldReason, IgnoreReason, LastVote, Quarantine, TowerFault, TowerState, VoteTime,
         choice::{RootedSlots, newest_landed},
         info::{BlockInfo, Forks},
         propagation::Propagation,
     },
     std::time::Duration,
-    tandem_follow::landed::{self, Follower},
-    tandem_types::{BlockKey, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
+    tandem_follow::landed::{self, ForkChoice},
+    tandem_types::{BlockKey, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
 #[derive(Debug)]
 pub struct Voter {
     pub(crate) config: Config,
-    pub(crate) follower: Follower<BlockInfo>,
+    pub(crate) follower: ForkChoice<BlockInfo>,
     pub(crate) propagation: Propagation,
     pub(crate) rooted: RootedSlots,
     pub(crate) role: Role,
@@ -33,39 +33,39 @@ pub struct Voter {
     pub(crate) reset: Option<BlockKey>,
     /// The latest result of `may_lead` for the slot after `reset`.
     pub(crate) reset_may_lead: bool,
-    pub(crate) hold: Option<Hold>,
-    pub(crate) refresh_at: Option<Tick>,
+    pub(crate) hold: Option<HoldReason>,
+    pub(crate) refresh_at: Option<MonoTime>,
     /// The time of the next fork selection, after gossip votes that may complete a switching proof or propagation.
-    pub(crate) recheck_at: Option<Tick>,
+    pub(crate) recheck_at: Option<MonoTime>,
 }
 
 #[derive(Debug)]
 pub(crate) enum Role {
     Standby,
-    Active(Box<Active>),
+    Active(Box<ActiveState>),
     Quarantined,
 }
 
 #[derive(Debug)]
-pub(crate) struct Active {
+pub(crate) struct ActiveState {
     /// Our tower, with only the votes that the vote store has recorded.
     pub tower: TowerState,
     pub last: Option<LastVote>,
     /// The block height of the last vote's block, if we have frozen it.
     pub last_height: Option<u64>,
     pub last_timestamp: Option<VoteTime>,
-    /// The slot up to which the tower may lack expired votes of ours (`Adopted::outlived`).
+    /// The slot up to which the tower may lack expired votes of ours (`AdoptedTower::outlived`).
     pub outlived: Option<Slot>,
     /// The block height of the last vote's recent blockhash, or `None` if that vote precedes the adoption.
     pub sent_height: Option<u64>,
-    pub refresh_after: Tick,
-    pub pending: Option<Pending>,
+    pub refresh_after: MonoTime,
+    pub pending: Option<PendingVote>,
     /// The slot of the last vote that the vote store refused. Only later slots are tried next.
     pub refused: Option<Slot>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Pending {
+pub(crate) struct PendingVote {
     pub decision: Decision,
     /// The block height of the vote transaction's recent blockhash.
     pub sent_height: u64,
@@ -88,19 +88,19 @@ pub struct View {
     /// The highest optimistically confirmed block.
     pub confirmed: Option<BlockKey>,
     pub supermajority_root: Option<Slot>,
-    pub hold: Option<Hold>,
+    pub hold: Option<HoldReason>,
     pub blocks: usize,
 }
 
 impl Voter {
     /// Creates a voter in standby at the block that replay starts from. `rooted` lists the known slots of its
-    /// ancestors, and may be empty (see `Adopted::rooted`).
+    /// ancestors, and may be empty (see `AdoptedTower::rooted`).
     pub fn new(config: Config, root: FrozenBlock, rooted: impl IntoIterator<Item = Slot>) -> Self {
         let mut slots = RootedSlots::default();
         slots.extend(rooted);
         Self {
             config,
-            follower: Follower::new(&root.followed(), |voters| BlockInfo::new(&root, voters)),
+            follower: ForkChoice::new(&root.followed(), |voters| BlockInfo::new(&root, voters)),
             propagation: Propagation::default(),
             rooted: slots,
             role: Role::Standby,
@@ -115,12 +115,12 @@ impl Voter {
     }
 
     /// Sets the identity whose blocks count as ours, after the vote account was created or changed its identity.
-    pub fn speak_for(&mut self, identity: tandem_types::Pubkey) {
+    pub fn set_identity(&mut self, identity: tandem_types::Pubkey) {
         self.config.identity = identity;
     }
 
     /// Handles one event. Bad input becomes `Effect::Ignored`.
-    pub fn handle(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
+    pub fn handle(&mut self, now: ClockReadings, event: Event, out: &mut Vec<Effect>) {
         let before = out.len();
         let is_gossip = matches!(event, Event::GossipVote { .. });
         match event {
@@ -144,7 +144,7 @@ impl Voter {
     }
 
     /// Returns when the caller must send `Event::Timer`, unless another event comes first.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         self.refresh_at.into_iter().chain(self.recheck_at).min()
     }
 
@@ -185,12 +185,12 @@ impl Voter {
 
     /// Returns whether a gossip vote should rerun fork selection, which visits all voters. Thousands arrive each
     /// second, so it runs only on a duplicate confirmation or a quarantine, or every 100 ms while we wait for votes.
-    fn is_decisive(&mut self, now: Now, effects: &[Effect]) -> bool {
+    fn is_decisive(&mut self, now: ClockReadings, effects: &[Effect]) -> bool {
         let is_turn = |effect: &Effect| matches!(effect, Effect::DuplicateConfirmed(_) | Effect::Quarantine(_));
         if effects.iter().any(is_turn) {
             return true;
         }
-        let is_held = matches!(self.hold, Some(Hold::Switch { .. } | Hold::NotPropagated { .. }));
+        let is_held = matches!(self.hold, Some(HoldReason::Switch { .. } | HoldReason::NotPropagated { .. }));
         if !is_held && self.reset_may_lead {
             return false;
         }
@@ -206,7 +206,7 @@ impl Voter {
     pub(crate) fn follow<T>(
         &mut self,
         out: &mut Vec<Effect>,
-        act: impl FnOnce(&mut Follower<BlockInfo>, &mut Vec<landed::Effect>) -> T,
+        act: impl FnOnce(&mut ForkChoice<BlockInfo>, &mut Vec<landed::Effect>) -> T,
     ) -> T {
         let mut told = Vec::new();
         let done = act(&mut self.follower, &mut told);
@@ -237,7 +237,7 @@ impl Voter {
         self.follow(out, |follower, told| follower.handle_vote(account, key, told));
     }
 
-    fn handle_adopt(&mut self, now: Now, adopted: Adopted, out: &mut Vec<Effect>) {
+    fn handle_adopt(&mut self, now: ClockReadings, adopted: AdoptedTower, out: &mut Vec<Effect>) {
         let last = adopted.tower.last_voted_slot();
         let named = adopted.last_vote.map(|vote| vote.block.slot);
         let fault = adopted.tower.check().err().or((last != named).then_some(TowerFault::LastVote { last, named }));
@@ -251,7 +251,7 @@ impl Voter {
         // The vote program refuses a vote whose timestamp is older than the last landed one's.
         let landed = self.forks().get(&self.forks().heaviest()).and_then(|node| node.info.our_timestamp);
         let later = |time: &VoteTime| (time.unix, time.slot);
-        self.role = Role::Active(Box::new(Active {
+        self.role = Role::Active(Box::new(ActiveState {
             tower: adopted.tower,
             last_height: adopted
                 .last_vote
@@ -301,14 +301,14 @@ impl Voter {
         out.push(Effect::Quarantine(reason));
     }
 
-    fn handle_recorded(&mut self, now: Now, id: DecisionId, out: &mut Vec<Effect>) {
+    fn handle_recorded(&mut self, now: ClockReadings, id: DecisionId, out: &mut Vec<Effect>) {
         let Role::Active(active) = &mut self.role else {
-            out.push(Effect::Ignored(Ignored::StaleAnswer(id)));
+            out.push(Effect::Ignored(IgnoreReason::StaleAnswer(id)));
             return;
         };
-        let Some(Pending { decision, sent_height }) = active.pending.take_if(|pending| pending.decision.id == id)
+        let Some(PendingVote { decision, sent_height }) = active.pending.take_if(|pending| pending.decision.id == id)
         else {
-            out.push(Effect::Ignored(Ignored::StaleAnswer(id)));
+            out.push(Effect::Ignored(IgnoreReason::StaleAnswer(id)));
             return;
         };
         let block = decision.block();
@@ -328,7 +328,7 @@ impl Voter {
         }
     }
 
-    fn handle_refused(&mut self, now: Now, id: DecisionId, out: &mut Vec<Effect>) {
+    fn handle_refused(&mut self, now: ClockReadings, id: DecisionId, out: &mut Vec<Effect>) {
         if let Role::Active(active) = &mut self.role
             && let Some(pending) = active.pending.take_if(|pending| pending.decision.id == id)
         {
@@ -337,7 +337,7 @@ impl Voter {
                 DecisionKind::Refresh => active.refresh_after = now.tick + REFRESH_INTERVAL,
             }
         } else {
-            out.push(Effect::Ignored(Ignored::StaleAnswer(id)));
+            out.push(Effect::Ignored(IgnoreReason::StaleAnswer(id)));
         }
     }
 
@@ -354,7 +354,7 @@ impl Voter {
     }
 }
 
-impl Active {
+impl ActiveState {
     fn newest_known(&self) -> Option<Slot> {
         let pending = self.pending.as_ref().map(|pending| pending.decision.slot);
         self.tower.last_voted_slot().max(pending).max(self.outlived)

@@ -8,9 +8,10 @@ use {
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
     },
-    tandem_types::{BlockKey, Hash, Pubkey, Slot, Tick, UnixMillis},
+    tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot, UnixMillis},
     tandem_vote::{
-        Adopted, Config, Decision, Effect, Event, FrozenBlock, LandedVote, LastVote, Now, OurVote, TowerState, Voter,
+        AdoptedTower, ClockReadings, Config, Decision, Effect, Event, FrozenBlock, LandedVote, LastVote, OurVote,
+        TowerState, Voter,
     },
 };
 
@@ -52,7 +53,7 @@ struct Cluster {
     nodes: Vec<Node>,
     /// The newest vote of each node, which the next leaders may include.
     sent: Vec<Option<Decision>>,
-    now: Now,
+    now: ClockReadings,
     is_split: bool,
     confirmed: BTreeSet<Slot>,
 }
@@ -74,7 +75,7 @@ impl Cluster {
             blocks: BTreeMap::from([(0, genesis)]),
             nodes: Vec::new(),
             sent: vec![None; stakes.len()],
-            now: Now { tick: Tick(0), wall: UnixMillis(1_000_000) },
+            now: ClockReadings { tick: MonoTime(0), wall: UnixMillis(1_000_000) },
             is_split: false,
             confirmed: BTreeSet::new(),
             stakes,
@@ -82,7 +83,7 @@ impl Cluster {
         for node in 0..cluster.stakes.len() {
             let config = Config { vote_account: account(node), identity: account(node) };
             let mut machine = Voter::new(config, cluster.frozen(0, node), []);
-            machine.handle(cluster.now, Event::Adopt(Adopted::default()), &mut Vec::new());
+            machine.handle(cluster.now, Event::Adopt(AdoptedTower::default()), &mut Vec::new());
             let tower = TowerState::default();
             cluster.nodes.push(Node { machine, has: [0].into(), builds_on: 0, votes: Vec::new(), root: 0, tower });
         }
@@ -238,7 +239,8 @@ impl Cluster {
             block_id: Hash::default(),
             timestamp: None,
         });
-        let adopted = Adopted { last_vote, rooted: self.ancestors(root), tower, last_timestamp: None, outlived: None };
+        let adopted =
+            AdoptedTower { last_vote, rooted: self.ancestors(root), tower, last_timestamp: None, outlived: None };
         self.send(node, Event::Adopt(adopted));
     }
 }
@@ -264,7 +266,7 @@ fn simulate(stakes: Vec<u64>, bytes: &[u8], slots: Slot, chaos: usize, split: st
     let mut cluster = Cluster::new(stakes);
     let count = cluster.stakes.len();
     for slot in 1..=slots {
-        cluster.now.tick = Tick::from_millis(slot * 400);
+        cluster.now.tick = MonoTime::from_millis(slot * 400);
         cluster.now.wall = UnixMillis(1_000_000 + slot * 400);
         cluster.is_split = split.contains(&slot);
         // The last quarter of the run is calm: everybody gets everything.
@@ -379,18 +381,18 @@ fn two_thousand_voters_are_no_burden() {
         };
         let Some(machine) = &mut machine else {
             let mut new = Voter::new(config, block, []);
-            new.handle(Now::default(), Event::Adopt(Adopted::default()), &mut Vec::new());
+            new.handle(ClockReadings::default(), Event::Adopt(AdoptedTower::default()), &mut Vec::new());
             machine = Some(new);
             continue;
         };
         let (mut effects, start) = (Vec::new(), std::time::Instant::now());
-        machine.handle(Now::default(), Event::Frozen(block), &mut effects);
+        machine.handle(ClockReadings::default(), Event::Frozen(block), &mut effects);
         let micros = start.elapsed().as_micros();
         (spent, worst) = (spent + micros, worst.max(micros));
         for effect in effects {
             if let Effect::Decide(decision) = effect {
                 decided += 1;
-                machine.handle(Now::default(), Event::Recorded { id: decision.id }, &mut Vec::new());
+                machine.handle(ClockReadings::default(), Event::Recorded { id: decision.id }, &mut Vec::new());
             }
         }
         towers = towers.iter().map(|tower| Arc::new(tower.after_vote(slot))).collect();

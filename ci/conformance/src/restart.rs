@@ -10,13 +10,13 @@ use {
     std::{error::Error, iter, path::Path, sync::Arc},
     tandem_conformance::Genesis,
     tandem_entry::{Footer, decode_entries},
-    tandem_ledger::{LedgerReader, ReadOnlyLedger},
+    tandem_ledger::{BlockstoreReader, ReadOnlyBlockstore},
     tandem_types::Slot,
 };
 
 /// Prints one line for each form of a restart at the root of a Tandem ledger that begins at its genesis.
 pub fn print_restarts(folder: &Path) -> Result<(), Box<dyn Error>> {
-    let (genesis, ledger) = (Genesis::load(folder)?, ReadOnlyLedger::open(folder)?);
+    let (genesis, ledger) = (Genesis::load(folder)?, ReadOnlyBlockstore::open(folder)?);
     let (root, gate) = (ledger.reader().root(), raise_block_limits_to_100m::ID);
     for (fork, deactivates) in [(root + 1, true), (root, true), (root, false), (root + 1, false)] {
         let oracle = Oracle::new(&genesis)?;
@@ -38,7 +38,7 @@ pub fn print_restarts(folder: &Path) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn replay(oracle: &Oracle, ledger: &LedgerReader, shred_version: u16) -> Result<Arc<Bank>, Box<dyn Error>> {
+fn replay(oracle: &Oracle, ledger: &BlockstoreReader, shred_version: u16) -> Result<Arc<Bank>, Box<dyn Error>> {
     let parent = |slot: &Slot| ledger.slot_meta(*slot)?.parent.filter(|parent| parent < slot);
     for pair in Vec::from_iter(iter::successors(Some(ledger.root()), parent)).windows(2).rev() {
         let bank = oracle.child(pair[1], pair[0])?;

@@ -24,7 +24,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [folder, accounts, json] = args.as_slice() else { return Err("bench FOLDER ACCOUNTS JSON_FILE".into()) };
     let (folder, accounts): (PathBuf, u64) = (folder.into(), accounts.parse()?);
-    let mut figures = vec![("accounts", accounts as f64)];
+    let mut metrics = vec![("accounts", accounts as f64)];
 
     if !folder.exists() {
         let started = Instant::now();
@@ -32,35 +32,35 @@ fn main() -> Result<(), Box<dyn Error>> {
         for first in (0..accounts).step_by(LOADED_AT_ONCE as usize) {
             commit(&store, 0, first..(first + LOADED_AT_ONCE).min(accounts))?;
         }
-        store.take_place()?;
-        figures.push(("load_seconds", started.elapsed().as_secs_f64()));
-        figures.push(("rss_mb_after_load", status_kb("VmRSS:")? as f64 / 1e3));
+        store.install()?;
+        metrics.push(("load_seconds", started.elapsed().as_secs_f64()));
+        metrics.push(("rss_mb_after_load", status_kb("VmRSS:")? as f64 / 1e3));
         drop(store);
-        fs::write(json, as_json(&figures))?;
-        print(&figures);
+        fs::write(json, as_json(&metrics))?;
+        print(&metrics);
         return Ok(());
     }
     // This part runs in a new process, so that memory that the load used and freed is not counted.
     let before = status_kb("RssAnon:")?;
     let started = Instant::now();
     let store = open(&folder)?;
-    figures.push(("restart_seconds", started.elapsed().as_secs_f64()));
+    metrics.push(("restart_seconds", started.elapsed().as_secs_f64()));
     let index = status_kb("RssAnon:")?.saturating_sub(before) * 1_024;
-    figures.push(("memory_bytes_an_account", index as f64 / accounts as f64));
+    metrics.push(("memory_bytes_an_account", index as f64 / accounts as f64));
     forget_pages(&folder)?;
-    figures.push(("reads_a_second_cold", reads(&store, accounts, READS_COLD)?));
+    metrics.push(("reads_a_second_cold", reads(&store, accounts, READS_COLD)?));
     reads(&store, accounts, READS_WARM)?;
-    figures.push(("reads_a_second_warm", reads(&store, accounts, READS_WARM)?));
+    metrics.push(("reads_a_second_warm", reads(&store, accounts, READS_WARM)?));
 
     let mut took = roots(&store, accounts)?;
     took.sort_unstable();
     let at = |part: usize| took[took.len() * part / 100].as_secs_f64() * 1e3;
-    figures.extend([("root_of_10000_ms_p50", at(50)), ("root_of_10000_ms_p99", at(99))]);
-    figures.push(("rss_mb", status_kb("VmRSS:")? as f64 / 1e3));
+    metrics.extend([("root_of_10000_ms_p50", at(50)), ("root_of_10000_ms_p99", at(99))]);
+    metrics.push(("rss_mb", status_kb("VmRSS:")? as f64 / 1e3));
     let bytes: u64 = fs::read_dir(&folder)?.map(|entry| Ok(entry?.metadata()?.len())).sum::<std::io::Result<u64>>()?;
-    figures.push(("disk_mb", bytes as f64 / 1e6));
-    fs::write(json, as_json(&figures))?;
-    print(&figures);
+    metrics.push(("disk_mb", bytes as f64 / 1e6));
+    fs::write(json, as_json(&metrics))?;
+    print(&metrics);
     Ok(())
 }
 
@@ -75,7 +75,7 @@ fn roots(store: &DiskStore, accounts: u64) -> Result<Vec<Duration>, Box<dyn Erro
     thread::scope(|scope| {
         let tending = scope.spawn(|| {
             while !is_done.load(Relaxed) {
-                store.tend()?;
+                store.maintain()?;
                 thread::sleep(Duration::from_millis(200));
             }
             Ok::<_, StoreError>(())
@@ -130,13 +130,13 @@ fn status_kb(name: &str) -> Result<u64, Box<dyn Error>> {
     Ok(line.trim().trim_end_matches(" kB").parse()?)
 }
 
-fn as_json(figures: &[(&str, f64)]) -> String {
-    let lines = figures.iter().map(|(name, figure)| format!("  \"{name}\": {figure:.1}"));
+fn as_json(metrics: &[(&str, f64)]) -> String {
+    let lines = metrics.iter().map(|(name, figure)| format!("  \"{name}\": {figure:.1}"));
     format!("{{\n{}\n}}\n", lines.collect::<Vec<_>>().join(",\n"))
 }
 
-fn print(figures: &[(&str, f64)]) {
-    figures.iter().for_each(|(name, figure)| println!("{name:<26} {figure:>14.1}"));
+fn print(metrics: &[(&str, f64)]) {
+    metrics.iter().for_each(|(name, figure)| println!("{name:<26} {figure:>14.1}"));
 }
 
 const DATA_BYTES: usize = 200;

@@ -26,7 +26,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         store.commit(&Batch { slot: step, accounts: &Vec::from_iter(hot.chain(warm).chain(lasting)), notes: &[] })?;
         if step % 10 == 0 {
             store.flush(&|_| {})?;
-            store.tend()?;
+            store.maintain()?;
         }
     }
     let WriteStats { root_bytes, compaction_bytes, index_bytes, .. } = store.write_stats();

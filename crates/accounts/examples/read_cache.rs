@@ -15,13 +15,13 @@ use {
 const LIMIT_BYTES: u64 = 64 << 20;
 
 /// Counts the bytes that are allocated, whatever the cache believes that it holds.
-struct Counting(AtomicUsize);
+struct CountingAllocator(AtomicUsize);
 
 #[global_allocator]
-static HEAP: Counting = Counting(AtomicUsize::new(0));
+static HEAP: CountingAllocator = CountingAllocator(AtomicUsize::new(0));
 
 // SAFETY: both methods pass their arguments on to the system's allocator unchanged.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         self.0.fetch_add(layout.size(), Relaxed);
         // SAFETY: the caller keeps the contract of `alloc`.

@@ -41,15 +41,15 @@ pub use {
 
 use {
     crate::{
-        AccountIndex, Batch, Chunks, Filled, FrozenAccounts, Keys, OwnerFilter, RootedStore, Selection, Visit,
-        VisitIndexed, WriteStats, owners::Owners, prefetch::ReadTime,
+        AccountIndex, Batch, Chunks, FrozenAccounts, IndexedVisitor, Keys, LoadSummary, OwnerFilter, RootedStore,
+        Selection, Visitor, WriteStats, owners::Owners, prefetch::ReadTime,
     },
-    bulk_load::Increment,
+    bulk_load::IncrementBase,
     folders::Folders,
     index::Index,
-    read_cache::{Cached, ReadCache},
-    record::{Head, Place},
-    secondary::Secondary,
+    read_cache::{CacheEntry, ReadCache},
+    record::{Header, Location},
+    secondary::SecondaryIndex,
     segment::Segment,
     solana_account::AccountSharedData,
     std::{
@@ -61,10 +61,11 @@ use {
     },
     tandem_env::{CommitFile, LogEnd},
     tandem_types::{Pubkey, Slot},
-    walk::Replaced,
-    write::Written,
+    walk::ReplacedRecords,
+    write::NewRecord,
 };
 
+#[doc(alias("clean_accounts", "shrink_candidate_slots"))]
 pub struct DiskStore {
     folders: Folders,
     /// This is set once the folder's index checkpoint belongs to this store, and never in a read-only store.
@@ -73,13 +74,13 @@ pub struct DiskStore {
     index: Arc<Index>,
     segments: RwLock<BTreeMap<u32, Arc<Segment>>>,
     owners: Owners,
-    secondary: Secondary,
+    secondary: SecondaryIndex,
     cache: ReadCache,
     read_time: ReadTime,
     segment_bytes_min: u64,
     merge_changes_min: usize,
     load_threads: usize,
-    increment: Option<Increment>,
+    increment: Option<IncrementBase>,
     writer: Mutex<Writer>,
     /// This is apart from `writer`, so that a scrape of the metrics never waits for a flush.
     write_stats: Mutex<WriteStats>,
@@ -151,7 +152,7 @@ struct Writer {
     synced: LogEnd,
     /// Compaction appends to this segment, which lies before the checkpoint's position in the log.
     cold: Option<Arc<Segment>>,
-    walks: Vec<Weak<Replaced>>,
+    walks: Vec<Weak<ReplacedRecords>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -172,22 +173,22 @@ impl DiskStore {
         }
     }
 
-    fn find(&self, key: &Pubkey, is_note: bool) -> Result<Option<(Place, Head, Vec<u8>)>, StoreError> {
+    fn find(&self, key: &Pubkey, is_note: bool) -> Result<Option<(Location, Header, Vec<u8>)>, StoreError> {
         let hashed = self.index.hashed(key);
         'lookup: loop {
-            for place in self.index.candidates(hashed)?.iter() {
-                let Some(segment) = self.segment(place) else {
-                    if self.index.holds(hashed, place)? {
-                        return Err(self.folders.missing_segment(place.segment));
+            for location in self.index.candidates(hashed)?.iter() {
+                let Some(segment) = self.segment(location) else {
+                    if self.index.holds(hashed, location)? {
+                        return Err(self.folders.missing_segment(location.segment));
                     }
                     // Compaction has moved the record since the lookup.
                     continue 'lookup;
                 };
                 let found = segment
-                    .read(place, |head| head.key == *key && head.is_note() == is_note)
+                    .read(location, |header| header.key == *key && header.is_note() == is_note)
                     .map_err(|error| if is_note { error } else { error.of_account(*key) })?;
-                if let Some((head, data)) = found {
-                    return Ok(Some((place, head, data)));
+                if let Some((header, data)) = found {
+                    return Ok(Some((location, header, data)));
                 }
             }
             return Ok(None);
@@ -202,13 +203,13 @@ impl DiskStore {
     ) -> Option<(AccountSharedData, Slot)> {
         let read = || {
             let began = Instant::now();
-            let Some((place, head, data)) = self.find(key, false)? else { return Ok(None) };
-            let (account, slot) = (head.into_account(data), head.slot);
+            let Some((location, header, data)) = self.find(key, false)? else { return Ok(None) };
+            let (account, slot) = (header.into_account(data), header.slot);
             if should_cache(&account) {
                 self.read_time.add(began.elapsed());
                 // If the account was written in the meantime, the cache has the newer version already.
-                self.index.if_holds(self.index.hashed(key), place, || {
-                    self.cache.insert(*key, Cached { account: account.clone(), slot, place });
+                self.index.if_holds(self.index.hashed(key), location, || {
+                    self.cache.insert(*key, CacheEntry { account: account.clone(), slot, location });
                 })?;
             }
             Ok(Some((account, slot)))
@@ -222,8 +223,8 @@ impl DiskStore {
         (live / SEGMENTS_ABOUT).clamp(self.segment_bytes_min, SEGMENT_BYTES_MAX)
     }
 
-    fn segment(&self, place: Place) -> Option<Arc<Segment>> {
-        self.segments.read().expect(NO_PANIC).get(&place.segment).cloned()
+    fn segment(&self, location: Location) -> Option<Arc<Segment>> {
+        self.segments.read().expect(NO_PANIC).get(&location.segment).cloned()
     }
 
     /// Keeps an error for `check`, because a read from inside a transaction cannot return one.
@@ -252,7 +253,7 @@ impl RootedStore for DiskStore {
         cached.or_else(|| self.read_account(pubkey, |_| false))
     }
 
-    fn read_many(&self, keys: &[Pubkey], visit: &VisitIndexed<'_>) {
+    fn read_many(&self, keys: &[Pubkey], visit: &IndexedVisitor<'_>) {
         self.read_in_log_order(keys, visit);
     }
 
@@ -269,7 +270,7 @@ impl RootedStore for DiskStore {
         WriteStats { is_building_indexes, ..*self.stats() }
     }
 
-    fn fill(&self, chunks: &mut Chunks<'_>) -> Result<Filled, StoreError> {
+    fn fill(&self, chunks: &mut Chunks<'_>) -> Result<LoadSummary, StoreError> {
         self.load_chunks(chunks)
     }
 
@@ -289,11 +290,11 @@ impl RootedStore for DiskStore {
         self.find_candidates(selection, count_max)
     }
 
-    fn tend_secondary_indexes(&self, is_cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(), StoreError> {
+    fn maintain_secondary_indexes(&self, is_cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(), StoreError> {
         self.build_or_merge_secondary(is_cancelled)
     }
 
-    fn for_each(&self, visit: &mut Visit<'_>) {
+    fn for_each(&self, visit: &mut Visitor<'_>) {
         if let Err(error) = self.freeze().for_each_after(None, visit) {
             self.set_broken(error);
         }
@@ -337,7 +338,7 @@ impl RootedStore for DiskStore {
         if is_worth_it { self.write_checkpoint() } else { self.sync_log().map(drop) }
     }
 
-    fn tend(&self) -> Result<(), StoreError> {
+    fn maintain(&self) -> Result<(), StoreError> {
         if self.is_durable() { self.with_room(0, || self.sync_and_compact()) } else { Ok(()) }
     }
 }

@@ -19,6 +19,7 @@ pub use sum::LatticeSum;
 
 /// A lattice hash of 1,024 wrapping 16-bit counters (solana-lattice-hash-4.4.0/src/lt_hash.rs).
 #[derive(Clone, PartialEq, Eq)]
+#[doc(alias = "AccountsLtHash")]
 pub struct LtHash([u16; LtHash::COUNTERS]);
 
 impl LtHash {

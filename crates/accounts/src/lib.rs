@@ -30,14 +30,15 @@ pub use disk::{
     bypass_read_cache_on_this_thread, default_read_cache_bytes, index_bytes,
 };
 pub use lattice::{ElementCache, LatticeSum, LtHash, RunningSum, account_element};
-pub use load::{AccountChunk, Chunks, Filled};
+pub use load::{AccountChunk, Chunks, LoadSummary};
 pub use overlay::OverlayStore;
 pub use owners::OwnerFilter;
 pub use pins::{Pin, read_one_slot};
 pub use rooted::{
-    Batch, FrozenAccounts, Keys, MemoryStore, Note, RootedStore, Version, Visit, VisitIndexed, VisitRef, WriteStats,
+    Batch, FrozenAccounts, IndexedVisitor, Keys, MemoryStore, Note, RefVisitor, RootedStore, Version, Visitor,
+    WriteStats,
 };
-pub use secondary::{AccountIndex, IndexKey, IndexedBy, Selection, TOKEN_PROGRAMS};
+pub use secondary::{AccountIndex, IndexKey, IndexKind, Selection, TOKEN_PROGRAMS};
 pub use store::{Accounts, without_spare_room};
 pub use totals::Totals;
 pub use write_cache::WriteCache;

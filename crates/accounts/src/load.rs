@@ -22,7 +22,7 @@ pub type Chunks<'a> = dyn Iterator<Item = Box<dyn AccountChunk>> + Send + 'a;
 pub(crate) fn fill_by_commits<S: RootedStore + ?Sized>(
     store: &S,
     chunks: &mut Chunks<'_>,
-) -> Result<Filled, StoreError> {
+) -> Result<LoadSummary, StoreError> {
     let mut loader = Loader::new(store);
     for chunk in chunks {
         let mut accounts = Vec::new();
@@ -45,7 +45,7 @@ struct Loader<'a, S: ?Sized> {
 }
 
 /// The result of loading a snapshot's accounts into a store.
-pub struct Filled {
+pub struct LoadSummary {
     pub deleted: HashMap<Pubkey, Slot>,
     pub totals: Totals,
 }
@@ -83,7 +83,7 @@ impl<'a, S: RootedStore + ?Sized> Loader<'a, S> {
     }
 
     /// Commits the last batch, and checks that the store has the expected number of accounts.
-    fn finish(mut self) -> Result<Filled, StoreError> {
+    fn finish(mut self) -> Result<LoadSummary, StoreError> {
         self.flush()?;
         self.store.check().map_err(|error| StoreError::Unreadable(error.to_string()))?;
         let (there, wanted) = (self.store.len() as u64, self.totals.accounts);
@@ -92,7 +92,7 @@ impl<'a, S: RootedStore + ?Sized> Loader<'a, S> {
                 "{there} accounts are in the store, and {wanted} were put there"
             )));
         }
-        Ok(Filled { deleted: self.deleted, totals: self.totals })
+        Ok(LoadSummary { deleted: self.deleted, totals: self.totals })
     }
 
     fn flush(&mut self) -> Result<(), StoreError> {

@@ -2,8 +2,8 @@
 
 use {
     crate::{
-        AccountIndex, AccountRef, Batch, FrozenAccounts, IndexKey, Note, RootedStore, Selection, StoreError, Version,
-        Visit, VisitIndexed, VisitRef, rooted::Keys,
+        AccountIndex, AccountRef, Batch, FrozenAccounts, IndexKey, IndexedVisitor, Note, RefVisitor, RootedStore,
+        Selection, StoreError, Version, Visitor, rooted::Keys,
     },
     dashmap::DashMap,
     solana_account::{AccountSharedData, ReadableAccount},
@@ -19,7 +19,7 @@ use {
 pub struct OverlayStore<S> {
     base: S,
     /// An account without lamports hides the one in the base.
-    accounts: DashMap<Pubkey, Changed<(AccountSharedData, Slot)>, ahash::RandomState>,
+    accounts: DashMap<Pubkey, Change<(AccountSharedData, Slot)>, ahash::RandomState>,
     indexes: AccountIndex,
     /// Lists the changed accounts under the keys of the base's secondary indexes.
     listed: DashMap<IndexKey, HashSet<Pubkey, ahash::RandomState>, ahash::RandomState>,
@@ -27,14 +27,14 @@ pub struct OverlayStore<S> {
     state: Mutex<State>,
 }
 
-struct Changed<T> {
+struct Change<T> {
     value: T,
     commit: u64,
 }
 
 #[derive(Default)]
 struct State {
-    notes: HashMap<String, Changed<Option<Vec<u8>>>>,
+    notes: HashMap<String, Change<Option<Vec<u8>>>>,
     /// Counts the accounts of both layers together.
     len: usize,
     /// Counts the memory of the changes.
@@ -130,7 +130,7 @@ impl<S: RootedStore> RootedStore for OverlayStore<S> {
         self.get(pubkey).or_else(|| self.base.load_uncached(pubkey)).filter(|(account, _)| account.lamports() > 0)
     }
 
-    fn read_many(&self, keys: &[Pubkey], visit: &VisitIndexed<'_>) {
+    fn read_many(&self, keys: &[Pubkey], visit: &IndexedVisitor<'_>) {
         let changed = |(index, key)| Some((index, self.get(key)?.0));
         let changed: BTreeMap<usize, AccountSharedData> = keys.iter().enumerate().filter_map(changed).collect();
         self.base.read_many(keys, &|index, account| {
@@ -154,7 +154,7 @@ impl<S: RootedStore> RootedStore for OverlayStore<S> {
             if account.lamports() == 0 && !existed && !self.accounts.contains_key(key) {
                 continue;
             }
-            let before = self.accounts.insert(*key, Changed { value: (account.clone(), *slot), commit });
+            let before = self.accounts.insert(*key, Change { value: (account.clone(), *slot), commit });
             let before = before.map(|before| before.value.0);
             self.relist(key, before.as_ref(), Some(account));
             let existed = before.as_ref().map_or(existed, |before| before.lamports() > 0);
@@ -162,7 +162,7 @@ impl<S: RootedStore> RootedStore for OverlayStore<S> {
             state.bytes = state.bytes + account_bytes(account) - before.as_ref().map_or(0, account_bytes);
         }
         for (name, note) in batch.notes {
-            let before = state.notes.insert(name.clone(), Changed { value: note.clone(), commit });
+            let before = state.notes.insert(name.clone(), Change { value: note.clone(), commit });
             state.bytes = state.bytes + note_bytes(note) - before.map_or(0, |before| note_bytes(&before.value));
         }
         Ok(())
@@ -195,7 +195,7 @@ impl<S: RootedStore> RootedStore for OverlayStore<S> {
         Some(Box::new(first.into_iter().chain(of_base.filter(move |address| !changed.contains(address)))))
     }
 
-    fn for_each(&self, visit: &mut Visit<'_>) {
+    fn for_each(&self, visit: &mut Visitor<'_>) {
         let state = self.state();
         let changed: Accounts = self.changed().collect();
         drop(state);
@@ -206,7 +206,7 @@ impl<S: RootedStore> RootedStore for OverlayStore<S> {
 
     fn frozen(&self) -> Box<dyn FrozenAccounts> {
         let state = self.state();
-        Box::new(Frozen { base: self.base.frozen(), changed: self.changed().collect(), len: state.len })
+        Box::new(OverlayView { base: self.base.frozen(), changed: self.changed().collect(), len: state.len })
     }
 
     fn len(&self) -> usize {
@@ -230,26 +230,26 @@ fn note_bytes(note: &Option<Vec<u8>>) -> u64 {
     note.as_ref().map_or(0, Vec::len) as u64 + ENTRY_OVERHEAD_BYTES
 }
 
-struct Frozen {
+struct OverlayView {
     base: Box<dyn FrozenAccounts>,
     changed: Accounts,
     len: usize,
 }
 
-impl FrozenAccounts for Frozen {
-    fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+impl FrozenAccounts for OverlayView {
+    fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visitor<'_>) -> Result<(), StoreError> {
         if visit_changed(&self.changed, slot, visit).is_break() {
             return Ok(());
         }
         self.base.for_each_after(slot, &mut unless_changed(&self.changed, visit))
     }
 
-    fn par_for_each_after(&self, slot: Option<Slot>, visitors: &mut [&mut VisitRef<'_>]) -> Result<(), StoreError> {
+    fn par_for_each_after(&self, slot: Option<Slot>, visitors: &mut [&mut RefVisitor<'_>]) -> Result<(), StoreError> {
         let changed = &self.changed;
         if visit_changed(changed, slot, &mut |key, account, _| visitors[0](key, &AccountRef::of(account))).is_break() {
             return Ok(());
         }
-        let mut filters: Vec<Box<VisitRef<'_>>> = Vec::new();
+        let mut filters: Vec<Box<RefVisitor<'_>>> = Vec::new();
         for visit in visitors {
             filters.push(Box::new(move |key, account| match changed.contains_key(key) {
                 true => ControlFlow::Continue(()),
@@ -264,14 +264,14 @@ impl FrozenAccounts for Frozen {
     }
 }
 
-fn visit_changed(changed: &Accounts, after: Option<Slot>, visit: &mut Visit<'_>) -> ControlFlow<()> {
+fn visit_changed(changed: &Accounts, after: Option<Slot>, visit: &mut Visitor<'_>) -> ControlFlow<()> {
     let mut wanted = changed.iter().filter(|(_, (account, slot))| account.lamports() > 0 && Some(*slot) > after);
     wanted.try_for_each(|(key, (account, slot))| visit(key, account, *slot))
 }
 
 fn unless_changed(
     changed: &Accounts,
-    visit: &mut Visit<'_>,
+    visit: &mut Visitor<'_>,
 ) -> impl FnMut(&Pubkey, &AccountSharedData, Slot) -> ControlFlow<()> {
     move |key, account, slot| match changed.contains_key(key) {
         true => ControlFlow::Continue(()),

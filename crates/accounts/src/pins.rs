@@ -19,7 +19,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-type Found = Option<(AccountSharedData, Slot)>;
+type LoadedAccount = Option<(AccountSharedData, Slot)>;
 
 /// Keeps a frozen block's accounts readable until the last clone is dropped.
 #[derive(Clone)]
@@ -27,7 +27,7 @@ pub struct Pin(Arc<OldValues>);
 
 struct OldValues {
     ancestors: Ancestors,
-    values: DashMap<Pubkey, Found, RandomState>,
+    values: DashMap<Pubkey, LoadedAccount, RandomState>,
     /// A value that is not in `values` is right if a slot below this one wrote it.
     trusted_below: AtomicU64,
     is_full: AtomicBool,
@@ -41,7 +41,7 @@ impl Pin {
     }
 
     /// Copies the values of accounts that are about to change, as far as the memory limit allows.
-    pub(crate) fn keep(&self, keys: &[Pubkey], load: impl Fn(&Pubkey) -> Found) {
+    pub(crate) fn keep(&self, keys: &[Pubkey], load: impl Fn(&Pubkey) -> LoadedAccount) {
         let old = &*self.0;
         for key in keys.iter().take_while(|_| !old.is_full.load(SeqCst)).filter(|key| !old.values.contains_key(key)) {
             let found = load(key);
@@ -63,7 +63,7 @@ impl Pin {
     }
 
     /// Returns the pinned block's value. `current` must have been read before this call.
-    pub(crate) fn correct(&self, key: &Pubkey, current: Found) -> Found {
+    pub(crate) fn correct(&self, key: &Pubkey, current: LoadedAccount) -> LoadedAccount {
         if let Some(old) = self.0.values.get(key) {
             return old.clone();
         }

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        AccountIndex, AccountRef, Chunks, Filled, ReadCacheStats, Selection, StoreError, load::fill_by_commits,
+        AccountIndex, AccountRef, Chunks, LoadSummary, ReadCacheStats, Selection, StoreError, load::fill_by_commits,
         owners::Owners,
     },
     dashmap::DashMap,
@@ -23,7 +23,7 @@ pub trait RootedStore: Send + Sync {
     /// Returns the addresses of `owner`'s accounts, or `None` if that owner is not indexed and a scan is needed.
     fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>>;
     /// Visits all current accounts until `visit` breaks. On disk, concurrent commits are neither blocked nor seen.
-    fn for_each(&self, visit: &mut Visit<'_>);
+    fn for_each(&self, visit: &mut Visitor<'_>);
     /// Returns a view of the current accounts for a later scan. Its memory grows with each commit until it is dropped.
     fn frozen(&self) -> Box<dyn FrozenAccounts>;
     /// Counts the accounts. A store on disk also counts the notes that it has written.
@@ -45,7 +45,7 @@ pub trait RootedStore: Send + Sync {
     }
 
     /// Builds the secondary indexes if they are missing or damaged, and merges their files. This may take long.
-    fn tend_secondary_indexes(&self, _is_cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(), StoreError> {
+    fn maintain_secondary_indexes(&self, _is_cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(), StoreError> {
         Ok(())
     }
 
@@ -65,7 +65,7 @@ pub trait RootedStore: Send + Sync {
     }
 
     /// Visits those of `keys` that exist, on all cores and in any order. The read cache stays as it is.
-    fn read_many(&self, keys: &[Pubkey], visit: &VisitIndexed<'_>) {
+    fn read_many(&self, keys: &[Pubkey], visit: &IndexedVisitor<'_>) {
         keys.par_iter().enumerate().for_each(|(index, key)| {
             if let Some((account, _)) = self.load_uncached(key) {
                 visit(index, &AccountRef::of(&account));
@@ -75,7 +75,7 @@ pub trait RootedStore: Send + Sync {
 
     /// Fills an empty store with the accounts of a snapshot. The version of the highest slot counts, and within a slot
     /// the last one. After an error the store must be dropped.
-    fn fill(&self, chunks: &mut Chunks<'_>) -> Result<Filled, StoreError> {
+    fn fill(&self, chunks: &mut Chunks<'_>) -> Result<LoadSummary, StoreError> {
         fill_by_commits(self, chunks)
     }
 
@@ -101,7 +101,7 @@ pub trait RootedStore: Send + Sync {
     }
 
     /// Compacts the log, merges the index and writes a checkpoint where that is due. This may take long.
-    fn tend(&self) -> Result<(), StoreError> {
+    fn maintain(&self) -> Result<(), StoreError> {
         Ok(())
     }
 
@@ -125,11 +125,11 @@ pub struct WriteStats {
 /// A view of all rooted accounts as they were at one moment.
 pub trait FrozenAccounts: Send {
     /// Visits each account written after `slot`, or all for `None`, once and in any order, until `visit` breaks.
-    fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visit<'_>) -> Result<(), StoreError>;
+    fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visitor<'_>) -> Result<(), StoreError>;
     fn len(&self) -> usize;
 
     /// Works like `for_each_after`, but shares the accounts among the visitors, and may run each on its own thread.
-    fn par_for_each_after(&self, slot: Option<Slot>, visitors: &mut [&mut VisitRef<'_>]) -> Result<(), StoreError> {
+    fn par_for_each_after(&self, slot: Option<Slot>, visitors: &mut [&mut RefVisitor<'_>]) -> Result<(), StoreError> {
         let visit = visitors.first_mut().expect("invariant: there is at least one visitor");
         self.for_each_after(slot, &mut |key, account, _| visit(key, &AccountRef::of(account)))
     }
@@ -140,13 +140,13 @@ pub trait FrozenAccounts: Send {
 }
 
 /// A scan callback that gets an account and the slot that wrote it. It returns `Break` to end the scan.
-pub type Visit<'a> = dyn FnMut(&Pubkey, &AccountSharedData, Slot) -> ControlFlow<()> + 'a;
+pub type Visitor<'a> = dyn FnMut(&Pubkey, &AccountSharedData, Slot) -> ControlFlow<()> + 'a;
 
 /// A scan callback that borrows each account's data. It returns `Break` to end the scan.
-pub type VisitRef<'a> = dyn FnMut(&Pubkey, &AccountRef<'_>) -> ControlFlow<()> + Send + 'a;
+pub type RefVisitor<'a> = dyn FnMut(&Pubkey, &AccountRef<'_>) -> ControlFlow<()> + Send + 'a;
 
 /// A callback that gets the position of a requested key, and its account.
-pub type VisitIndexed<'a> = dyn Fn(usize, &AccountRef<'_>) + Sync + 'a;
+pub type IndexedVisitor<'a> = dyn Fn(usize, &AccountRef<'_>) + Sync + 'a;
 
 /// The keys of one owner's accounts. They are copied out of the index a part at a time, while it goes on changing.
 pub type Keys<'a> = Box<dyn Iterator<Item = Pubkey> + 'a>;
@@ -210,7 +210,7 @@ impl RootedStore for MemoryStore {
         self.owners.keys_of(owner)
     }
 
-    fn for_each(&self, visit: &mut Visit<'_>) {
+    fn for_each(&self, visit: &mut Visitor<'_>) {
         for entry in &self.accounts {
             let (account, slot) = entry.value();
             if visit(entry.key(), account, *slot).is_break() {
@@ -241,7 +241,7 @@ impl RootedStore for MemoryStore {
 }
 
 impl FrozenAccounts for Vec<Version> {
-    fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+    fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visitor<'_>) -> Result<(), StoreError> {
         let mut wanted = self.iter().filter(|version| slot.is_none_or(|slot| version.slot > slot));
         let _wants_no_more = wanted.try_for_each(|Version { key, account, slot }| visit(key, account, *slot));
         Ok(())

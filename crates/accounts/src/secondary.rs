@@ -4,7 +4,7 @@ use {crate::OwnerFilter, solana_account::ReadableAccount, std::collections::BTre
 
 /// Names a kind of secondary index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum IndexedBy {
+pub enum IndexKind {
     Program,
     /// The wallet that holds a token account.
     TokenOwner,
@@ -12,12 +12,13 @@ pub enum IndexedBy {
 }
 
 /// Holds a program, a wallet or a mint, under which an index lists accounts.
-pub type IndexKey = (IndexedBy, Pubkey);
+pub type IndexKey = (IndexKind, Pubkey);
 
 /// Lists the secondary indexes that the operator wants. The default is none.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[doc(alias = "AccountSecondaryIndexes")]
 pub struct AccountIndex {
-    pub by: BTreeSet<IndexedBy>,
+    pub by: BTreeSet<IndexKind>,
     pub keys: OwnerFilter,
 }
 
@@ -35,7 +36,7 @@ impl AccountIndex {
 
     /// Returns whether the keys of this program's accounts depend on their data.
     pub(crate) fn reads_data_of(&self, program: &Pubkey) -> bool {
-        TOKEN_PROGRAMS.contains(program) && self.by.iter().any(|by| *by != IndexedBy::Program)
+        TOKEN_PROGRAMS.contains(program) && self.by.iter().any(|by| *by != IndexKind::Program)
     }
 }
 
@@ -57,15 +58,15 @@ impl Selection {
     #[must_use]
     pub fn and(self, (by, key): IndexKey) -> Self {
         match by {
-            IndexedBy::Program => Self { program: Some(key), ..self },
-            IndexedBy::TokenOwner => Self { token_owner: Some(key), ..self },
-            IndexedBy::TokenMint => Self { token_mint: Some(key), ..self },
+            IndexKind::Program => Self { program: Some(key), ..self },
+            IndexKind::TokenOwner => Self { token_owner: Some(key), ..self },
+            IndexKind::TokenMint => Self { token_mint: Some(key), ..self },
         }
     }
 
     /// Returns the conditions. The one that usually selects the fewest accounts comes first.
     pub fn keys(self) -> impl Iterator<Item = IndexKey> {
-        let kinds = [IndexedBy::TokenOwner, IndexedBy::TokenMint, IndexedBy::Program];
+        let kinds = [IndexKind::TokenOwner, IndexKind::TokenMint, IndexKind::Program];
         let keys = kinds.into_iter().zip([self.token_owner, self.token_mint, self.program]);
         keys.filter_map(|(by, key)| Some((by, key?)))
     }

@@ -28,6 +28,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
+#[doc(alias = "AccountsDb")]
 pub struct Accounts {
     /// The versions of each account that unrooted slots wrote, in ascending slot order.
     unrooted: DashMap<Pubkey, Vec<Version>, RandomState>,

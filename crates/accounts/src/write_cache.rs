@@ -6,8 +6,8 @@
 
 use {
     crate::{
-        Batch, Chunks, Filled, FrozenAccounts, Keys, OverlayStore, ReadCacheStats, RootedStore, Selection, StoreError,
-        Visit, VisitIndexed, WriteStats,
+        Batch, Chunks, FrozenAccounts, IndexedVisitor, Keys, LoadSummary, OverlayStore, ReadCacheStats, RootedStore,
+        Selection, StoreError, Visitor, WriteStats,
     },
     solana_account::AccountSharedData,
     std::sync::Mutex,
@@ -15,6 +15,7 @@ use {
 };
 
 /// Puts a write cache in front of a store. Its owner decides when it is flushed.
+#[doc(alias = "AccountsCache")]
 pub struct WriteCache<S> {
     overlay: OverlayStore<S>,
     flushing: Mutex<()>,
@@ -50,7 +51,7 @@ impl<S: RootedStore> RootedStore for WriteCache<S> {
         WriteStats { unflushed_bytes: self.overlay.bytes(), ..self.overlay.base().write_stats() }
     }
 
-    fn fill(&self, chunks: &mut Chunks<'_>) -> Result<Filled, StoreError> {
+    fn fill(&self, chunks: &mut Chunks<'_>) -> Result<LoadSummary, StoreError> {
         self.flushed()?.fill(chunks).inspect(|_| self.overlay.count_base())
     }
 
@@ -58,8 +59,8 @@ impl<S: RootedStore> RootedStore for WriteCache<S> {
         self.overlay.base().close()
     }
 
-    fn tend(&self) -> Result<(), StoreError> {
-        self.overlay.base().tend()
+    fn maintain(&self) -> Result<(), StoreError> {
+        self.overlay.base().maintain()
     }
 
     fn load(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
@@ -70,7 +71,7 @@ impl<S: RootedStore> RootedStore for WriteCache<S> {
         self.overlay.load_uncached(pubkey)
     }
 
-    fn read_many(&self, keys: &[Pubkey], visit: &VisitIndexed<'_>) {
+    fn read_many(&self, keys: &[Pubkey], visit: &IndexedVisitor<'_>) {
         self.overlay.read_many(keys, visit);
     }
 
@@ -86,11 +87,11 @@ impl<S: RootedStore> RootedStore for WriteCache<S> {
         self.overlay.candidates(selection, count_max)
     }
 
-    fn tend_secondary_indexes(&self, is_cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(), StoreError> {
-        self.overlay.base().tend_secondary_indexes(is_cancelled)
+    fn maintain_secondary_indexes(&self, is_cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(), StoreError> {
+        self.overlay.base().maintain_secondary_indexes(is_cancelled)
     }
 
-    fn for_each(&self, visit: &mut Visit<'_>) {
+    fn for_each(&self, visit: &mut Visitor<'_>) {
         self.overlay.for_each(visit);
     }
 

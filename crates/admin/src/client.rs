@@ -4,7 +4,7 @@ use {
     super::{
         framing::{Frame, take_frame},
         methods::AdminError,
-        running::Running,
+        running::ProcessHandle,
         secret::{self, Buffer},
         usable_socket_path,
     },
@@ -34,21 +34,21 @@ impl AdminClient {
     }
 
     /// Connects to the admin socket in `ledger`, with the given read timeout.
-    pub fn connect_within(ledger: &Path, patience: Duration) -> Result<Self, Failure> {
+    pub fn connect_within(ledger: &Path, timeout: Duration) -> Result<Self, Failure> {
         let path = usable_socket_path(ledger)?;
         let stream = UnixStream::connect(&path).map_err(|error| {
             Failure::failed(format!("no validator answers at {}: {error}", path.display()))
                 .remedy("name the ledger folder of a running validator with --ledger DIR")
         })?;
         stream
-            .set_read_timeout(Some(patience))
+            .set_read_timeout(Some(timeout))
             .map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?;
         Ok(Self { stream, path })
     }
 
     /// Returns a handle to the validator's process, so that a waiting command notices its exit.
-    pub fn running(&self) -> Running {
-        Running::behind(&self.stream, &self.path)
+    pub fn running(&self) -> ProcessHandle {
+        ProcessHandle::behind(&self.stream, &self.path)
     }
 
     /// Calls an admin method. A refusal becomes a `Failure` with the validator's exit status and remedy.

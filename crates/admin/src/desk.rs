@@ -14,16 +14,16 @@ use {
         random_instance_id, wall_clock,
     },
     tandem_etcd::EtcdKv,
-    tandem_failover::orders::{NotVouched, Vouch},
+    tandem_failover::orders::{RecoveryOverride, RecoveryRefusal},
     tandem_fence::hints::{HoldRecord, printable},
     tandem_role::{StoreFacts, machine::Recovery},
-    tandem_tower_storage::{ChainFork, Limits, NotForgotten, Opening, PromiseStore, StoreError, SystemPace},
+    tandem_tower_storage::{ChainFork, Limits, RecoverError, StoreError, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, Pubkey, Slot, UnixMillis},
     tokio::sync::oneshot,
 };
 
 /// A failover request that only the role stage can answer.
-pub enum Question {
+pub enum FailoverRequest {
     Plan {
         identity: Option<Pubkey>,
         facts: Box<StoreFacts>,
@@ -35,21 +35,21 @@ pub enum Question {
         reply: oneshot::Sender<Recovery>,
     },
     /// An operator overrides the store's quarantine. The reply is true if the stored votes are kept.
-    Vouch {
-        vouch: Vouch,
+    RecoveryOverride {
+        recovery_override: RecoveryOverride,
         reply: oneshot::Sender<Result<bool, Failure>>,
     },
 }
 
 /// The pair's staked identity, once it is known. A secondary learns it from the vote account.
-pub type Whose = Arc<ArcSwapOption<Pubkey>>;
+pub type SharedIdentity = Arc<ArcSwapOption<Pubkey>>;
 
-pub struct Desk {
+pub struct StoreInspector {
     pub kv: EtcdKv,
     pub genesis_hash: Hash,
     /// The chain of the running node. Without one, the chain in which the identity was last used is read.
     pub chain: Option<ChainFork>,
-    pub whose: Whose,
+    pub pair_identity: SharedIdentity,
     /// The vote account, or `None` for that of the identity's last claim.
     pub vote_account: Option<Pubkey>,
     /// This machine's name, as the failover history records it.
@@ -59,16 +59,16 @@ pub struct Desk {
 /// Timeouts for store calls. They are short, because an operator is waiting.
 const LIMITS: Limits = Limits { call_deadline: Duration::from_millis(1_000), write_timeout: Duration::from_secs(3) };
 
-impl Desk {
+impl StoreInspector {
     fn identity(&self) -> Result<Pubkey, Failure> {
-        self.whose.load().as_deref().copied().ok_or_else(|| {
+        self.pair_identity.load().as_deref().copied().ok_or_else(|| {
             Failure::refused("the identity is not known here: the vote account does not exist at this node's root")
                 .remedy("wait until it is made, or check --vote-account; see `validator monitor`")
         })
     }
 
-    fn store(&self) -> Result<PromiseStore, Failure> {
-        let opening = Opening {
+    fn store(&self) -> Result<VoteStore, Failure> {
+        let opening = VoteStoreConfig {
             genesis_hash: self.genesis_hash,
             identity: self.identity()?,
             vote_account: self.vote_account,
@@ -76,7 +76,7 @@ impl Desk {
             limits: LIMITS,
         };
         let store =
-            PromiseStore::open(Box::new(self.kv.clone()), Box::new(SystemPace::start()), opening).find_account();
+            VoteStore::open(Box::new(self.kv.clone()), Box::new(SystemRetryClock::start()), opening).find_account();
         Ok(match self.chain {
             Some(chain) => store.in_chain(chain),
             None => store,
@@ -115,8 +115,8 @@ impl Desk {
         let at = wall_clock();
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let until = lasts.filter(|_| on).map(|lasts| UnixMillis(at.0.saturating_add(millis(lasts))));
-        let wish = HoldRecord { on, by: self.host.clone(), reason: printable(&reason), at, until, count: 0 };
-        self.store()?.set_hold(wish).map_err(failure)
+        let requested = HoldRecord { on, by: self.host.clone(), reason: printable(&reason), at, until, count: 0 };
+        self.store()?.set_hold(requested).map_err(failure)
     }
 
     /// Runs `rounds` practice handovers against etcd under a throwaway identity.
@@ -149,11 +149,11 @@ pub fn failure(error: StoreError) -> Failure {
 }
 
 /// Converts a refusal of `failover recover` into a command failure.
-pub fn not_vouched(reason: NotVouched) -> Failure {
+pub fn recovery_failure(reason: RecoveryRefusal) -> Failure {
     match reason {
-        NotVouched::NoStore => Failure::refused("no store is open: this node has no vote account"),
-        NotVouched::Store(error) | NotVouched::Tower(NotForgotten::Store(error)) => failure(error),
-        NotVouched::Tower(error @ NotForgotten::Changed) => Failure::refused(error).remedy("ask again"),
-        NotVouched::Tower(error @ NotForgotten::Owned) => Failure::refused(error).remedy("see `failover status`"),
+        RecoveryRefusal::NoStore => Failure::refused("no store is open: this node has no vote account"),
+        RecoveryRefusal::Store(error) | RecoveryRefusal::Tower(RecoverError::Store(error)) => failure(error),
+        RecoveryRefusal::Tower(error @ RecoverError::Changed) => Failure::refused(error).remedy("ask again"),
+        RecoveryRefusal::Tower(error @ RecoverError::Owned) => Failure::refused(error).remedy("see `failover status`"),
     }
 }

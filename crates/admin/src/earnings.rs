@@ -4,8 +4,8 @@ mod detail;
 mod files;
 
 pub use {
-    detail::{BlockDetail, BusyAccount, Flow, PERIODS, Step},
-    files::{EpochBlocks, Records},
+    detail::{BlockDetail, BusyAccount, PERIODS, Step, TransactionFlow},
+    files::{EarningsFolder, EpochBlocks},
 };
 
 use {

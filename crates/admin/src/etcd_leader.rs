@@ -88,10 +88,10 @@ const QUIET_SLOTS: u64 = 8;
 
 #[cfg(test)]
 mod tests {
-    use {super::*, tandem_identity::Vault, tandem_types::Keypair};
+    use {super::*, tandem_identity::Keyring, tandem_types::Keypair};
 
     fn status(role: &str, term: u64, next_leader_slot: u64) -> NodeStatus {
-        let starting = NodeStatus::starting(&Vault::new(Keypair::new()));
+        let starting = NodeStatus::starting(&Keyring::new(Keypair::new()));
         let (term, next_leader_slot) = (Some(term), Some(next_leader_slot));
         NodeStatus { role: role.into(), term, tip: 100, next_leader_slot, ..starting }
     }

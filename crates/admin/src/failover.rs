@@ -3,13 +3,13 @@
 use {
     super::methods::{AdminContext, AdminError, Reply, RoleRequest, stopping},
     crate::desk::{
-        Desk, Question,
+        FailoverRequest, StoreInspector,
         report::{HistoryReport, PlanReport, RecoverReport, RehearsalReport, StoreReport},
     },
     jsonrpsee::{RpcModule, core::RegisterMethodError, types::ErrorObjectOwned},
     std::{sync::Arc, time::Duration},
     tandem_env::exit::{Failure, Status},
-    tandem_failover::orders::Vouch,
+    tandem_failover::orders::RecoveryOverride,
     tandem_fence::{
         hints::{FilesRecord, HoldRecord},
         keys,
@@ -24,16 +24,16 @@ use {
 pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodError> {
     module.register_async_method("tandemPair", |_, context, _| async move {
         let pair = context.pair.clone();
-        spawn_blocking(move || pair.look()).await.map_err(|_| stopping())
+        spawn_blocking(move || pair.report()).await.map_err(|_| stopping())
     })?;
     module.register_async_method("tandemPairAddresses", |_, context, _| async move {
-        at_desk::<Vec<FilesRecord>>(&context, addresses).await
+        with_inspector::<Vec<FilesRecord>>(&context, addresses).await
     })?;
     module.register_async_method("tandemFailoverStore", |_, context, _| async move {
-        at_desk::<StoreReport>(&context, |desk| desk.view()).await
+        with_inspector::<StoreReport>(&context, |inspector| inspector.view()).await
     })?;
     module.register_async_method("tandemFailoverHistory", |_, context, _| async move {
-        at_desk::<HistoryReport>(&context, |desk| desk.history()).await
+        with_inspector::<HistoryReport>(&context, |inspector| inspector.history()).await
     })?;
     module.register_async_method("tandemFailoverHold", |params, context, _| async move {
         // The parameters are on or off, the reason, and the duration in milliseconds. Without them, only read.
@@ -41,50 +41,52 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
         let on = sequence.optional_next::<bool>()?;
         let reason = sequence.optional_next::<String>()?.unwrap_or_default();
         let lasts = sequence.optional_next::<u64>()?.map(Duration::from_millis);
-        at_desk::<Option<HoldRecord>>(&context, move |desk| match on {
-            Some(on) => desk.set_hold(on, reason, lasts).map(Some),
-            None => desk.hold(),
+        with_inspector::<Option<HoldRecord>>(&context, move |inspector| match on {
+            Some(on) => inspector.set_hold(on, reason, lasts).map(Some),
+            None => inspector.hold(),
         })
         .await
     })?;
     module.register_async_method("tandemFailoverRehearse", |params, context, _| async move {
         let rounds: u32 = params.sequence().next()?;
-        at_desk::<RehearsalReport>(&context, move |desk| desk.rehearse(rounds.clamp(1, ROUNDS_MAX))).await
+        with_inspector::<RehearsalReport>(&context, move |inspector| inspector.rehearse(rounds.clamp(1, ROUNDS_MAX)))
+            .await
     })?;
     module.register_async_method("tandemFailoverPlan", |params, context, _| async move {
         let identity = params.sequence().optional_next::<String>()?;
         let identity = identity.and_then(|identity| identity.parse::<Pubkey>().ok());
-        let known_vote = ask::<Recovery>(&context, |reply| Question::Recovery { reply }).await?.newest_vote();
-        let facts = Box::new(at_desk(&context, |desk| desk.facts()).await?);
-        let plan = ask::<PlanReport>(&context, |reply| Question::Plan { identity, facts, known_vote, reply }).await?;
+        let known_vote = ask::<Recovery>(&context, |reply| FailoverRequest::Recovery { reply }).await?.newest_vote();
+        let facts = Box::new(with_inspector(&context, |inspector| inspector.facts()).await?);
+        let plan =
+            ask::<PlanReport>(&context, |reply| FailoverRequest::Plan { identity, facts, known_vote, reply }).await?;
         Reply::Ok(PlanReport { problems: context.status.load().problems.clone(), ..plan })
     })?;
     module.register_async_method("tandemFailoverRecover", |_, context, _| async move {
-        let known = ask::<Recovery>(&context, |reply| Question::Recovery { reply }).await?;
+        let known = ask::<Recovery>(&context, |reply| FailoverRequest::Recovery { reply }).await?;
         Reply::Ok(recovery(&context, &known).await?.advise())
     })?;
     module.register_async_method("tandemFailoverAcceptSlot", |params, context, _| async move {
         let slot: u64 = params.sequence().next()?;
-        let known = ask::<Recovery>(&context, |reply| Question::Recovery { reply }).await?;
-        doubted(&context, &known).await?;
+        let known = ask::<Recovery>(&context, |reply| FailoverRequest::Recovery { reply }).await?;
+        require_recovery(&context, &known).await?;
         let slot = known.accepts(slot).map_err(|reason| {
             refusal(Failure::refused(reason).remedy("see `failover recover` for the slot; nothing was changed"))
         })?;
-        vouch(&context, Vouch::NoTower { slot, voted_since: outlived(&known) }).await
+        recovery_override(&context, RecoveryOverride::NoTower { slot, voted_since: expired_vote(&known) }).await
     })?;
     module.register_async_method("tandemFailoverLastVote", |params, context, _| async move {
         let slot: u64 = params.sequence().next()?;
-        let known = ask::<Recovery>(&context, |reply| Question::Recovery { reply }).await?;
-        doubted(&context, &known).await?;
-        known.believes_last_vote(slot).map_err(|reason| {
+        let known = ask::<Recovery>(&context, |reply| FailoverRequest::Recovery { reply }).await?;
+        require_recovery(&context, &known).await?;
+        known.check_last_vote(slot).map_err(|reason| {
             refusal(Failure::refused(reason).remedy("see `failover recover`; nothing was changed"))
         })?;
-        vouch(&context, Vouch::LastVote(slot)).await
+        recovery_override(&context, RecoveryOverride::LastVote(slot)).await
     })?;
     module.register_async_method("tandemFailoverAcceptStore", |_, context, _| async move {
-        let known = ask::<Recovery>(&context, |reply| Question::Recovery { reply }).await?;
-        doubted(&context, &known).await?;
-        vouch(&context, Vouch::Store).await
+        let known = ask::<Recovery>(&context, |reply| FailoverRequest::Recovery { reply }).await?;
+        require_recovery(&context, &known).await?;
+        recovery_override(&context, RecoveryOverride::Store).await
     })?;
     Ok(())
 }
@@ -93,10 +95,10 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
 const ROUNDS_MAX: u32 = 1_000;
 
 /// Reads the addresses that the machines of this vote account have announced to each other.
-fn addresses(desk: &Desk) -> Result<Vec<FilesRecord>, Failure> {
-    let Some(vote_account) = desk.vote_account else { return Ok(Vec::new()) };
+fn addresses(inspector: &StoreInspector) -> Result<Vec<FilesRecord>, Failure> {
+    let Some(vote_account) = inspector.vote_account else { return Ok(Vec::new()) };
     let all = Txn { then: vec![Op::GetPrefix { prefix: keys::files(&vote_account), limit: 256 }], ..Txn::default() };
-    let reply = desk.kv.clone().txn(&all, Duration::from_secs(2));
+    let reply = inspector.kv.clone().txn(&all, Duration::from_secs(2));
     let reply = reply.map_err(|error| Failure::caused(Status::StoreLost, &error))?;
     Ok(reply.reads.iter().flatten().filter_map(|entry| FilesRecord::decode(&entry.value).ok()).collect())
 }
@@ -104,7 +106,7 @@ fn addresses(desk: &Desk) -> Result<Vec<FilesRecord>, Failure> {
 /// Builds the report of why this node may not sign.
 async fn recovery(context: &AdminContext, known: &Recovery) -> Reply<RecoverReport> {
     let store = match &context.failover {
-        Some(_) => at_desk(context, Desk::recovery).await?,
+        Some(_) => with_inspector(context, StoreInspector::recovery).await?,
         // Only this process writes to a file store, so the store holds what the node last saw in it.
         None => RecoverReport {
             store: context.status.load().store.clone(),
@@ -115,7 +117,7 @@ async fn recovery(context: &AdminContext, known: &Recovery) -> Reply<RecoverRepo
     Ok(store.with(known))
 }
 
-async fn doubted(context: &AdminContext, known: &Recovery) -> Reply<()> {
+async fn require_recovery(context: &AdminContext, known: &Recovery) -> Reply<()> {
     let report = recovery(context, known).await?;
     if report.quarantined.is_some() || report.unrecorded.is_some() {
         return Ok(());
@@ -127,31 +129,33 @@ async fn doubted(context: &AdminContext, known: &Recovery) -> Reply<()> {
 /// Returns the last vote of an owner that took over after the store's loss, once all its lockouts have expired.
 /// Only then may a dead owner's tower be kept. Before that, the store may have lost its votes too, so the next owner
 /// must adopt the chain's tower and wait.
-fn outlived(known: &Recovery) -> Option<u64> {
+fn expired_vote(known: &Recovery) -> Option<u64> {
     known.voted_since.filter(|voted| voted.saturating_add(CHAIN_TOWER_HOLD_SLOTS) <= known.tip)
 }
 
 /// Sends the operator's override to the role stage. Returns whether the stored votes are kept.
-async fn vouch(context: &AdminContext, vouch: Vouch) -> Reply<bool> {
-    ask::<Result<bool, Failure>>(context, |reply| Question::Vouch { vouch, reply }).await?.map_err(refusal)
+async fn recovery_override(context: &AdminContext, recovery_override: RecoveryOverride) -> Reply<bool> {
+    ask::<Result<bool, Failure>>(context, |reply| FailoverRequest::RecoveryOverride { recovery_override, reply })
+        .await?
+        .map_err(refusal)
 }
 
-async fn at_desk<T: Send + 'static>(
+async fn with_inspector<T: Send + 'static>(
     context: &AdminContext,
-    call: impl FnOnce(&Desk) -> Result<T, Failure> + Send + 'static,
+    call: impl FnOnce(&StoreInspector) -> Result<T, Failure> + Send + 'static,
 ) -> Reply<T> {
-    let Some(desk) = context.failover.as_ref().map(Arc::clone) else {
+    let Some(inspector) = context.failover.as_ref().map(Arc::clone) else {
         let failure = Failure::new(Status::Refused, "this node shares no vote store with another machine")
             .remedy("failover needs --tower-storage etcd and a --vote-account of this cluster");
         return Err(refusal(failure));
     };
-    match tokio::task::spawn_blocking(move || call(&desk)).await {
+    match tokio::task::spawn_blocking(move || call(&inspector)).await {
         Ok(answer) => answer.map_err(refusal),
         Err(_) => Err(stopping()),
     }
 }
 
-async fn ask<T>(context: &AdminContext, question: impl FnOnce(oneshot::Sender<T>) -> Question) -> Reply<T> {
+async fn ask<T>(context: &AdminContext, question: impl FnOnce(oneshot::Sender<T>) -> FailoverRequest) -> Reply<T> {
     let (reply, answer) = oneshot::channel();
     let request = RoleRequest::Failover(Box::new(question(reply)));
     (context.role)(request).map_err(|_| stopping())?;
@@ -169,6 +173,6 @@ mod tests {
     #[test]
     fn the_tower_of_an_owner_that_died_just_now_may_lack_votes_that_still_bind() {
         let known = |tip| Recovery { voted_since: Some(1_000), tip, ..Recovery::default() };
-        assert_eq!([1_001, 1_511, 1_512].map(|tip| outlived(&known(tip))), [None, None, Some(1_000)]);
+        assert_eq!([1_001, 1_511, 1_512].map(|tip| expired_vote(&known(tip))), [None, None, Some(1_000)]);
     }
 }

@@ -24,13 +24,13 @@ pub fn take_frame(buffer: &mut Buffer) -> Frame {
     let mut stream = Deserializer::from_slice(buffer.bytes()).into_iter::<&RawValue>();
     match stream.next() {
         None => {
-            buffer.take_off(buffer.bytes().len());
+            buffer.consume(buffer.bytes().len());
             Frame::Partial
         }
         Some(Ok(message)) => {
             let used = stream.byte_offset();
             let text = Zeroizing::new(message.get().to_owned());
-            buffer.take_off(used);
+            buffer.consume(used);
             Frame::Message(text)
         }
         Some(Err(error)) if error.is_eof() && buffer.bytes().len() < MESSAGE_BYTES_MAX => Frame::Partial,

@@ -32,7 +32,7 @@ pub mod unsupported;
 
 pub use {
     methods::{AdminContext, AdminError, RoleRequest},
-    running::Running,
+    running::ProcessHandle,
     server::AdminServer,
 };
 

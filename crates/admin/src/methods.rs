@@ -45,7 +45,7 @@ pub enum RoleRequest {
     Exit {
         reply: oneshot::Sender<()>,
     },
-    Failover(Box<crate::desk::Question>),
+    Failover(Box<crate::desk::FailoverRequest>),
 }
 
 /// A refusal as it goes over the socket: exit status, reason, and remedy.
@@ -59,6 +59,7 @@ pub struct AdminError {
 /// A callback that applies a filter in `RUST_LOG` syntax, or returns the parse error.
 pub type SetLogFilter = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 
+#[doc(alias = "AdminRpcRequestMetadata")]
 pub struct AdminContext {
     pub rpc_addr: Option<SocketAddr>,
     pub started: SystemTime,
@@ -72,7 +73,7 @@ pub struct AdminContext {
     pub change_setting: crate::leading::ChangeSetting,
     pub writes_snapshots: bool,
     /// Access to the shared vote store, or `None` without etcd or without an identity to hand over.
-    pub failover: Option<Arc<crate::desk::Desk>>,
+    pub failover: Option<Arc<crate::desk::StoreInspector>>,
     pub pair: Arc<crate::pair::PairView>,
     pub flags: crate::reload::FlagValues,
 }

@@ -4,7 +4,7 @@
 use {
     crate::{
         desk::{
-            Desk,
+            StoreInspector,
             report::{HistoryEntry, StoreReport},
         },
         health::{Health, ShortNames},
@@ -93,12 +93,12 @@ pub struct SlotLine {
     pub leads: bool,
     pub has_block: bool,
     /// The vote's outcome, or `None` while it is pending. Rewards follow eight slots later.
-    pub vote: Option<VoteFate>,
+    pub vote: Option<InclusionOutcome>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum VoteFate {
+pub enum InclusionOutcome {
     /// The vote is in the certificate that decided the slot or, under Tower BFT, in a block.
     Counted,
     /// The vote missed the deciding certificate, but was still rewarded.
@@ -122,7 +122,7 @@ pub fn in_plain_words(text: &str) -> String {
 
 pub struct PairView {
     status: Arc<ArcSwap<NodeStatus>>,
-    desk: Option<Arc<Desk>>,
+    inspector: Option<Arc<StoreInspector>>,
     slots: Box<dyn Fn() -> Vec<SlotLine> + Send + Sync>,
     last: Mutex<Option<(Instant, Arc<PairReport>)>>,
 }
@@ -131,20 +131,20 @@ impl PairView {
     /// Creates the source of pair reports. Without etcd, they cover only this machine.
     pub fn new(
         status: Arc<ArcSwap<NodeStatus>>,
-        desk: Option<Arc<Desk>>,
+        inspector: Option<Arc<StoreInspector>>,
         slots: Box<dyn Fn() -> Vec<SlotLine> + Send + Sync>,
     ) -> Self {
-        Self { status, desk, slots, last: Mutex::new(None) }
+        Self { status, inspector, slots, last: Mutex::new(None) }
     }
 
     /// Returns whether this machine owns the identity while another one stands by and has caught up.
     pub fn has_ready_standby(&self) -> bool {
         let is_ready = |machine: &MachineLine| !machine.is_here && machine.caught_up && machine.role == "STANDBY";
-        self.status.load().term.is_some() && self.look().machines.iter().any(is_ready)
+        self.status.load().term.is_some() && self.report().machines.iter().any(is_ready)
     }
 
     /// Returns the pair report, and may block on etcd. A cache limits the reads to about two per second.
-    pub fn look(&self) -> Arc<PairReport> {
+    pub fn report(&self) -> Arc<PairReport> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((at, report)) = &*last
             && at.elapsed() < FRESH_FOR
@@ -162,7 +162,11 @@ impl PairView {
             events: Vec::new(),
             slots: (self.slots)(),
         };
-        match self.desk.as_ref().map(|desk| desk.view().and_then(|view| Ok((view, desk.history()?)))) {
+        match self
+            .inspector
+            .as_ref()
+            .map(|inspector| inspector.view().and_then(|view| Ok((view, inspector.history()?))))
+        {
             None => {}
             Some(Ok((view, mut history))) => {
                 report.store = Some(view);
@@ -284,18 +288,18 @@ const EVENTS_MAX: usize = 12;
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use {super::*, crate::desk::report::HistoryReport, tandem_identity::Vault, tandem_types::Keypair};
+    use {super::*, crate::desk::report::HistoryReport, tandem_identity::Keyring, tandem_types::Keypair};
 
     /// Returns the view of a single machine with a file store.
     pub fn view() -> Arc<PairView> {
-        let status = NodeStatus::starting(&Vault::new(Keypair::new()));
+        let status = NodeStatus::starting(&Keyring::new(Keypair::new()));
         let line = SlotLine { slot: 7, owner: None, leads: true, has_block: true, vote: None };
         Arc::new(PairView::new(Arc::new(ArcSwap::from_pointee(status)), None, Box::new(move || vec![line.clone()])))
     }
 
     #[test]
     fn the_report_carries_the_verdict_of_the_node() {
-        let report = view().look();
+        let report = view().report();
         assert_eq!((&report.health, report.headline.level), (&report.node.health, Level::Warn));
         assert!(report.headline.text.starts_with("this validator is starting"), "{:?}", report.headline);
         assert!(matches!(report.machines.as_slice(), [only] if only.is_here && only.version.is_some()));
@@ -303,7 +307,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_machine_that_is_down_stays_in_the_report() {
-        let mut report = (*view().look()).clone();
+        let mut report = (*view().report()).clone();
         report.node.absent_machines.push(crate::health::AbsentMachine {
             host: "b".into(),
             version: "0.2.0".into(),
@@ -318,7 +322,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_slot_is_the_machines_that_had_claimed_by_then() {
-        let mut report = (*view().look()).clone();
+        let mut report = (*view().report()).clone();
         let entry = |term: Option<u64>, host: &str, slot| HistoryEntry {
             host: host.into(),
             term,

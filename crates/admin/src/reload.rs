@@ -51,7 +51,7 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
         Ok(RunningConfig {
             flags: context.flags.clone(),
             authorized_voters: context.voters.list().iter().map(ToString::to_string).collect(),
-            etcd_endpoints: context.failover.as_ref().map(|desk| desk.kv.endpoints()),
+            etcd_endpoints: context.failover.as_ref().map(|inspector| inspector.kv.endpoints()),
             feature_settings: context.status.load().feature_settings.clone(),
         })
     })?;
@@ -62,9 +62,10 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
         Ok((context.set_features)(&allowed, &bindings).map_err(refuse)?)
     })?;
     module.register_blocking_method("tandemSetEtcdEndpoints", |params, context, _| -> Reply<()> {
-        let desk = context.failover.as_ref().ok_or_else(|| refuse("this validator does not use etcd".to_owned()))?;
-        desk.kv.set_endpoints(&params.one::<Vec<String>>()?).map_err(|error| refuse(error.to_string()))?;
-        tracing::info!("the etcd endpoints are now {}", desk.kv.endpoints().join(","));
+        let inspector =
+            context.failover.as_ref().ok_or_else(|| refuse("this validator does not use etcd".to_owned()))?;
+        inspector.kv.set_endpoints(&params.one::<Vec<String>>()?).map_err(|error| refuse(error.to_string()))?;
+        tracing::info!("the etcd endpoints are now {}", inspector.kv.endpoints().join(","));
         Ok(())
     })?;
     Ok(())

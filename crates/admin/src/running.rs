@@ -14,24 +14,24 @@ use {
     tandem_env::exit::Failure,
 };
 
-pub struct Running {
+pub struct ProcessHandle {
     socket: PathBuf,
     /// A pidfd, which unlike a pid is never reused. It is `None` if the process is in another container.
     process: Option<OwnedFd>,
 }
 
-impl Running {
+impl ProcessHandle {
     /// Opens a handle to the process at the other end of `stream`.
     pub(crate) fn behind(stream: &UnixStream, socket: &Path) -> Self {
         Self { socket: socket.to_owned(), process: process_of(stream).ok() }
     }
 
     /// Waits at most the given time, and returns whether the process has exited.
-    pub fn ends_within(&self, patience: Duration) -> bool {
-        let deadline = Instant::now() + patience;
+    pub fn ends_within(&self, timeout: Duration) -> bool {
+        let deadline = Instant::now() + timeout;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let look = left.min(LOOK_EVERY);
+            let look = left.min(POLL_INTERVAL);
             let ended = match &self.process {
                 Some(process) => has_ended(process, look),
                 None => {
@@ -81,11 +81,11 @@ fn process_of(stream: &UnixStream) -> io::Result<OwnedFd> {
 }
 
 /// Polls the pidfd, which becomes readable when the process exits (pidfd_open(2)).
-fn has_ended(process: &OwnedFd, patience: Duration) -> bool {
+fn has_ended(process: &OwnedFd, timeout: Duration) -> bool {
     let mut asked = libc::pollfd { fd: process.as_raw_fd(), events: libc::POLLIN, revents: 0 };
-    let patience = i32::try_from(patience.as_millis()).unwrap_or(i32::MAX);
+    let timeout = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
     // SAFETY: the pointer refers to one live `pollfd`.
-    unsafe { libc::poll(&raw mut asked, 1, patience) > 0 }
+    unsafe { libc::poll(&raw mut asked, 1, timeout) > 0 }
 }
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -28,7 +28,7 @@ impl Buffer {
     }
 
     /// Removes the first `count` bytes, and zeroes the freed space.
-    pub fn take_off(&mut self, count: usize) {
+    pub fn consume(&mut self, count: usize) {
         let (len, left) = (self.0.len(), self.0.len().saturating_sub(count));
         self.0.copy_within(len - left.., 0);
         self.0[left..].zeroize();
@@ -126,12 +126,12 @@ mod tests {
         let mut buffer = Buffer::default();
         buffer.extend(b"a secret, and the next request");
         let len = buffer.bytes().len();
-        buffer.take_off(10);
+        buffer.consume(10);
         assert_eq!(buffer.bytes(), b"and the next request");
         // SAFETY: these bytes were written before, and nothing has moved the vector since.
         let behind = unsafe { std::slice::from_raw_parts(buffer.bytes().as_ptr().add(buffer.bytes().len()), 10) };
         assert_eq!((behind, len), (&[0u8; 10][..], 30));
-        buffer.take_off(99);
+        buffer.consume(99);
         assert!(buffer.bytes().is_empty());
     }
 

@@ -4,7 +4,7 @@ use {
     super::{
         framing::{Frame, take_frame},
         methods::{AdminContext, methods},
-        places::{Place, Places},
+        places::{ConnectionGuard, ConnectionTable},
         secret::Buffer,
         startup::{self, Startup},
         usable_socket_path,
@@ -30,7 +30,7 @@ use {
 };
 
 /// The time that a client gets to finish a request that it has begun, or to read a reply.
-const PATIENCE: Duration = Duration::from_secs(10);
+const IO_TIMEOUT: Duration = Duration::from_secs(10);
 
 const STARTUP_CONNECTIONS_MAX: usize = 8;
 
@@ -38,6 +38,7 @@ const STARTUP_CONNECTIONS_MAX: usize = 8;
 const SUBSCRIPTION_MESSAGES: usize = 1;
 
 /// The running admin server. Dropping it removes the socket file.
+#[doc(alias("AdminRpc", "AdminRpcImpl", "admin_rpc_service"))]
 pub struct AdminServer {
     path: PathBuf,
     accepting: JoinHandle<()>,
@@ -81,7 +82,7 @@ impl AdminServer {
         let listener = UnixListener::bind(&path).map_err(|error| failure("listening on the admin socket", error))?;
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600))
             .map_err(|error| failure("restricting the admin socket", error))?;
-        let accepting = runtime.spawn(accept(listener, Places::new(connections_max), Arc::new(service)));
+        let accepting = runtime.spawn(accept(listener, ConnectionTable::new(connections_max), Arc::new(service)));
         Ok(Self { path, accepting })
     }
 }
@@ -94,7 +95,7 @@ impl Drop for AdminServer {
     }
 }
 
-async fn accept(listener: UnixListener, places: Arc<Places>, service: Arc<Service>) {
+async fn accept(listener: UnixListener, connections: Arc<ConnectionTable>, service: Arc<Service>) {
     // SAFETY: geteuid has no preconditions and cannot fail.
     let owner = unsafe { libc::geteuid() };
     loop {
@@ -111,32 +112,32 @@ async fn accept(listener: UnixListener, places: Arc<Places>, service: Arc<Servic
             warn!("admin socket: connection of another user refused");
             continue;
         }
-        let Some(place) = places.take() else {
+        let Some(guard) = connections.take() else {
             warn!("admin socket: refused a connection, because all others are busy");
             continue;
         };
         let service = service.clone();
         tokio::spawn(async move {
             tokio::select! {
-                served = serve(stream, &place, service) => {
+                served = serve(stream, &guard, service) => {
                     if let Err(error) = served {
                         debug!("admin connection: {error}");
                     }
                 }
-                () = place.asked_to_leave() => debug!("closed an idle admin connection to admit a new one"),
+                () = guard.evicted() => debug!("closed an idle admin connection to admit a new one"),
             }
         });
     }
 }
 
-async fn serve(mut stream: UnixStream, place: &Place, service: Arc<Service>) -> std::io::Result<()> {
+async fn serve(mut stream: UnixStream, guard: &ConnectionGuard, service: Arc<Service>) -> std::io::Result<()> {
     // Requests can contain keypairs, so both buffers are zeroed.
     let mut buffer = Buffer::default();
     let mut chunk = Zeroizing::new([0u8; 4096]);
     let mut begun: Option<Instant> = None;
     loop {
         let read = match begun {
-            Some(begun) => timeout_at(begun + PATIENCE, stream.read(&mut chunk[..])).await??,
+            Some(begun) => timeout_at(begun + IO_TIMEOUT, stream.read(&mut chunk[..])).await??,
             None => stream.read(&mut chunk[..]).await?,
         };
         if read == 0 {
@@ -149,18 +150,18 @@ async fn serve(mut stream: UnixStream, place: &Place, service: Arc<Service>) -> 
                 Frame::Partial => break,
                 Frame::Broken => {
                     let reply = r#"{"jsonrpc":"2.0","error":{"code":-32700,"message":"Parse error"},"id":null}"#;
-                    return timeout(PATIENCE, stream.write_all(format!("{reply}\n").as_bytes())).await?;
+                    return timeout(IO_TIMEOUT, stream.write_all(format!("{reply}\n").as_bytes())).await?;
                 }
                 Frame::Message(request) => {
-                    place.note(true);
+                    guard.note(true);
                     let reply = match service.methods.raw_json_request(&request, SUBSCRIPTION_MESSAGES).await {
                         Ok((reply, _)) => reply.get().to_owned(),
                         Err(_) => r#"{"jsonrpc":"2.0","error":{"code":-32600,"message":"Invalid request"},"id":null}"#
                             .to_owned(),
                     };
                     let reply = service.startup.iter().fold(reply, |reply, startup| startup::explain(startup, reply));
-                    timeout(PATIENCE, stream.write_all(format!("{reply}\n").as_bytes())).await??;
-                    place.note(false);
+                    timeout(IO_TIMEOUT, stream.write_all(format!("{reply}\n").as_bytes())).await??;
+                    guard.note(false);
                 }
             }
         }

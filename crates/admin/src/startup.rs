@@ -33,6 +33,7 @@ struct Phase {
 
 /// The answer of `tandemStartup`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(alias = "ValidatorStartProgress")]
 pub struct StartupReport {
     pub phase: String,
     /// `done`, `total` and `per_second` count in this unit. It is empty for a phase that counts nothing.

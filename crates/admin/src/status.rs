@@ -11,7 +11,7 @@ use {
     serde::{Deserialize, Serialize},
     serde_json::{Value, json},
     std::collections::BTreeMap,
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_telemetry::VotePathReport,
     tandem_types::Slot,
 };
@@ -46,7 +46,7 @@ pub struct NodeStatus {
     pub objection: Option<String>,
     /// Says whether the vote account's votes count under Alpenglow. It is `None` under Tower BFT.
     #[serde(default)]
-    pub standing: Option<StandingReport>,
+    pub standing: Option<AdmissionReport>,
     #[serde(default)]
     pub awaited_stake: Option<AwaitedStake>,
     /// The newest sign that a second process uses this identity's keys with another store, while it is recent.
@@ -102,11 +102,11 @@ pub struct NodeStatus {
 
 impl NodeStatus {
     /// Returns the initial status of a node, with the role STARTING.
-    pub fn starting(vault: &Vault) -> Self {
+    pub fn starting(keyring: &Keyring) -> Self {
         Self {
             role: "STARTING".into(),
-            identity: vault.node().pubkey().to_string(),
-            pair_identity: vault.identity().map(|identity| identity.to_string()),
+            identity: keyring.node().pubkey().to_string(),
+            pair_identity: keyring.identity().map(|identity| identity.to_string()),
             vote_account: None,
             term: None,
             tip: 0,
@@ -194,7 +194,7 @@ pub struct TwinReport {
 
 /// Reports whether the vote account is admitted under Alpenglow, and whether its votes are rewarded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StandingReport {
+pub struct AdmissionReport {
     pub epoch: u64,
     /// True if the account's votes count in this epoch.
     pub counts: bool,
@@ -212,7 +212,7 @@ pub struct StandingReport {
     pub next_identity: Option<NextIdentity>,
     /// The outcomes of our votes in the last 100 slots whose rewards are settled.
     #[serde(default)]
-    pub recent: VoteFates,
+    pub recent: InclusionOutcomes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -223,7 +223,7 @@ pub struct NextIdentity {
 
 /// Counts of our votes by outcome, according to certificates and the finalized chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VoteFates {
+pub struct InclusionOutcomes {
     /// Votes that are in the certificate that decided their slot.
     pub in_certificate: usize,
     /// Votes that missed the deciding certificate, but were still rewarded.
@@ -232,7 +232,7 @@ pub struct VoteFates {
     pub lost: usize,
 }
 
-impl VoteFates {
+impl InclusionOutcomes {
     /// Says in how many of the latest slots the vote counted.
     pub fn summary(&self) -> String {
         let rewarded = self.in_certificate + self.in_reward;

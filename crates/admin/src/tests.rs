@@ -2,7 +2,7 @@
 
 use {
     super::{client::AdminClient, *},
-    crate::status::{HandoverReport, NodeStatus, StandingReport, TicketFailure},
+    crate::status::{AdmissionReport, HandoverReport, NodeStatus, TicketFailure},
     arc_swap::ArcSwap,
     serde_json::{Value, json},
     std::{
@@ -14,7 +14,7 @@ use {
         time::{Duration, UNIX_EPOCH},
     },
     tandem_env::exit::{Failure, Status},
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_telemetry::VotePathReport,
     tandem_types::{Keypair, Pubkey, Signer},
     tandem_wire::contact_info::{ContactInfo, SocketTag, Version},
@@ -27,7 +27,7 @@ const JUNK: u8 = 66;
 struct Bench {
     ledger: TempDir,
     asked: Arc<Mutex<Vec<(Pubkey, bool)>>>,
-    vault: Arc<Vault>,
+    keyring: Arc<Keyring>,
     status: Arc<ArcSwap<NodeStatus>>,
     server: Option<AdminServer>,
     runtime: tokio::runtime::Runtime,
@@ -41,7 +41,7 @@ impl Bench {
     fn new() -> Self {
         let ledger = tempfile::tempdir().expect("a temporary folder");
         let runtime = tokio::runtime::Runtime::new().expect("threads");
-        let vault = Arc::new(Vault::new(key(1)));
+        let keyring = Arc::new(Keyring::new(key(1)));
         let asked = Arc::new(Mutex::new(Vec::new()));
         let status = Arc::new(ArcSwap::from_pointee(status()));
         let mut contact = ContactInfo::new(key(1).pubkey(), 5_000_000, 7, Version::default());
@@ -52,7 +52,7 @@ impl Bench {
             role: Box::new(role_stage(asked.clone())),
             contact: Arc::new(ArcSwap::from_pointee(contact)),
             status: status.clone(),
-            voters: vault.authorized_voters(),
+            voters: keyring.authorized_voters(),
             change_setting: Box::new(|_| Ok(())),
             set_features: Box::new(|_, _| Ok(())),
             set_log_filter: Box::new(|filter| if filter == "info" { Ok(()) } else { Err("no such level".into()) }),
@@ -62,7 +62,7 @@ impl Bench {
             flags: Default::default(),
         };
         let server = AdminServer::start(ledger.path(), context, 4, runtime.handle()).expect("listens");
-        Self { ledger, asked, vault, status, server: Some(server), runtime }
+        Self { ledger, asked, keyring, status, server: Some(server), runtime }
     }
 
     fn client(&self) -> AdminClient {
@@ -178,7 +178,7 @@ fn a_socket_left_by_a_dead_process_is_replaced() {
         role: Box::new(|_| Err(Failure::failed("stopped"))),
         contact: Arc::new(ArcSwap::from_pointee(ContactInfo::new(key(1).pubkey(), 0, 0, Version::default()))),
         status: Arc::new(ArcSwap::from_pointee(status())),
-        voters: bench.vault.authorized_voters(),
+        voters: bench.keyring.authorized_voters(),
         change_setting: Box::new(|_| Ok(())),
         set_features: Box::new(|_, _| Ok(())),
         set_log_filter: Box::new(|_| Ok(())),
@@ -260,13 +260,13 @@ fn authorized_voters_come_and_go() {
     tandem_identity::write_keypair_file(&key(8), &path).expect("writable");
     bench.call("addAuthorizedVoter", json!([path]));
     bench.call("addAuthorizedVoterFromBytes", json!([key(9).to_bytes().to_vec()]));
-    assert_eq!(bench.vault.voters(), [key(8).pubkey(), key(9).pubkey()]);
+    assert_eq!(bench.keyring.voters(), [key(8).pubkey(), key(9).pubkey()]);
     // Tools match on this exact text.
     let again = json!({ "jsonrpc": "2.0", "id": 1, "method": "addAuthorizedVoter", "params": [path] }).to_string();
     let error = &bench.raw(again.as_bytes(), 1)[0]["error"];
     assert_eq!((&error["code"], &error["message"]), (&json!(-32602), &json!("Authorized voter already present")));
     bench.call("removeAllAuthorizedVoters", json!([]));
-    assert!(bench.vault.voters().is_empty());
+    assert!(bench.keyring.voters().is_empty());
 }
 
 #[test]
@@ -275,19 +275,19 @@ fn admission_tickets_are_told_in_agaves_words() {
     let (refusal, _) = bench.refused("validatorAdmissionTicketStatus", json!([]));
     assert_eq!(refusal, Status::Refused, "under Tower BFT there are none");
     let vote_account = key(7).pubkey();
-    let standing = StandingReport {
+    let standing = AdmissionReport {
         epoch: 4,
         counts: true,
         stake_lamports: 70,
         voters: 3,
         next_failure: Some(TicketFailure::InsufficientFundsInVoteAccount(1, 2)),
-        ..StandingReport::default()
+        ..AdmissionReport::default()
     };
     let told = NodeStatus { vote_account: Some(vote_account.to_string()), standing: Some(standing), ..status() };
     bench.status.store(Arc::new(told));
     let expected = json!({
         "vote_account": vote_account,
-        "voting_enabled": !bench.vault.voters().is_empty(),
+        "voting_enabled": !bench.keyring.voters().is_empty(),
         "current_epoch": 4,
         "in_current_epoch_vat": true,
         "current_epoch_vote_account_stake": 70,

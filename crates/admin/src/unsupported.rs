@@ -8,57 +8,57 @@ use {
 };
 
 /// One unsupported agave command, with its admin methods, the reason and the alternative.
-pub struct Unsupported {
+pub struct UnsupportedCommand {
     methods: &'static [&'static str],
     pub command: &'static str,
     pub reason: &'static str,
     pub remedy: &'static str,
 }
 
-pub const UNSUPPORTED: &[Unsupported] = &[
-    Unsupported {
+pub const UNSUPPORTED: &[UnsupportedCommand] = &[
+    UnsupportedCommand {
         methods: &["loadPlugin", "reloadPlugin", "unloadPlugin"],
         command: "plugin",
         reason: "plugins are not loaded",
         remedy: "read the node through JSON-RPC and WebSocket",
     },
-    Unsupported {
+    UnsupportedCommand {
         methods: &["setRepairWhitelist"],
         command: "repair-whitelist",
         reason: "repair prefers no peer",
         remedy: "nothing to do: peers that answer are asked again",
     },
-    Unsupported {
+    UnsupportedCommand {
         methods: &["repairShredFromPeer"],
         command: "repair-shred-from-peer",
         reason: "repair asks for what is missing by itself",
         remedy: "see `validator ledger` for what a slot has",
     },
-    Unsupported {
+    UnsupportedCommand {
         methods: &["setPublicTpuAddress", "setPublicTpuForwardsAddress", "setPublicTvuAddress"],
         command: "set-public-address",
         reason: "announced addresses are fixed at startup",
         remedy: "start with --public-tpu-address, --public-tpu-forwards-address or --public-tvu-address; a pair restarts without a missed vote",
     },
-    Unsupported {
+    UnsupportedCommand {
         methods: &["setRelayerConfig"],
         command: "set-relayer-config",
         reason: "no relayer is used, because Jito has ended that service",
         remedy: "nothing to do: transactions come to this validator's own ports",
     },
-    Unsupported {
+    UnsupportedCommand {
         methods: &["selectActiveInterface"],
         command: "select-active-interface",
         reason: "this node is bound to one address",
         remedy: "start it with another --bind-address",
     },
-    Unsupported {
+    UnsupportedCommand {
         methods: &["setEventFilter"],
         command: "set-event-filter",
         reason: "there are no streams of events",
         remedy: "read the metrics, or choose what is logged with `validator set-log-filter`",
     },
-    Unsupported {
+    UnsupportedCommand {
         methods: &["blockstorePurge"],
         command: "blockstore",
         reason: "a running node purges its ledger by itself",
@@ -70,7 +70,7 @@ pub const UNSUPPORTED: &[Unsupported] = &[
 pub fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodError> {
     module.register_method("listPlugins", |_, _, _| -> Reply<Value> { Ok(json!([])) })?;
     module.register_method("repairWhitelist", |_, _, _| -> Reply<Value> { Ok(json!({ "whitelist": [] })) })?;
-    for Unsupported { methods, reason, remedy, .. } in UNSUPPORTED {
+    for UnsupportedCommand { methods, reason, remedy, .. } in UNSUPPORTED {
         for method in *methods {
             module.register_method(method, |_, _, _| -> Reply<Value> {
                 let (reason, remedy) = ((*reason).to_owned(), Some((*remedy).to_owned()));

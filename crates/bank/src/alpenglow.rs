@@ -8,9 +8,9 @@ mod proven;
 mod standing;
 mod votes;
 
-pub(crate) use proven::Proven;
+pub(crate) use proven::AggregateCache;
 pub use {
-    standing::Standing,
+    standing::EpochAdmission,
     votes::{FooterVotes, SlotVoters},
 };
 
@@ -62,14 +62,14 @@ impl Bank {
     }
 
     /// Returns Alpenglow's genesis certificate, which names the last Tower BFT block and its signers.
-    pub fn alpenglow_certificate(&self) -> Option<Certificate> {
+    pub fn alpenglow_certificate(&self) -> Option<GenesisCertificate> {
         let (account, _) = self.load(&CERTIFICATE)?;
         let (slot, rest) = account.data().split_first_chunk()?;
         let (block, rest) = rest.split_first_chunk()?;
         let (signature, rest) = rest.split_first_chunk()?;
         let signers = rest.get(size_of::<u64>()..)?.to_vec();
         let (slot, block) = (Slot::from_le_bytes(*slot), BlockId(Hash::new_from_array(*block)));
-        Some(Certificate { slot, block, signature: *signature, signers })
+        Some(GenesisCertificate { slot, block, signature: *signature, signers })
     }
 
     /// Checks and applies a block's footer, after all transactions and before the tick. The caller compares the
@@ -130,11 +130,11 @@ impl Bank {
         self.write_clock(&Clock { unix_timestamp: seconds, epoch_start_timestamp, ..before });
         // This account uses the default rent, regardless of the cluster's current rent.
         let lamports = Rent::default().minimum_balance(size_of::<i64>());
-        self.write_own(&TIME, lamports, time_ns.to_le_bytes().to_vec());
+        self.write_off_curve(&TIME, lamports, time_ns.to_le_bytes().to_vec());
     }
 
     /// Writes the new slot and epoch to the clock sysvar. The time stays the parent's until the footer arrives.
-    pub(crate) fn write_place(&self) {
+    pub(crate) fn write_clock_slot(&self) {
         let before = self.clock();
         let is_first = self.chain.epoch_schedule.get_epoch(self.parent_slot) != self.epoch;
         self.write_clock(&Clock {
@@ -147,7 +147,7 @@ impl Bank {
     }
 
     /// Writes one of Alpenglow's off-curve state accounts, and updates the capitalization.
-    fn write_own(&self, key: &Pubkey, lamports: u64, data: Vec<u8>) {
+    fn write_off_curve(&self, key: &Pubkey, lamports: u64, data: Vec<u8>) {
         let mut account = AccountSharedData::new(lamports, 0, &system_program::id());
         account.set_data_from_slice(&data);
         self.store_and_count(key, account);
@@ -155,7 +155,7 @@ impl Bank {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Certificate {
+pub struct GenesisCertificate {
     pub slot: Slot,
     pub block: BlockId,
     pub signature: [u8; 192],

@@ -3,7 +3,7 @@
 use {
     crate::{
         BlockhashQueue, Forks, SlotTree,
-        alpenglow::{FooterVotes, Proven},
+        alpenglow::{AggregateCache, FooterVotes},
         epoch::NextEpoch,
         runtime::RuntimeCaches,
     },
@@ -102,13 +102,14 @@ pub(crate) struct Chain {
 
 /// The stakes of one epoch and the leader schedule drawn from them.
 #[derive(Debug)]
+#[doc(alias = "LeaderScheduleCache")]
 pub struct EpochEntry {
     pub stakes: Arc<EpochStakes>,
     /// The leader schedule, or `None` if no staked vote account may lead.
     pub schedule: Option<Arc<LeaderSchedule>>,
     /// The validator ranks. They are built on first use, because decompressing thousands of BLS keys is slow.
     ranks: OnceLock<Ranks>,
-    pub(crate) proven: Proven,
+    pub(crate) proven: AggregateCache,
 }
 
 impl EpochEntry {
@@ -119,7 +120,7 @@ impl EpochEntry {
             stakes: Arc::new(stakes),
             schedule: leaders.map(Arc::new),
             ranks: OnceLock::new(),
-            proven: Proven::default(),
+            proven: AggregateCache::default(),
         }
     }
 

@@ -16,7 +16,7 @@ use {
 
 /// The reason why this version cannot follow the chain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BeyondUs {
+pub enum UnsupportedChain {
     #[error(
         "the cluster migrates to Alpenglow ({what} {key}), and this version cannot follow the migration: run one that can, or start from a snapshot taken after it"
     )]
@@ -93,7 +93,7 @@ impl GateAccount {
 
     /// Returns whether this pending gate forces the node to stop at the next epoch. Only a known gate does: creating
     /// its account takes the gate's private key, so the activation is real.
-    pub fn ends_us(&self) -> bool {
+    pub fn forces_exit(&self) -> bool {
         self.activated_at.is_none() && self.gate.is_some() && (self.lacks_rules() || self.is_alpenglow())
     }
 }
@@ -108,44 +108,44 @@ impl fmt::Display for GateAccount {
 impl Bank {
     /// Returns why this version cannot follow the chain from this bank, if so. It reads all feature accounts (some
     /// hundreds). A cluster that has migrated to Alpenglow is supported, but one that is migrating is not.
-    pub fn beyond_us(&self) -> Option<BeyondUs> {
+    pub fn unsupported_chain(&self) -> Option<UnsupportedChain> {
         let is_active = |id: &Pubkey| self.feature(id).is_some_and(|feature| feature.activated_at.is_some());
         if !self.is_alpenglow() && is_active(&alpenglow::id()) {
-            return Some(BeyondUs::Alpenglow { what: "active feature", key: alpenglow::id() });
+            return Some(UnsupportedChain::Alpenglow { what: "active feature", key: alpenglow::id() });
         }
         let active = |gate: GateAccount| Some((gate.activated_at?, gate));
-        let mut unknown: Vec<(Slot, GateAccount)> = self.foreign_gates().into_iter().filter_map(active).collect();
+        let mut unknown: Vec<(Slot, GateAccount)> = self.unsupported_gates().into_iter().filter_map(active).collect();
         unknown.sort_by_key(|(slot, gate)| (*slot, gate.id));
         let older: Vec<GateAccount> =
             unknown.iter().filter(|(_, gate)| gate.is_of_older_genesis()).map(|(_, gate)| gate.clone()).collect();
         if !older.is_empty() {
-            return Some(BeyondUs::Older(older));
+            return Some(UnsupportedChain::Older(older));
         }
-        (!unknown.is_empty()).then_some(BeyondUs::Features(unknown))
+        (!unknown.is_empty()).then_some(UnsupportedChain::Features(unknown))
     }
 
     /// Returns why this version cannot run a child at `slot`, if that child starts an epoch and so activates
     /// unsupported gates. An unknown pending gate is no reason to stop.
-    pub fn beyond_us_at(&self, slot: Slot) -> Option<BeyondUs> {
+    pub fn unsupported_at(&self, slot: Slot) -> Option<UnsupportedChain> {
         if self.epoch_schedule().get_epoch(slot) == self.epoch() {
             return None;
         }
-        let begins: Vec<GateAccount> = self.foreign_gates().into_iter().filter(GateAccount::ends_us).collect();
+        let begins: Vec<GateAccount> = self.unsupported_gates().into_iter().filter(GateAccount::forces_exit).collect();
         if begins.iter().any(GateAccount::is_alpenglow) {
             let what = "a feature that begins with this epoch,";
-            return Some(BeyondUs::Alpenglow { what, key: alpenglow::id() });
+            return Some(UnsupportedChain::Alpenglow { what, key: alpenglow::id() });
         }
-        (!begins.is_empty()).then_some(BeyondUs::Begins(begins))
+        (!begins.is_empty()).then_some(UnsupportedChain::Begins(begins))
     }
 
     /// Returns the first slot of the next epoch if it activates rules that this version lacks.
     pub fn ends_at(&self) -> Option<Slot> {
         let next = self.epoch_schedule().get_first_slot_in_epoch(self.epoch() + 1);
-        self.beyond_us_at(next).map(|_| next)
+        self.unsupported_at(next).map(|_| next)
     }
 
     /// Returns the active or pending gates that this version does not support.
-    pub fn foreign_gates(&self) -> Vec<GateAccount> {
+    pub fn unsupported_gates(&self) -> Vec<GateAccount> {
         let gates = self.gate_accounts().into_iter();
         gates.filter(|gate| gate.lacks_rules() || gate.is_alpenglow() && !self.is_alpenglow()).collect()
     }
@@ -203,14 +203,14 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(key: Pubkey, account: AccountSharedData, wanted: Option<BeyondUs>) {
-        assert_eq!(world_with(vec![(key, account)]).start.beyond_us(), wanted);
+    fn check(key: Pubkey, account: AccountSharedData, wanted: Option<UnsupportedChain>) {
+        assert_eq!(world_with(vec![(key, account)]).start.unsupported_chain(), wanted);
     }
 
     #[test]
-    fn only_what_is_active_and_unknown_is_beyond_us() {
+    fn only_active_unknown_gates_are_unsupported() {
         let unknown = GateAccount { id: KEY, gate: None, activated_at: Some(0), is_tolerated: false };
-        check(KEY, feature_account(Some(0)), Some(BeyondUs::Features(vec![(0, unknown)])));
+        check(KEY, feature_account(Some(0)), Some(UnsupportedChain::Features(vec![(0, unknown)])));
         check(KEY, feature_account(None), None);
         // Anybody can assign an account to the feature program, but its data stays zero.
         check(KEY, AccountSharedData::new(1_000_000, 9, &feature::id()), None);
@@ -219,14 +219,14 @@ mod tests {
 
     /// The gate in this test has been active on mainnet since 2021, and no agave release after 1.8 reads it.
     #[test]
-    fn what_agave_goes_by_no_more_is_not_beyond_us() {
+    fn a_retired_gate_is_supported() {
         let retired = Pubkey::from_str_const("7411E6gFQLDhQkdRjmpXwM1hzHMMoYQUjHicmvGPC1Nf");
         check(retired, feature_account(Some(1)), None);
         let start = world_with(vec![(retired, feature_account(Some(0)))]).start;
-        let said = start.beyond_us().unwrap().to_string();
+        let said = start.unsupported_chain().unwrap().to_string();
         assert!(said.contains("sysvar_via_syscall (until agave 1.8) is active in its genesis"), "{said}");
         let start = world_with(vec![(retired, feature_account(None))]).start;
-        assert!(start.foreign_gates().is_empty() && start.ends_at().is_none());
+        assert!(start.unsupported_gates().is_empty() && start.ends_at().is_none());
         assert_eq!(Bank::child(&start, SLOTS_PER_EPOCH).feature(&retired).unwrap().activated_at, None);
     }
 
@@ -254,7 +254,7 @@ mod tests {
         for id in [allowed, KEY, TEST_GATE] {
             let start = world_with(vec![(id, feature_account(Some(0)))]).start;
             start.forks().set_feature_settings(crate::feature_settings(&[allowed, TEST_GATE], &[], None).unwrap());
-            assert_eq!(start.beyond_us().is_none(), id == allowed);
+            assert_eq!(start.unsupported_chain().is_none(), id == allowed);
         }
     }
 
@@ -263,7 +263,7 @@ mod tests {
     fn a_gate_whose_rules_are_ours_begins_with_an_epoch() {
         check(PROGRAM_DATA_FLOOR, feature_account(Some(0)), None);
         let start = world_with(vec![(PROGRAM_DATA_FLOOR, feature_account(None))]).start;
-        assert!(start.foreign_gates().is_empty() && !start.feature_set().is_active(&PROGRAM_DATA_FLOOR));
+        assert!(start.unsupported_gates().is_empty() && !start.feature_set().is_active(&PROGRAM_DATA_FLOOR));
         let next = Bank::child(&start, SLOTS_PER_EPOCH);
         assert!(next.feature_set().is_active(&PROGRAM_DATA_FLOOR));
         assert_eq!(next.feature(&PROGRAM_DATA_FLOOR).unwrap().activated_at, Some(SLOTS_PER_EPOCH));
@@ -272,25 +272,29 @@ mod tests {
     #[test]
     fn a_gate_that_was_heard_of_is_named() {
         let start = world_with(vec![(KEY, feature_account(Some(0))), (TEST_GATE, feature_account(Some(0)))]).start;
-        let said = start.beyond_us().unwrap().to_string();
+        let said = start.unsupported_chain().unwrap().to_string();
         assert!(said.starts_with("2 active feature(s) are unknown to this version, the first "), "{said}");
         let named = format!("{TEST_GATE} test_gate_without_rules (agave unreleased)");
-        assert!(start.foreign_gates().iter().any(|gate| gate.to_string() == named), "{:?}", start.foreign_gates());
+        assert!(
+            start.unsupported_gates().iter().any(|gate| gate.to_string() == named),
+            "{:?}",
+            start.unsupported_gates()
+        );
     }
 
     #[test]
-    fn the_change_to_alpenglow_is_beyond_us_and_what_comes_after_it_is_not() {
+    fn alpenglow_is_supported_but_the_migration_is_not() {
         let id = alpenglow::id();
-        check(id, feature_account(Some(0)), Some(BeyondUs::Alpenglow { what: "active feature", key: id }));
+        check(id, feature_account(Some(0)), Some(UnsupportedChain::Alpenglow { what: "active feature", key: id }));
         check(id, feature_account(None), None);
         let with_certificate = |bytes| {
             let certificate = AccountSharedData::new(1_000_000, bytes, &system_program::id());
             world_with(vec![(id, feature_account(Some(0))), (CERTIFICATE, certificate)]).start
         };
-        assert_eq!(with_certificate(300).beyond_us(), None);
-        assert!(with_certificate(300).foreign_gates().is_empty());
+        assert_eq!(with_certificate(300).unsupported_chain(), None);
+        assert!(with_certificate(300).unsupported_gates().is_empty());
         // Anybody can send lamports to the certificate's address, but only the runtime can write its data.
-        assert!(with_certificate(0).beyond_us().is_some());
+        assert!(with_certificate(0).unsupported_chain().is_some());
     }
 
     #[test]
@@ -298,16 +302,16 @@ mod tests {
         let id = alpenglow::id();
         let start = world_with(vec![(id, feature_account(None)), (KEY, feature_account(None))]).start;
         let last = start.epoch_schedule().get_last_slot_in_epoch(0);
-        assert_eq!(start.beyond_us_at(last), None);
-        let found = start.beyond_us_at(last + 1);
-        assert!(matches!(found, Some(BeyondUs::Alpenglow { key, .. }) if key == id), "{found:?}");
-        let mut waiting: Vec<Pubkey> = start.foreign_gates().iter().map(|gate| gate.id).collect();
+        assert_eq!(start.unsupported_at(last), None);
+        let found = start.unsupported_at(last + 1);
+        assert!(matches!(found, Some(UnsupportedChain::Alpenglow { key, .. }) if key == id), "{found:?}");
+        let mut waiting: Vec<Pubkey> = start.unsupported_gates().iter().map(|gate| gate.id).collect();
         waiting.sort_unstable();
         let mut wanted = [id, KEY];
         wanted.sort_unstable();
         assert_eq!(waiting, wanted);
         let other = world_with(vec![(KEY, feature_account(None))]).start;
-        assert_eq!((other.beyond_us_at(last + 1), other.ends_at()), (None, None));
+        assert_eq!((other.unsupported_at(last + 1), other.ends_at()), (None, None));
     }
 
     #[test]
@@ -335,9 +339,9 @@ mod tests {
     #[test]
     fn a_gate_that_is_real_and_lacks_its_rules_here_ends_the_node_with_the_epoch() {
         let start = world_with(vec![(TEST_GATE, feature_account(None)), (KEY, feature_account(None))]).start;
-        assert_eq!((start.beyond_us(), start.beyond_us_at(SLOTS_PER_EPOCH - 1)), (None, None));
+        assert_eq!((start.unsupported_chain(), start.unsupported_at(SLOTS_PER_EPOCH - 1)), (None, None));
         assert_eq!(start.ends_at(), Some(SLOTS_PER_EPOCH));
-        let said = start.beyond_us_at(SLOTS_PER_EPOCH).unwrap().to_string();
+        let said = start.unsupported_at(SLOTS_PER_EPOCH).unwrap().to_string();
         assert!(said.starts_with(&format!("{TEST_GATE} test_gate_without_rules (agave unreleased) begins")), "{said}");
     }
 }

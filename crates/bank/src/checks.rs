@@ -1,7 +1,7 @@
 //! Checks a transaction's locks, compute budget, age and status before execution (bank/check_transactions.rs).
 
 use {
-    crate::{Bank, BlockhashQueue, PreparedTx, Statuses, engine_shim::transaction::v1_accounts_max},
+    crate::{Bank, BlockhashQueue, PreparedTx, StatusCache, engine_shim::transaction::v1_accounts_max},
     solana_account::ReadableAccount,
     solana_message::SanitizedMessage,
     solana_nonce::{
@@ -33,7 +33,7 @@ pub(crate) struct CheckRules {
 }
 
 /// Describes a transaction that a leader may queue.
-pub struct Arrival {
+pub struct PayerInfo {
     /// Names the nonce account, if the transaction relies on one.
     pub nonce: Option<Pubkey>,
     /// The payer can pay this many lamports of fees in all.
@@ -58,7 +58,7 @@ impl Bank {
 
     /// Checks what a leader can know before it queues a transaction: that its blockhash or nonce is good, that it was
     /// not processed, and that its payer can pay `fee`.
-    pub fn check_arrival(&self, tx: &PreparedTx, fee: u64) -> Result<Arrival, TransactionError> {
+    pub fn check_arrival(&self, tx: &PreparedTx, fee: u64) -> Result<PayerInfo, TransactionError> {
         self.check_without_payer(tx)?;
         let (mut payer, _) = self.load(tx.fee_payer()).ok_or(TransactionError::AccountNotFound)?;
         let spendable = payer.lamports().saturating_sub(self.rent.minimum_balance(payer.data().len())).max(fee);
@@ -66,7 +66,7 @@ impl Bank {
         validate_fee_payer(&mut payer, 0, &mut TransactionErrorMetrics::default(), &self.rent, fee, is_relaxed)?;
         let is_old = |_: &Pubkey| !self.with_blockhashes(|queue| queue.is_valid(tx.recent_blockhash(), AGE_MAX));
         let nonce = tx.get_durable_nonce(true).copied().filter(is_old);
-        Ok(Arrival { nonce, spendable })
+        Ok(PayerInfo { nonce, spendable })
     }
 
     /// Works like `check_arrival` for a transaction whose payer may be funded before it runs.
@@ -89,7 +89,7 @@ impl Bank {
         tx: &PreparedTx,
         rules: CheckRules,
         blockhashes: &BlockhashQueue,
-        statuses: &Statuses,
+        statuses: &StatusCache,
     ) -> TransactionCheckResult {
         self.check_locks(tx)?;
         let limits = self.limits(tx)?;

@@ -111,7 +111,7 @@ impl Bank {
             self.write_stake_history();
         }
         if self.is_alpenglow() {
-            self.write_place();
+            self.write_clock_slot();
         } else {
             self.update_clock(Some(parent.epoch));
         }

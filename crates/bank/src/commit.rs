@@ -1,7 +1,7 @@
 //! Commits executed transactions to the bank (bank.rs: `commit_transactions`, account_saver.rs).
 
 use {
-    crate::{Bank, CapturedWrites, ExecutedBatch, PreparedTx, statuses::Processed},
+    crate::{Bank, CapturedWrites, ExecutedBatch, PreparedTx, statuses::StatusKeys},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_fee_structure::FeeDetails,
     solana_message::inner_instruction::InnerInstructionsList,
@@ -20,6 +20,7 @@ use {
 
 /// The result and metadata of a committed transaction.
 #[derive(Clone, Debug)]
+#[doc(alias = "CommittedTransaction")]
 pub struct CommitInfo {
     pub signature: Signature,
     pub status: Result<(), TransactionError>,
@@ -146,7 +147,7 @@ impl Bank {
         let mut statuses = self.forks.statuses.write().expect("invariant: no panic while the statuses are held");
         for (tx, result) in txs.iter().zip(results) {
             if let Ok(processed) = result {
-                let key = Processed {
+                let key = StatusKeys {
                     // The advanced nonce already prevents a repeat (bank.rs: `update_transaction_statuses`).
                     message: processed.nonce_address().is_none().then(|| *tx.message_hash()),
                     blockhash: *tx.recent_blockhash(),

@@ -17,6 +17,7 @@ use {
     tandem_types::Pubkey,
 };
 
+#[doc(alias = "CoreBpfMigrationConfig")]
 struct Migration {
     gate: Pubkey,
     program: Pubkey,

@@ -14,13 +14,14 @@ use {
 
 /// The cost that a block has used and its limit, in compute units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "CostTracker")]
 pub struct BlockCost {
     pub used: u64,
     pub limit: u64,
 }
 
 /// The reward and cost by which the scheduler ranks a transaction before it runs.
-pub struct PackingFigures {
+pub struct CostEstimate {
     /// The lamports that the leader earns by including the transaction.
     pub reward: u64,
     pub fee: u64,
@@ -41,10 +42,10 @@ pub(crate) type CostWaiver = OnceLock<DeadBlock>;
 
 impl Bank {
     /// Estimates a transaction's reward and cost. Returns `None` if its compute budget is invalid.
-    pub fn packing_figures(&self, tx: &PreparedTx) -> Option<PackingFigures> {
+    pub fn cost_estimate(&self, tx: &PreparedTx) -> Option<CostEstimate> {
         let config = tx.transaction_configuration(&self.features).ok()?;
         let cost = self.requested_cost(tx);
-        Some(PackingFigures {
+        Some(CostEstimate {
             reward: self.reward_for(tx, &config),
             fee: self.fee_details(tx, &config).total_fee(),
             cost: cost.sum(),

@@ -20,20 +20,20 @@ use {
 /// another child reuses them. Each cache key has all inputs that can differ between two children.
 #[derive(Default)]
 pub(crate) struct NextEpoch {
-    activation: Kept<Epoch, EpochActivation>,
-    rewards: Kept<(Epoch, u64, VoteAccounts), RewardsCalculation>,
+    activation: CachedValue<Epoch, EpochActivation>,
+    rewards: CachedValue<(Epoch, u64, VoteAccounts), RewardsCalculation>,
 }
 
 /// A cache of one computed value, with the key that it was computed for.
-struct Kept<Q, A>(Mutex<Option<(Q, A)>>);
+struct CachedValue<Q, A>(Mutex<Option<(Q, A)>>);
 
-impl<Q, A> Default for Kept<Q, A> {
+impl<Q, A> Default for CachedValue<Q, A> {
     fn default() -> Self {
         Self(Mutex::new(None))
     }
 }
 
-impl<Q: PartialEq, A: Clone> Kept<Q, A> {
+impl<Q: PartialEq, A: Clone> CachedValue<Q, A> {
     /// Returns the cached value or computes it. `compute` runs unlocked, as the rayon threads it awaits may call this.
     fn answer(&self, question: Q, compute: impl FnOnce() -> A) -> A {
         let kept = || self.0.lock().expect("invariant: no panic while it is held");
@@ -151,7 +151,7 @@ impl Bank {
             snapshot_votes: votes_of(rewarded_epoch),
             features: self.epoch_features,
             rent: &self.rent,
-            earned_under: self.earned_under(rewarded_epoch, closing_stakes),
+            reward_mode: self.reward_mode(rewarded_epoch, closing_stakes),
         };
         parent.next_epoch.rewards.answer((self.epoch, epoch_lamports, admitted.clone()), || calculate_rewards(&inputs))
     }
@@ -289,7 +289,7 @@ mod tests {
 
     #[test]
     fn what_was_asked_before_is_not_computed_again() {
-        let kept = Kept::default();
+        let kept = CachedValue::default();
         assert_eq!(
             [(1, 10), (1, 11), (2, 12)].map(|(question, answer)| kept.answer(question, || answer)),
             [10, 10, 12]

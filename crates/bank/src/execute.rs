@@ -6,7 +6,7 @@ use {
         checks::{AGE_MAX, CheckRules},
         costs::CostWaiver,
         engine_shim::batch_gates::BatchGates,
-        program_data::Floored,
+        program_data::PaddingLoader,
     },
     solana_account::ReadableAccount,
     solana_program_runtime::loaded_programs::ProgramRuntimeEnvironments,
@@ -38,13 +38,13 @@ pub enum Mode<'a> {
 
 /// The outcome of a transaction that a leader tried to execute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum TxOutcome {
     /// The transaction enters the block, even if it failed. Its actual `cost` is usually far below the requested one.
     Processed { cost: u64 },
     /// The transaction can be retried: it did not fit, or conflicted within its batch (banking_stage/consumer.rs).
-    Later,
+    Retryable,
     /// The transaction is invalid and must not be retried.
-    Never,
+    Invalid,
 }
 
 /// Execution results that wait for `Bank::commit`. Dropping them leaves the bank unchanged.
@@ -67,7 +67,7 @@ impl ExecutedBatch<'_> {
     }
 
     /// Returns for each transaction of a leader's batch whether it was processed, can be retried or must be dropped.
-    pub fn fates(&self) -> impl Iterator<Item = Fate> {
+    pub fn outcomes(&self) -> impl Iterator<Item = TxOutcome> {
         // The rest of a failed bundle shares the outcome of the transaction that cancelled it.
         let cause = self.first_error().map(|(_, error)| error);
         let results = self.results.iter().map(move |result| match (result, cause) {
@@ -75,15 +75,15 @@ impl ExecutedBatch<'_> {
             _ => result.as_ref(),
         });
         results.zip(&self.used).map(|(result, used)| match result {
-            Ok(_) => Fate::Processed { cost: used.expect("invariant: only a leader asks for outcomes") },
+            Ok(_) => TxOutcome::Processed { cost: used.expect("invariant: only a leader asks for outcomes") },
             Err(
                 TransactionError::AccountInUse
                 | TransactionError::WouldExceedMaxBlockCostLimit
                 | TransactionError::WouldExceedMaxVoteCostLimit
                 | TransactionError::WouldExceedMaxAccountCostLimit
                 | TransactionError::WouldExceedAccountDataBlockLimit,
-            ) => Fate::Later,
-            Err(_) => Fate::Never,
+            ) => TxOutcome::Retryable,
+            Err(_) => TxOutcome::Invalid,
         })
     }
 
@@ -258,7 +258,7 @@ impl Bank {
         }
         let mut checks = checks;
         loop {
-            let accounts = Floored::new(self, txs);
+            let accounts = PaddingLoader::new(self, txs);
             let checked = checks.clone();
             let output =
                 self.processor.load_and_execute_sanitized_transactions(&accounts, txs, checked, &environment, config);
@@ -297,7 +297,7 @@ mod tests {
     /// Runs a bundle whose first transaction funds the payer of the other four. Returns the outcomes and the bank hash.
     fn run_bundle(
         change: impl FnOnce(&Bank, &Keypair, &mut Vec<VersionedTransaction>),
-    ) -> (Vec<Fate>, tandem_types::Hash) {
+    ) -> (Vec<TxOutcome>, tandem_types::Hash) {
         let World { start, payers, .. } = world();
         let (bank, funded) = (Bank::child(&start, 1), Keypair::new_from_array([99; 32]));
         let mut txs = vec![transfer(&bank, &payers[0], funded.pubkey(), 10 * SOL)];
@@ -305,17 +305,17 @@ mod tests {
         change(&bank, &payers[0], &mut txs);
         let txs: Vec<_> = txs.into_iter().map(|tx| bank.prepare(tx, Verify::Signatures).unwrap()).collect();
         let executed = bank.execute(&txs, Mode::Bundle(&[]));
-        let fates = executed.fates().collect();
+        let outcomes = executed.outcomes().collect();
         let committed = bank.commit(executed).into_iter().flatten().count();
         assert_eq!(bank.block_cost().used > 0, committed > 0, "a failed bundle gives its costs back");
         finish(&bank);
-        (fates, bank.hash())
+        (outcomes, bank.hash())
     }
 
     #[test]
     fn a_bundle_that_fails_anywhere_leaves_the_bank_hash_unchanged() {
-        let (empty, (fates, whole)) = (run_bundle(|_, _, txs| txs.clear()).1, run_bundle(|_, _, _| {}));
-        assert!(whole != empty && fates.iter().all(|fate| matches!(fate, Fate::Processed { .. })));
+        let (empty, (outcomes, whole)) = (run_bundle(|_, _, txs| txs.clear()).1, run_bundle(|_, _, _| {}));
+        assert!(whole != empty && outcomes.iter().all(|result| matches!(result, TxOutcome::Processed { .. })));
         for position in 0..5 {
             let fails = run_bundle(|bank, payer, txs| txs[position] = transfer(bank, payer, new_key(9), u64::MAX));
             let unpaid = run_bundle(|bank, _, txs| txs[position] = transfer(bank, &Keypair::new(), new_key(9), 1));
@@ -323,7 +323,7 @@ mod tests {
                 txs[position] = solana_system_transaction::transfer(payer, &new_key(9), SOL, Default::default()).into();
             });
             for outcome in [fails, unpaid, expired] {
-                assert_eq!(outcome, (vec![Fate::Never; 5], empty), "position {position}");
+                assert_eq!(outcome, (vec![TxOutcome::Invalid; 5], empty), "position {position}");
             }
         }
     }

@@ -190,7 +190,7 @@ mod tests {
                 let next = Bank::child(&world_with(vec![(id, account)]).start, SLOTS_PER_EPOCH);
                 let stored = feature::state::from_account(&next.load(&id).unwrap().0).unwrap();
                 assert_eq!((next.features.is_active(&id), stored.activated_at), (activated_at.is_some(), activated_at));
-                assert_eq!((next.beyond_us(), next.ends_at()), (None, None));
+                assert_eq!((next.unsupported_chain(), next.ends_at()), (None, None));
             }
         }
     }

@@ -164,7 +164,7 @@ mod tests {
         super::*,
         crate::{
             Verify,
-            tests::{SLOTS_PER_EPOCH, SOL, World, assert_sum, finish, lamports, new_key, transfer, world},
+            tests::{SLOTS_PER_EPOCH, SOL, World, assert_capitalization, finish, lamports, new_key, transfer, world},
         },
         solana_sdk_ids::sysvar::epoch_rewards,
     };
@@ -181,7 +181,7 @@ mod tests {
         bank.execute_entry(vec![tx], Verify::Signatures).unwrap();
         finish(&bank);
         assert_eq!((held(&bank), lamports(&bank, &vote)), (1_500, lamports(&start, &vote) + 1_500));
-        assert_sum(&bank);
+        assert_capitalization(&bank);
 
         let first = Bank::child(&bank, SLOTS_PER_EPOCH);
         finish(&first);
@@ -190,6 +190,6 @@ mod tests {
         finish(&second);
         let waiting = [&first, &second].map(|bank| lamports(bank, &epoch_rewards::id()));
         assert_eq!(waiting[0] - waiting[1], 1_500);
-        [first, second].iter().for_each(|bank| assert_sum(bank));
+        [first, second].iter().for_each(|bank| assert_capitalization(bank));
     }
 }

@@ -1,7 +1,7 @@
 //! The state that all banks share, and how setting a root prunes it.
 
 use {
-    crate::{Bank, Statuses, capture::WriteCapture, deletions::Deletions, save::Saved},
+    crate::{Bank, StatusCache, capture::WriteCapture, deletions::Deletions, save::SavedNotes},
     solana_program_runtime::loaded_programs::{BlockRelation, ForkGraph, ProgramCache},
     std::{
         collections::HashMap,
@@ -16,9 +16,10 @@ use {
 
 /// The state that all banks of a chain share, such as the accounts-db, the status cache and the fork graph.
 #[derive(Default)]
+#[doc(alias = "BankForks")]
 pub struct Forks {
     pub(crate) accounts: Accounts,
-    pub(crate) statuses: RwLock<Statuses>,
+    pub(crate) statuses: RwLock<StatusCache>,
     /// The fork graph. It is in an `Arc` because the program cache needs a `Weak` reference to it.
     pub(crate) tree: Arc<RwLock<SlotTree>>,
     /// The global program cache, which is set when the first bank is created.
@@ -30,7 +31,7 @@ pub struct Forks {
     pub(crate) last_bank_id: AtomicU64,
     pub(crate) deletions: Mutex<Option<Deletions>>,
     /// The bank metadata that the rooted store already has. The lock is held while a root is written.
-    pub(crate) saved: Mutex<Saved>,
+    pub(crate) saved: Mutex<SavedNotes>,
 }
 
 /// The slots that a new root has rooted and pruned.
@@ -103,7 +104,7 @@ impl Forks {
 
     /// Drops every fork that `bank` is not on. This comes before `write_root`, whose accounts those forks would see.
     /// `before_purge` gets each slot, and must stop whatever still executes in it.
-    pub fn keep_line_of(&self, bank: &Bank, mut before_purge: impl FnMut(Slot)) {
+    pub fn prune_other_forks(&self, bank: &Bank, mut before_purge: impl FnMut(Slot)) {
         let dropped = self.tree.read().expect("invariant: no panic while the tree is held").dropped_by(bank.slot());
         for slot in dropped.into_iter().rev() {
             before_purge(slot);
@@ -114,13 +115,13 @@ impl Forks {
     /// Does the disk writes of `set_root`, while descendants may execute. Call `finish_root` before the next root.
     pub fn write_root(&self, bank: &Bank) -> Result<(), StoreError> {
         bank.freeze();
-        let rooted = self.line_to(bank);
+        let rooted = self.unrooted_slots_to(bank);
         if rooted.is_empty() { Ok(()) } else { self.commit_root(bank, &rooted) }
     }
 
     /// Completes `set_root` after `write_root`, by pruning forks, the program cache and the status cache.
     pub fn finish_root(&self, bank: &Arc<Bank>) -> RootReport {
-        let rooted = self.line_to(bank);
+        let rooted = self.unrooted_slots_to(bank);
         if rooted.is_empty() {
             return RootReport::default();
         }
@@ -139,7 +140,7 @@ impl Forks {
     }
 
     /// Returns the slots of `bank` and its unrooted ancestors, in ascending order.
-    fn line_to(&self, bank: &Bank) -> Vec<Slot> {
+    fn unrooted_slots_to(&self, bank: &Bank) -> Vec<Slot> {
         let root = self.root();
         bank.ancestors.iter().filter(|slot| *slot > root).collect()
     }
@@ -234,7 +235,7 @@ mod tests {
         super::*,
         crate::{
             Verify,
-            tests::{SOL, World, assert_sum, finish, lamports, new_key, transfer, world},
+            tests::{SOL, World, assert_capitalization, finish, lamports, new_key, transfer, world},
         },
     };
 
@@ -291,7 +292,7 @@ mod tests {
         let four = Bank::child(&two, 4);
         assert_eq!(lamports(&four, &new_key(50)), SOL);
         assert_eq!(four.account(&new_key(51)), None);
-        assert_sum(&four);
+        assert_capitalization(&four);
         assert_eq!(start.forks().set_root(&one).unwrap().rooted, [] as [Slot; 0], "a root never moves back");
     }
 }

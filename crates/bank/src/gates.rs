@@ -29,6 +29,7 @@ pub enum Rules {
 
 /// A feature gate that this version knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "FeatureSet")]
 pub struct Gate {
     pub id: Pubkey,
     pub name: &'static str,

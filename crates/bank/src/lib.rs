@@ -44,17 +44,17 @@ mod sysvars;
 #[cfg(test)]
 mod tests;
 
-pub use alpenglow::{Certificate, FooterError, FooterVotes, SlotVoters, Standing};
+pub use alpenglow::{EpochAdmission, FooterError, FooterVotes, GenesisCertificate, SlotVoters};
 pub use bank::{Bank, EpochEntry};
-pub use beyond::{BeyondUs, GateAccount};
+pub use beyond::{GateAccount, UnsupportedChain};
 pub use blockhashes::BlockhashQueue;
 pub use capture::CapturedWrites;
-pub use checks::Arrival;
+pub use checks::PayerInfo;
 pub use commit::{CommitInfo, TokenBalance, TransactionBalances};
-pub use costs::{BlockCost, PackingFigures, RequestedCost};
+pub use costs::{BlockCost, CostEstimate, RequestedCost};
 pub use engine_shim::transaction::PreparedTx;
 pub use error::{BankError, DeadBlock};
-pub use execute::{ExecutedBatch, Fate, Mode};
+pub use execute::{ExecutedBatch, Mode, TxOutcome};
 pub use fees::LeaderFees;
 pub use forks::{Forks, RootReport, SlotTree};
 pub use gates::{Gate, Rules};
@@ -62,11 +62,11 @@ pub use gates::{
     activations::UnknownActivations,
     ahead::{BindError, feature_settings},
 };
-pub use prepare::{PreparedBy, Verify};
+pub use prepare::{PrepareToken, Verify};
 pub use replay::{BlockExecution, ReplayTimings, ReplayedTx};
 pub use restart::{RestartChanges, RestartError};
 pub use restore::{RestoreError, RestoredBank, RestoredEpochStakes, RestoredStakes};
 pub use save::SavedBank;
 pub use simulate::SimulationResult;
 pub use snapshot::RootView;
-pub use statuses::{KeySlice, RootStatuses, SlotKeys, SnapshotStatuses, Statuses};
+pub use statuses::{KeySlice, RootStatuses, SlotKeys, SnapshotStatuses, StatusCache};

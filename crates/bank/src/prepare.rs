@@ -28,7 +28,7 @@ pub enum Verify {
 /// The reserved account keys of the bank that prepared a transaction. A bank makes a new set whenever its features
 /// change, so two banks that share the allocation also have the same transaction limits.
 #[derive(Clone)]
-pub struct PreparedBy(Arc<ReservedAccountKeys>);
+pub struct PrepareToken(Arc<ReservedAccountKeys>);
 
 impl Bank {
     /// Sanitizes, verifies and resolves a transaction (bank.rs: `verify_transaction_with_serialized_message`).
@@ -41,18 +41,18 @@ impl Bank {
         self.resolve(tx, hash)
     }
 
-    /// Works like `prepare` for a transaction that `tandem_entry::verify_together` has already checked and hashed.
+    /// Works like `prepare` for a transaction that `tandem_entry::verify_transactions` has already checked and hashed.
     pub fn prepare_hashed(&self, tx: VersionedTransaction, hash: Hash) -> Result<PreparedTx, TransactionError> {
         self.resolve(tx, hash)
     }
 
     /// Returns a token that lets `prepare_again` on another bank tell whether a transaction can be reused.
-    pub fn prepared_by(&self) -> PreparedBy {
-        PreparedBy(self.reserved.clone())
+    pub fn prepared_by(&self) -> PrepareToken {
+        PrepareToken(self.reserved.clone())
     }
 
     /// Resolves another bank's transaction again, if it uses lookup tables or the features may have changed.
-    pub fn prepare_again(&self, tx: PreparedTx, by: &PreparedBy) -> Result<PreparedTx, TransactionError> {
+    pub fn prepare_again(&self, tx: PreparedTx, by: &PrepareToken) -> Result<PreparedTx, TransactionError> {
         if Arc::ptr_eq(&by.0, &self.reserved) && tx.message().message_address_table_lookups().is_empty() {
             return Ok(tx);
         }
@@ -157,6 +157,6 @@ mod tests {
         let hash = sent.message.hash();
         let tx = PreparedTx::try_create(sent, hash, LookupTables(&start), &before.active, &start.features).unwrap();
         assert!(tx.message().is_writable(1));
-        assert!(!start.prepare_again(tx, &PreparedBy(Arc::new(before))).unwrap().message().is_writable(1));
+        assert!(!start.prepare_again(tx, &PrepareToken(Arc::new(before))).unwrap().message().is_writable(1));
     }
 }

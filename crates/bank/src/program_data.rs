@@ -21,7 +21,7 @@ use {
 };
 
 /// An account loader for one batch that pads short ProgramData accounts to the minimum counted size.
-pub(crate) struct Floored<'a> {
+pub(crate) struct PaddingLoader<'a> {
     bank: &'a Bank,
     txs: &'a [PreparedTx],
     named: HashSet<Pubkey>,
@@ -29,7 +29,7 @@ pub(crate) struct Floored<'a> {
     programs: RefCell<Vec<(Pubkey, Pubkey)>>,
 }
 
-impl<'a> Floored<'a> {
+impl<'a> PaddingLoader<'a> {
     pub(crate) fn new(bank: &'a Bank, txs: &'a [PreparedTx]) -> Self {
         let mut named = HashSet::new();
         txs.iter().for_each(|tx| named.extend(tx.account_keys().iter().copied()));
@@ -75,9 +75,9 @@ fn accounts_after(results: &[TransactionProcessingResult]) -> impl Iterator<Item
     executed.flatten()
 }
 
-impl TransactionProcessingCallback for Floored<'_> {}
+impl TransactionProcessingCallback for PaddingLoader<'_> {}
 
-impl AccountLoadCallback for Floored<'_> {
+impl AccountLoadCallback for PaddingLoader<'_> {
     fn get_account_shared_data(&self, pubkey: &Pubkey) -> Option<AccountSharedData> {
         let account = self.bank.get_account_shared_data(pubkey);
         self.programs.borrow_mut().extend(account.as_ref().and_then(|account| self.program(pubkey, account)));
@@ -91,7 +91,7 @@ impl AccountLoadCallback for Floored<'_> {
     }
 }
 
-impl InvokeContextCallback for Floored<'_> {
+impl InvokeContextCallback for PaddingLoader<'_> {
     fn get_epoch_stake(&self) -> u64 {
         self.bank.get_epoch_stake()
     }
@@ -126,7 +126,7 @@ mod tests {
     use {
         super::*,
         crate::{
-            Fate, Mode, Verify,
+            Mode, TxOutcome, Verify,
             tests::{SOL, World, lamports, transfer, world_with},
         },
         solana_feature_gate_interface::{self as feature, Feature},
@@ -228,8 +228,11 @@ mod tests {
 
         let txs: Vec<PreparedTx> =
             entry.iter().map(|tx| bank.prepare(tx.clone(), Verify::Signatures).unwrap()).collect();
-        let fates: Vec<Fate> = bank.execute(&txs, Mode::Leader(&[])).fates().collect();
-        assert!(matches!(fates[..], [Fate::Later, Fate::Processed { .. }, Fate::Later]), "{fates:?}");
+        let outcomes: Vec<TxOutcome> = bank.execute(&txs, Mode::Leader(&[])).outcomes().collect();
+        assert!(
+            matches!(outcomes[..], [TxOutcome::Retryable, TxOutcome::Processed { .. }, TxOutcome::Retryable]),
+            "{outcomes:?}"
+        );
 
         let infos = bank.execute_entry(entry, Verify::Signatures).unwrap();
         assert_eq!([0, 2].map(|index: usize| infos[index].loaded_accounts_bytes), [usual; 2]);

@@ -144,7 +144,6 @@ impl Bank {
         &self.forks
     }
 
-
     /// Returns an account, or `None` if it has no lamports.
     pub fn account(&self, pubkey: &Pubkey) -> Option<AccountSharedData> {
         self.load(pubkey).map(|(account, _)| account)
@@ -188,7 +187,6 @@ impl Bank {
         self.rent.minimum_balance(data_bytes).max(1)
     }
 
-
     /// Returns the newest blockhash, which is the parent's until this block's last tick.
     pub fn last_blockhash(&self) -> Hash {
         self.with_blockhashes(BlockhashQueue::last)
@@ -221,7 +219,6 @@ impl Bank {
     pub fn rewards(&self) -> Vec<(Pubkey, RewardInfo)> {
         self.rewards.lock().expect("invariant: no panic while the rewards are held").clone()
     }
-
 
     /// Returns the cluster's genesis hash.
     pub fn genesis_hash(&self) -> Hash {
@@ -281,7 +278,6 @@ impl Bank {
     pub fn lt_hash_checksum(&self) -> Option<Hash> {
         self.lattice.get().map(tandem_accounts::LtHash::checksum)
     }
-
 
     /// Returns the current vote accounts from the stakes cache, which change with every vote.
     pub fn vote_accounts(&self) -> VoteAccounts {

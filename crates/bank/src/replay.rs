@@ -22,13 +22,14 @@ use {
         sync::Arc,
         time::{Duration, Instant},
     },
-    tandem_entry::{Entry, Signed, TOGETHER, are_signed, checked_size_within},
+    tandem_entry::{Entry, SignedMessage, VERIFY_BATCH_SIZE, are_signed, checked_size_within},
     tandem_types::{Hash, TransactionError, VersionedTransaction},
     workers::{VerifyBatch, Workers},
 };
 
 /// Runs the transactions of one block, with the outcome of running them in order. Dropping it stops the workers and
 /// waits for them, which must happen before the bank's slot is purged.
+#[doc(alias = "BankWithScheduler")]
 pub struct BlockExecution {
     bank: Arc<Bank>,
     workers: Workers,
@@ -107,7 +108,7 @@ impl Bank {
     }
 
     /// Sanitizes the transactions and resolves their lookup tables, and starts to read their accounts.
-    fn prepare_entries(&self, entries: Vec<Entry>) -> Result<(Vec<PreparedTx>, Vec<Signed>), DeadBlock> {
+    fn prepare_entries(&self, entries: Vec<Entry>) -> Result<(Vec<PreparedTx>, Vec<SignedMessage>), DeadBlock> {
         let counts: Vec<usize> = entries.iter().map(|entry| entry.transactions.len()).collect();
         let sent: Vec<_> = entries.into_iter().flat_map(|entry| entry.transactions).collect();
         let lookups = sent.iter().flat_map(|tx| tx.message.address_table_lookups().unwrap_or_default());
@@ -115,22 +116,23 @@ impl Bank {
         // What a block adds to a lookup table holds from the next one on, so no transaction has to wait for that.
         let opened: Vec<_> = sent.into_par_iter().with_min_len(OPENED_A_THREAD_MIN).map(|tx| self.open(tx)).collect();
         let (txs, signed): (Vec<_>, Vec<_>) = opened.into_iter().collect::<Result<_, _>>()?;
-        check_doubles(&txs, &counts)?;
+        check_duplicates(&txs, &counts)?;
         self.forks.accounts.prefetch(txs.iter().flat_map(|tx| tx.account_keys().iter()));
         Ok((txs, signed))
     }
 
     /// Prepares a transaction for replay. Its format is checked first, because its untrusted message is reserialized.
-    fn open(&self, tx: VersionedTransaction) -> Result<(PreparedTx, Signed), DeadBlock> {
+    fn open(&self, tx: VersionedTransaction) -> Result<(PreparedTx, SignedMessage), DeadBlock> {
         let dead = DeadBlock::caused_by(&tx);
-        let signed =
-            checked_size_within(&tx, v1_bytes_max(&self.features)).and_then(|_| Signed::of(&tx)).map_err(&dead)?;
+        let signed = checked_size_within(&tx, v1_bytes_max(&self.features))
+            .and_then(|_| SignedMessage::of(&tx))
+            .map_err(&dead)?;
         Ok((self.resolve(tx, signed.message_hash()).map_err(dead)?, signed))
     }
 }
 
 /// Checks that no entry contains the same message twice. `counts` has each entry's number of transactions.
-fn check_doubles(txs: &[PreparedTx], counts: &[usize]) -> Result<(), DeadBlock> {
+fn check_duplicates(txs: &[PreparedTx], counts: &[usize]) -> Result<(), DeadBlock> {
     let mut txs = txs.iter();
     for count in counts {
         let mut seen = AHashSet::with_capacity(*count);
@@ -145,4 +147,4 @@ fn check_doubles(txs: &[PreparedTx], counts: &[usize]) -> Result<(), DeadBlock> 
 }
 
 /// The fewest transactions per thread for parallel preparation. Fewer are done sooner without the busy thread pool.
-const OPENED_A_THREAD_MIN: usize = 8 * TOGETHER;
+const OPENED_A_THREAD_MIN: usize = 8 * VERIFY_BATCH_SIZE;

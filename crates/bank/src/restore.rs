@@ -5,7 +5,7 @@ mod check;
 
 use {
     crate::{
-        Bank, BankError, BeyondUs, BlockhashQueue, Forks, SnapshotStatuses,
+        Bank, BankError, BlockhashQueue, Forks, SnapshotStatuses, UnsupportedChain,
         bank::{Chain, EpochEntry},
         gates,
         runtime::{self, RuntimeCaches},
@@ -83,8 +83,8 @@ pub enum RestoreError {
         "the snapshot is of another cluster: its {what} differs from the genesis'; use a genesis and a snapshot of one cluster"
     )]
     OtherCluster { what: &'static str },
-    #[error("the snapshot says {field} {said}, but it is {computed}; fetch another one")]
-    Differs { field: &'static str, said: String, computed: String },
+    #[error("the snapshot says {field} {stated}, but it is {computed}; fetch another one")]
+    Differs { field: &'static str, stated: String, computed: String },
     #[error("the snapshot has no usable account {0}; fetch another one")]
     NoAccount(Pubkey),
     #[error("the snapshot's stakes do not match its {what} {key}; fetch another one")]
@@ -98,7 +98,7 @@ pub enum RestoreError {
     )]
     Statuses(Slot),
     #[error("the snapshot is of a cluster that this version cannot follow: {0}")]
-    BeyondUs(BeyondUs),
+    UnsupportedChain(UnsupportedChain),
     #[error("the record {0:?} in the accounts store is missing or has another format version")]
     Saved(String),
     #[error("the bank cannot be set up")]
@@ -116,7 +116,7 @@ impl Bank {
         accounts: Accounts,
         totals: &Totals,
     ) -> Result<Arc<Bank>, RestoreError> {
-        Self::assemble(genesis, restored, accounts, |bank, said| bank.check_all(said, totals))
+        Self::assemble(genesis, restored, accounts, |bank, stated| bank.check_all(stated, totals))
     }
 
     /// Works like `restore`, but accepts an unsupported chain. No block may be built on such a bank.
@@ -126,7 +126,7 @@ impl Bank {
         accounts: Accounts,
         totals: &Totals,
     ) -> Result<Arc<Bank>, RestoreError> {
-        let check = |bank: &Self, said: &Said| bank.check_all(said, totals);
+        let check = |bank: &Self, stated: &StatedValues| bank.check_all(stated, totals);
         Self::assemble_for(Purpose::Read, genesis, restored, accounts, check)
     }
 
@@ -135,7 +135,7 @@ impl Bank {
         genesis: &Genesis,
         restored: RestoredBank,
         accounts: Accounts,
-        check: impl FnOnce(&Self, &Said) -> Result<(), RestoreError>,
+        check: impl FnOnce(&Self, &StatedValues) -> Result<(), RestoreError>,
     ) -> Result<Arc<Bank>, RestoreError> {
         Self::assemble_for(Purpose::Follow, genesis, restored, accounts, check)
     }
@@ -145,18 +145,20 @@ impl Bank {
         genesis: &Genesis,
         restored: RestoredBank,
         accounts: Accounts,
-        check: impl FnOnce(&Self, &Said) -> Result<(), RestoreError>,
+        check: impl FnOnce(&Self, &StatedValues) -> Result<(), RestoreError>,
     ) -> Result<Arc<Bank>, RestoreError> {
         check_cluster(&genesis.config, &restored)?;
-        let RestoredState { hash, leader, mut bank, said } = RestoredState::new(genesis, restored, accounts)?;
+        let RestoredState { hash, leader, mut bank, stated } = RestoredState::new(genesis, restored, accounts)?;
         bank.tower_until = bank.end_of_tower();
         bank.forks.set_feature_settings(genesis.features.clone());
         bank.restore_features()?;
         // This check comes first, because the others use rules that may not apply to an unsupported chain.
-        let beyond = bank.beyond_us().map(RestoreError::BeyondUs);
-        match (purpose, beyond) {
-            (Purpose::Follow, Some(beyond)) => return Err(beyond),
-            (_, beyond) => bank.complete(hash, leader, said, check).map_err(|error| beyond.unwrap_or(error))?,
+        let unsupported = bank.unsupported_chain().map(RestoreError::UnsupportedChain);
+        match (purpose, unsupported) {
+            (Purpose::Follow, Some(unsupported)) => return Err(unsupported),
+            (_, unsupported) => {
+                bank.complete(hash, leader, stated, check).map_err(|error| unsupported.unwrap_or(error))?
+            }
         }
         Ok(Arc::new(bank))
     }
@@ -166,20 +168,20 @@ impl Bank {
         &mut self,
         hash: Hash,
         leader: Pubkey,
-        said: Said,
-        check: impl FnOnce(&Self, &Said) -> Result<(), RestoreError>,
+        stated: StatedValues,
+        check: impl FnOnce(&Self, &StatedValues) -> Result<(), RestoreError>,
     ) -> Result<(), RestoreError> {
-        let history = self.restored_stake_history(&said.stakes)?;
+        let history = self.restored_stake_history(&stated.stakes)?;
         // The hashes are verified first, so that stakes and rewards are never computed from damaged accounts.
-        check(self, &said)?;
-        differs("bank hash", hash, self.bank_hash(&said.lt_hash))?;
+        check(self, &stated)?;
+        differs("bank hash", hash, self.bank_hash(&stated.lt_hash))?;
         self.load_stakes(history);
-        self.compare_stakes(&said.stakes);
+        self.compare_stakes(&stated.stakes);
         self.resume_rewards()?;
         self.check_epoch_stakes()?;
         self.check_leader(leader)?;
         self.forks.accounts.check().map_err(|error| StoreError::Unreadable(error.to_string()))?;
-        let Said { statuses, lt_hash, .. } = said;
+        let StatedValues { statuses, lt_hash, .. } = stated;
         self.forks.statuses.write().expect("invariant: the forks are new").restore(statuses);
         assert!(self.lattice.set(lt_hash).is_ok() && self.frozen.set(hash).is_ok(), "a bank is frozen once");
         self.processor.fill_missing_sysvar_cache_entries(self);
@@ -224,7 +226,7 @@ impl Bank {
                 snapshot_votes: votes_of(rewarded_epoch),
                 features: self.epoch_features,
                 rent: &self.rent,
-                earned_under: self.earned_under(rewarded_epoch, &closing_stakes),
+                reward_mode: self.reward_mode(rewarded_epoch, &closing_stakes),
             };
             let point_value = PointValue { rewards: rewards.total_rewards, points: rewards.total_points };
             recalculate_stake_rewards(&inputs, point_value)
@@ -239,7 +241,7 @@ struct RestoredState {
     hash: Hash,
     leader: Pubkey,
     bank: Bank,
-    said: Said,
+    stated: StatedValues,
 }
 
 /// The intended use of a restored bank.
@@ -251,7 +253,7 @@ enum Purpose {
 }
 
 /// The values from a snapshot that are checked against its accounts.
-pub(crate) struct Said {
+pub(crate) struct StatedValues {
     stakes: RestoredStakes,
     statuses: SnapshotStatuses,
     lt_hash: LtHash,
@@ -268,7 +270,7 @@ impl RestoredState {
         let epoch_stakes = restored
             .epoch_stakes
             .into_iter()
-            .map(|(epoch, said)| Ok((epoch, Arc::new(EpochEntry::new(epoch_stakes(epoch, said)?, &schedule)))))
+            .map(|(epoch, stated)| Ok((epoch, Arc::new(EpochEntry::new(epoch_stakes(epoch, stated)?, &schedule)))))
             .collect::<Result<BTreeMap<_, _>, RestoreError>>()?;
         let forks = Arc::new(Forks::restored(accounts, slot));
         let processor = TransactionBatchProcessor::new_uninitialized(slot, epoch);
@@ -335,7 +337,7 @@ impl RestoredState {
             hash: restored.hash,
             leader: restored.leader,
             bank,
-            said: Said { stakes: restored.stakes, statuses: restored.statuses, lt_hash: restored.lt_hash },
+            stated: StatedValues { stakes: restored.stakes, statuses: restored.statuses, lt_hash: restored.lt_hash },
         })
     }
 }
@@ -354,8 +356,8 @@ fn check_cluster(genesis: &GenesisConfig, restored: &RestoredBank) -> Result<(),
     differs("tick height", restored.tick_height, ticks)
 }
 
-fn epoch_stakes(epoch: Epoch, said: RestoredEpochStakes) -> Result<EpochStakes, RestoreError> {
-    let vote_accounts = said
+fn epoch_stakes(epoch: Epoch, stated: RestoredEpochStakes) -> Result<EpochStakes, RestoreError> {
+    let vote_accounts = stated
         .vote_accounts
         .into_iter()
         .map(|(key, stake, account)| {
@@ -364,16 +366,16 @@ fn epoch_stakes(epoch: Epoch, said: RestoredEpochStakes) -> Result<EpochStakes, 
         })
         .collect::<Result<Vec<_>, _>>()?;
     let stakes = EpochStakes::new(epoch, vote_accounts.into_iter().collect());
-    differs("total stake of an epoch", said.total_stake, stakes.total_stake())?;
-    if **stakes.authorized_voters() != said.authorized_voters {
+    differs("total stake of an epoch", stated.total_stake, stakes.total_stake())?;
+    if **stakes.authorized_voters() != stated.authorized_voters {
         return Err(RestoreError::EpochStakes(epoch));
     }
     Ok(stakes)
 }
 
-fn differs<T: PartialEq + ToString>(field: &'static str, said: T, computed: T) -> Result<(), RestoreError> {
-    if said == computed {
+fn differs<T: PartialEq + ToString>(field: &'static str, stated: T, computed: T) -> Result<(), RestoreError> {
+    if stated == computed {
         return Ok(());
     }
-    Err(RestoreError::Differs { field, said: said.to_string(), computed: computed.to_string() })
+    Err(RestoreError::Differs { field, stated: stated.to_string(), computed: computed.to_string() })
 }

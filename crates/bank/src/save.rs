@@ -12,7 +12,7 @@
 use {
     crate::{
         Bank, BlockhashQueue, Forks, RestoreError, RestoredBank, RestoredEpochStakes, RestoredStakes, SnapshotStatuses,
-        bank::EpochEntry, deletions::Deletions, statuses::Ended,
+        bank::EpochEntry, deletions::Deletions, statuses::StatusEntry,
     },
     serde::{Deserialize, Serialize, de::DeserializeOwned},
     solana_account::AccountSharedData,
@@ -66,7 +66,7 @@ struct SavedEpoch {
 
 /// The write-once bank metadata that the rooted store already has.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Saved {
+pub(crate) struct SavedNotes {
     epochs: BTreeSet<Epoch>,
     statuses_before: bool,
 }
@@ -93,7 +93,7 @@ impl Forks {
         Ok(())
     }
 
-    fn notes(&self, bank: &Bank, rooted: &[Slot], saved: &mut Saved) -> Vec<Note> {
+    fn notes(&self, bank: &Bank, rooted: &[Slot], saved: &mut SavedNotes) -> Vec<Note> {
         let mut notes = Vec::new();
         let epochs: BTreeSet<Epoch> = bank.epoch_stakes.keys().copied().collect();
         notes.extend(saved.epochs.difference(&epochs).map(|old| (epoch_note(*old), None)));
@@ -123,7 +123,7 @@ impl SavedBank {
     fn of(bank: &Bank, roots: BTreeSet<Slot>) -> Self {
         let lattice = bank.lattice.get().expect("invariant: a root is frozen");
         Self {
-            form: FORM,
+            form: FORMAT_VERSION,
             genesis_hash: bank.chain.genesis_hash,
             slot: bank.slot,
             hash: bank.hash(),
@@ -152,7 +152,7 @@ impl SavedBank {
     pub fn read(store: &dyn RootedStore) -> Result<Option<Self>, RestoreError> {
         // The format version comes first, and decides whether the rest can be read.
         let Some(bytes) = store.note(BANK)? else { return Ok(None) };
-        if bytes.first_chunk().map(|form| u32::from_le_bytes(*form)) != Some(FORM) {
+        if bytes.first_chunk().map(|form| u32::from_le_bytes(*form)) != Some(FORMAT_VERSION) {
             return Err(RestoreError::Saved(BANK.to_owned()));
         }
         decode(BANK, &bytes).map(Some)
@@ -223,7 +223,7 @@ impl Bank {
         let mut statuses: SnapshotStatuses =
             store.note(STATUSES_BEFORE)?.map_or(Ok(Default::default()), |bytes| decode(STATUSES_BEFORE, &bytes))?;
         let has_before = !statuses.is_empty();
-        let mut processed: Vec<(Slot, Vec<Ended>)> = Vec::new();
+        let mut processed: Vec<(Slot, Vec<StatusEntry>)> = Vec::new();
         for slot in &saved.roots {
             let name = statuses_note(*slot);
             if let Some(bytes) = store.note(&name)? {
@@ -268,7 +268,7 @@ impl Bank {
             }
         }
         *bank.forks.saved.lock().expect("invariant: the forks are new") =
-            Saved { epochs: saved.epochs.into_iter().collect(), statuses_before: has_before };
+            SavedNotes { epochs: saved.epochs.into_iter().collect(), statuses_before: has_before };
         *bank.forks.deletions.lock().expect("invariant: the forks are new") = deletions;
         Ok(bank)
     }
@@ -293,7 +293,7 @@ fn decode<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Result<T, RestoreErr
 const BANK: &str = "bank";
 const STATUSES_BEFORE: &str = "statuses before";
 /// The format version of the stored bank metadata. Raise it whenever a layout changes.
-const FORM: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -22,6 +22,7 @@ use {
 
 /// The result that `simulateTransaction` reports.
 #[derive(Clone, Debug, Default)]
+#[doc(alias = "TransactionSimulationResult")]
 pub struct SimulationResult {
     pub err: Option<TransactionError>,
     pub logs: Vec<String>,

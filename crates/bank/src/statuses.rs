@@ -4,7 +4,7 @@ mod slots;
 
 use {
     serde::{Deserialize, Serialize},
-    slots::{OfSlot, Slots},
+    slots::{SlotStatuses, Slots},
     solana_signature::Signature,
     solana_transaction_error::TransactionResult,
     std::{
@@ -19,26 +19,26 @@ use {
 /// blockhash has expired or its nonce has advanced. agave's key is the blockhash and 20 bytes of the message hash. Ours
 /// is the whole message hash, which covers the blockhash (solana-runtime-4.4.0/src/status_cache.rs).
 #[derive(Debug)]
-pub struct Statuses {
+pub struct StatusCache {
     slots: Slots,
     roots: BTreeSet<Slot>,
     /// The entries that were loaded from a snapshot.
     restored: Arc<SnapshotStatuses>,
 }
 
-pub(crate) type Ended = (Processed, TransactionResult<()>);
+pub(crate) type StatusEntry = (StatusKeys, TransactionResult<()>);
 
 /// A cheap view of the status cache's rooted slots, which stays unchanged when the root advances.
 #[derive(Clone, Debug)]
 pub struct RootStatuses {
     roots: BTreeSet<Slot>,
-    by_slot: Vec<(Slot, Arc<OfSlot>)>,
+    by_slot: Vec<(Slot, Arc<SlotStatuses>)>,
     restored: Arc<SnapshotStatuses>,
 }
 
 /// The keys under which the status cache finds a processed transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Processed {
+pub struct StatusKeys {
     /// The message hash, or `None` for a durable nonce transaction, whose advanced nonce prevents a repeat.
     #[serde(with = "zeros_if_none")]
     pub message: Option<Hash>,
@@ -82,15 +82,15 @@ pub struct SlotKeys {
 
 pub type KeySlice = [u8; KEY_SLICE_BYTES];
 
-impl Default for Statuses {
+impl Default for StatusCache {
     fn default() -> Self {
         Self { slots: Slots::default(), roots: BTreeSet::from([0]), restored: Arc::default() }
     }
 }
 
-impl Statuses {
+impl StatusCache {
     /// Records the result of a transaction that was processed in `slot`.
-    pub fn insert(&mut self, slot: Slot, processed: Processed, result: TransactionResult<()>) {
+    pub fn insert(&mut self, slot: Slot, processed: StatusKeys, result: TransactionResult<()>) {
         self.slots.insert(slot, processed, result);
     }
 
@@ -117,7 +117,7 @@ impl Statuses {
     }
 
     /// Returns a function that lists a slot's transactions, and that needs no lock on the status cache.
-    pub(crate) fn processed_in(&self, slot: Slot) -> impl FnOnce() -> Vec<Ended> + use<> {
+    pub(crate) fn processed_in(&self, slot: Slot) -> impl FnOnce() -> Vec<StatusEntry> + use<> {
         let of_slot = self.slots.of(slot).cloned();
         move || of_slot.map(|of_slot| of_slot.ended().collect()).unwrap_or_default()
     }
@@ -169,7 +169,7 @@ impl RootStatuses {
         let mut all = Arc::unwrap_or_clone(restored);
         all.roots = roots;
         for (slot, processed) in by_slot {
-            for (Processed { message, blockhash, signature }, result) in processed.ended() {
+            for (StatusKeys { message, blockhash, signature }, result) in processed.ended() {
                 let begin =
                     all.by_blockhash.get(&blockhash).and_then(|slots| slots.first()).map_or(0, |of| of.slice_begin);
                 let message = message.as_ref().map(AsRef::as_ref);
@@ -287,8 +287,8 @@ mod tests {
         Signature::from([n; 64])
     }
 
-    fn processed(n: u8) -> Processed {
-        Processed { message: Some(message(n)), blockhash: blockhash(), signature: signature(n) }
+    fn processed(n: u8) -> StatusKeys {
+        StatusKeys { message: Some(message(n)), blockhash: blockhash(), signature: signature(n) }
     }
 
     /// An upgraded node must be able to read the entries that its earlier version stored (`save.rs`).
@@ -298,15 +298,15 @@ mod tests {
         let earlier = bincode::serialize(&(message(1), with_hash.blockhash, with_hash.signature)).unwrap();
         assert_eq!(bincode::serialize(&with_hash).unwrap(), earlier);
         for message in [with_hash.message, None] {
-            let bytes = bincode::serialize(&Processed { message, ..with_hash }).unwrap();
+            let bytes = bincode::serialize(&StatusKeys { message, ..with_hash }).unwrap();
             assert_eq!(bytes.len(), earlier.len());
-            assert_eq!(bincode::deserialize::<Processed>(&bytes).unwrap().message, message);
+            assert_eq!(bincode::deserialize::<StatusKeys>(&bytes).unwrap().message, message);
         }
     }
 
     #[test]
     fn forks_do_not_share_what_they_processed() {
-        let mut statuses = Statuses::default();
+        let mut statuses = StatusCache::default();
         statuses.insert(5, processed(1), Ok(()));
         assert!(statuses.is_processed(&message(1), &blockhash(), &Ancestors::only(5).child(7, 0)));
         assert!(!statuses.is_processed(&message(1), &blockhash(), &Ancestors::only(6)));
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn a_purged_slot_is_forgotten_on_its_fork_only() {
-        let mut statuses = Statuses::default();
+        let mut statuses = StatusCache::default();
         statuses.insert(5, processed(1), Ok(()));
         statuses.insert(6, processed(1), Ok(()));
         statuses.purge(5);
@@ -327,7 +327,7 @@ mod tests {
 
     #[test]
     fn the_300th_root_is_kept_and_the_301st_forgotten() {
-        let mut statuses = Statuses::default();
+        let mut statuses = StatusCache::default();
         for slot in 1..=301 {
             statuses.insert(slot, processed((slot % 256) as u8), Ok(()));
             statuses.add_roots([slot]);
@@ -344,12 +344,12 @@ mod tests {
         key[19] = 8;
         restored.insert(6, blockhash(), 3, key, Ok(()));
         restored.set_roots([4, 5, 6].into());
-        let mut statuses = Statuses::default();
+        let mut statuses = StatusCache::default();
         statuses.restore(restored);
         let mut other = [7; 32];
         other[22] = 8;
         let (of_5, of_6) = (message(7), Hash::new_from_array(other));
-        let check = |statuses: &Statuses, wanted: [bool; 2]| {
+        let check = |statuses: &StatusCache, wanted: [bool; 2]| {
             let is_processed = |message| statuses.is_processed(message, &blockhash(), &Ancestors::only(9));
             assert_eq!([is_processed(&of_5), is_processed(&of_6)], wanted);
         };

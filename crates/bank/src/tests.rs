@@ -1,7 +1,7 @@
 //! Tests the bank on a small chain with one validator.
 
 use {
-    crate::{Bank, DeadBlock, Fate, Mode, PreparedTx, Verify},
+    crate::{Bank, DeadBlock, Mode, PreparedTx, TxOutcome, Verify},
     solana_account::{Account, AccountSharedData, ReadableAccount},
     solana_cost_model::cost_tracker::CostTrackerLimits,
     solana_feature_gate_interface::{self as feature, Feature},
@@ -133,7 +133,7 @@ pub(crate) fn new_key(n: u8) -> Pubkey {
     Pubkey::new_from_array([n; 32])
 }
 
-pub(crate) fn assert_sum(bank: &Bank) {
+pub(crate) fn assert_capitalization(bank: &Bank) {
     let sum: u64 = bank.scan_accounts(|_, _| true).iter().map(|(_, account)| account.lamports()).sum();
     assert_eq!(bank.capitalization(), sum);
 }
@@ -152,7 +152,7 @@ fn a_transfer_moves_lamports_and_half_its_fee_burns() {
     finish(&bank);
     assert_eq!(lamports(&bank, &identity), leader_before + 1000);
     assert_eq!((bank.transaction_count(), bank.signature_count()), (1, 1));
-    assert_sum(&bank);
+    assert_capitalization(&bank);
     assert_eq!(lamports(&start, &new_key(50)), 0, "the parent does not change");
 }
 
@@ -264,11 +264,11 @@ fn results_that_are_not_committed_leave_no_trace() {
     assert_eq!((bank.account(&new_key(50)), bank.signature_count()), (None, 0));
 
     let executed = bank.execute(&txs, Mode::Leader(&[]));
-    let [Fate::Processed { cost }] = executed.fates().collect::<Vec<_>>()[..] else { panic!("it fits") };
+    let [TxOutcome::Processed { cost }] = executed.outcomes().collect::<Vec<_>>()[..] else { panic!("it fits") };
     bank.commit(executed);
     assert_eq!(bank.block_cost().used, cost, "what it did cost, not what was reserved");
     let again = bank.execute(&txs, Mode::Leader(&[]));
-    assert_eq!(again.fates().collect::<Vec<_>>(), [Fate::Never], "it is in this block already");
+    assert_eq!(again.outcomes().collect::<Vec<_>>(), [TxOutcome::Invalid], "it is in this block already");
     drop(again);
     finish(&bank);
     start.forks().purge(1);
@@ -285,7 +285,7 @@ fn a_full_block_refuses_ours_and_kills_theirs() {
     let txs = prepared(&bank, &[transfer(&bank, &payers[0], new_key(50), SOL)]);
     let executed = bank.execute(&txs, Mode::Leader(&[]));
     assert_eq!(executed.processed().collect::<Vec<_>>(), [Err(&TransactionError::WouldExceedMaxBlockCostLimit)]);
-    assert_eq!(executed.fates().collect::<Vec<_>>(), [Fate::Later], "the next block may have room");
+    assert_eq!(executed.outcomes().collect::<Vec<_>>(), [TxOutcome::Retryable], "the next block may have room");
     drop(executed);
     assert!(matches!(bank.execute_prepared(&txs), Err(DeadBlock::Cost { .. })));
 }
@@ -303,7 +303,7 @@ fn freezing_waits_for_whoever_holds_the_bank_open() {
     });
     assert!(bank.is_frozen() && bank.hold_open().is_none());
     assert_eq!(lamports(&bank, &new_key(50)), SOL, "what was written before the end is in the block");
-    assert_sum(&bank);
+    assert_capitalization(&bank);
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn a_boundary_that_skips_epochs_is_survived() {
     let far = Bank::child(&start, 5 * SLOTS_PER_EPOCH + 3);
     assert_eq!((far.epoch(), far.leader()), (5, Default::default()));
     finish(&far);
-    assert_sum(&far);
+    assert_capitalization(&far);
 }
 
 #[test]
@@ -402,7 +402,7 @@ fn pending_features_take_effect_at_the_boundary() {
     ];
     accounts.extend(stake_program);
     let World { start, payers, .. } = world_with(accounts);
-    assert_sum(&start);
+    assert_capitalization(&start);
 
     let first = Bank::child(&start, SLOTS_PER_EPOCH);
     assert_eq!(first.feature_set().activated_slot(&p_token::id()), Some(SLOTS_PER_EPOCH));
@@ -416,7 +416,7 @@ fn pending_features_take_effect_at_the_boundary() {
     let stake_data = first.account_with_slot(&get_program_data_address(&stake::id())).unwrap();
     assert_eq!(stake_data.1, SLOTS_PER_EPOCH);
     finish(&first);
-    assert_sum(&first);
+    assert_capitalization(&first);
 
     // The new program is visible from the next slot on.
     let second = Bank::child(&first, SLOTS_PER_EPOCH + 1);

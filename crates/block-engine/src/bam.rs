@@ -10,7 +10,7 @@ pub use batch::{Batch, Refusal, Reply};
 
 use {
     crate::{
-        EngineError, Event, Terms,
+        EngineError, Event, SessionTerms,
         calls::{call, converse, method_of},
         session::Driver,
     },
@@ -170,7 +170,7 @@ impl Session<'_> {
         self.driver.send(Event::StreamOpened).await;
         loop {
             sleep(ASK_CONFIG_EVERY).await;
-            let differs = |new: &Terms| {
+            let differs = |new: &SessionTerms| {
                 (new.builder, &new.shred_receivers, new.tpu) != (terms.builder, &terms.shred_receivers, terms.tpu)
             };
             if let Some(new) = self.terms().await.ok().filter(differs) {
@@ -180,7 +180,7 @@ impl Session<'_> {
         }
     }
 
-    async fn terms(&self) -> Result<Terms, EngineError> {
+    async fn terms(&self) -> Result<SessionTerms, EngineError> {
         let ConfigResponse { builder, config } = call(self.driver.channel, GET_CONFIG, (), None).await?;
         let (builder, config) = (builder.unwrap_or_default(), config.unwrap_or_default());
         let address = |socket: &Socket, offset: u16| {
@@ -189,7 +189,7 @@ impl Session<'_> {
                 .filter(|address| (self.driver.setup.allows_address)(*address))
         };
         let [tpu, forwards] = [config.tpu, config.forwards].map(|socket| address(&socket?, QUIC_PORT_OFFSET));
-        Ok(Terms {
+        Ok(SessionTerms {
             builder: self.driver.check_builder(&builder.pubkey, builder.percent.into())?,
             shred_receivers: config
                 .shred_receivers

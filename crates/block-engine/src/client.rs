@@ -220,7 +220,7 @@ impl Connector {
             // BAM refuses a login before each leader window, so only a long run of refusals counts against a node.
             let is_refusal = !was_accepted && !matches!(error, EngineError::NotSigned(_));
             refused_since = is_refusal.then(|| refused_since.unwrap_or_else(Instant::now));
-            if refused_since.is_some_and(|since| !self.setup.protocol.is_bam() || since.elapsed() >= BAM_PATIENCE) {
+            if refused_since.is_some_and(|since| !self.setup.protocol.is_bam() || since.elapsed() >= BAM_REFUSAL_MAX) {
                 return Err(Failure(error, AVOID_REFUSING_FOR));
             }
         }
@@ -264,7 +264,7 @@ const PROBE_EVERY: Duration = Duration::from_secs(30);
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 const BAM_RETRY_DELAY: Duration = Duration::from_secs(1);
-const BAM_PATIENCE: Duration = Duration::from_secs(20);
+const BAM_REFUSAL_MAX: Duration = Duration::from_secs(20);
 /// How long an unreachable region is avoided. By then the next ranking has shown whether it answers.
 const AVOID_UNREACHABLE_FOR: Duration = Duration::from_secs(12);
 const AVOID_REFUSING_FOR: Duration = Duration::from_secs(120);

@@ -19,6 +19,6 @@ mod url;
 pub use {
     calls::EngineError,
     client::{Client, ClientSetup, Connection, Fetch, Protocol, Session},
-    session::{Authority, Event, Login, Terms},
+    session::{Authority, Event, Login, SessionTerms},
     url::EngineUrl,
 };

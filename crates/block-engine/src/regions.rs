@@ -28,14 +28,14 @@ pub(crate) type Ranking = Result<Vec<Region>, EngineError>;
 
 /// Holds the regions to be ranked, and those that come after them in any case.
 #[derive(Default)]
-struct Listed {
+struct RegionList {
     regions: Vec<Region>,
     fallbacks: Vec<Region>,
 }
 
 /// Ranks the regions again and again, so that no login waits for that. `failure` brings the next ranking forward.
 pub(crate) async fn keep_ranked(setup: &ClientSetup, ranking: watch::Sender<Ranking>, failure: &Notify) {
-    let mut last_good: Option<Listed> = None;
+    let mut last_good: Option<RegionList> = None;
     loop {
         let error = list(setup).await.map(|listed| last_good = Some(listed)).err();
         let (ranked, is_whole) = match (&last_good, error) {
@@ -74,10 +74,10 @@ fn plain(url: &EngineUrl) -> Region {
     Region { url: url.clone(), shred_receiver: None }
 }
 
-async fn list(setup: &ClientSetup) -> Result<Listed, EngineError> {
+async fn list(setup: &ClientSetup) -> Result<RegionList, EngineError> {
     let Protocol::Bam(fetch) = &setup.protocol else { return list_regions(setup).await };
     if !setup.url.is_registry() {
-        return Ok(Listed { fallbacks: vec![plain(&setup.url)], ..Listed::default() });
+        return Ok(RegionList { fallbacks: vec![plain(&setup.url)], ..RegionList::default() });
     }
     let (fetch, url) = (*fetch, setup.url.0.to_string());
     let document = spawn_blocking(move || fetch(&url)).await.unwrap_or_else(|error| Err(error.to_string()));
@@ -88,26 +88,26 @@ async fn list(setup: &ClientSetup) -> Result<Listed, EngineError> {
         return Err(EngineError::Registry("it names no node at a public address".to_owned()));
     }
     // A node that misses one ranking stays on the list, and so keeps its session.
-    Ok(Listed { fallbacks: regions.clone(), regions })
+    Ok(RegionList { fallbacks: regions.clone(), regions })
 }
 
 /// The engine's global endpoint comes after its regions, and last the operator's own URL.
-async fn list_regions(setup: &ClientSetup) -> Result<Listed, EngineError> {
+async fn list_regions(setup: &ClientSetup) -> Result<RegionList, EngineError> {
     let EndpointsResponse { global, regions } =
         call(&connect(&setup.url, PING_EVERY).await?, GET_ENDPOINTS, (), None).await?;
     let admitted = join_all(regions.iter().take(REGIONS_MAX).map(|endpoint| admit(setup, endpoint))).await;
     let regions = Vec::from_iter(admitted.into_iter().flatten());
     let global = Vec::from_iter(join_all(global.iter().map(|global| admit(setup, global))).await.into_iter().flatten());
     if setup.chooses_region {
-        return Ok(Listed { regions, fallbacks: [global, vec![plain(&setup.url)]].concat() });
+        return Ok(RegionList { regions, fallbacks: [global, vec![plain(&setup.url)]].concat() });
     }
     let own = regions.iter().find(|region| region.url.host_and_port() == setup.url.host_and_port()).or(global.first());
     let region = Region { url: setup.url.clone(), shred_receiver: own.and_then(|region| region.shred_receiver) };
-    Ok(Listed { fallbacks: vec![region], ..Listed::default() })
+    Ok(RegionList { fallbacks: vec![region], ..RegionList::default() })
 }
 
 /// Returns the regions that answer, the nearest first, then the fallbacks, and whether all regions have answered.
-async fn rank(setup: &ClientSetup, listed: &Listed) -> (Vec<Region>, bool) {
+async fn rank(setup: &ClientSetup, listed: &RegionList) -> (Vec<Region>, bool) {
     let timed =
         listed.regions.iter().map(|region| async move { Some((round_trip(setup, &region.url).await?, region)) });
     let timed = join_all(timed.map(|timed| timeout(RANKING_TIME_MAX, timed))).await;

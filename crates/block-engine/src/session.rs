@@ -45,7 +45,7 @@ pub struct Login {
 /// Reports what has happened in a session. Nothing that an event carries is verified.
 pub enum Event {
     /// The server has accepted the login and named its builder. This comes before all work, and may come again.
-    Accepted(Terms),
+    Accepted(SessionTerms),
     /// The stream of bundles or batches is open.
     StreamOpened,
     /// Holds ordinary transactions.
@@ -58,7 +58,7 @@ pub enum Event {
 
 /// The builder fee and the addresses that a server sets for a session. This node may use all of the addresses.
 #[derive(Clone)]
-pub struct Terms {
+pub struct SessionTerms {
     pub builder: BuilderFee,
     pub shred_receivers: Vec<SocketAddr>,
     /// BAM takes transactions and forwarded ones for us at these QUIC addresses.
@@ -142,7 +142,7 @@ impl Driver<'_> {
         loop {
             let builder = self.builder_fee(&access).await?;
             let shred_receivers = Vec::from_iter(self.region.shred_receiver);
-            self.send(Event::Accepted(Terms { builder, shred_receivers, tpu: None, leader_feed: None })).await;
+            self.send(Event::Accepted(SessionTerms { builder, shred_receivers, tpu: None, leader_feed: None })).await;
             self.is_accepted.send_replace(true);
             sleep_until((Instant::now() + ASK_FEE_EVERY).min(access.renew_at).min(refresh.renew_at)).await;
             if refresh.renew_at <= Instant::now() {

@@ -36,11 +36,7 @@ fn main() -> io::Result<()> {
         assert!(batches().all(|(vote, some)| verify_sum(vote, 9, some).is_some()), "all sums are true");
         let (sums, began) = (began.elapsed(), Instant::now());
         assert!(batches().all(|(vote, some)| !verify_each(vote, 9, some, &mut bytes).contains(&false)), "and each");
-        println!(
-            "{} votes, {batch} at a time: {sums:.1?} as sums, {:.1?} each by itself",
-            2 * voters,
-            began.elapsed()
-        );
+        println!("{} votes, {batch} at a time: {sums:.1?} as sums, {:.1?} each by itself", 2 * voters, began.elapsed());
     }
     Ok(())
 }

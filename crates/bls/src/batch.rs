@@ -56,11 +56,11 @@ pub fn verify_each(
         }
     }
     let mut are_true = vec![false; signed.len()];
-    let mut told = Vec::with_capacity(places.len());
+    let mut results = Vec::with_capacity(places.len());
     if !places.is_empty() {
-        tell(&batch.keys, &batch.signatures, &message, &mut random, &mut told);
+        verify_by_bisection(&batch.keys, &batch.signatures, &message, &mut random, &mut results);
     }
-    for (place, is_true) in places.into_iter().zip(told) {
+    for (place, is_true) in places.into_iter().zip(results) {
         are_true[place] = is_true;
     }
     are_true
@@ -72,25 +72,25 @@ struct Batch {
     signatures: Vec<blst_p2_affine>,
 }
 
-fn tell(
+fn verify_by_bisection(
     keys: &[blst_p1_affine],
     signatures: &[blst_p2_affine],
     message: &[u8],
     random: &mut impl FnMut() -> [u8; 32],
-    told: &mut Vec<bool>,
+    results: &mut Vec<bool>,
 ) {
     let all_hold = match (keys, signatures) {
         ([key], [signature]) => holds(key, signature, message),
         _ => all_hold(keys, signatures, message, random),
     };
     if all_hold || keys.len() == 1 {
-        told.extend(iter::repeat_n(all_hold, keys.len()));
+        results.extend(iter::repeat_n(all_hold, keys.len()));
         return;
     }
     let ((keys, other_keys), (signatures, others)) =
         (keys.split_at(keys.len() / 2), signatures.split_at(signatures.len() / 2));
-    tell(keys, signatures, message, random, told);
-    tell(other_keys, others, message, random, told);
+    verify_by_bisection(keys, signatures, message, random, results);
+    verify_by_bisection(other_keys, others, message, random, results);
 }
 
 fn all_hold(
@@ -110,7 +110,7 @@ fn all_hold(
 
 /// Returns the weighted sum of the signatures, or `None` if one of them is outside the G2 subgroup.
 fn sum_in_group(signatures: &[blst_p2_affine], weights: &[u64]) -> Option<BlstAggregate> {
-    if signatures.len() < FEW {
+    if signatures.len() < SMALL_BATCH {
         let are_in_group = signatures.iter().all(|signature| Signature::from(*signature).validate(true).is_ok());
         return are_in_group.then(|| sum_of_signatures(signatures, weights, WEIGHT_BITS));
     }
@@ -120,7 +120,7 @@ fn sum_in_group(signatures: &[blst_p2_affine], weights: &[u64]) -> Option<BlstAg
     for place in (0..WEIGHT_BITS.div_ceil(bits)).rev() {
         let digits: Vec<u64> = weights.iter().map(|weight| (weight >> (place * bits)) % (1 << bits)).collect();
         let mut part = sum_of_signatures(signatures, &digits, bits);
-        if place < PARTS_ASKED && part.validate().is_err() {
+        if place < SUBGROUP_CHECKS && part.validate().is_err() {
             return None;
         }
         if let Some(mut above) = sum {
@@ -147,9 +147,9 @@ const WEIGHT_BITS: u32 = 48;
 const DIGIT_BITS_MAX: u32 = 7;
 /// The number of partial sums that get a subgroup check. A point outside the subgroup passes all of them (or the seven
 /// that the widest digits give) less than once in 2^24 tries.
-const PARTS_ASKED: u32 = 8;
+const SUBGROUP_CHECKS: u32 = 8;
 /// The batch size below which each signature gets its own subgroup check.
-const FEW: usize = 32;
+const SMALL_BATCH: usize = 32;
 
 #[cfg(test)]
 mod tests {
@@ -204,9 +204,9 @@ mod tests {
         for place in [3, 4, 41] {
             many[place].1 = signature(many[place].0, Vote::Finalize { slot: 5 });
         }
-        let told: Vec<usize> =
+        let results: Vec<usize> =
             check(&many).iter().enumerate().filter(|(_, is_true)| !**is_true).map(|(n, _)| n).collect();
-        assert_eq!(told, [3, 4, 41]);
+        assert_eq!(results, [3, 4, 41]);
     }
 
     fn sum_of(signed: &[(u8, SignatureProjective)]) -> Option<AggregateSignature> {
@@ -233,7 +233,7 @@ mod tests {
     fn the_sum_by_digits_is_the_sum() {
         let bytes = |n| solana_bls_signatures::Signature::from(signature(n, VOTE)).0;
         let some: Vec<blst_p2_affine> = (0..7).map(|n| Signature::deserialize(&bytes(n)).unwrap().into()).collect();
-        for count in [FEW, 64, 128, 256, 2_000] {
+        for count in [SMALL_BATCH, 64, 128, 256, 2_000] {
             let signatures: Vec<_> = some.iter().copied().cycle().take(count).collect();
             let weight = |n: u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - WEIGHT_BITS);
             let weights: Vec<u64> = (0..count as u64).map(weight).collect();

@@ -18,6 +18,7 @@ use {
 
 /// An identity's Alpenglow votes for its root slot and all later slots.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[doc(alias = "SavedVoteHistory")]
 pub struct VoteHistory {
     pub node: Pubkey,
     /// The finalized slot at or below which the identity casts no more votes.
@@ -172,7 +173,7 @@ impl VoteHistory {
         out.slots(&slots_of(|vote| matches!(vote, Vote::Finalize { .. })));
         out.list(&self.votes, |out, (slot, said)| {
             out.slot(*slot);
-            out.list(said, |out, vote| out.0.extend(vote.signed_bytes(NO_CLUSTER)));
+            out.list(said, |out, vote| out.0.extend(vote.signed_bytes(NO_SHRED_VERSION)));
         });
         // Notarized blocks and ready parents stay empty, because the reader learns them again from certificates.
         out.list([(); 0], |_, ()| {});
@@ -256,7 +257,7 @@ impl Writer {
 const HEADER_BYTES: usize = 4 + 64 + 8;
 const CURRENT: u32 = 0;
 /// The shred version of stored votes, which are signed again when resent (agave-votor 4.4.0 vote_history.rs).
-const NO_CLUSTER: u16 = 0;
+const NO_SHRED_VERSION: u16 = 0;
 
 #[cfg(test)]
 mod tests {
@@ -322,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_that_only_one_list_has_is_not_forgotten() {
+    fn a_vote_that_only_one_list_has_is_not_forgotten() {
         let mut data = history().data();
         // The last vote list's slot 9 begins with its Skip: made a Finalize, the first vote of that slot is gone.
         let skip = Vote::Skip { slot: 9 }.signed_bytes(0);

@@ -57,7 +57,7 @@ pub enum Vote {
 
 /// The type of a certificate, with the slot or block that it certifies.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Certified {
+pub enum CertificateType {
     Notarized {
         slot: Slot,
         block: BlockId,
@@ -81,7 +81,7 @@ pub enum Certified {
     },
 }
 
-impl Certified {
+impl CertificateType {
     /// Returns the certified slot.
     pub fn slot(self) -> Slot {
         match self {

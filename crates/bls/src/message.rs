@@ -1,11 +1,12 @@
 //! The wire format of Alpenglow votes and certificates: one message per datagram, little-endian, no trailing bytes.
 
 use {
-    crate::{Aggregate, Certified, Vote},
+    crate::{Aggregate, CertificateType, Vote},
     tandem_types::{BlockId, Hash, Slot},
 };
 
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "ConsensusMessage")]
 pub enum Message {
     /// A signed vote. It does not name the voter, which is the peer of the connection that it arrives on.
     Vote {
@@ -18,7 +19,7 @@ pub enum Message {
 /// An Alpenglow certificate, which any node may forward.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {
-    pub proves: Certified,
+    pub proves: CertificateType,
     pub signature: [u8; 192],
     pub signers: Vec<u8>,
 }
@@ -54,11 +55,11 @@ impl Message {
             return Err(MessageError::Version(version));
         }
         let [kind] = input.array()?;
-        let what = What::read(kind, &mut input)?;
+        let what = MessageKind::read(kind, &mut input)?;
         let signature = input.array()?;
         let message = match what {
-            What::Vote(vote) => Self::Vote { vote, signature },
-            What::Certified(proves) => {
+            MessageKind::Vote(vote) => Self::Vote { vote, signature },
+            MessageKind::Certified(proves) => {
                 let signers = input.counted()?.to_vec();
                 Self::Certificate(Certificate { proves, signature, signers })
             }
@@ -74,8 +75,8 @@ impl Message {
     /// Serializes the message as one datagram.
     pub fn write(&self, shred_version: u16) -> Vec<u8> {
         let (what, signature) = match self {
-            Self::Vote { vote, signature } => (What::Vote(*vote), signature),
-            Self::Certificate(certificate) => (What::Certified(certificate.proves), &certificate.signature),
+            Self::Vote { vote, signature } => (MessageKind::Vote(*vote), signature),
+            Self::Certificate(certificate) => (MessageKind::Certified(certificate.proves), &certificate.signature),
         };
         let (kind, slot, block) = what.parts();
         let mut bytes = vec![VERSION, kind];
@@ -91,12 +92,12 @@ impl Message {
     }
 }
 
-enum What {
+enum MessageKind {
     Vote(Vote),
-    Certified(Certified),
+    Certified(CertificateType),
 }
 
-impl What {
+impl MessageKind {
     fn read(kind: u8, input: &mut Reader<'_>) -> Result<Self, MessageError> {
         if matches!(kind, 6 | 12) {
             return Err(MessageError::Migration);
@@ -109,11 +110,11 @@ impl What {
             3 => Self::Vote(Vote::Skip { slot }),
             4 => Self::Vote(Vote::NotarizeFallback { slot, block: block()? }),
             5 => Self::Vote(Vote::SkipFallback { slot }),
-            7 => Self::Certified(Certified::Finalized { slot }),
-            8 => Self::Certified(Certified::FinalizedFast { slot, block: block()? }),
-            9 => Self::Certified(Certified::Notarized { slot, block: block()? }),
-            10 => Self::Certified(Certified::NotarizedFallback { slot, block: block()? }),
-            11 => Self::Certified(Certified::Skipped { slot }),
+            7 => Self::Certified(CertificateType::Finalized { slot }),
+            8 => Self::Certified(CertificateType::FinalizedFast { slot, block: block()? }),
+            9 => Self::Certified(CertificateType::Notarized { slot, block: block()? }),
+            10 => Self::Certified(CertificateType::NotarizedFallback { slot, block: block()? }),
+            11 => Self::Certified(CertificateType::Skipped { slot }),
             _unknown => return Err(MessageError::Kind(kind)),
         })
     }
@@ -125,11 +126,11 @@ impl What {
             Self::Vote(Vote::Skip { slot }) => (3, slot, None),
             Self::Vote(Vote::NotarizeFallback { slot, block }) => (4, slot, Some(block)),
             Self::Vote(Vote::SkipFallback { slot }) => (5, slot, None),
-            Self::Certified(Certified::Finalized { slot }) => (7, slot, None),
-            Self::Certified(Certified::FinalizedFast { slot, block }) => (8, slot, Some(block)),
-            Self::Certified(Certified::Notarized { slot, block }) => (9, slot, Some(block)),
-            Self::Certified(Certified::NotarizedFallback { slot, block }) => (10, slot, Some(block)),
-            Self::Certified(Certified::Skipped { slot }) => (11, slot, None),
+            Self::Certified(CertificateType::Finalized { slot }) => (7, slot, None),
+            Self::Certified(CertificateType::FinalizedFast { slot, block }) => (8, slot, Some(block)),
+            Self::Certified(CertificateType::Notarized { slot, block }) => (9, slot, Some(block)),
+            Self::Certified(CertificateType::NotarizedFallback { slot, block }) => (10, slot, Some(block)),
+            Self::Certified(CertificateType::Skipped { slot }) => (11, slot, None),
         }
     }
 }
@@ -176,11 +177,11 @@ mod tests {
             vote(Vote::Skip { slot }),
             vote(Vote::NotarizeFallback { slot, block }),
             vote(Vote::SkipFallback { slot }),
-            proof(Certified::Finalized { slot }),
-            proof(Certified::FinalizedFast { slot, block }),
-            proof(Certified::Notarized { slot, block }),
-            proof(Certified::NotarizedFallback { slot, block }),
-            proof(Certified::Skipped { slot }),
+            proof(CertificateType::Finalized { slot }),
+            proof(CertificateType::FinalizedFast { slot, block }),
+            proof(CertificateType::Notarized { slot, block }),
+            proof(CertificateType::NotarizedFallback { slot, block }),
+            proof(CertificateType::Skipped { slot }),
         ]
     }
 

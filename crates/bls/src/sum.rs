@@ -23,7 +23,7 @@ impl AggregateSignature {
     }
 
     /// Wraps a verified signature in the compressed form of block footers, without a subgroup check.
-    pub fn of_verified_short(signature: [u8; 96]) -> Option<Self> {
+    pub fn of_verified_compressed(signature: [u8; 96]) -> Option<Self> {
         let point = SignatureAffineUnchecked::try_from(SignatureCompressed(signature)).ok()?;
         SignatureProjective::aggregate(iter::once(&point)).ok().map(Self)
     }
@@ -34,7 +34,7 @@ impl AggregateSignature {
     }
 
     /// Returns the compressed signature used in block footers.
-    pub fn to_short_bytes(self) -> [u8; 96] {
+    pub fn to_compressed(self) -> [u8; 96] {
         SignatureCompressed::from(self.0).0
     }
 

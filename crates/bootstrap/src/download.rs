@@ -1,7 +1,7 @@
 //! Downloads one file over HTTP. If a server stalls or is too slow, the download can resume from another one.
 
 use {
-    crate::{Observer, Server, part::Part},
+    crate::{Observer, Server, part::PartialFile},
     http_body_util::{BodyExt, Empty},
     hyper::{
         Request, Response, StatusCode,
@@ -28,7 +28,7 @@ pub struct Download<'a> {
     /// A larger file is refused, whether or not the server announces its size.
     pub bytes_max: u64,
     /// Whether a partial file may be resumed, even if another server supplied it.
-    pub may_go_on: bool,
+    pub may_resume: bool,
     pub observer: &'a dyn Observer,
 }
 
@@ -53,57 +53,57 @@ pub enum DownloadError {
 }
 
 /// A completely downloaded file.
-pub struct Whole {
+pub struct DownloadedFile {
     /// The temporary path of the file. The caller moves it to its final name.
     pub path: PathBuf,
     /// Whether the download was resumed, in which case the pieces may come from different files.
-    pub in_pieces: bool,
+    pub is_resumed: bool,
 }
 
 /// Downloads the file for `target` into a partial file beside it, resuming an earlier download if allowed.
-pub async fn get(download: &Download<'_>, target: &Path) -> Result<Whole, DownloadError> {
-    let Download { from, name, may_go_on, .. } = *download;
+pub async fn get(download: &Download<'_>, target: &Path) -> Result<DownloadedFile, DownloadError> {
+    let Download { from, name, may_resume, .. } = *download;
     let write = |source| DownloadError::Write { name: name.to_owned(), source };
-    let begun = Part::find(target).filter(|_| may_go_on);
-    if let Some(Part { path, bytes, of }) = &begun
+    let begun = PartialFile::find(target).filter(|_| may_resume);
+    if let Some(PartialFile { path, bytes, of }) = &begun
         && Some(*bytes) == *of
     {
-        return Ok(Whole { path: path.clone(), in_pieces: true });
+        return Ok(DownloadedFile { path: path.clone(), is_resumed: true });
     }
     let mut response = ask(from, name, begun.as_ref().map(|part| part.bytes)).await?;
-    let goes_on = begun.as_ref().is_some_and(|part| is_rest_of(part, &response));
-    if !goes_on && [StatusCode::PARTIAL_CONTENT, StatusCode::RANGE_NOT_SATISFIABLE].contains(&response.status()) {
+    let resumes = begun.as_ref().is_some_and(|part| is_rest_of(part, &response));
+    if !resumes && [StatusCode::PARTIAL_CONTENT, StatusCode::RANGE_NOT_SATISFIABLE].contains(&response.status()) {
         // The server's file of this name differs from our partial one, so start over.
         response = ask(from, name, None).await?;
     }
-    let (part, file) = match begun.filter(|_| goes_on) {
+    let (part, file) = match begun.filter(|_| resumes) {
         Some(part) => {
-            let file = part.go_on().map_err(write)?;
+            let file = part.resume().map_err(write)?;
             (part, file)
         }
         None if response.status() == StatusCode::OK => {
             let length = header(&response, "content-length").and_then(|length| length.parse().ok());
-            Part::begin(target, length).map_err(write)?
+            PartialFile::begin(target, length).map_err(write)?
         }
         None => return Err(DownloadError::Refused { name: name.to_owned(), status: response.status() }),
     };
     tracing::info!(%from, here = part.bytes, of = part.of, "fetching {name}");
     receive(download, target, &mut response, (&part, &file)).await?;
     file.sync_all().map_err(write)?;
-    Ok(Whole { path: part.path, in_pieces: goes_on })
+    Ok(DownloadedFile { path: part.path, is_resumed: resumes })
 }
 
 async fn receive(
     &Download { name, speed_min, bytes_max, observer, .. }: &Download<'_>,
     target: &Path,
     response: &mut Response<Incoming>,
-    (part, mut file): (&Part, &File),
+    (part, mut file): (&PartialFile, &File),
 ) -> Result<(), DownloadError> {
     let mut bytes = 0u64;
     let (mut measured_at, mut measured_bytes) = (Instant::now(), 0u64);
     loop {
         if part.of.unwrap_or(0).max(part.bytes + bytes) > bytes_max {
-            Part::forget(target);
+            PartialFile::forget(target);
             return Err(DownloadError::TooLarge { name: name.to_owned(), bytes_max });
         }
         observer.downloading((&part.path, target), part.bytes + bytes, part.of);
@@ -136,7 +136,7 @@ async fn receive(
 }
 
 /// Returns whether the response's `Content-Range` (RFC 9110, 14.4) is exactly the missing rest of `part`.
-fn is_rest_of(part: &Part, response: &Response<Incoming>) -> bool {
+fn is_rest_of(part: &PartialFile, response: &Response<Incoming>) -> bool {
     let Some(of) = part.of.filter(|_| response.status() == StatusCode::PARTIAL_CONTENT) else { return false };
     header(response, "content-range") == Some(&format!("bytes {}-{}/{of}", part.bytes, of - 1))
 }
@@ -217,25 +217,25 @@ mod tests {
         (address, asked)
     }
 
-    struct Unobserved;
+    struct NoObserver;
 
-    impl Observer for Unobserved {
+    impl Observer for NoObserver {
         fn downloading(&self, _: (&Path, &Path), _: u64, _: Option<u64>) {}
         fn full_archive_ended(&self) {}
     }
 
     /// The downloaded bytes, and whether the download was resumed.
-    type Fetched = Result<(Vec<u8>, bool), DownloadError>;
+    type FetchResult = Result<(Vec<u8>, bool), DownloadError>;
 
     /// Downloads to `to`, resuming any partial file. Also returns the requests that the server received.
-    fn fetch(to: &Path, answers: &[&str]) -> (Fetched, Vec<String>) {
+    fn fetch(to: &Path, answers: &[&str]) -> (FetchResult, Vec<String>) {
         let (address, asked) = server(answers.iter().map(|answer| answer.as_bytes().to_vec()).collect());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let from = &Server::Node(address);
         let download =
-            Download { from, name: "snapshot", speed_min: 0, bytes_max: 500, may_go_on: true, observer: &Unobserved };
+            Download { from, name: "snapshot", speed_min: 0, bytes_max: 500, may_resume: true, observer: &NoObserver };
         let done = runtime.block_on(get(&download, to));
-        let done = done.map(|Whole { path, in_pieces }| (std::fs::read(path).unwrap(), in_pieces));
+        let done = done.map(|DownloadedFile { path, is_resumed }| (std::fs::read(path).unwrap(), is_resumed));
         (done, asked.join().unwrap())
     }
 

@@ -5,12 +5,12 @@ mod tests;
 
 use {
     crate::{
-        Fetch, Listening, Network, Observer, Server,
+        FetchOptions, GossipSpy, Network, Observer, Server,
         download::{Download, DownloadError, get, location, probe},
         listen::COPY_EVERY,
-        part::{self, Part},
-        search::{Local, Next, Offer, Outcome, SPEED_MIN, Search},
-        table::{Archive, PATIENCE, PROBES_MAX, Peer, SetAside, Source, Table},
+        part::{self, PartialFile},
+        search::{LocalState, NextStep, Offer, Outcome, SPEED_MIN, Search},
+        table::{Archive, Backoff, PROBES_MAX, Peer, SEARCH_TIMEOUT, Source, Table},
     },
     std::{
         cmp::Reverse,
@@ -32,8 +32,8 @@ use {
 
 pub struct Fetcher<'a> {
     network: &'a Network,
-    listening: &'a Listening,
-    rules: &'a Fetch,
+    listening: &'a GossipSpy,
+    rules: &'a FetchOptions,
     observer: &'a dyn Observer,
     runtime: &'a Runtime,
     /// Holds the answers of the servers that are asked over HTTP, and the time of the next question.
@@ -46,8 +46,8 @@ pub struct Fetcher<'a> {
 impl<'a> Fetcher<'a> {
     /// Creates a fetcher, which contacts no server until a genesis or a snapshot is requested.
     pub fn new(
-        (network, listening): (&'a Network, &'a Listening),
-        rules: &'a Fetch,
+        (network, listening): (&'a Network, &'a GossipSpy),
+        rules: &'a FetchOptions,
         observer: &'a dyn Observer,
         runtime: &'a Runtime,
     ) -> Self {
@@ -57,33 +57,33 @@ impl<'a> Fetcher<'a> {
 
     /// Downloads the genesis into `folder`. It fails early if the whole cluster has another genesis than `expected`.
     pub fn fetch_genesis(&mut self, folder: &Path, expected: Option<Hash>) -> Result<(), Failure> {
-        let (began, mut set_aside, mut is_wrong) = (Instant::now(), SetAside::default(), false);
+        let (began, mut backoff, mut is_wrong) = (Instant::now(), Backoff::default(), false);
         let mut batches: Vec<Vec<Source>> = self.own_sources().map(|source| vec![source]).collect();
         loop {
             for batch in batches {
                 let requests = batch.into_iter().map(|source| (source, source, vec![ARCHIVE_FILE.to_owned()]));
                 let (answered, failed) = self.probe_all(requests.collect());
-                failed.into_iter().for_each(|source| set_aside.add(began.elapsed(), source));
+                failed.into_iter().for_each(|source| backoff.add(began.elapsed(), source));
                 let Some((source, _)) = answered.first() else { continue };
                 let Err(reason) = self.download_genesis(*source, folder, expected) else { return Ok(()) };
                 tracing::warn!(from = %self.server(*source), "no genesis: {reason}");
                 self.failures.insert(*source, reason);
-                set_aside.add(began.elapsed(), *source);
+                backoff.add(began.elapsed(), *source);
                 is_wrong = true;
             }
             let table = self.listening.table(self.network)?;
             let is_allowed = |peer: &&Peer| !self.rules.only_known || peer.is_among(&self.rules.known_validators);
             let nodes = table.peers.iter().filter(is_allowed).filter_map(|peer| peer.source);
             let mut sources: Vec<Source> = self.own_sources().chain(nodes).collect();
-            let has_tried_all = table.is_complete() && sources.iter().all(|source| set_aside.failures(*source) > 0);
-            if has_tried_all && (is_wrong || table.gossip.is_none()) || began.elapsed() >= PATIENCE {
+            let has_tried_all = table.is_complete() && sources.iter().all(|source| backoff.failures(*source) > 0);
+            if has_tried_all && (is_wrong || table.gossip.is_none()) || began.elapsed() >= SEARCH_TIMEOUT {
                 let failure = self.give_up("no node gave a usable genesis", &table);
                 return Err(
                     failure.remedy("check --entrypoint, or copy the cluster's genesis.bin into the ledger folder")
                 );
             }
-            sources.retain(|source| set_aside.is_due(began.elapsed(), *source));
-            sources.sort_by_key(|source| set_aside.failures(*source));
+            sources.retain(|source| backoff.is_due(began.elapsed(), *source));
+            sources.sort_by_key(|source| backoff.failures(*source));
             sources.truncate(PROBES_MAX);
             if sources.is_empty() {
                 self.wait("waiting for a node that serves the genesis", &table);
@@ -96,7 +96,7 @@ impl<'a> Fetcher<'a> {
         let (from, target, observer) = (&self.server(source), folder.join(ARCHIVE_FILE), self.observer);
         let (speed_min, bytes_max) = (SPEED_MIN, GENESIS_BYTES_MAX);
         // The name does not say which genesis it is, so another server cannot continue a part.
-        let download = Download { from, name: ARCHIVE_FILE, speed_min, bytes_max, may_go_on: false, observer };
+        let download = Download { from, name: ARCHIVE_FILE, speed_min, bytes_max, may_resume: false, observer };
         let fetched = self.runtime.block_on(get(&download, &target)).map_err(|error| error.to_string());
         let placed = fetched.and_then(|whole| {
             let hash = Genesis::load(&whole.path).map_err(|error| error.to_string())?.hash;
@@ -105,36 +105,36 @@ impl<'a> Fetcher<'a> {
                 None => place(&whole.path, &target).map_err(|error| error.to_string()),
             }
         });
-        placed.inspect_err(|_| Part::forget(&target)).inspect(|()| tracing::info!(%from, "fetched the genesis"))
+        placed.inspect_err(|_| PartialFile::forget(&target)).inspect(|()| tracing::info!(%from, "fetched the genesis"))
     }
 
     /// Downloads archives into `folder` until the search ends. Returns those that came in several pieces.
-    pub fn fetch_snapshot(&mut self, folder: &Path, local: Local) -> Result<Vec<PathBuf>, Failure> {
+    pub fn fetch_snapshot(&mut self, folder: &Path, local: LocalState) -> Result<Vec<PathBuf>, Failure> {
         let (has_state, salt) = (local.slot.is_some(), u64::from_le_bytes(std::array::from_fn(|at| random_seed()[at])));
-        let (mut search, began, mut in_pieces) = (Search::new(self.rules, local, salt), Instant::now(), Vec::new());
+        let (mut search, began, mut is_resumed) = (Search::new(self.rules, local, salt), Instant::now(), Vec::new());
         // Gossip may be late with the hashes, and a node cannot catch up with an old cluster from its genesis.
         let mut may_ask_nodes = !has_state && self.rules.known_validators.is_empty();
         let (mut asked_nodes, mut has_downloaded) = (Vec::new(), false);
         let outcome = loop {
             let table = self.table(&asked_nodes)?;
             match search.next(began.elapsed(), &table) {
-                Next::Wait(what) => self.wait(what, &table),
-                Next::Start { .. } if std::mem::take(&mut may_ask_nodes) => {
+                NextStep::Wait(what) => self.wait(what, &table),
+                NextStep::Start { .. } if std::mem::take(&mut may_ask_nodes) => {
                     asked_nodes = table.peers.iter().filter_map(|peer| peer.source).take(PROBES_MAX).collect();
                     self.listed.1 = Instant::now();
                 }
-                Next::Start { behind: None } => break Ok(()),
-                Next::Start { behind: Some(behind) } => {
+                NextStep::Start { behind: None } => break Ok(()),
+                NextStep::Start { behind: Some(behind) } => {
                     tracing::warn!(behind, "no node gave a recent snapshot: going on behind the cluster");
                     break Ok(());
                 }
-                Next::GiveUp(what) => {
+                NextStep::GiveUp(what) => {
                     break Err(self.give_up(&format!("gave up {what}"), &table).remedy(
                         "check --entrypoint and --known-validator, give --snapshot-url, or put an archive into the \
                          folder of --snapshots",
                     ));
                 }
-                Next::Try { offers, speed_min } => {
+                NextStep::Try { offers, speed_min } => {
                     let requests = offers.iter().map(|offer| (*offer, offer.source, offer.archive.names().to_vec()));
                     let (answered, failed) = self.probe_all(requests.collect());
                     failed.into_iter().for_each(|it| search.record(began.elapsed(), it, Outcome::Failed { bytes: 0 }));
@@ -143,7 +143,7 @@ impl<'a> Fetcher<'a> {
                     if !std::mem::replace(&mut has_downloaded, true) {
                         remove_parts_not_on_offer(folder, &table);
                     }
-                    match self.download(offer, &folder.join(name), speed_min, &mut in_pieces) {
+                    match self.download(offer, &folder.join(name), speed_min, &mut is_resumed) {
                         Ok(outcome) => search.record(began.elapsed(), offer, outcome),
                         Err(failure) if has_state => {
                             tracing::warn!("{}: starting from the local state", failure.what);
@@ -159,7 +159,7 @@ impl<'a> Fetcher<'a> {
         if outcome.is_ok() && has_downloaded {
             part::remove_unless(folder, |_| false);
         }
-        outcome.map(|()| in_pieces)
+        outcome.map(|()| is_resumed)
     }
 
     /// An error means that this machine cannot store the file, so no other server would help.
@@ -168,7 +168,7 @@ impl<'a> Fetcher<'a> {
         offer: Offer,
         target: &Path,
         speed_min: u64,
-        in_pieces: &mut Vec<PathBuf>,
+        is_resumed: &mut Vec<PathBuf>,
     ) -> Result<Outcome, Failure> {
         if tandem_snapshot::locate(target).exists() {
             return Ok(Outcome::Whole);
@@ -180,11 +180,11 @@ impl<'a> Fetcher<'a> {
         target.parent().map(fs::create_dir_all).transpose().map_err(|error| unwritable(&error))?;
         let (from, name) = (&self.server(offer.source), &target.file_name().unwrap_or_default().to_string_lossy());
         let download =
-            Download { from, name, speed_min, bytes_max: ARCHIVE_BYTES_MAX, may_go_on: true, observer: self.observer };
+            Download { from, name, speed_min, bytes_max: ARCHIVE_BYTES_MAX, may_resume: true, observer: self.observer };
         let error = match self.runtime.block_on(get(&download, target)) {
             Ok(whole) => {
                 place(&whole.path, target).map_err(|error| unwritable(&error))?;
-                in_pieces.extend(whole.in_pieces.then(|| target.to_owned()));
+                is_resumed.extend(whole.is_resumed.then(|| target.to_owned()));
                 self.observer.full_archive_ended();
                 return Ok(Outcome::Whole);
             }
@@ -193,7 +193,7 @@ impl<'a> Fetcher<'a> {
         };
         tracing::warn!(%from, "no snapshot: {error}");
         self.failures.insert(offer.source, error.to_string());
-        let bytes = Part::find(target).map_or(0, |part| part.bytes);
+        let bytes = PartialFile::find(target).map_or(0, |part| part.bytes);
         Ok(if matches!(error, DownloadError::Slow { .. }) {
             Outcome::Slow { bytes }
         } else {

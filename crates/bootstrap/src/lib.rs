@@ -17,7 +17,7 @@ mod survey;
 mod table;
 
 pub use {
-    listen::Listening,
+    listen::GossipSpy,
     server::{Server, SnapshotUrl},
     spool::Spool,
     survey::{Survey, survey},
@@ -25,7 +25,7 @@ pub use {
 
 use {
     fetcher::Fetcher,
-    search::Local,
+    search::LocalState,
     std::{
         net::{IpAddr, SocketAddr},
         ops::RangeInclusive,
@@ -36,7 +36,7 @@ use {
     tandem_genesis::{
         ARCHIVE_FILE, DEVNET_GENESIS_HASH, GENESIS_FILE, Genesis, MAINNET_BETA_GENESIS_HASH, TESTNET_GENESIS_HASH,
     },
-    tandem_ledger::LedgerReader,
+    tandem_ledger::BlockstoreReader,
     tandem_snapshot::{ArchiveName, find_states},
     tandem_types::{Hash, Pubkey, Slot},
     tokio::runtime::Runtime,
@@ -44,7 +44,7 @@ use {
 
 /// The operator's rules for downloads.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Fetch {
+pub struct FetchOptions {
     /// Whether a missing genesis is downloaded.
     pub genesis: bool,
     /// Whether a snapshot is downloaded when the local state is missing or too old.
@@ -68,7 +68,7 @@ pub struct Network {
     pub bind: IpAddr,
     /// The address to announce in gossip. Without it, an entrypoint is asked how it sees this machine.
     pub announce: Option<IpAddr>,
-    /// Up to two of these ports are in use until `Listening` is dropped. They are those that the node takes afterwards.
+    /// Up to two of these ports are in use until `GossipSpy` is dropped. They are those that the node takes afterwards.
     pub ports: RangeInclusive<u16>,
     pub gossip_port: Option<u16>,
     pub entrypoints: Vec<SocketAddr>,
@@ -80,10 +80,10 @@ pub struct Network {
 }
 
 /// The node's folders and stored state, and its requirements for a download.
-pub struct Here<'a> {
+pub struct LocalNode<'a> {
     /// The ledger folder, which also holds the genesis.
     pub folder: &'a Path,
-    pub ledger: &'a LedgerReader,
+    pub ledger: &'a BlockstoreReader,
     /// The folder of the archives. It is `None` if the node must not start from an archive.
     pub snapshots: Option<&'a Path>,
     /// The root slot that the previous run stored, and its age.
@@ -92,13 +92,13 @@ pub struct Here<'a> {
     pub genesis_hash: Option<Hash>,
     /// The slot of `--wait-for-supermajority`.
     pub restart_slot: Option<Slot>,
-    pub wanted: Wanted,
+    pub wanted: ArchiveNeed,
     pub observer: &'a dyn Observer,
 }
 
 /// Says which archives a node can use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum ArchiveNeed {
     /// An incremental archive alone will do, if its base is not later than the node's root.
     Anything,
     /// The node has just loaded a snapshot, and wants an incremental archive on top of it or nothing.
@@ -123,9 +123,9 @@ pub trait Observer {
 /// Downloads what is missing. Returns the archives that came in several pieces: if such an archive does not load, it
 /// may consist of halves of different files, and is worth another download.
 pub fn fetch(
-    here: &Here<'_>,
-    rules: &Fetch,
-    (network, listening): (&Network, &Listening),
+    here: &LocalNode<'_>,
+    rules: &FetchOptions,
+    (network, listening): (&Network, &GossipSpy),
     runtime: &Runtime,
 ) -> Result<Vec<PathBuf>, Failure> {
     if network.entrypoints.is_empty() && network.pair.is_empty() && rules.urls.is_empty() {
@@ -143,7 +143,7 @@ pub fn fetch(
 }
 
 /// Describes what the node could start from. Returns `None` if that is good enough without a look at the cluster.
-fn local_state(here: &Here<'_>, folder: &Path, rules: &Fetch) -> Result<Option<Local>, Failure> {
+fn local_state(here: &LocalNode<'_>, folder: &Path, rules: &FetchOptions) -> Result<Option<LocalState>, Failure> {
     let states = folder.exists().then(|| find_states(folder)).transpose();
     let states = states.map_err(|error| Failure::caused(Status::Failed, &error))?.unwrap_or_default();
     let name = |path: &PathBuf| ArchiveName::of(path).ok();
@@ -154,11 +154,11 @@ fn local_state(here: &Here<'_>, folder: &Path, rules: &Fetch) -> Result<Option<L
     // Only the agreed snapshot is sure to have the hard fork, however fresh the local state is.
     let restart_slot = here.restart_slot.filter(|slot| archived < Some(*slot) && root <= Some(*slot));
     let age_max = SLOT * u32::try_from(rules.local_age_max).unwrap_or(u32::MAX);
-    let is_fresh = here.wanted != Wanted::Increment && here.kept.is_some_and(|(_, age)| age <= age_max);
+    let is_fresh = here.wanted != ArchiveNeed::Increment && here.kept.is_some_and(|(_, age)| age <= age_max);
     let full_archives = states.iter().filter_map(|(full, _)| name(full)).map(|name| (name.slot, name.hash)).collect();
-    if let Wanted::NewerThan { slot, may_use_root } = here.wanted {
+    if let ArchiveNeed::NewerThan { slot, may_use_root } = here.wanted {
         let (slot, root) = (archived.max(Some(slot)), root.filter(|_| may_use_root));
-        return Ok(Some(Local { slot, root, full_archives, is_stuck: true, ..Local::default() }));
+        return Ok(Some(LocalState { slot, root, full_archives, is_stuck: true, ..LocalState::default() }));
     }
     if restart_slot.is_none() && (is_fresh || archived.is_none() && has_first) {
         return Ok(None);
@@ -166,12 +166,12 @@ fn local_state(here: &Here<'_>, folder: &Path, rules: &Fetch) -> Result<Option<L
     let is_public = |hash: Hash| {
         [MAINNET_BETA_GENESIS_HASH, TESTNET_GENESIS_HASH, DEVNET_GENESIS_HASH].contains(&hash.to_string().as_str())
     };
-    Ok(Some(Local {
+    Ok(Some(LocalState {
         slot: archived.max(here.ledger.highest_slot().filter(|_| has_first)).max(root),
-        root: root.filter(|_| here.wanted != Wanted::Full && restart_slot.is_none()),
+        root: root.filter(|_| here.wanted != ArchiveNeed::Full && restart_slot.is_none()),
         full_archives,
         is_stuck: false,
-        wants_only_increment: here.wanted == Wanted::Increment,
+        wants_only_increment: here.wanted == ArchiveNeed::Increment,
         restart_slot,
         is_public: here.genesis_hash.or_else(|| Some(Genesis::load(here.folder).ok()?.hash)).is_some_and(is_public),
     }))

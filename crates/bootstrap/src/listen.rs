@@ -3,7 +3,7 @@
 use {
     crate::{
         Network, Spool,
-        table::{Heard, Peer, Source, Table},
+        table::{GossipProgress, Peer, Source, Table},
     },
     std::{
         cell::RefCell,
@@ -24,9 +24,9 @@ use {
         random_seed, unix_nanos, wall_clock,
     },
     tandem_gossip::{Effect, Event, Gossip},
-    tandem_identity::{NodeKey, Vault},
+    tandem_identity::{Keyring, NodeKey},
     tandem_net::{UdpOptions, bind_in_range, ip_echo},
-    tandem_types::{Keypair, Pubkey, Signature, Tick},
+    tandem_types::{Keypair, MonoTime, Pubkey, Signature},
     tandem_wire::{
         NodeMessage,
         contact_info::{CLIENT_TANDEM, ContactInfo, SocketTag, Version},
@@ -36,7 +36,7 @@ use {
 
 /// Keeps one gossip table for all downloads of a start. It begins at its first use, and frees its ports when dropped.
 #[derive(Default)]
-pub struct Listening {
+pub struct GossipSpy {
     listener: Arc<Mutex<Option<Listener>>>,
     collector: RefCell<Option<Collector>>,
 }
@@ -56,7 +56,7 @@ pub(crate) struct Listener {
 /// A key that is used only until the node begins.
 pub(crate) struct TemporaryKey(pub NodeKey);
 
-impl Listening {
+impl GossipSpy {
     /// Returns the nodes that have been heard so far. Without an entrypoint the table is empty.
     pub(crate) fn table(&self, network: &Network) -> Result<Table, Failure> {
         if network.entrypoints.is_empty() {
@@ -70,13 +70,13 @@ impl Listening {
     pub fn collect_shreds(&self, network: Network, folder: &Path) {
         let ((running, finished), listener, folder) = (mpsc::channel(), self.listener.clone(), folder.to_owned());
         let collect = move || {
-            let goes_on = |wait| finished.recv_timeout(wait) == Err(RecvTimeoutError::Timeout);
-            if network.entrypoints.is_empty() || !goes_on(COLLECT_AFTER) {
+            let resumes = |wait| finished.recv_timeout(wait) == Err(RecvTimeoutError::Timeout);
+            if network.entrypoints.is_empty() || !resumes(COLLECT_AFTER) {
                 return None;
             }
             let socket = with_listener(&listener, &network, |listener| listener.join_turbine(&network));
             let spool = socket
-                .and_then(|socket| Spool::fill(&folder, &socket, || goes_on(Duration::ZERO)).map_err(Failure::failed));
+                .and_then(|socket| Spool::fill(&folder, &socket, || resumes(Duration::ZERO)).map_err(Failure::failed));
             spool.inspect_err(|failure| tracing::warn!("shreds are not stored during the load: {failure}")).ok()
         };
         let thread = thread::Builder::new().name("start-shreds".to_owned()).spawn(collect);
@@ -110,7 +110,7 @@ impl Listener {
         let shred_version = network.shred_version.or(echo.and_then(|echo| echo.shred_version)).unwrap_or(0);
         let ports = network.gossip_port.map_or(network.ports.clone(), |port| port..=port);
         let (socket, port) = bind(network, ports).or_else(|_| bind(network, network.ports.clone()))?;
-        let key = TemporaryKey(Vault::new(Keypair::new()).node());
+        let key = TemporaryKey(Keyring::new(Keypair::new()).node());
         let version = Version { client: CLIENT_TANDEM, ..Version::default() };
         let mut contact = ContactInfo::new(key.0.pubkey(), unix_nanos() / 1_000, shred_version, version);
         let own = SocketAddr::new(address, port);
@@ -140,7 +140,7 @@ impl Listener {
     ) -> Result<Self, Failure> {
         let failed = |error| Failure::failed(format!("listening to gossip: {error}"));
         socket.set_read_timeout(Some(READ_STEP)).map_err(failed)?;
-        let table = Arc::new(Mutex::new(Table { peers: Vec::new(), gossip: Some(Heard::default()) }));
+        let table = Arc::new(Mutex::new(Table { peers: Vec::new(), gossip: Some(GossipProgress::default()) }));
         let is_stopped = Arc::new(AtomicBool::new(false));
         let shared = (table.clone(), is_stopped.clone());
         let ((sender, inbox), contact) = (mpsc::channel(), gossip.me().clone());
@@ -164,7 +164,7 @@ fn listen(
     (table, is_stopped): (&Mutex<Table>, &AtomicBool),
 ) {
     let (clock, mut effects, mut buffer) = (MonotonicClock::start(), Vec::new(), [0; 2048]);
-    let (started, mut most_nodes, mut first_node_at) = (clock.now(), 0, None::<Tick>);
+    let (started, mut most_nodes, mut first_node_at) = (clock.now(), 0, None::<MonoTime>);
     let (mut copied_at, mut new_node_at) = (started, started);
     while !is_stopped.load(Relaxed) {
         if let Ok((size, from)) = socket.recv_from(&mut buffer) {
@@ -184,7 +184,7 @@ fn listen(
             if peers.len() > most_nodes {
                 (most_nodes, new_node_at, first_node_at) = (peers.len(), now, first_node_at.or(Some(now)));
             }
-            let gossip = Some(Heard {
+            let gossip = Some(GossipProgress {
                 since_start: now.since(started),
                 since_first_node: first_node_at.map(|at| now.since(at)),
                 since_last_new_node: now.since(new_node_at),

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub struct Part {
+pub struct PartialFile {
     pub path: PathBuf,
     /// The number of bytes downloaded so far.
     pub bytes: u64,
@@ -15,7 +15,7 @@ pub struct Part {
     pub of: Option<u64>,
 }
 
-impl Part {
+impl PartialFile {
     /// Returns the largest resumable partial download of `target`.
     pub fn find(target: &Path) -> Option<Self> {
         let name = target.file_name()?.to_str()?;
@@ -40,7 +40,7 @@ impl Part {
     }
 
     /// Opens the partial file for appending.
-    pub fn go_on(&self) -> io::Result<File> {
+    pub fn resume(&self) -> io::Result<File> {
         OpenOptions::new().append(true).open(&self.path)
     }
 
@@ -82,19 +82,19 @@ mod tests {
     fn the_next_process_finds_what_has_come() {
         let folder = tempfile::tempdir().unwrap();
         let target = folder.path().join("a.tar.zst");
-        assert!(Part::find(&target).is_none());
-        let (part, mut file) = Part::begin(&target, Some(10)).unwrap();
-        assert!(Part::find(&target).is_none(), "nothing has come yet");
+        assert!(PartialFile::find(&target).is_none());
+        let (part, mut file) = PartialFile::begin(&target, Some(10)).unwrap();
+        assert!(PartialFile::find(&target).is_none(), "nothing has come yet");
         file.write_all(b"1234").unwrap();
-        let found = Part::find(&target).unwrap();
+        let found = PartialFile::find(&target).unwrap();
         assert_eq!((&found.path, found.bytes, found.of), (&part.path, 4, Some(10)));
-        found.go_on().unwrap().write_all(b"56").unwrap();
+        found.resume().unwrap().write_all(b"56").unwrap();
         assert_eq!(fs::read(&part.path).unwrap(), b"123456");
-        assert!(Part::find(&folder.path().join("b.tar.zst")).is_none());
+        assert!(PartialFile::find(&folder.path().join("b.tar.zst")).is_none());
         // A download of unknown length cannot be resumed.
-        let (_, mut file) = Part::begin(&target, None).unwrap();
+        let (_, mut file) = PartialFile::begin(&target, None).unwrap();
         file.write_all(b"1234").unwrap();
-        assert!(Part::find(&target).is_none() && !part.path.exists());
+        assert!(PartialFile::find(&target).is_none() && !part.path.exists());
     }
 
     #[test]

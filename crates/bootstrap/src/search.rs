@@ -8,8 +8,10 @@ mod tests;
 
 use {
     crate::{
-        Fetch,
-        table::{Archive, FILL_TIME_MAX, LISTEN_MIN, PATIENCE, PROBES_MAX, Peer, SetAside, Snapshot, Source, Table},
+        FetchOptions,
+        table::{
+            Archive, Backoff, FILL_TIME_MAX, LISTEN_MIN, PROBES_MAX, Peer, SEARCH_TIMEOUT, Snapshot, Source, Table,
+        },
     },
     std::{
         cmp::Reverse,
@@ -22,7 +24,7 @@ use {
 
 /// Describes the root, snapshot archives and blockstore that the node has before any download.
 #[derive(Clone, Debug, Default)]
-pub struct Local {
+pub struct LocalState {
     /// The newest slot that the node can reach from its own root, archives or blockstore.
     pub slot: Option<Slot>,
     /// The root of its accounts, if an incremental archive can be applied to them.
@@ -38,13 +40,13 @@ pub struct Local {
 }
 
 pub struct Search<'a> {
-    rules: &'a Fetch,
-    local: Local,
+    rules: &'a FetchOptions,
+    local: LocalState,
     /// Orders equal servers, so that not all new nodes go to the same one.
     salt: u64,
     /// Holds the newest snapshots that a known validator has announced, also if it has moved on since.
-    vouched: BTreeSet<Snapshot>,
-    set_aside: SetAside,
+    trusted: BTreeSet<Snapshot>,
+    backoff: Backoff,
     slow_downloads: u32,
     /// The archive of which a part has come, and the most bytes that any part has had.
     begun: Option<(Archive, u64)>,
@@ -61,7 +63,7 @@ pub struct Offer {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Next {
+pub enum NextStep {
     /// Probe these offers at once, and download the newest one that answers, from the nearest server.
     Try {
         offers: Vec<Offer>,
@@ -91,16 +93,16 @@ pub enum Outcome {
 
 impl<'a> Search<'a> {
     /// Begins a search at the time zero.
-    pub fn new(rules: &'a Fetch, mut local: Local, salt: u64) -> Self {
+    pub fn new(rules: &'a FetchOptions, mut local: LocalState, salt: u64) -> Self {
         local.slot = local.slot.map(|slot| slot.min(local.restart_slot.map_or(slot, |it| it.saturating_sub(1))));
-        let (vouched, set_aside, progress_at, lacks_increment) = Default::default();
+        let (trusted, backoff, progress_at, lacks_increment) = Default::default();
         let (slow_downloads, begun, full_downloads) = (0, None, 0);
         Self {
             rules,
             local,
             salt,
-            vouched,
-            set_aside,
+            trusted,
+            backoff,
             slow_downloads,
             begun,
             full_downloads,
@@ -110,14 +112,14 @@ impl<'a> Search<'a> {
     }
 
     /// Returns what to do now.
-    pub fn next(&mut self, now: Duration, table: &Table) -> Next {
-        self.note_vouched(table);
+    pub fn next(&mut self, now: Duration, table: &Table) -> NextStep {
+        self.note_trusted(table);
         // More listening cannot add to what all known validators have announced.
         let has_announced =
             |known: &Pubkey| table.peers.iter().any(|it| it.identity == Some(*known) && it.full.is_some());
         let known = &self.rules.known_validators;
         if !table.is_heard_for(LISTEN_MIN) && (known.is_empty() || !known.iter().all(has_announced)) {
-            return Next::Wait("listening to gossip");
+            return NextStep::Wait("listening to gossip");
         }
         let (waited, newest) = (now.saturating_sub(self.progress_at), self.newest_slot(table));
         // An archive that is far ahead of the whole cluster is only a file name.
@@ -126,7 +128,7 @@ impl<'a> Search<'a> {
         let fresh_from = newest.saturating_sub(self.rules.local_age_max).max(self.local.restart_slot.unwrap_or(0));
         let is_fresh = here >= Some(if self.local.is_stuck { newest } else { fresh_from });
         if is_fresh && !self.lacks_increment {
-            return Next::Start { behind: None };
+            return NextStep::Start { behind: None };
         }
 
         // An old snapshot is better than none, once the newer ones have failed for a while.
@@ -139,24 +141,28 @@ impl<'a> Search<'a> {
         let is_optional = is_fresh || self.local.wants_only_increment;
         // A cluster that restarts has no snapshot of that slot until somebody has made it.
         let is_restart_missing = self.local.restart_slot > Some(newest) && here.is_some() && table.is_complete();
-        if waited >= if is_optional { INCREMENT_PATIENCE } else { PATIENCE }
+        if waited >= if is_optional { INCREMENT_TIMEOUT } else { SEARCH_TIMEOUT }
             || !has_offer && (is_optional || is_restart_missing || self.full_downloads >= FULL_DOWNLOADS_MAX)
         {
             let behind = self.local.slot.map(|slot| newest.saturating_sub(slot));
-            let start = |behind: u64| Next::Start { behind: Some(behind).filter(|it| *it > self.rules.local_age_max) };
-            return behind.map_or(Next::GiveUp(NO_SERVER), start);
+            let start =
+                |behind: u64| NextStep::Start { behind: Some(behind).filter(|it| *it > self.rules.local_age_max) };
+            return behind.map_or(NextStep::GiveUp(NO_SERVER), start);
         }
         // A full archive is many times larger, so failed incremental ones get another chance first.
-        let fulls = if incrementals.is_empty() || waited >= INCREMENT_PATIENCE { fulls } else { Vec::new() };
+        let fulls = if incrementals.is_empty() || waited >= INCREMENT_TIMEOUT { fulls } else { Vec::new() };
         let what = if has_offer || self.rules.known_validators.is_empty() { NO_SERVER } else { NO_KNOWN };
-        [incrementals, fulls].into_iter().find_map(|offers| self.choose(now, table, offers)).unwrap_or(Next::Wait(what))
+        [incrementals, fulls]
+            .into_iter()
+            .find_map(|offers| self.choose(now, table, offers))
+            .unwrap_or(NextStep::Wait(what))
     }
 
     /// Records the end of a probe or of a download.
     pub fn record(&mut self, now: Duration, Offer { source, archive }: Offer, outcome: Outcome) {
         let (Outcome::Failed { bytes } | Outcome::Slow { bytes }) = outcome else {
             (self.progress_at, self.begun) = (now, None);
-            self.set_aside.forgive(source);
+            self.backoff.forgive(source);
             let is_only_a_name = |slot: &Slot| *slot > archive.snapshot.0.saturating_add(AHEAD_MAX);
             self.local.slot = self.local.slot.filter(|slot| !is_only_a_name(slot)).max(Some(archive.snapshot.0));
             if archive.base.is_none() {
@@ -168,17 +174,17 @@ impl<'a> Search<'a> {
         };
         if bytes >= self.begun.map_or(0, |(_, most)| most) + GAIN_MIN {
             (self.progress_at, self.begun) = (now, Some((archive, bytes)));
-            self.set_aside.forgive(source);
+            self.backoff.forgive(source);
         }
         self.slow_downloads += u32::from(matches!(outcome, Outcome::Slow { .. }));
-        self.set_aside.add(now, source);
+        self.backoff.add(now, source);
     }
 
-    fn note_vouched(&mut self, table: &Table) {
+    fn note_trusted(&mut self, table: &Table) {
         let known = table.peers.iter().filter(|peer| peer.is_among(&self.rules.known_validators));
-        self.vouched.extend(known.flat_map(|peer| peer.full.into_iter().chain(peer.incremental)));
-        while self.vouched.len() > VOUCHED_MAX {
-            self.vouched.pop_first();
+        self.trusted.extend(known.flat_map(|peer| peer.full.into_iter().chain(peer.incremental)));
+        while self.trusted.len() > TRUSTED_MAX {
+            self.trusted.pop_first();
         }
     }
 
@@ -190,35 +196,35 @@ impl<'a> Search<'a> {
         let is_credible = |peer: &&Peer| match peer.source {
             _ if peer.is_among(&self.rules.known_validators) => true,
             Some(Source::Pair(_)) => true,
-            Some(source) => self.rules.known_validators.is_empty() && self.set_aside.failures(source) == 0,
+            Some(source) => self.rules.known_validators.is_empty() && self.backoff.failures(source) == 0,
             None => false,
         };
         let credible = table.peers.iter().filter(is_credible).filter_map(Peer::slot).max();
         // The known validators have the last word, once the table has had the time to show them all.
-        let is_decided = !self.vouched.is_empty() && table.is_heard_for(FILL_TIME_MAX);
+        let is_decided = !self.trusted.is_empty() && table.is_heard_for(FILL_TIME_MAX);
         credible.max(slots.get(slots.len().saturating_sub(1) / 2).copied().filter(|_| !is_decided))
     }
 
-    fn without_announcement(&self, table: &Table, waited: Duration) -> Next {
+    fn without_announcement(&self, table: &Table, waited: Duration) -> NextStep {
         let has_known = !self.rules.known_validators.is_empty();
         let what = if has_known { NO_KNOWN } else { "waiting for a node that announces a snapshot" };
         let needs_snapshot = self.local.slot.is_none() && (has_known || self.local.is_public);
         let has_listened = table.is_complete() && (!has_known || table.is_heard_for(FILL_TIME_MAX));
         match needs_snapshot {
-            true if waited >= PATIENCE => Next::GiveUp(what),
-            false if has_listened || self.local.wants_only_increment => Next::Start { behind: None },
-            true | false => Next::Wait(what),
+            true if waited >= SEARCH_TIMEOUT => NextStep::GiveUp(what),
+            false if has_listened || self.local.wants_only_increment => NextStep::Start { behind: None },
+            true | false => NextStep::Wait(what),
         }
     }
 
     /// Returns the server of a peer, if the rules allow this snapshot to come from there.
     fn source_of(&self, peer: &Peer, snapshot: &Snapshot) -> Option<Source> {
-        let Fetch { known_validators: known, only_known, .. } = self.rules;
-        let is_vouched = known.is_empty() || self.vouched.contains(snapshot);
+        let FetchOptions { known_validators: known, only_known, .. } = self.rules;
+        let is_trusted = known.is_empty() || self.trusted.contains(snapshot);
         peer.source.filter(|source| match source {
             Source::Pair(_) => true,
-            Source::Url(_) => is_vouched,
-            Source::Node(_) => is_vouched && (!only_known || peer.is_among(known)),
+            Source::Url(_) => is_trusted,
+            Source::Node(_) => is_trusted && (!only_known || peer.is_among(known)),
         })
     }
 
@@ -246,27 +252,27 @@ impl<'a> Search<'a> {
     }
 
     /// Picks the next offers to probe. The pair's other machine and a URL are tried alone.
-    fn choose(&self, now: Duration, table: &Table, mut offers: Vec<Offer>) -> Option<Next> {
+    fn choose(&self, now: Duration, table: &Table, mut offers: Vec<Offer>) -> Option<NextStep> {
         // In a large cluster, more offers arrive during the download.
         let has_others = offers.len() > 1 || table.peers.len() >= LARGE_CLUSTER;
-        offers.retain(|offer| self.set_aside.is_due(now, offer.source));
+        offers.retain(|offer| self.backoff.is_due(now, offer.source));
         let group = |offer: &Offer| {
             let is_begun = self.begun.is_some_and(|(archive, _)| archive == offer.archive);
             let own = Some(offer.source).filter(|source| !matches!(source, Source::Node(_)));
-            (self.set_aside.failures(offer.source), !is_begun, own.is_none(), own)
+            (self.backoff.failures(offer.source), !is_begun, own.is_none(), own)
         };
         let first = offers.iter().map(group).min()?;
         offers.retain(|offer| group(offer) == first);
         offers.sort_by_cached_key(|offer| (Reverse(offer.archive.snapshot.0), self.lot(offer.source)));
         offers.truncate(PROBES_MAX);
-        let Fetch { speed_min, aborts_max, .. } = *self.rules;
+        let FetchOptions { speed_min, aborts_max, .. } = *self.rules;
         // Servers may compress differently, so a switch can lose the part, and their number must be limited.
         let speed_min = match self.slow_downloads.checked_sub(aborts_max) {
             None if has_others => speed_min,
             Some(0..EXTRA_SWITCHES_MAX) if has_others && aborts_max > 0 => speed_min / 8,
             _ => SPEED_MIN.min(speed_min),
         };
-        Some(Next::Try { offers, speed_min })
+        Some(NextStep::Try { offers, speed_min })
     }
 
     fn lot(&self, source: Source) -> u64 {
@@ -281,13 +287,13 @@ const NO_KNOWN: &str = "waiting for a recent snapshot that a known validator ann
 /// A line that is too slow for the cluster's full snapshots must not download them for ever.
 const FULL_DOWNLOADS_MAX: u32 = 2;
 /// A node that could start already looks for an incremental archive for this long.
-const INCREMENT_PATIENCE: Duration = Duration::from_secs(20);
+const INCREMENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// agave writes a full snapshot every 200,000 slots.
 const AHEAD_MAX: Slot = 400_000;
 /// The extra server switches, beyond the operator's limit, for servers that are eight times too slow.
 const EXTRA_SWITCHES_MAX: u32 = 32;
 const LARGE_CLUSTER: usize = 8;
-const VOUCHED_MAX: usize = 4_096;
+const TRUSTED_MAX: usize = 4_096;
 /// A server that adds fewer bytes before it fails has made no progress.
 const GAIN_MIN: u64 = 1 << 20;
 /// A server that sends fewer bytes a second has stalled.

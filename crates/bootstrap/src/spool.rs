@@ -16,13 +16,13 @@ pub struct Spool {
 }
 
 impl Spool {
-    /// Stores what `socket` receives in a file in `folder`, until `goes_on` is false or a write fails.
-    pub(crate) fn fill(folder: &Path, socket: &UdpSocket, goes_on: impl Fn() -> bool) -> io::Result<Self> {
+    /// Stores what `socket` receives in a file in `folder`, until `resumes` is false or a write fails.
+    pub(crate) fn fill(folder: &Path, socket: &UdpSocket, resumes: impl Fn() -> bool) -> io::Result<Self> {
         let mut spool = Self::create(folder, BYTES_MAX.min(disk_space(folder)?.free_bytes / FREE_SPACE_SHARE))?;
         socket.set_read_timeout(Some(Duration::from_millis(20)))?;
         tracing::info!("storing the shreds that arrive during the load");
         let mut packet = [0; PACKET_BYTES_MAX];
-        while goes_on() {
+        while resumes() {
             if let Ok(size) = socket.recv(&mut packet) {
                 spool.push(&packet[..size])?;
             }

@@ -2,11 +2,11 @@
 
 use {
     crate::{
-        Fetch, Listening, Network, Server,
+        FetchOptions, GossipSpy, Network, Server,
         download::probe,
         fetcher::PROBE_TIME_MAX,
         listen::COPY_EVERY,
-        search::{Local, Next, Offer, Search},
+        search::{LocalState, NextStep, Offer, Search},
         table::{Archive, Source, Table},
     },
     std::{
@@ -30,15 +30,20 @@ pub struct Survey {
 }
 
 /// Listens to gossip until a snapshot is on offer or clearly none is, and for `timeout` at most.
-pub fn survey(network: &Network, rules: &Fetch, patience: Duration, runtime: &Runtime) -> Result<Survey, Failure> {
+pub fn survey(
+    network: &Network,
+    rules: &FetchOptions,
+    timeout: Duration,
+    runtime: &Runtime,
+) -> Result<Survey, Failure> {
     let (listening, mut search, began) =
-        (Listening::default(), Search::new(rules, Local::default(), 0), Instant::now());
+        (GossipSpy::default(), Search::new(rules, LocalState::default(), 0), Instant::now());
     let (mut table, offers) = loop {
         let table = listening.table(network)?;
         match search.next(began.elapsed(), &table) {
-            Next::Try { offers, .. } => break (table, offers),
-            Next::Wait(_) if began.elapsed() < patience => thread::sleep(COPY_EVERY),
-            Next::Wait(_) | Next::Start { .. } | Next::GiveUp(_) => break (table, Vec::new()),
+            NextStep::Try { offers, .. } => break (table, offers),
+            NextStep::Wait(_) if began.elapsed() < timeout => thread::sleep(COPY_EVERY),
+            NextStep::Wait(_) | NextStep::Start { .. } | NextStep::GiveUp(_) => break (table, Vec::new()),
         }
     };
     table.peers.sort_by_key(|peer| !peer.is_among(&rules.known_validators));

@@ -35,12 +35,12 @@ pub struct Peer {
 pub struct Table {
     pub peers: Vec<Peer>,
     /// The progress of gossip discovery, or `None` if the node has no entrypoint.
-    pub gossip: Option<Heard>,
+    pub gossip: Option<GossipProgress>,
 }
 
 /// Says how complete the gossip table is likely to be.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Heard {
+pub struct GossipProgress {
     pub since_start: Duration,
     /// The time since the first node appeared in gossip, if one has.
     pub since_first_node: Option<Duration>,
@@ -57,7 +57,7 @@ pub struct Archive {
 
 /// Keeps the servers that have failed out of use for a time, which doubles with each failure.
 #[derive(Default)]
-pub struct SetAside(BTreeMap<Source, (u32, Duration)>);
+pub struct Backoff(BTreeMap<Source, (u32, Duration)>);
 
 impl Peer {
     /// Returns the slot at which a start from its snapshots would begin.
@@ -93,7 +93,7 @@ impl Archive {
     }
 }
 
-impl SetAside {
+impl Backoff {
     /// Records a failure at the time `now`.
     pub fn add(&mut self, now: Duration, source: Source) {
         let (failures, until) = self.0.entry(source).or_default();
@@ -121,7 +121,7 @@ impl SetAside {
 pub const LISTEN_MIN: Duration = Duration::from_secs(3);
 pub const FILL_TIME_MAX: Duration = Duration::from_secs(60);
 /// A start gives up after this time without a new byte.
-pub const PATIENCE: Duration = Duration::from_secs(300);
+pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(300);
 /// This many servers are probed at once.
 pub const PROBES_MAX: usize = 32;
 /// Gossip asks for every part of the table within this time.

@@ -1,6 +1,6 @@
 //! The reasons why a capture cannot be replayed. Each message is one line and says what to do.
 
-use {std::path::PathBuf, tandem_genesis::GenesisError, tandem_ledger::LedgerError, tandem_types::Slot};
+use {std::path::PathBuf, tandem_genesis::GenesisError, tandem_ledger::BlockstoreError, tandem_types::Slot};
 
 #[derive(Debug, thiserror::Error)]
 pub enum CaptureError {
@@ -28,5 +28,5 @@ pub enum CaptureError {
     #[error("{refused} shreds of slot {slot} conflict with earlier shreds; copy the capture again")]
     Refused { slot: Slot, refused: usize },
     #[error(transparent)]
-    Ledger(#[from] LedgerError),
+    Ledger(#[from] BlockstoreError),
 }

@@ -1,7 +1,7 @@
 //! Reads the files of a capture: the genesis, the shreds and agave's log of frozen banks.
 
 use {
-    crate::{Blocks, CaptureError},
+    crate::{CaptureError, TempBlockstore},
     serde::Deserialize,
     std::{
         collections::BTreeMap,
@@ -14,7 +14,7 @@ use {
 
 /// The fields of a frozen bank as agave logged them, which replay must reproduce.
 #[derive(Clone, Debug, Deserialize)]
-pub struct Golden {
+pub struct GoldenBank {
     pub slot: Slot,
     pub hash: String,
     pub signature_count: u64,
@@ -27,8 +27,8 @@ pub struct Golden {
 
 pub struct Capture {
     pub genesis: Genesis,
-    pub golden: BTreeMap<Slot, Golden>,
-    pub blocks: Blocks,
+    pub golden: BTreeMap<Slot, GoldenBank>,
+    pub blocks: TempBlockstore,
 }
 
 /// Returns the folder of a capture for a test. It is in this crate's `testdata`, or else below `$TANDEM_CAPTURES`.
@@ -47,15 +47,15 @@ impl Capture {
         }
         let genesis = Genesis::load(folder)?;
         let golden = read_golden(&folder.join("banks.jsonl"))?;
-        let blocks = Blocks::read(&folder.join("shreds.bin.zst"), progress)?;
+        let blocks = TempBlockstore::read(&folder.join("shreds.bin.zst"), progress)?;
         Ok(Self { genesis, golden, blocks })
     }
 }
 
-fn read_golden(path: &Path) -> Result<BTreeMap<Slot, Golden>, CaptureError> {
+fn read_golden(path: &Path) -> Result<BTreeMap<Slot, GoldenBank>, CaptureError> {
     let text = fs::read_to_string(path).map_err(|source| CaptureError::Read { path: path.to_owned(), source })?;
     let lines = text.lines().enumerate().map(|(index, line)| {
-        let golden: Golden = serde_json::from_str(line).map_err(|source| CaptureError::Golden {
+        let golden: GoldenBank = serde_json::from_str(line).map_err(|source| CaptureError::Golden {
             path: path.to_owned(),
             line: index + 1,
             source,

@@ -10,7 +10,7 @@ mod shreds;
 
 pub use {
     error::CaptureError,
-    files::{Capture, Golden, test_capture},
-    replay::{Difference, Field, How, Report},
-    shreds::{Blocks, insert_shreds},
+    files::{Capture, GoldenBank, test_capture},
+    replay::{Difference, Field, ReplayOptions, Report},
+    shreds::{TempBlockstore, insert_shreds},
 };

@@ -1,7 +1,7 @@
 //! Replays every full slot of a capture on its parent, and compares the bank with agave's.
 
 use {
-    crate::{Capture, CaptureError, Golden},
+    crate::{Capture, CaptureError, GoldenBank},
     serde::Serialize,
     std::{
         collections::{BTreeMap, HashMap},
@@ -16,7 +16,7 @@ use {
 
 /// The options of a capture's replay. They must not affect the resulting banks.
 #[derive(Clone, Copy)]
-pub struct How {
+pub struct ReplayOptions {
     /// The distance in slots at which the root follows replay, along the fork that agave rooted.
     pub root_lag: u64,
     pub verify: Verify,
@@ -58,7 +58,11 @@ pub struct Field {
 
 impl Capture {
     /// Replays every full slot on its parent. Calls `progress` with the number of finished slots and the total.
-    pub fn replay(&self, how: How, progress: &mut dyn FnMut(usize, usize)) -> Result<Report, CaptureError> {
+    pub fn replay(
+        &self,
+        options: ReplayOptions,
+        progress: &mut dyn FnMut(usize, usize),
+    ) -> Result<Report, CaptureError> {
         let mut report = Report::default();
         let mut banks: HashMap<Slot, Arc<Bank>> = HashMap::new();
         let parents = self.parents();
@@ -71,7 +75,7 @@ impl Capture {
                 let bank = Bank::from_genesis(&genesis.config, genesis.hash).map_err(|error| {
                     CaptureError::NoShred { path: "genesis.bin".into(), shreds: 0, what: error.to_string() }
                 })?;
-                self.execute(bank, genesis.hash, how)
+                self.execute(bank, genesis.hash, options)
             } else {
                 // The parent has no bank if agave did not finish it, or if it is dead here.
                 let Some(parent) = banks.get(parent) else {
@@ -85,7 +89,7 @@ impl Capture {
                     true => replay_block(parent, *slot, &self.blocks.ledger)
                         .map(|finished| (finished.bank, finished.records.len()))
                         .map_err(|dead| dead.to_string()),
-                    false => self.execute(Bank::child(parent, *slot), parent.last_blockhash(), how),
+                    false => self.execute(Bank::child(parent, *slot), parent.last_blockhash(), options),
                 }
             };
             let (bank, transactions) = match replayed {
@@ -95,7 +99,7 @@ impl Capture {
                     if golden.is_some() {
                         report.compared += 1;
                         report.differs(Difference::dead(*slot, *parent, dead));
-                        if how.stop_at_difference {
+                        if options.stop_at_difference {
                             return Ok(report);
                         }
                     }
@@ -116,7 +120,7 @@ impl Capture {
                     }
                     Some(difference) => {
                         report.differs(difference);
-                        if how.stop_at_difference {
+                        if options.stop_at_difference {
                             return Ok(report);
                         }
                     }
@@ -124,7 +128,7 @@ impl Capture {
             }
             report.last = Some(bank.clone());
             banks.insert(*slot, bank);
-            report.roots += self.advance_root(*slot, how.root_lag, &parents, &mut banks);
+            report.roots += self.advance_root(*slot, options.root_lag, &parents, &mut banks);
         }
         progress(parents.len(), parents.len());
         Ok(report)
@@ -139,8 +143,8 @@ impl Capture {
     }
 
     /// Executes the block, and returns the frozen bank with its transaction count.
-    fn execute(&self, bank: Arc<Bank>, last_hash: Hash, how: How) -> Result<(Arc<Bank>, usize), String> {
-        let transactions = execute(&bank, last_hash, self.entries(bank.slot())?, how)?;
+    fn execute(&self, bank: Arc<Bank>, last_hash: Hash, options: ReplayOptions) -> Result<(Arc<Bank>, usize), String> {
+        let transactions = execute(&bank, last_hash, self.entries(bank.slot())?, options)?;
         bank.freeze();
         Ok((bank, transactions))
     }
@@ -164,7 +168,7 @@ impl Capture {
         let Some(limit) = slot.checked_sub(lag) else { return 0 };
         let is_safe = |root: Slot| {
             let later = parents.range(slot + 1..).map(|(_, parent)| *parent);
-            later.filter(|parent| *parent <= slot).all(|parent| stands_on(parents, parent, root))
+            later.filter(|parent| *parent <= slot).all(|parent| descends_from(parents, parent, root))
         };
         let rooted = self.golden.range(..=limit).rev().filter(|(_, golden)| golden.rooted).map(|(slot, _)| slot);
         let root = rooted.filter_map(|slot| banks.get(slot)).find(|bank| is_safe(bank.slot())).cloned();
@@ -175,7 +179,7 @@ impl Capture {
     }
 }
 
-fn stands_on(parents: &BTreeMap<Slot, Slot>, mut slot: Slot, root: Slot) -> bool {
+fn descends_from(parents: &BTreeMap<Slot, Slot>, mut slot: Slot, root: Slot) -> bool {
     while slot > root {
         match parents.get(&slot) {
             Some(parent) => slot = *parent,
@@ -186,22 +190,22 @@ fn stands_on(parents: &BTreeMap<Slot, Slot>, mut slot: Slot, root: Slot) -> bool
 }
 
 /// Verifies and executes the entries as a running node does, and returns their transaction count.
-fn execute(bank: &Arc<Bank>, last_hash: Hash, entries: Vec<Entry>, how: How) -> Result<usize, String> {
+fn execute(bank: &Arc<Bank>, last_hash: Hash, entries: Vec<Entry>, options: ReplayOptions) -> Result<usize, String> {
     let mut ticks = TickVerifier::new(bank.max_tick_height() - bank.tick_height(), bank.hashes_per_tick());
     ticks.check(&entries, true).map_err(|error| error.to_string())?;
-    if matches!(how.verify, Verify::Signatures) && !verify_chain(&last_hash, &entries) {
+    if matches!(options.verify, Verify::Signatures) && !verify_chain(&last_hash, &entries) {
         return Err("its entries do not follow from each other".into());
     }
     let transactions = entries.iter().map(|entry| entry.transactions.len()).sum();
-    if how.in_parallel {
-        bank.execute_entries(entries, how.verify).map_err(|error| error.to_string())?;
+    if options.in_parallel {
+        bank.execute_entries(entries, options.verify).map_err(|error| error.to_string())?;
         return Ok(transactions);
     }
     for entry in entries {
         if entry.is_tick() {
             bank.register_tick(&entry.hash);
         } else {
-            bank.execute_entry(entry.transactions, how.verify).map_err(|error| error.to_string())?;
+            bank.execute_entry(entry.transactions, options.verify).map_err(|error| error.to_string())?;
         }
     }
     Ok(transactions)
@@ -223,7 +227,7 @@ impl Difference {
         Self { slot, parent, dead: Some(dead), fields: Vec::new(), accounts: Vec::new() }
     }
 
-    fn of(bank: &Bank, golden: &Golden) -> Option<Self> {
+    fn of(bank: &Bank, golden: &GoldenBank) -> Option<Self> {
         let checksum = bank.lt_hash_checksum().map(|checksum| checksum.to_string()).unwrap_or_default();
         let field = |name, ours: String, agave: &dyn ToString| Field { name, ours, agave: agave.to_string() };
         let mut fields = vec![

@@ -7,31 +7,31 @@ use {
         io::{self, BufReader, Read},
         path::Path,
     },
-    tandem_ledger::{Ledger, LedgerReader, Options, Source},
+    tandem_ledger::{Blockstore, BlockstoreReader, Options, Source},
     tandem_shred::{DATA_PAYLOAD_BYTES, Shred, ShredKind},
     tandem_types::UnixMillis,
     tempfile::TempDir,
 };
 
 /// A temporary blockstore with the shreds of a capture. Dropping it removes its folder.
-pub struct Blocks {
-    pub ledger: LedgerReader,
-    _writer: Ledger,
+pub struct TempBlockstore {
+    pub ledger: BlockstoreReader,
+    _writer: Blockstore,
     _folder: TempDir,
 }
 
-impl Blocks {
+impl TempBlockstore {
     /// Loads the shred file at `path`, and periodically calls `progress` with the number of shreds read.
     pub fn read(path: &Path, progress: &mut dyn FnMut(u64)) -> Result<Self, CaptureError> {
         let folder = tempfile::tempdir().map_err(|source| CaptureError::Read { path: std::env::temp_dir(), source })?;
-        let (mut writer, ledger) = Ledger::open(folder.path(), Options::default())?;
+        let (mut writer, ledger) = Blockstore::open(folder.path(), Options::default())?;
         insert_shreds(path, &mut writer, progress)?;
         Ok(Self { ledger, _writer: writer, _folder: folder })
     }
 }
 
 /// Inserts all shreds of the file at `path`. No slot is rooted meanwhile, so no shred is refused as too old.
-pub fn insert_shreds(path: &Path, ledger: &mut Ledger, progress: &mut dyn FnMut(u64)) -> Result<(), CaptureError> {
+pub fn insert_shreds(path: &Path, ledger: &mut Blockstore, progress: &mut dyn FnMut(u64)) -> Result<(), CaptureError> {
     let failed = |source| CaptureError::Read { path: path.to_owned(), source };
     let mut decoder = zstd::Decoder::new(BufReader::new(File::open(path).map_err(failed)?)).map_err(failed)?;
     decoder.window_log_max(WINDOW_LOG_MAX).map_err(failed)?;
@@ -75,7 +75,7 @@ pub fn insert_shreds(path: &Path, ledger: &mut Ledger, progress: &mut dyn FnMut(
     Ok(())
 }
 
-fn insert(ledger: &mut Ledger, batch: &mut Vec<Shred>) -> Result<(), CaptureError> {
+fn insert(ledger: &mut Blockstore, batch: &mut Vec<Shred>) -> Result<(), CaptureError> {
     let slot = batch.last().map_or(0, Shred::slot);
     let report = ledger.insert(std::mem::take(batch), Source::Turbine, UnixMillis::default())?;
     match report.rejected_count() {

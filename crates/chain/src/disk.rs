@@ -25,11 +25,11 @@ pub use writer::DiskWriter;
 
 use {
     crate::{
-        record::{BlockRecord, Found},
+        record::{BlockRecord, LocatedTransaction},
         samples::Sample,
     },
     block_file::BlockFile,
-    index::{End, Pair, Run, Table, Tail, key, of_place, place},
+    index::{End, MemoryRun, Pair, Run, Table, key, position, unpack_position},
     std::{
         io,
         ops::Range,
@@ -61,7 +61,7 @@ impl DiskError {
 }
 
 /// The read side of the transaction history on disk. Unreadable data is logged and treated as missing.
-pub struct Disk {
+pub struct DiskHistory {
     dir: PathBuf,
     state: RwLock<State>,
 }
@@ -69,7 +69,7 @@ pub struct Disk {
 struct State {
     /// The index files, oldest first.
     runs: Arc<Vec<Run>>,
-    tail: Tail,
+    tail: MemoryRun,
     /// The slot below which all blocks count as purged.
     purged_below: Slot,
     first: Option<Slot>,
@@ -78,10 +78,10 @@ struct State {
     samples: Vec<Sample>,
 }
 
-impl Disk {
+impl DiskHistory {
     /// Returns the finalized block of `slot` with all its transactions.
     pub fn block(&self, slot: Slot) -> Option<BlockRecord> {
-        self.open(slot).and_then(|file| self.told(slot, file.block()))
+        self.open(slot).and_then(|file| self.ok_or_warn(slot, file.block()))
     }
 
     /// Returns the rewards that were paid in the block of `slot`.
@@ -127,36 +127,36 @@ impl Disk {
     }
 
     /// Looks up a finalized transaction and its position by signature.
-    pub fn transaction(&self, signature: &Signature) -> Option<Found> {
+    pub fn transaction(&self, signature: &Signature) -> Option<LocatedTransaction> {
         let key = key(signature.as_ref());
         // There are several positions only if other signatures begin with the same eight bytes.
-        let places = self.pairs(Table::Signatures, (key, 0)..(key, u64::MAX), SAME_MAX, End::Newest);
-        let mut found = places.into_iter().filter_map(|(_, place)| {
-            let (slot, index) = of_place(place);
-            self.open(slot).and_then(|mut file| self.told(slot, file.transaction(index)))
+        let positions = self.pairs(Table::Signatures, (key, 0)..(key, u64::MAX), PREFIX_MATCHES_MAX, End::Newest);
+        let mut found = positions.into_iter().filter_map(|(_, position)| {
+            let (slot, index) = unpack_position(position);
+            self.open(slot).and_then(|mut file| self.ok_or_warn(slot, file.transaction(index)))
         });
         found.find(|found| found.record.info.signature == *signature)
     }
 
     /// Returns at most `limit` transactions that mention `address`, newest first. `range` is of (slot, index in block).
-    pub fn of_address(&self, address: &Pubkey, range: Range<(Slot, usize)>, limit: usize) -> Vec<Found> {
+    pub fn of_address(&self, address: &Pubkey, range: Range<(Slot, usize)>, limit: usize) -> Vec<LocatedTransaction> {
         let key = key(address.as_ref());
         // A merged file may list many purged blocks, which would each be looked for in vain.
-        let mut range = (key, place(range.start.max((self.read().purged_below, 0))))..(key, place(range.end));
-        let mut found: Vec<Found> = Vec::new();
+        let mut range = (key, position(range.start.max((self.read().purged_below, 0))))..(key, position(range.end));
+        let mut found: Vec<LocatedTransaction> = Vec::new();
         let mut open: Option<(Slot, Option<BlockFile>)> = None;
         // A position may be unreadable or belong to another address, so the search continues with older ones.
         while found.len() < limit {
-            let places = self.pairs(Table::Addresses, range.clone(), limit - found.len(), End::Newest);
-            let Some(oldest) = places.last() else { break };
+            let positions = self.pairs(Table::Addresses, range.clone(), limit - found.len(), End::Newest);
+            let Some(oldest) = positions.last() else { break };
             range.end = *oldest;
-            for (_, place) in places {
-                let (slot, index) = of_place(place);
+            for (_, position) in positions {
+                let (slot, index) = unpack_position(position);
                 if open.as_ref().is_none_or(|(last, _)| *last != slot) {
                     open = Some((slot, self.open(slot)));
                 }
                 let file = open.as_mut().and_then(|(_, file)| file.as_mut());
-                let transaction = file.and_then(|file| self.told(slot, file.transaction(index)));
+                let transaction = file.and_then(|file| self.ok_or_warn(slot, file.transaction(index)));
                 found.extend(transaction.filter(|found| found.record.names(address)));
             }
         }
@@ -188,7 +188,9 @@ impl Disk {
     ) -> Vec<Pair> {
         let slots = match table {
             Table::Slots => range.start.0..range.end.0,
-            Table::Signatures | Table::Addresses => of_place(range.start.1).0..of_place(range.end.1).0 + 1,
+            Table::Signatures | Table::Addresses => {
+                unpack_position(range.start.1).0..unpack_position(range.end.1).0 + 1
+            }
         };
         let mut of_run = |run: &Run, limit| {
             let is_outside = run.last < slots.start || run.first >= slots.end;
@@ -223,11 +225,11 @@ impl Disk {
         }
         match BlockFile::open(&self.path(slot, FINAL), slot) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            file => self.told(slot, file),
+            file => self.ok_or_warn(slot, file),
         }
     }
 
-    fn told<T>(&self, slot: Slot, read: io::Result<T>) -> Option<T> {
+    fn ok_or_warn<T>(&self, slot: Slot, read: io::Result<T>) -> Option<T> {
         read.inspect_err(|error| tracing::warn!("reading {}: {error}", self.path(slot, FINAL).display())).ok()
     }
 
@@ -262,4 +264,4 @@ const FROZEN: &str = "frozen";
 const FINAL: &str = "final";
 const SLOTS_A_FOLDER: u64 = 1_000;
 /// The most index entries with the same signature prefix that a lookup examines.
-const SAME_MAX: usize = 8;
+const PREFIX_MATCHES_MAX: usize = 8;

@@ -9,9 +9,9 @@ mod tests;
 
 use {
     crate::{
-        disk::Disk,
-        prices::Prices,
-        record::{BlockRecord, Found},
+        disk::DiskHistory,
+        prices::PrioritizationFeeCache,
+        record::{BlockRecord, LocatedTransaction},
         samples::{Sample, Sampler},
     },
     std::{
@@ -24,9 +24,10 @@ use {
     tandem_types::{Pubkey, Signature, Slot, UnixTimestamp},
 };
 
+#[doc(alias = "TransactionStatusService")]
 pub struct History {
     bytes_max: usize,
-    disk: Option<Arc<Disk>>,
+    disk: Option<Arc<DiskHistory>>,
     inner: RwLock<Inner>,
 }
 
@@ -39,7 +40,7 @@ struct Inner {
     rooted: BTreeMap<Slot, UnixTimestamp>,
     sampler: Sampler,
     /// The prioritization fees of recent blocks with non-vote transactions, including blocks of dead forks.
-    prices: BTreeMap<Slot, Arc<Prices>>,
+    prices: BTreeMap<Slot, Arc<PrioritizationFeeCache>>,
     /// The slots in `blocks` that are not on disk yet.
     unwritten: BTreeSet<Slot>,
     /// The rooted slots in `blocks` that are not yet marked as finalized on disk.
@@ -54,7 +55,7 @@ impl History {
     }
 
     /// Returns a history for a node that starts at `root`. It adds the genesis block itself, which replay never does.
-    pub fn since(root: &Bank, bytes_max: usize, disk: Option<Arc<Disk>>) -> Self {
+    pub fn since(root: &Bank, bytes_max: usize, disk: Option<Arc<DiskHistory>>) -> Self {
         let history = Self { disk, ..Self::new(bytes_max) };
         history.write().sampler = Sampler::after(history.disk.as_ref().map(|disk| disk.samples()).unwrap_or_default());
         if root.slot() == 0 {
@@ -66,7 +67,7 @@ impl History {
 
     /// Adds a frozen block. `root` later drops the blocks of dead forks, and `make_room` drops old ones.
     pub fn add(&self, block: BlockRecord) {
-        let (slot, prices) = (block.slot, Prices::of(&block));
+        let (slot, prices) = (block.slot, PrioritizationFeeCache::of(&block));
         let mut inner = self.write();
         inner.remove(slot);
         inner.note_prices(slot, prices, self.bytes_max / PRICES_SHARE);
@@ -184,7 +185,7 @@ impl History {
     }
 
     /// Looks up a transaction. A block in memory counts only if `is_on_chain` accepts its slot.
-    pub fn transaction(&self, signature: &Signature, is_on_chain: impl Fn(Slot) -> bool) -> Option<Found> {
+    pub fn transaction(&self, signature: &Signature, is_on_chain: impl Fn(Slot) -> bool) -> Option<LocatedTransaction> {
         let recent = || {
             let inner = self.read();
             let (slot, index) = inner.by_signature.get(signature)?;
@@ -200,12 +201,17 @@ impl History {
     }
 
     /// Returns the prioritization fees of recent blocks on all forks up to `highest`, newest first.
-    pub fn prices(&self, highest: Slot) -> Vec<(Slot, Arc<Prices>)> {
+    pub fn prices(&self, highest: Slot) -> Vec<(Slot, Arc<PrioritizationFeeCache>)> {
         self.read().prices.range(..=highest).rev().map(|(slot, prices)| (*slot, prices.clone())).collect()
     }
 
     /// Returns transactions on disk that mention `address`, newest first. `range` is of (slot, index in block).
-    pub fn older_of(&self, address: &Pubkey, range: Range<(Slot, usize)>, limit: usize) -> Vec<Found> {
+    pub fn stored_for_address(
+        &self,
+        address: &Pubkey,
+        range: Range<(Slot, usize)>,
+        limit: usize,
+    ) -> Vec<LocatedTransaction> {
         self.disk.as_ref().map(|disk| disk.of_address(address, range, limit)).unwrap_or_default()
     }
 
@@ -272,7 +278,7 @@ impl Inner {
         }
     }
 
-    fn note_prices(&mut self, slot: Slot, prices: Option<Prices>, bytes_max: usize) {
+    fn note_prices(&mut self, slot: Slot, prices: Option<PrioritizationFeeCache>, bytes_max: usize) {
         self.prices.remove(&slot);
         self.prices.extend(prices.map(|prices| (slot, Arc::new(prices))));
         while self.prices.len() > PRICED_MAX || self.prices.values().map(|it| it.bytes()).sum::<usize>() > bytes_max {

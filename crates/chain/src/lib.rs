@@ -15,10 +15,10 @@ mod testing;
 mod view;
 
 pub use {
-    disk::{Disk, DiskError, DiskWriter},
+    disk::{DiskError, DiskHistory, DiskWriter},
     history::History,
-    prices::Prices,
-    record::{BlockRecord, Found, TransactionRecord, clock},
+    prices::PrioritizationFeeCache,
+    record::{BlockRecord, LocatedTransaction, TransactionRecord, clock},
     samples::SAMPLES_MAX,
-    view::{Arrived, ChainEvent, ChainView, VoteSeen},
+    view::{ChainEvent, ChainView, ObservedVote, ReceivedSignatures},
 };

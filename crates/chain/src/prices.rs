@@ -7,40 +7,40 @@ use {
 };
 
 #[derive(Debug)]
-pub struct Prices {
+pub struct PrioritizationFeeCache {
     lowest: u64,
     /// The lowest price paid to write each account, if it exceeds the block's lowest. Sorted by address.
-    dearer: Vec<(Pubkey, u64)>,
+    by_account: Vec<(Pubkey, u64)>,
 }
 
-impl Prices {
+impl PrioritizationFeeCache {
     /// Computes the lowest prices of a block. Returns `None` if it has only votes.
     pub(crate) fn of(block: &BlockRecord) -> Option<Self> {
         let paying = || block.transactions.iter().filter_map(|record| Some((record, record.info.unit_price?)));
         let lowest = paying().map(|(_, price)| price).min()?;
-        let mut dearer: HashMap<&Pubkey, u64> = HashMap::new();
+        let mut by_account: HashMap<&Pubkey, u64> = HashMap::new();
         for (record, price) in paying().filter(|(_, price)| *price > lowest) {
             written(record)
-                .for_each(|key| _ = dearer.entry(key).and_modify(|it| *it = price.min(*it)).or_insert(price));
+                .for_each(|key| _ = by_account.entry(key).and_modify(|it| *it = price.min(*it)).or_insert(price));
         }
-        if !dearer.is_empty() {
+        if !by_account.is_empty() {
             let cheap = paying().filter(|(_, price)| *price == lowest);
-            cheap.flat_map(|(record, _)| written(record)).for_each(|key| _ = dearer.remove(key));
+            cheap.flat_map(|(record, _)| written(record)).for_each(|key| _ = by_account.remove(key));
         }
-        let mut dearer: Vec<_> = dearer.into_iter().map(|(key, price)| (*key, price)).collect();
-        dearer.sort_unstable();
-        Some(Self { lowest, dearer })
+        let mut by_account: Vec<_> = by_account.into_iter().map(|(key, price)| (*key, price)).collect();
+        by_account.sort_unstable();
+        Some(Self { lowest, by_account })
     }
 
     /// Returns the highest of the block's lowest price and the lowest prices paid to write each of `accounts`.
-    pub fn to_write(&self, accounts: &[Pubkey]) -> u64 {
-        let place = |account| self.dearer.binary_search_by_key(&account, |(key, _)| key).ok();
-        accounts.iter().filter_map(place).map(|place| self.dearer[place].1).fold(self.lowest, u64::max)
+    pub fn price_to_write(&self, accounts: &[Pubkey]) -> u64 {
+        let place = |account| self.by_account.binary_search_by_key(&account, |(key, _)| key).ok();
+        accounts.iter().filter_map(place).map(|place| self.by_account[place].1).fold(self.lowest, u64::max)
     }
 
     /// Returns the approximate size in memory.
     pub(crate) fn bytes(&self) -> usize {
-        size_of::<Self>() + size_of_val(&self.dearer[..])
+        size_of::<Self>() + size_of_val(&self.by_account[..])
     }
 }
 

@@ -8,18 +8,18 @@ use {
     solana_transaction::sanitized::SanitizedTransaction,
     tandem_bank::{Bank, CommitInfo, PreparedTx},
     tandem_epoch::RewardInfo,
-    tandem_stream::{Committed, Write},
+    tandem_stream::{CommittedTransaction, Write},
     tandem_types::{Hash, Pubkey, Signature, Slot, UnixTimestamp, VersionedTransaction},
 };
 
 #[derive(Clone, Debug)]
 pub struct TransactionRecord {
-    sent: Sent,
+    sent: TransactionBody,
     pub info: CommitInfo,
 }
 
 #[derive(Clone, Debug)]
-enum Sent {
+enum TransactionBody {
     /// The bank's sanitized transaction, which is converted only when a client requests it.
     Executed(SanitizedTransaction),
     Stored {
@@ -31,36 +31,36 @@ enum Sent {
 impl TransactionRecord {
     /// Returns the record of a transaction that the bank has committed.
     pub fn new(tx: PreparedTx, info: CommitInfo) -> Self {
-        Self { sent: Sent::Executed(tx.into_inner_transaction()), info }
+        Self { sent: TransactionBody::Executed(tx.into_inner_transaction()), info }
     }
 
     /// Returns the record of a transaction read from disk. `looked_up` has its addresses from lookup tables.
     pub fn stored(transaction: VersionedTransaction, looked_up: &[Pubkey], info: CommitInfo) -> Self {
         let accounts = [transaction.message.static_account_keys(), looked_up].concat();
-        Self { sent: Sent::Stored { transaction, accounts }, info }
+        Self { sent: TransactionBody::Stored { transaction, accounts }, info }
     }
 
     /// Returns a copy of the transaction as its sender signed it.
     pub fn transaction(&self) -> VersionedTransaction {
         match &self.sent {
-            Sent::Executed(tx) => tx.to_versioned_transaction(),
-            Sent::Stored { transaction, .. } => transaction.clone(),
+            TransactionBody::Executed(tx) => tx.to_versioned_transaction(),
+            TransactionBody::Stored { transaction, .. } => transaction.clone(),
         }
     }
 
     /// Returns the sanitized transaction, or `None` if the record was read from disk.
     pub(crate) fn executed(&self) -> Option<&SanitizedTransaction> {
         match &self.sent {
-            Sent::Executed(tx) => Some(tx),
-            Sent::Stored { .. } => None,
+            TransactionBody::Executed(tx) => Some(tx),
+            TransactionBody::Stored { .. } => None,
         }
     }
 
     /// Returns the static account keys, then the writable and the read-only addresses from lookup tables.
     pub fn accounts(&self) -> impl Iterator<Item = &Pubkey> {
         match &self.sent {
-            Sent::Executed(tx) => tx.message().account_keys().iter(),
-            Sent::Stored { accounts, .. } => AccountKeys::new(accounts, None).iter(),
+            TransactionBody::Executed(tx) => tx.message().account_keys().iter(),
+            TransactionBody::Stored { accounts, .. } => AccountKeys::new(accounts, None).iter(),
         }
     }
 
@@ -72,8 +72,10 @@ impl TransactionRecord {
     /// Returns roughly how much memory the record takes.
     pub fn bytes(&self) -> usize {
         let (signatures, instructions) = match &self.sent {
-            Sent::Executed(tx) => (tx.signatures(), tx.message().instructions()),
-            Sent::Stored { transaction, .. } => (&transaction.signatures[..], transaction.message.instructions()),
+            TransactionBody::Executed(tx) => (tx.signatures(), tx.message().instructions()),
+            TransactionBody::Stored { transaction, .. } => {
+                (&transaction.signatures[..], transaction.message.instructions())
+            }
         };
         let logs: usize = self.info.logs.iter().flatten().map(|line| line.len() + 24).sum();
         let inner: usize = self.info.inner_instructions.iter().flatten().flatten().map(|_| 128).sum();
@@ -82,7 +84,7 @@ impl TransactionRecord {
     }
 }
 
-impl Committed for TransactionRecord {
+impl CommittedTransaction for TransactionRecord {
     fn take_writes(&mut self) -> (Signature, Vec<Write>) {
         (self.info.signature, self.info.writes.take().map(|writes| writes.accounts).unwrap_or_default())
     }
@@ -90,7 +92,7 @@ impl Committed for TransactionRecord {
 
 /// A transaction from the history, with its position in the chain.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct LocatedTransaction {
     pub slot: Slot,
     pub block_time: UnixTimestamp,
     /// The transaction's index in the block.
@@ -134,9 +136,9 @@ impl BlockRecord {
     }
 
     /// Returns the transaction at `index`, with its slot and block time.
-    pub fn found(&self, index: usize) -> Option<Found> {
+    pub fn found(&self, index: usize) -> Option<LocatedTransaction> {
         let record = self.transactions.get(index)?.clone();
-        Some(Found { slot: self.slot, block_time: self.block_time, index, record })
+        Some(LocatedTransaction { slot: self.slot, block_time: self.block_time, index, record })
     }
 
     /// Returns the approximate size in memory.

@@ -40,14 +40,15 @@ impl Sample {
 }
 
 #[derive(Default)]
+#[doc(alias = "SamplePerformanceService")]
 pub struct Sampler {
     /// The finished samples, oldest first.
     done: Vec<Sample>,
-    current: Option<Current>,
+    current: Option<OpenSample>,
 }
 
 /// The unfinished sample, which began at the block time `start`.
-struct Current {
+struct OpenSample {
     start: UnixTimestamp,
     /// The slot of the last block that was counted.
     slot: Slot,
@@ -69,8 +70,8 @@ impl Sampler {
     /// Adds a rooted block, and ends the sample when it is old enough. The first block only starts one.
     pub fn count(&mut self, slot: Slot, time: UnixTimestamp, block: Option<&BlockRecord>) {
         let transaction_count = block.map(|block| block.transaction_count);
-        let Some(Current { start, slot: before, transaction_count: counted, sample }) = &mut self.current else {
-            self.current = Some(Current { start: time, slot, transaction_count, sample: Sample::default() });
+        let Some(OpenSample { start, slot: before, transaction_count: counted, sample }) = &mut self.current else {
+            self.current = Some(OpenSample { start: time, slot, transaction_count, sample: Sample::default() });
             return;
         };
         sample.slot = slot;

@@ -9,6 +9,7 @@ use {
 
 /// The newest bank of each commitment level. Each field is the bank of the field above, or an ancestor of it.
 #[derive(Clone)]
+#[doc(alias("BlockCommitmentCache", "OptimisticallyConfirmedBank"))]
 pub struct ChainView {
     /// The tip of the heaviest fork.
     pub processed: Arc<Bank>,
@@ -55,14 +56,14 @@ pub enum ChainEvent {
 
 /// The signatures of transactions that have arrived in a block's shreds, and are not executed yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Arrived {
+pub struct ReceivedSignatures {
     pub slot: Slot,
     pub signatures: Vec<Signature>,
 }
 
 /// A validator's vote that this node has observed, for `voteSubscribe`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct VoteSeen {
+pub struct ObservedVote {
     pub vote_account: Pubkey,
     /// The voted slots, in ascending order.
     pub slots: Vec<Slot>,

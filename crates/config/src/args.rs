@@ -43,14 +43,14 @@ use {
 };
 
 pub use {
-    agave::{AUTO, AgaveArgs, Fate, stand_in_value},
+    agave::{AUTO, AgaveArgs, FlagOutcome, stand_in_value},
     audit::AuditArgs,
     certs::{CertsCommand, CertsInitArgs, CertsRenewArgs, CertsShowArgs},
     cluster::PublicCluster,
     config::{ConfigCommand, ConfigShowArgs, ConvertArgs},
     doctor::DoctorArgs,
     failover::{
-        FailoverCommand, FailoverTarget, HistoryArgs, HoldArgs, HoldWish, PlanArgs, RecoverArgs, RehearseArgs,
+        FailoverCommand, FailoverTarget, HistoryArgs, HoldAction, HoldArgs, PlanArgs, RecoverArgs, RehearseArgs,
         RunHandoverArgs, StatusArgs,
     },
     feature_flags::FeatureFlags,
@@ -58,7 +58,7 @@ pub use {
     fetch::FetchArgs,
     genesis::GenesisArgs,
     grpc::GrpcArgs,
-    index::{IndexArgs, Indexed},
+    index::{IndexArgs, IndexName},
     leading::{BlockEngineArgs, BlockProductionArgs, BlocksArgs, LeadingArgs},
     ledger::{
         CheckAccountsArgs, CheckSnapshotArgs, CreateSnapshotArgs, GenesisHashArgs, LatestSlotsArgs, LedgerCommand,
@@ -76,7 +76,7 @@ pub use {
     test_validator::TestValidatorArgs,
     threads::ThreadArgs,
     tower::{
-        TowerCommand, TowerDiffArgs, TowerExportArgs, TowerFormat, TowerImportArgs, TowerPlaceArgs, TowerShowArgs,
+        StoreLocationArgs, TowerCommand, TowerDiffArgs, TowerExportArgs, TowerFormat, TowerImportArgs, TowerShowArgs,
         TowerVerifyArgs,
     },
     tpu::{SendArgs, TpuLimitArgs},

@@ -1,7 +1,7 @@
 //! Generates the instructions of random transactions. They often succeed, and sometimes must fail.
 
 use {
-    crate::{dice::Dice, world::World},
+    crate::{dice::ChainRng, world::World},
     solana_instruction::Instruction,
     tandem_bank::Bank,
 };
@@ -21,31 +21,31 @@ pub(crate) use {
     gates::create_feature_account, junk::budget, limits::need_v1, nonces::use_nonce, tables::usable_table,
 };
 
-type Act = fn(&mut World, &mut Dice, &Bank) -> Option<Vec<Instruction>>;
+type Generator = fn(&mut World, &mut ChainRng, &Bank) -> Option<Vec<Instruction>>;
 
 /// Returns random instructions for one transaction, or `None` if the accounts that they need do not exist yet.
-pub(crate) fn random(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
+pub(crate) fn random(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
     let schedule = bank.epoch_schedule();
     let (epoch, index) = schedule.get_epoch_and_slot_index(bank.slot());
-    if index + 1 == schedule.get_slots_in_epoch(epoch) && dice.percent(50) {
+    if index + 1 == schedule.get_slots_in_epoch(epoch) && rng.percent(50) {
         // A program that is deployed in an epoch's last block runs under the next epoch's rules.
-        return loader::deploy(world, dice, bank);
+        return loader::deploy(world, rng, bank);
     }
-    if schedule.get_epoch(bank.parent_slot()) < epoch && dice.percent(30) {
-        return stakes::touch_ended(world, dice, bank);
+    if schedule.get_epoch(bank.parent_slot()) < epoch && rng.percent(30) {
+        return stakes::touch_ended(world, rng, bank);
     }
-    let total = ACTS.iter().map(|(weight, _)| weight).sum();
-    let mut roll = dice.below(total);
-    for (weight, act) in ACTS {
+    let total = GENERATORS.iter().map(|(weight, _)| weight).sum();
+    let mut roll = rng.below(total);
+    for (weight, act) in GENERATORS {
         if roll < *weight {
-            return act(world, dice, bank);
+            return act(world, rng, bank);
         }
         roll -= weight;
     }
     None
 }
 
-const ACTS: &[(u64, Act)] = &[
+const GENERATORS: &[(u64, Generator)] = &[
     (20, system::transfer),
     (6, system::create),
     (4, system::empty_account),

@@ -22,10 +22,10 @@ pub struct CaptureWriter {
     shred_version: u16,
     /// The key that signs the shreds. Any key works, because replay of a capture does not check it.
     key: Keypair,
-    written: BTreeMap<Slot, Written>,
+    written: BTreeMap<Slot, WrittenBlock>,
 }
 
-struct Written {
+struct WrittenBlock {
     parent: Slot,
     id: BlockId,
     bank: serde_json::Value,
@@ -45,7 +45,7 @@ impl CaptureWriter {
         };
         let slot_zero = genesis.slot_zero();
         writer.write(&slot_zero.data_shreds)?;
-        writer.written.insert(0, Written { parent: 0, id: slot_zero.block_id, bank: record(first) });
+        writer.written.insert(0, WrittenBlock { parent: 0, id: slot_zero.block_id, bank: record(first) });
         Ok(writer)
     }
 
@@ -58,7 +58,7 @@ impl CaptureWriter {
             shredder.make_entries(sign, Cursor::start(parent), &block.entries(), true).map_err(io::Error::other)?;
         self.write(&shredded.data)?;
         let id = BlockId(shredded.next.chained_root);
-        self.written.insert(block.slot, Written { parent: block.parent, id, bank: record(&block.bank) });
+        self.written.insert(block.slot, WrittenBlock { parent: block.parent, id, bank: record(&block.bank) });
         Ok(())
     }
 

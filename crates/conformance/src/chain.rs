@@ -4,7 +4,7 @@ use {
     crate::{
         acts,
         block::{BankResult, Block, Outcome, Step},
-        dice::Dice,
+        dice::ChainRng,
         footers::{Footers, SHRED_VERSION},
         genesis,
         world::{SOL, World, lamports},
@@ -25,7 +25,7 @@ use {
 pub struct Chain {
     pub genesis: Genesis,
     first: Arc<Bank>,
-    dice: Dice,
+    rng: ChainRng,
     world: World,
     footers: Footers,
     /// The banks of all forks, from the root on.
@@ -57,15 +57,15 @@ impl Chain {
     }
 
     fn begin(seed: u64, mut world: World, is_alpenglow: bool) -> Result<Self, BankError> {
-        let mut dice = Dice::new(seed);
-        let genesis = genesis::random(&mut world, &mut dice, is_alpenglow);
+        let mut rng = ChainRng::new(seed);
+        let genesis = genesis::random(&mut world, &mut rng, is_alpenglow);
         let first = Bank::from_genesis(&genesis.config, genesis.hash)?;
         genesis.slot_zero().entries.iter().for_each(|tick| first.register_tick(&tick.hash));
         first.freeze();
         Ok(Self {
             genesis,
             first: first.clone(),
-            dice,
+            rng,
             footers: Footers::new(&world),
             world,
             banks: BTreeMap::from([(0, first)]),
@@ -102,10 +102,10 @@ impl Chain {
         let slot = self.slot_on(&parent)?;
         let bank = Bank::child(&parent, slot);
         self.highest = slot;
-        let mut maker = Maker { bank: &bank, last_hash: parent.last_blockhash(), steps: Vec::new() };
+        let mut maker = BlockBuilder { bank: &bank, last_hash: parent.last_blockhash(), steps: Vec::new() };
         self.create_feature_accounts(&mut maker);
         self.vote(&mut maker);
-        for _ in 0..self.dice.below(TRANSACTIONS_MAX) {
+        for _ in 0..self.rng.below(TRANSACTIONS_MAX) {
             self.transact(&mut maker);
         }
         let mut refused_footers = Vec::new();
@@ -118,7 +118,7 @@ impl Chain {
         let result = result_of(&bank);
         self.banks.insert(slot, bank.clone());
         // A side fork may win or be left alone.
-        if parent.slot() == self.tip || self.dice.percent(50) {
+        if parent.slot() == self.tip || self.rng.percent(50) {
             self.tip = slot;
         }
         Some(Block { slot, parent: parent.slot(), root, steps, footer, refused_footers, result, bank })
@@ -129,7 +129,7 @@ impl Chain {
         loop {
             // The first blocks can reward nobody.
             let turnout = if refused.len() < 3 { self.turnout.1 } else { 0 };
-            let footer = self.footers.random(bank, &mut self.dice, turnout);
+            let footer = self.footers.random(bank, &mut self.rng, turnout);
             if bank.check_footer(&footer, SHRED_VERSION, Verify::Signatures).is_ok() {
                 bank.apply_footer(&footer, SHRED_VERSION).expect("a footer that passes its checks can be applied");
                 return footer;
@@ -141,8 +141,8 @@ impl Chain {
     /// Picks the next block's parent: usually the tip, and sometimes a recent ancestor at or above the root.
     fn parent(&mut self) -> Arc<Bank> {
         let mut parent = self.banks[&self.tip].clone();
-        if self.dice.percent(8) {
-            for _ in 0..1 + self.dice.below(4) {
+        if self.rng.percent(8) {
+            for _ in 0..1 + self.rng.below(4) {
                 match self.banks.get(&parent.parent_slot()) {
                     Some(older) => parent = older.clone(),
                     None => break,
@@ -154,16 +154,16 @@ impl Chain {
 
     /// Picks the next block's slot. It sometimes skips slots, but stays within the known leader schedules.
     fn slot_on(&mut self, parent: &Bank) -> Option<Slot> {
-        let skipped = match self.dice.below(100) {
+        let skipped = match self.rng.below(100) {
             0..=84 => 0,
-            85..=97 => 1 + self.dice.below(4),
-            _ => self.dice.below(40),
+            85..=97 => 1 + self.rng.below(4),
+            _ => self.rng.below(40),
         };
         let slot = self.highest + 1;
         (slot..=slot + skipped).rev().find(|slot| parent.leader_at(*slot).is_some())
     }
 
-    fn create_feature_accounts(&mut self, maker: &mut Maker<'_>) {
+    fn create_feature_accounts(&mut self, maker: &mut BlockBuilder<'_>) {
         let (bank, payer) = (maker.bank, self.world.payers[0]);
         for gate in self.requested_gates.clone().iter().filter(|gate| bank.account(gate).is_none()) {
             let instructions = acts::create_feature_account(&payer, gate, bank);
@@ -172,17 +172,17 @@ impl Chain {
         }
     }
 
-    fn vote(&mut self, maker: &mut Maker<'_>) {
+    fn vote(&mut self, maker: &mut BlockBuilder<'_>) {
         let epoch = maker.bank.epoch();
         if self.turnout.0 != epoch {
-            self.turnout = (epoch, self.dice.pick(&[0, 50, 90, 100, 100]).unwrap_or(100));
+            self.turnout = (epoch, self.rng.pick(&[0, 50, 90, 100, 100]).unwrap_or(100));
         }
         for vote in self.world.votes.clone() {
-            if self.dice.percent(self.turnout.1)
-                && let Some(instructions) = acts::votes::cast(&vote, &mut self.dice, maker.bank)
+            if self.rng.percent(self.turnout.1)
+                && let Some(instructions) = acts::votes::cast(&vote, &mut self.rng, maker.bank)
             {
                 let voter = instructions[0].accounts[1].pubkey;
-                let payer = if lamports(maker.bank, &voter) > SOL { voter } else { self.world.payer(&mut self.dice) };
+                let payer = if lamports(maker.bank, &voter) > SOL { voter } else { self.world.payer(&mut self.rng) };
                 let message = Message::new_with_blockhash(&instructions, Some(&payer), &maker.bank.last_blockhash());
                 let tx = self.sign(VersionedMessage::Legacy(message));
                 maker.add(tx.into_iter().collect());
@@ -190,8 +190,8 @@ impl Chain {
         }
     }
 
-    fn transact(&mut self, maker: &mut Maker<'_>) {
-        let count = if self.dice.percent(70) { 1 } else { 2 + self.dice.below(4) };
+    fn transact(&mut self, maker: &mut BlockBuilder<'_>) {
+        let count = if self.rng.percent(70) { 1 } else { 2 + self.rng.below(4) };
         let txs: Vec<VersionedTransaction> = (0..count).filter_map(|_| self.transaction(maker.bank)).collect();
         self.sent.extend(txs.iter().cloned());
         self.sent.drain(..self.sent.len().saturating_sub(SENT_KEPT));
@@ -199,30 +199,30 @@ impl Chain {
     }
 
     fn transaction(&mut self, bank: &Bank) -> Option<VersionedTransaction> {
-        let Self { dice, world, .. } = self;
-        if dice.percent(3) {
+        let Self { rng, world, .. } = self;
+        if rng.percent(3) {
             // This repeats a transaction, which may be in an ancestor, be in another fork, or have expired.
-            let index = dice.below(self.sent.len() as u64);
+            let index = rng.below(self.sent.len() as u64);
             return self.sent.get(index as usize).cloned();
         }
-        let mut instructions = acts::random(world, dice, bank).filter(|instructions| !instructions.is_empty())?;
-        let mut payer = if dice.percent(94) { world.payer(dice) } else { dice.pick(&world.poor)? };
-        let mut blockhash = match dice.below(100) {
+        let mut instructions = acts::random(world, rng, bank).filter(|instructions| !instructions.is_empty())?;
+        let mut payer = if rng.percent(94) { world.payer(rng) } else { rng.pick(&world.poor)? };
+        let mut blockhash = match rng.below(100) {
             0..=89 => bank.last_blockhash(),
-            90..=97 => dice.pick(self.blockhashes.make_contiguous())?,
-            _ => dice.hash(),
+            90..=97 => rng.pick(self.blockhashes.make_contiguous())?,
+            _ => rng.hash(),
         };
-        let is_v1 = dice.percent(8) || acts::need_v1(&instructions);
-        if !is_v1 && dice.percent(30) {
-            instructions = [acts::budget(dice), instructions].concat();
+        let is_v1 = rng.percent(8) || acts::need_v1(&instructions);
+        if !is_v1 && rng.percent(30) {
+            instructions = [acts::budget(rng), instructions].concat();
         }
-        if dice.percent(8)
-            && let Some((advance, hash)) = acts::use_nonce(world, dice, bank)
+        if rng.percent(8)
+            && let Some((advance, hash)) = acts::use_nonce(world, rng, bank)
         {
             instructions.insert(0, advance);
             blockhash = hash;
-            if dice.percent(10) {
-                payer = dice.pick(&world.nonces)?;
+            if rng.percent(10) {
+                payer = rng.pick(&world.nonces)?;
             }
         }
         let message = self.message(&instructions, payer, blockhash, is_v1, bank)?;
@@ -237,20 +237,20 @@ impl Chain {
         is_v1: bool,
         bank: &Bank,
     ) -> Option<VersionedMessage> {
-        let Self { dice, world, .. } = self;
+        let Self { rng, world, .. } = self;
         if is_v1 {
             let config = v1::TransactionConfig {
-                priority_fee: dice.percent(50).then(|| dice.amount(1_000_000)),
-                compute_unit_limit: dice.percent(95).then(|| 200_000 + dice.below(1_201_000) as u32),
-                loaded_accounts_data_size_limit: dice.percent(95).then(|| (4 << 20) + dice.below(61 << 20) as u32),
-                heap_size: dice.percent(10).then(|| 1024 * dice.below(260) as u32),
+                priority_fee: rng.percent(50).then(|| rng.amount(1_000_000)),
+                compute_unit_limit: rng.percent(95).then(|| 200_000 + rng.below(1_201_000) as u32),
+                loaded_accounts_data_size_limit: rng.percent(95).then(|| (4 << 20) + rng.below(61 << 20) as u32),
+                heap_size: rng.percent(10).then(|| 1024 * rng.below(260) as u32),
             };
             return v1::Message::try_compile_with_config(&payer, instructions, blockhash, config)
                 .ok()
                 .map(VersionedMessage::V1);
         }
-        if dice.percent(30) {
-            let tables: Vec<_> = acts::usable_table(world, dice, bank).into_iter().collect();
+        if rng.percent(30) {
+            let tables: Vec<_> = acts::usable_table(world, rng, bank).into_iter().collect();
             return v0::Message::try_compile(&payer, instructions, &tables, blockhash).ok().map(VersionedMessage::V0);
         }
         Some(VersionedMessage::Legacy(Message::new_with_blockhash(instructions, Some(&payer), &blockhash)))
@@ -260,13 +260,13 @@ impl Chain {
         let bytes = message.serialize();
         let signers = &message.static_account_keys()[..usize::from(message.header().num_required_signatures)];
         let signatures =
-            signers.iter().map(|key| self.world.sign(key, &bytes, &mut self.dice)).collect::<Option<_>>()?;
+            signers.iter().map(|key| self.world.sign(key, &bytes, &mut self.rng)).collect::<Option<_>>()?;
         Some(VersionedTransaction { signatures, message })
     }
 
     /// Occasionally roots an ancestor of the tip, and drops the banks that do not descend from it.
     fn advance_root(&mut self) -> Option<Slot> {
-        if !self.dice.percent(15) {
+        if !self.rng.percent(15) {
             return None;
         }
         let mut line = vec![self.tip];
@@ -277,7 +277,7 @@ impl Chain {
             line.push(parent);
         }
         let root = line
-            .get(self.dice.below(12) as usize)
+            .get(self.rng.below(12) as usize)
             .copied()
             .filter(|root| *root > self.banks.keys().next().copied().unwrap_or(0))?;
         let bank = self.banks[&root].clone();
@@ -288,13 +288,13 @@ impl Chain {
 }
 
 /// Puts entries into one block.
-struct Maker<'a> {
+struct BlockBuilder<'a> {
     bank: &'a Bank,
     last_hash: Hash,
     steps: Vec<Step>,
 }
 
-impl Maker<'_> {
+impl BlockBuilder<'_> {
     /// Adds the transactions as one entry if the bank accepts it, and otherwise one by one.
     fn add(&mut self, txs: Vec<VersionedTransaction>) {
         if txs.is_empty() {

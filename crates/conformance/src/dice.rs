@@ -9,9 +9,9 @@ use {
 };
 
 /// A seeded generator. It maps numbers to ranges itself, so that a library update cannot change the recorded chains.
-pub(crate) struct Dice(ChaCha8Rng);
+pub(crate) struct ChainRng(ChaCha8Rng);
 
-impl Dice {
+impl ChainRng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(ChaCha8Rng::seed_from_u64(seed))
     }

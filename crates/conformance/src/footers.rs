@@ -1,10 +1,10 @@
 //! Makes random Alpenglow footers with real BLS signatures. Some break a rule, and both banks must refuse those.
 
 use {
-    crate::{dice::Dice, world::World},
+    crate::{dice::ChainRng, world::World},
     tandem_bank::Bank,
     tandem_bls::{AggregateSignature, BlsPublicKey, BlsSecretKey, Vote, bitmap},
-    tandem_entry::{Aggregate, Finalized, Footer, SlotVotes},
+    tandem_entry::{Aggregate, FinalCertificate, Footer, RewardCertificate},
     tandem_types::BlockId,
 };
 
@@ -22,41 +22,42 @@ impl Footers {
     }
 
     /// Returns a footer without a bank hash. About `turnout` percent of the validators are rewarded.
-    pub fn random(&self, bank: &Bank, dice: &mut Dice, turnout: u64) -> Footer {
+    pub fn random(&self, bank: &Bank, rng: &mut ChainRng, turnout: u64) -> Footer {
         let (earliest, latest) = (bank.nearest_time(0), bank.nearest_time(u64::MAX));
-        let time_ns = match dice.below(40) {
+        let time_ns = match rng.below(40) {
             0 => earliest - 1,
             1 => latest + 1,
             2 | 3 => earliest,
             4 | 5 => latest,
-            _ => earliest + dice.below(latest - earliest),
+            _ => earliest + rng.below(latest - earliest),
         };
-        let block = BlockId(dice.hash());
-        let slot = bank.slot().saturating_sub(if dice.percent(96) { 8 } else { 7 + dice.below(3) });
-        let skipped = self.sign(Vote::Skip { slot }, bank, dice, turnout / 5).map(|votes| SlotVotes { slot, votes });
-        let notarized = self.sign(Vote::Notarize { slot, block }, bank, dice, turnout);
-        let notarized = notarized.map(|votes| (block, SlotVotes { slot, votes }));
-        Footer { time_ns, skipped, notarized, finalized: self.finalization(bank, dice), ..Footer::default() }
+        let block = BlockId(rng.hash());
+        let slot = bank.slot().saturating_sub(if rng.percent(96) { 8 } else { 7 + rng.below(3) });
+        let skipped =
+            self.sign(Vote::Skip { slot }, bank, rng, turnout / 5).map(|votes| RewardCertificate { slot, votes });
+        let notarized = self.sign(Vote::Notarize { slot, block }, bank, rng, turnout);
+        let notarized = notarized.map(|votes| (block, RewardCertificate { slot, votes }));
+        Footer { time_ns, skipped, notarized, finalized: self.finalization(bank, rng), ..Footer::default() }
     }
 
-    fn finalization(&self, bank: &Bank, dice: &mut Dice) -> Option<Finalized> {
-        let age = if dice.percent(90) { dice.below(3) } else { dice.below(200) };
-        let (slot, block) = (bank.parent_slot().saturating_sub(age), BlockId(dice.hash()));
-        let notarize = self.sign(Vote::Notarize { slot, block }, bank, dice, 90)?;
-        match dice.below(3) {
+    fn finalization(&self, bank: &Bank, rng: &mut ChainRng) -> Option<FinalCertificate> {
+        let age = if rng.percent(90) { rng.below(3) } else { rng.below(200) };
+        let (slot, block) = (bank.parent_slot().saturating_sub(age), BlockId(rng.hash()));
+        let notarize = self.sign(Vote::Notarize { slot, block }, bank, rng, 90)?;
+        match rng.below(3) {
             0 => None,
-            1 => Some(Finalized { slot, block, votes: notarize, notarized: None }),
+            1 => Some(FinalCertificate { slot, block, votes: notarize, notarized: None }),
             _ => {
-                let votes = self.sign(Vote::Finalize { slot }, bank, dice, 90)?;
-                Some(Finalized { slot, block, votes, notarized: Some(notarize) })
+                let votes = self.sign(Vote::Finalize { slot }, bank, rng, 90)?;
+                Some(FinalCertificate { slot, block, votes, notarized: Some(notarize) })
             }
         }
     }
 
     /// Returns the votes of about `percent` of the validators, or `None` if none was drawn.
-    fn sign(&self, vote: Vote, bank: &Bank, dice: &mut Dice, percent: u64) -> Option<Aggregate> {
-        let version = SHRED_VERSION + u16::from(dice.percent(1));
-        let voters = bank.ranks(vote.slot()).ok()?.voters().iter().enumerate().filter(|_| dice.percent(percent));
+    fn sign(&self, vote: Vote, bank: &Bank, rng: &mut ChainRng, percent: u64) -> Option<Aggregate> {
+        let version = SHRED_VERSION + u16::from(rng.percent(1));
+        let voters = bank.ranks(vote.slot()).ok()?.voters().iter().enumerate().filter(|_| rng.percent(percent));
         let signed = voters.filter_map(|(rank, voter)| {
             let (_, key) = self.0.iter().find(|(public, _)| *public == voter.key)?;
             Some((rank, AggregateSignature::of_verified(key.sign(vote, version))?))
@@ -64,6 +65,6 @@ impl Footers {
         let (ranks, mut signatures): (Vec<usize>, Vec<AggregateSignature>) = signed.unzip();
         let mut sum = signatures.pop()?;
         signatures.iter().for_each(|signature| sum.add(signature));
-        Some(Aggregate { signature: sum.to_short_bytes(), signers: bitmap(&ranks, &[]) })
+        Some(Aggregate { signature: sum.to_compressed(), signers: bitmap(&ranks, &[]) })
     }
 }

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        dice::Dice,
+        dice::ChainRng,
         gates::{can_be_pending, oracle_gates},
         world::{SOL, World},
     },
@@ -22,8 +22,8 @@ use {
     tandem_types::{Epoch, EpochSchedule, Pubkey},
 };
 
-pub(crate) fn random(world: &mut World, dice: &mut Dice, is_alpenglow: bool) -> Genesis {
-    let mut validators: Vec<ValidatorSpec> = (0..2 + dice.below(6)).map(|_| validator(world, dice)).collect();
+pub(crate) fn random(world: &mut World, rng: &mut ChainRng, is_alpenglow: bool) -> Genesis {
+    let mut validators: Vec<ValidatorSpec> = (0..2 + rng.below(6)).map(|_| validator(world, rng)).collect();
     for validator in validators.iter_mut().filter(|_| is_alpenglow) {
         validator.bls = world.keypair(&validator.identity).and_then(|identity| bls_pubkey(identity).ok());
     }
@@ -43,52 +43,52 @@ pub(crate) fn random(world: &mut World, dice: &mut Dice, is_alpenglow: bool) -> 
         put(*key, system_account(100_000 * SOL));
     }
     for key in &world.poor {
-        put(*key, system_account(1 + dice.amount(3_000_000)));
+        put(*key, system_account(1 + rng.amount(3_000_000)));
     }
-    for (key, account) in features(dice) {
+    for (key, account) in features(rng) {
         put(key, account);
     }
-    for (key, account) in stakes(world, dice, &rent) {
+    for (key, account) in stakes(world, rng, &rent) {
         put(key, account);
     }
-    for (key, account) in buffers(world, dice, &rent) {
+    for (key, account) in buffers(world, rng, &rent) {
         put(key, account);
     }
     for vote in &world.votes {
         let account = config.accounts.get_mut(vote).expect("invariant: each validator has a vote account");
-        vary_vote_account(vote, account, dice);
+        vary_vote_account(vote, account, rng);
     }
-    config.epoch_schedule = match dice.below(5) {
+    config.epoch_schedule = match rng.below(5) {
         // With warm-up, the epochs have 32, 64, 64, … slots.
         0 => EpochSchedule::custom(64, 64, true),
         _ => {
-            let slots = 32 + 4 * dice.below(4);
+            let slots = 32 + 4 * rng.below(4);
             EpochSchedule::custom(slots, slots, false)
         }
     };
     Genesis::new(config).expect("invariant: nothing was made that a genesis cannot have")
 }
 
-fn validator(world: &mut World, dice: &mut Dice) -> ValidatorSpec {
+fn validator(world: &mut World, rng: &mut ChainRng) -> ValidatorSpec {
     let (identity, vote, stake) = (world.new_key(), world.new_key(), world.new_key());
-    let staked = if dice.percent(50) { 20_000 * SOL + dice.below(60_000 * SOL) } else { dice.amount(1_000_000 * SOL) };
+    let staked = if rng.percent(50) { 20_000 * SOL + rng.below(60_000 * SOL) } else { rng.amount(1_000_000 * SOL) };
     world.identities.push(identity);
     world.votes.push(vote);
     world.stakes.push(stake);
     ValidatorSpec { identity, vote, stake, lamports: 500 * SOL, stake_lamports: 2 * SOL + staked, bls: None }
 }
 
-fn features(dice: &mut Dice) -> Vec<(Pubkey, Account)> {
+fn features(rng: &mut ChainRng) -> Vec<(Pubkey, Account)> {
     let lamports = Rent::default().minimum_balance(Feature::size_of());
-    let (active, pending) = dice.pick(&[(100, 0), (95, 3), (80, 12), (50, 30)]).expect("invariant: four rows");
+    let (active, pending) = rng.pick(&[(100, 0), (95, 3), (80, 12), (50, 30)]).expect("invariant: four rows");
     // While this gate is off, the programs that come with agave can be deployed again.
-    let deploys = dice.percent(60);
+    let deploys = rng.percent(60);
     let mut accounts = Vec::new();
     for id in oracle_gates() {
         if deploys && id == disable_sbpf_v0_v1_v2_deployment::id() {
             continue;
         }
-        let roll = dice.below(100);
+        let roll = rng.below(100);
         let activated_at = match roll {
             _ if roll < active || SETTLED.contains(&id) => Some(0),
             _ if roll < active + pending && can_be_pending(&id) => None,
@@ -101,30 +101,30 @@ fn features(dice: &mut Dice) -> Vec<(Pubkey, Account)> {
 }
 
 /// Generates stake accounts: usually a few, and sometimes so many that their rewards take several blocks.
-fn stakes(world: &mut World, dice: &mut Dice, rent: &Rent) -> Vec<(Pubkey, Account)> {
+fn stakes(world: &mut World, rng: &mut ChainRng, rent: &Rent) -> Vec<(Pubkey, Account)> {
     // The other validators have one stake account each, and no stake once it is deactivated.
-    let followed = 1 + dice.below(world.votes.len() as u64) as usize;
-    let count = if dice.percent(10) { 3_000 + dice.below(7_000) } else { 10 + dice.below(50) };
-    let inert = dice.below(50);
+    let followed = 1 + rng.below(world.votes.len() as u64) as usize;
+    let count = if rng.percent(10) { 3_000 + rng.below(7_000) } else { 10 + rng.below(50) };
+    let inert = rng.below(50);
     (0..count)
         .map(|_| {
             let key = world.new_key();
             world.stakes.push(key);
-            let lamports = rent.minimum_balance(StakeStateV2::size_of()) + SOL + dice.amount(10_000 * SOL);
-            let vote = world.votes[dice.below(followed as u64) as usize];
-            (key, stake_account(&vote, &world.payer(dice), dice, rent, lamports, inert))
+            let lamports = rent.minimum_balance(StakeStateV2::size_of()) + SOL + rng.amount(10_000 * SOL);
+            let vote = world.votes[rng.below(followed as u64) as usize];
+            (key, stake_account(&vote, &world.payer(rng), rng, rent, lamports, inert))
         })
         .collect()
 }
 
 /// Generates a delegated stake account. With a chance of about `inert` percent, it never becomes active.
-fn stake_account(vote: &Pubkey, owner: &Pubkey, dice: &mut Dice, rent: &Rent, lamports: u64, inert: u64) -> Account {
+fn stake_account(vote: &Pubkey, owner: &Pubkey, rng: &mut ChainRng, rent: &Rent, lamports: u64, inert: u64) -> Account {
     let reserve = rent.minimum_balance(StakeStateV2::size_of());
     let mut delegation = Delegation::new(vote, lamports - reserve, Epoch::MAX);
-    match dice.below(10) {
+    match rng.below(10) {
         0 => delegation.activation_epoch = 0,
         1 => delegation.deactivation_epoch = 0,
-        _ if dice.percent(inert) => (delegation.activation_epoch, delegation.deactivation_epoch) = (0, 0),
+        _ if rng.percent(inert) => (delegation.activation_epoch, delegation.deactivation_epoch) = (0, 0),
         _ => {}
     }
     #[allow(deprecated)]
@@ -139,27 +139,27 @@ fn stake_account(vote: &Pubkey, owner: &Pubkey, dice: &mut Dice, rent: &Rent, la
     }
 }
 
-fn vary_vote_account(key: &Pubkey, account: &mut Account, dice: &mut Dice) {
+fn vary_vote_account(key: &Pubkey, account: &mut Account, rng: &mut ChainRng) {
     let mut state = VoteStateV4::deserialize(&account.data, key).expect("invariant: the genesis made it");
-    state.inflation_rewards_commission_bps = dice.below(10_001) as u16;
-    state.block_revenue_commission_bps = dice.below(10_001) as u16;
-    if dice.percent(30) {
+    state.inflation_rewards_commission_bps = rng.below(10_001) as u16;
+    state.block_revenue_commission_bps = rng.below(10_001) as u16;
+    if rng.percent(30) {
         state.block_revenue_collector = *key;
     }
-    if dice.percent(30) {
+    if rng.percent(30) {
         state.inflation_rewards_collector = state.node_pubkey;
     }
     account.data = bytes(&VoteStateVersions::new_v4(state), VoteStateV4::size_of());
 }
 
 /// Generates loader buffers with programs that are ready to deploy.
-fn buffers(world: &mut World, dice: &mut Dice, rent: &Rent) -> Vec<(Pubkey, Account)> {
+fn buffers(world: &mut World, rng: &mut ChainRng, rent: &Rent) -> Vec<(Pubkey, Account)> {
     let elfs = elfs(rent);
     let mut accounts = Vec::new();
     for _ in 0..BUFFERS {
-        let authority = if dice.percent(80) { world.payers[0] } else { world.payer(dice) };
+        let authority = if rng.percent(80) { world.payers[0] } else { world.payer(rng) };
         let key = world.new_key();
-        let (_, elf) = dice.pick(&elfs[..SMALL_PROGRAMS]).expect("invariant: there are programs");
+        let (_, elf) = rng.pick(&elfs[..SMALL_PROGRAMS]).expect("invariant: there are programs");
         world.buffers.push(key);
         accounts.push((key, buffer(&elf, Some(authority), rent)));
     }

@@ -1,7 +1,7 @@
 //! Tracks the accounts that a random chain's transactions use.
 
 use {
-    crate::dice::Dice,
+    crate::dice::ChainRng,
     sha2::{Digest, Sha256},
     solana_account::ReadableAccount,
     std::collections::HashMap,
@@ -75,15 +75,15 @@ impl World {
 
     /// Signs with `key`. For an unknown key it returns random bytes if `forges` is set. The banks do not verify
     /// signatures here, so this can activate any feature gate.
-    pub(crate) fn sign(&self, key: &Pubkey, message: &[u8], dice: &mut Dice) -> Option<Signature> {
+    pub(crate) fn sign(&self, key: &Pubkey, message: &[u8], rng: &mut ChainRng) -> Option<Signature> {
         match self.keys.get(key) {
             Some(keypair) => Some(keypair.sign_message(message)),
-            None => self.forges.then(|| Signature::from(<[u8; 64]>::try_from(dice.bytes(64)).unwrap_or([0; 64]))),
+            None => self.forges.then(|| Signature::from(<[u8; 64]>::try_from(rng.bytes(64)).unwrap_or([0; 64]))),
         }
     }
 
-    pub(crate) fn payer(&self, dice: &mut Dice) -> Pubkey {
-        dice.pick(&self.payers).expect("invariant: there are payers")
+    pub(crate) fn payer(&self, rng: &mut ChainRng) -> Pubkey {
+        rng.pick(&self.payers).expect("invariant: there are payers")
     }
 }
 

@@ -54,7 +54,8 @@ fn simd_0688_changes_no_deployment_while_the_runtime_environment_stays() {
     for seed in seeds().take(3) {
         let run = Run::of(seed, gate_ids::SINGLE_RUNTIME_ENV);
         run.assert_same_as(&Run::of(seed, CONTROL));
-        let deploys = |sent: &&Sent| sent.calls_loader(DEPLOY_WITH_MAX_DATA_LEN) && sent.status() == Some(&Ok(()));
+        let deploys =
+            |sent: &&SentTransaction| sent.calls_loader(DEPLOY_WITH_MAX_DATA_LEN) && sent.status() == Some(&Ok(()));
         in_last_slots += run.sent.iter().filter(deploys).filter(|sent| sent.is_gate_active && sent.ends_epoch).count();
     }
     assert!(in_last_slots > 0);
@@ -65,7 +66,7 @@ fn simd_0685_first_changes_an_extension_and_lets_none_succeed() {
     let mut differences = 0;
     for seed in seeds().take(2) {
         let (run, control) = (Run::of(seed, gate_ids::REMOVE_EXTEND_PROGRAM), Run::of(seed, CONTROL));
-        let extends = |sent: &&Sent| sent.is_gate_active && sent.calls_loader(EXTEND_PROGRAM);
+        let extends = |sent: &&SentTransaction| sent.is_gate_active && sent.calls_loader(EXTEND_PROGRAM);
         assert!(run.sent.iter().filter(extends).all(|sent| sent.status() != Some(&Ok(()))), "seed {seed}");
         if let Some((sent, _)) = run.differences(&control).next() {
             assert!(extends(&sent), "{sent:?}");
@@ -128,12 +129,12 @@ fn seeds() -> impl Iterator<Item = u64> {
 struct Run {
     seed: u64,
     gate: Pubkey,
-    sent: Vec<Sent>,
+    sent: Vec<SentTransaction>,
     blocks: Vec<BlockSummary>,
 }
 
 #[derive(Debug)]
-struct Sent {
+struct SentTransaction {
     slot: Slot,
     is_gate_active: bool,
     /// Whether the slot is the last of its epoch.
@@ -179,7 +180,7 @@ impl Run {
     fn add(&mut self, block: Block, is_gate_active: bool) {
         let Block { slot, steps, result, bank, .. } = block;
         let ends_epoch = bank.epoch_schedule().get_epoch(slot + 1) > bank.epoch();
-        let sent = |(tx, result)| Sent { slot, is_gate_active, ends_epoch, tx, result };
+        let sent = |(tx, result)| SentTransaction { slot, is_gate_active, ends_epoch, tx, result };
         for step in steps {
             match step {
                 Step::Entry(entry, outcomes) => {
@@ -199,7 +200,10 @@ impl Run {
     }
 
     /// Returns the transactions that ended differently in `control`, each with its counterpart there.
-    fn differences<'a>(&'a self, control: &'a Self) -> impl Iterator<Item = (&'a Sent, &'a Sent)> {
+    fn differences<'a>(
+        &'a self,
+        control: &'a Self,
+    ) -> impl Iterator<Item = (&'a SentTransaction, &'a SentTransaction)> {
         let pairs = self.sent.iter().zip(&control.sent);
         pairs.filter(|(sent, control)| (sent.slot, &sent.result) != (control.slot, &control.result))
     }
@@ -216,7 +220,7 @@ impl Run {
     }
 }
 
-impl Sent {
+impl SentTransaction {
     /// Returns how the transaction ended, if it is in the block.
     fn status(&self) -> Option<&Result<(), TransactionError>> {
         self.result.as_ref().ok().map(|outcome| &outcome.status)

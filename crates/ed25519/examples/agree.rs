@@ -14,18 +14,18 @@ use {
         env, thread,
         time::{Duration, Instant},
     },
-    tandem_ed25519::{Claim, verify, verify_each},
+    tandem_ed25519::{SignatureCheck, verify, verify_each},
 };
 
-struct Signed {
+struct SignedMessage {
     signature: [u8; 64],
     signer: [u8; 32],
     message: Vec<u8>,
 }
 
-impl Signed {
-    fn claim(&self) -> Claim<'_> {
-        Claim { signature: &self.signature, signer: &self.signer, message: &self.message }
+impl SignedMessage {
+    fn claim(&self) -> SignatureCheck<'_> {
+        SignatureCheck { signature: &self.signature, signer: &self.signer, message: &self.message }
     }
 
     fn is_strict(&self) -> bool {
@@ -34,9 +34,9 @@ impl Signed {
     }
 }
 
-struct Draw(u64);
+struct Rng(u64);
 
-impl Draw {
+impl Rng {
     fn number(&mut self) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -49,18 +49,18 @@ impl Draw {
     }
 
     /// Signs a random message. `parts` are the indexes of the 8-torsion points that are added to the key and to R.
-    fn signed(&mut self, parts: [usize; 2]) -> Signed {
+    fn signed(&mut self, parts: [usize; 2]) -> SignedMessage {
         let (secret, nonce) = (self.scalar(), self.scalar());
         let [signer, r] = [(secret, parts[0]), (nonce, parts[1])]
             .map(|(number, part)| (ED25519_BASEPOINT_POINT * number + EIGHT_TORSION[part]).compress().0);
         let message: Vec<u8> = (0..100 + self.number() % 300).map(|_| self.number() as u8).collect();
         let hash = Sha512::new().chain_update(r).chain_update(signer).chain_update(&message).finalize();
         let s = nonce + Scalar::from_bytes_mod_order_wide(&hash.into()) * secret;
-        Signed { signature: [r, s.to_bytes()].concat().try_into().unwrap(), signer, message }
+        SignedMessage { signature: [r, s.to_bytes()].concat().try_into().unwrap(), signer, message }
     }
 
-    fn with_a_bit_turned(&mut self, good: &Signed) -> Signed {
-        let mut bad = Signed { message: good.message.clone(), ..*good };
+    fn with_a_bit_turned(&mut self, good: &SignedMessage) -> SignedMessage {
+        let mut bad = SignedMessage { message: good.message.clone(), ..*good };
         let bit = self.number();
         let bytes = match self.number() % 8 {
             0 => &mut bad.message[..],
@@ -74,7 +74,7 @@ impl Draw {
 
 /// Compares the verifiers on at least `wanted` signatures, and returns how many were valid.
 fn agree(seed: u64, wanted: usize) -> usize {
-    let (mut draw, mut held) = (Draw(seed), 0);
+    let (mut draw, mut held) = (Rng(seed), 0);
     for _ in 0..wanted.div_ceil(64) {
         let mut all = Vec::with_capacity(64);
         for _ in 0..8 {
@@ -83,7 +83,7 @@ fn agree(seed: u64, wanted: usize) -> usize {
             all.extend((0..7).map(|_| draw.with_a_bit_turned(&good)));
             all.insert(draw.number() % all.len(), good);
         }
-        let answers = verify_each(&all.iter().map(Signed::claim).collect::<Vec<_>>());
+        let answers = verify_each(&all.iter().map(SignedMessage::claim).collect::<Vec<_>>());
         for (signed, answer) in all.iter().zip(answers) {
             assert_eq!(signed.is_strict(), answer, "{:?}", signed.claim());
             held += usize::from(answer);
@@ -101,9 +101,9 @@ fn main() {
     });
     println!("{wanted} signatures, of which {held} hold: both ways agree on each");
 
-    let mut draw = Draw(9);
+    let mut draw = Rng(9);
     let signed: Vec<_> = (0..512).map(|_| draw.signed([0; 2])).collect();
-    let claims: Vec<_> = signed.iter().map(Signed::claim).collect();
+    let claims: Vec<_> = signed.iter().map(SignedMessage::claim).collect();
     let mut shortest = [Duration::MAX; 2];
     for _ in 0..20 {
         let began = Instant::now();

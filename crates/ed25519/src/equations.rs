@@ -5,11 +5,11 @@
 
 use {
     crate::{
-        Claim,
-        field::{Eight, Field, Four},
-        halve::{Halves, halve},
+        SignatureCheck,
+        field::{Avx2Field, Field, IfmaField},
+        halve::{HalfScalars, halve},
         plain::{self, SMALL_ORDER},
-        point::{Entry, Flat, Point, Projective, Summand},
+        point::{AffineSummand, Entry, Point, ProjectivePoint, Summand},
     },
     curve25519_dalek::{EdwardsPoint, Scalar, constants::ED25519_BASEPOINT_POINT, traits::Identity},
     sha2::{Digest, Sha512},
@@ -17,15 +17,15 @@ use {
 };
 
 /// A SIMD backend that verifies N signatures at once.
-pub struct Lanes<F: Field<N>, const N: usize> {
+pub struct SimdVerifier<F: Field<N>, const N: usize> {
     /// The fewest signatures for which this backend is faster than verifying them one by one.
     worthwhile: usize,
     /// The multiples 0 to 128 of the base point B, and those of 2^128 B.
     base: LazyLock<[Vec<Entry<F, N>>; 2]>,
 }
 
-pub static FOUR: Lanes<Four, 4> = Lanes { worthwhile: 3, base: LazyLock::new(base) };
-pub static EIGHT: Lanes<Eight, 8> = Lanes { worthwhile: 2, base: LazyLock::new(base) };
+pub static FOUR: SimdVerifier<Avx2Field, 4> = SimdVerifier { worthwhile: 3, base: LazyLock::new(base) };
+pub static EIGHT: SimdVerifier<IfmaField, 8> = SimdVerifier { worthwhile: 2, base: LazyLock::new(base) };
 
 /// The equation `[a]A + [r]R + [b]B = 0`, which holds if a signature is valid.
 #[derive(Clone, Copy)]
@@ -42,9 +42,9 @@ struct Equation {
 /// The number of signed 4-bit digits in a scalar of 131 bits.
 const SIXTEENTHS: usize = 33;
 
-impl<F: Field<N>, const N: usize> Lanes<F, N> {
+impl<F: Field<N>, const N: usize> SimdVerifier<F, N> {
     /// Returns whether each signature is valid, or `None` if the CPU lacks this backend or the batch is too small.
-    pub fn verify_each(&self, claims: &[Claim<'_>]) -> Option<Vec<bool>> {
+    pub fn verify_each(&self, claims: &[SignatureCheck<'_>]) -> Option<Vec<bool>> {
         if claims.len() < self.worthwhile || !F::is_available() {
             return None;
         }
@@ -79,7 +79,7 @@ impl<F: Field<N>, const N: usize> Lanes<F, N> {
 
 impl Equation {
     /// Builds a signature's equation. `Err` holds the verification result if that is known without the equation.
-    fn of(claim: &Claim<'_>) -> Result<Self, bool> {
+    fn of(claim: &SignatureCheck<'_>) -> Result<Self, bool> {
         let (r, s) = claim.signature.split_first_chunk::<32>().expect("invariant: a signature is longer than a point");
         let s: [u8; 32] = s.try_into().expect("invariant: a signature is a point and a number");
         let s = Option::<Scalar>::from(Scalar::from_canonical_bytes(s)).ok_or(false)?;
@@ -88,7 +88,9 @@ impl Equation {
         }
         let hash = Sha512::new().chain_update(r).chain_update(claim.signer).chain_update(claim.message).finalize();
         let k = Scalar::from_bytes_mod_order_wide(&hash.into());
-        let Some(Halves { of_signer, by, by_is_negative }) = halve(words(&k)) else { return Err(plain::verify(claim)) };
+        let Some(HalfScalars { of_signer, by, by_is_negative }) = halve(words(&k)) else {
+            return Err(plain::verify(claim));
+        };
         let scaled = if by_is_negative { -scalar(&by) } else { scalar(&by) };
         assert_eq!(scaled * k, scalar(&of_signer), "invariant: the halves belong to this number");
         let sign = if by_is_negative { -1 } else { 1 };
@@ -168,7 +170,7 @@ fn hold<F: Field<N>, const N: usize>(equations: &[Equation; N], [lower, upper]: 
     let (signers, are_signers) = Point::unpack(&equations.each_ref().map(|equation| equation.signer));
     let (rs, are_rs) = Point::unpack(&equations.each_ref().map(|equation| equation.r));
     let (signers, rs) = (signers.multiples(), rs.multiples());
-    let mut sum = Projective::neutral();
+    let mut sum = ProjectivePoint::neutral();
     for at in (0..SIXTEENTHS).rev() {
         for _ in 0..3 {
             sum = sum.doubled().projective();
@@ -178,8 +180,8 @@ fn hold<F: Field<N>, const N: usize>(equations: &[Equation; N], [lower, upper]: 
         let with_both = sum.doubled().point().plus(&signer).point().plus(&r);
         sum = if at % 2 == 0 && at < 32 {
             let [low, high] = [at / 2, 16 + at / 2].map(|at| equations.each_ref().map(|equation| equation.of_base[at]));
-            let with_lower = with_both.point().plus_flat(&Flat::pick([&lower[..]; N], low));
-            with_lower.point().plus_flat(&Flat::pick([&upper[..]; N], high)).projective()
+            let with_lower = with_both.point().plus_flat(&AffineSummand::pick([&lower[..]; N], low));
+            with_lower.point().plus_flat(&AffineSummand::pick([&upper[..]; N], high)).projective()
         } else {
             with_both.projective()
         };

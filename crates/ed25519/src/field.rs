@@ -9,7 +9,7 @@ mod ifma;
 #[cfg(test)]
 mod tests;
 
-pub use {avx2::Four, ifma::Eight};
+pub use {avx2::Avx2Field, ifma::IfmaField};
 
 /// A field element below 2^255 - 19, with the low 128 bits first.
 pub type Number = [u128; 2];

@@ -6,31 +6,31 @@
 //! the order of the whole curve, so small-order components of the key or of R count as before.
 
 /// A little-endian 256-bit integer, in two's complement where it may be negative.
-type Wide = [u64; 4];
+type U256 = [u64; 4];
 
 /// Two half-size scalars for the challenge k: `of_signer` is ±`by` times k, modulo the order of the curve.
 #[derive(Clone, Copy, Debug)]
-pub struct Halves {
-    pub of_signer: Wide,
+pub struct HalfScalars {
+    pub of_signer: U256,
     /// The magnitude of the odd multiplier of the verification equation.
-    pub by: Wide,
+    pub by: U256,
     pub by_is_negative: bool,
 }
 
 /// A lattice vector (r, t) with r ≥ 0 and r = t·k modulo the order of the curve.
 #[derive(Clone, Copy)]
 struct Pair {
-    r: Wide,
-    t: Wide,
+    r: U256,
+    t: U256,
 }
 
 /// The maximum bit length of a half-size scalar.
 pub const BITS: u32 = 131;
 /// The order of the whole curve, which is eight times that of the base point.
-const CURVE_ORDER: Wide = [0xc09318d2e7ae9f68, 0xa6f7cef517bce6b2, 0, 0x8000000000000000];
+const CURVE_ORDER: U256 = [0xc09318d2e7ae9f68, 0xa6f7cef517bce6b2, 0, 0x8000000000000000];
 
 /// Finds half-size scalars for k, which is below the base point's order. Returns `None` for one k in a few hundred.
-pub fn halve(k: Wide) -> Option<Halves> {
+pub fn halve(k: U256) -> Option<HalfScalars> {
     let (mut upper, mut lower) = (Pair { r: CURVE_ORDER, t: [0; 4] }, Pair { r: k, t: [1, 0, 0, 0] });
     // Lehmer's variant of Euclid's algorithm works on the leading bits, and gains about 30 bits in each round.
     while bits(&lower.r) > BITS {
@@ -61,20 +61,20 @@ pub fn halve(k: Wide) -> Option<Halves> {
     }
     let by_is_negative = is_negative(&lower.t);
     let by = if by_is_negative { negated(&lower.t) } else { lower.t };
-    let halves = Halves { of_signer: lower.r, by, by_is_negative };
+    let halves = HalfScalars { of_signer: lower.r, by, by_is_negative };
     (by[0] & 1 == 1 && bits(&by) <= BITS && bits(&lower.r) <= BITS).then_some(halves)
 }
 
 /// The number of leading bits that a round of Lehmer's algorithm uses. Its signed cofactors have half as many.
 const LEADING: u32 = 62;
 
-fn bits(number: &Wide) -> u32 {
+fn bits(number: &U256) -> u32 {
     let top = number.iter().rposition(|word| *word != 0).unwrap_or(0);
     64 * top as u32 + 64 - number[top].leading_zeros()
 }
 
 /// Returns `number >> shift`, which must be below 2^62.
-fn shifted(number: &Wide, shift: u32) -> i64 {
+fn shifted(number: &U256, shift: u32) -> i64 {
     let (word, bit) = (shift as usize / 64, shift % 64);
     let above = number.get(word + 1).copied().unwrap_or(0);
     ((u128::from(above) << 64 | u128::from(number[word])) >> bit) as i64
@@ -82,7 +82,7 @@ fn shifted(number: &Wide, shift: u32) -> i64 {
 
 /// Returns a·x + b·y, negated if its r would be negative.
 fn sum(a: i64, x: &Pair, b: i64, y: &Pair) -> Pair {
-    let add = |x: Wide, y: Wide| {
+    let add = |x: U256, y: U256| {
         let mut carry = false;
         std::array::from_fn(|at| {
             let (sum, over) = x[at].overflowing_add(y[at]);
@@ -97,7 +97,7 @@ fn sum(a: i64, x: &Pair, b: i64, y: &Pair) -> Pair {
 }
 
 /// Multiplies `number` by `by` modulo 2^256, which no result reaches.
-fn times(by: i64, number: &Wide) -> Wide {
+fn times(by: i64, number: &U256) -> U256 {
     let mut carry = 0;
     let product = number.map(|word| {
         let sum = u128::from(by.unsigned_abs()) * u128::from(word) + carry;
@@ -107,7 +107,7 @@ fn times(by: i64, number: &Wide) -> Wide {
     if by < 0 { negated(&product) } else { product }
 }
 
-fn negated(number: &Wide) -> Wide {
+fn negated(number: &U256) -> U256 {
     let mut carry = true;
     number.map(|word| {
         let (sum, over) = (!word).overflowing_add(carry.into());
@@ -116,15 +116,15 @@ fn negated(number: &Wide) -> Wide {
     })
 }
 
-fn is_negative(number: &Wide) -> bool {
+fn is_negative(number: &U256) -> bool {
     number[3] >> 63 == 1
 }
 
-fn is_less(one: &Wide, other: &Wide) -> bool {
+fn is_less(one: &U256, other: &U256) -> bool {
     one.iter().rev().lt(other.iter().rev())
 }
 
-fn float(number: &Wide) -> f64 {
+fn float(number: &U256) -> f64 {
     number.iter().rev().fold(0.0, |sum, word| sum * 2f64.powi(64) + *word as f64)
 }
 
@@ -132,15 +132,15 @@ fn float(number: &Wide) -> f64 {
 mod tests {
     use {super::*, curve25519_dalek::Scalar};
 
-    fn scalar(number: &Wide) -> Scalar {
+    fn scalar(number: &U256) -> Scalar {
         let mut bytes = [0; 32];
         bytes.chunks_mut(8).zip(number).for_each(|(chunk, word)| chunk.copy_from_slice(&word.to_le_bytes()));
         Scalar::from_bytes_mod_order(bytes)
     }
 
     /// Returns whether the scalars fit k modulo the base point's order and modulo 8, and so modulo the curve's order.
-    fn agree(k: &Wide, halves: &Halves) -> bool {
-        let Halves { of_signer, by, by_is_negative } = halves;
+    fn agree(k: &U256, halves: &HalfScalars) -> bool {
+        let HalfScalars { of_signer, by, by_is_negative } = halves;
         let product = scalar(by) * scalar(k);
         let low = by[0].wrapping_mul(k[0]);
         let (product, low) = if *by_is_negative { (-product, low.wrapping_neg()) } else { (product, low) };
@@ -158,7 +158,7 @@ mod tests {
         let mut found = 0;
         for seed in 0..20_000u64 {
             let bytes = (scalar(&[seed, 7, 7, 7]) * scalar(&[!seed, seed, 5, 3 << 60])).to_bytes();
-            let k: Wide = std::array::from_fn(|at| u64::from_le_bytes(bytes[8 * at..8 * at + 8].try_into().unwrap()));
+            let k: U256 = std::array::from_fn(|at| u64::from_le_bytes(bytes[8 * at..8 * at + 8].try_into().unwrap()));
             if let Some(halves) = halve(k) {
                 assert!(agree(&k, &halves), "{k:x?}: {halves:x?}");
                 assert!(halves.by[0] % 2 == 1 && bits(&halves.by) <= BITS && bits(&halves.of_signer) <= BITS);

@@ -23,7 +23,7 @@ pub use {
 
 /// A signature to verify, with its public key and message.
 #[derive(Clone, Copy, Debug)]
-pub struct Claim<'a> {
+pub struct SignatureCheck<'a> {
     pub signature: &'a [u8; 64],
     pub signer: &'a [u8; 32],
     pub message: &'a [u8],
@@ -31,7 +31,7 @@ pub struct Claim<'a> {
 
 /// Returns whether each signature is valid. It avoids the batch equation, which accepts more than consensus allows.
 #[must_use]
-pub fn verify_each(claims: &[Claim<'_>]) -> Vec<bool> {
+pub fn verify_each(claims: &[SignatureCheck<'_>]) -> Vec<bool> {
     #[cfg(target_arch = "x86_64")]
     if let Some(answers) = verify_with_simd(claims) {
         return answers;
@@ -41,7 +41,7 @@ pub fn verify_each(claims: &[Claim<'_>]) -> Vec<bool> {
 
 /// Returns `None` if the portable code is selected, the processor has no backend, or the batch is too small for one.
 #[cfg(target_arch = "x86_64")]
-fn verify_with_simd(claims: &[Claim<'_>]) -> Option<Vec<bool>> {
+fn verify_with_simd(claims: &[SignatureCheck<'_>]) -> Option<Vec<bool>> {
     if is_portable_crypto() {
         return None;
     }

@@ -1,14 +1,14 @@
 //! Verifies one signature at a time with ed25519-dalek.
 
 use {
-    crate::Claim,
+    crate::SignatureCheck,
     ed25519_dalek::{Signature, Verifier, VerifyingKey},
 };
 
 /// Returns whether a signature is valid by the cluster's strict, cofactorless rule, which rejects a small-order key or
 /// R and an unreduced scalar. The SDK's check is not used, because its library has changed between versions.
 #[must_use]
-pub fn verify(claim: &Claim<'_>) -> bool {
+pub fn verify(claim: &SignatureCheck<'_>) -> bool {
     let Ok(key) = VerifyingKey::from_bytes(claim.signer) else { return false };
     // `verify_strict` decompresses R to check its order, which takes a tenth of its time. But `verify` compares R's
     // bytes with a canonical encoding, so only these eight small-order encodings could pass.
@@ -21,7 +21,7 @@ pub fn verify(claim: &Claim<'_>) -> bool {
 /// Applies the same rule as `verify`, but only with ed25519-dalek's `verify_strict`. It is slower and shares no
 /// shortcut with the rest of this crate, so it serves as a second opinion on a rejected signature.
 #[must_use]
-pub fn verify_with_dalek(claim: &Claim<'_>) -> bool {
+pub fn verify_with_dalek(claim: &SignatureCheck<'_>) -> bool {
     VerifyingKey::from_bytes(claim.signer)
         .is_ok_and(|key| key.verify_strict(claim.message, &Signature::from_bytes(claim.signature)).is_ok())
 }

@@ -7,7 +7,7 @@ use {
 
 /// N points in projective coordinates, x = X/Z and y = Y/Z, with carried limbs.
 #[derive(Clone, Copy)]
-pub struct Projective<F: Field<N>, const N: usize> {
+pub struct ProjectivePoint<F: Field<N>, const N: usize> {
     x: F,
     y: F,
     z: F,
@@ -16,12 +16,12 @@ pub struct Projective<F: Field<N>, const N: usize> {
 /// N points in extended coordinates. An addition needs T = XY/Z, and a doubling does not.
 #[derive(Clone, Copy)]
 pub struct Point<F: Field<N>, const N: usize> {
-    xyz: Projective<F, N>,
+    xyz: ProjectivePoint<F, N>,
     t: F,
 }
 
 /// The result of a point doubling or addition before its last products: X = EF, Y = GH, Z = FG, T = EH.
-pub struct Completed<F: Field<N>, const N: usize> {
+pub struct CompletedPoint<F: Field<N>, const N: usize> {
     e: F,
     f: F,
     g: F,
@@ -29,7 +29,7 @@ pub struct Completed<F: Field<N>, const N: usize> {
 }
 
 /// N points with Z = 1, prepared for addition as Y + X, Y - X and 2dT.
-pub struct Flat<F: Field<N>, const N: usize> {
+pub struct AffineSummand<F: Field<N>, const N: usize> {
     sum: F,
     difference: F,
     product: F,
@@ -37,7 +37,7 @@ pub struct Flat<F: Field<N>, const N: usize> {
 
 /// N points prepared for addition as Y + X, Y - X, 2dT and 2Z.
 pub struct Summand<F: Field<N>, const N: usize> {
-    flat: Flat<F, N>,
+    flat: AffineSummand<F, N>,
     z_twice: F,
 }
 
@@ -55,7 +55,7 @@ const D: Number = [0x00700a4d4141d8ab75eb4dca135978a3, 0x52036cee2b6ffe738cc7407
 const D_TWICE: Number = [0x00e0149a8283b156ebd69b9426b2f159, 0x2406d9dc56dffce7198e80f2eef3d130];
 const ROOT_OF_MINUS_ONE: Number = [0x2f431806ad2fe478c4ee1b274a0ea0b0, 0x2b8324804fc1df0b2b4d00993dfbd7a7];
 
-impl<F: Field<N>, const N: usize> Projective<F, N> {
+impl<F: Field<N>, const N: usize> ProjectivePoint<F, N> {
     /// Returns the identity point in every lane.
     pub fn neutral() -> Self {
         Self { x: F::all(ZERO), y: F::all(ONE), z: F::all(ONE) }
@@ -63,10 +63,10 @@ impl<F: Field<N>, const N: usize> Projective<F, N> {
 
     /// Doubles the point in each lane.
     #[inline(always)]
-    pub fn doubled(&self) -> Completed<F, N> {
+    pub fn doubled(&self) -> CompletedPoint<F, N> {
         let (xx, yy, zz) = (self.x.square(), self.y.square(), self.z.square());
         let (sum, difference) = (xx.plus(&yy), yy.minus(&xx));
-        Completed {
+        CompletedPoint {
             e: self.x.plus(&self.y).square().minus_long(&sum).shortened(),
             f: zz.plus(&zz).minus_long(&difference),
             g: difference,
@@ -81,18 +81,18 @@ impl<F: Field<N>, const N: usize> Projective<F, N> {
     }
 }
 
-impl<F: Field<N>, const N: usize> Completed<F, N> {
+impl<F: Field<N>, const N: usize> CompletedPoint<F, N> {
     /// Converts the points to projective coordinates, which suffice for a doubling.
     #[inline(always)]
-    pub fn projective(&self) -> Projective<F, N> {
-        Projective { x: self.f.times(&self.e), y: self.g.times(&self.h), z: self.f.times(&self.g) }
+    pub fn projective(&self) -> ProjectivePoint<F, N> {
+        ProjectivePoint { x: self.f.times(&self.e), y: self.g.times(&self.h), z: self.f.times(&self.g) }
     }
 
     /// Converts the points to extended coordinates, which an addition needs.
     #[inline(always)]
     pub fn point(&self) -> Point<F, N> {
         let Self { e, f, g, h } = self;
-        Point { xyz: Projective { x: f.times(e), y: g.times(h), z: f.times(g) }, t: e.times(h) }
+        Point { xyz: ProjectivePoint { x: f.times(e), y: g.times(h), z: f.times(g) }, t: e.times(h) }
     }
 }
 
@@ -120,36 +120,36 @@ impl<F: Field<N>, const N: usize> Point<F, N> {
         let parities = x.numbers();
         let are_others = std::array::from_fn(|lane| parities[lane][0] as u8 & 1 != packed[lane][31] >> 7);
         let x = x.or(&F::all(ZERO).minus(&x).shortened(), are_others);
-        (Self { t: x.times(&y), xyz: Projective { x, y, z: one } }, are_valid)
+        (Self { t: x.times(&y), xyz: ProjectivePoint { x, y, z: one } }, are_valid)
     }
 
     #[inline(always)]
     fn summand(&self) -> Summand<F, N> {
-        let Projective { x, y, z } = &self.xyz;
-        let flat = Flat { sum: y.plus(x), difference: y.minus(x), product: self.t.times(&F::all(D_TWICE)) };
+        let ProjectivePoint { x, y, z } = &self.xyz;
+        let flat = AffineSummand { sum: y.plus(x), difference: y.minus(x), product: self.t.times(&F::all(D_TWICE)) };
         Summand { flat, z_twice: z.plus(z) }
     }
 
     /// Adds the points lane by lane.
     #[inline(always)]
-    pub fn plus(&self, other: &Summand<F, N>) -> Completed<F, N> {
+    pub fn plus(&self, other: &Summand<F, N>) -> CompletedPoint<F, N> {
         self.plus_with(&other.flat, &self.xyz.z.times(&other.z_twice))
     }
 
     /// Adds points with Z = 1, which takes one multiplication less than `plus`.
     #[inline(always)]
-    pub fn plus_flat(&self, other: &Flat<F, N>) -> Completed<F, N> {
+    pub fn plus_flat(&self, other: &AffineSummand<F, N>) -> CompletedPoint<F, N> {
         self.plus_with(other, &self.xyz.z.plus(&self.xyz.z))
     }
 
     /// Finishes a point addition. `d` is twice the product of both Z coordinates.
     #[inline(always)]
-    fn plus_with(&self, other: &Flat<F, N>, d: &F) -> Completed<F, N> {
-        let Projective { x, y, .. } = &self.xyz;
+    fn plus_with(&self, other: &AffineSummand<F, N>, d: &F) -> CompletedPoint<F, N> {
+        let ProjectivePoint { x, y, .. } = &self.xyz;
         let a = y.minus(x).times(&other.difference);
         let b = y.plus(x).times(&other.sum);
         let c = self.t.times(&other.product);
-        Completed { e: b.minus(&a), f: d.minus(&c), g: d.plus(&c), h: b.plus(&a) }
+        CompletedPoint { e: b.minus(&a), f: d.minus(&c), g: d.plus(&c), h: b.plus(&a) }
     }
 
     /// Returns a lookup table with the multiples 0 to 8 of each lane's point.
@@ -179,7 +179,7 @@ impl<F: Field<N>, const N: usize> Point<F, N> {
     }
 }
 
-impl<F: Field<N>, const N: usize> Flat<F, N> {
+impl<F: Field<N>, const N: usize> AffineSummand<F, N> {
     /// Looks up in each lane's table the multiple that its signed digit selects.
     #[inline(always)]
     pub fn pick(multiples: [&[Entry<F, N>]; N], digits: [i8; N]) -> Self {
@@ -199,14 +199,14 @@ impl<F: Field<N>, const N: usize> Summand<F, N> {
     pub fn pick(multiples: &[Multiples<F, N>; N], digits: [i8; N]) -> Self {
         let z_twice = std::array::from_fn(|lane| &multiples[lane][usize::from(digits[lane].unsigned_abs())].0[4]);
         Self {
-            flat: Flat::pick(multiples.each_ref().map(|multiples| &multiples[..]), digits),
+            flat: AffineSummand::pick(multiples.each_ref().map(|multiples| &multiples[..]), digits),
             z_twice: F::unpacked(z_twice),
         }
     }
 
     #[inline(always)]
     fn entries(&self) -> [Entry<F, N>; N] {
-        let Flat { sum, difference, product } = &self.flat;
+        let AffineSummand { sum, difference, product } = &self.flat;
         let minus = F::all(ZERO).minus(product);
         let [a, b, c, d, e] = [sum, difference, product, &minus, &self.z_twice].map(|field| field.packed());
         std::array::from_fn(|lane| Entry([a[lane], b[lane], c[lane], d[lane], e[lane]]))
@@ -215,7 +215,7 @@ impl<F: Field<N>, const N: usize> Summand<F, N> {
 
 impl<F: Field<N>, const N: usize> Entry<F, N> {
     fn neutral() -> Self {
-        let point = Point { xyz: Projective::neutral(), t: F::all(ZERO) };
+        let point = Point { xyz: ProjectivePoint::neutral(), t: F::all(ZERO) };
         point.summand().entries()[0]
     }
 }

@@ -9,6 +9,7 @@ use {
 
 /// The account conflicts between ordered transactions, which are numbered from 0 as they are added.
 #[derive(Default)]
+#[doc(alias("SchedulingStateMachine", "unified_scheduler"))]
 pub struct DependencyGraph {
     nodes: Vec<Node>,
     users: AHashMap<Pubkey, Users>,

@@ -21,12 +21,15 @@ pub use {
     codec::{DecodeError, ENTRY_BYTES_MIN, EncodeError, decode_entries, encode_entries},
     dependencies::DependencyGraph,
     entry::{Entry, create_ticks, tick_count, transaction_count},
-    marked::{Aggregate, Finalized, Footer, Header, MarkedError, MarkedPart, MarkedReader, SlotVotes, UpdateParent},
+    marked::{
+        Aggregate, BlockComponent, BlockComponentError, BlockComponentReader, FinalCertificate, Footer, Header,
+        RewardCertificate, UpdateParent,
+    },
     poh::{Poh, PohEntry},
     ticks::{TickError, TickVerifier},
     transactions::{
-        Signed, TOGETHER, are_signed, check_transaction, checked_size, checked_size_within, verify_signatures,
-        verify_together,
+        SignedMessage, VERIFY_BATCH_SIZE, are_signed, check_transaction, checked_size, checked_size_within,
+        verify_signatures, verify_transactions,
     },
-    written::{Unplaced, component_of},
+    written::{PendingEntry, component_of},
 };

@@ -13,7 +13,7 @@ use {
 
 /// A parsed component of an Alpenglow block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MarkedPart {
+pub enum BlockComponent {
     Header(Header),
     /// A batch of entries that all have transactions.
     Entries(Vec<Entry>),
@@ -25,13 +25,13 @@ pub enum MarkedPart {
 /// A parser of one block's components, which enforces the order header, entries, footer, tick
 /// (runtime/src/block_component_processor.rs: BlockComponentStage).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct MarkedReader {
-    behind: Behind,
+pub struct BlockComponentReader {
+    last_read: LastRead,
 }
 
 /// The kind of block component that was read last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Behind {
+enum LastRead {
     #[default]
     Nothing,
     HeaderOrEntries,
@@ -40,6 +40,7 @@ enum Behind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "BlockHeaderV1")]
 pub struct Header {
     pub parent: Slot,
     pub parent_id: BlockId,
@@ -55,6 +56,7 @@ pub struct UpdateParent {
 
 /// The marker at the end of an Alpenglow block (entry/src/block_component.rs: BlockFooterV1).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(alias = "BlockFooterV1")]
 pub struct Footer {
     /// The leader's bank hash for this block. A node that computes a different one rejects the block.
     pub bank_hash: Hash,
@@ -63,15 +65,15 @@ pub struct Footer {
     /// The user agent of the leader's software, at most 255 bytes.
     pub agent: Vec<u8>,
     /// The certificate of the newest block that the leader knows to be finalized.
-    pub finalized: Option<Finalized>,
+    pub finalized: Option<FinalCertificate>,
     /// The skip reward certificate for the slot eight before this block. `notarized` is that of Notarize votes.
-    pub skipped: Option<SlotVotes>,
-    pub notarized: Option<(BlockId, SlotVotes)>,
+    pub skipped: Option<RewardCertificate>,
+    pub notarized: Option<(BlockId, RewardCertificate)>,
 }
 
 /// A footer's finalization certificate: one round of Notarize votes (fast), or Notarize and Finalize votes (slow).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finalized {
+pub struct FinalCertificate {
     pub slot: Slot,
     pub block: BlockId,
     /// The Finalize votes if `notarized` is set, and otherwise the Notarize votes of a fast finalization.
@@ -80,7 +82,7 @@ pub struct Finalized {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SlotVotes {
+pub struct RewardCertificate {
     pub slot: Slot,
     pub votes: Aggregate,
 }
@@ -94,7 +96,7 @@ pub struct Aggregate {
 
 /// A fault in a block's components, which makes the block dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-pub enum MarkedError {
+pub enum BlockComponentError {
     #[error(transparent)]
     Component(#[from] DecodeError),
     #[error("a block marker is malformed")]
@@ -109,43 +111,47 @@ pub enum MarkedError {
     MisplacedUpdateParent,
 }
 
-impl MarkedReader {
+impl BlockComponentReader {
     /// Starts to read a block at its UpdateParent marker, which is `component`. No header follows the marker.
-    pub fn at_update_parent(component: &[u8]) -> Result<(Self, UpdateParent), MarkedError> {
-        let marker = UpdateParent::find(component).ok_or(MarkedError::Marker)?;
-        Ok((Self { behind: Behind::HeaderOrEntries }, marker))
+    pub fn at_update_parent(component: &[u8]) -> Result<(Self, UpdateParent), BlockComponentError> {
+        let marker = UpdateParent::find(component).ok_or(BlockComponentError::Marker)?;
+        Ok((Self { last_read: LastRead::HeaderOrEntries }, marker))
     }
 
     /// Parses the block's next component. An error leaves the reader unchanged.
-    pub fn read(&mut self, component: &[u8]) -> Result<MarkedPart, MarkedError> {
-        let part = match (self.behind, Part::read(component)?) {
-            (Behind::Nothing, Part::Header(header)) => MarkedPart::Header(header),
-            (Behind::Nothing, _) => return Err(MarkedError::NoHeader),
-            (_, Part::UpdateParent(_)) => return Err(MarkedError::MisplacedUpdateParent),
-            (Behind::HeaderOrEntries, Part::Footer(footer)) => MarkedPart::Footer(footer),
-            (Behind::HeaderOrEntries, Part::Entries(entries)) => {
+    pub fn read(&mut self, component: &[u8]) -> Result<BlockComponent, BlockComponentError> {
+        let part = match (self.last_read, Part::read(component)?) {
+            (LastRead::Nothing, Part::Header(header)) => BlockComponent::Header(header),
+            (LastRead::Nothing, _) => return Err(BlockComponentError::NoHeader),
+            (_, Part::UpdateParent(_)) => return Err(BlockComponentError::MisplacedUpdateParent),
+            (LastRead::HeaderOrEntries, Part::Footer(footer)) => BlockComponent::Footer(footer),
+            (LastRead::HeaderOrEntries, Part::Entries(entries)) => {
                 if entries.iter().any(|entry| entry.is_tick() || entry.num_hashes != 1) {
-                    return Err(MarkedError::Hashes);
+                    return Err(BlockComponentError::Hashes);
                 }
-                MarkedPart::Entries(entries)
+                BlockComponent::Entries(entries)
             }
-            (Behind::Footer, Part::Entries(mut entries)) => match entries.pop() {
-                Some(tick) if entries.is_empty() && tick.is_tick() && tick.num_hashes == 1 => MarkedPart::Tick(tick),
-                Some(_) | None => return Err(MarkedError::Order),
+            (LastRead::Footer, Part::Entries(mut entries)) => match entries.pop() {
+                Some(tick) if entries.is_empty() && tick.is_tick() && tick.num_hashes == 1 => {
+                    BlockComponent::Tick(tick)
+                }
+                Some(_) | None => return Err(BlockComponentError::Order),
             },
-            (Behind::HeaderOrEntries | Behind::Footer | Behind::Tick, _) => return Err(MarkedError::Order),
+            (LastRead::HeaderOrEntries | LastRead::Footer | LastRead::Tick, _) => {
+                return Err(BlockComponentError::Order);
+            }
         };
-        self.behind = match &part {
-            MarkedPart::Header(_) | MarkedPart::Entries(_) => Behind::HeaderOrEntries,
-            MarkedPart::Footer(_) => Behind::Footer,
-            MarkedPart::Tick(_) => Behind::Tick,
+        self.last_read = match &part {
+            BlockComponent::Header(_) | BlockComponent::Entries(_) => LastRead::HeaderOrEntries,
+            BlockComponent::Footer(_) => LastRead::Footer,
+            BlockComponent::Tick(_) => LastRead::Tick,
         };
         Ok(part)
     }
 }
 
-impl MarkedPart {
-    /// Returns the entries of a component that `MarkedReader` has refused for its place or its hash counts. They may
+impl BlockComponent {
+    /// Returns the entries of a component that `BlockComponentReader` has refused for its place or its hash counts. They may
     /// include ticks. Returns `None` for a marker.
     pub fn out_of_order(component: &[u8]) -> Option<Self> {
         decode_entries(component).ok().map(Self::Entries)
@@ -189,10 +195,12 @@ enum Part {
 
 impl Part {
     /// Parses a component as entries or as a marker. Trailing bytes are ignored.
-    fn read(component: &[u8]) -> Result<Self, MarkedError> {
+    fn read(component: &[u8]) -> Result<Self, BlockComponentError> {
         match decode_entries(component) {
             Ok(entries) => Ok(Self::Entries(entries)),
-            Err(DecodeError::Marker) => Self::read_marker(&mut Reader(&component[8..])).ok_or(MarkedError::Marker),
+            Err(DecodeError::Marker) => {
+                Self::read_marker(&mut Reader(&component[8..])).ok_or(BlockComponentError::Marker)
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -268,7 +276,7 @@ impl<'a> Reader<'a> {
             time_ns,
             agent: self.take(agent_length.into())?.to_vec(),
             finalized: self.option(|reader| {
-                Some(Finalized {
+                Some(FinalCertificate {
                     slot: reader.u64()?,
                     block: reader.block_id()?,
                     votes: reader.aggregate(Self::long_length)?,
@@ -276,11 +284,11 @@ impl<'a> Reader<'a> {
                 })
             })?,
             skipped: self.option(|reader| {
-                Some(SlotVotes { slot: reader.u64()?, votes: reader.aggregate(Self::short_length)? })
+                Some(RewardCertificate { slot: reader.u64()?, votes: reader.aggregate(Self::short_length)? })
             })?,
             notarized: self.option(|reader| {
                 let (slot, block) = (reader.u64()?, reader.block_id()?);
-                Some((block, SlotVotes { slot, votes: reader.aggregate(Self::short_length)? }))
+                Some((block, RewardCertificate { slot, votes: reader.aggregate(Self::short_length)? }))
             })?,
         })
     }

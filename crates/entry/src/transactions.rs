@@ -4,7 +4,7 @@ use {
     solana_message::{VersionedMessage, v1},
     solana_transaction::versioned::TransactionVersion,
     std::borrow::Borrow,
-    tandem_ed25519::{Claim, verify_each, verify_with_dalek},
+    tandem_ed25519::{SignatureCheck, verify_each, verify_with_dalek},
     tandem_types::{Hash, PACKET_BYTES_MAX, Pubkey, Signature, TransactionError, VersionedTransaction},
 };
 
@@ -37,12 +37,12 @@ pub fn checked_size_within(transaction: &VersionedTransaction, v1_bytes_max: usi
 
 /// Verifies all signatures strictly. Returns the message hash, which saves the bank a second serialization.
 pub fn verify_signatures(transaction: &VersionedTransaction) -> Result<Hash, TransactionError> {
-    verify_together(&[transaction]).swap_remove(0)
+    verify_transactions(&[transaction]).swap_remove(0)
 }
 
 /// Returns the result of `verify_signatures` for each transaction, but faster, because they share SIMD lanes.
-pub fn verify_together<T: Borrow<VersionedTransaction>>(transactions: &[T]) -> Vec<Result<Hash, TransactionError>> {
-    let signed: Vec<_> = transactions.iter().map(|transaction| Signed::of(transaction.borrow())).collect();
+pub fn verify_transactions<T: Borrow<VersionedTransaction>>(transactions: &[T]) -> Vec<Result<Hash, TransactionError>> {
+    let signed: Vec<_> = transactions.iter().map(|transaction| SignedMessage::of(transaction.borrow())).collect();
     let mut answers = are_signed(signed.iter().flatten()).into_iter();
     let judged = signed.into_iter().map(|signed| {
         let signed = signed?;
@@ -52,12 +52,12 @@ pub fn verify_together<T: Borrow<VersionedTransaction>>(transactions: &[T]) -> V
 }
 
 /// A copy of a transaction's message and signatures, so that they can be verified while it executes.
-pub struct Signed {
+pub struct SignedMessage {
     message: Vec<u8>,
     by: Vec<(Signature, Pubkey)>,
 }
 
-impl Signed {
+impl SignedMessage {
     /// Copies the message and signatures. Fails if the signature count does not fit the message header.
     pub fn of(transaction: &VersionedTransaction) -> Result<Self, TransactionError> {
         let VersionedTransaction { signatures, message } = transaction;
@@ -84,8 +84,8 @@ impl Signed {
         self.claims().all(|claim| verify_with_dalek(&claim))
     }
 
-    fn claims(&self) -> impl Iterator<Item = Claim<'_>> {
-        self.by.iter().map(|(signature, signer)| Claim {
+    fn claims(&self) -> impl Iterator<Item = SignatureCheck<'_>> {
+        self.by.iter().map(|(signature, signer)| SignatureCheck {
             signature: signature.as_array(),
             signer: signer.as_array(),
             message: &self.message,
@@ -94,14 +94,14 @@ impl Signed {
 }
 
 /// Returns for each transaction whether all its signatures are valid.
-pub fn are_signed<'a>(all: impl Iterator<Item = &'a Signed> + Clone) -> Vec<bool> {
-    let claims = all.clone().flat_map(Signed::claims);
+pub fn are_signed<'a>(all: impl Iterator<Item = &'a SignedMessage> + Clone) -> Vec<bool> {
+    let claims = all.clone().flat_map(SignedMessage::claims);
     let mut answers = verify_each(&claims.collect::<Vec<_>>()).into_iter();
     all.map(|signed| answers.by_ref().take(signed.by.len()).fold(true, |all, holds| all & holds)).collect()
 }
 
 /// The number of transactions that one thread verifies at a time, which is twice the widest SIMD backend's lanes.
-pub const TOGETHER: usize = 16;
+pub const VERIFY_BATCH_SIZE: usize = 16;
 
 /// The limits MAX_INSTRUCTION_TRACE_LENGTH and MAX_ACCOUNTS_PER_INSTRUCTION of solana-transaction-context.
 const INSTRUCTIONS_MAX: usize = 64;
@@ -167,7 +167,7 @@ mod tests {
         let mut bad = good;
         bad[13].signatures[0] = resign(&bad[12]);
         let at = |bad: &[VersionedTransaction]| {
-            let judged = verify_together(bad);
+            let judged = verify_transactions(bad);
             assert!((0..20).all(|place| place == 13 || judged[place] == Ok(hashes[place])), "the others hold");
             judged[13].clone()
         };

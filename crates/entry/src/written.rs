@@ -8,14 +8,14 @@ use {
 };
 
 /// The serialized transactions of an entry that is not yet recorded in PoH.
-pub struct Unplaced {
+pub struct PendingEntry {
     /// The serialized entry, whose first `ENTRY_BYTES_MIN` bytes are filled in by `place`.
     bytes: Vec<u8>,
     count: u64,
     mixin: Hash,
 }
 
-impl Unplaced {
+impl PendingEntry {
     /// Serializes the transactions as one entry. Without transactions the entry is a tick.
     pub fn of<'a>(transactions: impl Iterator<Item = &'a SanitizedTransaction> + Clone) -> Self {
         let (mut bytes, mut count) = (vec![0; ENTRY_BYTES_MIN], 0);
@@ -103,7 +103,7 @@ mod tests {
             SanitizedTransaction::try_create(sent.clone(), Hash::default(), None, loader, &HashSet::default()).unwrap()
         });
         let executed: Vec<_> = executed.collect();
-        let (full, tick) = (Unplaced::of(executed.iter()), Unplaced::of(std::iter::empty()));
+        let (full, tick) = (PendingEntry::of(executed.iter()), PendingEntry::of(std::iter::empty()));
         assert_eq!((full.mixin(), tick.mixin()), (Some(hash_transactions(&sent)), None));
         let entries = [Entry::after(&Hash::default(), 3, sent), Entry::after(&Hash::default(), 5, Vec::new())];
         let at = |entry: &Entry| PohEntry { num_hashes: entry.num_hashes, hash: entry.hash };

@@ -3,10 +3,10 @@
 use {
     rustix::time::{ClockId, clock_gettime},
     std::time::{SystemTime, UNIX_EPOCH},
-    tandem_types::{Tick, UnixMillis},
+    tandem_types::{MonoTime, UnixMillis},
 };
 
-/// The source of a node's `Tick` readings, started with the process. Unlike `std::time::Instant` it keeps running while
+/// The source of a node's `MonoTime` readings, started with the process. Unlike `std::time::Instant` it keeps running while
 /// the machine is suspended, so a node can measure such a pause.
 #[derive(Clone, Copy, Debug)]
 pub struct MonotonicClock {
@@ -20,8 +20,8 @@ impl MonotonicClock {
     }
 
     /// Returns the time since the clock was started.
-    pub fn now(&self) -> Tick {
-        Tick(boot_nanos().saturating_sub(self.start_nanos))
+    pub fn now(&self) -> MonoTime {
+        MonoTime(boot_nanos().saturating_sub(self.start_nanos))
     }
 }
 

@@ -6,7 +6,7 @@ use {
         sync::{Arc, Condvar, Mutex, PoisonError},
         time::Duration,
     },
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 /// The wake-up signal of one stage, which senders ring when they queue input. A ring before the wait is not lost.
@@ -35,7 +35,7 @@ impl Doorbell {
     }
 
     /// Blocks until the doorbell is rung or `deadline`, if any, has passed.
-    pub fn wait_until(&self, clock: &MonotonicClock, deadline: Option<Tick>) {
+    pub fn wait_until(&self, clock: &MonotonicClock, deadline: Option<MonoTime>) {
         let mut rung = self.0.rung.lock().unwrap_or_else(PoisonError::into_inner);
         while !*rung {
             let left = match deadline {

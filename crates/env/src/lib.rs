@@ -20,6 +20,6 @@ pub use {
     disk::{DiskError, FolderLock, disk_remedy, is_disk_full, sync_files, sync_folder, write_durably},
     doorbell::Doorbell,
     entropy::{random_instance_id, random_seed},
-    link::{Drops, Owes, Refused, Rx, Tx, Waits, link},
-    pulse::{Pulse, Seen},
+    link::{BlockingSender, LinkError, LossySender, ReplySender, Rx, Tx, link},
+    pulse::{PauseDetector, SeenPause},
 };

@@ -1,5 +1,5 @@
 //! Links are bounded queues between stages, which ring the receiver's doorbell and count overflows. The three senders
-//! differ in what they do when the link fills up: [`Drops`], [`Waits`] and [`Owes`].
+//! differ in what they do when the link fills up: [`LossySender`], [`BlockingSender`] and [`ReplySender`].
 //!
 //! ```text
 //!   |<------- lossy -------->|<- blocking -->|<-- replies -->|
@@ -24,7 +24,7 @@ use {
     },
 };
 
-/// The sending end of a link, from which each stage gets a `Drops`, `Waits` or `Owes`.
+/// The sending end of a link, from which each stage gets a `LossySender`, `BlockingSender` or `ReplySender`.
 pub struct Tx<T> {
     queue: Arc<Queue<T>>,
     bell: Doorbell,
@@ -54,24 +54,24 @@ impl<T> Queue<T> {
 }
 
 /// The reason why a link did not accept an item.
-pub enum Refused<T> {
+pub enum LinkError<T> {
     Full(T),
     /// The receiver was dropped.
     Gone,
 }
 
 /// A sender that drops items under load. It is for packets and hints, which a resend or the next poll replaces.
-pub struct Drops<T>(Tx<T>);
+pub struct LossySender<T>(Tx<T>);
 
 /// A sender that blocks while the link is full. Such senders must not form a cycle between stages.
-pub struct Waits<T>(Tx<T>);
+pub struct BlockingSender<T>(Tx<T>);
 
 /// A sender of replies. It never blocks, because the receiver may be blocked on the sending stage. It uses reserved
 /// capacity for many more replies than are ever outstanding.
-pub struct Owes<T>(Tx<T>);
+pub struct ReplySender<T>(Tx<T>);
 
-const ANSWERS: usize = 1_024;
-const LOOK_EVERY: Duration = Duration::from_micros(500);
+const REPLY_RESERVE: usize = 1_024;
+const RETRY_EVERY: Duration = Duration::from_micros(500);
 
 /// Creates a link for `capacity` items plus a reserve for replies. `name` appears in metrics and errors.
 pub fn link<T>(name: &'static str, capacity: usize, bell: &Doorbell) -> (Tx<T>, Rx<T>) {
@@ -82,18 +82,18 @@ pub fn link<T>(name: &'static str, capacity: usize, bell: &Doorbell) -> (Tx<T>, 
 
 impl<T> Tx<T> {
     /// Returns a sender that drops items once the link is three quarters full.
-    pub fn drops(&self) -> Drops<T> {
-        Drops(self.clone())
+    pub fn lossy(&self) -> LossySender<T> {
+        LossySender(self.clone())
     }
 
     /// Returns a sender that blocks while the link is full.
-    pub fn waits(&self) -> Waits<T> {
-        Waits(self.clone())
+    pub fn blocking(&self) -> BlockingSender<T> {
+        BlockingSender(self.clone())
     }
 
     /// Returns a sender that may use the capacity reserved for replies.
-    pub fn owes(&self) -> Owes<T> {
-        Owes(self.clone())
+    pub fn reply_sender(&self) -> ReplySender<T> {
+        ReplySender(self.clone())
     }
 
     /// Returns the link's name in metrics and errors.
@@ -122,7 +122,7 @@ impl<T> Tx<T> {
     }
 
     /// Queues an item without waking the receiver. Call `ring` after a batch of them.
-    pub fn put_silently(&self, item: T) -> Result<(), Refused<T>> {
+    pub fn put_silently(&self, item: T) -> Result<(), LinkError<T>> {
         self.put_below(item, self.capacity)
     }
 
@@ -132,16 +132,16 @@ impl<T> Tx<T> {
     }
 
     /// Queues the item and wakes the receiver, unless the link already holds `below` items.
-    fn put(&self, item: T, below: usize) -> Result<(), Refused<T>> {
+    fn put(&self, item: T, below: usize) -> Result<(), LinkError<T>> {
         self.put_below(item, below)?;
         self.bell.ring();
         Ok(())
     }
 
-    fn put_below(&self, item: T, below: usize) -> Result<(), Refused<T>> {
+    fn put_below(&self, item: T, below: usize) -> Result<(), LinkError<T>> {
         match &mut *self.queue.items() {
-            None => return Err(Refused::Gone),
-            Some(items) if items.len() >= below => return Err(Refused::Full(item)),
+            None => return Err(LinkError::Gone),
+            Some(items) if items.len() >= below => return Err(LinkError::Full(item)),
             Some(items) => {
                 items.push_back(item);
                 self.queue.len.store(items.len(), Relaxed);
@@ -151,7 +151,7 @@ impl<T> Tx<T> {
     }
 }
 
-impl<T> Drops<T> {
+impl<T> LossySender<T> {
     /// Queues the item and returns true, or drops and counts it if the link is three quarters full.
     pub fn offer(&self, item: T) -> bool {
         let Self(link) = self;
@@ -168,7 +168,7 @@ impl<T> Drops<T> {
     }
 }
 
-impl<T> Waits<T> {
+impl<T> BlockingSender<T> {
     /// Queues the item, blocking while the link is full. Fails if the receiver is gone because the node is stopping.
     pub fn send(&self, item: T) -> Result<(), Failure> {
         let Self(link) = self;
@@ -177,13 +177,13 @@ impl<T> Waits<T> {
         loop {
             next = match link.put(next, link.capacity) {
                 Ok(()) => return Ok(()),
-                Err(Refused::Gone) => return Err(gone(link.name)),
-                Err(Refused::Full(back)) => back,
+                Err(LinkError::Gone) => return Err(gone(link.name)),
+                Err(LinkError::Full(back)) => back,
             };
             if !std::mem::replace(&mut waited, true) {
                 link.waited.fetch_add(1, Relaxed);
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(RETRY_EVERY);
         }
     }
 
@@ -193,13 +193,13 @@ impl<T> Waits<T> {
     }
 }
 
-impl<T> Owes<T> {
+impl<T> ReplySender<T> {
     /// Queues a reply without blocking. Fails fatally if the receiver is gone, or so stuck that the reserve is full.
     pub fn answer(&self, item: T) -> Result<(), Failure> {
         let Self(link) = self;
-        link.put(item, link.capacity + ANSWERS).map_err(|refused| match refused {
-            Refused::Gone => gone(link.name),
-            Refused::Full(_) => Failure::failed(format!(
+        link.put(item, link.capacity + REPLY_RESERVE).map_err(|refused| match refused {
+            LinkError::Gone => gone(link.name),
+            LinkError::Full(_) => Failure::failed(format!(
                 "{} answers wait unread in the link {:?}: the stage that reads it is stuck",
                 link.waiting(),
                 link.name
@@ -225,13 +225,13 @@ impl<T> Clone for Tx<T> {
     }
 }
 
-impl<T> Clone for Drops<T> {
+impl<T> Clone for LossySender<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<T> Clone for Waits<T> {
+impl<T> Clone for BlockingSender<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }

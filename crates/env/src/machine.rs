@@ -4,16 +4,16 @@ use std::{fs, io, path::Path};
 
 /// The size of a file system, and how much of it an ordinary user can still fill.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Space {
+pub struct DiskSpace {
     pub size_bytes: u64,
     pub free_bytes: u64,
 }
 
 /// Returns the space of the file system that holds `path`, or that will hold it once it is created.
-pub fn disk_space(path: &Path) -> io::Result<Space> {
+pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     let found = rustix::fs::statvfs(nearest_existing(path))?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-    Ok(Space { size_bytes: bytes(found.f_blocks), free_bytes: bytes(found.f_bavail) })
+    Ok(DiskSpace { size_bytes: bytes(found.f_blocks), free_bytes: bytes(found.f_bavail) })
 }
 
 /// Returns `path` if it exists, and otherwise the nearest folder above it that does.

@@ -13,14 +13,14 @@ use {
         thread,
         time::Duration,
     },
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 #[derive(Clone, Default)]
-pub struct Pulse(Arc<Inside>);
+pub struct PauseDetector(Arc<Shared>);
 
 #[derive(Default)]
-struct Inside {
+struct Shared {
     /// The monotonic time of the last heartbeat in nanoseconds, or 0 before the first.
     last: AtomicU64,
     /// The time of the last heartbeat before the newest pause of the process, or 0 if there was no pause.
@@ -29,27 +29,27 @@ struct Inside {
 
 /// The newest pause of the process that a caller of `slept` has handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Seen(u64);
+pub struct SeenPause(u64);
 
-impl Pulse {
+impl PauseDetector {
     /// Starts the heartbeat thread, which runs until the last clone of the returned value is dropped.
     pub fn start(clock: MonotonicClock) -> io::Result<Self> {
         let pulse = Self::default();
-        pulse.beat(clock.now());
+        pulse.heartbeat(clock.now());
         let inside = Arc::downgrade(&pulse.0);
         thread::Builder::new().name("pulse".into()).spawn(move || {
             while let Some(inside) = inside.upgrade() {
-                Self(inside).beat(clock.now());
-                thread::sleep(BEAT_EVERY);
+                Self(inside).heartbeat(clock.now());
+                thread::sleep(HEARTBEAT_EVERY);
             }
         })?;
         Ok(pulse)
     }
 
     /// Records a heartbeat, and a pause if the previous one is more than a second old.
-    pub fn beat(&self, now: Tick) {
+    pub fn heartbeat(&self, now: MonoTime) {
         let last = self.0.last.load(Ordering::Acquire);
-        if last > 0 && now.since(Tick(last)) > SLEPT_MIN {
+        if last > 0 && now.since(MonoTime(last)) > PAUSE_MIN {
             self.0.paused_at.store(last, Ordering::Release);
         }
         // Store this last, so that a thread that sees the heartbeat also sees the pause.
@@ -58,33 +58,33 @@ impl Pulse {
 
     /// Returns whether the process was paused since the last call with `seen`. This also works if the caller wakes
     /// before the heartbeat thread, because the last heartbeat is then as old as the pause.
-    pub fn slept(&self, now: Tick, seen: &mut Seen) -> bool {
+    pub fn slept(&self, now: MonoTime, seen: &mut SeenPause) -> bool {
         let last = self.0.last.load(Ordering::Acquire);
-        let stands_still = last > 0 && now.since(Tick(last)) > SLEPT_MIN;
+        let stands_still = last > 0 && now.since(MonoTime(last)) > PAUSE_MIN;
         let pause = if stands_still { last } else { self.0.paused_at.load(Ordering::Acquire) };
         let is_new = pause > seen.0;
-        *seen = Seen(pause.max(seen.0));
+        *seen = SeenPause(pause.max(seen.0));
         is_new
     }
 }
 
-const BEAT_EVERY: Duration = Duration::from_millis(50);
+const HEARTBEAT_EVERY: Duration = Duration::from_millis(50);
 /// The gap between heartbeats that counts as a pause. A machine that is this overloaded has lost its slots too.
-const SLEPT_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn at(ms: u64) -> Tick {
-        Tick::from_millis(ms)
+    fn at(ms: u64) -> MonoTime {
+        MonoTime::from_millis(ms)
     }
 
     #[test]
     fn a_thread_that_waited_has_not_slept() {
-        let (pulse, mut seen) = (Pulse::default(), Seen::default());
+        let (pulse, mut seen) = (PauseDetector::default(), SeenPause::default());
         for ms in (100..5_000).step_by(50) {
-            pulse.beat(at(ms));
+            pulse.heartbeat(at(ms));
         }
         assert!(!pulse.slept(at(4_960), &mut seen), "five seconds away, but the process ran");
         assert!(!pulse.slept(at(5_900), &mut seen));
@@ -93,31 +93,31 @@ mod tests {
     #[test]
     fn a_pause_is_seen_once_whoever_wakes_up_first() {
         for reader_first in [true, false] {
-            let (pulse, mut seen, mut other) = (Pulse::default(), Seen::default(), Seen::default());
+            let (pulse, mut seen, mut other) = (PauseDetector::default(), SeenPause::default(), SeenPause::default());
             for round in 1..4u64 {
                 let wakes = round * 10_000;
-                pulse.beat(at(wakes - 4_000));
+                pulse.heartbeat(at(wakes - 4_000));
                 assert!(!pulse.slept(at(wakes - 3_990), &mut seen));
                 if reader_first {
                     assert!(pulse.slept(at(wakes), &mut seen), "round {round}");
                     assert!(!pulse.slept(at(wakes + 1), &mut seen), "once");
                 }
-                pulse.beat(at(wakes + 2));
+                pulse.heartbeat(at(wakes + 2));
                 assert_eq!(pulse.slept(at(wakes + 3), &mut seen), !reader_first, "round {round}");
                 assert!(!pulse.slept(at(wakes + 4), &mut seen));
                 assert!(pulse.slept(at(wakes + 5), &mut other), "everybody has to know");
-                pulse.beat(at(wakes + 900));
-                pulse.beat(at(wakes + 1_800));
-                pulse.beat(at(wakes + 2_700));
-                pulse.beat(at(wakes + 3_600));
-                pulse.beat(at(wakes + 4_500));
-                pulse.beat(at(wakes + 5_400));
+                pulse.heartbeat(at(wakes + 900));
+                pulse.heartbeat(at(wakes + 1_800));
+                pulse.heartbeat(at(wakes + 2_700));
+                pulse.heartbeat(at(wakes + 3_600));
+                pulse.heartbeat(at(wakes + 4_500));
+                pulse.heartbeat(at(wakes + 5_400));
             }
         }
     }
 
     #[test]
     fn without_a_pulse_nobody_sleeps() {
-        assert!(!Pulse::default().slept(at(1 << 40), &mut Seen::default()));
+        assert!(!PauseDetector::default().slept(at(1 << 40), &mut SeenPause::default()));
     }
 }

@@ -43,8 +43,8 @@ fn no_ring_is_lost_between_threads() {
 fn a_full_link_drops_the_newest_and_counts() {
     let bell = Doorbell::new();
     let (tx, rx) = link("packets", 2, &bell);
-    let drops = tx.drops();
-    assert_eq!([drops.offer(1), drops.offer(2), drops.offer(3)], [true, true, false]);
+    let lossy = tx.lossy();
+    assert_eq!([lossy.offer(1), lossy.offer(2), lossy.offer(3)], [true, true, false]);
     assert_eq!((tx.dropped(), rx.len(), tx.waiting()), (1, 2, 2));
     assert_eq!([rx.pop(), rx.pop(), rx.pop()], [Some(1), Some(2), None]);
     assert_eq!(tx.waiting(), 0);
@@ -55,8 +55,8 @@ fn waiting_for_room_loses_nothing_and_the_end_is_told() {
     let bell = Doorbell::new();
     let (tx, rx) = link("orders", 1, &bell);
     let writer = thread::spawn(move || {
-        let waits = tx.waits();
-        (0..500).for_each(|n| waits.send(n).expect("the reader lives"));
+        let blocking = tx.blocking();
+        (0..500).for_each(|n| blocking.send(n).expect("the reader lives"));
         tx
     });
     let clock = MonotonicClock::start();
@@ -70,15 +70,15 @@ fn waiting_for_room_loses_nothing_and_the_end_is_told() {
     assert!(seen.into_iter().eq(0..500));
     let tx = writer.join().unwrap();
     drop(rx);
-    assert!(tx.waits().send(1).is_err() && !tx.drops().offer(2) && tx.owes().answer(3).is_err());
+    assert!(tx.blocking().send(1).is_err() && !tx.lossy().offer(2) && tx.reply_sender().answer(3).is_err());
 }
 
 #[test]
 fn who_had_to_wait_for_room_is_counted() {
     let (tx, rx) = link("orders", 1, &Doorbell::new());
-    tx.waits().send(1).unwrap();
+    tx.blocking().send(1).unwrap();
     assert_eq!((tx.waited(), tx.waiting()), (0, 1));
-    let other = tx.waits();
+    let other = tx.blocking();
     let writer = thread::spawn(move || other.send(2));
     while tx.waited() == 0 {
         thread::yield_now();
@@ -91,15 +91,15 @@ fn who_had_to_wait_for_room_is_counted() {
 #[test]
 fn an_answer_has_room_where_others_have_none_and_a_stuck_reader_is_told() {
     let (tx, rx) = link("answers", 8, &Doorbell::new());
-    let offered = (0..100).filter(|n| tx.drops().offer(*n)).count();
+    let offered = (0..100).filter(|n| tx.lossy().offer(*n)).count();
     assert_eq!(offered, 6, "what may be lost leaves room to who waits");
-    tx.waits().send(6).unwrap();
-    tx.waits().send(7).unwrap();
+    tx.blocking().send(6).unwrap();
+    tx.blocking().send(7).unwrap();
     assert_eq!(tx.waited(), 0);
-    let owes = tx.owes();
-    let answered = (0..).take_while(|n| owes.answer(*n).is_ok()).count();
+    let reply_sender = tx.reply_sender();
+    let answered = (0..).take_while(|n| reply_sender.answer(*n).is_ok()).count();
     assert!(answered >= 1_000, "{answered}");
-    let stuck = owes.answer(0).unwrap_err().to_string();
+    let stuck = reply_sender.answer(0).unwrap_err().to_string();
     assert!(stuck.contains("\"answers\"") && stuck.contains("stuck"), "{stuck}");
     assert_eq!(rx.len(), 8 + answered);
 }

@@ -3,7 +3,7 @@
 
 use {
     crate::ranks::{Ranks, Voter},
-    tandem_bls::{Aggregate, AggregateError, AsSignatureAffine, Certified, Vote},
+    tandem_bls::{Aggregate, AggregateError, AsSignatureAffine, CertificateType, Vote},
 };
 
 /// The reason why a certificate is invalid.
@@ -17,9 +17,9 @@ pub enum CertificateError {
 
 impl Ranks {
     /// Verifies a certificate's stake threshold and signature, and returns its signers.
-    pub fn certifiers(
+    pub fn verify_certificate(
         &self,
-        proves: Certified,
+        proves: CertificateType,
         votes: Aggregate<'_, impl AsSignatureAffine>,
         shred_version: u16,
     ) -> Result<Vec<&Voter>, CertificateError> {
@@ -33,7 +33,7 @@ impl Ranks {
     }
 
     /// Verifies an aggregate signature of `vote` without a stake threshold, and returns its signers.
-    pub fn casters(
+    pub fn verify_votes(
         &self,
         vote: Vote,
         votes: Aggregate<'_, impl AsSignatureAffine>,
@@ -57,13 +57,13 @@ impl Ranks {
 }
 
 /// Returns the percentage of the stake that must sign this kind of certificate.
-fn percent(proves: Certified) -> u128 {
+fn percent(proves: CertificateType) -> u128 {
     match proves {
-        Certified::FinalizedFast { .. } => 80,
-        Certified::Notarized { .. }
-        | Certified::NotarizedFallback { .. }
-        | Certified::Finalized { .. }
-        | Certified::Skipped { .. } => 60,
+        CertificateType::FinalizedFast { .. } => 80,
+        CertificateType::Notarized { .. }
+        | CertificateType::NotarizedFallback { .. }
+        | CertificateType::Finalized { .. }
+        | CertificateType::Skipped { .. } => 60,
     }
 }
 
@@ -95,7 +95,7 @@ mod tests {
     }
 
     /// Builds and verifies a certificate. `votes` has for each rank 0 (absent), 1 (main vote) or 2 (fallback vote).
-    fn proof(ranks: &Ranks, proves: Certified, votes: &[u8]) -> Result<Vec<u8>, CertificateError> {
+    fn proof(ranks: &Ranks, proves: CertificateType, votes: &[u8]) -> Result<Vec<u8>, CertificateError> {
         let (first, fallback) = proves.votes();
         let signatures: Vec<_> = (1..)
             .zip(votes)
@@ -111,7 +111,7 @@ mod tests {
         let bits = votes.iter().rev().fold(0, |sum, vote| sum * 2 + vote);
         let signers = if fallback.is_some() { signers } else { [0, votes.len() as u8, 0, bits] };
         let votes = Aggregate { signature: &signature, signers: &signers };
-        let voters = ranks.certifiers(proves, votes, CLUSTER)?;
+        let voters = ranks.verify_certificate(proves, votes, CLUSTER)?;
         Ok(voters.into_iter().map(|voter| voter.vote.to_bytes()[0]).collect())
     }
 
@@ -119,15 +119,17 @@ mod tests {
     fn enough_is_exact() {
         let (slot, block) = (5, BlockId(Hash::new_from_array([7; 32])));
         let six_tenths = [
-            Certified::Notarized { slot, block },
-            Certified::NotarizedFallback { slot, block },
-            Certified::Finalized { slot },
-            Certified::Skipped { slot },
+            CertificateType::Notarized { slot, block },
+            CertificateType::NotarizedFallback { slot, block },
+            CertificateType::Finalized { slot },
+            CertificateType::Skipped { slot },
         ];
         // This total is far above any real stake, and overflows 64 bits when it is multiplied by 100.
         let all = u64::MAX / 10 * 10;
-        for (proves, part) in
-            six_tenths.map(|proves| (proves, 6)).into_iter().chain([(Certified::FinalizedFast { slot, block }, 8)])
+        for (proves, part) in six_tenths
+            .map(|proves| (proves, 6))
+            .into_iter()
+            .chain([(CertificateType::FinalizedFast { slot, block }, 8)])
         {
             let enough = all / 10 * part;
             assert_eq!(proof(&ranks(&[enough, all - enough]), proves, &[1, 0]), Ok(vec![1]), "{proves:?}");
@@ -140,7 +142,7 @@ mod tests {
     fn fallback_votes_count_where_they_may() {
         let (slot, block) = (5, BlockId(Hash::new_from_array([7; 32])));
         let ranks = ranks(&[40, 30, 20, 10]);
-        for proves in [Certified::Skipped { slot }, Certified::NotarizedFallback { slot, block }] {
+        for proves in [CertificateType::Skipped { slot }, CertificateType::NotarizedFallback { slot, block }] {
             assert_eq!(proof(&ranks, proves, &[1, 0, 2, 0]), Ok(vec![1, 3]));
             assert_eq!(proof(&ranks, proves, &[2, 2, 0, 0]), Ok(vec![1, 2]));
             assert_eq!(proof(&ranks, proves, &[0, 1, 2, 0]), Err(CertificateError::Stake));

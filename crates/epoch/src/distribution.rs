@@ -22,6 +22,7 @@ use {
 
 /// The stake rewards of an epoch, partitioned by block. Banks share it cheaply until the last partition is paid.
 #[derive(Clone, PartialEq, Debug)]
+#[doc(alias = "EpochRewardStatus")]
 pub struct RewardDistribution {
     first_block_height: u64,
     rewards: Arc<Vec<StakeReward>>,

@@ -41,7 +41,7 @@ pub use epoch_stakes::{EpochStakes, MAX_EPOCH_STAKES_KEPT, NodeVoteAccounts};
 pub use features::{CacheRules, EpochFeatures, InertStakes, StakeMath};
 pub use inflation::{InflationInputs, InflationRates, inflation_years, with_double_disinflation};
 pub use leader_schedule::{LeaderSchedule, ScheduleError, SlotLeader};
-pub use points::{EarnedUnder, PointValue};
+pub use points::{PointValue, RewardMode};
 pub use pubkey_map::PubkeyMap;
 pub use ranks::{Ranks, Voter};
 pub use release::{AgaveRelease, DOUBLE_DISINFLATION, GATES_AHEAD, GIVEN_UP_GATE, release_feature_set, release_gates};
@@ -51,11 +51,11 @@ pub use rewards::{
 };
 pub use slot_params::{CostLimits, SlotParams, SlotParamsTable};
 pub use stakes::{EpochActivation, StakeAccount, StakesCache};
-pub use standing::Uncounted;
+pub use standing::ExclusionReason;
 pub use vote_account::{VoteAccount, VoteAccountError};
 pub use vote_accounts::{MAX_ADMITTED_VOTE_ACCOUNTS, VoteAccounts, admission_balance_min};
 pub use vote_layout::{EpochCredits, LandedVote, VoteLayoutError, VoteState, VoteStateVersion};
-pub use votes::VoteRecord;
+pub use votes::VoteUpdate;
 pub use weighted_index::WeightedIndex;
 
 pub use solana_epoch_rewards::EpochRewards;

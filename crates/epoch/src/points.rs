@@ -4,7 +4,7 @@ use {
     crate::{
         features::StakeMath,
         vote_layout::{EpochCredits, VoteState},
-        votes::FIRST_OF_ALPENGLOW,
+        votes::ALPENGLOW_MARKER,
     },
     solana_stake_interface::{
         stake_history::StakeHistory,
@@ -16,7 +16,7 @@ use {
 
 /// The consensus protocol under which an epoch's rewards were earned (alpenglow_epoch_type.rs).
 #[derive(Clone, Copy, Debug)]
-pub enum EarnedUnder<'a> {
+pub enum RewardMode<'a> {
     /// Vote credits become points, which share the epoch's inflation.
     Tower,
     /// Vote credits are lamports, which the vote account's delegators share.
@@ -43,19 +43,19 @@ pub(crate) struct PointRules<'a> {
     pub history: &'a StakeHistory,
     pub math: StakeMath,
     pub adjust_delegations_for_rent: bool,
-    pub earned_under: EarnedUnder<'a>,
+    pub reward_mode: RewardMode<'a>,
 }
 
 /// A delegation's calculated rewards and its new state, before they are paid.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Redeemed {
+pub(crate) struct RedeemedStake {
     pub stake: Stake,
     pub staker_lamports: u64,
     pub voter_lamports: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Earned {
+struct Earnings {
     /// The points earned under Tower BFT.
     points: u128,
     /// The lamports earned under Alpenglow.
@@ -86,7 +86,7 @@ impl PointRules<'_> {
         commission_bps: u16,
         value: &PointValue,
         balance: Balance,
-    ) -> Option<Redeemed> {
+    ) -> Option<RedeemedStake> {
         let status = self.math.status(&stake.delegation, self.rewarded_epoch, self.history);
         let paid = self.paid(stake, vote, commission_bps, value, &status);
         let (staker_lamports, voter_lamports) = paid.map_or((0, 0), |paid| (paid.staker_lamports, paid.voter_lamports));
@@ -107,7 +107,7 @@ impl PointRules<'_> {
         let mut stake = *stake;
         stake.delegation.stake = delegated;
         stake.credits_observed = paid.map_or(stake.credits_observed, |paid| paid.new_credits_observed);
-        Some(Redeemed { stake, staker_lamports, voter_lamports })
+        Some(RedeemedStake { stake, staker_lamports, voter_lamports })
     }
 
     /// Returns whether a stake whose vote account is gone must be written, because rent reduces its delegation.
@@ -125,15 +125,16 @@ impl PointRules<'_> {
         commission_bps: u16,
         value: &PointValue,
         status: &StakeActivationStatus,
-    ) -> Option<Paid> {
+    ) -> Option<Payout> {
         let earned = self.earned(stake, vote);
-        let nothing = Paid { staker_lamports: 0, voter_lamports: 0, new_credits_observed: earned.new_credits_observed };
+        let nothing =
+            Payout { staker_lamports: 0, voter_lamports: 0, new_credits_observed: earned.new_credits_observed };
         // Without inflation, and in a stake's activation epoch, `credits_observed` advances and nothing is paid.
         if earned.forced || value.rewards == 0 || stake.delegation.activation_epoch == self.rewarded_epoch {
             return Some(nothing);
         }
-        if let EarnedUnder::Alpenglow { tower_slots, slots, .. } = self.earned_under {
-            let lamports = earned.lamports + of_tower(&earned, value, tower_slots, slots);
+        if let RewardMode::Alpenglow { tower_slots, slots, .. } = self.reward_mode {
+            let lamports = earned.lamports + tower_part(&earned, value, tower_slots, slots);
             let lamports = u64::try_from(lamports).expect("invariant: a part of an epoch's inflation fits");
             if lamports == 0 {
                 // Credits do not carry over to a later epoch, so they advance unless the stake is inactive.
@@ -143,7 +144,7 @@ impl PointRules<'_> {
             // The voter gets the rounding remainder.
             let bps = u128::from(10_000 - commission_bps.min(10_000));
             let staker_lamports = (u128::from(lamports) * bps / 10_000) as u64;
-            return Some(Paid { staker_lamports, voter_lamports: lamports - staker_lamports, ..nothing });
+            return Some(Payout { staker_lamports, voter_lamports: lamports - staker_lamports, ..nothing });
         }
         if earned.points == 0 || value.points == 0 {
             return None;
@@ -163,44 +164,44 @@ impl PointRules<'_> {
         if is_split && (voter_lamports == 0 || staker_lamports == 0) {
             return None;
         }
-        Some(Paid { staker_lamports, voter_lamports, ..nothing })
+        Some(Payout { staker_lamports, voter_lamports, ..nothing })
     }
 
-    fn earned(&self, stake: &Stake, vote: &VoteState) -> Earned {
+    fn earned(&self, stake: &Stake, vote: &VoteState) -> Earnings {
         let observed = stake.credits_observed;
         match vote.credits().cmp(&observed) {
             Ordering::Less => {
-                return Earned { new_credits_observed: vote.credits(), forced: true, ..Earned::nothing() };
+                return Earnings { new_credits_observed: vote.credits(), forced: true, ..Earnings::nothing() };
             }
-            Ordering::Equal => return Earned { new_credits_observed: observed, ..Earned::nothing() },
+            Ordering::Equal => return Earnings { new_credits_observed: observed, ..Earnings::nothing() },
             Ordering::Greater => {}
         }
         let mut credits = vote.epoch_credits.iter();
-        match self.earned_under {
-            EarnedUnder::Tower => self.of_tower(stake, &mut credits).0,
-            EarnedUnder::Alpenglow { closing_stakes, tower_slots: 0, .. } => {
-                self.of_alpenglow(stake, credits.next_back(), closing_stakes)
+        match self.reward_mode {
+            RewardMode::Tower => self.tower_part(stake, &mut credits).0,
+            RewardMode::Alpenglow { closing_stakes, tower_slots: 0, .. } => {
+                self.alpenglow_part(stake, credits.next_back(), closing_stakes)
             }
-            EarnedUnder::Alpenglow { closing_stakes, .. } => {
-                let (before, has_more) = self.of_tower(stake, &mut credits);
-                let after = self.of_alpenglow(stake, credits.next().filter(|_| has_more), closing_stakes);
+            RewardMode::Alpenglow { closing_stakes, .. } => {
+                let (before, has_more) = self.tower_part(stake, &mut credits);
+                let after = self.alpenglow_part(stake, credits.next().filter(|_| has_more), closing_stakes);
                 if after.forced {
                     return after;
                 }
                 let new_credits_observed = before.new_credits_observed.max(after.new_credits_observed);
-                Earned { points: before.points, new_credits_observed, ..after }
+                Earnings { points: before.points, new_credits_observed, ..after }
             }
         }
     }
 
     /// Sums the points up to the Alpenglow migration marker, and also returns whether it found that marker.
-    fn of_tower<'a>(&self, stake: &Stake, credits: &mut impl Iterator<Item = &'a EpochCredits>) -> (Earned, bool) {
-        let mut earned = Earned { new_credits_observed: stake.credits_observed, ..Earned::nothing() };
+    fn tower_part<'a>(&self, stake: &Stake, credits: &mut impl Iterator<Item = &'a EpochCredits>) -> (Earnings, bool) {
+        let mut earned = Earnings { new_credits_observed: stake.credits_observed, ..Earnings::nothing() };
         for entry in credits {
-            if (entry.epoch, entry.credits, entry.previous) == FIRST_OF_ALPENGLOW {
+            if (entry.epoch, entry.credits, entry.previous) == ALPENGLOW_MARKER {
                 return (earned, true);
             }
-            let credits = unseen(entry, stake, earned.new_credits_observed);
+            let credits = unpaid_credits(entry, stake, earned.new_credits_observed);
             earned.new_credits_observed = earned.new_credits_observed.max(entry.credits);
             let effective = self.math.effective(&stake.delegation, entry.epoch, self.history);
             earned.points = earned.points.saturating_add(u128::from(effective) * u128::from(credits));
@@ -209,36 +210,38 @@ impl PointRules<'_> {
     }
 
     /// Returns the stake's share of its vote account's earnings in the epoch (points.rs: `calculate_alpenglow_points`).
-    fn of_alpenglow(
+    fn alpenglow_part(
         &self,
         stake: &Stake,
         entry: Option<&EpochCredits>,
         closing_stakes: &HashMap<Pubkey, u64>,
-    ) -> Earned {
+    ) -> Earnings {
         let observed = stake.credits_observed;
         let Some(entry) = entry.filter(|entry| entry.epoch == self.rewarded_epoch) else {
-            return Earned { new_credits_observed: observed, ..Earned::nothing() };
+            return Earnings { new_credits_observed: observed, ..Earnings::nothing() };
         };
-        let credits = unseen(entry, stake, observed);
-        let earned = Earned { new_credits_observed: observed.max(entry.credits), ..Earned::nothing() };
+        let credits = unpaid_credits(entry, stake, observed);
+        let earned = Earnings { new_credits_observed: observed.max(entry.credits), ..Earnings::nothing() };
         let effective = self.math.effective(&stake.delegation, entry.epoch, self.history);
         if credits == 0 || effective == 0 {
             return earned;
         }
         match closing_stakes.get(&stake.delegation.voter_pubkey) {
-            None | Some(0) => Earned { forced: true, ..earned },
-            Some(all) => Earned { lamports: u128::from(credits) * u128::from(effective) / u128::from(*all), ..earned },
+            None | Some(0) => Earnings { forced: true, ..earned },
+            Some(all) => {
+                Earnings { lamports: u128::from(credits) * u128::from(effective) / u128::from(*all), ..earned }
+            }
         }
     }
 }
 
-impl Earned {
+impl Earnings {
     fn nothing() -> Self {
         Self { points: 0, lamports: 0, new_credits_observed: 0, forced: false }
     }
 }
 
-fn unseen(entry: &EpochCredits, stake: &Stake, seen_since: u64) -> u64 {
+fn unpaid_credits(entry: &EpochCredits, stake: &Stake, seen_since: u64) -> u64 {
     if stake.credits_observed < entry.previous {
         entry.credits.saturating_sub(entry.previous)
     } else if stake.credits_observed < entry.credits {
@@ -249,14 +252,14 @@ fn unseen(entry: &EpochCredits, stake: &Stake, seen_since: u64) -> u64 {
 }
 
 /// Returns a stake's reward for the Tower BFT slots of the migration epoch.
-fn of_tower(earned: &Earned, value: &PointValue, tower_slots: u64, slots: u64) -> u128 {
+fn tower_part(earned: &Earnings, value: &PointValue, tower_slots: u64, slots: u64) -> u128 {
     let product = earned.points.saturating_mul(u128::from(value.rewards));
     let all = product.checked_div(value.points).unwrap_or(0);
     (all * u128::from(tower_slots)).checked_div(u128::from(slots)).unwrap_or(0)
 }
 
 #[derive(Clone, Copy)]
-struct Paid {
+struct Payout {
     staker_lamports: u64,
     voter_lamports: u64,
     new_credits_observed: u64,

@@ -18,6 +18,7 @@ pub struct Voter {
 
 /// An epoch's voters in rank order. A voter's rank is its index in the signer bitmaps of certificates.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "BLSPubkeyToRankMap")]
 pub struct Ranks {
     voters: Vec<Voter>,
     by_node: HashMap<Pubkey, usize>,
@@ -78,7 +79,7 @@ mod tests {
         crate::test_accounts::{key, vote_account},
     };
 
-    fn point(n: u8) -> [u8; 48] {
+    fn bls_key(n: u8) -> [u8; 48] {
         solana_bls_signatures::PubkeyCompressed::from(*solana_bls_signatures::Keypair::derive(&[n; 32]).unwrap().public)
             .0
     }
@@ -88,21 +89,21 @@ mod tests {
         let account = |vote: u8, stake: u64, node: u8, bls: Option<[u8; 48]>| {
             (key(vote), (stake, vote_account(key(node), bls, 1)))
         };
-        let mut equals = [point(3), point(4)];
+        let mut equals = [bls_key(3), bls_key(4)];
         equals.sort_unstable();
         let accounts: VoteAccounts = [
-            account(1, 10, 1, Some(point(1))),
-            account(2, 30, 2, Some(point(2))),
+            account(1, 10, 1, Some(bls_key(1))),
+            account(2, 30, 2, Some(bls_key(2))),
             account(3, 20, 3, Some(equals[1])),
             account(4, 20, 4, Some(equals[0])),
-            account(5, 0, 5, Some(point(5))),
+            account(5, 0, 5, Some(bls_key(5))),
             account(6, 50, 6, None),
             account(7, 50, 7, Some([1; 48])),
             // Two accounts share an identity, and two share a BLS key.
-            account(8, 50, 8, Some(point(8))),
-            account(9, 50, 8, Some(point(9))),
-            account(10, 50, 10, Some(point(10))),
-            account(11, 50, 11, Some(point(10))),
+            account(8, 50, 8, Some(bls_key(8))),
+            account(9, 50, 8, Some(bls_key(9))),
+            account(10, 50, 10, Some(bls_key(10))),
+            account(11, 50, 11, Some(bls_key(10))),
         ]
         .into_iter()
         .collect();

@@ -4,7 +4,7 @@ use {
     crate::{
         distribution::commission_collector_valid,
         features::EpochFeatures,
-        points::{EarnedUnder, PointRules, PointValue},
+        points::{PointRules, PointValue, RewardMode},
         stakes::{StakeAccount, StakesCache},
         vote_account::VoteAccount,
         vote_accounts::VoteAccounts,
@@ -38,7 +38,7 @@ pub struct RewardInputs<'a> {
     pub snapshot_votes: Option<&'a VoteAccounts>,
     pub features: EpochFeatures,
     pub rent: &'a Rent,
-    pub earned_under: EarnedUnder<'a>,
+    pub reward_mode: RewardMode<'a>,
 }
 
 /// A stake account's reward, which a later block pays.
@@ -109,7 +109,7 @@ pub fn calculate_rewards(inputs: &RewardInputs<'_>) -> RewardsCalculation {
     let delegations = delegations(inputs);
     let rules = inputs.rules();
     // Alpenglow credits are already lamports, so they need no points.
-    let has_points = !matches!(inputs.earned_under, EarnedUnder::Alpenglow { tower_slots: 0, .. });
+    let has_points = !matches!(inputs.reward_mode, RewardMode::Alpenglow { tower_slots: 0, .. });
     let points = match has_points {
         true => delegations
             .par_iter()
@@ -215,13 +215,13 @@ impl<'a> RewardInputs<'a> {
             history: self.history,
             math: self.features.stake_math,
             adjust_delegations_for_rent: self.features.relax_post_exec_min_balance_check,
-            earned_under: self.earned_under,
+            reward_mode: self.reward_mode,
         }
     }
 
     /// Returns a stake's share of block revenue. Tower BFT burns it instead (calculation.rs: `calculate_block_reward`).
     fn revenue(&self, account: &StakeAccount) -> u64 {
-        let EarnedUnder::Alpenglow { closing_stakes, .. } = self.earned_under else { return 0 };
+        let RewardMode::Alpenglow { closing_stakes, .. } = self.reward_mode else { return 0 };
         let delegation = account.delegation();
         let vote =
             self.distribution_votes.get(&delegation.voter_pubkey).filter(|_| self.features.block_revenue_sharing);

@@ -3,7 +3,7 @@
 use {crate::vote_accounts::VoteAccounts, solana_account::ReadableAccount, tandem_types::Pubkey};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Uncounted {
+pub enum ExclusionReason {
     NoStake,
     NoKey,
     /// The account's own lamports, without pending delegator rewards, are below the admission minimum.
@@ -19,26 +19,28 @@ pub enum Uncounted {
 
 impl VoteAccounts {
     /// Returns why `vote` would be excluded from an epoch with these accounts. See `admitted` for the other arguments.
-    pub fn obstacle(
+    pub fn exclusion(
         &self,
         vote: &Pubkey,
         balance_min: impl Fn(usize) -> u64,
         revenue_is_shared: bool,
-    ) -> Option<Uncounted> {
-        let Some(account) = self.get(vote).filter(|_| self.stake(vote) > 0) else { return Some(Uncounted::NoStake) };
-        let Some(key) = account.state().bls_pubkey else { return Some(Uncounted::NoKey) };
+    ) -> Option<ExclusionReason> {
+        let Some(account) = self.get(vote).filter(|_| self.stake(vote) > 0) else {
+            return Some(ExclusionReason::NoStake);
+        };
+        let Some(key) = account.state().bls_pubkey else { return Some(ExclusionReason::NoKey) };
         let needs = balance_min(account.account().data().len());
         let held = if revenue_is_shared { account.state().pending_delegator_rewards } else { 0 };
         let has = account.lamports().saturating_sub(held);
         if has < needs {
-            return Some(Uncounted::Balance { has, needs });
+            return Some(ExclusionReason::Balance { has, needs });
         }
         let rivals = || self.iter().filter(|(other, stake, _)| *other != vote && *stake > 0);
         let with_key = || rivals().filter(|(.., other)| other.state().bls_pubkey.is_some());
         let same_node = with_key().find(|(.., other)| other.node() == account.node());
         let same_key = || rivals().find(|(.., other)| other.state().bls_pubkey == Some(key));
-        let shared_node = same_node.map(|(other, ..)| Uncounted::SharedNode(*other));
-        shared_node.or_else(|| same_key().map(|(other, ..)| Uncounted::SharedKey(*other)))
+        let shared_node = same_node.map(|(other, ..)| ExclusionReason::SharedNode(*other));
+        shared_node.or_else(|| same_key().map(|(other, ..)| ExclusionReason::SharedKey(*other)))
     }
 }
 
@@ -49,7 +51,7 @@ mod tests {
         crate::{Ranks, test_accounts::vote_account},
     };
 
-    fn point(n: u8) -> [u8; 48] {
+    fn bls_key(n: u8) -> [u8; 48] {
         solana_bls_signatures::PubkeyCompressed::from(*solana_bls_signatures::Keypair::derive(&[n; 32]).unwrap().public)
             .0
     }
@@ -60,7 +62,7 @@ mod tests {
     fn accounts(entries: &[Entry]) -> VoteAccounts {
         let account = |&(vote, node, bls, stake, lamports): &Entry| {
             let node = Pubkey::new_from_array([node; 32]);
-            (Pubkey::new_from_array([vote; 32]), (stake, vote_account(node, bls.map(point), lamports)))
+            (Pubkey::new_from_array([vote; 32]), (stake, vote_account(node, bls.map(bls_key), lamports)))
         };
         entries.iter().map(account).collect()
     }
@@ -78,14 +80,14 @@ mod tests {
             (8, 18, Some(7), 10, 100),
         ]);
         let vote = |byte| Pubkey::new_from_array([byte; 32]);
-        let said = |byte| all.obstacle(&vote(byte), |_| 100, false);
+        let said = |byte| all.exclusion(&vote(byte), |_| 100, false);
         assert_eq!(
             [1, 2, 3, 9].map(said),
-            [None, Some(Uncounted::NoStake), Some(Uncounted::NoKey), Some(Uncounted::NoStake)]
+            [None, Some(ExclusionReason::NoStake), Some(ExclusionReason::NoKey), Some(ExclusionReason::NoStake)]
         );
-        assert_eq!(said(4), Some(Uncounted::Balance { has: 99, needs: 100 }));
-        assert_eq!([5, 6].map(said), [6, 5].map(|other| Some(Uncounted::SharedNode(vote(other)))));
-        assert_eq!([7, 8].map(said), [8, 7].map(|other| Some(Uncounted::SharedKey(vote(other)))));
+        assert_eq!(said(4), Some(ExclusionReason::Balance { has: 99, needs: 100 }));
+        assert_eq!([5, 6].map(said), [6, 5].map(|other| Some(ExclusionReason::SharedNode(vote(other)))));
+        assert_eq!([7, 8].map(said), [8, 7].map(|other| Some(ExclusionReason::SharedKey(vote(other)))));
 
         let ranks = Ranks::new(&all.admitted(100, |_| 100, false));
         let counted: Vec<Pubkey> = ranks.voters().iter().map(|voter| voter.vote).collect();

@@ -70,7 +70,7 @@ impl VoteAccount {
     }
 
     /// Converts a V5 account to V4, for readers that do not know V5. Returns `None` for other versions.
-    pub fn in_v4(&self) -> Option<AccountSharedData> {
+    pub fn to_v4(&self) -> Option<AccountSharedData> {
         let state = (self.0.state.version == VoteStateVersion::V5).then(|| as_v4(&self.0.state))?;
         let mut account = self.0.account.clone();
         let mut data =

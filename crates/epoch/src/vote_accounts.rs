@@ -159,7 +159,7 @@ mod tests {
             let all: VoteAccounts = [(Pubkey::new_from_array([1; 32]), (1, account))].into_iter().collect();
             all.admitted(10, balance_min, false).len() == 1
         };
-        let older = VoteAccount::parse(&v5_data()).unwrap().in_v4().unwrap();
+        let older = VoteAccount::parse(&v5_data()).unwrap().to_v4().unwrap();
         for (account, bytes) in [(v5_data(), 951), (older, 3_762)] {
             let enough = Rent::default().minimum_balance(bytes) + 1_000;
             assert!(is_in(account.clone(), enough) && !is_in(account, enough - 1), "{bytes} bytes");

@@ -36,6 +36,7 @@ pub struct EpochCredits {
 
 /// A vote account's content, whatever layout it was stored in.
 #[derive(Clone, PartialEq, Debug)]
+#[doc(alias = "VoteStateView")]
 pub struct VoteState {
     pub version: VoteStateVersion,
     pub node: Pubkey,
@@ -69,7 +70,7 @@ pub enum VoteLayoutError {
     #[error("an option has tag {0} instead of 0 or 1")]
     BadOption(u8),
     #[error("a V5 vote account has {0}")]
-    Fifth(&'static str),
+    InvalidV5(&'static str),
 }
 
 impl VoteState {
@@ -88,7 +89,7 @@ impl VoteState {
 
     /// Returns whether the data has the size and tag of an initialized vote state.
     pub fn is_initialized(data: &[u8]) -> bool {
-        VoteStateVersions::is_correct_size_and_initialized(data) || v5::is_named(data)
+        VoteStateVersions::is_correct_size_and_initialized(data) || v5::has_size_and_tag(data)
     }
 
     /// Returns the authorized voter for `epoch`, which is the latest one set at or before it.

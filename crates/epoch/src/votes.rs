@@ -9,16 +9,16 @@ use {
 };
 
 /// The epoch credits entry that separates Tower BFT credits from Alpenglow's (agave-votor-messages migration.rs).
-pub(crate) const FIRST_OF_ALPENGLOW: (Epoch, u64, u64) = (u64::MAX, u64::MAX, u64::MAX);
+pub(crate) const ALPENGLOW_MARKER: (Epoch, u64, u64) = (u64::MAX, u64::MAX, u64::MAX);
 
 /// A vote account while a block's votes are written into it.
 #[derive(Clone, PartialEq, Debug)]
-pub struct VoteRecord {
+pub struct VoteUpdate {
     account: AccountSharedData,
     state: Box<VoteStateV4>,
 }
 
-impl VoteRecord {
+impl VoteUpdate {
     /// Deserializes a vote account for an update. Returns `None` unless it is an initialized V4 account.
     pub fn read(vote: &Pubkey, account: &AccountSharedData) -> Option<Self> {
         let is_v4 = VoteStateV4::is_correct_size_and_initialized(account.data());
@@ -46,11 +46,11 @@ impl VoteRecord {
     /// Alpenglow began (vote_reward.rs: `increment_credits`).
     pub fn earned(&mut self, lamports: u64, epoch: Epoch, changed_in: Epoch) {
         let credits = &mut self.state.epoch_credits;
-        if epoch == changed_in && !credits.contains(&FIRST_OF_ALPENGLOW) {
-            credits.push(FIRST_OF_ALPENGLOW);
+        if epoch == changed_in && !credits.contains(&ALPENGLOW_MARKER) {
+            credits.push(ALPENGLOW_MARKER);
         }
         let before = match credits.as_mut_slice() {
-            [.., last] if *last != FIRST_OF_ALPENGLOW => {
+            [.., last] if *last != ALPENGLOW_MARKER => {
                 let (of, total, initial) = last;
                 if *of == epoch || total == initial {
                     *of = epoch;
@@ -59,7 +59,7 @@ impl VoteRecord {
                 }
                 *total
             }
-            [.., (_, of_tower, _), _] => *of_tower,
+            [.., (_, tower_part, _), _] => *tower_part,
             [_] | [] => 0,
         };
         credits.push((epoch, before.saturating_add(lamports), before));
@@ -86,8 +86,8 @@ mod tests {
         crate::test_accounts::{key, v5_data, vote_data},
     };
 
-    fn record(state: VoteStateV4) -> VoteRecord {
-        VoteRecord::read(&key(1), &vote_data(state)).unwrap()
+    fn record(state: VoteStateV4) -> VoteUpdate {
+        VoteUpdate::read(&key(1), &vote_data(state)).unwrap()
     }
 
     #[test]
@@ -97,7 +97,7 @@ mod tests {
         record.rooted(5);
         record.rooted(3);
         record.voted(6, 4 * NS_PER_SECOND);
-        let again = VoteRecord::read(&key(1), &record.clone().into_account()).unwrap();
+        let again = VoteUpdate::read(&key(1), &record.clone().into_account()).unwrap();
         assert_eq!(again.state, record.state);
         let state = again.state;
         assert_eq!(state.votes.iter().map(|vote| (vote.lockout.slot(), vote.latency)).collect::<Vec<_>>(), [(7, 0)]);
@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn the_fifth_layout_is_read_and_not_written() {
         assert!(crate::VoteAccount::parse(&v5_data()).is_ok());
-        assert_eq!(VoteRecord::read(&key(1), &v5_data()), None);
+        assert_eq!(VoteUpdate::read(&key(1), &v5_data()), None);
     }
 
     #[test]
@@ -116,11 +116,11 @@ mod tests {
         new.earned(10, 0, 0);
         new.earned(5, 0, 0);
         new.earned(7, 2, 0);
-        assert_eq!(new.state.epoch_credits, [FIRST_OF_ALPENGLOW, (0, 15, 0), (2, 22, 15)]);
+        assert_eq!(new.state.epoch_credits, [ALPENGLOW_MARKER, (0, 15, 0), (2, 22, 15)]);
 
         let mut old = record(VoteStateV4 { epoch_credits: vec![(3, 90, 40)], ..VoteStateV4::default() });
         old.earned(10, 3, 3);
-        assert_eq!(old.state.epoch_credits, [(3, 90, 40), FIRST_OF_ALPENGLOW, (3, 100, 90)]);
+        assert_eq!(old.state.epoch_credits, [(3, 90, 40), ALPENGLOW_MARKER, (3, 100, 90)]);
 
         let mut idle = record(VoteStateV4 { epoch_credits: vec![(3, 90, 90)], ..VoteStateV4::default() });
         idle.earned(10, 5, 1);

@@ -54,7 +54,7 @@ impl Validity {
 }
 
 /// A certificate and its key, both PEM.
-pub struct Issued {
+pub struct IssuedCertificate {
     pub certificate: String,
     pub key: String,
 }
@@ -84,7 +84,7 @@ impl Authority {
     }
 
     /// Generates a key and signs a certificate for it.
-    pub fn issue(&self, leaf: &Leaf) -> Result<Issued, PkiError> {
+    pub fn issue(&self, leaf: &Leaf) -> Result<IssuedCertificate, PkiError> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::new(leaf.names.clone())?;
         params.distinguished_name = name(&leaf.common_name);
@@ -95,7 +95,7 @@ impl Authority {
             false => vec![ExtendedKeyUsagePurpose::ClientAuth],
         };
         leaf.valid.set(&mut params);
-        Ok(Issued { certificate: params.signed_by(&key, &self.issuer)?.pem(), key: key.serialize_pem() })
+        Ok(IssuedCertificate { certificate: params.signed_by(&key, &self.issuer)?.pem(), key: key.serialize_pem() })
     }
 }
 

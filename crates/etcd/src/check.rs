@@ -4,7 +4,7 @@ use {
     crate::{
         classify::{Failure, is_tls_failure},
         kv::{Core, EtcdKv},
-        lineage::{PROBE_KEY, is_kept_from_us},
+        lineage::{PROBE_KEY, is_access_denied},
         member::Member,
         pem::FileError,
         scheme,
@@ -77,10 +77,10 @@ impl EtcdKv {
 }
 
 /// Holds a member's cluster id and the warnings about it.
-type Answer = Result<(u64, Vec<String>), Unusable>;
+type Answer = Result<(u64, Vec<String>), MemberFailure>;
 
 /// The reason why a member cannot be used.
-pub(crate) struct Unusable {
+pub(crate) struct MemberFailure {
     pub reason: String,
     /// Is false if only another certificate, address or permission can help.
     is_outage: bool,
@@ -98,7 +98,7 @@ async fn ask_all(core: Arc<Core>, deadline: Duration) -> Vec<(Arc<Member>, Answe
             let answer = time::timeout(deadline, ask(&core, &member)).await.unwrap_or_else(|_elapsed| {
                 let reason =
                     format!("no answer within {} ms: it hangs, or its cluster has no leader", deadline.as_millis());
-                Err(Unusable { reason, is_outage: true })
+                Err(MemberFailure { reason, is_outage: true })
             });
             (index, member, answer)
         });
@@ -114,20 +114,20 @@ async fn ask(core: &Core, member: &Arc<Member>) -> Answer {
         Ok(read) => read,
         Err(error) => return Err(explain_first_read(core, member, &error).await),
     };
-    let no_header = || Unusable { reason: "its answer has no header".to_owned(), is_outage: false };
+    let no_header = || MemberFailure { reason: "its answer has no header".to_owned(), is_outage: false };
     let store_id = read.header().map(|header| header.cluster_id()).ok_or_else(no_header)?;
     member.answered();
     let complaints = match member.client().await.maintenance_client().status().await {
         // These are NOSPACE and CORRUPT alarms, in etcd's own words.
         Ok(status) => status.errors().iter().map(|error| format!("{}: etcd reports {error}", member.name)).collect(),
-        Err(error) if is_kept_from_us(&error) => vec![format!("{}: {STATUS_REFUSED}", member.name)],
-        Err(error) => return Err(Unusable { reason: error.to_string(), is_outage: true }),
+        Err(error) if is_access_denied(&error) => vec![format!("{}: {STATUS_REFUSED}", member.name)],
+        Err(error) => return Err(MemberFailure { reason: error.to_string(), is_outage: true }),
     };
     Ok((store_id, complaints))
 }
 
 /// Describes why the first read from a member failed.
-pub(crate) async fn explain_first_read(core: &Core, member: &Member, error: &etcd_client::Error) -> Unusable {
+pub(crate) async fn explain_first_read(core: &Core, member: &Member, error: &etcd_client::Error) -> MemberFailure {
     let (reason, is_outage) = match core.classify(error) {
         Failure::NotDone(reason) => (reason, !is_tls_failure(error)),
         Failure::Refused(reason) => (reason, false),
@@ -137,5 +137,5 @@ pub(crate) async fn explain_first_read(core: &Core, member: &Member, error: &etc
         },
         Failure::LeaseGone => (error.to_string(), true),
     };
-    Unusable { reason, is_outage }
+    MemberFailure { reason, is_outage }
 }

@@ -6,7 +6,7 @@ use {
         check::explain_first_read,
         classify::Failure,
         kv::{Core, EtcdKv},
-        lineage::{PROBE_KEY, is_kept_from_us},
+        lineage::{PROBE_KEY, is_access_denied},
         member::Member,
     },
     etcd_client::{AlarmAction, AlarmType, Compare, CompareOp, Txn, TxnOp},
@@ -100,7 +100,7 @@ async fn examine(core: &Core, member: &Arc<Member>, deadline: Duration) -> Resul
         time::timeout(deadline, kv.get(PROBE_KEY, None)).await.map_err(late)?.map_err(say)?;
         reads.push(started.elapsed());
         let started = Instant::now();
-        let answer = time::timeout(deadline, kv.txn(impossible())).await.map_err(late)?;
+        let answer = time::timeout(deadline, kv.txn(failing_write())).await.map_err(late)?;
         match answer {
             Ok(_) => transactions.push(started.elapsed()),
             // A cluster that is out of space refuses every write, and its alarm is the clearer report.
@@ -127,11 +127,11 @@ async fn examine(core: &Core, member: &Arc<Member>, deadline: Duration) -> Resul
 
 /// Turns the refusal of a request that needs root into `None`.
 fn unless_refused<T>(answer: Result<T, etcd_client::Error>) -> Result<Option<T>, etcd_client::Error> {
-    answer.map(Some).or_else(|error| if is_kept_from_us(&error) { Ok(None) } else { Err(error) })
+    answer.map(Some).or_else(|error| if is_access_denied(&error) { Ok(None) } else { Err(error) })
 }
 
 /// Returns a write whose compare always fails, because no key reaches the highest possible revision.
-fn impossible() -> Txn {
+fn failing_write() -> Txn {
     Txn::new()
         .when([Compare::mod_revision(PROBE_KEY, CompareOp::Equal, i64::MAX)])
         .and_then([TxnOp::put(PROBE_KEY, "", None)])

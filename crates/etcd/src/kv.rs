@@ -9,8 +9,8 @@ use {
         classify::{Failure, classify},
         latency::Schedule,
         lease::Lease,
-        lineage::Lineage,
-        member::{EndpointFigures, Member, Network, Session, Tcp},
+        lineage::RestoreDetector,
+        member::{EndpointMetrics, Member, Network, Session, Tcp},
         options::{Address, EtcdOptions, OpenError},
         tls::TlsFiles,
     },
@@ -35,6 +35,7 @@ use {
 
 /// A key-value store in etcd. Clones share the connections and the lease.
 #[derive(Clone)]
+#[doc(alias = "EtcdTowerStorage")]
 pub struct EtcdKv {
     pub(crate) core: Arc<Core>,
     pub(crate) threads: Arc<Threads>,
@@ -49,7 +50,7 @@ pub(crate) struct Core {
     network: Arc<dyn Network>,
     pub tls: Option<Arc<TlsFiles>>,
     pub lease: Lease,
-    pub lineage: Lineage,
+    pub restore_detector: RestoreDetector,
     pub schedule: Schedule,
     best: AtomicUsize,
 }
@@ -82,8 +83,8 @@ impl EtcdKv {
     }
 
     /// Calls `read` with the metrics of each endpoint.
-    pub fn with_endpoints<T>(&self, read: impl FnOnce(&[EndpointFigures<'_>]) -> T) -> T {
-        read(&self.core.members().iter().map(|member| member.figures()).collect::<Vec<_>>())
+    pub fn with_endpoints<T>(&self, read: impl FnOnce(&[EndpointMetrics<'_>]) -> T) -> T {
+        read(&self.core.members().iter().map(|member| member.metrics()).collect::<Vec<_>>())
     }
 
     /// Reads the certificate files now and logs their problems, as each new connection does. Open ones are unaffected.
@@ -104,7 +105,7 @@ impl Kv for EtcdKv {
     }
 
     fn adopt(&mut self) {
-        self.core.lineage.begin_anew();
+        self.core.restore_detector.reset();
     }
 
     fn describe(&self) -> String {
@@ -176,7 +177,7 @@ impl Core {
             network,
             tls,
             lease,
-            lineage: Lineage::default(),
+            restore_detector: RestoreDetector::default(),
             schedule: Schedule::new(),
             best: AtomicUsize::new(0),
         })
@@ -304,8 +305,8 @@ impl Core {
         request: etcd_client::Txn,
     ) -> Result<Read, etcd_client::Error> {
         if let Some(store) = store {
-            let origin = session.ask_origin(&self.lineage).await?;
-            if origin.store_id == store && self.lineage.was_restored(origin) {
+            let origin = session.ask_origin(&self.restore_detector).await?;
+            if origin.store_id == store && self.restore_detector.was_restored(origin) {
                 return Ok(Read::Restored(store));
             }
         }

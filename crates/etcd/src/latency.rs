@@ -99,7 +99,7 @@ impl Core {
 
     async fn measure(&self, member: &Member) -> Option<Duration> {
         let session = member.session().await;
-        session.ask_origin(&self.lineage).await.ok()?;
+        session.ask_origin(&self.restore_detector).await.ok()?;
         let asked = Instant::now();
         session.client.clone().txn(Txn::new().and_then([TxnOp::get(PROBE_KEY, None)])).await.ok()?;
         Some(asked.elapsed())

@@ -37,7 +37,7 @@ pub use {
     examine::{Examination, Latency, MemberFacts, MemberStatus},
     kv::EtcdKv,
     leadership::LeadershipMove,
-    member::EndpointFigures,
+    member::EndpointMetrics,
     membership::{ClusterMember, MemberChange, MemberView},
     options::{EtcdOptions, OpenError},
     pair::PairTls,

@@ -16,10 +16,10 @@ use {
 
 /// The Raft log positions seen of each etcd cluster since an operator last accepted the store's data.
 #[derive(Default)]
-pub(crate) struct Lineage(Mutex<Seen>);
+pub(crate) struct RestoreDetector(Mutex<LogPositions>);
 
 #[derive(Default)]
-struct Seen {
+struct LogPositions {
     round: u32,
     /// A lower bound of the Raft index minus the revision, by cluster id.
     leads: BTreeMap<u64, i128>,
@@ -30,21 +30,21 @@ struct Seen {
 pub(crate) struct Origin {
     /// etcd's cluster id.
     pub store_id: u64,
-    /// The round in which the cluster was found restored. Each `Lineage::begin_anew` starts a new round.
+    /// The round in which the cluster was found restored. Each `RestoreDetector::reset` starts a new round.
     restored: Option<u32>,
 }
 
-impl Lineage {
+impl RestoreDetector {
     pub(crate) async fn ask(&self, client: &Client) -> Result<Origin, Error> {
         let mut client = client.clone();
         let mut caught_up = false;
         loop {
             let status = match client.status().await {
                 Ok(status) => status,
-                Err(error) if is_kept_from_us(&error) => return by_its_id(&mut client).await,
+                Err(error) if is_access_denied(&error) => return origin_from_id(&mut client).await,
                 Err(error) => return Err(error),
             };
-            let header = status.header().ok_or_else(nameless)?;
+            let header = status.header().ok_or_else(missing_header)?;
             let store_id = header.cluster_id();
             // Writes between these readings can only make `at_most` too large and `at_least` too small.
             let at_most = i128::from(status.raft_index()) - i128::from(header.revision());
@@ -73,31 +73,31 @@ impl Lineage {
     }
 
     /// Forgets the known log positions, so that the cluster's current data is accepted.
-    pub(crate) fn begin_anew(&self) {
+    pub(crate) fn reset(&self) {
         let mut seen = self.seen();
-        *seen = Seen { round: seen.round.wrapping_add(1), leads: BTreeMap::new() };
+        *seen = LogPositions { round: seen.round.wrapping_add(1), leads: BTreeMap::new() };
     }
 
-    fn seen(&self) -> MutexGuard<'_, Seen> {
+    fn seen(&self) -> MutexGuard<'_, LogPositions> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns true if a request about the cluster itself was refused by a proxy or by etcd's authentication. Keys can be
 /// written there all the same.
-pub(crate) fn is_kept_from_us(error: &Error) -> bool {
+pub(crate) fn is_access_denied(error: &Error) -> bool {
     let Error::GRpcStatus(status) = error else { return false };
     matches!(status.code(), Code::Unimplemented | Code::PermissionDenied | Code::Unauthenticated)
         || status.message().ends_with("permission denied")
 }
 
-async fn by_its_id(client: &mut Client) -> Result<Origin, Error> {
+async fn origin_from_id(client: &mut Client) -> Result<Origin, Error> {
     let answer = client.get(PROBE_KEY, Some(probe())).await?;
-    let store_id = answer.header().ok_or_else(nameless)?.cluster_id();
+    let store_id = answer.header().ok_or_else(missing_header)?.cluster_id();
     Ok(Origin { store_id, restored: None })
 }
 
-fn nameless() -> Error {
+fn missing_header() -> Error {
     Error::EndpointError("its answer has no header".into())
 }
 

@@ -9,7 +9,7 @@
 use {
     crate::{
         latency::RoundTrips,
-        lineage::{Lineage, Origin},
+        lineage::{Origin, RestoreDetector},
         options::{Address, EtcdOptions},
         tls::TlsFiles,
     },
@@ -43,7 +43,7 @@ pub(crate) struct Member {
     pub name: String,
     pub round_trips: RoundTrips,
     endpoint: Endpoint,
-    dial: Arc<Dial>,
+    dial: Arc<Connector>,
     session: Mutex<Arc<Session>>,
     health: Arc<Health>,
     born: Instant,
@@ -54,18 +54,18 @@ pub(crate) struct Member {
 /// One connection to a member. It is made on first use and never reconnects.
 pub(crate) struct Session {
     pub client: Client,
-    wire: Arc<Wire>,
+    wire: Arc<ConnectionState>,
     origin: OnceCell<Origin>,
 }
 
 #[derive(Default)]
-struct Wire {
+struct ConnectionState {
     made: AtomicBool,
     ended: AtomicBool,
 }
 
 /// The metrics of one etcd endpoint since this process started.
-pub struct EndpointFigures<'a> {
+pub struct EndpointMetrics<'a> {
     /// The endpoint's URL, with scheme and port.
     pub endpoint: &'a str,
     /// The durations of the transactions that the endpoint has answered.
@@ -101,8 +101,8 @@ pub(crate) enum ConnectFailure {
 }
 
 impl Session {
-    async fn new(endpoint: &Endpoint, dial: &Arc<Dial>) -> Result<Self, etcd_client::Error> {
-        let wire = Arc::new(Wire::default());
+    async fn new(endpoint: &Endpoint, dial: &Arc<Connector>) -> Result<Self, etcd_client::Error> {
+        let wire = Arc::new(ConnectionState::default());
         let (dial, made) = (dial.clone(), wire.clone());
         let channel = endpoint.connect_with_connector_lazy(tower::service_fn(move |_uri: Uri| {
             let (dial, wire) = (dial.clone(), made.clone());
@@ -119,8 +119,8 @@ impl Session {
     }
 
     /// Finds out which cluster is behind this connection, and caches the answer.
-    pub(crate) async fn ask_origin(&self, lineage: &Lineage) -> Result<Origin, etcd_client::Error> {
-        self.origin.get_or_try_init(|| lineage.ask(&self.client)).await.copied()
+    pub(crate) async fn ask_origin(&self, restore_detector: &RestoreDetector) -> Result<Origin, etcd_client::Error> {
+        self.origin.get_or_try_init(|| restore_detector.ask(&self.client)).await.copied()
     }
 
     fn has_ended(&self) -> bool {
@@ -147,7 +147,7 @@ impl Member {
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
-        let dial = Arc::new(Dial {
+        let dial = Arc::new(Connector {
             network,
             address: address.clone(),
             server_name: options.domain_name.clone().unwrap_or_else(|| address.host.clone()),
@@ -191,9 +191,9 @@ impl Member {
         Ok(response)
     }
 
-    pub(crate) fn figures(&self) -> EndpointFigures<'_> {
+    pub(crate) fn metrics(&self) -> EndpointMetrics<'_> {
         let failures = self.failures.load(Ordering::Relaxed);
-        EndpointFigures { endpoint: &self.name, answers: &self.answers, failures }
+        EndpointMetrics { endpoint: &self.name, answers: &self.answers, failures }
     }
 
     /// Returns the certificate that the member has shown on the first connection, in DER.
@@ -218,15 +218,15 @@ impl Member {
 
     /// Returns whether the member has failed within the last `SUSPECT_MS` and not answered since.
     pub(crate) fn is_suspect(&self) -> bool {
-        self.is_lately(&self.health.failed_ms)
+        self.is_recent(&self.health.failed_ms)
     }
 
     /// Returns whether the member's last write was slow and is less than `SUSPECT_MS` old.
     pub(crate) fn is_slow(&self) -> bool {
-        self.is_lately(&self.health.slow_ms)
+        self.is_recent(&self.health.slow_ms)
     }
 
-    fn is_lately(&self, at: &AtomicU64) -> bool {
+    fn is_recent(&self, at: &AtomicU64) -> bool {
         let at = at.load(Ordering::Relaxed);
         at != 0 && self.now_ms().saturating_sub(at) < SUSPECT_MS
     }
@@ -265,7 +265,7 @@ impl Network for Tcp {
     }
 }
 
-struct Dial {
+struct Connector {
     network: Arc<dyn Network>,
     address: Address,
     server_name: String,
@@ -274,8 +274,8 @@ struct Dial {
     health: Arc<Health>,
 }
 
-impl Dial {
-    async fn connect(&self, wire: &Arc<Wire>) -> Result<TokioIo<Connection>, ConnectFailure> {
+impl Connector {
+    async fn connect(&self, wire: &Arc<ConnectionState>) -> Result<TokioIo<Connection>, ConnectFailure> {
         if wire.made.load(Ordering::Acquire) {
             return Err(ConnectFailure::Ended);
         }
@@ -323,11 +323,11 @@ impl<T: AsyncRead + AsyncWrite + Send> Io for T {}
 struct Connection {
     io: Pin<Box<dyn Io>>,
     health: Arc<Health>,
-    wire: Arc<Wire>,
+    wire: Arc<ConnectionState>,
 }
 
 impl Connection {
-    fn new(io: Pin<Box<dyn Io>>, health: &Arc<Health>, wire: &Arc<Wire>) -> Self {
+    fn new(io: Pin<Box<dyn Io>>, health: &Arc<Health>, wire: &Arc<ConnectionState>) -> Self {
         health.open.fetch_add(1, Ordering::Relaxed);
         Self { io, health: Arc::clone(health), wire: Arc::clone(wire) }
     }

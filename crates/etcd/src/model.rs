@@ -25,7 +25,7 @@ use {
         time::{self, Instant},
     },
     tonic::{codegen::tokio_stream::wrappers::UnboundedReceiverStream, transport::Server},
-    wires::{Link, Wires},
+    wires::{Link, ModelNetwork},
 };
 
 struct World {
@@ -47,8 +47,8 @@ impl World {
         Self::with(true).await
     }
 
-    /// Creates a cluster and a client. `tells_status` is whether the members answer status requests.
-    async fn with(tells_status: bool) -> Self {
+    /// Creates a cluster and a client. `answers_status` is whether the members answer status requests.
+    async fn with(answers_status: bool) -> Self {
         let cluster = cluster::cluster();
         let mut links = Vec::new();
         for _ in 0..MEMBERS {
@@ -57,7 +57,7 @@ impl World {
             let mut server = Server::builder()
                 .add_service(PbKvServer::new(member.clone()))
                 .add_service(PbLeaseServer::new(member.clone()));
-            if tells_status {
+            if answers_status {
                 server = server.add_service(PbMaintenanceServer::new(member));
             }
             tokio::spawn(server.serve_with_incoming(UnboundedReceiverStream::new(incoming)));
@@ -65,7 +65,8 @@ impl World {
         }
         let endpoints: Vec<String> = (1..=MEMBERS).map(|port| format!("http://member:{port}")).collect();
         let addresses = endpoints.iter().map(|endpoint| Address::parse(endpoint).unwrap()).collect();
-        let client = Core::new(EtcdOptions::new(endpoints), addresses, None, Arc::new(Wires(links.clone()))).await;
+        let client =
+            Core::new(EtcdOptions::new(endpoints), addresses, None, Arc::new(ModelNetwork(links.clone()))).await;
         Self { cluster, links, client: Arc::new(client.unwrap()) }
     }
 

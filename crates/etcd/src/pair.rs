@@ -55,7 +55,7 @@ impl PairTls {
             .with_protocol_versions(&[&TLS13])
             .expect("invariant: ring speaks TLS 1.3")
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(OfOurAuthority(verifier)));
+            .with_custom_certificate_verifier(Arc::new(PeerVerifier(verifier)));
         builder.with_client_auth_cert(chain, key).map(Arc::new).map_err(|error| self.no_pair(&error))
     }
 
@@ -84,9 +84,9 @@ impl PairTls {
 
 /// A verifier that checks the server's certificate as a client certificate, because the peer is an etcd client too.
 #[derive(Debug)]
-struct OfOurAuthority(Arc<dyn ClientCertVerifier>);
+struct PeerVerifier(Arc<dyn ClientCertVerifier>);
 
-impl ServerCertVerifier for OfOurAuthority {
+impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

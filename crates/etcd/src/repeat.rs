@@ -72,7 +72,7 @@ impl Core {
             for member in self.order() {
                 let session = member.session().await;
                 // A copy goes only over a connection on which the intended store has answered before.
-                let origin = session.origin().filter(|origin| !self.lineage.was_restored(*origin));
+                let origin = session.origin().filter(|origin| !self.restore_detector.was_restored(*origin));
                 if origin.is_some_and(|origin| store.is_none_or(|store| store == origin.store_id)) {
                     has_copies.store(true, Relaxed);
                     let request = request.clone();

@@ -18,10 +18,10 @@ use {
 pub(crate) struct TlsFiles {
     authority: PathBuf,
     pair: Option<(PathBuf, PathBuf)>,
-    current: Mutex<Current>,
+    current: Mutex<LoadedConfig>,
 }
 
-struct Current {
+struct LoadedConfig {
     digest: u64,
     config: Arc<ClientConfig>,
     /// The last reload error, which is kept so that it is logged only once.
@@ -52,7 +52,7 @@ impl TlsFiles {
         };
         let contents = read(&authority, pair.as_ref())?;
         let config = build(&authority, pair.as_ref(), &contents)?;
-        let current = Mutex::new(Current { digest: contents.digest(), config, complained: None });
+        let current = Mutex::new(LoadedConfig { digest: contents.digest(), config, complained: None });
         Ok(Some(Arc::new(Self { authority, pair, current })))
     }
 
@@ -71,7 +71,7 @@ impl TlsFiles {
         match rebuilt {
             Ok(Some((digest, config))) => {
                 tracing::info!("etcd certificate files changed and were read again");
-                *current = Current { digest, config, complained: None };
+                *current = LoadedConfig { digest, config, complained: None };
             }
             Ok(None) => current.complained = None,
             Err(error) => {
@@ -90,10 +90,10 @@ impl TlsFiles {
         build(&self.authority, self.pair.as_ref(), &contents)?;
         let mut warnings = Vec::new();
         let authority_remedy = "get the authority's current certificate and name it with --etcd-cacert-file";
-        check_dates(&self.authority, &contents.authority, Needed::One, authority_remedy, &mut warnings)?;
+        check_dates(&self.authority, &contents.authority, ValidityRule::One, authority_remedy, &mut warnings)?;
         if let (Some((path, _)), Some((certificate, _))) = (&self.pair, &contents.pair) {
             let remedy = "issue a new one from the same authority and replace the file (no restart is needed)";
-            check_dates(path, certificate, Needed::All, remedy, &mut warnings)?;
+            check_dates(path, certificate, ValidityRule::All, remedy, &mut warnings)?;
         }
         Ok(warnings)
     }
@@ -151,7 +151,7 @@ fn build(
 
 /// The certificates of a file that must be valid: all of a chain, but only one authority, as another may be retiring.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Needed {
+enum ValidityRule {
     All,
     One,
 }
@@ -159,7 +159,7 @@ enum Needed {
 fn check_dates(
     path: &Path,
     pem: &[u8],
-    needed: Needed,
+    needed: ValidityRule,
     remedy: &str,
     warnings: &mut Vec<String>,
 ) -> Result<(), FileError> {
@@ -172,11 +172,11 @@ fn check_dates(
         }
     }
     let good = found.len() - wrong.len();
-    if needed == Needed::All || soon.len() == good {
+    if needed == ValidityRule::All || soon.len() == good {
         warnings.extend(soon.iter().map(|soon| format!("{}: {soon}: {remedy}", path.display())));
     }
     match wrong.into_iter().next() {
-        Some(reason) if needed == Needed::All || good == 0 => {
+        Some(reason) if needed == ValidityRule::All || good == 0 => {
             Err(FileError { path: path.to_owned(), reason, remedy: remedy.to_owned() })
         }
         Some(reason) => {

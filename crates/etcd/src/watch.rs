@@ -19,7 +19,8 @@ impl EtcdKv {
     pub fn watch(&self, prefix: &str) -> Receiver<WatchEvent> {
         let (events, receiver) = bounded(EVENTS_MAX);
         let (placed, in_place) = mpsc::sync_channel(1);
-        let watch = Watch { prefix: prefix.to_owned(), out: Out { events, missed: false }, placed: Some(placed) };
+        let watch =
+            Watch { prefix: prefix.to_owned(), out: EventSender { events, missed: false }, placed: Some(placed) };
         self.threads.spawn(watch.run(Arc::downgrade(&self.core)));
         let _late_is_a_gap = in_place.recv_timeout(self.core.options.connect_timeout * 2);
         receiver
@@ -28,19 +29,19 @@ impl EtcdKv {
 
 struct Watch {
     prefix: String,
-    out: Out,
+    out: EventSender,
     /// The channel that wakes the caller once the first watch is in place.
     placed: Option<mpsc::SyncSender<()>>,
 }
 
-struct Out {
+struct EventSender {
     events: Sender<WatchEvent>,
     /// Whether events may have been lost, so that a `Gap` must be sent next.
     missed: bool,
 }
 
 /// The error that the receiver of the watch events was dropped.
-struct Closed;
+struct ReceiverGone;
 
 impl Watch {
     async fn run(mut self, core: Weak<Core>) {
@@ -77,7 +78,7 @@ impl Watch {
     }
 
     /// Delivers the stream's events, and returns `Ok` when the stream is lost.
-    async fn follow(&mut self, stream: &mut etcd_client::WatchStream) -> Result<(), Closed> {
+    async fn follow(&mut self, stream: &mut etcd_client::WatchStream) -> Result<(), ReceiverGone> {
         let mut silent = 0;
         loop {
             self.out.settle()?;
@@ -101,7 +102,7 @@ impl Watch {
         }
     }
 
-    fn deliver(&mut self, response: &WatchResponse) -> Result<(), Closed> {
+    fn deliver(&mut self, response: &WatchResponse) -> Result<(), ReceiverGone> {
         for event in response.events() {
             let Some(kv) = event.kv().map(key_value) else { continue };
             self.out.put(match event.event_type() {
@@ -113,8 +114,8 @@ impl Watch {
     }
 }
 
-impl Out {
-    fn put(&mut self, event: WatchEvent) -> Result<(), Closed> {
+impl EventSender {
+    fn put(&mut self, event: WatchEvent) -> Result<(), ReceiverGone> {
         self.settle()?;
         if self.missed {
             return Ok(());
@@ -125,17 +126,17 @@ impl Out {
                 self.missed = true;
                 Ok(())
             }
-            Err(TrySendError::Disconnected(_)) => Err(Closed),
+            Err(TrySendError::Disconnected(_)) => Err(ReceiverGone),
         }
     }
 
     /// Sends the pending `Gap`, if the channel has room for it.
-    fn settle(&mut self) -> Result<(), Closed> {
+    fn settle(&mut self) -> Result<(), ReceiverGone> {
         if self.missed {
             match self.events.try_send(WatchEvent::Gap) {
                 Ok(()) => self.missed = false,
                 Err(TrySendError::Full(_)) => {}
-                Err(TrySendError::Disconnected(_)) => return Err(Closed),
+                Err(TrySendError::Disconnected(_)) => return Err(ReceiverGone),
             }
         }
         Ok(())
@@ -160,7 +161,7 @@ mod tests {
     #[test]
     fn a_slow_reader_is_told_that_it_missed_something() {
         let (events, receiver) = bounded(2);
-        let mut out = Out { events, missed: false };
+        let mut out = EventSender { events, missed: false };
         for n in 1..=3 {
             assert!(out.put(put(n)).is_ok());
         }

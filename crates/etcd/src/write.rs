@@ -65,7 +65,7 @@ impl Core {
                 (Some(meant), Some(found)) if meant != found.store_id => {
                     return Ok(TxnReply::of_another_store(found.store_id));
                 }
-                (Some(meant), Some(found)) if self.lineage.was_restored(found) => {
+                (Some(meant), Some(found)) if self.restore_detector.was_restored(found) => {
                     return Ok(TxnReply::of_a_restored_store(meant));
                 }
                 (Some(_), None) => {
@@ -127,7 +127,7 @@ impl Core {
         let share = if self.members().len() > 1 { (left / 2).min(self.options.connect_timeout) } else { left };
         let answer = async {
             if session.origin().is_none() {
-                return session.ask_origin(&self.lineage).await.map(drop);
+                return session.ask_origin(&self.restore_detector).await.map(drop);
             }
             let options = GetOptions::new().with_serializable().with_count_only();
             session.client.clone().get(PROBE_KEY, Some(options)).await.map(drop)

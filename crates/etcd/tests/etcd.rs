@@ -12,7 +12,7 @@ use {
     tandem_lab::harness::{
         Signal,
         etcd::Etcd,
-        pki::{ELSEWHERE, Pair, Pki},
+        pki::{CertFiles, ELSEWHERE, Pki},
     },
 };
 
@@ -31,7 +31,7 @@ fn pki(cluster: &Etcd) -> Arc<Pki> {
 }
 
 /// Sets the client certificate and key in `options`.
-fn show(options: &mut EtcdOptions, pair: &Pair) {
+fn show(options: &mut EtcdOptions, pair: &CertFiles) {
     (options.cert_file, options.key_file) = (Some(pair.cert.clone()), Some(pair.key.clone()));
 }
 
@@ -217,8 +217,8 @@ fn new_certificate_files_are_used_without_a_restart() {
     let mut cluster = Etcd::alone(1).unwrap();
     let pki = pki(&cluster);
     let other = Pki::create(&cluster.plan().folder.join("mine")).unwrap();
-    let (ca, Pair { cert: pem, key }) = (&other.ca, &other.client);
-    let put_there = |pair: &Pair| {
+    let (ca, CertFiles { cert: pem, key }) = (&other.ca, &other.client);
+    let put_there = |pair: &CertFiles| {
         fs::copy(&pair.cert, pem).unwrap();
         fs::copy(&pair.key, key).unwrap();
     };

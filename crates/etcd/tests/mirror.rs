@@ -9,8 +9,8 @@ use {
     tandem_fence::{agave_keys::is_agave, records::Preference},
     tandem_lab::harness::etcd::Etcd,
     tandem_tower_storage::{
-        ClaimRequest, Limits, Opening, PromiseStore, PromisedTowerVote, RecordError, StoreSnapshot, StoredTower,
-        SystemPace, Tower, TowerSigner, TowerVoteDecision, TowerVoteKind,
+        ClaimRequest, Limits, RecordError, RecordedTowerVote, StoreSnapshot, StoredTower, SystemRetryClock, Tower,
+        TowerSigner, TowerVoteDecision, TowerVoteKind, VoteStore, VoteStoreConfig,
     },
     tandem_types::{Hash, InstanceId, Keypair, Pubkey, Signature, Signer, Slot, Term, UnixMillis},
     tandem_wire::tower_file::SavedTower,
@@ -32,8 +32,8 @@ fn key() -> Key {
     Key(Keypair::new_from_array([42; 32]))
 }
 
-fn open(cluster: &Etcd, node: u8) -> PromiseStore {
-    let opening = Opening {
+fn open(cluster: &Etcd, node: u8) -> VoteStore {
+    let opening = VoteStoreConfig {
         genesis_hash: Hash::default(),
         identity: key().identity(),
         vote_account: None,
@@ -41,10 +41,10 @@ fn open(cluster: &Etcd, node: u8) -> PromiseStore {
         limits: Limits { call_deadline: Duration::from_secs(1), write_timeout: Duration::from_secs(3) },
     };
     let kv = Box::new(EtcdKv::open(cluster.options()).unwrap());
-    PromiseStore::open(kv, Box::new(SystemPace::start()), opening).mirror_agave()
+    VoteStore::open(kv, Box::new(SystemRetryClock::start()), opening).mirror_agave()
 }
 
-fn claim(store: &mut PromiseStore) -> StoreSnapshot {
+fn claim(store: &mut VoteStore) -> StoreSnapshot {
     let seen = store.read().unwrap();
     let request = ClaimRequest {
         owner_revision: seen.owner_revision,
@@ -65,7 +65,7 @@ fn claim(store: &mut PromiseStore) -> StoreSnapshot {
 }
 
 /// Records a vote. Slots must be consecutive, because each vote adds a confirmation to all earlier ones.
-fn vote(store: &mut PromiseStore, slot: Slot) -> Result<PromisedTowerVote, RecordError> {
+fn vote(store: &mut VoteStore, slot: Slot) -> Result<RecordedTowerVote, RecordError> {
     let mut votes: Vec<(Slot, u32)> = store.tower().map(|tower| tower.tower().votes.clone()).unwrap_or_default();
     votes.iter_mut().for_each(|(_, count)| *count += 1);
     votes.push((slot, 1));

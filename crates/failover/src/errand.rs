@@ -8,54 +8,55 @@ use {
         Keys,
         hints::PresenceRecord,
         kv::Kv,
-        protocol::{Operation, ReadPulse},
+        protocol::{Operation, ReadActivity},
     },
-    tandem_tower_storage::{Beater, SignOfLife, Skipped, announce, look},
-    tandem_types::{InstanceId, Term, Tick, UnixMillis},
+    tandem_tower_storage::{HeartbeatError, HeartbeatStatus, HeartbeatWriter, announce, read_activity},
+    tandem_types::{InstanceId, MonoTime, Term, UnixMillis},
 };
 
 /// One call to the store. `asked` is when the role driver asked for it.
-pub enum Errand {
+pub enum BackgroundRequest {
     /// Writes the owner's heartbeat.
-    Beat { asked: Tick, deadline: Duration, beater: Beater, sign: SignOfLife },
+    Beat { asked: MonoTime, deadline: Duration, heartbeat_writer: HeartbeatWriter, sign: HeartbeatStatus },
     /// Writes this machine's presence record.
-    Announce { asked: Tick, presence: Box<PresenceRecord> },
+    Announce { asked: MonoTime, presence: Box<PresenceRecord> },
     /// Reads the owner, the hold and the other machines' presence records.
-    Look { asked: Tick },
+    Poll { asked: MonoTime },
     /// Does both in one transaction, and also reads why the owner of `term` released the identity, if it has.
-    Probe { asked: Tick, deadline: Duration, presence: Box<PresenceRecord>, term: Term },
+    Probe { asked: MonoTime, deadline: Duration, presence: Box<PresenceRecord>, term: Term },
 }
 
 /// Is long, so that these calls succeed and measure the latency even when it has suddenly grown.
 const PRESENCE_DEADLINE: Duration = Duration::from_secs(2);
 
-impl Errand {
+impl BackgroundRequest {
     /// Blocks until the store has answered or the deadline has passed. Returns what the role driver is to be told.
     pub fn run(self, kv: &mut dyn Kv, keys: &Keys, instance: InstanceId, wall: UnixMillis) -> Option<FailoverInput> {
         match self {
-            Errand::Beat { asked, deadline, beater, sign } => {
-                let first = beater.beat(kv, deadline, sign, wall);
+            BackgroundRequest::Beat { asked, deadline, heartbeat_writer, sign } => {
+                let first = heartbeat_writer.beat(kv, deadline, sign, wall);
                 let is_timed = first.is_ok();
                 // After a failure the client prefers another etcd member, so a second attempt is worth making at once.
                 let outcome = match first {
-                    Err(Skipped::NoAnswer { .. }) => beater.beat(kv, deadline, sign, wall),
+                    Err(HeartbeatError::NoAnswer { .. }) => heartbeat_writer.beat(kv, deadline, sign, wall),
                     answered => answered,
                 };
                 match outcome {
-                    Err(Skipped::Fenced { by, successor }) => {
-                        Some(FailoverInput::BeatFenced { term: beater.term(), by, successor })
+                    Err(HeartbeatError::Fenced { by, successor }) => {
+                        Some(FailoverInput::BeatFenced { term: heartbeat_writer.term(), by, successor })
                     }
-                    Ok(()) | Err(Skipped::NoAnswer { .. }) => is_timed.then_some(FailoverInput::Written { asked }),
+                    Ok(()) | Err(HeartbeatError::NoAnswer { .. }) => {
+                        is_timed.then_some(FailoverInput::Written { asked })
+                    }
                 }
             }
-            Errand::Announce { asked, presence } => {
+            BackgroundRequest::Announce { asked, presence } => {
                 announce(kv, keys, instance, &presence, PRESENCE_DEADLINE).then_some(FailoverInput::Written { asked })
             }
-            Errand::Look { asked } => {
-                look(kv, keys, PRESENCE_DEADLINE).map(|pulse| FailoverInput::Looked { asked, pulse: Box::new(pulse) })
-            }
-            Errand::Probe { asked, deadline, presence, term } => {
-                let probe = ReadPulse::probe(keys, instance, &presence, term);
+            BackgroundRequest::Poll { asked } => read_activity(kv, keys, PRESENCE_DEADLINE)
+                .map(|pulse| FailoverInput::Polled { asked, pulse: Box::new(pulse) }),
+            BackgroundRequest::Probe { asked, deadline, presence, term } => {
+                let probe = ReadActivity::probe(keys, instance, &presence, term);
                 let pulse = kv.txn(probe.txn(), deadline).ok().and_then(|reply| probe.interpret(&reply).ok());
                 Some(FailoverInput::Probed { asked, pulse: pulse.map(Box::new) })
             }

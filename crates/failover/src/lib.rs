@@ -20,17 +20,17 @@ mod votor;
 mod watch;
 
 pub use {
-    errand::Errand,
-    lead::{LeadPort, LeadShell},
-    promise::{MissedVote, PromisePort, PromiseSetup, PromiseShell},
-    role::{AutoSetup, Fitness, IdentityFlags, Outlook, RolePort, RoleShell},
+    errand::BackgroundRequest,
+    lead::{LeaderDriver, LeaderIo},
+    promise::{MissedVote, VotingDriver, VotingIo, VotingSetup},
+    role::{AutoSetup, Fitness, IdentityFlags, PromotionOutlook, RoleDriver, RoleIo},
     store_worker::{
-        FileCommand, Keeper, OpenStore, OwnerInfo, StoreRequest, StoreResult, StoreSetup, StoreWorker, VoteFiles, When,
-        Written, first_look,
+        Durability, FileCommand, FileWriteReport, LastSeenStorage, OpenStore, OwnerInfo, StoreRequest, StoreResult,
+        StoreSetup, StoreWorker, VoteFiles, check_store_at_start,
     },
-    tower::{TowerPort, TowerShell},
+    tower::{TowerDriver, TowerIo},
     upcoming::UpcomingSlots,
     voter::{Consensus, Takeover, VoteRequestId, VoterInput},
-    votor::{VotorPort, VotorShell},
-    watch::{Hint, Watched},
+    votor::{VotorDriver, VotorIo},
+    watch::{Hint, WatchedKeys},
 };

@@ -7,22 +7,22 @@ use {
         voter::VoteRequestId,
     },
     tandem_fence::{
-        hints::{BeatRecord, HoldRecord, ReleaseCause},
+        hints::{HeartbeatRecord, HoldRecord, ReleaseCause},
         kv::Revision,
-        protocol::{ClaimOptions, Pulse},
+        protocol::{ClaimOptions, PairActivity},
         records::OwnerRecord,
     },
     tandem_identity::Permit,
     tandem_role::event::ReadId,
-    tandem_tower_storage::{Cast, LeaderSlotClaim, NotForgotten, StoreError, Tower},
-    tandem_types::{BlockKey, InstanceId, Pubkey, Slot, Term, Tick},
+    tandem_tower_storage::{LeaderSlotClaim, ProposedVote, RecoverError, StoreError, Tower},
+    tandem_types::{BlockKey, InstanceId, MonoTime, Pubkey, Slot, Term},
     tandem_vote::Decision,
 };
 
 /// An input for the voting driver.
-pub enum PromiseInput {
+pub enum VotingInput {
     /// Asks to record and send a Tower vote. `frozen_at` is when its bank was frozen, and `None` for a refreshed vote.
-    TowerVote { decision: Box<Decision>, frozen_at: Option<Tick> },
+    TowerVote { decision: Box<Decision>, frozen_at: Option<MonoTime> },
     /// Asks to record and send Alpenglow votes.
     Votes(VoteRequest),
     /// Asks for the Alpenglow vote history after a claim. If there is none, no slot up to `floor` is ever voted in.
@@ -44,11 +44,11 @@ pub enum PromiseInput {
 pub struct VoteRequest {
     /// Is `None` for votes that are already recorded and are only sent again. Nobody waits for an answer to those.
     pub id: Option<VoteRequestId>,
-    pub votes: Vec<Cast>,
+    pub votes: Vec<ProposedVote>,
     /// The voter will decide no new vote up to this slot.
     pub root: Slot,
     /// When the block was frozen, if this is its Notarize vote and it has waited for nothing else.
-    pub frozen_at: Option<Tick>,
+    pub frozen_at: Option<MonoTime>,
 }
 
 /// A command of the role driver for the vote store. Results come back as events for the role machine.
@@ -83,10 +83,10 @@ pub enum StoreCommand {
         reason: String,
     },
     /// Applies an operator's `failover recover` to the store.
-    Vouch {
-        vouch: Vouch,
+    RecoveryOverride {
+        recovery_override: RecoveryOverride,
         /// The reply, which is true if the store's records were left unchanged.
-        reply: Reply<Result<bool, NotVouched>>,
+        reply: Reply<Result<bool, RecoveryRefusal>>,
     },
     /// Writes or imports agave's vote history or tower file.
     File(FileCommand),
@@ -98,7 +98,7 @@ pub enum StoreCommand {
 }
 
 /// An operator's statement about a quarantined or lost vote store, given with `failover recover`.
-pub enum Vouch {
+pub enum RecoveryOverride {
     /// The store is the identity's own and has lost nothing.
     Store,
     /// The store may have lost votes up to `slot`. Their Tower lockouts have expired by then, and no Alpenglow vote is
@@ -114,10 +114,10 @@ pub enum Vouch {
 
 /// The reason why `failover recover` changed nothing.
 #[derive(Debug)]
-pub enum NotVouched {
+pub enum RecoveryRefusal {
     NoStore,
     Store(StoreError),
-    Tower(NotForgotten),
+    Tower(RecoverError),
 }
 
 /// A callback that answers a requester, who may have left. Dropping it signals that no answer will come.
@@ -126,9 +126,9 @@ pub type Reply<T> = Box<dyn FnOnce(T) + Send>;
 /// An observation about the owner or the other machines, for automatic failover.
 pub enum FailoverInput {
     /// The owner wrote a heartbeat, a tower or a leader slot claim at this revision.
-    Sign(Revision),
+    OwnerWrite(Revision),
     /// The heartbeat of an owner that may vote.
-    Beat(BeatRecord),
+    Beat(HeartbeatRecord),
     Owner {
         record: Box<OwnerRecord>,
         revision: Revision,
@@ -146,17 +146,17 @@ pub enum FailoverInput {
     },
     /// The store has committed a heartbeat or presence record that was asked for at this time.
     Written {
-        asked: Tick,
+        asked: MonoTime,
     },
-    /// The answer to `Errand::Look`.
-    Looked {
-        asked: Tick,
-        pulse: Box<Pulse>,
+    /// The answer to `Errand::Poll`.
+    Polled {
+        asked: MonoTime,
+        pulse: Box<PairActivity>,
     },
     /// The answer to `Errand::Probe`. There is no pulse if the store did not answer in time.
     Probed {
-        asked: Tick,
-        pulse: Option<Box<Pulse>>,
+        asked: MonoTime,
+        pulse: Option<Box<PairActivity>>,
     },
     /// A heartbeat was refused. `successor` is the new owner's record if its claim was a planned handover.
     BeatFenced {
@@ -168,7 +168,7 @@ pub enum FailoverInput {
 
 /// The voter's summary of the tower or vote history that a new owner is about to adopt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Prepared {
+pub struct PreparedHistory {
     /// The term of the claim, so that a late answer is not mistaken for that of a later claim.
     pub term: Term,
     pub last_vote: Option<Slot>,

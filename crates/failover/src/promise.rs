@@ -17,28 +17,29 @@ mod queue;
 mod tests;
 mod votes;
 
-pub use port::{MissedVote, PromisePort};
+pub use port::{MissedVote, VotingIo};
 
 use {
     crate::{
-        orders::{PromiseInput, StoreCommand},
+        orders::{StoreCommand, VotingInput},
         store_worker::{StoreRequest, StoreResult, Task, VoteCasts},
         voter::{VoteRequestId, VoterInput},
     },
     claims::Claims,
     latency::StoreLatency,
-    queue::{Next, Queue, QueuedTowerVote, QueuedVotes, Write},
+    queue::{NextRequest, Queue, QueuedTowerVote, QueuedVotes, Write},
     std::time::Duration,
     tandem_env::exit::Failure,
     tandem_identity::{HashedVotes, Permit, VoteKeys},
     tandem_role::event::Event as RoleEvent,
     tandem_tower_storage::{RecordError, RecordedBatch},
-    tandem_types::{Pubkey, Slot, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot},
 };
 
 /// Sequences record, sign and send for one identity.
-pub struct PromiseShell<P> {
-    port: P,
+#[doc(alias = "VotingService")]
+pub struct VotingDriver<P> {
+    io: P,
     keys: VoteKeys,
     vote_account: Option<Pubkey>,
     shred_version: u16,
@@ -46,13 +47,13 @@ pub struct PromiseShell<P> {
     permit: Option<Permit>,
     queue: Queue,
     /// The one request that the store worker has not answered yet, and when it was submitted.
-    in_flight: Option<(InFlight, Tick)>,
+    in_flight: Option<(PendingRequest, MonoTime)>,
     claims: Claims,
     latency: StoreLatency,
 }
 
 /// The context of a store request, which is kept until its result arrives.
-enum InFlight {
+enum PendingRequest {
     Write { slots: Vec<Slot>, votes: Vec<QueuedVotes>, hashed: HashedVotes },
     TowerVote { id: VoteRequestId, slot: Slot, timing: VoteTiming },
     Other,
@@ -62,24 +63,24 @@ enum InFlight {
 #[derive(Clone, Copy)]
 struct VoteTiming {
     /// When the block was frozen, if the vote has waited for nothing else.
-    frozen_at: Option<Tick>,
-    queued_at: Tick,
+    frozen_at: Option<MonoTime>,
+    queued_at: MonoTime,
 }
 
 /// The driver's settings.
-pub struct PromiseSetup {
+pub struct VotingSetup {
     pub keys: VoteKeys,
     pub vote_account: Option<Pubkey>,
     /// The cluster's shred version, which is part of every Alpenglow vote's signed bytes.
     pub shred_version: u16,
 }
 
-impl<P: PromisePort> PromiseShell<P> {
+impl<P: VotingIo> VotingDriver<P> {
     /// Creates a driver that signs nothing until the role driver sends `StoreCommand::Resume`.
-    pub fn new(port: P, setup: PromiseSetup) -> Self {
-        let PromiseSetup { keys, vote_account, shred_version } = setup;
+    pub fn new(io: P, setup: VotingSetup) -> Self {
+        let VotingSetup { keys, vote_account, shred_version } = setup;
         Self {
-            port,
+            io,
             keys,
             vote_account,
             shred_version,
@@ -92,28 +93,28 @@ impl<P: PromisePort> PromiseShell<P> {
     }
 
     /// Takes one input without waiting. Call [`Self::submit_next`] once all waiting inputs are taken.
-    pub fn take(&mut self, input: PromiseInput) -> Result<(), Failure> {
-        let queued_at = self.port.now();
+    pub fn take(&mut self, input: VotingInput) -> Result<(), Failure> {
+        let queued_at = self.io.now();
         match input {
-            PromiseInput::Votes(order) => self.queue.push_votes(QueuedVotes { order, queued_at }),
-            PromiseInput::TowerVote { decision, frozen_at } => {
+            VotingInput::Votes(order) => self.queue.push_votes(QueuedVotes { order, queued_at }),
+            VotingInput::TowerVote { decision, frozen_at } => {
                 self.queue.push_tower_vote(QueuedTowerVote { decision, timing: VoteTiming { frozen_at, queued_at } });
             }
-            PromiseInput::OpenHistory { term, floor } => self.queue.push_task(Task::OpenHistory { term, floor }),
-            PromiseInput::Store(command) => self.queue.push_task(Task::Command(command)),
-            PromiseInput::ClaimSlot(slot) => match self.claims.take(slot) {
-                Some(claim) => self.port.answer_slot(slot, Some(claim))?,
+            VotingInput::OpenHistory { term, floor } => self.queue.push_task(Task::OpenHistory { term, floor }),
+            VotingInput::Store(command) => self.queue.push_task(Task::Command(command)),
+            VotingInput::ClaimSlot(slot) => match self.claims.take(slot) {
+                Some(claim) => self.io.answer_slot(slot, Some(claim))?,
                 None => self.queue.push_slots(vec![slot]),
             },
-            PromiseInput::UpcomingSlots(upcoming) => {
+            VotingInput::UpcomingSlots(upcoming) => {
                 let slots = upcoming.due(self.latency.recent_max());
                 self.queue.push_slots(slots);
             }
-            PromiseInput::ReturnClaims(claims) => {
+            VotingInput::ReturnClaims(claims) => {
                 self.queue.drop_slots();
-                self.claims.return_all(claims, matches!(self.in_flight, Some((InFlight::Write { .. }, _))));
+                self.claims.return_all(claims, matches!(self.in_flight, Some((PendingRequest::Write { .. }, _))));
             }
-            PromiseInput::Completed(result) => self.complete(*result)?,
+            VotingInput::Completed(result) => self.complete(*result)?,
         }
         Ok(())
     }
@@ -123,9 +124,9 @@ impl<P: PromisePort> PromiseShell<P> {
         while self.in_flight.is_none() {
             match self.queue.next() {
                 None => break,
-                Some(Next::Write(write)) => self.submit_write(write)?,
-                Some(Next::TowerVote(vote)) => self.submit_tower_vote(vote)?,
-                Some(Next::Task(task)) => self.submit_task(task)?,
+                Some(NextRequest::Write(write)) => self.submit_write(write)?,
+                Some(NextRequest::TowerVote(vote)) => self.submit_tower_vote(vote)?,
+                Some(NextRequest::Task(task)) => self.submit_task(task)?,
             }
         }
         Ok(())
@@ -152,7 +153,7 @@ impl<P: PromisePort> PromiseShell<P> {
         // Hashing to the curve is a third of a signature's work and needs no key, so it overlaps the store's write.
         let to_sign = votes.iter().flat_map(|votes| &votes.order.votes).map(|cast| cast.vote);
         let hashed = self.keys.hash_votes(to_sign, self.shred_version);
-        self.in_flight = Some((InFlight::Write { slots, votes, hashed }, submitted_at));
+        self.in_flight = Some((PendingRequest::Write { slots, votes, hashed }, submitted_at));
         Ok(())
     }
 
@@ -162,7 +163,8 @@ impl<P: PromisePort> PromiseShell<P> {
         if self.permit.is_none() {
             return self.refuse(Some(id), MissedVote::NotOwner);
         }
-        self.in_flight = Some((InFlight::TowerVote { id, slot, timing }, self.submit(Task::TowerVote(decision))?));
+        self.in_flight =
+            Some((PendingRequest::TowerVote { id, slot, timing }, self.submit(Task::TowerVote(decision))?));
         Ok(())
     }
 
@@ -170,7 +172,7 @@ impl<P: PromisePort> PromiseShell<P> {
         match task {
             Task::Command(StoreCommand::HaltVotes) => {
                 self.permit = None;
-                return self.port.tell_role(RoleEvent::VotesSettled { last_claimed: self.claims.highest() });
+                return self.io.send_to_role(RoleEvent::VotesSettled { last_claimed: self.claims.highest() });
             }
             Task::Command(StoreCommand::Resume { permit }) => {
                 self.permit = Some(permit);
@@ -181,65 +183,67 @@ impl<P: PromisePort> PromiseShell<P> {
             }
             Task::Command(_) | Task::OpenHistory { .. } | Task::Write { .. } | Task::TowerVote(_) => {}
         }
-        self.in_flight = Some((InFlight::Other, self.submit(task)?));
+        self.in_flight = Some((PendingRequest::Other, self.submit(task)?));
         Ok(())
     }
 
     /// Hands a task to the store worker, and returns the time.
-    fn submit(&mut self, task: Task) -> Result<Tick, Failure> {
+    fn submit(&mut self, task: Task) -> Result<MonoTime, Failure> {
         assert!(self.in_flight.is_none(), "the store has at most one request in flight");
-        let now = self.port.now();
-        self.port.submit(StoreRequest { returned_claims: self.claims.take_returned(), task })?;
+        let now = self.io.now();
+        self.io.submit(StoreRequest { returned_claims: self.claims.take_returned(), task })?;
         Ok(now)
     }
 
     fn complete(&mut self, result: StoreResult) -> Result<(), Failure> {
         let (request, submitted_at) = self.in_flight.take().expect("invariant: a result answers a request");
-        let now = self.port.now();
+        let now = self.io.now();
         match (request, result) {
-            (InFlight::Write { slots, votes, hashed }, StoreResult::Written { batch, newest_vote }) => match batch {
-                Ok(RecordedBatch { claims, votes: promised }) => {
-                    assert_eq!(votes.len(), promised.len(), "each vote request has one result");
-                    self.latency.add(now.since(submitted_at));
-                    // Claims go first: a leader slot has a deadline of milliseconds, a vote one of eight slots.
-                    self.claims.add(claims);
-                    self.answer_claims(&slots)?;
-                    let write = votes::CompletedWrite { hashed, newest_vote, at: now };
-                    let mut results = votes.into_iter().zip(promised);
-                    results.try_for_each(|(request, promised)| self.release_votes(request, promised, &write))
+            (PendingRequest::Write { slots, votes, hashed }, StoreResult::Written { batch, newest_vote }) => {
+                match batch {
+                    Ok(RecordedBatch { claims, votes: proof }) => {
+                        assert_eq!(votes.len(), proof.len(), "each vote request has one result");
+                        self.latency.add(now.since(submitted_at));
+                        // Claims go first: a leader slot has a deadline of milliseconds, a vote one of eight slots.
+                        self.claims.add(claims);
+                        self.answer_claims(&slots)?;
+                        let write = votes::CompletedWrite { hashed, newest_vote, at: now };
+                        let mut results = votes.into_iter().zip(proof);
+                        results.try_for_each(|(request, proof)| self.release_votes(request, proof, &write))
+                    }
+                    Err(error) => {
+                        self.report(&error)?;
+                        self.answer_claims(&slots)?;
+                        votes.iter().try_for_each(|votes| self.refuse_for(votes.order.id, &error))
+                    }
                 }
-                Err(error) => {
-                    self.report(&error)?;
-                    self.answer_claims(&slots)?;
-                    votes.iter().try_for_each(|votes| self.refuse_for(votes.order.id, &error))
-                }
-            },
-            (InFlight::TowerVote { id, slot, timing }, StoreResult::TowerVote(promised)) => match promised {
-                Ok(promised) => {
+            }
+            (PendingRequest::TowerVote { id, slot, timing }, StoreResult::TowerVote(proof)) => match proof {
+                Ok(proof) => {
                     self.latency.add(now.since(submitted_at));
-                    self.release_tower_vote(promised, slot, timing)?;
-                    self.port.tell_voter(VoterInput::Answered { id, recorded: true })
+                    self.release_tower_vote(proof, slot, timing)?;
+                    self.io.send_to_voter(VoterInput::Answered { id, recorded: true })
                 }
                 Err(error) => {
                     self.report(&error)?;
                     self.refuse_for(Some(id), &error)
                 }
             },
-            (InFlight::Other, StoreResult::HistoryOpened { term, recorded }) => {
-                self.port.tell_voter(VoterInput::HistoryOpened { term, recorded })
+            (PendingRequest::Other, StoreResult::HistoryOpened { term, recorded }) => {
+                self.io.send_to_voter(VoterInput::HistoryOpened { term, recorded })
             }
-            (InFlight::Other, StoreResult::Claimed(claim)) => {
+            (PendingRequest::Other, StoreResult::Claimed(claim)) => {
                 self.latency = StoreLatency::starting_with(now.since(submitted_at));
-                self.port.claimed(claim)
+                self.io.claimed(claim)
             }
-            (InFlight::Other, StoreResult::Event(event)) => self.port.tell_role(event),
-            (InFlight::Other, StoreResult::Failed(error)) => self.report(&error),
-            (InFlight::Other, StoreResult::Answered { event, answer }) => {
-                event.into_iter().try_for_each(|event| self.port.tell_role(event))?;
+            (PendingRequest::Other, StoreResult::Event(event)) => self.io.send_to_role(event),
+            (PendingRequest::Other, StoreResult::Failed(error)) => self.report(&error),
+            (PendingRequest::Other, StoreResult::Answered { event, answer }) => {
+                event.into_iter().try_for_each(|event| self.io.send_to_role(event))?;
                 answer();
                 Ok(())
             }
-            (InFlight::Other, StoreResult::Done) => Ok(()),
+            (PendingRequest::Other, StoreResult::Done) => Ok(()),
             _mismatch => Err(Failure::failed("the store worker's result does not fit its request")),
         }
     }
@@ -247,7 +251,7 @@ impl<P: PromisePort> PromiseShell<P> {
     /// Gives the producer the claims that it waits for, and refuses those of `requested` that have not come.
     fn answer_claims(&mut self, requested: &[Slot]) -> Result<(), Failure> {
         let answers = self.claims.take_answers(requested);
-        answers.into_iter().try_for_each(|(slot, claim)| self.port.answer_slot(slot, claim))
+        answers.into_iter().try_for_each(|(slot, claim)| self.io.answer_slot(slot, claim))
     }
 
     fn stop_signing(&mut self) {
@@ -257,12 +261,12 @@ impl<P: PromisePort> PromiseShell<P> {
 
     /// Logs a refusal of the store. If it ends this node's term, nothing more is signed and the role driver is told.
     fn report(&mut self, error: &RecordError) -> Result<(), Failure> {
-        self.port.refused(error);
+        self.io.refused(error);
         // After a planned handover, the leader slots that are already claimed stay with this node.
         if let RecordError::Fenced { by, successor: Some(successor) } = error {
             self.permit = None;
-            self.port.tell_role(RoleEvent::OwnerChanged(Some(successor.clone())))?;
-            return self.port.tell_role(RoleEvent::RecordFenced { by: by.clone() });
+            self.io.send_to_role(RoleEvent::OwnerChanged(Some(successor.clone())))?;
+            return self.io.send_to_role(RoleEvent::RecordFenced { by: by.clone() });
         }
         tracing::warn!("{error}");
         let event = match error {
@@ -273,6 +277,6 @@ impl<P: PromisePort> PromiseShell<P> {
             _other => return Ok(()),
         };
         self.stop_signing();
-        self.port.tell_role(event)
+        self.io.send_to_role(event)
     }
 }

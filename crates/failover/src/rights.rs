@@ -3,12 +3,12 @@
 use {
     std::collections::BTreeMap,
     tandem_identity::{BlockKeys, BlockSigner, Permit},
-    tandem_producer::Why,
+    tandem_producer::AbandonReason,
     tandem_tower_storage::LeaderSlotClaim,
     tandem_types::{Pubkey, Slot},
 };
 
-pub struct Rights {
+pub struct LeaderAuthority {
     keys: BlockKeys,
     identity: Option<(Pubkey, Permit)>,
     claims: BTreeMap<Slot, LeaderSlotClaim>,
@@ -17,7 +17,7 @@ pub struct Rights {
 /// Claims are for upcoming slots, so one that is this many slots old was never used and is dropped.
 const CLAIMS_KEPT_SLOTS: u64 = 64;
 
-impl Rights {
+impl LeaderAuthority {
     /// Creates an instance that may not lead for any identity yet.
     pub fn new(keys: BlockKeys) -> Self {
         Self { keys, identity: None, claims: BTreeMap::new() }
@@ -53,15 +53,15 @@ impl Rights {
 
     /// Exchanges the slot's claim for its only signer. `is_free` is whether the blockstore has nothing of the slot. The
     /// claim is consumed even on failure, so the slot never gets a second block.
-    pub fn signer(&mut self, slot: Slot, is_free: bool) -> Result<BlockSigner, Why> {
-        let claim = self.claims.remove(&slot).ok_or(Why::Unclaimed)?;
-        let (_, permit) = self.identity.as_ref().ok_or(Why::Halted)?;
+    pub fn signer(&mut self, slot: Slot, is_free: bool) -> Result<BlockSigner, AbandonReason> {
+        let claim = self.claims.remove(&slot).ok_or(AbandonReason::Unclaimed)?;
+        let (_, permit) = self.identity.as_ref().ok_or(AbandonReason::Halted)?;
         if !is_free {
-            return Err(Why::Exists);
+            return Err(AbandonReason::Exists);
         }
         self.keys.block_signer(claim, permit).map_err(|refusal| {
             tracing::warn!(slot, "no block: {refusal}");
-            Why::Refused
+            AbandonReason::Refused
         })
     }
 }

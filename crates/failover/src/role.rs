@@ -7,31 +7,31 @@ mod port;
 
 use {
     crate::{
-        orders::{Prepared, StoreCommand},
+        orders::{PreparedHistory, StoreCommand},
         voter::{Consensus, Takeover, VoterInput},
     },
-    auto::Auto,
+    auto::AutoFailover,
     std::{
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
     },
     tandem_env::exit::Failure,
-    tandem_identity::{HeldKey, Vault},
+    tandem_identity::{HeldKey, Keyring},
     tandem_role::{
         event::{
-            ChainStatus, Effect, Event, HandoverReport, NodeIdentity, Refused, RequestId, SetIdentity, TowerSource,
+            ChainStatus, Effect, Event, HandoverReport, NodeIdentity, RequestId, RoleRefusal, SetIdentity, TowerSource,
         },
         machine::{Machine, SEALED},
         vote_log::{BlockSample, VoteLog},
     },
     tandem_tower_storage::Claim,
-    tandem_types::{BlockKey, Keypair, Pubkey, Signer, Slot, Term, Tick},
-    tandem_vote::Adopted,
+    tandem_types::{BlockKey, Keypair, MonoTime, Pubkey, Signer, Slot, Term},
+    tandem_vote::AdoptedTower,
 };
 
 pub use {
-    auto::{AutoSetup, Fitness, Outlook},
-    port::RolePort,
+    auto::{AutoSetup, Fitness, PromotionOutlook},
+    port::RoleIo,
 };
 
 /// The flags of `set-identity`.
@@ -43,8 +43,8 @@ pub struct IdentityFlags {
     pub may_adopt: bool,
 }
 
-pub struct RoleShell {
-    vault: Arc<Vault>,
+pub struct RoleDriver {
+    keyring: Arc<Keyring>,
     machine: Machine,
     consensus: Consensus,
     effects: Vec<Effect>,
@@ -63,15 +63,15 @@ pub struct RoleShell {
     quarantine_cause: Option<String>,
     /// The reason why this node cannot vote for its vote account, and the identity that the account named then.
     objection: Option<(String, Option<Pubkey>)>,
-    auto: Auto,
+    auto: AutoFailover,
     votes: VoteLog,
 }
 
-impl RoleShell {
+impl RoleDriver {
     /// Creates the driver. `auto` is set only for a store that several machines share.
-    pub fn new(vault: Arc<Vault>, machine: Machine, consensus: Consensus, auto: Option<AutoSetup>) -> Self {
+    pub fn new(keyring: Arc<Keyring>, machine: Machine, consensus: Consensus, auto: Option<AutoSetup>) -> Self {
         Self {
-            vault,
+            keyring,
             machine,
             consensus,
             effects: Vec::new(),
@@ -85,7 +85,7 @@ impl RoleShell {
             chain: ChainStatus::default(),
             quarantine_cause: None,
             objection: None,
-            auto: Auto::new(auto),
+            auto: AutoFailover::new(auto),
             votes: VoteLog::default(),
         }
     }
@@ -121,24 +121,24 @@ impl RoleShell {
     }
 
     /// Returns the number of keypairs that wait for their `set-identity` request to be answered.
-    pub fn keys_in_hand(&self) -> usize {
+    pub fn pending_key_count(&self) -> usize {
         self.standby_keys.len()
     }
 
     /// Returns whether a `set-identity` request is still unanswered.
-    pub fn is_asked(&self) -> bool {
+    pub fn has_pending_request(&self) -> bool {
         !self.unanswered.is_empty()
     }
 
     /// Returns when the role machine's timer or the next step of automatic failover is due.
-    pub fn next_deadline(&self, now: Tick) -> Option<Tick> {
+    pub fn next_deadline(&self, now: MonoTime) -> Option<MonoTime> {
         [self.machine.next_deadline(), self.auto_deadline(now)].into_iter().flatten().min()
     }
 
     /// Passes the chain's current status to the role machine. It must be called often.
-    pub fn look(&mut self, now: Tick, status: ChainStatus, port: &mut impl RolePort) -> Result<(), Failure> {
+    pub fn look(&mut self, now: MonoTime, status: ChainStatus, io: &mut impl RoleIo) -> Result<(), Failure> {
         self.chain = status;
-        self.event(now, Event::Chain(status), port)
+        self.event(now, Event::Chain(status), io)
     }
 
     /// Notes whether a confirmed block has a vote of the vote account.
@@ -152,29 +152,29 @@ impl RoleShell {
     }
 
     /// Fires the role machine's timer if its deadline has passed.
-    pub fn timer(&mut self, now: Tick, port: &mut impl RolePort) -> Result<(), Failure> {
+    pub fn timer(&mut self, now: MonoTime, io: &mut impl RoleIo) -> Result<(), Failure> {
         if self.machine.next_deadline().is_some_and(|deadline| deadline <= now) {
-            self.event(now, Event::Timer, port)?;
+            self.event(now, Event::Timer, io)?;
         }
         Ok(())
     }
 
     /// Handles a successful claim of the identity, whose tower and watermark are adopted next.
-    pub fn claimed(&mut self, now: Tick, claim: Claim, port: &mut impl RolePort) -> Result<(), Failure> {
+    pub fn claimed(&mut self, now: MonoTime, claim: Claim, io: &mut impl RoleIo) -> Result<(), Failure> {
         let facts = claim.facts();
         self.last_vote = facts.last_vote;
         self.claim = Some(claim);
-        self.event(now, Event::ClaimDone(Box::new(facts)), port)
+        self.event(now, Event::ClaimDone(Box::new(facts)), io)
     }
 
     /// Handles the voter's report on the vote history to adopt. A report for another term is ignored.
-    pub fn prepared(&mut self, now: Tick, prepared: Prepared, port: &mut impl RolePort) -> Result<(), Failure> {
-        let Prepared { term, last_vote, block, last_vote_replayed, free_from } = prepared;
+    pub fn prepared(&mut self, now: MonoTime, prepared: PreparedHistory, io: &mut impl RoleIo) -> Result<(), Failure> {
+        let PreparedHistory { term, last_vote, block, last_vote_replayed, free_from } = prepared;
         if self.machine.term() != Some(term) {
             return Ok(());
         }
         self.adopted_vote = block;
-        self.event(now, Event::TowerAdopted { last_vote, last_vote_replayed, free_from }, port)
+        self.event(now, Event::TowerAdopted { last_vote, last_vote_replayed, free_from }, io)
     }
 
     /// Allocates an id for `set_identity`, so that the caller can register for the answer first.
@@ -186,38 +186,38 @@ impl RoleShell {
     /// Handles `set-identity`: takes the staked identity over, or stands by under an unstaked `keypair`.
     pub fn set_identity(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         request: RequestId,
         keypair: Keypair,
         flags: IdentityFlags,
-        port: &mut impl RolePort,
+        io: &mut impl RoleIo,
     ) -> Result<(), Failure> {
         let identity = keypair.pubkey();
-        let candidate = port.candidate(Some(&keypair));
+        let candidate = io.candidate(Some(&keypair));
         self.unanswered.insert(request);
         let IdentityFlags { require_tower, may_adopt } = flags;
         let asked = SetIdentity { request, identity, require_tower, may_adopt, candidate };
-        self.event(now, Event::SetIdentity(asked), port)?;
+        self.event(now, Event::SetIdentity(asked), io)?;
         self.keep_key(request, keypair);
         Ok(())
     }
 
     /// Passes an event to the role machine and performs its effects in order.
-    pub fn event(&mut self, now: Tick, event: Event, port: &mut impl RolePort) -> Result<(), Failure> {
+    pub fn event(&mut self, now: MonoTime, event: Event, io: &mut impl RoleIo) -> Result<(), Failure> {
         if let Event::Recorded { slot } = &event {
             // A vote for a block that came late is recorded after those that skip the rest of its window.
             self.last_vote = self.last_vote.max(Some(*slot));
         }
         if let (Event::StoreRead { .. }, Some(identity)) = (&event, self.machine.identity()) {
-            self.machine.set_has_identity_key(self.vault.knows_identity(&identity));
+            self.machine.set_has_identity_key(self.keyring.knows_identity(&identity));
         }
         self.machine.handle(now, event, &mut self.effects);
-        self.tell_quarantine(port);
-        self.tell_objection();
+        self.report_quarantine(io);
+        self.report_objection();
         // Some effects, such as a switch of the gossip identity, complete at once and yield a new event.
         while !self.effects.is_empty() {
             for effect in std::mem::take(&mut self.effects) {
-                if let Some(answer) = self.perform(now, effect, port)? {
+                if let Some(answer) = self.perform(now, effect, io)? {
                     self.machine.handle(now, answer, &mut self.effects);
                 }
             }
@@ -226,7 +226,7 @@ impl RoleShell {
     }
 
     /// Logs changes of the quarantine, so that a standby that cannot take over does not look ready.
-    fn tell_quarantine(&mut self, port: &mut impl RolePort) {
+    fn report_quarantine(&mut self, io: &mut impl RoleIo) {
         // A reason may name the identity's newest vote, which changes while another client still votes.
         let cause = self.machine.reported_quarantine().map(|reason| reason.replace(|it: char| it.is_ascii_digit(), ""));
         if cause == self.quarantine_cause {
@@ -236,7 +236,7 @@ impl RoleShell {
         match self.machine.reported_quarantine() {
             Some(SEALED) => tracing::warn!("this node does not vote: {SEALED}"),
             Some(reason) => {
-                port.count("quarantines");
+                io.count("quarantines");
                 tracing::error!(
                     "QUARANTINE: {reason}; this node signs nothing and cannot take over until `validator failover recover`"
                 );
@@ -246,7 +246,7 @@ impl RoleShell {
     }
 
     /// Logs a problem with `--vote-account` when it appears or changes, and not again at each root.
-    fn tell_objection(&mut self) {
+    fn report_objection(&mut self) {
         if !self.machine.is_near_the_tip() {
             return;
         }
@@ -261,59 +261,59 @@ impl RoleShell {
         self.objection = objection.map(|reason| (reason, named));
     }
 
-    fn perform(&mut self, now: Tick, effect: Effect, port: &mut impl RolePort) -> Result<Option<Event>, Failure> {
+    fn perform(&mut self, now: MonoTime, effect: Effect, io: &mut impl RoleIo) -> Result<Option<Event>, Failure> {
         match effect {
             Effect::OpenStore { identity } => {
-                self.auto = Auto::new(port.meet(identity)?);
-                port.store(StoreCommand::Open { identity })?;
+                self.auto = AutoFailover::new(io.watch_identity(identity)?);
+                io.store(StoreCommand::Open { identity })?;
             }
-            Effect::ReadStore { read } => port.store(StoreCommand::Read { read })?,
+            Effect::ReadStore { read } => io.store(StoreCommand::Read { read })?,
             Effect::WriteIntent { owner_revision, term_seen, from, deadline_ms, reason } => {
-                port.phase("read");
-                port.store(StoreCommand::WriteIntent { owner_revision, term_seen, from, deadline_ms, reason })?;
+                io.phase("read");
+                io.store(StoreCommand::WriteIntent { owner_revision, term_seen, from, deadline_ms, reason })?;
             }
             Effect::Claim { owner_revision, term_seen, previous_host, reason, options } => {
-                port.phase("intent");
+                io.phase("intent");
                 // Without `set-identity`, the identity's key is one of the authorized voters.
                 if let Some(identity) = self.machine.identity() {
-                    self.vault.take_up_identity(&identity);
+                    self.keyring.select_identity(&identity);
                 }
-                let slot = port.tip();
-                port.store(StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot, options })?;
+                let slot = io.tip();
+                io.store(StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot, options })?;
             }
             Effect::Adopt { term, source, outlives } => {
-                port.phase("claim");
-                return self.adopt(term, source, outlives, port);
+                io.phase("claim");
+                return self.adopt(term, source, outlives, io);
             }
-            Effect::Unlock { term, leads_after } => self.unlock(term, leads_after, port)?,
-            Effect::HaltLead { abandon } => port.halt_lead(abandon)?,
+            Effect::Unlock { term, leads_after } => self.unlock(term, leads_after, io)?,
+            Effect::HaltLead { abandon } => io.halt_lead(abandon)?,
             Effect::HaltVote => {
-                port.tell_voter(VoterInput::StandDown)?;
-                port.store(StoreCommand::HaltVotes)?;
+                io.send_to_voter(VoterInput::StandDown)?;
+                io.store(StoreCommand::HaltVotes)?;
             }
             Effect::Lock => {
-                self.vault.lock();
+                self.keyring.lock();
             }
             Effect::Release { term: _, reason } => {
                 self.auto.note_release(&reason);
-                port.store(StoreCommand::Release { reason })?;
+                io.store(StoreCommand::Release { reason })?;
             }
             Effect::SwitchNodeIdentity(to) => {
-                port.phase("adopt");
-                self.switch(to, port)?;
-                port.phase("switch");
+                io.phase("adopt");
+                self.switch(to, io)?;
+                io.phase("switch");
                 return Ok(Some(Event::NodeIdentitySwitched(to)));
             }
-            Effect::Reannounce => port.announce()?,
+            Effect::Reannounce => io.announce()?,
             Effect::Alarm { reason } => {
                 tracing::error!("ALARM: {reason}");
-                port.alarm(now, reason);
+                io.alarm(now, reason);
             }
-            Effect::Reply { request, outcome } => self.reply(request, outcome, port),
-            Effect::Exit { status, reason } => port.end(status, reason),
+            Effect::Reply { request, outcome } => self.reply(request, outcome, io),
+            Effect::Exit { status, reason } => io.end(status, reason),
             Effect::Log(transition) => {
                 tracing::info!("{transition}");
-                port.transition(transition);
+                io.transition(transition);
             }
         }
         Ok(None)
@@ -325,62 +325,62 @@ impl RoleShell {
         term: Term,
         source: TowerSource,
         outlives: Option<Slot>,
-        port: &mut impl RolePort,
+        io: &mut impl RoleIo,
     ) -> Result<Option<Event>, Failure> {
         let claimed = self.claim.as_ref().and_then(|claim| claim.tower.as_ref());
         let tower = match source {
-            _ if self.consensus == Consensus::Alpenglow => Adopted::default(),
+            _ if self.consensus == Consensus::Alpenglow => AdoptedTower::default(),
             TowerSource::Store => match claimed {
-                Some(stored) => port.adopted(stored),
+                Some(stored) => io.adopted(stored),
                 None => return Ok(Some(no_tower("the store's tower is gone"))),
             },
-            TowerSource::Fresh => Adopted::default(),
-            TowerSource::Chain => match port.chain_tower() {
-                Ok((adopted, promised)) => {
-                    port.store(StoreCommand::AdoptChainTower { tower: promised })?;
-                    Adopted { outlived: outlives, ..adopted }
+            TowerSource::Fresh => AdoptedTower::default(),
+            TowerSource::Chain => match io.chain_tower() {
+                Ok((adopted, recorded)) => {
+                    io.store(StoreCommand::AdoptChainTower { tower: recorded })?;
+                    AdoptedTower { outlived: outlives, ..adopted }
                 }
                 Err(reason) => return Ok(Some(no_tower(&reason))),
             },
         };
         let identity = self.machine.identity().unwrap_or_default();
-        port.tell_voter(VoterInput::Prepare(Box::new(Takeover { term, identity, outlives, tower })))?;
+        io.send_to_voter(VoterInput::Prepare(Box::new(Takeover { term, identity, outlives, tower })))?;
         Ok(None)
     }
 
-    fn unlock(&mut self, term: Term, leads_after: Option<Slot>, port: &mut impl RolePort) -> Result<(), Failure> {
+    fn unlock(&mut self, term: Term, leads_after: Option<Slot>, io: &mut impl RoleIo) -> Result<(), Failure> {
         let Some(identity) = self.machine.identity() else { return Ok(()) };
-        let permit = self.vault.unlock(term);
-        port.store(StoreCommand::Resume { permit: permit.clone() })?;
-        port.tell_voter(VoterInput::Activate)?;
-        port.allow_lead(identity, permit, leads_after)
+        let permit = self.keyring.unlock(term);
+        io.store(StoreCommand::Resume { permit: permit.clone() })?;
+        io.send_to_voter(VoterInput::Activate)?;
+        io.allow_lead(identity, permit, leads_after)
     }
 
-    fn switch(&mut self, to: NodeIdentity, port: &mut impl RolePort) -> Result<(), Failure> {
+    fn switch(&mut self, to: NodeIdentity, io: &mut impl RoleIo) -> Result<(), Failure> {
         match to {
-            NodeIdentity::Active(identity) => self.vault.speak_as_identity(&identity).map_err(Failure::refused)?,
-            NodeIdentity::Standby => self.vault.speak_as_standby(),
+            NodeIdentity::Active(identity) => self.keyring.gossip_as_identity(&identity).map_err(Failure::refused)?,
+            NodeIdentity::Standby => self.keyring.gossip_as_standby(),
             NodeIdentity::StandbyAs(key) => {
                 let named =
                     self.standby_keys.iter().find(|(_, known)| known.pubkey() == key).map(|(request, _)| *request);
                 match named.and_then(|request| self.standby_keys.remove(&request)) {
                     Some(keypair) => {
-                        self.vault.stand_by_as(keypair);
+                        self.keyring.stand_by_as(keypair);
                     }
-                    None => self.vault.speak_as_standby(),
+                    None => self.keyring.gossip_as_standby(),
                 }
             }
         }
-        port.speaks_as(self.vault.node().pubkey())
+        io.set_gossip_identity(self.keyring.node().pubkey())
     }
 
-    fn reply(&mut self, request: RequestId, outcome: Result<HandoverReport, Refused>, port: &mut impl RolePort) {
+    fn reply(&mut self, request: RequestId, outcome: Result<HandoverReport, RoleRefusal>, io: &mut impl RoleIo) {
         self.standby_keys.remove(&request);
         if !self.unanswered.remove(&request) {
             return;
         }
         self.settle_key(request, outcome.as_ref().err().map(|refused| refused.kind));
-        port.answer(request, outcome);
+        io.answer(request, outcome);
     }
 }
 

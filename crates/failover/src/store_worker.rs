@@ -4,7 +4,7 @@
 mod commands;
 mod files;
 
-pub use files::{FileCommand, VoteFiles, Written};
+pub use files::{FileCommand, FileWriteReport, VoteFiles};
 
 use {
     crate::orders::StoreCommand,
@@ -14,25 +14,25 @@ use {
     tandem_identity::VoteKeys,
     tandem_role::event::Event as RoleEvent,
     tandem_tower_storage::{
-        Batch, Cast, Claim, Known, LeaderSlotClaim, PromiseStore, PromisedTowerVote, RecordError, Recorded,
-        RecordedBatch, StoreError, Tower, TowerVoteDecision, TowerVoteKind, VoteDecision,
+        Batch, Claim, LastSeen, LeaderSlotClaim, ProposedVote, RecordError, RecordedBatch, RecordedTowerVote,
+        StoreError, StoredHistory, Tower, TowerVoteDecision, TowerVoteKind, VoteDecision, VoteStore,
     },
     tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
     tandem_vote::{Decision, DecisionKind},
 };
 
 /// A function that opens the vote store of an identity.
-pub type OpenStore = Box<dyn FnMut(&Pubkey) -> Result<(PromiseStore, Box<dyn Keeper>), Failure> + Send>;
+pub type OpenStore = Box<dyn FnMut(&Pubkey) -> Result<(VoteStore, Box<dyn LastSeenStorage>), Failure> + Send>;
 
 /// Saves what this machine has seen of a store, for its next run.
-pub trait Keeper: Send {
+pub trait LastSeenStorage: Send {
     /// Replaces what was saved before.
-    fn keep(&mut self, known: &Known, when: When) -> Result<(), Failure>;
+    fn keep(&mut self, known: &LastSeen, when: Durability) -> Result<(), Failure>;
 }
 
-/// How soon a [`Keeper`] must make a value durable.
+/// How soon a [`LastSeenStorage`] must make a value durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum When {
+pub enum Durability {
     /// The value is durable when the call returns.
     Now,
     /// The call does not wait.
@@ -89,7 +89,7 @@ pub(crate) enum Task {
 
 /// The votes of one decision, and the voter's root at that time.
 pub(crate) struct VoteCasts {
-    pub casts: Vec<Cast>,
+    pub casts: Vec<ProposedVote>,
     pub root: Slot,
 }
 
@@ -98,9 +98,9 @@ pub enum StoreResult {
     /// Answers a write. `newest_vote` is the highest slot in the vote history after it.
     Written { batch: Result<RecordedBatch, RecordError>, newest_vote: Option<Slot> },
     /// Answers a Tower vote.
-    TowerVote(Result<PromisedTowerVote, RecordError>),
+    TowerVote(Result<RecordedTowerVote, RecordError>),
     /// Holds the vote history that binds the owner of `term`.
-    HistoryOpened { term: Term, recorded: Recorded },
+    HistoryOpened { term: Term, recorded: StoredHistory },
     /// This machine owns the identity now.
     Claimed(Claim),
     /// Answers a command of the role driver.
@@ -159,10 +159,10 @@ pub struct StoreWorker {
 
 struct OpenedStore {
     identity: Pubkey,
-    store: PromiseStore,
-    keeper: Box<dyn Keeper>,
+    store: VoteStore,
+    last_seen_storage: Box<dyn LastSeenStorage>,
     /// The last-seen state that was saved most recently.
-    kept: Option<Known>,
+    kept: Option<LastSeen>,
 }
 
 impl StoreWorker {
@@ -226,33 +226,33 @@ impl StoreWorker {
         open.store.record_batch(Batch { leader_slots, decisions: votes.into_iter().map(decision).collect() })
     }
 
-    fn record_tower_vote(&mut self, decision: &Decision) -> Result<PromisedTowerVote, RecordError> {
+    fn record_tower_vote(&mut self, decision: &Decision) -> Result<RecordedTowerVote, RecordError> {
         let (Some(open), Some(vote_account)) = (&mut self.open, self.setup.vote_account) else {
             return Err(not_open());
         };
         open.store.record(tower_decision(decision, open.identity, vote_account), &self.setup.keys)
     }
 
-    fn store(&mut self) -> Option<&mut PromiseStore> {
+    fn store(&mut self) -> Option<&mut VoteStore> {
         self.open.as_mut().map(|open| &mut open.store)
     }
 
     fn open_store(&mut self, identity: Pubkey) -> Result<(), Failure> {
-        let (store, keeper) = (self.setup.open)(&identity)?;
-        self.open = Some(OpenedStore { identity, store, keeper, kept: None });
+        let (store, last_seen_storage) = (self.setup.open)(&identity)?;
+        self.open = Some(OpenedStore { identity, store, last_seen_storage, kept: None });
         Ok(())
     }
 
     /// Saves the store's last-seen state. A quarantine, an operator's decision and a new store id are durable before
     /// they are reported.
     fn keep(&mut self) -> Result<(), Failure> {
-        let Some(OpenedStore { store, keeper, kept, .. }) = &mut self.open else { return Ok(()) };
+        let Some(OpenedStore { store, last_seen_storage, kept, .. }) = &mut self.open else { return Ok(()) };
         let known = store.known();
-        let judged = |known: &Known| (known.quarantine.clone(), known.accepted, known.store_id);
+        let judged = |known: &LastSeen| (known.quarantine.clone(), known.accepted, known.store_id);
         match kept {
             Some(kept) if *kept == known => return Ok(()),
-            Some(kept) if judged(kept) == judged(&known) => keeper.keep(&known, When::Soon)?,
-            Some(_) | None => keeper.keep(&known, When::Now)?,
+            Some(kept) if judged(kept) == judged(&known) => last_seen_storage.keep(&known, Durability::Soon)?,
+            Some(_) | None => last_seen_storage.keep(&known, Durability::Now)?,
         }
         *kept = Some(known);
         Ok(())
@@ -261,7 +261,7 @@ impl StoreWorker {
 
 /// Reads a store that has just been opened and told what earlier runs have seen of it. `seen_before` says whether
 /// there was anything to tell. Returns an error if this node must not start with this store.
-pub fn first_look(store: &mut PromiseStore, seen_before: bool) -> Result<(), Failure> {
+pub fn check_store_at_start(store: &mut VoteStore, seen_before: bool) -> Result<(), Failure> {
     match store.read() {
         // This machine has never seen the store, and it holds something that this software does not write.
         Err(error @ StoreError::Quarantined { .. }) if !seen_before => Err(Failure::refused(error)

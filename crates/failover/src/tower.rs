@@ -3,29 +3,29 @@
 
 use {
     crate::{
-        orders::Prepared,
+        orders::PreparedHistory,
         voter::{Takeover, VoteRequestId, VoterInput},
     },
     std::collections::BTreeMap,
     tandem_env::exit::Failure,
     tandem_role::event::Event as RoleEvent,
-    tandem_types::{BlockKey, Pubkey, Slot, Tick},
+    tandem_types::{BlockKey, MonoTime, Pubkey, Slot},
     tandem_vote::{
-        Adopted, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock, Hold, Ignored, Now,
-        Quarantine, Voter,
+        AdoptedTower, ClockReadings, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock,
+        HoldReason, IgnoreReason, Quarantine, Voter,
     },
 };
 
 /// The Tower driver's interface to the node or the simulator. An error ends the node.
-pub trait TowerPort {
+pub trait TowerIo {
     /// Returns whether this exact block was replayed here and is not below the root.
     fn is_replayed(&self, block: &BlockKey) -> bool;
     /// Reports that a vote of our own vote account was observed in the cluster.
     fn saw_own_vote(&mut self, slot: Slot);
     /// Asks the voting driver to record a vote. `VoterInput::Answered` follows. A refresh has no `frozen_at`.
-    fn record(&mut self, decision: Decision, frozen_at: Option<Tick>) -> Result<(), Failure>;
-    fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure>;
-    fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
+    fn record(&mut self, decision: Decision, frozen_at: Option<MonoTime>) -> Result<(), Failure>;
+    fn prepared(&mut self, prepared: PreparedHistory) -> Result<(), Failure>;
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
     /// Sets the block to build on. `may_lead` is whether enough stake has seen our last block on that fork.
     fn reset(&mut self, to: BlockKey, may_lead: bool) -> Result<(), Failure>;
     /// Sets this node's root. `majority` is the slot that two thirds of the stake have rooted.
@@ -34,17 +34,17 @@ pub trait TowerPort {
     fn confirmed(&mut self, block: BlockKey);
     fn duplicate_confirmed(&mut self, block: BlockKey) -> Result<(), Failure>;
     /// Reports why the voter withholds its vote for now.
-    fn held(&mut self, hold: &Hold);
-    fn ignored(&mut self, what: &Ignored);
+    fn held(&mut self, hold: &HoldReason);
+    fn ignored(&mut self, what: &IgnoreReason);
 }
 
-pub struct TowerShell {
+pub struct TowerDriver {
     voter: Voter,
     vote_account: Option<Pubkey>,
     /// The claimed tower, which the voter adopts on `VoterInput::Activate`.
-    prepared: Option<Adopted>,
+    prepared: Option<AdoptedTower>,
     /// The times at which the newest blocks were frozen, for measuring vote latency.
-    frozen_at: BTreeMap<Slot, Tick>,
+    frozen_at: BTreeMap<Slot, MonoTime>,
     effects: Vec<Effect>,
 }
 
@@ -53,7 +53,7 @@ const FROZEN_SLOTS_KEPT: u64 = 64;
 /// has cast it, and accepting it would make every store look outdated for ever.
 const OWN_VOTE_DISTANCE_MAX: u64 = 50_000;
 
-impl TowerShell {
+impl TowerDriver {
     /// Creates the driver. `root` is the frozen genesis block or the blockstore's root.
     pub fn new(config: Config, root: FrozenBlock, vote_account: Option<Pubkey>) -> Self {
         Self {
@@ -71,50 +71,61 @@ impl TowerShell {
     }
 
     /// Returns when [`Self::timer`] is due.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         self.voter.next_deadline()
     }
 
     /// Handles a block that replay has frozen at the time `at`.
-    pub fn frozen(&mut self, now: Now, block: FrozenBlock, at: Tick, port: &mut impl TowerPort) -> Result<(), Failure> {
+    pub fn frozen(
+        &mut self,
+        now: ClockReadings,
+        block: FrozenBlock,
+        at: MonoTime,
+        io: &mut impl TowerIo,
+    ) -> Result<(), Failure> {
         self.frozen_at = self.frozen_at.split_off(&block.key.slot.saturating_sub(FROZEN_SLOTS_KEPT));
         self.frozen_at.insert(block.key.slot, at);
-        self.event(now, Event::Frozen(block), port)
+        self.event(now, Event::Frozen(block), io)
     }
 
     /// Handles votes from gossip, the vote port or blocks, whose signatures are already verified.
-    pub fn seen(&mut self, now: Now, votes: Vec<(Pubkey, BlockKey)>, port: &mut impl TowerPort) -> Result<(), Failure> {
+    pub fn seen(
+        &mut self,
+        now: ClockReadings,
+        votes: Vec<(Pubkey, BlockKey)>,
+        io: &mut impl TowerIo,
+    ) -> Result<(), Failure> {
         for (vote_account, block) in votes {
             let sane = block.slot <= self.voter.view().root.slot.saturating_add(OWN_VOTE_DISTANCE_MAX);
             if Some(vote_account) == self.vote_account && sane {
-                port.saw_own_vote(block.slot);
+                io.saw_own_vote(block.slot);
             }
             self.voter.handle(now, Event::GossipVote { vote_account, block }, &mut self.effects);
         }
-        self.perform(port)
+        self.perform(io)
     }
 
     /// Passes an event, such as a dropped or duplicate block, to the voter and performs its effects.
-    pub fn event(&mut self, now: Now, event: Event, port: &mut impl TowerPort) -> Result<(), Failure> {
+    pub fn event(&mut self, now: ClockReadings, event: Event, io: &mut impl TowerIo) -> Result<(), Failure> {
         self.voter.handle(now, event, &mut self.effects);
-        self.perform(port)
+        self.perform(io)
     }
 
     /// Handles an input of the role driver or the voting driver.
-    pub fn take(&mut self, now: Now, input: VoterInput, port: &mut impl TowerPort) -> Result<(), Failure> {
+    pub fn take(&mut self, now: ClockReadings, input: VoterInput, io: &mut impl TowerIo) -> Result<(), Failure> {
         match input {
-            VoterInput::Prepare(takeover) => self.prepare(*takeover, port),
+            VoterInput::Prepare(takeover) => self.prepare(*takeover, io),
             VoterInput::Activate => match self.prepared.take() {
-                Some(adopted) => self.event(now, Event::Adopt(adopted), port),
+                Some(adopted) => self.event(now, Event::Adopt(adopted), io),
                 None => Ok(()),
             },
             VoterInput::StandDown => {
                 self.prepared = None;
-                self.event(now, Event::StandDown, port)
+                self.event(now, Event::StandDown, io)
             }
             VoterInput::Answered { id: VoteRequestId(id), recorded } => {
                 let id = DecisionId(id);
-                self.event(now, if recorded { Event::Recorded { id } } else { Event::Refused { id } }, port)
+                self.event(now, if recorded { Event::Recorded { id } } else { Event::Refused { id } }, io)
             }
             // These answer requests that only the Alpenglow voter makes.
             VoterInput::HistoryOpened { .. } | VoterInput::Signed(_) => Ok(()),
@@ -122,27 +133,27 @@ impl TowerShell {
     }
 
     /// Examines the claimed tower, which the voter adopts when it is activated.
-    fn prepare(&mut self, takeover: Takeover, port: &mut impl TowerPort) -> Result<(), Failure> {
+    fn prepare(&mut self, takeover: Takeover, io: &mut impl TowerIo) -> Result<(), Failure> {
         let Takeover { term, identity, tower: adopted, .. } = takeover;
-        self.voter.speak_for(identity);
+        self.voter.set_identity(identity);
         let block = adopted.last_vote.map(|last| last.block);
-        let last_vote_replayed = block.is_none_or(|block| port.is_replayed(&block));
+        let last_vote_replayed = block.is_none_or(|block| io.is_replayed(&block));
         let free_from = self.voter.free_from(&adopted);
         self.prepared = Some(adopted);
         let last_vote = block.map(|block| block.slot);
-        port.prepared(Prepared { term, last_vote, block, last_vote_replayed, free_from })
+        io.prepared(PreparedHistory { term, last_vote, block, last_vote_replayed, free_from })
     }
 
     /// Fires the voter's timer. Returns false if nothing changed, so that another call is useless before a new event.
-    pub fn timer(&mut self, now: Now, port: &mut impl TowerPort) -> Result<bool, Failure> {
+    pub fn timer(&mut self, now: ClockReadings, io: &mut impl TowerIo) -> Result<bool, Failure> {
         let deadline = self.voter.next_deadline();
         self.voter.handle(now, Event::Timer, &mut self.effects);
         let idle = self.effects.is_empty() && self.voter.next_deadline() == deadline;
-        self.perform(port)?;
+        self.perform(io)?;
         Ok(!idle)
     }
 
-    fn perform(&mut self, port: &mut impl TowerPort) -> Result<(), Failure> {
+    fn perform(&mut self, io: &mut impl TowerIo) -> Result<(), Failure> {
         for effect in std::mem::take(&mut self.effects) {
             match effect {
                 Effect::Decide(decision) => {
@@ -150,18 +161,18 @@ impl TowerShell {
                         DecisionKind::Vote => self.frozen_at.get(&decision.slot).copied(),
                         DecisionKind::Refresh => None,
                     };
-                    port.record(decision, frozen_at)?;
+                    io.record(decision, frozen_at)?;
                 }
-                Effect::Reset { to } => port.reset(to, self.voter.may_lead(to.slot.saturating_add(1), &to))?,
-                Effect::Root(block) => port.root(block, self.voter.view().supermajority_root)?,
-                Effect::OptimisticallyConfirmed(block) => port.confirmed(block),
-                Effect::DuplicateConfirmed(block) => port.duplicate_confirmed(block)?,
-                Effect::SupermajorityRoot(slot) => port.majority_root(slot),
-                Effect::Held(hold) => port.held(&hold),
+                Effect::Reset { to } => io.reset(to, self.voter.may_lead(to.slot.saturating_add(1), &to))?,
+                Effect::Root(block) => io.root(block, self.voter.view().supermajority_root)?,
+                Effect::OptimisticallyConfirmed(block) => io.confirmed(block),
+                Effect::DuplicateConfirmed(block) => io.duplicate_confirmed(block)?,
+                Effect::SupermajorityRoot(slot) => io.majority_root(slot),
+                Effect::Held(hold) => io.held(&hold),
                 Effect::Quarantine(quarantine) => {
                     let reason = format!("{quarantine:?}");
                     tracing::warn!("the voter stops: {reason}");
-                    port.tell_role(match quarantine {
+                    io.send_to_role(match quarantine {
                         // Another process has voted with our keys and bypassed our store.
                         Quarantine::ChainAhead { on_chain: slot, .. }
                         | Quarantine::GossipAhead { seen: BlockKey { slot, .. }, .. } => {
@@ -170,7 +181,7 @@ impl TowerShell {
                         Quarantine::Malformed(_) => RoleEvent::TowerQuarantined { reason, safe_from: None },
                     })?;
                 }
-                Effect::Ignored(ignored) => port.ignored(&ignored),
+                Effect::Ignored(ignored) => io.ignored(&ignored),
             }
         }
         Ok(())

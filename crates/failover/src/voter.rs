@@ -3,9 +3,9 @@
 
 use {
     tandem_identity::SignedVotes,
-    tandem_tower_storage::Recorded,
+    tandem_tower_storage::StoredHistory,
     tandem_types::{Pubkey, Slot, Term},
-    tandem_vote::Adopted,
+    tandem_vote::AdoptedTower,
 };
 
 /// The consensus protocol that the cluster runs. It does not change while a node runs.
@@ -21,7 +21,7 @@ pub struct VoteRequestId(pub u64);
 
 /// An input for the voter.
 pub enum VoterInput {
-    /// This machine has claimed the identity. The voter loads its vote history and answers `RoleShell::prepared`.
+    /// This machine has claimed the identity. The voter loads its vote history and answers `RoleDriver::prepared`.
     Prepare(Box<Takeover>),
     /// The voter may vote from now on, bound by the history that it has loaded.
     Activate,
@@ -30,7 +30,7 @@ pub enum VoterInput {
     /// Says whether the store has recorded the votes of a request.
     Answered { id: VoteRequestId, recorded: bool },
     /// Holds the vote history that the Alpenglow voter has asked the store for.
-    HistoryOpened { term: Term, recorded: Recorded },
+    HistoryOpened { term: Term, recorded: StoredHistory },
     /// Holds our own Alpenglow votes after they were sent. Only then may the voter's pool count them.
     Signed(SignedVotes),
 }
@@ -42,5 +42,5 @@ pub struct Takeover {
     /// If the store has no history, earlier owners may have voted up to this slot. `None` means that nobody can have.
     pub outlives: Option<Slot>,
     /// The tower to continue. It is empty under Alpenglow, where the voter reads its history after the claim.
-    pub tower: Adopted,
+    pub tower: AdoptedTower,
 }

@@ -3,27 +3,29 @@
 
 use {
     crate::{
-        orders::{Prepared, PromiseInput, VoteRequest},
+        orders::{PreparedHistory, VoteRequest, VotingInput},
         voter::{VoteRequestId, VoterInput},
     },
     tandem_bls::{AggregateSignature, Vote},
     tandem_env::exit::Failure,
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{Cast, Recorded},
-    tandem_types::{Slot, Term, Tick},
-    tandem_votor::{Block, Certificate, Effect, Event, Fault, Ignored, Proposal, Record, RecordId, Start, Voter},
+    tandem_tower_storage::{ProposedVote, StoredHistory},
+    tandem_types::{MonoTime, Slot, Term},
+    tandem_votor::{
+        AdoptedHistory, Block, Certificate, Effect, Event, Fault, IgnoreReason, Proposal, RecordId, Start, Voter,
+    },
 };
 
 /// Performs the effects of the Votor driver. An error ends the node.
-pub trait VotorPort {
+pub trait VotorIo {
     /// Sends an input to the voting driver, which answers with a `VoterInput`.
-    fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure>;
+    fn send_to_voting(&mut self, input: VotingInput) -> Result<(), Failure>;
     /// Tells the role driver that the vote history is loaded.
-    fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure>;
+    fn prepared(&mut self, prepared: PreparedHistory) -> Result<(), Failure>;
     /// Sends an event to the role driver.
-    fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
     /// Sends a certificate to all other voters.
-    fn pass_on(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure>;
+    fn broadcast_certificate(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure>;
     /// Reports a finalized block, which may not have been replayed here yet.
     fn finalized(&mut self, block: Block) -> Result<(), Failure>;
     /// Reports that the window beginning with `first` may be built on `parent`, whoever leads it.
@@ -31,31 +33,31 @@ pub trait VotorPort {
     /// Asks repair for a certified block that is missing.
     fn fetch(&mut self, block: Block) -> Result<(), Failure>;
     /// Counts an event that Votor has ignored.
-    fn ignored(&mut self, what: &Ignored);
+    fn ignored(&mut self, what: &IgnoreReason);
 }
 
 /// Drives Votor for one node.
-pub struct VotorShell {
+pub struct VotorDriver {
     voter: Voter<AggregateSignature>,
     effects: Vec<Effect<AggregateSignature>>,
     /// The term whose vote history is being loaded.
     term: Option<Term>,
     /// The loaded vote history, which Votor adopts when it is activated.
-    prepared: Option<Record>,
+    prepared: Option<AdoptedHistory>,
     /// The slot of the block that is being handled, and when it was frozen.
-    frozen: Option<(Slot, Tick)>,
+    frozen: Option<(Slot, MonoTime)>,
 }
 
-impl VotorShell {
+impl VotorDriver {
     /// Creates a driver that follows the cluster and does not vote yet.
-    pub fn new(now: Tick, start: Start) -> Self {
+    pub fn new(now: MonoTime, start: Start) -> Self {
         let mut effects = vec![];
         let voter = Voter::new(now, start, &mut effects);
         Self { voter, effects, term: None, prepared: None, frozen: None }
     }
 
     /// Returns when `Event::Timer` is due.
-    pub fn next_deadline(&self) -> Tick {
+    pub fn next_deadline(&self) -> MonoTime {
         self.voter.next_deadline()
     }
 
@@ -82,49 +84,49 @@ impl VotorShell {
     /// Handles a vote, a certificate, a new epoch or a timeout.
     pub fn event(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         event: Event<AggregateSignature>,
-        port: &mut impl VotorPort,
+        io: &mut impl VotorIo,
     ) -> Result<(), Failure> {
         self.voter.handle(now, event, &mut self.effects);
-        self.perform(port)
+        self.perform(io)
     }
 
     /// Handles a block that replay has frozen at the time `at`.
     pub fn frozen(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         (block, parent): (Block, Block),
-        at: Tick,
-        port: &mut impl VotorPort,
+        at: MonoTime,
+        io: &mut impl VotorIo,
     ) -> Result<(), Failure> {
-        self.event(now, Event::Received { block, parent }, port)?;
+        self.event(now, Event::Received { block, parent }, io)?;
         self.frozen = Some((block.slot, at));
-        let told = self.event(now, Event::Frozen(block), port);
+        let told = self.event(now, Event::Frozen(block), io);
         self.frozen = None;
         told
     }
 
     /// Handles an input of the role driver or the voting driver. The caller counts `VoterInput::Signed` itself, because
     /// that takes our rank in the epoch.
-    pub fn take(&mut self, now: Tick, input: VoterInput, port: &mut impl VotorPort) -> Result<(), Failure> {
+    pub fn take(&mut self, now: MonoTime, input: VoterInput, io: &mut impl VotorIo) -> Result<(), Failure> {
         match input {
-            VoterInput::Prepare(takeover) => self.prepare(takeover.term, takeover.outlives, port),
-            VoterInput::HistoryOpened { term, recorded } => self.opened(term, recorded, port),
+            VoterInput::Prepare(takeover) => self.prepare(takeover.term, takeover.outlives, io),
+            VoterInput::HistoryOpened { term, recorded } => self.opened(term, recorded, io),
             VoterInput::Activate => match self.prepared.take() {
-                Some(record) => self.event(now, Event::Adopt(record), port),
+                Some(record) => self.event(now, Event::Adopt(record), io),
                 None => Ok(()),
             },
             VoterInput::StandDown => {
                 (self.term, self.prepared) = (None, None);
-                self.event(now, Event::StandDown, port)
+                self.event(now, Event::StandDown, io)
             }
-            VoterInput::Answered { id, recorded } => self.answered(now, RecordId(id.0), recorded, port),
+            VoterInput::Answered { id, recorded } => self.answered(now, RecordId(id.0), recorded, io),
             VoterInput::Signed(_) => Ok(()),
         }
     }
 
-    fn prepare(&mut self, term: Term, outlives: Option<Slot>, port: &mut impl VotorPort) -> Result<(), Failure> {
+    fn prepare(&mut self, term: Term, outlives: Option<Slot>, io: &mut impl VotorIo) -> Result<(), Failure> {
         (self.term, self.prepared) = (Some(term), None);
         // Nothing is finalized yet when a cluster begins.
         let begins = outlives.is_none() && self.voter.finality().is_empty();
@@ -133,68 +135,68 @@ impl VotorShell {
             true => self.voter.root().slot,
             false => self.voter.floor_without_record().max(outlives.unwrap_or(0)),
         };
-        port.tell_promise(PromiseInput::OpenHistory { term, floor })
+        io.send_to_voting(VotingInput::OpenHistory { term, floor })
     }
 
-    fn opened(&mut self, term: Term, recorded: Recorded, port: &mut impl VotorPort) -> Result<(), Failure> {
+    fn opened(&mut self, term: Term, recorded: StoredHistory, io: &mut impl VotorIo) -> Result<(), Failure> {
         if self.term != Some(term) {
             return Ok(());
         }
-        let Recorded { closed: floor, newest: last_vote, votes } = recorded;
-        self.prepared = Some(Record { votes, floor });
+        let StoredHistory { closed: floor, newest: last_vote, votes } = recorded;
+        self.prepared = Some(AdoptedHistory { votes, floor });
         // There are no lockouts, so there is no block to wait for.
-        port.prepared(Prepared { term, last_vote, block: None, last_vote_replayed: true, free_from: 0 })
+        io.prepared(PreparedHistory { term, last_vote, block: None, last_vote_replayed: true, free_from: 0 })
     }
 
-    fn answered(&mut self, now: Tick, id: RecordId, recorded: bool, port: &mut impl VotorPort) -> Result<(), Failure> {
+    fn answered(&mut self, now: MonoTime, id: RecordId, recorded: bool, io: &mut impl VotorIo) -> Result<(), Failure> {
         self.voter.handle(now, if recorded { Event::Recorded(id) } else { Event::Refused(id) }, &mut self.effects);
-        let is_late = self.effects.iter().any(|effect| matches!(effect, Effect::Ignored(Ignored::StaleAnswer(_))));
-        self.perform(port)?;
+        let is_late = self.effects.iter().any(|effect| matches!(effect, Effect::Ignored(IgnoreReason::StaleAnswer(_))));
+        self.perform(io)?;
         if recorded || is_late {
             return Ok(());
         }
         // Votor decides nothing more in this term. An owner that stayed would look alive and never vote again.
         let reason = "the store refused a vote of Alpenglow".to_owned();
-        port.tell_role(RoleEvent::TowerQuarantined { reason, safe_from: None })
+        io.send_to_role(RoleEvent::TowerQuarantined { reason, safe_from: None })
     }
 
-    fn perform(&mut self, port: &mut impl VotorPort) -> Result<(), Failure> {
+    fn perform(&mut self, io: &mut impl VotorIo) -> Result<(), Failure> {
         let mut repeated = Vec::new();
         for effect in std::mem::take(&mut self.effects) {
             match effect {
                 Effect::Record { id, votes, root } => {
-                    let votes: Vec<Cast> = votes.into_iter().map(cast).collect();
+                    let votes: Vec<ProposedVote> = votes.into_iter().map(cast).collect();
                     let notarizes = |slot| {
                         votes.iter().any(|cast| matches!(cast.vote, Vote::Notarize { slot: of, .. } if of == slot))
                     };
                     let frozen_at = self.frozen.filter(|(slot, _)| notarizes(*slot)).map(|(_, at)| at);
                     let id = Some(VoteRequestId(id.0));
-                    port.tell_promise(PromiseInput::Votes(VoteRequest { id, votes, root, frozen_at }))?;
+                    io.send_to_voting(VotingInput::Votes(VoteRequest { id, votes, root, frozen_at }))?;
                 }
                 // The store does not check the parent of a vote that it has already recorded.
-                Effect::Repeat(vote) => repeated.push(Cast { vote, parent: None }),
-                Effect::Certificate(certificate) => port.pass_on(&certificate)?,
-                Effect::Fetch(block) => port.fetch(block)?,
-                Effect::Finalized(block) => port.finalized(block)?,
-                Effect::ParentReady { slot, parent } => port.parent_ready(slot, parent)?,
+                Effect::Repeat(vote) => repeated.push(ProposedVote { vote, parent: None }),
+                Effect::Certificate(certificate) => io.broadcast_certificate(&certificate)?,
+                Effect::Fetch(block) => io.fetch(block)?,
+                Effect::Finalized(block) => io.finalized(block)?,
+                Effect::ParentReady { slot, parent } => io.parent_ready(slot, parent)?,
                 // The follower sets the root, because it also sees the certificates in block footers.
                 Effect::Root(_) => {}
                 Effect::Fault(fault @ Fault::Record(_)) => {
-                    port.tell_role(RoleEvent::TowerQuarantined { reason: fault.to_string(), safe_from: None })?;
+                    io.send_to_role(RoleEvent::TowerQuarantined { reason: fault.to_string(), safe_from: None })?;
                 }
                 Effect::Fault(fault) => return Err(Failure::failed(fault)),
-                Effect::Ignored(ignored) => port.ignored(&ignored),
+                Effect::Ignored(ignored) => io.ignored(&ignored),
             }
         }
         if repeated.is_empty() {
             return Ok(());
         }
         let root = self.voter.root().slot;
-        port.tell_promise(PromiseInput::Votes(VoteRequest { id: None, votes: repeated, root, frozen_at: None }))
+        io.send_to_voting(VotingInput::Votes(VoteRequest { id: None, votes: repeated, root, frozen_at: None }))
     }
 }
 
-fn cast(proposal: Proposal) -> Cast {
+fn cast(proposal: Proposal) -> ProposedVote {
     let Proposal { vote, parent } = proposal;
-    Cast { vote, parent: parent.map(|parent| (parent.slot, parent.id)) }
+    ProposedVote { vote, parent: parent.map(|parent| (parent.slot, parent.id)) }
 }

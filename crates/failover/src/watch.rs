@@ -4,7 +4,7 @@ use {
     crate::orders::FailoverInput,
     tandem_fence::{
         Keys,
-        hints::{BeatRecord, HoldRecord, ReleaseCause},
+        hints::{HeartbeatRecord, HoldRecord, ReleaseCause},
         kv::{KeyValue, WatchEvent},
         records::{IntentRecord, LogRecord, OwnerRecord, Record},
     },
@@ -18,7 +18,7 @@ pub enum Hint {
 }
 
 /// The store keys of one identity whose changes matter to the role driver.
-pub struct Watched {
+pub struct WatchedKeys {
     owner: String,
     intent: String,
     hold: String,
@@ -31,7 +31,7 @@ pub struct Watched {
     agave: Option<String>,
 }
 
-impl Watched {
+impl WatchedKeys {
     /// Selects the keys to watch from an identity's keys.
     pub fn new(keys: &Keys) -> Self {
         Self {
@@ -57,17 +57,17 @@ impl Watched {
     }
 
     /// Decodes a heartbeat. That of an owner that cannot vote is ignored, as it must not delay a takeover.
-    fn beat(&self, entry: &KeyValue) -> Option<BeatRecord> {
-        (entry.key == self.alive).then(|| BeatRecord::decode(&entry.value).ok())?.filter(|beat| beat.may_vote)
+    fn beat(&self, entry: &KeyValue) -> Option<HeartbeatRecord> {
+        (entry.key == self.alive).then(|| HeartbeatRecord::decode(&entry.value).ok())?.filter(|beat| beat.may_vote)
     }
 
     fn sign(&self, entry: &KeyValue) -> Option<FailoverInput> {
         let revision = entry.mod_revision;
-        let is_mute = || BeatRecord::decode(&entry.value).is_ok_and(|beat| !beat.may_vote);
+        let is_mute = || HeartbeatRecord::decode(&entry.value).is_ok_and(|beat| !beat.may_vote);
         if entry.key == self.alive && is_mute() {
             None
         } else if self.signs.contains(&entry.key) {
-            Some(FailoverInput::Sign(revision))
+            Some(FailoverInput::OwnerWrite(revision))
         } else if entry.key == self.hold {
             let hold = HoldRecord::decode(&entry.value).unwrap_or_else(|_| HoldRecord::unreadable());
             Some(FailoverInput::Hold(Box::new(hold)))

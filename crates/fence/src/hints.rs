@@ -9,7 +9,7 @@ use {
 
 /// The heartbeat that the identity's owner writes to the store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct BeatRecord {
+pub struct HeartbeatRecord {
     pub term: Term,
     pub beat: u64,
     #[serde(default)]
@@ -206,7 +206,7 @@ pub struct FilesRecord {
     pub at: UnixMillis,
 }
 
-impl Record for BeatRecord {
+impl Record for HeartbeatRecord {
     const KIND: &'static str = "alive";
 }
 impl Record for HoldRecord {

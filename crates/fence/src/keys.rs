@@ -46,11 +46,11 @@ impl Keys {
     }
 
     /// Sets the other identity that last claimed the vote account, so that its records are read too.
-    pub fn after(self, speaker: Option<Pubkey>) -> Self {
-        let before = speaker.map(|speaker| {
-            let keys = Self::in_cluster(self.cluster.clone(), &speaker);
-            let keys = if self.agave.is_some() { keys.mirror_agave(&speaker) } else { keys };
-            Box::new((speaker, keys))
+    pub fn after(self, predecessor: Option<Pubkey>) -> Self {
+        let before = predecessor.map(|predecessor| {
+            let keys = Self::in_cluster(self.cluster.clone(), &predecessor);
+            let keys = if self.agave.is_some() { keys.mirror_agave(&predecessor) } else { keys };
+            Box::new((predecessor, keys))
         });
         Self { before, ..self }
     }

@@ -7,14 +7,14 @@ use {
 };
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Memory {
+pub struct MemoryKv {
     pub store_id: u64,
     pub revision: Revision,
     /// The value of each key, and the revision of its last change.
     pub entries: BTreeMap<String, (Vec<u8>, Revision)>,
 }
 
-impl Memory {
+impl MemoryKv {
     /// Creates an empty store at revision 1, as etcd does, so that 0 can mean "never written".
     pub fn new(store_id: u64) -> Self {
         Self { store_id, revision: 1, entries: BTreeMap::new() }
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn compares_decide_and_one_transaction_is_one_revision() {
-        let mut store = Memory::new(5);
+        let mut store = MemoryKv::new(5);
         let absent = |key: &str| Compare { key: key.into(), mod_revision: 0 };
         let first = Txn { compares: vec![absent("a")], then: vec![put("a", "1"), put("b", "2")], otherwise: vec![] };
         let reply = store.apply(&first);

@@ -31,12 +31,12 @@ mod wish;
 mod writes;
 
 pub use {
-    claim::{Claim, ClaimOptions, ClaimOutcome, ClaimRequest, Claimed, CompleteLog, Found, Release},
-    hints::{Announce, DropTower, Forget, Pulse, ReadNotes, ReadPulse, SetHold},
-    succession::{Before, Succession},
+    claim::{Claim, ClaimOptions, ClaimOutcome, ClaimRequest, ClaimedRecords, CompleteLog, GrantedClaim, Release},
+    hints::{DeleteRehearsal, DropTower, PairActivity, ReadActivity, ReadNotes, SetHold, WritePresence},
+    succession::{Predecessor, Succession},
     votes::{CloseSlots, HistoryView, InspectHistory, ReadHistory, ReadHistoryHead, RecordVotes, WINDOWS_MAX},
     wish::{IntentOutcome, ReadAll, ReadLogs, WriteIntent},
-    writes::{Beat, ClaimLeaderSlot, RecordTowerVote},
+    writes::{ClaimLeaderSlot, RecordTowerVote, WriteHeartbeat},
 };
 
 use {
@@ -71,7 +71,7 @@ pub struct StoreView {
     /// The record of the identity that last claimed the vote account, if the keys name an account.
     pub account: Option<Versioned<AccountRecord>>,
     /// The records of the other identity that last claimed the vote account, if the keys name one.
-    pub before: Option<Before>,
+    pub before: Option<Predecessor>,
     /// The revision of the newest heartbeat of this identity or its predecessor, or 0 if there is none.
     pub beat: Revision,
     pub revision: Revision,
@@ -121,7 +121,7 @@ pub struct Fence {
 
 /// An owner's fence, and the current revisions of the records that only it may write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Held {
+pub struct Ownership {
     pub fence: Fence,
     pub tower_revision: Revision,
     pub window_revision: Revision,
@@ -130,12 +130,12 @@ pub struct Held {
 
 /// The newest store revision that this process has seen. A store that shows less was restored or replaced (I6).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Knowledge {
+pub struct SeenRevision {
     pub store_id: Option<u64>,
     pub revision: Revision,
 }
 
-impl Knowledge {
+impl SeenRevision {
     /// Notes a reply's revision. Fails if the store's id has changed or its revision has gone back.
     pub fn observe(&mut self, reply: &TxnReply) -> Result<(), Quarantine> {
         match self.store_id {
@@ -147,7 +147,7 @@ impl Knowledge {
         if reply.revision < self.revision {
             return Err(Quarantine::WentBack { known: self.revision, found: reply.revision });
         }
-        *self = Knowledge { store_id: Some(reply.store_id), revision: reply.revision };
+        *self = SeenRevision { store_id: Some(reply.store_id), revision: reply.revision };
         Ok(())
     }
 }
@@ -212,7 +212,7 @@ pub fn describe_owner(owner: Option<&OwnerRecord>) -> String {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step<T> {
     Done(T),
-    /// The transaction must be sent again. It was not applied, or its outcome is unknown ([`InFlight::unresolved`]).
+    /// The transaction must be sent again. It was not applied, or its outcome is unknown ([`PendingOperation::unresolved`]).
     Again(KvError),
 }
 
@@ -231,12 +231,12 @@ pub trait Operation {
 
 /// An operation in progress, and whether an unanswered attempt may have been applied.
 #[derive(Clone, Debug)]
-pub struct InFlight<O> {
+pub struct PendingOperation<O> {
     operation: O,
     unresolved: bool,
 }
 
-impl<O: Operation> InFlight<O> {
+impl<O: Operation> PendingOperation<O> {
     /// Wraps an operation that has not been sent yet.
     pub fn new(operation: O) -> Self {
         Self { operation, unresolved: false }
@@ -250,12 +250,12 @@ impl<O: Operation> InFlight<O> {
     /// Handles the result of one attempt. Fails if this process is fenced or the store cannot be trusted.
     pub fn handle(
         &mut self,
-        knowledge: &mut Knowledge,
+        seen_revision: &mut SeenRevision,
         answer: Result<TxnReply, KvError>,
     ) -> Result<Step<O::Output>, Fault> {
         match answer {
             Ok(reply) => {
-                knowledge.observe(&reply)?;
+                seen_revision.observe(&reply)?;
                 let output = self.operation.interpret(&reply)?;
                 self.unresolved = false;
                 Ok(Step::Done(output))
@@ -277,11 +277,11 @@ impl<O: Operation> InFlight<O> {
     /// still hold, a delayed attempt may yet be applied.
     pub fn handle_read_back(
         &mut self,
-        knowledge: &mut Knowledge,
+        seen_revision: &mut SeenRevision,
         answer: Result<TxnReply, KvError>,
     ) -> Result<Option<O::Output>, Fault> {
         let Ok(reply) = answer else { return Ok(None) };
-        knowledge.observe(&reply)?;
+        seen_revision.observe(&reply)?;
         if reply.succeeded {
             return Ok(None);
         }
@@ -320,13 +320,13 @@ fn get_all(keys: &Keys) -> Vec<Op> {
 
 /// The optional reads that [`get_all`] includes, which determine the layout of its reply.
 #[derive(Clone, Copy, Debug)]
-struct Shape {
+struct ReadLayout {
     mirrored: bool,
     account: Option<Pubkey>,
     before: Option<Pubkey>,
 }
 
-impl Shape {
+impl ReadLayout {
     fn of(keys: &Keys) -> Self {
         let account = keys.account().map(|(account, _)| *account);
         let before = keys.before().filter(|_| account.is_some()).map(|(identity, _)| identity);
@@ -353,14 +353,14 @@ fn owned(keys: &Keys, fence: &Fence) -> Vec<Compare> {
 }
 
 /// Decodes the reply to the reads of [`get_all`].
-fn view_of(shape: Shape, reply: &TxnReply) -> Result<StoreView, Fault> {
+fn view_of(shape: ReadLayout, reply: &TxnReply) -> Result<StoreView, Fault> {
     let mut reads = Reads(reply.reads.iter());
     let [owner, tower, window] = [reads.next()?, reads.next()?, reads.next()?];
     let [intent, votes, alive] = [reads.next()?, reads.next()?, reads.next()?];
     let agave = if shape.mirrored { Some(reads.agave()?) } else { None };
     let account = if shape.account.is_some() { record(reads.next()?)? } else { None };
     let before = match (shape.account, shape.before) {
-        (Some(account), Some(identity)) => Some(Before::read(identity, account, shape.mirrored, &mut reads)?),
+        (Some(account), Some(identity)) => Some(Predecessor::read(identity, account, shape.mirrored, &mut reads)?),
         (Some(_) | None, _) => None,
     };
     reads.end()?;
@@ -382,7 +382,7 @@ fn view_of(shape: Shape, reply: &TxnReply) -> Result<StoreView, Fault> {
 }
 
 /// Checks that the owner record read by a successful write is ours, as a second defense behind the compares.
-fn insist_on_own(fence: &Fence, read: &[KeyValue]) -> Result<(), Fault> {
+fn check_owner(fence: &Fence, read: &[KeyValue]) -> Result<(), Fault> {
     let owner = record::<OwnerRecord>(read)?;
     match &owner {
         Some(owner) if is_own(fence, owner) => Ok(()),
@@ -430,12 +430,12 @@ mod tests {
     }
 
     #[test]
-    fn knowledge_only_grows() {
-        let mut knowledge = Knowledge::default();
-        assert_eq!(knowledge.observe(&reply(1, 10)), Ok(()));
-        assert_eq!(knowledge.observe(&reply(1, 10)), Ok(()), "reading twice is no regression");
-        assert_eq!(knowledge.observe(&reply(1, 9)), Err(Quarantine::WentBack { known: 10, found: 9 }));
-        assert_eq!(knowledge.observe(&reply(2, 99)), Err(Quarantine::OtherStore { known: 1, found: 2 }));
-        assert_eq!(knowledge, Knowledge { store_id: Some(1), revision: 10 }, "a bad reply teaches nothing");
+    fn the_seen_revision_only_grows() {
+        let mut seen_revision = SeenRevision::default();
+        assert_eq!(seen_revision.observe(&reply(1, 10)), Ok(()));
+        assert_eq!(seen_revision.observe(&reply(1, 10)), Ok(()), "reading twice is no regression");
+        assert_eq!(seen_revision.observe(&reply(1, 9)), Err(Quarantine::WentBack { known: 10, found: 9 }));
+        assert_eq!(seen_revision.observe(&reply(2, 99)), Err(Quarantine::OtherStore { known: 1, found: 2 }));
+        assert_eq!(seen_revision, SeenRevision { store_id: Some(1), revision: 10 }, "a bad reply teaches nothing");
     }
 }

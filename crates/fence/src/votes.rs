@@ -45,10 +45,10 @@ impl Record for HistoryHead {
 
 /// The votes of the slots of one leader window, in the order in which they were cast.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(into = "Words", try_from = "Words")]
+#[serde(into = "VoteTexts", try_from = "VoteTexts")]
 pub struct WindowVotes(pub BTreeMap<Slot, Vec<Vote>>);
 
-type Words = BTreeMap<Slot, Vec<String>>;
+type VoteTexts = BTreeMap<Slot, Vec<String>>;
 
 impl Record for WindowVotes {
     const KIND: &'static str = "vote window";
@@ -59,25 +59,25 @@ pub fn window_of(slot: Slot) -> u64 {
     slot / NUM_CONSECUTIVE_LEADER_SLOTS
 }
 
-impl From<WindowVotes> for Words {
+impl From<WindowVotes> for VoteTexts {
     fn from(window: WindowVotes) -> Self {
-        window.0.into_iter().map(|(slot, votes)| (slot, votes.into_iter().map(said).collect())).collect()
+        window.0.into_iter().map(|(slot, votes)| (slot, votes.into_iter().map(format_vote).collect())).collect()
     }
 }
 
-impl TryFrom<Words> for WindowVotes {
+impl TryFrom<VoteTexts> for WindowVotes {
     type Error = String;
 
-    fn try_from(words: Words) -> Result<Self, Self::Error> {
+    fn try_from(words: VoteTexts) -> Result<Self, Self::Error> {
         let slots = words.into_iter().map(|(slot, words)| {
-            let votes: Result<Vec<Vote>, String> = words.iter().map(|word| heard(slot, word)).collect();
+            let votes: Result<Vec<Vote>, String> = words.iter().map(|word| parse_vote(slot, word)).collect();
             Ok::<_, String>((slot, votes?))
         });
         slots.collect::<Result<_, _>>().map(Self)
     }
 }
 
-fn said(vote: Vote) -> String {
+fn format_vote(vote: Vote) -> String {
     match vote {
         Vote::Notarize { block, .. } => format!("notarize {block}"),
         Vote::NotarizeFallback { block, .. } => format!("notarize-fallback {block}"),
@@ -87,7 +87,7 @@ fn said(vote: Vote) -> String {
     }
 }
 
-fn heard(slot: Slot, word: &str) -> Result<Vote, String> {
+fn parse_vote(slot: Slot, word: &str) -> Result<Vote, String> {
     let block = |id: &str| id.parse().map(BlockId).map_err(|_| format!("`{id}` is not the id of a block in base58"));
     match word.split_once(' ') {
         Some(("notarize", id)) => Ok(Vote::Notarize { slot, block: block(id)? }),

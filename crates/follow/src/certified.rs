@@ -38,7 +38,7 @@ pub enum Effect {
 
 /// The tracker of the root and the tip under Alpenglow. It needs no clock, leader schedule or stakes.
 #[derive(Debug)]
-pub struct Follower {
+pub struct CommitmentTracker {
     root: Block,
     tip: Block,
     blocks: BTreeMap<Block, Node>,
@@ -54,7 +54,7 @@ struct Node {
     children: BTreeSet<Block>,
 }
 
-impl Follower {
+impl CommitmentTracker {
     /// Creates a tracker at `root`, which must be frozen and finalized.
     pub fn new(root: Block) -> Self {
         let blocks = BTreeMap::from([(root, Node::default())]);
@@ -164,7 +164,7 @@ mod tests {
     /// Runs a script with one `event => effects` step per line, starting at root 7.
     #[track_caller]
     fn check(case: &str) {
-        let mut follower = Follower::new(block("7"));
+        let mut follower = CommitmentTracker::new(block("7"));
         for line in case.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let (step, expected) = line.split_once(" =>").expect("a step and what comes of it");
             let slot = |name| block(name).slot;
@@ -181,11 +181,11 @@ mod tests {
             };
             let mut out = Vec::new();
             follower.handle(event, &mut out);
-            let tell = |effect| match effect {
+            let describe = |effect| match effect {
                 Effect::Root(block) => format!("root {}", name(block)),
                 Effect::Tip(block) => format!("tip {}", name(block)),
             };
-            assert_eq!(out.into_iter().map(tell).collect::<Vec<_>>().join(", "), expected.trim(), "{step}");
+            assert_eq!(out.into_iter().map(describe).collect::<Vec<_>>().join(", "), expected.trim(), "{step}");
         }
     }
 

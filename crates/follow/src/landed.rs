@@ -21,7 +21,7 @@ use {
 
 /// A frozen block with the state of its vote accounts.
 #[derive(Clone, Debug)]
-pub struct Frozen {
+pub struct BlockVotes {
     pub key: BlockKey,
     pub parent: BlockKey,
     pub epoch: Epoch,
@@ -51,12 +51,12 @@ pub enum Effect {
     DuplicateConfirmed(BlockKey),
     /// More than 2/3 of the stake has this slot or a later one as its root.
     SupermajorityRoot(Slot),
-    Ignored(Ignored),
+    Ignored(IgnoreReason),
 }
 
 /// The reason why a frozen block or a vote was ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ignored {
+pub enum IgnoreReason {
     AlreadyFrozen(BlockKey),
     /// The block's parent was never frozen, or has been pruned.
     UnknownParent(BlockKey),
@@ -71,7 +71,8 @@ pub enum Ignored {
 
 /// The state of Tower BFT fork choice and confirmation. `I` is the caller's data for each block in the tree.
 #[derive(Debug)]
-pub struct Follower<I> {
+#[doc(alias = "AggregateCommitmentService")]
+pub struct ForkChoice<I> {
     forks: Forks<I>,
     voters: Voters,
     confirmations: Confirmations,
@@ -82,9 +83,9 @@ pub struct Follower<I> {
     majority_root: Option<Slot>,
 }
 
-impl<I> Follower<I> {
+impl<I> ForkChoice<I> {
     /// Starts the fork tree at `root`. `info` builds the caller's data from the voter indexes of `root.votes`.
-    pub fn new(root: &Frozen, info: impl FnOnce(&[VoterIx]) -> I) -> Self {
+    pub fn new(root: &BlockVotes, info: impl FnOnce(&[VoterIx]) -> I) -> Self {
         let mut voters = Voters::default();
         let (info, tally) = (info(&voters.learn(root)), Tally::new(root, &[]));
         Self {
@@ -124,13 +125,18 @@ impl<I> Follower<I> {
     }
 
     /// Adds a frozen block after its parent and counts its votes. Returns false if it is ignored. See `new` for `info`.
-    pub fn handle_frozen(&mut self, block: &Frozen, info: impl FnOnce(&[VoterIx]) -> I, out: &mut Vec<Effect>) -> bool {
+    pub fn handle_frozen(
+        &mut self,
+        block: &BlockVotes,
+        info: impl FnOnce(&[VoterIx]) -> I,
+        out: &mut Vec<Effect>,
+    ) -> bool {
         let ignored = if self.forks.contains(&block.key) {
-            Some(Ignored::AlreadyFrozen(block.key))
+            Some(IgnoreReason::AlreadyFrozen(block.key))
         } else if !self.forks.contains(&block.parent) {
-            Some(Ignored::UnknownParent(block.key))
+            Some(IgnoreReason::UnknownParent(block.key))
         } else if block.parent.slot >= block.key.slot {
-            Some(Ignored::NotAfterParent(block.key))
+            Some(IgnoreReason::NotAfterParent(block.key))
         } else {
             None
         };
@@ -184,11 +190,11 @@ impl<I> Follower<I> {
     pub fn handle_vote(&mut self, account: &Pubkey, key: BlockKey, out: &mut Vec<Effect>) {
         let root = self.forks.root().slot;
         let Some(voter) = self.voters.get(account) else {
-            out.push(Effect::Ignored(Ignored::UnknownVoter));
+            out.push(Effect::Ignored(IgnoreReason::UnknownVoter));
             return;
         };
         if key.slot <= root || key.slot > root.saturating_add(VOTE_DISTANCE_MAX) {
-            out.push(Effect::Ignored(Ignored::VoteOutOfRange));
+            out.push(Effect::Ignored(IgnoreReason::VoteOutOfRange));
             return;
         }
         if self.forks.contains(&key) {
@@ -245,7 +251,7 @@ impl<I> Follower<I> {
                     self.announce(key, out);
                 }
             }
-            Err(_) => out.push(Effect::Ignored(Ignored::RivalVersion)),
+            Err(_) => out.push(Effect::Ignored(IgnoreReason::RivalVersion)),
         }
     }
 

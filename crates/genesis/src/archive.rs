@@ -12,7 +12,7 @@ use {
         path::{Component, Path},
         sync::Arc,
     },
-    tandem_limits::{Counted, Expansion, HeaderLimit},
+    tandem_limits::{CountingReader, ExpansionLimit, HeaderLimit},
     tar::{Builder, EntryType, Header},
 };
 
@@ -23,8 +23,8 @@ pub(crate) fn read(path: &Path, file: impl Read, bytes_max: u64) -> Result<Vec<u
     let too_large = || GenesisError::TooLarge { path: path.to_owned(), max: bytes_max };
     // The limit covers skipped members too, so that a small file cannot keep us unpacking for hours.
     let compressed = Arc::default();
-    let unpacked =
-        EXPANSION.limit(BzDecoder::new(Counted { source: file, bytes: Arc::clone(&compressed) }), compressed.clone());
+    let unpacked = EXPANSION
+        .limit(BzDecoder::new(CountingReader { source: file, bytes: Arc::clone(&compressed) }), compressed.clone());
     let (mut archive, header_limit) =
         HeaderLimit::open(unpacked.take(bytes_max.saturating_mul(2).saturating_add(OVERHEAD_BYTES_MAX)));
     let mut genesis = None;
@@ -88,7 +88,7 @@ fn is_blockstore(folder: &OsStr) -> bool {
 }
 
 /// The limit on decompression. For comparison, agave unpacks at most 10 MiB by default.
-const EXPANSION: Expansion = Expansion { free_bytes: 64 << 20, ratio: 1_000 };
+const EXPANSION: ExpansionLimit = ExpansionLimit { free_bytes: 64 << 20, ratio: 1_000 };
 /// The most members that an archive may have (hardened_unpack.rs: `MAX_GENESIS_ARCHIVE_UNPACKED_COUNT`).
 const ENTRIES_MAX: usize = 100;
 /// The allowance for the tar headers, names and padding of `ENTRIES_MAX` members.

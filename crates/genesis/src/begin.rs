@@ -15,7 +15,7 @@ use {
 const FILE: &str = "cluster-begins-here";
 
 /// Writes the marker that lets the validator on this ledger folder start a new cluster.
-pub fn say_begins(ledger: &Path) -> Result<(), GenesisError> {
+pub fn mark_new_cluster(ledger: &Path) -> Result<(), GenesisError> {
     let path = ledger.join(FILE);
     let text = "The validator that starts on this folder begins the cluster. Its first vote takes this file away.\n";
     fs::write(&path, text).map_err(|source| GenesisError::Write { path, source })
@@ -23,16 +23,16 @@ pub fn say_begins(ledger: &Path) -> Result<(), GenesisError> {
 
 /// The marker file of a new cluster, which exists only until the first vote from its ledger folder.
 #[derive(Default, Debug)]
-pub struct Beginning(Option<PathBuf>);
+pub struct NewClusterMarker(Option<PathBuf>);
 
-impl Beginning {
+impl NewClusterMarker {
     /// Checks for the marker file without removing it.
     pub fn read(ledger: &Path) -> Self {
         Self(Some(ledger.join(FILE)).filter(|path| path.exists()))
     }
 
     /// Returns whether the marker exists, so that this run starts a new cluster.
-    pub fn is_said(&self) -> bool {
+    pub fn is_present(&self) -> bool {
         self.0.is_some()
     }
 
@@ -60,14 +60,14 @@ mod tests {
     fn a_cluster_begins_until_somebody_speaks() {
         let ledger = std::env::temp_dir().join(format!("tandem-begins-{}", std::process::id()));
         fs::create_dir_all(&ledger).unwrap();
-        assert!(!Beginning::read(&ledger).is_said(), "a genesis that was copied says nothing");
-        say_begins(&ledger).unwrap();
-        assert!(Beginning::read(&ledger).is_said());
-        let mut beginning = Beginning::read(&ledger);
-        assert!(beginning.is_said(), "a start that said nothing leaves it to the next");
-        beginning.end().unwrap();
-        beginning.end().unwrap();
-        assert_eq!([beginning.is_said(), Beginning::read(&ledger).is_said()], [false, false]);
+        assert!(!NewClusterMarker::read(&ledger).is_present(), "a genesis that was copied says nothing");
+        mark_new_cluster(&ledger).unwrap();
+        assert!(NewClusterMarker::read(&ledger).is_present());
+        let mut new_cluster_marker = NewClusterMarker::read(&ledger);
+        assert!(new_cluster_marker.is_present(), "a start that said nothing leaves it to the next");
+        new_cluster_marker.end().unwrap();
+        new_cluster_marker.end().unwrap();
+        assert_eq!([new_cluster_marker.is_present(), NewClusterMarker::read(&ledger).is_present()], [false, false]);
         fs::remove_dir_all(&ledger).unwrap();
     }
 }

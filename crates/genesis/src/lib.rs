@@ -14,7 +14,7 @@ mod programs;
 mod public_clusters;
 mod slot_zero;
 
-pub use begin::{Beginning, say_begins};
+pub use begin::{NewClusterMarker, mark_new_cluster};
 pub use development::{
     ALPENGLOW, BlsKeyError, DevelopmentError, DevelopmentGenesis, FEATURES_ALWAYS_OBEYED, ValidatorSpec, bls_pubkey,
     features_for_steady_slots,

@@ -4,7 +4,7 @@ use {
     crate::genesis::Genesis,
     std::convert::Infallible,
     tandem_entry::{Entry, create_ticks},
-    tandem_shred::{Cursor, Shred, Shredded, Shredder, shred_version},
+    tandem_shred::{Cursor, Shred, ShredBatch, Shredder, shred_version},
     tandem_types::{BlockId, Hash, Keypair, Signer},
 };
 
@@ -35,7 +35,7 @@ impl SlotZero {
         // from the genesis hash makes slot 0 identical on all Tandem nodes.
         let key = Keypair::new_from_array(genesis.hash.to_bytes());
         let sign = |root: &Hash| Ok::<_, Infallible>(key.sign_message(root.as_ref()));
-        let Shredded { data, code, next } = shredder
+        let ShredBatch { data, code, next } = shredder
             .make_entries(sign, Cursor::start(BlockId(genesis.hash)), &entries, true)
             .expect("invariant: at most 65,536 ticks of 48 bytes fit in a slot, and this key signs everything");
         Self { entries, last_blockhash, block_id: BlockId(next.chained_root), data_shreds: data, code_shreds: code }

@@ -20,7 +20,7 @@ struct Case {
 }
 
 #[test]
-fn two_validators_as_on_a_desk_needs_agave() {
+fn two_local_validators_needs_agave() {
     check(Case {
         validators: 2,
         slots_per_epoch: 8_192,

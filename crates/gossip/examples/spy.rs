@@ -12,7 +12,7 @@ use {
         time::{Duration, Instant, SystemTime, UNIX_EPOCH},
     },
     tandem_gossip::{Config, Effect, Event, Gossip},
-    tandem_types::{Pubkey, Signature, Signer as _, Tick, UnixMillis},
+    tandem_types::{MonoTime, Pubkey, Signature, Signer as _, UnixMillis},
     tandem_wire::{
         NodeMessage,
         contact_info::{CLIENT_TANDEM, ContactInfo, SocketTag, Version},
@@ -70,11 +70,11 @@ fn gossip_for(
     let (mut effects, mut buffer) = (Vec::new(), [0u8; 2048]);
     let (mut sent, mut received, mut votes) = (0u64, 0u64, 0u64);
     while start.elapsed() < span {
-        let now = Tick(start.elapsed().as_nanos() as u64);
+        let now = MonoTime(start.elapsed().as_nanos() as u64);
         let wait = gossip.next_deadline().map_or(Duration::from_millis(100), |at| at.since(now));
         socket.set_read_timeout(Some(wait.clamp(Duration::from_millis(1), Duration::from_millis(100))))?;
         let packet = socket.recv_from(&mut buffer).ok();
-        let now = Tick(start.elapsed().as_nanos() as u64);
+        let now = MonoTime(start.elapsed().as_nanos() as u64);
         if let Some((size, from)) = packet {
             received += 1;
             let event = Event::Packet { from, bytes: buffer[..size].to_vec() };
@@ -110,7 +110,7 @@ fn gossip_for(
     Ok(())
 }
 
-fn print_contacts(now: Tick, gossip: &Gossip) {
+fn print_contacts(now: MonoTime, gossip: &Gossip) {
     for info in gossip.contacts() {
         println!("{:>8} ms {} version {} client {}", now.as_millis(), info.pubkey, info.version, info.version.client);
         for (key, addr) in info.sockets() {

@@ -9,6 +9,7 @@ use {
 };
 
 /// Push peers, in one bucket per power of two of min(our stake, origin's stake), as in agave's push_active_set.rs.
+#[doc(alias = "PushActiveSet")]
 pub struct ActiveSet {
     buckets: [Vec<Peer>; BUCKETS],
 }
@@ -16,7 +17,7 @@ pub struct ActiveSet {
 struct Peer {
     node: Pubkey,
     /// The origins that this peer has pruned.
-    declined: BTreeSet<Pubkey>,
+    pruned: BTreeSet<Pubkey>,
 }
 
 impl ActiveSet {
@@ -35,7 +36,7 @@ impl ActiveSet {
         let own = me == origin;
         self.buckets[bucket_of(me, origin, stakes)]
             .iter()
-            .filter(move |peer| peer.node != *origin && (own || !peer.declined.contains(origin)))
+            .filter(move |peer| peer.node != *origin && (own || !peer.pruned.contains(origin)))
             .map(|peer| &peer.node)
             .take(FANOUT)
     }
@@ -45,10 +46,10 @@ impl ActiveSet {
         for origin in origins.iter().filter(|origin| *origin != me) {
             let bucket = &mut self.buckets[bucket_of(me, origin, stakes)];
             let Some(peer) = bucket.iter_mut().find(|entry| entry.node == *peer) else { continue };
-            if peer.declined.len() >= DECLINED_MAX {
-                peer.declined.clear();
+            if peer.pruned.len() >= PRUNED_MAX {
+                peer.pruned.clear();
             }
-            peer.declined.insert(*origin);
+            peer.pruned.insert(*origin);
         }
     }
 
@@ -83,7 +84,7 @@ impl ActiveSet {
                     break;
                 }
                 if bucket.iter().all(|peer| peer.node != node) {
-                    bucket.push(Peer { node, declined: BTreeSet::new() });
+                    bucket.push(Peer { node, pruned: BTreeSet::new() });
                 }
             }
         }
@@ -123,7 +124,7 @@ fn bucket_of_stake(stake: u64) -> usize {
 
 const BUCKETS: usize = 25;
 /// The most pruned origins per peer. At this size they are cleared, and the peer may prune again.
-const DECLINED_MAX: usize = 1_024;
+const PRUNED_MAX: usize = 1_024;
 
 #[cfg(test)]
 mod tests {

@@ -2,27 +2,27 @@
 
 use {
     std::{collections::BTreeMap, net::IpAddr},
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 /// The byte budget for pull responses (cluster_info.rs:update_data_budget). It grows every 100 ms in proportion to the
 /// number of staked nodes, and accumulates for at most half a second.
 pub struct SendBudget {
     bytes: u64,
-    filled_at: Tick,
+    filled_at: MonoTime,
 }
 
 impl SendBudget {
     /// Creates an empty budget.
     pub fn new() -> Self {
-        Self { bytes: 0, filled_at: Tick::ZERO }
+        Self { bytes: 0, filled_at: MonoTime::ZERO }
     }
 
     /// Adds the bytes that have accrued since the last refill.
-    pub fn refill(&mut self, now: Tick, staked_nodes: usize) {
+    pub fn refill(&mut self, now: MonoTime, staked_nodes: usize) {
         let per_interval = SEND_BYTES_PER_NODE * (staked_nodes as u64).max(STAKED_NODES_ASSUMED_MIN);
         let intervals = now.as_millis().saturating_sub(self.filled_at.as_millis()) / SEND_INTERVAL_MS;
-        if intervals > 0 || self.filled_at == Tick::ZERO {
+        if intervals > 0 || self.filled_at == MonoTime::ZERO {
             let gained = per_interval.saturating_mul(intervals.max(1));
             self.bytes = self.bytes.saturating_add(gained).min(SEND_INTERVALS_SAVED * per_interval);
             self.filled_at = now;
@@ -44,12 +44,12 @@ impl SendBudget {
 /// The budget for CRDS scans per requesting IP address (cluster_info.rs:try_consume_pull_request_scan_budget).
 #[derive(Default)]
 pub struct ScanBudget {
-    askers: BTreeMap<IpAddr, (u64, Tick)>,
+    askers: BTreeMap<IpAddr, (u64, MonoTime)>,
 }
 
 impl ScanBudget {
     /// Charges `cost` to an address. Returns false if its budget is too small or too many addresses are tracked.
-    pub fn take(&mut self, now: Tick, asker: IpAddr, cost: u64) -> bool {
+    pub fn take(&mut self, now: MonoTime, asker: IpAddr, cost: u64) -> bool {
         if self.askers.len() >= ASKERS_MAX && !self.askers.contains_key(&asker) {
             // An address that has been idle this long has a full budget again, and needs no entry.
             self.askers.retain(|_, (_, at)| now.since(*at).as_millis() < SCAN_FULL_AFTER_MS);
@@ -95,12 +95,12 @@ mod tests {
     #[test]
     fn sending_is_bounded_and_recovers() {
         let mut budget = SendBudget::new();
-        budget.refill(Tick::from_millis(10_000), 3);
+        budget.refill(MonoTime::from_millis(10_000), 3);
         let first: usize = std::iter::from_fn(|| budget.take(1000).then_some(1000)).sum();
         assert!((70_000..=82_000).contains(&first), "half a second of saved budget: {first}");
-        budget.refill(Tick::from_millis(10_050), 3);
+        budget.refill(MonoTime::from_millis(10_050), 3);
         assert!(!budget.take(1000), "too early");
-        budget.refill(Tick::from_millis(10_100), 3);
+        budget.refill(MonoTime::from_millis(10_100), 3);
         assert!(budget.take(1000));
     }
 
@@ -109,9 +109,9 @@ mod tests {
         let mut budget = ScanBudget::default();
         let (greedy, modest) = (IpAddr::from([1, 1, 1, 1]), IpAddr::from([2, 2, 2, 2]));
         let cost = scan_cost(100_000, 6, 3);
-        let served = (0..1_000).filter(|_| budget.take(Tick::from_millis(1), greedy, cost)).count();
+        let served = (0..1_000).filter(|_| budget.take(MonoTime::from_millis(1), greedy, cost)).count();
         assert!(served < 100, "{served}");
-        assert!(budget.take(Tick::from_millis(1), modest, cost));
-        assert!(budget.take(Tick::from_millis(2_000), greedy, cost), "refilled");
+        assert!(budget.take(MonoTime::from_millis(1), modest, cost));
+        assert!(budget.take(MonoTime::from_millis(2_000), greedy, cost), "refilled");
     }
 }

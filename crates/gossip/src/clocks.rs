@@ -4,18 +4,18 @@
 use {
     crate::config::{ACTIVE_MS, TIMEOUT_MS},
     std::{collections::BTreeMap, time::Duration},
-    tandem_types::{Pubkey, Tick, UnixMillis},
+    tandem_types::{MonoTime, Pubkey, UnixMillis},
 };
 
 #[derive(Default)]
 pub struct Clocks {
     /// The time of each node's last sample, and how many milliseconds its clock was ahead of ours.
-    heard: BTreeMap<Pubkey, (Tick, i64)>,
+    heard: BTreeMap<Pubkey, (MonoTime, i64)>,
 }
 
 impl Clocks {
     /// Records a clock sample. `theirs` is the wallclock of a contact info that `node` pushed, up to 7.5 s old.
-    pub fn hear(&mut self, now: Tick, ours: UnixMillis, node: Pubkey, theirs: UnixMillis) {
+    pub fn hear(&mut self, now: MonoTime, ours: UnixMillis, node: Pubkey, theirs: UnixMillis) {
         if self.heard.len() >= NODES_MAX && !self.heard.contains_key(&node) {
             self.heard.retain(|_, (at, _)| is_recent(now, *at));
             if self.heard.len() >= NODES_MAX {
@@ -28,7 +28,7 @@ impl Clocks {
 
     /// Returns how many milliseconds the peers' clocks are ahead of ours, if that exceeds gossip's tolerance. The
     /// result is a median, so it takes half of the peers to mislead us.
-    pub fn apart(&self, now: Tick) -> Option<i64> {
+    pub fn apart(&self, now: MonoTime) -> Option<i64> {
         let mut ahead: Vec<i64> =
             self.heard.values().filter(|(at, _)| is_recent(now, *at)).map(|(_, ahead)| *ahead).collect();
         ahead.sort_unstable();
@@ -42,7 +42,7 @@ impl Clocks {
     }
 }
 
-fn is_recent(now: Tick, at: Tick) -> bool {
+fn is_recent(now: MonoTime, at: MonoTime) -> bool {
     now.since(at) <= Duration::from_millis(ACTIVE_MS)
 }
 
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn half_of_the_others_have_to_agree_that_we_are_off() {
-        let [now, later] = [Tick::from_millis(1_000), Tick::from_millis(62_000)];
+        let [now, later] = [MonoTime::from_millis(1_000), MonoTime::from_millis(62_000)];
         let apart = |ahead: &[i64]| {
             let mut clocks = Clocks::default();
             for ahead in ahead {
@@ -77,10 +77,10 @@ mod tests {
     fn who_has_many_names_takes_no_more_room_than_there_is() {
         let mut clocks = Clocks::default();
         for count in 0..1_000 {
-            clocks.hear(Tick::from_millis(count), UnixMillis(0), Pubkey::new_unique(), UnixMillis(0));
+            clocks.hear(MonoTime::from_millis(count), UnixMillis(0), Pubkey::new_unique(), UnixMillis(0));
         }
         assert_eq!(clocks.heard.len(), NODES_MAX);
-        clocks.hear(Tick::from_millis(100_000), UnixMillis(0), Pubkey::new_unique(), UnixMillis(0));
+        clocks.hear(MonoTime::from_millis(100_000), UnixMillis(0), Pubkey::new_unique(), UnixMillis(0));
         assert_eq!(clocks.heard.len(), 1);
     }
 }

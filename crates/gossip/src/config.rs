@@ -54,7 +54,7 @@ pub(crate) const PULL_EVERY: Duration = Duration::from_secs(1);
 pub(crate) const FIRST_PULLS: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(200), Duration::from_millis(400)];
 /// The delay from the first pong to the first pull. The other peers' pongs arrive at about the same time.
-pub(crate) const PROOFS_TOGETHER: Duration = Duration::from_millis(20);
+pub(crate) const FIRST_PULL_DELAY: Duration = Duration::from_millis(20);
 /// The interval of single pull requests to an entrypoint while no peer is known. `SWEEP_EVERY` is for full pulls.
 pub(crate) const POKE_EVERY: Duration = Duration::from_millis(500);
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(4);

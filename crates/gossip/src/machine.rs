@@ -19,10 +19,10 @@ use {
         clocks::Clocks,
         config::ACTIVE_MS,
         ping_cache::PingCache,
-        proofs::Proofs,
-        received::Received,
-        table::{Entry, Table},
-        verified::Verified,
+        proofs::ProofAssembler,
+        received::ReceivedCache,
+        table::{Crds, Entry},
+        verified::VerifiedCache,
     },
     announce::Announcement,
     rand::SeedableRng,
@@ -32,7 +32,7 @@ use {
         net::SocketAddr,
         sync::Arc,
     },
-    tandem_types::{Pubkey, Signature, Slot, Tick, UnixMillis},
+    tandem_types::{MonoTime, Pubkey, Signature, Slot, UnixMillis},
     tandem_wire::{
         contact_info::ContactInfo,
         crds::{CrdsData, CrdsValue, Kind, Label},
@@ -41,6 +41,7 @@ use {
     },
 };
 
+#[doc(alias("ClusterInfo", "CrdsGossip"))]
 pub struct Gossip {
     config: Config,
     me: ContactInfo,
@@ -50,15 +51,15 @@ pub struct Gossip {
     any_stake: bool,
     carries_duplicate_proofs: bool,
     rng: ChaChaRng,
-    table: Table,
+    table: Crds,
     pings: PingCache,
-    verified: Verified,
+    verified: VerifiedCache,
     /// Contact infos whose address has yet to answer our ping.
     unverified: BTreeMap<(Pubkey, SocketAddr), Arc<CrdsValue>>,
     active_set: ActiveSet,
-    received: Received,
+    received: ReceivedCache,
     clocks: Clocks,
-    proofs: Proofs,
+    proofs: ProofAssembler,
     send_budget: SendBudget,
     scan_budget: ScanBudget,
     /// The index of the `EpochSlots` value that is being filled, and its slots.
@@ -70,40 +71,40 @@ pub struct Gossip {
     /// The number of initial full pull rounds done so far (see `config::FIRST_PULLS`).
     first_pulls: usize,
     /// Addresses that get our contact info soon (see `config::GREET_AFTER`).
-    greetings: VecDeque<(Tick, SocketAddr)>,
+    greetings: VecDeque<(MonoTime, SocketAddr)>,
     announcement: Announcement,
     at: Deadlines,
-    elsewhere: Option<Elsewhere>,
+    elsewhere: Option<Twin>,
     /// The wall clock at the last event, which queries use as the current time.
     wall: UnixMillis,
 }
 
 /// A later instance of our own identity, at another address.
 #[derive(Clone, Copy)]
-struct Elsewhere {
+struct Twin {
     outset: u64,
     /// The wallclock of the first contact info that we saw from this instance.
     first: UnixMillis,
     alive: bool,
-    told_at: Tick,
+    reported_at: MonoTime,
 }
 
 /// The times at which the periodic tasks are next due.
 struct Deadlines {
-    refresh: Tick,
-    pull: Tick,
-    purge: Tick,
-    push: Option<Tick>,
-    fill_push_set: Option<Tick>,
+    refresh: MonoTime,
+    pull: MonoTime,
+    purge: MonoTime,
+    push: Option<MonoTime>,
+    fill_push_set: Option<MonoTime>,
     /// The time of the next pull of the whole hash space from an entrypoint. `swept` is that of the last one.
-    sweep: Tick,
-    swept: Option<Tick>,
-    entrypoint: Tick,
+    sweep: MonoTime,
+    swept: Option<MonoTime>,
+    entrypoint: MonoTime,
 }
 
 /// The clocks, signer and effect list for handling one event.
 struct Step<'a> {
-    now: Tick,
+    now: MonoTime,
     wall: UnixMillis,
     signer: &'a dyn Signer,
     out: &'a mut Vec<Effect>,
@@ -120,14 +121,14 @@ impl Gossip {
             any_stake: false,
             carries_duplicate_proofs: true,
             rng: ChaChaRng::from_seed(seed),
-            table: Table::default(),
+            table: Crds::default(),
             pings: PingCache::default(),
-            verified: Verified::default(),
+            verified: VerifiedCache::default(),
             unverified: BTreeMap::new(),
             active_set: ActiveSet::new(),
-            received: Received::default(),
+            received: ReceivedCache::default(),
             clocks: Clocks::default(),
-            proofs: Proofs::default(),
+            proofs: ProofAssembler::default(),
             send_budget: SendBudget::new(),
             scan_budget: ScanBudget::default(),
             epoch_slots: (0, Vec::new()),
@@ -137,15 +138,15 @@ impl Gossip {
             greetings: VecDeque::new(),
             announcement: Announcement::default(),
             at: Deadlines {
-                refresh: Tick::ZERO,
-                pull: Tick::ZERO,
-                purge: Tick::ZERO,
+                refresh: MonoTime::ZERO,
+                pull: MonoTime::ZERO,
+                purge: MonoTime::ZERO,
                 push: None,
                 fill_push_set: None,
                 // This gives an entrypoint that does not know us time to ping first.
-                sweep: Tick::from_millis(1_000),
+                sweep: MonoTime::from_millis(1_000),
                 swept: None,
-                entrypoint: Tick::ZERO,
+                entrypoint: MonoTime::ZERO,
             },
             elsewhere: None,
             wall: UnixMillis(0),
@@ -153,7 +154,14 @@ impl Gossip {
     }
 
     /// Handles one event without blocking. Dropped input is reported as `Effect::Counted`.
-    pub fn handle(&mut self, now: Tick, wall: UnixMillis, event: Event, signer: &dyn Signer, out: &mut Vec<Effect>) {
+    pub fn handle(
+        &mut self,
+        now: MonoTime,
+        wall: UnixMillis,
+        event: Event,
+        signer: &dyn Signer,
+        out: &mut Vec<Effect>,
+    ) {
         self.wall = wall;
         let mut step = Step { now, wall, signer, out };
         match event {
@@ -173,7 +181,7 @@ impl Gossip {
     }
 
     /// Returns the time at which the caller must send `Event::Timer`.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         let regular = [self.at.refresh, self.at.pull, self.at.purge];
         let greeting = self.greetings.front().map(|(at, _)| *at);
         regular
@@ -210,7 +218,7 @@ impl Gossip {
     }
 
     /// Returns how many milliseconds the peers' clocks are ahead of ours, if that exceeds gossip's tolerance.
-    pub fn clock_apart(&self, now: Tick) -> Option<i64> {
+    pub fn clock_offset(&self, now: MonoTime) -> Option<i64> {
         self.clocks.apart(now)
     }
 
@@ -313,7 +321,7 @@ impl Gossip {
         if step.signer.pubkey() == self.me.pubkey {
             return Some(step.signer);
         }
-        step.count(Reason::SignerIsAnother);
+        step.count(Reason::WrongSigner);
         None
     }
 

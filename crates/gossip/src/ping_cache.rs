@@ -4,7 +4,7 @@ use {
     rand::Rng,
     rand_chacha::ChaChaRng,
     std::{collections::BTreeMap, net::SocketAddr, time::Duration},
-    tandem_types::{Hash, Pubkey, Tick},
+    tandem_types::{Hash, MonoTime, Pubkey},
     tandem_wire::ping::{Pong, pong_hash, token_of},
 };
 
@@ -14,8 +14,8 @@ type Node = (Pubkey, SocketAddr);
 #[derive(Default)]
 pub struct PingCache {
     /// The time of the last ping to each node, and the hash that its pong must carry.
-    pinged: BTreeMap<Node, (Tick, Hash)>,
-    ponged: BTreeMap<Node, Tick>,
+    pinged: BTreeMap<Node, (MonoTime, Hash)>,
+    ponged: BTreeMap<Node, MonoTime>,
 }
 
 pub struct Check {
@@ -26,7 +26,7 @@ pub struct Check {
 
 impl PingCache {
     /// Returns whether `node` is verified, and asks for a ping after a quarter of `TTL` (agave's `PingCache::check`).
-    pub fn check(&mut self, rng: &mut ChaChaRng, now: Tick, node: Node) -> Check {
+    pub fn check(&mut self, rng: &mut ChaChaRng, now: MonoTime, node: Node) -> Check {
         let age = self.ponged.get(&node).map(|at| now.since(*at));
         let verified = age.is_some_and(|age| age <= TTL);
         if age.is_some() && !verified {
@@ -43,7 +43,7 @@ impl PingCache {
     }
 
     /// Marks the sender as verified and returns true if `pong` matches our last ping. The caller checks the signature.
-    pub fn receive(&mut self, rng: &mut ChaChaRng, now: Tick, pong: &Pong, from: SocketAddr) -> bool {
+    pub fn receive(&mut self, rng: &mut ChaChaRng, now: MonoTime, pong: &Pong, from: SocketAddr) -> bool {
         let node = (pong.from, from);
         let answers = self.pinged.get(&node).is_some_and(|(_, hash)| *hash == pong.hash);
         if answers {
@@ -85,7 +85,7 @@ mod tests {
         let mut cache = PingCache::default();
         let mut rng = ChaChaRng::from_seed([1; 32]);
         let (node, addr, other) = (Pubkey::new_unique(), "1.2.3.4:5".parse().unwrap(), "1.2.3.4:6".parse().unwrap());
-        let at = |seconds: u64| Tick::from_millis(seconds * 1000);
+        let at = |seconds: u64| MonoTime::from_millis(seconds * 1000);
         let first = cache.check(&mut rng, at(0), (node, addr));
         let token = first.ping.expect("a stranger is pinged");
         assert!(!first.verified);
@@ -106,13 +106,13 @@ mod tests {
         let mut cache = PingCache::default();
         let mut rng = ChaChaRng::from_seed([1; 32]);
         let (friend, addr) = (Pubkey::new_unique(), "1.2.3.4:5".parse().unwrap());
-        let token = cache.check(&mut rng, Tick::ZERO, (friend, addr)).ping.unwrap();
-        cache.receive(&mut rng, Tick::ZERO, &pong(friend, token), addr);
+        let token = cache.check(&mut rng, MonoTime::ZERO, (friend, addr)).ping.unwrap();
+        cache.receive(&mut rng, MonoTime::ZERO, &pong(friend, token), addr);
         for n in 0..CAPACITY as u64 + 1_000 {
-            cache.check(&mut rng, Tick::from_millis(n), (Pubkey::new_from_array(rng_bytes(n)), addr));
+            cache.check(&mut rng, MonoTime::from_millis(n), (Pubkey::new_from_array(rng_bytes(n)), addr));
         }
         assert_eq!(cache.pinged.len(), CAPACITY);
-        assert!(cache.check(&mut rng, Tick::from_millis(1), (friend, addr)).verified);
+        assert!(cache.check(&mut rng, MonoTime::from_millis(1), (friend, addr)).verified);
     }
 
     fn rng_bytes(seed: u64) -> [u8; 32] {

@@ -121,7 +121,7 @@ pub enum Reason {
     OlderVoteThanInGossip,
     NotAVote,
     /// Nothing was signed, because the signer's key is not our current identity.
-    SignerIsAnother,
+    WrongSigner,
 }
 
 impl Reason {
@@ -143,7 +143,7 @@ impl Reason {
             Reason::TableFull => "table_full",
             Reason::OlderVoteThanInGossip => "older_vote_than_in_gossip",
             Reason::NotAVote => "not_a_vote",
-            Reason::SignerIsAnother => "signer_is_another",
+            Reason::WrongSigner => "signer_is_another",
         }
     }
 }

@@ -7,24 +7,25 @@ use {
 };
 
 #[derive(Default)]
-pub struct Proofs {
-    partial: BTreeMap<(Pubkey, Slot), Partial>,
+#[doc(alias = "DuplicateShredHandler")]
+pub struct ProofAssembler {
+    partial: BTreeMap<(Pubkey, Slot), PartialProof>,
 }
 
-struct Partial {
+struct PartialProof {
     num_chunks: u8,
     chunks: BTreeMap<u8, Vec<u8>>,
     done: bool,
 }
 
-impl Proofs {
+impl ProofAssembler {
     /// Adds a chunk, and returns the proof if it is now complete. That happens once per origin and slot.
     pub fn add(&mut self, chunk: &DuplicateShred) -> Option<DuplicateProof> {
         if chunk.num_chunks == 0 || chunk.num_chunks > CHUNKS_MAX {
             return None;
         }
         self.make_room(chunk.from, chunk.slot);
-        let fresh = || Partial { num_chunks: chunk.num_chunks, chunks: BTreeMap::new(), done: false };
+        let fresh = || PartialProof { num_chunks: chunk.num_chunks, chunks: BTreeMap::new(), done: false };
         let partial = self.partial.entry((chunk.from, chunk.slot)).or_insert_with(fresh);
         if partial.done || partial.num_chunks != chunk.num_chunks {
             return None;
@@ -70,7 +71,7 @@ mod tests {
 
     #[test]
     fn complete_once_in_any_order() {
-        let mut proofs = Proofs::default();
+        let mut proofs = ProofAssembler::default();
         let chunks = chunks(Pubkey::new_unique(), 7);
         assert_eq!(proofs.add(&chunks[2]), None);
         assert_eq!(proofs.add(&chunks[0]), None);
@@ -81,7 +82,7 @@ mod tests {
 
     #[test]
     fn bounded() {
-        let mut proofs = Proofs::default();
+        let mut proofs = ProofAssembler::default();
         let spammer = Pubkey::new_unique();
         for slot in 0..100 {
             proofs.add(&chunks(spammer, slot)[0]);

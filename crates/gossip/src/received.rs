@@ -11,18 +11,18 @@ use {
 };
 
 #[derive(Default)]
-pub struct Received {
-    origins: BTreeMap<Pubkey, Links>,
+pub struct ReceivedCache {
+    origins: BTreeMap<Pubkey, SenderScores>,
 }
 
 #[derive(Default)]
-struct Links {
+struct SenderScores {
     /// The number of values that each sender delivered first or second.
     scores: BTreeMap<Pubkey, u32>,
     upserts: u32,
 }
 
-impl Received {
+impl ReceivedCache {
     /// Records that `sender` pushed a value of `origin` that we had already received `earlier` times.
     pub fn record(&mut self, rng: &mut ChaChaRng, origin: Pubkey, sender: Pubkey, earlier: u8) {
         if !self.origins.contains_key(&origin) && self.origins.len() >= ORIGINS_MAX {
@@ -82,7 +82,7 @@ mod tests {
         origin: &Pubkey,
         stakes: &HashMap<Pubkey, u64>,
     ) -> Vec<Pubkey> {
-        let mut received = Received::default();
+        let mut received = ReceivedCache::default();
         let mut rng = ChaChaRng::from_seed([1; 32]);
         for _ in 0..rounds {
             for (earlier, sender) in senders.iter().enumerate() {

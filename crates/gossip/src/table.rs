@@ -16,7 +16,7 @@ use {
 };
 
 #[derive(Default)]
-pub struct Table {
+pub struct Crds {
     entries: BTreeMap<Label, Entry>,
     /// The labels by arrival number, for finding the values that have not been pushed yet.
     arrivals: BTreeMap<u64, Label>,
@@ -49,18 +49,18 @@ pub enum Route {
 }
 
 #[derive(PartialEq, Debug)]
-pub enum Inserted {
+pub enum InsertOutcome {
     /// The value was inserted. The field is the value that it replaced.
-    Yes(Option<Arc<CrdsValue>>),
+    Inserted(Option<Arc<CrdsValue>>),
     /// The table already has this value. The field counts its earlier pushes.
     Duplicate(u8),
     /// The table has a newer value under this label.
     Outdated,
 }
 
-impl Table {
+impl Crds {
     /// Inserts `value` unless the table has the same or a newer one under its label.
-    pub fn insert(&mut self, value: Arc<CrdsValue>, now: UnixMillis, route: Route) -> Inserted {
+    pub fn insert(&mut self, value: Arc<CrdsValue>, now: UnixMillis, route: Route) -> InsertOutcome {
         let label = value.label();
         let (pushes, pushed_by) = match route {
             Route::Own | Route::Pull => (0, None),
@@ -72,10 +72,10 @@ impl Table {
             if known.value.hash() == value.hash() {
                 let before = known.pushes;
                 known.pushes = known.pushes.saturating_add(pushes);
-                return Inserted::Duplicate(before);
+                return InsertOutcome::Duplicate(before);
             }
             self.remember_purged(*value.hash(), now);
-            return Inserted::Outdated;
+            return InsertOutcome::Outdated;
         }
         let arrival = self.next_arrival;
         self.next_arrival += 1;
@@ -88,13 +88,13 @@ impl Table {
                 if label.kind == Kind::ContactInfo {
                     self.contacts.insert(label.origin);
                 }
-                Inserted::Yes(None)
+                InsertOutcome::Inserted(None)
             }
             Some(old) => {
                 self.arrivals.remove(&old.arrival);
                 self.by_hash.remove(&(hash_prefix(old.value.hash()), old.arrival));
                 self.remember_purged(*old.value.hash(), now);
-                Inserted::Yes(Some(old.value))
+                InsertOutcome::Inserted(Some(old.value))
             }
         }
     }
@@ -317,14 +317,14 @@ mod tests {
 
     #[test]
     fn newer_replaces_older_and_nothing_else() {
-        let (mut table, key, now) = (Table::default(), Keypair::new(), UnixMillis(100));
+        let (mut table, key, now) = (Crds::default(), Keypair::new(), UnixMillis(100));
         let (old, new) = (lowest(&key, 1, 50), lowest(&key, 2, 60));
-        assert_eq!(table.insert(old.clone(), now, Route::Pull), Inserted::Yes(None));
-        assert_eq!(table.insert(new.clone(), now, Route::Pull), Inserted::Yes(Some(old.clone())));
-        assert_eq!(table.insert(old, now, Route::Pull), Inserted::Outdated);
+        assert_eq!(table.insert(old.clone(), now, Route::Pull), InsertOutcome::Inserted(None));
+        assert_eq!(table.insert(new.clone(), now, Route::Pull), InsertOutcome::Inserted(Some(old.clone())));
+        assert_eq!(table.insert(old, now, Route::Pull), InsertOutcome::Outdated);
         let peer = Route::Push(Pubkey::new_unique());
-        assert_eq!(table.insert(new.clone(), now, peer), Inserted::Duplicate(0));
-        assert_eq!(table.insert(new, now, peer), Inserted::Duplicate(1));
+        assert_eq!(table.insert(new.clone(), now, peer), InsertOutcome::Duplicate(0));
+        assert_eq!(table.insert(new, now, peer), InsertOutcome::Duplicate(1));
         assert_eq!((table.len(), table.origins.len(), table.purged_len()), (1, 1, 2));
         // With equal wallclocks, the larger hash wins on every node.
         let (a, b) = (lowest(&key, 3, 70), lowest(&key, 4, 70));
@@ -336,16 +336,16 @@ mod tests {
 
     #[test]
     fn the_later_instance_wins_against_the_clock() {
-        let (mut table, key, now) = (Table::default(), Keypair::new(), UnixMillis(100));
+        let (mut table, key, now) = (Crds::default(), Keypair::new(), UnixMillis(100));
         table.insert(contact(&key, 2_000, 10), now, Route::Pull);
-        assert_eq!(table.insert(contact(&key, 1_999, 9_999), now, Route::Pull), Inserted::Outdated);
-        assert!(matches!(table.insert(contact(&key, 2_001, 1), now, Route::Pull), Inserted::Yes(Some(_))));
+        assert_eq!(table.insert(contact(&key, 1_999, 9_999), now, Route::Pull), InsertOutcome::Outdated);
+        assert!(matches!(table.insert(contact(&key, 2_001, 1), now, Route::Pull), InsertOutcome::Inserted(Some(_))));
         assert_eq!(table.contacts().count(), 1);
     }
 
     #[test]
     fn parts_of_the_hash_space_partition_the_table() {
-        let (mut table, now) = (Table::default(), UnixMillis(100));
+        let (mut table, now) = (Crds::default(), UnixMillis(100));
         for n in 0..50 {
             table.insert(lowest(&Keypair::new(), n, 1), now, Route::Pull);
         }
@@ -356,7 +356,7 @@ mod tests {
 
     #[test]
     fn records_live_as_long_as_their_contact_info() {
-        let (mut table, alive, silent) = (Table::default(), Keypair::new(), Keypair::new());
+        let (mut table, alive, silent) = (Crds::default(), Keypair::new(), Keypair::new());
         table.insert(lowest(&alive, 1, 1_000), UnixMillis(1_000), Route::Pull);
         table.insert(contact(&alive, 1, 14_000), UnixMillis(14_000), Route::Pull);
         table.insert(contact(&silent, 1, 1_000), UnixMillis(1_000), Route::Pull);
@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn the_poorest_go_first() {
-        let (mut table, now) = (Table::default(), UnixMillis(1));
+        let (mut table, now) = (Crds::default(), UnixMillis(1));
         let keys: Vec<_> = (0..30).map(|_| Keypair::new()).collect();
         for key in &keys {
             table.insert(contact(key, 1, 1), now, Route::Pull);

@@ -4,12 +4,12 @@ use {std::collections::HashSet, tandem_types::Hash, tandem_wire::crds::CrdsValue
 
 /// The hashes of verified values, in two generations. When the young one is full, it replaces the old one.
 #[derive(Default)]
-pub struct Verified {
+pub struct VerifiedCache {
     young: HashSet<Hash>,
     old: HashSet<Hash>,
 }
 
-impl Verified {
+impl VerifiedCache {
     /// Returns whether all values are validly signed. A cached hash suffices, as it covers the signature and data.
     pub fn check<'a>(&mut self, values: impl IntoIterator<Item = &'a CrdsValue>) -> bool {
         let is_new = |value: &&CrdsValue| !self.young.contains(value.hash()) && !self.old.contains(value.hash());

@@ -18,23 +18,23 @@ use {
     yellowstone_grpc_proto::geyser::{CommitmentLevel, SubscribeRequest, SubscribeRequestFilterBlocks},
 };
 
-pub(crate) type Named<T> = Vec<(String, T)>;
+pub(crate) type NamedFilters<T> = Vec<(String, T)>;
 
 /// Holds the filters of one request. The default matches nothing.
 #[derive(Default)]
 pub struct Filters {
     commitment: Option<Commitment>,
     count: usize,
-    pub(crate) accounts: Named<AccountFilter>,
-    slots: Named<SlotFilter>,
-    pub(crate) transactions: Named<TransactionFilter>,
-    pub(crate) statuses: Named<TransactionFilter>,
-    pub(crate) blocks: Named<BlockFilter>,
-    pub(crate) blocks_meta: Named<()>,
+    pub(crate) accounts: NamedFilters<AccountFilter>,
+    slots: NamedFilters<SlotFilter>,
+    pub(crate) transactions: NamedFilters<TransactionFilter>,
+    pub(crate) statuses: NamedFilters<TransactionFilter>,
+    pub(crate) blocks: NamedFilters<BlockFilter>,
+    pub(crate) blocks_meta: NamedFilters<()>,
     /// The entry filters, each with whether it includes UpdateParent markers.
-    pub(crate) entries: Named<bool>,
+    pub(crate) entries: NamedFilters<bool>,
     /// The footer filters, each with whether it includes the certificates.
-    pub(crate) footers: Named<bool>,
+    pub(crate) footers: NamedFilters<bool>,
     /// These parts of an account's data are sent. Without any, all of it is.
     pub(crate) slices: Vec<Range<usize>>,
 }
@@ -121,7 +121,7 @@ impl BlockFilter {
     }
 }
 
-pub(crate) fn names<T>(filters: &Named<T>, matches: impl Fn(&T) -> bool) -> Vec<&str> {
+pub(crate) fn names<T>(filters: &NamedFilters<T>, matches: impl Fn(&T) -> bool) -> Vec<&str> {
     filters.iter().filter(|(_, filter)| matches(filter)).map(|(name, _)| name.as_str()).collect()
 }
 
@@ -139,7 +139,7 @@ fn named<F, T>(
     limits: &KindLimits,
     budget: &mut Budget,
     parse: impl Fn(F, &KindLimits, &mut Budget) -> Result<T, Status>,
-) -> Result<Named<T>, Status> {
+) -> Result<NamedFilters<T>, Status> {
     budget.add_filters(filters.len())?;
     limits.max.check(filters.len(), "filters of one kind")?;
     let mut parsed = Vec::new();

@@ -4,7 +4,7 @@ use {
     crate::{
         Compression, Log, Settings, Token,
         subscriber::{PIECE_BYTES, Subscriber},
-        unary::Unary,
+        unary::UnaryService,
     },
     arc_swap::ArcSwap,
     futures_util::stream::poll_fn,
@@ -57,10 +57,11 @@ pub enum Availability {
 }
 
 #[derive(Clone)]
+#[doc(alias("GeyserPluginService", "GeyserPlugin"))]
 pub struct Server {
     shared: Arc<Shared>,
     health: HealthServer<HealthService>,
-    unary: GeyserServer<Unary>,
+    unary: GeyserServer<UnaryService>,
 }
 
 pub(crate) struct Shared {
@@ -93,7 +94,7 @@ impl Server {
         let reporter = HealthReporter::new();
         tokio::spawn(follow_availability(shared.clone(), reporter.clone()));
         let health = HealthServer::new(HealthService::from_health_reporter(reporter));
-        let unary = GeyserServer::new(Unary(shared.clone()))
+        let unary = GeyserServer::new(UnaryService(shared.clone()))
             .accept_compressed(CompressionEncoding::Gzip)
             .accept_compressed(CompressionEncoding::Zstd)
             .max_decoding_message_size(UNARY_BYTES_MAX);

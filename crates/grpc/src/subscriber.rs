@@ -37,7 +37,7 @@ pub(crate) struct Subscriber {
 }
 
 /// Holds messages until the socket has taken them. Large ones count against the memory limit until then.
-struct Outgoing {
+struct SendBuffer {
     bytes: Vec<u8>,
     _room: Option<OwnedSemaphorePermit>,
 }
@@ -145,7 +145,7 @@ impl Subscriber {
             }
             *cursor = moved;
             bytes.shrink_to(2 * PIECE_BYTES);
-            return self.send(Bytes::from_owner(Outgoing { bytes, _room: room })).await.map(|()| stop);
+            return self.send(Bytes::from_owner(SendBuffer { bytes, _room: room })).await.map(|()| stop);
         }
     }
 
@@ -170,7 +170,7 @@ impl Subscriber {
     }
 }
 
-impl AsRef<[u8]> for Outgoing {
+impl AsRef<[u8]> for SendBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

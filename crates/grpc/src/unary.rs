@@ -12,11 +12,11 @@ use {
     yellowstone_grpc_proto::geyser::{geyser_server::Geyser, *},
 };
 
-pub(crate) struct Unary(pub(crate) Arc<Shared>);
+pub(crate) struct UnaryService(pub(crate) Arc<Shared>);
 
 type Reply<T> = Result<Response<T>, Status>;
 
-impl Unary {
+impl UnaryService {
     fn bank(&self, commitment: Option<i32>) -> Result<Arc<Bank>, Status> {
         self.0.state.load().availability.check()?;
         let view = self.0.context.chain.load();
@@ -29,7 +29,7 @@ impl Unary {
 }
 
 #[tonic::async_trait]
-impl Geyser for Unary {
+impl Geyser for UnaryService {
     type SubscribeStream = Empty<Result<SubscribeUpdate, Status>>;
     type SubscribeDeshredStream = Empty<Result<SubscribeUpdateDeshred, Status>>;
     type SubscribeGossipStream = Empty<Result<SubscribeUpdateGossip, Status>>;

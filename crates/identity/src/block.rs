@@ -1,12 +1,12 @@
 //! Signs the shreds of one block. A [`BlockSigner`] exists for one claimed slot, and signs each FEC set once.
 
 use {
-    crate::{key::SecretKey, permit::Permit, refusal::Refusal, vault::Vault},
+    crate::{key::SecretKey, permit::Permit, refusal::Refusal, vault::Keyring},
     solana_message::Message,
     solana_transaction::Transaction,
     std::{fmt, sync::Arc},
     tandem_tips::Crank,
-    tandem_tower_storage::{LeaderSlotClaim, PromisedAt},
+    tandem_tower_storage::{LeaderSlotClaim, RecordPosition},
     tandem_types::{Hash, Signature, Signer, Slot, Term, VersionedTransaction},
 };
 
@@ -32,7 +32,7 @@ impl BlockSigner {
     }
 
     /// Returns the position of the slot's claim in the vote store.
-    pub fn at(&self) -> PromisedAt {
+    pub fn at(&self) -> RecordPosition {
         self.claim.at()
     }
 
@@ -56,7 +56,7 @@ impl BlockSigner {
     }
 }
 
-impl Vault {
+impl Keyring {
     pub(crate) fn block_signer(&self, claim: LeaderSlotClaim, permit: &Permit) -> Result<BlockSigner, Refusal> {
         permit.admits(claim.term())?;
         let key = self.identity_key(claim.identity())?;

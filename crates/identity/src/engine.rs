@@ -1,16 +1,16 @@
 //! Signs the login to a block engine or a BAM node. The challenge is untrusted, so it is never signed as it is.
 
 use {
-    crate::{Permit, Refusal, Vault},
+    crate::{Keyring, Permit, Refusal},
     std::sync::Arc,
     tandem_types::{Pubkey, Signature, Signer},
 };
 
 /// Signs logins to a block engine or a BAM node, and nothing else.
 #[derive(Clone)]
-pub struct EngineKeys(Arc<Vault>);
+pub struct EngineKeys(Arc<Keyring>);
 
-impl Vault {
+impl Keyring {
     /// Returns the handle of the block engine stage.
     pub fn engine_keys(self: &Arc<Self>) -> EngineKeys {
         EngineKeys(self.clone())
@@ -62,9 +62,9 @@ mod tests {
 
     #[test]
     fn a_challenge_is_signed_only_behind_the_identity_and_under_a_live_permit() {
-        let vault = Arc::new(Vault::new(Keypair::new()));
-        let identity = vault.hold_identity(Keypair::new());
-        let (keys, permit) = (vault.engine_keys(), vault.unlock(Term(3)));
+        let keyring = Arc::new(Keyring::new(Keypair::new()));
+        let identity = keyring.hold_identity(Keypair::new());
+        let (keys, permit) = (keyring.engine_keys(), keyring.unlock(Term(3)));
         for challenge in ["abcdefghi", "bls-key-derive-alpenglow", &"r".repeat(32)] {
             let (text, signature) = keys.sign_login(&identity, &permit, challenge).unwrap();
             assert_eq!(text, format!("{identity}-{challenge}"));
@@ -75,8 +75,8 @@ mod tests {
         }
         let is_refused = |bytes: &usize| keys.sign_bam_login(&identity, &permit, &"x".repeat(*bytes)).is_err();
         assert_eq!(Vec::from_iter((0..130).filter(is_refused)), [0, 8, 129]);
-        assert_eq!(keys.sign_login(&vault.standby(), &permit, "x"), Err(Refusal::NoIdentityKey(vault.standby())));
-        vault.lock();
+        assert_eq!(keys.sign_login(&keyring.standby(), &permit, "x"), Err(Refusal::NoIdentityKey(keyring.standby())));
+        keyring.lock();
         assert_eq!(keys.sign_login(&identity, &permit, "x"), Err(Refusal::Locked));
     }
 }

@@ -1,32 +1,32 @@
-//! Gives each part of the node a handle that can sign only what that part needs. The [`Vault`] itself, which locks,
+//! Gives each part of the node a handle that can sign only what that part needs. The [`Keyring`] itself, which locks,
 //! unlocks and replaces keys, is for the role driver and for operators' commands.
 
 use {
-    crate::{BlockSigner, HashedVotes, NodeKey, Permit, Refusal, SignedTowerVote, Signing, Vault, VoteSigner},
+    crate::{BlockSigner, HashedVotes, Keyring, NodeKey, Permit, Refusal, SignedTowerVote, SigningResult, VoteSigner},
     std::sync::Arc,
     tandem_bls::{Vote, VoteHistory},
-    tandem_tower_storage::{LeaderSlotClaim, PromisedTowerVote, PromisedVotes, TowerSigner},
+    tandem_tower_storage::{LeaderSlotClaim, RecordedTowerVote, RecordedVotes, TowerSigner},
     tandem_types::{Keypair, Pubkey, Signature, Signer, Slot},
     tandem_wire::tower_file::SavedTower,
 };
 
 /// The handle that signs recorded votes, and the towers in which the vote store records them.
 #[derive(Clone)]
-pub struct VoteKeys(Arc<Vault>);
+pub struct VoteKeys(Arc<Keyring>);
 
 /// The handle that creates a block signer for each claimed leader slot.
 #[derive(Clone)]
-pub struct BlockKeys(Arc<Vault>);
+pub struct BlockKeys(Arc<Keyring>);
 
 /// Adds, lists and removes authorized voters. It signs nothing.
 #[derive(Clone)]
-pub struct AuthorizedVoters(Arc<Vault>);
+pub struct AuthorizedVoters(Arc<Keyring>);
 
 /// The handle that provides the node's current gossip key, and tells whether it owns the staked identity.
 #[derive(Clone)]
-pub struct Speaker(Arc<Vault>);
+pub struct GossipIdentity(Arc<Keyring>);
 
-impl Vault {
+impl Keyring {
     /// Returns the handle for signing votes.
     pub fn vote_keys(self: &Arc<Self>) -> VoteKeys {
         VoteKeys(self.clone())
@@ -43,8 +43,8 @@ impl Vault {
     }
 
     /// Returns the handle for signing gossip, repair and TLS messages.
-    pub fn speaker(self: &Arc<Self>) -> Speaker {
-        Speaker(self.clone())
+    pub fn gossip_identity(self: &Arc<Self>) -> GossipIdentity {
+        GossipIdentity(self.clone())
     }
 }
 
@@ -52,11 +52,11 @@ impl VoteKeys {
     /// Signs the transaction of a recorded Tower vote. `authorized_voter` is the one of the vote's epoch.
     pub fn sign_tower_vote(
         &self,
-        promised: PromisedTowerVote,
+        recorded: RecordedTowerVote,
         permit: &Permit,
         authorized_voter: &Pubkey,
     ) -> Result<SignedTowerVote, Refusal> {
-        self.0.sign_tower_vote(promised, permit, authorized_voter)
+        self.0.sign_tower_vote(recorded, permit, authorized_voter)
     }
 
     /// Prepares the signing of Alpenglow votes for the cluster with this shred version. It signs nothing.
@@ -67,12 +67,12 @@ impl VoteKeys {
     /// Signs recorded Alpenglow votes. `voter_of` names the key for a slot. A vote that `hashed` lacks is hashed now.
     pub fn sign_votes(
         &self,
-        promised: &PromisedVotes,
+        recorded: &RecordedVotes,
         permit: &Permit,
         voter_of: impl FnMut(Slot) -> Option<VoteSigner>,
         hashed: &HashedVotes,
-    ) -> Result<Signing, Refusal> {
-        self.0.sign_votes(promised, permit, voter_of, hashed)
+    ) -> Result<SigningResult, Refusal> {
+        self.0.sign_votes(recorded, permit, voter_of, hashed)
     }
 
     /// Returns the bytes of agave's vote history file, or `None` if the identity's key is not here.
@@ -128,7 +128,7 @@ impl AuthorizedVoters {
     }
 }
 
-impl Speaker {
+impl GossipIdentity {
     /// Returns the current key for gossip, repair and TLS. It can change, so call this for each message.
     pub fn key(&self) -> NodeKey {
         self.0.node()

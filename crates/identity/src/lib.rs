@@ -24,7 +24,7 @@ mod vote;
 pub use {
     block::BlockSigner,
     engine::EngineKeys,
-    handles::{AuthorizedVoters, BlockKeys, Speaker, VoteKeys},
+    handles::{AuthorizedVoters, BlockKeys, GossipIdentity, VoteKeys},
     history::signed_history,
     keypair_file::{
         KeypairFileError, explain_non_path, is_readable_by_others, is_stream, read_keypair, read_keypair_file,
@@ -34,6 +34,6 @@ pub use {
     permit::Permit,
     refusal::Refusal,
     tower_vote::SignedTowerVote,
-    vault::{HeldKey, Vault},
-    vote::{HashedVotes, SignedVotes, Signing, VoteSigner},
+    vault::{HeldKey, Keyring},
+    vote::{HashedVotes, SignedVotes, SigningResult, VoteSigner},
 };

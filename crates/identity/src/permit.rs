@@ -12,9 +12,9 @@ use {
 /// A counter of unlocks and locks, which is odd while the keys are unlocked. A permit is valid for one odd value, so a
 /// single increment revokes all copies of all permits.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Gate(Arc<AtomicU64>);
+pub(crate) struct PermitCounter(Arc<AtomicU64>);
 
-impl Gate {
+impl PermitCounter {
     /// Revokes all earlier permits and returns one for `term`.
     pub fn unlock(&self, term: Term) -> Permit {
         self.lock();
@@ -36,12 +36,12 @@ impl Gate {
     }
 }
 
-/// The permission to sign in one term. `Vault::unlock` issues it, and the next `Vault::lock` revokes it.
+/// The permission to sign in one term. `Keyring::unlock` issues it, and the next `Keyring::lock` revokes it.
 #[derive(Clone, Debug)]
 pub struct Permit {
     term: Term,
     epoch: u64,
-    gate: Gate,
+    gate: PermitCounter,
 }
 
 impl Permit {
@@ -56,12 +56,12 @@ impl Permit {
     }
 
     /// Checks that a vote or slot claim recorded in the given term may be signed now.
-    pub(crate) fn admits(&self, promised: Term) -> Result<(), Refusal> {
+    pub(crate) fn admits(&self, recorded: Term) -> Result<(), Refusal> {
         if !self.valid() {
             return Err(Refusal::Locked);
         }
-        if promised != self.term {
-            return Err(Refusal::OtherTerm { promised, permitted: self.term });
+        if recorded != self.term {
+            return Err(Refusal::OtherTerm { recorded, permitted: self.term });
         }
         Ok(())
     }

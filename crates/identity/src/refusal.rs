@@ -9,8 +9,8 @@ use {
 pub enum Refusal {
     #[error("the keys were locked, or unlocked for another term, since this permit was given")]
     Locked,
-    #[error("recorded under term {promised}, but the permit is for term {permitted}")]
-    OtherTerm { promised: Term, permitted: Term },
+    #[error("recorded under term {recorded}, but the permit is for term {permitted}")]
+    OtherTerm { recorded: Term, permitted: Term },
     #[error("the key of identity {0} is not here")]
     NoIdentityKey(Pubkey),
     #[error("the vote account has no authorized voter for slot {0}")]

@@ -13,12 +13,12 @@ use {
     tandem_bls::{BlsSecretKey, Vote},
     tandem_fence::{
         kv::{Kv, KvError, Txn, TxnReply},
-        memory::Memory,
+        memory::MemoryKv,
         records::Preference,
     },
     tandem_tower_storage::{
-        Cast, ClaimRequest, LeaderSlotClaim, Limits, Opening, PromiseStore, PromisedTowerVote, SystemPace, Tower,
-        TowerSigner, TowerVoteDecision, TowerVoteKind, VoteDecision,
+        ClaimRequest, LeaderSlotClaim, Limits, ProposedVote, RecordedTowerVote, SystemRetryClock, Tower, TowerSigner,
+        TowerVoteDecision, TowerVoteKind, VoteDecision, VoteStore, VoteStoreConfig,
     },
     tandem_types::{
         BlockId, Hash, InstanceId, Keypair, Pubkey, Signer, Slot, Term, UnixMillis, VersionedTransaction,
@@ -30,7 +30,7 @@ use {
     },
 };
 
-struct Store(Arc<Mutex<Memory>>);
+struct Store(Arc<Mutex<MemoryKv>>);
 
 impl Kv for Store {
     fn txn(&mut self, txn: &Txn, _: Duration) -> Result<TxnReply, KvError> {
@@ -50,25 +50,25 @@ const IDENTITY: u8 = 1;
 const VOTER: u8 = 2;
 const STANDBY: u8 = 3;
 
-fn vault() -> Vault {
-    let vault = Vault::new(key(STANDBY));
-    vault.hold_identity(key(IDENTITY));
-    vault.add_voter(key(VOTER));
-    vault
+fn keyring() -> Keyring {
+    let keyring = Keyring::new(key(STANDBY));
+    keyring.hold_identity(key(IDENTITY));
+    keyring.add_voter(key(VOTER));
+    keyring
 }
 
 /// Returns a vote store that the test identity owns in `term`.
-fn store(term: u64) -> PromiseStore {
-    let opening = Opening {
+fn store(term: u64) -> VoteStore {
+    let opening = VoteStoreConfig {
         genesis_hash: Hash::default(),
         identity: key(IDENTITY).pubkey(),
         vote_account: Some(key(9).pubkey()),
         instance: InstanceId([0; 16]),
         limits: Limits { call_deadline: Duration::from_secs(1), write_timeout: Duration::from_secs(1) },
     };
-    let memory = Memory { store_id: 1, revision: 1, entries: BTreeMap::new() };
+    let memory = MemoryKv { store_id: 1, revision: 1, entries: BTreeMap::new() };
     let kv = Box::new(Store(Arc::new(Mutex::new(memory))));
-    let mut store = PromiseStore::open(kv, Box::new(SystemPace::start()), opening);
+    let mut store = VoteStore::open(kv, Box::new(SystemRetryClock::start()), opening);
     for _ in 0..term {
         let snapshot = store.read().unwrap();
         let request = ClaimRequest {
@@ -91,7 +91,7 @@ fn store(term: u64) -> PromiseStore {
     store
 }
 
-fn promised(store: &mut PromiseStore, slot: Slot, switch: bool) -> PromisedTowerVote {
+fn recorded(store: &mut VoteStore, slot: Slot, switch: bool) -> RecordedTowerVote {
     let decision = TowerVoteDecision {
         identity: key(IDENTITY).pubkey(),
         vote_account: key(9).pubkey(),
@@ -104,25 +104,25 @@ fn promised(store: &mut PromiseStore, slot: Slot, switch: bool) -> PromisedTower
         recent_blockhash: Hash::new_from_array([6; 32]),
         switch,
     };
-    store.record(decision, &Arc::new(vault()).vote_keys()).unwrap()
+    store.record(decision, &Arc::new(keyring()).vote_keys()).unwrap()
 }
 
-fn claimed(store: &mut PromiseStore, slot: Slot) -> LeaderSlotClaim {
+fn claimed(store: &mut VoteStore, slot: Slot) -> LeaderSlotClaim {
     store.claim_leader_slot(slot).unwrap()
 }
 
 fn unhashed() -> crate::HashedVotes {
-    Vault::new(Keypair::new()).hash_votes([].into_iter(), 3)
+    Keyring::new(Keypair::new()).hash_votes([].into_iter(), 3)
 }
 
 #[test]
-fn a_promised_vote_becomes_agaves_transaction() {
-    let vault = vault();
-    let permit = vault.unlock(Term(1));
+fn a_recorded_vote_becomes_agaves_transaction() {
+    let keyring = keyring();
+    let permit = keyring.unlock(Term(1));
     let (identity, voter) = (key(IDENTITY).pubkey(), key(VOTER).pubkey());
     for (slot, switch, authorized) in [(5, false, voter), (50, true, voter), (500, false, identity)] {
         let mut store = store(1);
-        let vote = vault.sign_tower_vote(promised(&mut store, slot, switch), &permit, &authorized).unwrap();
+        let vote = keyring.sign_tower_vote(recorded(&mut store, slot, switch), &permit, &authorized).unwrap();
         assert_eq!((vote.slot(), vote.term()), (slot, Term(1)));
         let transaction: VersionedTransaction = bincode::deserialize(&vote.bytes()).unwrap();
         assert_eq!(&transaction, vote.transaction());
@@ -154,44 +154,44 @@ fn a_promised_vote_becomes_agaves_transaction() {
 }
 
 #[test]
-fn promised_votes_are_signed_with_the_voters_derived_key() {
-    let vault = Arc::new(vault());
+fn recorded_votes_are_signed_with_the_voters_derived_key() {
+    let keyring = Arc::new(keyring());
     let (identity, voter) = (key(IDENTITY).pubkey(), key(VOTER).pubkey());
-    let permit = vault.unlock(Term(1));
+    let permit = keyring.unlock(Term(1));
     let mut store = store(1);
     store.open_history(7).unwrap();
     let votes = [Vote::Notarize { slot: 8, block: BlockId::default() }, Vote::Finalize { slot: 8 }];
     let decision = VoteDecision {
         identity,
         vote_account: key(9).pubkey(),
-        votes: votes.map(|vote| Cast { vote, parent: None }).to_vec(),
+        votes: votes.map(|vote| ProposedVote { vote, parent: None }).to_vec(),
         root: 0,
     };
-    let promised = store.record_votes(decision).unwrap();
-    let hashed = vault.hash_votes(promised.votes().iter().copied(), 3);
-    let Signing { signed, unsigned } =
-        vault.vote_keys().sign_votes(&promised, &permit, |_| Some(VoteSigner::Authorized(voter)), &hashed).unwrap();
+    let recorded = store.record_votes(decision).unwrap();
+    let hashed = keyring.hash_votes(recorded.votes().iter().copied(), 3);
+    let SigningResult { signed, unsigned } =
+        keyring.vote_keys().sign_votes(&recorded, &permit, |_| Some(VoteSigner::Authorized(voter)), &hashed).unwrap();
     assert_eq!(unsigned, []);
     let secret = BlsSecretKey::derive(&key(VOTER)).unwrap();
     assert_eq!(signed.votes(), votes.map(|vote| (vote, secret.sign(vote, 3))));
-    assert_eq!(signed.at(), promised.at());
+    assert_eq!(signed.at(), recorded.at());
     let unsigned = |voter: Option<Pubkey>| {
         let voter = voter.map(VoteSigner::Authorized);
-        vault.sign_votes(&promised, &permit, |_| voter, &unhashed()).unwrap().unsigned
+        keyring.sign_votes(&recorded, &permit, |_| voter, &unhashed()).unwrap().unsigned
     };
     let stranger = key(77).pubkey();
     assert_eq!(unsigned(Some(stranger)), [(8, Refusal::NoVoterKey(stranger)); 2]);
     assert_eq!(unsigned(None), [(8, Refusal::NoVoter(8)); 2]);
-    vault.remove_voters();
+    keyring.remove_voters();
     assert_eq!(unsigned(Some(voter)), [(8, Refusal::NoVoterKey(voter)); 2], "taken away");
-    vault.lock();
+    keyring.lock();
     assert_eq!(
-        vault.sign_votes(&promised, &permit, |_| Some(VoteSigner::Authorized(voter)), &unhashed()),
+        keyring.sign_votes(&recorded, &permit, |_| Some(VoteSigner::Authorized(voter)), &unhashed()),
         Err(Refusal::Locked)
     );
-    let later = vault.unlock(Term(2));
+    let later = keyring.unlock(Term(2));
     assert!(matches!(
-        vault.sign_votes(&promised, &later, |_| Some(VoteSigner::Authorized(voter)), &unhashed()),
+        keyring.sign_votes(&recorded, &later, |_| Some(VoteSigner::Authorized(voter)), &unhashed()),
         Err(Refusal::OtherTerm { .. })
     ));
 }
@@ -199,134 +199,134 @@ fn promised_votes_are_signed_with_the_voters_derived_key() {
 /// `solana create-vote-account` derives the BLS key from the identity, also where it names another voter.
 #[test]
 fn votes_are_signed_with_the_key_that_they_are_checked_with() {
-    let vault = vault();
-    let permit = vault.unlock(Term(1));
+    let keyring = keyring();
+    let permit = keyring.unlock(Term(1));
     let mut store = store(1);
     store.open_history(7).unwrap();
     let vote = Vote::Skip { slot: 8 };
     let (identity, vote_account) = (key(IDENTITY).pubkey(), key(9).pubkey());
-    let votes = vec![Cast { vote, parent: None }];
-    let promised = store.record_votes(VoteDecision { identity, vote_account, votes, root: 0 }).unwrap();
+    let votes = vec![ProposedVote { vote, parent: None }];
+    let recorded = store.record_votes(VoteDecision { identity, vote_account, votes, root: 0 }).unwrap();
     for whose in [IDENTITY, VOTER] {
         let secret = BlsSecretKey::derive(&key(whose)).unwrap();
         let voter = Some(VoteSigner::Key(secret.public_key()));
-        let signed = vault.sign_votes(&promised, &permit, |_| voter, &unhashed()).unwrap().signed;
+        let signed = keyring.sign_votes(&recorded, &permit, |_| voter, &unhashed()).unwrap().signed;
         assert_eq!(signed.votes(), [(vote, secret.sign(vote, 3))]);
     }
     let foreign = BlsSecretKey::derive(&key(77)).unwrap().public_key();
-    assert!(!vault.holds_bls_key(&foreign));
-    let signing = vault.sign_votes(&promised, &permit, |_| Some(VoteSigner::Key(foreign)), &unhashed()).unwrap();
+    assert!(!keyring.holds_bls_key(&foreign));
+    let signing = keyring.sign_votes(&recorded, &permit, |_| Some(VoteSigner::Key(foreign)), &unhashed()).unwrap();
     assert!(signing.signed.is_empty() && signing.unsigned == [(8, Refusal::NoBlsKey(8))], "{signing:?}");
-    vault.remove_voters();
-    assert!(!vault.holds_bls_key(&BlsSecretKey::derive(&key(IDENTITY)).unwrap().public_key()), "taken away");
+    keyring.remove_voters();
+    assert!(!keyring.holds_bls_key(&BlsSecretKey::derive(&key(IDENTITY)).unwrap().public_key()), "taken away");
 }
 
 #[test]
 fn a_vote_whose_voter_is_missing_does_not_keep_back_the_others() {
-    let vault = vault();
-    let permit = vault.unlock(Term(1));
+    let keyring = keyring();
+    let permit = keyring.unlock(Term(1));
     let mut store = store(1);
     store.open_history(7).unwrap();
-    let votes = (8..=9).map(|slot| Cast { vote: Vote::Skip { slot }, parent: None }).collect();
+    let votes = (8..=9).map(|slot| ProposedVote { vote: Vote::Skip { slot }, parent: None }).collect();
     let (identity, vote_account) = (key(IDENTITY).pubkey(), key(9).pubkey());
-    let promised = store.record_votes(VoteDecision { identity, vote_account, votes, root: 0 }).unwrap();
+    let recorded = store.record_votes(VoteDecision { identity, vote_account, votes, root: 0 }).unwrap();
     let (here, elsewhere) = (key(VOTER).pubkey(), key(77).pubkey());
     let voter_of = |slot| Some(VoteSigner::Authorized(if slot == 8 { elsewhere } else { here }));
-    let Signing { signed, unsigned } = vault.sign_votes(&promised, &permit, voter_of, &unhashed()).unwrap();
+    let SigningResult { signed, unsigned } = keyring.sign_votes(&recorded, &permit, voter_of, &unhashed()).unwrap();
     assert_eq!(signed.votes().iter().map(|(vote, _)| *vote).collect::<Vec<_>>(), [Vote::Skip { slot: 9 }]);
     assert_eq!(unsigned, [(8, Refusal::NoVoterKey(elsewhere))]);
 }
 
 #[test]
 fn a_lock_ends_every_permit_at_once() {
-    let vault = vault();
+    let keyring = keyring();
     let voter = key(VOTER).pubkey();
-    let permit = vault.unlock(Term(1));
+    let permit = keyring.unlock(Term(1));
     let copy = permit.clone();
     let mut store = store(1);
-    let mut block = vault.block_signer(claimed(&mut store, 4), &permit).unwrap();
+    let mut block = keyring.block_signer(claimed(&mut store, 4), &permit).unwrap();
     assert!(block.sign_shred_root(0, &Hash::default()).is_ok());
-    assert!(permit.valid() && vault.is_unlocked());
+    assert!(permit.valid() && keyring.is_unlocked());
 
-    vault.lock();
-    assert!(!permit.valid() && !copy.valid() && !vault.is_unlocked());
-    assert_eq!(vault.sign_tower_vote(promised(&mut store, 5, false), &copy, &voter), Err(Refusal::Locked));
+    keyring.lock();
+    assert!(!permit.valid() && !copy.valid() && !keyring.is_unlocked());
+    assert_eq!(keyring.sign_tower_vote(recorded(&mut store, 5, false), &copy, &voter), Err(Refusal::Locked));
     assert_eq!(block.sign_shred_root(32, &Hash::default()), Err(Refusal::Locked));
-    assert_eq!(vault.block_signer(claimed(&mut store, 8), &permit).err(), Some(Refusal::Locked));
+    assert_eq!(keyring.block_signer(claimed(&mut store, 8), &permit).err(), Some(Refusal::Locked));
 
     // A new term gets a new permit, and the old ones stay revoked.
-    let second = vault.unlock(Term(2));
+    let second = keyring.unlock(Term(2));
     assert!(second.valid() && !permit.valid());
     assert_eq!(block.sign_shred_root(32, &Hash::default()), Err(Refusal::Locked));
-    let third = vault.unlock(Term(3));
+    let third = keyring.unlock(Term(3));
     assert!(third.valid() && !second.valid());
-    vault.lock();
-    vault.lock();
-    assert!(!third.valid() && !vault.is_unlocked(), "locking twice does not unlock");
+    keyring.lock();
+    keyring.lock();
+    assert!(!third.valid() && !keyring.is_unlocked(), "locking twice does not unlock");
 }
 
 #[test]
-fn a_promise_of_another_term_is_not_signed() {
-    let vault = vault();
-    let permit = vault.unlock(Term(2));
-    let refusal = Refusal::OtherTerm { promised: Term(1), permitted: Term(2) };
+fn a_record_of_another_term_is_not_signed() {
+    let keyring = keyring();
+    let permit = keyring.unlock(Term(2));
+    let refusal = Refusal::OtherTerm { recorded: Term(1), permitted: Term(2) };
     let mut old = store(1);
-    assert_eq!(vault.sign_tower_vote(promised(&mut old, 5, false), &permit, &key(VOTER).pubkey()), Err(refusal));
-    assert_eq!(vault.block_signer(claimed(&mut old, 5), &permit).err(), Some(refusal));
+    assert_eq!(keyring.sign_tower_vote(recorded(&mut old, 5, false), &permit, &key(VOTER).pubkey()), Err(refusal));
+    assert_eq!(keyring.block_signer(claimed(&mut old, 5), &permit).err(), Some(refusal));
     let mut new = store(2);
-    assert!(vault.sign_tower_vote(promised(&mut new, 5, false), &permit, &key(VOTER).pubkey()).is_ok());
+    assert!(keyring.sign_tower_vote(recorded(&mut new, 5, false), &permit, &key(VOTER).pubkey()).is_ok());
 }
 
 #[test]
 fn without_the_key_nothing_is_signed() {
     let mut store = store(1);
-    let without = Vault::new(key(STANDBY));
+    let without = Keyring::new(key(STANDBY));
     let permit = without.unlock(Term(1));
     let (identity, voter) = (key(IDENTITY).pubkey(), key(VOTER).pubkey());
-    let refused = without.sign_tower_vote(promised(&mut store, 5, false), &permit, &voter);
+    let refused = without.sign_tower_vote(recorded(&mut store, 5, false), &permit, &voter);
     assert_eq!(refused, Err(Refusal::NoIdentityKey(identity)));
     assert_eq!(without.block_signer(claimed(&mut store, 5), &permit).err(), Some(Refusal::NoIdentityKey(identity)));
-    assert_eq!(without.speak_as_identity(&identity), Err(Refusal::NoIdentityKey(identity)));
+    assert_eq!(without.gossip_as_identity(&identity), Err(Refusal::NoIdentityKey(identity)));
     assert_eq!(Arc::new(without).vote_keys().sign_tower(&tower_of(identity)), None);
 
-    let vault = vault();
-    let permit = vault.unlock(Term(1));
-    vault.remove_voters();
-    let refused = vault.sign_tower_vote(promised(&mut store, 50, false), &permit, &voter);
+    let keyring = keyring();
+    let permit = keyring.unlock(Term(1));
+    keyring.remove_voters();
+    let refused = keyring.sign_tower_vote(recorded(&mut store, 50, false), &permit, &voter);
     assert_eq!(refused, Err(Refusal::NoVoterKey(voter)));
-    assert!(!vault.holds_voter(&voter) && !vault.holds_voter(&identity), "all are removed");
-    vault.hold_identity(key(IDENTITY));
-    assert!(vault.holds_voter(&identity), "somebody has brought it again");
-    vault.add_voter(key(VOTER));
-    vault.add_voter(key(VOTER));
-    assert_eq!(vault.voters(), [voter]);
+    assert!(!keyring.holds_voter(&voter) && !keyring.holds_voter(&identity), "all are removed");
+    keyring.hold_identity(key(IDENTITY));
+    assert!(keyring.holds_voter(&identity), "somebody has brought it again");
+    keyring.add_voter(key(VOTER));
+    keyring.add_voter(key(VOTER));
+    assert_eq!(keyring.voters(), [voter]);
     // Setting the same key again keeps the permit, and another identity's key revokes it.
-    vault.hold_identity(key(IDENTITY));
+    keyring.hold_identity(key(IDENTITY));
     assert!(permit.valid());
-    vault.hold_identity(key(77));
+    keyring.hold_identity(key(77));
     assert!(!permit.valid());
 }
 
 /// A refused `set-identity` must not cost a primary with `--failover auto` its own key.
 #[test]
 fn the_first_identitys_key_is_never_given_up() {
-    let vault = vault();
+    let keyring = keyring();
     let (identity, voter) = (key(IDENTITY).pubkey(), key(VOTER).pubkey());
-    assert!(vault.take_up_identity(&voter), "a key for voting may be an identity's");
-    assert_eq!(vault.identity(), Some(voter));
-    assert_eq!(vault.speak_as_identity(&identity), Ok(()));
-    assert!(vault.take_up_identity(&identity) && vault.identity() == Some(identity));
+    assert!(keyring.select_identity(&voter), "a key for voting may be an identity's");
+    assert_eq!(keyring.identity(), Some(voter));
+    assert_eq!(keyring.gossip_as_identity(&identity), Ok(()));
+    assert!(keyring.select_identity(&identity) && keyring.identity() == Some(identity));
     let stranger = key(77).pubkey();
-    assert!(!vault.take_up_identity(&stranger) && !vault.knows_identity(&stranger));
-    assert_eq!(vault.identity(), Some(identity));
+    assert!(!keyring.select_identity(&stranger) && !keyring.knows_identity(&stranger));
+    assert_eq!(keyring.identity(), Some(identity));
 }
 
 #[test]
 fn one_root_for_each_set_of_a_slot() {
-    let vault = vault();
-    let permit = vault.unlock(Term(1));
+    let keyring = keyring();
+    let permit = keyring.unlock(Term(1));
     let mut store = store(1);
-    let mut block = vault.block_signer(claimed(&mut store, 4), &permit).unwrap();
+    let mut block = keyring.block_signer(claimed(&mut store, 4), &permit).unwrap();
     let root = Hash::new_from_array([5; 32]);
     let signature = block.sign_shred_root(0, &root).unwrap();
     assert!(verify_signature(&signature, &key(IDENTITY).pubkey(), root.as_ref()));
@@ -340,18 +340,18 @@ fn one_root_for_each_set_of_a_slot() {
 
 #[test]
 fn the_node_speaks_under_one_name_at_a_time() {
-    let vault = vault();
+    let keyring = keyring();
     let (identity, standby) = (key(IDENTITY).pubkey(), key(STANDBY).pubkey());
     let tls = tls();
-    assert_eq!(vault.node().pubkey(), standby);
-    vault.speak_as_identity(&identity).unwrap();
-    assert_eq!(vault.node().pubkey(), identity);
-    assert!(verify_signature(&vault.node().sign_handshake(&tls).unwrap(), &identity, &tls));
-    vault.speak_as_standby();
-    assert!(verify_signature(&vault.node().sign_handshake(&tls).unwrap(), &standby, &tls));
-    let other = vault.stand_by_as(key(44));
-    assert_eq!((vault.node().pubkey(), vault.standby()), (other, other));
-    assert!(!vault.is_unlocked(), "speaking is not signing");
+    assert_eq!(keyring.node().pubkey(), standby);
+    keyring.gossip_as_identity(&identity).unwrap();
+    assert_eq!(keyring.node().pubkey(), identity);
+    assert!(verify_signature(&keyring.node().sign_handshake(&tls).unwrap(), &identity, &tls));
+    keyring.gossip_as_standby();
+    assert!(verify_signature(&keyring.node().sign_handshake(&tls).unwrap(), &standby, &tls));
+    let other = keyring.stand_by_as(key(44));
+    assert_eq!((keyring.node().pubkey(), keyring.standby()), (other, other));
+    assert!(!keyring.is_unlocked(), "speaking is not signing");
 }
 
 fn tls() -> Vec<u8> {
@@ -364,30 +364,30 @@ fn tower_of(identity: Pubkey) -> SavedTower {
 
 #[test]
 fn each_handle_signs_what_it_is_for_and_nothing_else() {
-    let vault = Arc::new(vault());
+    let keyring = Arc::new(keyring());
     let (identity, other) = (key(IDENTITY).pubkey(), Pubkey::new_from_array([4; 32]));
-    vault.speak_as_identity(&identity).unwrap();
-    let node = vault.speaker().key();
+    keyring.gossip_as_identity(&identity).unwrap();
+    let node = keyring.gossip_identity().key();
     // A ping token ends in zeros, so its signature cannot pass for that of a Merkle root of the same length.
     let ping = Ping::signed(identity, [7; 8], |message| node.sign(message));
     assert!(ping.verify() && ping.token[8..] == [0; 24]);
 
-    let permit = vault.unlock(Term(1));
-    let vote = vault.vote_keys().sign_tower_vote(promised(&mut store(1), 5, false), &permit, &identity).unwrap();
+    let permit = keyring.unlock(Term(1));
+    let vote = keyring.vote_keys().sign_tower_vote(recorded(&mut store(1), 5, false), &permit, &identity).unwrap();
     assert!(node.sign_handshake(&tls()).is_ok());
     for bad in [vote.transaction().message.serialize(), vec![], vec![5; 32], vec![b' '; 100]] {
         assert_eq!(node.sign_handshake(&bad), Err(Refusal::NotAHandshake), "{bad:?}");
     }
-    assert!(vault.vote_keys().sign_tower(&tower_of(identity)).is_some());
-    assert_eq!(vault.vote_keys().sign_tower(&tower_of(other)), None);
+    assert!(keyring.vote_keys().sign_tower(&tower_of(identity)).is_some());
+    assert_eq!(keyring.vote_keys().sign_tower(&tower_of(other)), None);
 }
 
 #[test]
 fn no_secret_is_printed() {
-    let vault = vault();
-    let permit = vault.unlock(Term(1));
-    let block = vault.block_signer(claimed(&mut store(1), 4), &permit).unwrap();
-    let printed = format!("{vault:?} {permit:?} {block:?} {:?}", vault.node());
+    let keyring = keyring();
+    let permit = keyring.unlock(Term(1));
+    let block = keyring.block_signer(claimed(&mut store(1), 4), &permit).unwrap();
+    let printed = format!("{keyring:?} {permit:?} {block:?} {:?}", keyring.node());
     assert!(printed.contains(&key(IDENTITY).pubkey().to_string()));
     for seed in [IDENTITY, VOTER, STANDBY] {
         assert!(!printed.contains(&format!("{:?}", [seed; 4])[1..10]), "{printed}");

@@ -1,8 +1,8 @@
 //! Signs Tower BFT's vote transactions. [`SignedTowerVote`] has private fields and one constructor, which takes a
-//! `PromisedTowerVote`. There is no other way to sign such a vote in this program.
+//! `RecordedTowerVote`. There is no other way to sign such a vote in this program.
 
 use {
-    crate::{permit::Permit, refusal::Refusal, vault::Vault},
+    crate::{permit::Permit, refusal::Refusal, vault::Keyring},
     solana_instruction::Instruction,
     solana_message::Message,
     solana_transaction::Transaction,
@@ -10,7 +10,7 @@ use {
         instruction::{tower_sync, tower_sync_switch},
         state::{Lockout, TowerSync},
     },
-    tandem_tower_storage::{PromisedAt, PromisedTowerVote, TowerVoteDecision},
+    tandem_tower_storage::{RecordPosition, RecordedTowerVote, TowerVoteDecision},
     tandem_types::{Hash, Pubkey, Signature, Signer, Slot, Term, VersionedTransaction},
 };
 
@@ -19,7 +19,7 @@ use {
 pub struct SignedTowerVote {
     transaction: VersionedTransaction,
     slot: Slot,
-    at: PromisedAt,
+    at: RecordPosition,
 }
 
 impl SignedTowerVote {
@@ -49,7 +49,7 @@ impl SignedTowerVote {
     }
 
     /// Returns the position of the vote's record in the vote store.
-    pub fn at(&self) -> PromisedAt {
+    pub fn at(&self) -> RecordPosition {
         self.at
     }
 
@@ -59,15 +59,15 @@ impl SignedTowerVote {
     }
 }
 
-impl Vault {
+impl Keyring {
     pub(crate) fn sign_tower_vote(
         &self,
-        promised: PromisedTowerVote,
+        recorded: RecordedTowerVote,
         permit: &Permit,
         authorized_voter: &Pubkey,
     ) -> Result<SignedTowerVote, Refusal> {
-        permit.admits(promised.term())?;
-        let decision = promised.decision();
+        permit.admits(recorded.term())?;
+        let decision = recorded.decision();
         let identity = self.identity_key(&decision.identity)?;
         let voter = self.voter(authorized_voter)?;
         // A legacy message: fee payer first, then the voter if it is another key (replay_stage.rs:generate_vote_tx).
@@ -80,7 +80,7 @@ impl Vault {
             .map(|key| key.sign_message(&bytes))
             .collect();
         let transaction = VersionedTransaction::from(Transaction { signatures, message });
-        Ok(SignedTowerVote { transaction, slot: decision.slot, at: promised.at() })
+        Ok(SignedTowerVote { transaction, slot: decision.slot, at: recorded.at() })
     }
 }
 

@@ -6,7 +6,7 @@ use {
     crate::{
         key::SecretKey,
         node::NodeKey,
-        permit::{Gate, Permit},
+        permit::{Permit, PermitCounter},
         refusal::Refusal,
     },
     arc_swap::{ArcSwap, ArcSwapOption},
@@ -21,7 +21,7 @@ use {
 };
 
 /// All secret keys of the node. Signing goes through the handles in `handles.rs`.
-pub struct Vault {
+pub struct Keyring {
     /// The unstaked key that this node uses as a standby.
     standby: ArcSwap<SecretKey>,
     /// The staked identity's key, if the node has it.
@@ -33,23 +33,23 @@ pub struct Vault {
     /// Whether the identity's key may sign votes. It is false after all authorized voters were removed.
     identity_votes: AtomicBool,
     /// The key that gossip, repair and TLS use now, which is the standby key or the staked identity's.
-    speaker: ArcSwap<SecretKey>,
-    gate: Gate,
+    gossip_identity: ArcSwap<SecretKey>,
+    gate: PermitCounter,
     pub(crate) leaves_votes_blank: bool,
 }
 
-impl Vault {
+impl Keyring {
     /// Creates a locked keyring that uses `standby` in gossip.
     pub fn new(standby: Keypair) -> Self {
         let standby = Arc::new(SecretKey::from(standby));
         Self {
-            speaker: ArcSwap::new(standby.clone()),
+            gossip_identity: ArcSwap::new(standby.clone()),
             standby: ArcSwap::new(standby),
             identity: ArcSwapOption::empty(),
             first: OnceLock::new(),
             voters: ArcSwap::default(),
             identity_votes: AtomicBool::new(true),
-            gate: Gate::default(),
+            gate: PermitCounter::default(),
             leaves_votes_blank: false,
         }
     }
@@ -89,7 +89,7 @@ impl Vault {
 
     /// Makes `identity` the staked identity, using a start-up key or an authorized voter. Returns false if none
     /// matches.
-    pub fn take_up_identity(&self, identity: &Pubkey) -> bool {
+    pub fn select_identity(&self, identity: &Pubkey) -> bool {
         let Some(key) = self.known_key(identity) else { return false };
         if self.identity() != Some(*identity) {
             self.put_back_identity(Some(HeldKey(key)));
@@ -155,14 +155,14 @@ impl Vault {
     }
 
     /// Switches gossip, repair and TLS to the staked identity. Fails if its key is not here.
-    pub fn speak_as_identity(&self, identity: &Pubkey) -> Result<(), Refusal> {
-        self.speaker.store(self.identity_key(identity)?);
+    pub fn gossip_as_identity(&self, identity: &Pubkey) -> Result<(), Refusal> {
+        self.gossip_identity.store(self.identity_key(identity)?);
         Ok(())
     }
 
     /// Switches gossip, repair and TLS to the standby key.
-    pub fn speak_as_standby(&self) {
-        self.speaker.store(self.standby.load_full());
+    pub fn gossip_as_standby(&self) {
+        self.gossip_identity.store(self.standby.load_full());
     }
 
     /// Replaces the standby key, and switches gossip, repair and TLS to it.
@@ -170,13 +170,13 @@ impl Vault {
         let pubkey = key.pubkey();
         let key = Arc::new(SecretKey::from(key));
         self.standby.store(key.clone());
-        self.speaker.store(key);
+        self.gossip_identity.store(key);
         pubkey
     }
 
     /// Returns the key that gossip, repair and TLS use now.
     pub fn node(&self) -> NodeKey {
-        NodeKey::new(self.speaker.load_full())
+        NodeKey::new(self.gossip_identity.load_full())
     }
 
     pub(crate) fn identity_key(&self, identity: &Pubkey) -> Result<Arc<SecretKey>, Refusal> {
@@ -213,7 +213,7 @@ impl HeldKey {
     }
 }
 
-impl fmt::Debug for Vault {
+impl fmt::Debug for Keyring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keyring")
             .field("standby", &self.standby())

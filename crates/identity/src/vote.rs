@@ -1,11 +1,11 @@
-//! Signs Alpenglow votes. [`SignedVotes`] has private fields and one constructor, which takes `PromisedVotes`. There is
+//! Signs Alpenglow votes. [`SignedVotes`] has private fields and one constructor, which takes `RecordedVotes`. There is
 //! no other way to sign such a vote in this program.
 
 use {
-    crate::{key::SecretKey, permit::Permit, refusal::Refusal, vault::Vault},
+    crate::{key::SecretKey, permit::Permit, refusal::Refusal, vault::Keyring},
     std::{collections::BTreeMap, sync::Arc},
     tandem_bls::{HashedVote, Vote},
-    tandem_tower_storage::{PromisedAt, PromisedVotes},
+    tandem_tower_storage::{RecordPosition, RecordedVotes},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -23,7 +23,7 @@ pub enum VoteSigner {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SignedVotes {
     votes: Vec<(Vote, [u8; 192])>,
-    at: PromisedAt,
+    at: RecordPosition,
 }
 
 impl SignedVotes {
@@ -33,7 +33,7 @@ impl SignedVotes {
     }
 
     /// Returns the position of the votes' record in the vote store.
-    pub fn at(&self) -> PromisedAt {
+    pub fn at(&self) -> RecordPosition {
         self.at
     }
 
@@ -45,7 +45,7 @@ impl SignedVotes {
 
 /// The votes that were and were not signed. Each epoch may need another key, and a missing one blocks only its votes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Signing {
+pub struct SigningResult {
     pub signed: SignedVotes,
     pub unsigned: Vec<(Slot, Refusal)>,
 }
@@ -59,7 +59,7 @@ pub struct HashedVotes {
 /// Hashing more votes than this could take longer than the write, and would delay the first vote of the batch.
 const HASHED_AHEAD_MAX: usize = 8;
 
-impl Vault {
+impl Keyring {
     pub(crate) fn hash_votes(&self, votes: impl Iterator<Item = Vote>, shred_version: u16) -> HashedVotes {
         let votes = votes.take(if self.leaves_votes_blank { 0 } else { HASHED_AHEAD_MAX });
         HashedVotes { votes: votes.map(|vote| (vote, HashedVote::new(vote, shred_version))).collect(), shred_version }
@@ -77,14 +77,14 @@ impl Vault {
 
     pub(crate) fn sign_votes(
         &self,
-        promised: &PromisedVotes,
+        recorded: &RecordedVotes,
         permit: &Permit,
         mut voter_of: impl FnMut(Slot) -> Option<VoteSigner>,
         hashed: &HashedVotes,
-    ) -> Result<Signing, Refusal> {
-        permit.admits(promised.term())?;
+    ) -> Result<SigningResult, Refusal> {
+        permit.admits(recorded.term())?;
         // A vote does not name its sender. Peers take that from the connection, which needs the identity's key.
-        self.identity_key(promised.identity())?;
+        self.identity_key(recorded.identity())?;
         let mut sign = |vote: Vote| {
             let voter = voter_of(vote.slot()).ok_or(Refusal::NoVoter(vote.slot()))?;
             let (key, refusal) = match voter {
@@ -100,12 +100,12 @@ impl Vault {
             })
         };
         let (mut votes, mut unsigned) = (Vec::new(), Vec::new());
-        for vote in promised.votes() {
+        for vote in recorded.votes() {
             match sign(*vote) {
                 Ok(signature) => votes.push((*vote, signature)),
                 Err(refusal) => unsigned.push((vote.slot(), refusal)),
             }
         }
-        Ok(Signing { signed: SignedVotes { votes, at: promised.at() }, unsigned })
+        Ok(SigningResult { signed: SignedVotes { votes, at: recorded.at() }, unsigned })
     }
 }

@@ -14,7 +14,7 @@ use {
     crate::args::FaultTestsArgs,
     lab::Lab,
     round::Round,
-    scenarios::{Need, SCENARIOS, Scenario},
+    scenarios::{Requirement, SCENARIOS, Scenario},
     serde_json::json,
     setup::Setup,
     std::{
@@ -156,9 +156,9 @@ fn play_rounds(
     labs: &mut Labs<'_>,
     started: Instant,
 ) -> Result<(), Failure> {
-    let wanted = if scenario.needs.contains(&Need::Minutes) { 1 } else { labs.args.rounds };
+    let wanted = if scenario.needs.contains(&Requirement::Minutes) { 1 } else { labs.args.rounds };
     for number in 1..=wanted {
-        if scenario.needs.contains(&Need::NewCluster) {
+        if scenario.needs.contains(&Requirement::NewCluster) {
             labs.current = None;
         }
         let lab = labs.ready(scenario.setup)?;
@@ -194,7 +194,7 @@ fn play_rounds(
     Ok(())
 }
 
-impl Need {
+impl Requirement {
     /// Returns the reason why this machine does not meet the requirement, if it does not.
     fn missing(self, lab: &Lab) -> Option<String> {
         match self {

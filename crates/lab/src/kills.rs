@@ -10,7 +10,7 @@ use {
             process,
         },
         interrupt,
-        kills_report::{KillsReport, Look, Restart, Usage},
+        kills_report::{KillsReport, Restart, Usage, UsageSample},
         load::{Load, Work},
         sampler,
     },
@@ -30,7 +30,7 @@ struct Kills<'a> {
     cluster: &'a mut Cluster,
     started: Instant,
     restarts: Vec<Restart>,
-    looks: Vec<Look>,
+    looks: Vec<UsageSample>,
     /// The primary's root on disk after the latest kill.
     root: Slot,
     /// How much longer a claim may take because of `--store-latency`.
@@ -52,9 +52,9 @@ pub fn play(cluster: &mut Cluster, args: &DevArgs, kills: u32, started: Instant)
         run.say(&format!("FAILED: {failure}"));
         failures.push(failure.to_string());
     }
-    let patience = if failures.is_empty() { FINALIZE_TIME_MAX } else { Duration::ZERO };
+    let wait_max = if failures.is_empty() { FINALIZE_TIME_MAX } else { Duration::ZERO };
     run.say("waiting until every transaction is finalized");
-    let transfers = load.map(|load| load.finish(patience, |_, _| {})).unwrap_or_default();
+    let transfers = load.map(|load| load.finish(wait_max, |_, _| {})).unwrap_or_default();
     let audit = run.cluster.audit().unwrap_or_else(|failure| {
         failures.push(failure.to_string());
         Default::default()
@@ -126,7 +126,7 @@ impl Kills<'_> {
     fn look(&mut self, after: u32) {
         let slot = self.cluster.status(VOTER_A).map(|status| status.tip).unwrap_or_default();
         let nodes = self.cluster.nodes.iter().filter_map(|node| Some((node.name.clone(), usage(node)?))).collect();
-        let look = Look { after, slot, seconds: self.started.elapsed().as_secs_f64(), nodes };
+        let look = UsageSample { after, slot, seconds: self.started.elapsed().as_secs_f64(), nodes };
         self.say(&look.text());
         self.looks.push(look);
     }

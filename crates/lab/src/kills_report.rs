@@ -28,7 +28,7 @@ pub struct Usage {
 
 /// A sample of each node's memory and disk use.
 #[derive(Clone, Debug, Serialize)]
-pub struct Look {
+pub struct UsageSample {
     /// The number of kills before this sample.
     pub after: u32,
     pub slot: Slot,
@@ -36,7 +36,7 @@ pub struct Look {
     pub nodes: BTreeMap<String, Usage>,
 }
 
-impl Look {
+impl UsageSample {
     /// Formats the sample as one line, in megabytes.
     pub fn text(&self) -> String {
         let usage = |(name, usage): (&String, &Usage)| format!("{name} {}/{}", usage.rss_mb, usage.disk_mb);
@@ -53,7 +53,7 @@ pub struct KillsReport {
     pub active_ms: Spread,
     /// The percentiles of `active_ms` for each range of 1,000 slots.
     pub active_ms_from: BTreeMap<Slot, Spread>,
-    pub looks: Vec<Look>,
+    pub looks: Vec<UsageSample>,
     pub transfers: TransferCounts,
     pub audit: Verdict,
     pub seconds: f64,
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     fn judged(change: impl FnOnce(&mut KillsReport)) -> KillsReport {
-        let look = |after: u32, slot: Slot, disk_mb: u64| Look {
+        let look = |after: u32, slot: Slot, disk_mb: u64| UsageSample {
             after,
             slot,
             seconds: 1.0,

@@ -40,7 +40,7 @@ use {
     },
     kills_report::KillsReport,
     report::Report,
-    shuttle_report::ShuttleReport,
+    shuttle_report::SoakReport,
     std::{
         fs,
         path::{Path, PathBuf},
@@ -57,10 +57,10 @@ pub fn run(args: &DevArgs) -> Result<(), Failure> {
         return demonstrate(&folder.path, args);
     }
     if let Some(handovers) = args.handovers {
-        return shuttle(&folder.path, args, handovers);
+        return soak(&folder.path, args, handovers);
     }
     if let Some(kills) = args.kills {
-        return endure(&folder.path, args, kills);
+        return run_kills(&folder.path, args, kills);
     }
     let mut playground = Playground::start(&folder.path, args)?;
     if args.store_latency.is_some() {
@@ -90,11 +90,11 @@ fn demonstrate(folder: &Path, args: &DevArgs) -> Result<(), Failure> {
 }
 
 /// Runs many handovers without a restart, prints the report, and fails unless it passes.
-fn shuttle(folder: &Path, args: &DevArgs, handovers: u32) -> Result<(), Failure> {
+fn soak(folder: &Path, args: &DevArgs, handovers: u32) -> Result<(), Failure> {
     let started = Instant::now();
     let report = match Playground::start(folder, args) {
         Ok(mut playground) => shuttle::play(&mut playground.cluster, args, handovers, started),
-        Err(failure) => ShuttleReport::of_failure(&failure, started.elapsed().as_secs_f64()),
+        Err(failure) => SoakReport::of_failure(&failure, started.elapsed().as_secs_f64()),
     };
     print!("\n{}", report.text());
     write_json(args, &report)?;
@@ -105,7 +105,7 @@ fn shuttle(folder: &Path, args: &DevArgs, handovers: u32) -> Result<(), Failure>
 }
 
 /// Kills and restarts the primary many times, prints the report, and fails unless it passes.
-fn endure(folder: &Path, args: &DevArgs, kills: u32) -> Result<(), Failure> {
+fn run_kills(folder: &Path, args: &DevArgs, kills: u32) -> Result<(), Failure> {
     let started = Instant::now();
     let report = match Playground::start(folder, args) {
         Ok(mut playground) => kills::play(&mut playground.cluster, args, kills, started),
@@ -193,4 +193,4 @@ impl Folder {
 }
 
 /// The interval between progress messages during a wait.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const REPORT_EVERY: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
 //! A steady stream of transactions through JSON-RPC, each followed until it is finalized.
 
 use {
-    super::{TELL_EVERY, interrupt},
+    super::{REPORT_EVERY, interrupt},
     base64::{Engine, prelude::BASE64_STANDARD},
     serde::Serialize,
     serde_json::{Value, json},
@@ -55,10 +55,10 @@ struct Shared {
     stop_sending: AtomicBool,
     stop: AtomicBool,
     counts: Mutex<TransferCounts>,
-    pending: Mutex<VecDeque<Pending>>,
+    pending: Mutex<VecDeque<PendingTransfer>>,
 }
 
-struct Pending {
+struct PendingTransfer {
     signature: String,
     /// The last block height at which the transaction's blockhash is valid.
     last_valid_height: u64,
@@ -113,16 +113,16 @@ impl Load {
 
     /// Stops sending, waits up to the given time until every transfer is finalized or expired, and returns the counts.
     /// Calls `progress` every few seconds with the number of pending transfers.
-    pub fn finish(mut self, patience: Duration, progress: impl Fn(&TransferCounts, usize)) -> TransferCounts {
+    pub fn finish(mut self, wait_max: Duration, progress: impl Fn(&TransferCounts, usize)) -> TransferCounts {
         self.shared.stop_sending.store(true, Ordering::Relaxed);
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + wait_max;
         let mut told = Instant::now();
         loop {
             let pending = lock(&self.shared.pending).len();
             if pending == 0 || Instant::now() >= deadline || interrupt::interrupted() {
                 break;
             }
-            if told.elapsed() >= TELL_EVERY {
+            if told.elapsed() >= REPORT_EVERY {
                 told = Instant::now();
                 progress(&lock(&self.shared.counts).clone(), pending);
             }
@@ -160,7 +160,7 @@ fn airdrop(rpc: &RpcClient, accounts: &[Pubkey]) -> Result<(), Failure> {
                     "the airdrop to {account} was not confirmed within {AIRDROP_TIME_MAX:?}"
                 )));
             }
-            if told.elapsed() >= TELL_EVERY {
+            if told.elapsed() >= REPORT_EVERY {
                 told = Instant::now();
                 println!(
                     "  {index} of {} airdrops are confirmed ({:.0} s)",
@@ -223,7 +223,7 @@ impl Shared {
         match self.rpc.call::<String>("sendTransaction", json!([BASE64_STANDARD.encode(bytes), options])) {
             Ok(signature) => {
                 lock(&self.counts).sent += 1;
-                lock(&self.pending).push_back(Pending { signature, last_valid_height, confirmed: false });
+                lock(&self.pending).push_back(PendingTransfer { signature, last_valid_height, confirmed: false });
             }
             Err(_) => lock(&self.counts).refused += 1,
         }
@@ -288,8 +288,11 @@ mod tests {
     use super::*;
 
     fn shared(signatures: &[&str]) -> Shared {
-        let pending =
-            |signature: &&str| Pending { signature: (*signature).to_owned(), last_valid_height: 200, confirmed: false };
+        let pending = |signature: &&str| PendingTransfer {
+            signature: (*signature).to_owned(),
+            last_valid_height: 200,
+            confirmed: false,
+        };
         Shared {
             rpc: RpcClient::new(([127, 0, 0, 1], 1).into()),
             stop_sending: AtomicBool::new(true),

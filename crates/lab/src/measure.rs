@@ -28,7 +28,7 @@ pub struct Trigger {
 
 /// The votes and blocks that one machine sent for the pair's identity, in order of time.
 #[derive(Default)]
-struct Released {
+struct SentMessages {
     votes: Vec<Event>,
     /// The first shred of each block.
     blocks: Vec<Event>,
@@ -42,7 +42,7 @@ struct Event {
 
 /// The data from which the handovers are measured after a run.
 struct Evidence {
-    released: HashMap<usize, Released>,
+    released: HashMap<usize, SentMessages>,
     /// The slots of the confirmed blocks.
     chain: BTreeSet<Slot>,
     leader_slots: BTreeSet<Slot>,
@@ -54,7 +54,7 @@ pub fn handovers(cluster: &Cluster, triggers: &[Trigger]) -> Result<Vec<Handover
 }
 
 #[derive(Default)]
-pub struct Measured {
+pub struct Measurements {
     pub handovers: Vec<HandoverRecord>,
     /// The number of confirmed blocks from the first handover to the last vote.
     pub blocks: u64,
@@ -63,9 +63,9 @@ pub struct Measured {
 }
 
 /// Measures each handover in `triggers`, and counts the blocks that got no vote in the whole run.
-pub fn measure(cluster: &Cluster, triggers: &[Trigger]) -> Result<Measured, Failure> {
+pub fn measure(cluster: &Cluster, triggers: &[Trigger]) -> Result<Measurements, Failure> {
     if triggers.is_empty() {
-        return Ok(Measured::default());
+        return Ok(Measurements::default());
     }
     let machines: BTreeSet<usize> = triggers.iter().flat_map(|trigger| [trigger.from, trigger.to]).collect();
     let mut released = HashMap::new();
@@ -87,7 +87,7 @@ pub fn measure(cluster: &Cluster, triggers: &[Trigger]) -> Result<Measured, Fail
     let first = triggers.iter().find_map(|trigger| trigger.report.last_vote_slot).unwrap_or_default();
     let last = voted.last().copied().unwrap_or_default();
     let span = || evidence.chain.iter().filter(|slot| (first..=last).contains(slot));
-    Ok(Measured {
+    Ok(Measurements {
         handovers: records,
         blocks: span().count() as u64,
         blocks_without_vote: span().filter(|slot| !voted.contains(slot)).count() as u64,
@@ -139,7 +139,7 @@ fn within<'a>(events: &'a [Event], span: &Range<u64>) -> impl Iterator<Item = &'
     events.iter().filter(move |event| span.contains(&event.unix_nanos))
 }
 
-fn read(cluster: &Cluster, index: usize) -> Result<Released, Failure> {
+fn read(cluster: &Cluster, index: usize) -> Result<SentMessages, Failure> {
     let account = cluster.vote_account.to_bytes();
     let mut votes = Vec::new();
     let mut blocks = BTreeMap::new();
@@ -152,7 +152,7 @@ fn read(cluster: &Cluster, index: usize) -> Result<Released, Failure> {
         }
     }
     let blocks = blocks.into_iter().map(|(slot, unix_nanos)| Event { unix_nanos, slot }).collect();
-    Ok(Released { votes, blocks })
+    Ok(SentMessages { votes, blocks })
 }
 
 /// Returns the slot of a logged Tower or notarize vote. Later Alpenglow votes wait for peers, so they do not count.
@@ -161,7 +161,7 @@ pub fn voted_slot(record: &Record, account: &[u8; 32]) -> Option<Slot> {
         RecordKind::Vote => {
             Vote::from_transaction(&record.bytes).filter(|vote| vote.vote_account == *account).map(|vote| vote.slot)
         }
-        RecordKind::Ballot => notarized_slot(&record.bytes),
+        RecordKind::AlpenglowVote => notarized_slot(&record.bytes),
         RecordKind::Shred => None,
     }
 }
@@ -202,8 +202,8 @@ mod tests {
 
     fn judge(old: &[(u64, Slot)], new: &[(u64, Slot)], chain: &[Slot], leader: &[Slot]) -> HandoverRecord {
         let released = HashMap::from([
-            (2, Released { votes: events(old), ..Released::default() }),
-            (3, Released { votes: events(new), blocks: events(&[(1_500, 21)]) }),
+            (2, SentMessages { votes: events(old), ..SentMessages::default() }),
+            (3, SentMessages { votes: events(new), blocks: events(&[(1_500, 21)]) }),
         ]);
         let evidence = Evidence {
             released,

@@ -8,9 +8,9 @@ use {
         },
         interrupt,
         load::{Load, TransferCounts},
-        measure::{self, Measured, Trigger},
+        measure::{self, Measurements, Trigger},
         sampler::{self, Sampler},
-        shuttle_report::{AfterLoss, Memory, PLANNED, STOPPED, ShuttleReport, Turn, UNASKED},
+        shuttle_report::{HandoverTiming, LateSends, Memory, PLANNED, STOPPED, SoakReport, UNASKED},
     },
     crate::args::DevArgs,
     rustix::process::Signal,
@@ -18,7 +18,7 @@ use {
     tandem_admin::status::{HandoverReport, NodeStatus},
     tandem_env::exit::Failure,
     tandem_types::Slot,
-    tandem_witness::{Record, RecordKind, Verdict, Vote, read_log, slot_of_ballot},
+    tandem_witness::{Record, RecordKind, Verdict, Vote, read_log, slot_of_vote},
 };
 
 /// The slots without a leader slot that a planned handover waits for, like `wait-for-restart-window`.
@@ -35,7 +35,7 @@ const WARM_UP: Duration = Duration::from_secs(5);
 /// The longest wait for pending transfers at the end of a successful run.
 const FINALIZE_TIME_MAX: Duration = Duration::from_secs(150);
 
-struct Shuttle<'a> {
+struct Soak<'a> {
     cluster: &'a mut Cluster,
     started: Instant,
     owner: usize,
@@ -45,42 +45,41 @@ struct Shuttle<'a> {
     store_delay: Duration,
     stops: u32,
     triggers: Vec<Trigger>,
-    turns: Vec<Turn>,
+    turns: Vec<HandoverTiming>,
     memory: Vec<Memory>,
 }
 
 /// Runs the handovers on a running cluster of four nodes. Failures go into the report.
-pub fn play(cluster: &mut Cluster, args: &DevArgs, handovers: u32, started: Instant) -> ShuttleReport {
+pub fn play(cluster: &mut Cluster, args: &DevArgs, handovers: u32, started: Instant) -> SoakReport {
     let mut failures = Vec::new();
     let (triggers, turns, memory) = (Vec::new(), Vec::new(), Vec::new());
     let (unasked, store_delay) = (args.unasked, handover_delay(args.store_round_trip()));
-    let mut shuttle =
-        Shuttle { cluster, started, owner: PRIMARY, unasked, store_delay, stops: 0, triggers, turns, memory };
-    let sampler = Sampler::start(&shuttle.cluster.nodes);
-    shuttle.say(&format!("airdrop, then {} transfers a second through JSON-RPC", args.transfers_per_second));
-    let load = Load::start(shuttle.cluster.rpc(VOTER_A), args.transfers_per_second);
+    let mut soak = Soak { cluster, started, owner: PRIMARY, unasked, store_delay, stops: 0, triggers, turns, memory };
+    let sampler = Sampler::start(&soak.cluster.nodes);
+    soak.say(&format!("airdrop, then {} transfers a second through JSON-RPC", args.transfers_per_second));
+    let load = Load::start(soak.cluster.rpc(VOTER_A), args.transfers_per_second);
     let gone = match &load {
-        Ok(_) => shuttle.go(handovers, args.stops),
+        Ok(_) => soak.go(handovers, args.stops),
         Err(failure) => Err(Failure::failed(failure)),
     };
     if let Err(failure) = gone {
-        shuttle.say(&format!("FAILED: {failure}"));
+        soak.say(&format!("FAILED: {failure}"));
         failures.push(failure.to_string());
     }
-    let patience = if failures.is_empty() { FINALIZE_TIME_MAX } else { Duration::ZERO };
-    let transfers = load.map(|load| shuttle.finish(load, patience)).unwrap_or_default();
+    let wait_max = if failures.is_empty() { FINALIZE_TIME_MAX } else { Duration::ZERO };
+    let transfers = load.map(|load| soak.finish(load, wait_max)).unwrap_or_default();
     let nodes = sampler.finish();
-    shuttle.say("auditing everything the machines released");
-    let (audit, after_loss) = shuttle.audit().unwrap_or_else(|failure| {
+    soak.say("auditing everything the machines released");
+    let (audit, after_loss) = soak.audit().unwrap_or_else(|failure| {
         failures.push(failure.to_string());
-        (Verdict::default(), AfterLoss::default())
+        (Verdict::default(), LateSends::default())
     });
-    let measured = measure::measure(shuttle.cluster, &shuttle.triggers).unwrap_or_else(|failure| {
+    let measured = measure::measure(soak.cluster, &soak.triggers).unwrap_or_else(|failure| {
         failures.push(failure.to_string());
-        Measured::default()
+        Measurements::default()
     });
-    let Shuttle { turns, memory, .. } = shuttle;
-    let mut report = ShuttleReport {
+    let Soak { turns, memory, .. } = soak;
+    let mut report = SoakReport {
         asked_for: handovers,
         turns,
         memory,
@@ -93,13 +92,13 @@ pub fn play(cluster: &mut Cluster, args: &DevArgs, handovers: u32, started: Inst
         handovers: measured.handovers,
         failures,
         seconds: started.elapsed().as_secs_f64(),
-        ..ShuttleReport::default()
+        ..SoakReport::default()
     };
     report.judge();
     report
 }
 
-impl Shuttle<'_> {
+impl Soak<'_> {
     fn go(&mut self, handovers: u32, stops: u32) -> Result<(), Failure> {
         interrupt::pause(WARM_UP)?;
         self.note_memory(0);
@@ -113,7 +112,7 @@ impl Shuttle<'_> {
             interrupt::pause(Duration::from_millis(u64::from(round) * 137 % SLOT_MS))?;
             self.hand_over(stop)?;
             if round % every.min(10) == 0 || stop {
-                self.tell(round, handovers);
+                self.report_progress(round, handovers);
             }
             if round % every == 0 || round == handovers {
                 self.note_memory(round);
@@ -142,7 +141,7 @@ impl Shuttle<'_> {
             self.stop(from)?;
         }
         let (report, command_ms) = self.set_identity(to)?;
-        let mut turn = Turn { kind: kind.to_owned(), command_ms, ..Turn::default() };
+        let mut turn = HandoverTiming { kind: kind.to_owned(), command_ms, ..HandoverTiming::default() };
         if stop {
             interrupt::pause(STOPPED_FOR)?;
             self.cluster.signal(from, Signal::CONT);
@@ -193,7 +192,7 @@ impl Shuttle<'_> {
         self.memory.push(Memory { after, rss_mb });
     }
 
-    fn tell(&self, round: u32, handovers: u32) {
+    fn report_progress(&self, round: u32, handovers: u32) {
         let Some(last) = self.triggers.last() else { return };
         let mut ms: Vec<f64> = self.triggers.iter().map(|trigger| trigger.report.ms).collect();
         ms.sort_by(f64::total_cmp);
@@ -208,24 +207,24 @@ impl Shuttle<'_> {
         ));
     }
 
-    fn finish(&self, load: Load, patience: Duration) -> TransferCounts {
+    fn finish(&self, load: Load, wait_max: Duration) -> TransferCounts {
         self.say("waiting until every transfer is finalized");
-        load.finish(patience, |counts, pending| {
+        load.finish(wait_max, |counts, pending| {
             self.say(&format!("  {} sent, {} finalized, {pending} on their way", counts.sent, counts.finalized));
         })
     }
 
-    fn audit(&self) -> Result<(Verdict, AfterLoss), Failure> {
-        let mut after_loss = AfterLoss::default();
+    fn audit(&self) -> Result<(Verdict, LateSends), Failure> {
+        let mut after_loss = LateSends::default();
         for index in [PRIMARY, SECONDARY] {
             let records = read_log(&self.cluster.nodes[index].release_log).map_err(Failure::failed)?;
-            self.look_after_loss(index, &records, &mut after_loss);
+            self.count_late_sends(index, &records, &mut after_loss);
         }
         Ok((self.cluster.audit()?, after_loss))
     }
 
     /// Counts the votes and shreds that a machine sent between the other machine's claim and its own next claim.
-    fn look_after_loss(&self, machine: usize, records: &[Record], out: &mut AfterLoss) {
+    fn count_late_sends(&self, machine: usize, records: &[Record], out: &mut LateSends) {
         for (index, trigger) in self.triggers.iter().enumerate().filter(|(_, trigger)| trigger.from == machine) {
             let Some(lost) = trigger.report.claimed_unix_nanos else { continue };
             let next = self.triggers.get(index + 1).and_then(|next| next.report.claimed_unix_nanos);
@@ -237,7 +236,7 @@ impl Shuttle<'_> {
                         out.shreds += 1;
                         continue;
                     }
-                    RecordKind::Ballot => slot_of_ballot(&record.bytes),
+                    RecordKind::AlpenglowVote => slot_of_vote(&record.bytes),
                     RecordKind::Vote => Vote::from_transaction(&record.bytes).map(|vote| vote.slot),
                 };
                 out.votes += 1;

@@ -10,7 +10,7 @@ use {
 
 /// The timings of one handover that its `HandoverRecord` lacks.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Turn {
+pub struct HandoverTiming {
     /// The kind of handover: "planned", "unasked" (the owner was not asked to release) or "stopped" (it was paused).
     pub kind: String,
     /// The duration of the `set-identity` command, including its startup.
@@ -22,7 +22,7 @@ pub struct Turn {
     pub woken_unix_nanos: Option<u64>,
 }
 
-impl Turn {
+impl HandoverTiming {
     /// Returns how long the old owner could still sign after the claim was durable, or after it resumed from a pause.
     /// It is 0 if its etcd watch fired first, and `None` for a planned handover, in which it released beforehand.
     fn demotion_ms(&self) -> Option<f64> {
@@ -41,7 +41,7 @@ pub struct Memory {
 
 /// The votes and shreds that former owners sent after they had lost the identity.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub struct AfterLoss {
+pub struct LateSends {
     pub votes: u64,
     /// The number of those `votes` that the new owner's vote history lacked. It must be 0.
     pub votes_past_the_tower: u64,
@@ -64,13 +64,13 @@ pub struct KindReport {
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct ShuttleReport {
+pub struct SoakReport {
     pub asked_for: u32,
     pub kinds: BTreeMap<String, KindReport>,
     /// The number of confirmed blocks in the whole run.
     pub blocks: u64,
     pub blocks_without_vote: u64,
-    pub after_loss: AfterLoss,
+    pub after_loss: LateSends,
     pub transfers: TransferCounts,
     pub audit: Verdict,
     pub nodes: Vec<NodeReport>,
@@ -82,20 +82,20 @@ pub struct ShuttleReport {
     /// The result of the run: "pass" or "fail".
     pub verdict: String,
     pub handovers: Vec<HandoverRecord>,
-    pub turns: Vec<Turn>,
+    pub turns: Vec<HandoverTiming>,
 }
 
 /// The allowed growth of a node's memory after the first tenth of the handovers, when its caches are full.
 const GROWTH_PERCENT_MAX: u64 = 25;
 const GROWTH_MB_MAX: u64 = 64;
-/// The kinds of handovers: see `Turn::kind`.
+/// The kinds of handovers: see `HandoverTiming::kind`.
 pub const PLANNED: &str = "planned";
 pub const UNASKED: &str = "unasked";
 pub const STOPPED: &str = "stopped";
 /// How many of the slowest handovers are printed.
 const SLOWEST: usize = 8;
 
-impl ShuttleReport {
+impl SoakReport {
     /// Returns the report of a run that failed before its first transfer.
     pub fn of_failure(failure: &Failure, seconds: f64) -> Self {
         let failures = vec![failure.to_string()];
@@ -137,7 +137,7 @@ impl ShuttleReport {
                 first_vote_ms: Spread::of(records().filter_map(|record| record.first_vote_ms)),
                 command_ms: Spread::of(turns().map(|turn| turn.command_ms)),
                 phases_ms: phases.into_iter().map(|(phase, ms)| (phase, Spread::of(ms.into_iter()))).collect(),
-                demotion_ms: Spread::of(turns().filter_map(Turn::demotion_ms)),
+                demotion_ms: Spread::of(turns().filter_map(HandoverTiming::demotion_ms)),
                 slots_missed: records().map(|record| record.slots_missed).sum(),
                 leader_slots_missed: records().map(|record| record.leader_slots_missed).sum(),
             }
@@ -248,22 +248,22 @@ mod tests {
         Memory { after, rss_mb: BTreeMap::from([("primary".to_owned(), mb)]) }
     }
 
-    fn judged(change: impl FnOnce(&mut ShuttleReport)) -> ShuttleReport {
-        let turn = |term: u64| Turn {
+    fn judged(change: impl FnOnce(&mut SoakReport)) -> SoakReport {
+        let turn = |term: u64| HandoverTiming {
             kind: "planned".into(),
             command_ms: 40.0,
             claimed_unix_nanos: Some(term * 1_000_000_000),
             locked_unix_nanos: Some(term * 1_000_000_000 - 5),
             woken_unix_nanos: None,
         };
-        let mut report = ShuttleReport {
+        let mut report = SoakReport {
             asked_for: 100,
             handovers: (1..=100).map(|term| record(term, term as f64)).collect(),
             turns: (1..=100).map(turn).collect(),
             transfers: TransferCounts { sent: 5, confirmed: 5, finalized: 5, ..TransferCounts::default() },
             audit: Verdict { votes_checked: 9, shreds_checked: 9, ..Verdict::default() },
             memory: vec![memory(0, 100), memory(10, 200), memory(20, 210), memory(100, 220)],
-            ..ShuttleReport::default()
+            ..SoakReport::default()
         };
         change(&mut report);
         report.judge();

@@ -22,7 +22,7 @@ use {
     tandem_witness::Verdict,
 };
 
-struct Story<'a> {
+struct Demo<'a> {
     cluster: &'a mut Cluster,
     started: Instant,
     triggers: Vec<Trigger>,
@@ -47,35 +47,35 @@ const FINALIZE_TIME_MAX: Duration = Duration::from_secs(150);
 pub fn play(cluster: &mut Cluster, args: &DevArgs, started: Instant) -> Report {
     let mut failures = Vec::new();
     let store_delay = handover_delay(args.store_round_trip());
-    let mut story = Story { cluster, started, triggers: Vec::new(), store_delay };
-    let sampler = Sampler::start(&story.cluster.nodes);
-    story.say(&format!("airdrop, then {} transfers a second through JSON-RPC", args.transfers_per_second));
-    let load = Load::start(story.cluster.rpc(VOTER_A), args.transfers_per_second);
+    let mut demo = Demo { cluster, started, triggers: Vec::new(), store_delay };
+    let sampler = Sampler::start(&demo.cluster.nodes);
+    demo.say(&format!("airdrop, then {} transfers a second through JSON-RPC", args.transfers_per_second));
+    let load = Load::start(demo.cluster.rpc(VOTER_A), args.transfers_per_second);
     let told = match &load {
-        Ok(_) => story.tell(args.planned_handovers),
+        Ok(_) => demo.run_handovers(args.planned_handovers),
         Err(failure) => Err(Failure::failed(failure)),
     };
     if let Err(failure) = told {
-        story.say(&format!("FAILED: {failure}"));
+        demo.say(&format!("FAILED: {failure}"));
         failures.push(failure.to_string());
     }
-    let patience = if failures.is_empty() { FINALIZE_TIME_MAX } else { Duration::ZERO };
-    let transfers = load.map(|load| story.finish(load, patience)).unwrap_or_default();
+    let wait_max = if failures.is_empty() { FINALIZE_TIME_MAX } else { Duration::ZERO };
+    let transfers = load.map(|load| demo.finish(load, wait_max)).unwrap_or_default();
     let nodes = sampler.finish();
-    story.say("auditing everything the machines released");
-    let audit = story.cluster.audit().unwrap_or_else(|failure| {
+    demo.say("auditing everything the machines released");
+    let audit = demo.cluster.audit().unwrap_or_else(|failure| {
         failures.push(failure.to_string());
         Verdict::default()
     });
-    let handovers = story.measure().unwrap_or_else(|failure| {
+    let handovers = demo.measure().unwrap_or_else(|failure| {
         failures.push(failure.to_string());
         Vec::new()
     });
     Report::judge(failures, handovers, transfers, audit, nodes, started.elapsed().as_secs_f64())
 }
 
-impl Story<'_> {
-    fn tell(&mut self, planned_handovers: u32) -> Result<(), Failure> {
+impl Demo<'_> {
+    fn run_handovers(&mut self, planned_handovers: u32) -> Result<(), Failure> {
         interrupt::pause(SETTLE)?;
         self.planned("planned", SETTLE)?;
         self.reclaim("reclaim after restart", SETTLE)?;
@@ -156,9 +156,9 @@ impl Story<'_> {
         Ok(())
     }
 
-    fn finish(&self, load: Load, patience: Duration) -> TransferCounts {
+    fn finish(&self, load: Load, wait_max: Duration) -> TransferCounts {
         self.say("waiting until every transfer is finalized");
-        load.finish(patience, |counts, pending| {
+        load.finish(wait_max, |counts, pending| {
             self.say(&format!("  {} sent, {} finalized, {pending} on their way", counts.sent, counts.finalized));
         })
     }

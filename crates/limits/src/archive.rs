@@ -20,16 +20,16 @@ pub struct HeaderLimit {
 }
 
 /// Reads an archive under a [`HeaderLimit`].
-pub struct HeaderLimited<R> {
+pub struct HeaderLimitReader<R> {
     source: R,
     bytes_left: Rc<Cell<u64>>,
 }
 
 impl HeaderLimit {
     /// Opens an archive. The caller passes each of its members to [`Self::admit`] before it reads on.
-    pub fn open<R: Read>(source: R) -> (Archive<HeaderLimited<R>>, Self) {
+    pub fn open<R: Read>(source: R) -> (Archive<HeaderLimitReader<R>>, Self) {
         let bytes_left = Rc::new(Cell::new(HEADER_BYTES_MAX));
-        (Archive::new(HeaderLimited { source, bytes_left: bytes_left.clone() }), Self { bytes_left })
+        (Archive::new(HeaderLimitReader { source, bytes_left: bytes_left.clone() }), Self { bytes_left })
     }
 
     /// Allows the content of `member`, and the headers of the next one.
@@ -42,14 +42,14 @@ impl HeaderLimit {
     }
 }
 
-impl<R> HeaderLimited<R> {
+impl<R> HeaderLimitReader<R> {
     /// Returns the stream, without the limit.
     pub fn into_inner(self) -> R {
         self.source
     }
 }
 
-impl<R: Read> Read for HeaderLimited<R> {
+impl<R: Read> Read for HeaderLimitReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.source.read(buffer)?;
         let too_long = || invalid(format!("a member's name and headers have more than {HEADER_BYTES_MAX} bytes"));
@@ -59,12 +59,12 @@ impl<R: Read> Read for HeaderLimited<R> {
 }
 
 /// Adds the bytes that are read from `source` to `bytes`.
-pub struct Counted<R> {
+pub struct CountingReader<R> {
     pub source: R,
     pub bytes: Arc<AtomicU64>,
 }
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.source.read(buffer)?;
         self.bytes.fetch_add(count as u64, Relaxed);
@@ -74,29 +74,29 @@ impl<R: Read> Read for Counted<R> {
 
 /// Says how much may be unpacked: `free_bytes`, and `ratio` bytes for each compressed byte that was read.
 #[derive(Clone, Copy)]
-pub struct Expansion {
+pub struct ExpansionLimit {
     pub free_bytes: u64,
     pub ratio: u64,
 }
 
-/// Reads unpacked bytes under an [`Expansion`].
-pub struct ExpansionLimited<R> {
+/// Reads unpacked bytes under an [`ExpansionLimit`].
+pub struct ExpansionReader<R> {
     source: R,
-    limit: Expansion,
+    limit: ExpansionLimit,
     compressed: Arc<AtomicU64>,
     unpacked: u64,
 }
 
-impl Expansion {
+impl ExpansionLimit {
     /// Limits `source`, which is unpacked from a stream of which `compressed` counts the bytes.
-    pub fn limit<R: Read>(self, source: R, compressed: Arc<AtomicU64>) -> ExpansionLimited<R> {
-        ExpansionLimited { source, limit: self, compressed, unpacked: 0 }
+    pub fn limit<R: Read>(self, source: R, compressed: Arc<AtomicU64>) -> ExpansionReader<R> {
+        ExpansionReader { source, limit: self, compressed, unpacked: 0 }
     }
 }
 
-impl<R: Read> Read for ExpansionLimited<R> {
+impl<R: Read> Read for ExpansionReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let (count, Expansion { free_bytes, ratio }) = (self.source.read(buffer)?, self.limit);
+        let (count, ExpansionLimit { free_bytes, ratio }) = (self.source.read(buffer)?, self.limit);
         self.unpacked += count as u64;
         if self.unpacked > free_bytes.saturating_add(self.compressed.load(Relaxed).saturating_mul(ratio)) {
             return Err(invalid(format!("it unpacks to more than {ratio} times its compressed size")));

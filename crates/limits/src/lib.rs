@@ -7,6 +7,6 @@ mod archive;
 mod file;
 
 pub use {
-    archive::{Counted, Expansion, ExpansionLimited, HeaderLimit, HeaderLimited},
+    archive::{CountingReader, ExpansionLimit, ExpansionReader, HeaderLimit, HeaderLimitReader},
     file::{TEXT_BYTES_MAX, read_file, read_text},
 };

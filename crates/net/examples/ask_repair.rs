@@ -11,7 +11,7 @@ use {
     },
     tandem_net::{UdpOptions, UdpPort, ip_echo, spawn_receiver},
     tandem_repair::{ClientEvent, Effect, Packet, RepairClient, RepairPeer, Signer, SlotGap},
-    tandem_types::{Keypair, Pubkey, Signature, Signer as _, Slot, Tick, UnixMillis},
+    tandem_types::{Keypair, MonoTime, Pubkey, Signature, Signer as _, Slot, UnixMillis},
     tandem_wire::NodeMessage,
 };
 
@@ -41,7 +41,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let _receiver = spawn_receiver(&port, "repair", sender, stop.clone(), Arc::default())?;
     let (key, mut client, mut out) = (Key(Keypair::new()), RepairClient::new([7; 32]), Vec::new());
     let start = Instant::now();
-    let now = || Tick(u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX));
+    let now = || MonoTime(u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX));
     let wall = UnixMillis(u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?);
     let peer = RepairPeer { pubkey: pubkey.parse()?, addr, stake: 1, lowest_slot: 0 };
     client.handle(now(), wall, ClientEvent::Peers(vec![peer]), &key, &mut out);

@@ -29,12 +29,12 @@ pub(crate) fn transport() -> Result<TransportConfig, VarIntBoundsExceeded> {
 
 /// The QUIC error code and reason with which a connection is closed.
 #[derive(Clone, Copy)]
-pub(crate) struct Close {
+pub(crate) struct CloseReason {
     pub code: VarInt,
     pub reason: &'static [u8],
 }
 
-impl Close {
+impl CloseReason {
     const fn new(code: u32, reason: &'static [u8]) -> Self {
         Self { code: VarInt::from_u32(code), reason }
     }
@@ -45,11 +45,11 @@ impl Close {
     }
 }
 
-pub(crate) const STOPPED: Close = Close::new(0, b"NORMAL_CLOSE");
-pub(crate) const MOVED: Close = Close::new(1, b"PEER_MOVED");
-pub(crate) const INVALID_IDENTITY: Close = Close::new(2, b"INVALID_IDENTITY");
-pub(crate) const NOT_ADMITTED: Close = Close::new(3, b"NOT_ADMITTED");
-pub(crate) const BANNED: Close = Close::new(4, b"BANNED");
-pub(crate) const TOO_MANY: Close = Close::new(5, b"TOO_MANY_CONNECTIONS");
-pub(crate) const FLOODING: Close = Close::new(6, b"FLOODING");
-pub(crate) const IDENTITY_CHANGED: Close = Close::new(7, b"IDENTITY_CHANGED");
+pub(crate) const STOPPED: CloseReason = CloseReason::new(0, b"NORMAL_CLOSE");
+pub(crate) const MOVED: CloseReason = CloseReason::new(1, b"PEER_MOVED");
+pub(crate) const INVALID_IDENTITY: CloseReason = CloseReason::new(2, b"INVALID_IDENTITY");
+pub(crate) const NOT_ADMITTED: CloseReason = CloseReason::new(3, b"NOT_ADMITTED");
+pub(crate) const BANNED: CloseReason = CloseReason::new(4, b"BANNED");
+pub(crate) const TOO_MANY: CloseReason = CloseReason::new(5, b"TOO_MANY_CONNECTIONS");
+pub(crate) const FLOODING: CloseReason = CloseReason::new(6, b"FLOODING");
+pub(crate) const IDENTITY_CHANGED: CloseReason = CloseReason::new(7, b"IDENTITY_CHANGED");

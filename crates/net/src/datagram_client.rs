@@ -10,14 +10,14 @@ use {
     crate::{
         BindError, NetError,
         datagram::{
-            Close, HANDSHAKE_TIMEOUT, IDENTITY_CHANGED, INVALID_IDENTITY, MOVED, NOT_ADMITTED, STOPPED, transport,
+            CloseReason, HANDSHAKE_TIMEOUT, IDENTITY_CHANGED, INVALID_IDENTITY, MOVED, NOT_ADMITTED, STOPPED, transport,
         },
         tls::{self, TpuIdentity},
     },
     bytes::Bytes,
     pacer::Pacer,
     quinn::{ClientConfig, Connection, Endpoint, EndpointConfig, TokioRuntime, crypto::rustls::QuicClientConfig},
-    recent::{Kind, Recent},
+    recent::{Kind, RecentMessages},
     std::{
         collections::HashMap,
         net::{SocketAddr, UdpSocket},
@@ -78,12 +78,12 @@ impl DatagramSender {
         endpoint.set_default_client_config(config);
         let (queue, messages) = mpsc::channel(QUEUE_MAX);
         let (voters, wanted) = watch::channel(Voters::new());
-        let sending = Sending {
+        let sending = SenderTask {
             endpoint,
             identity: identity.clone(),
             links: HashMap::new(),
             attempts: JoinSet::new(),
-            recent: Recent::default(),
+            recent: RecentMessages::default(),
             counters: counters.clone(),
         };
         handle.spawn(sending.run(messages, wanted));
@@ -116,13 +116,13 @@ impl DatagramSender {
     }
 }
 
-struct Sending {
+struct SenderTask {
     endpoint: Endpoint,
     identity: TpuIdentity,
     links: HashMap<Pubkey, Link>,
     attempts: JoinSet<Attempt>,
     /// Recent messages, repeated on new connections. A vote is sent only once, and a new owner starts unconnected.
-    recent: Recent,
+    recent: RecentMessages,
     counters: Arc<DatagramSenderCounters>,
 }
 
@@ -138,12 +138,12 @@ struct Attempt {
     connection: Option<Connection>,
 }
 
-impl Sending {
+impl SenderTask {
     async fn run(mut self, mut messages: mpsc::Receiver<(Kind, Bytes)>, mut wanted: watch::Receiver<Voters>) {
         let mut identity = self.identity.changes();
-        let mut look = time::interval(LOOK_EVERY);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut quick_looks, mut pacer) = (0, Pacer::new(Instant::now()));
+        let mut poll = time::interval(POLL_EVERY);
+        poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut quick_polls, mut pacer) = (0, Pacer::new(Instant::now()));
         loop {
             let delay = pacer.delay(Instant::now());
             tokio::select! {
@@ -151,9 +151,9 @@ impl Sending {
                 biased;
                 Ok(()) = identity.changed() => {
                     // The open connections are authenticated with the old identity.
-                    self.recent = Recent::default();
+                    self.recent = RecentMessages::default();
                     pacer = Pacer::new(Instant::now());
-                    quick_looks = QUICK_LOOKS;
+                    quick_polls = QUICK_POLLS;
                     self.attempts.abort_all();
                     self.links.drain().for_each(|(_, link)| link.end(IDENTITY_CHANGED));
                 }
@@ -176,13 +176,13 @@ impl Sending {
                     attempt.into_iter().for_each(|attempt| self.opened(attempt));
                     continue;
                 }
-                _ = look.tick() => {}
+                _ = poll.tick() => {}
             }
             let voters = wanted.borrow_and_update().clone();
-            self.look(&voters);
-            if quick_looks > 0 {
-                quick_looks -= 1;
-                look.reset_after(QUICK_LOOK_EVERY);
+            self.poll(&voters);
+            if quick_polls > 0 {
+                quick_polls -= 1;
+                poll.reset_after(QUICK_POLL_EVERY);
             }
         }
         self.links.drain().for_each(|(_, link)| link.end(STOPPED));
@@ -206,7 +206,7 @@ impl Sending {
     }
 
     /// Closes the connections that do not match `voters`, and opens the missing or lost ones.
-    fn look(&mut self, voters: &Voters) {
+    fn poll(&mut self, voters: &Voters) {
         let gone = self.links.extract_if(|peer, link| voters.get(peer) != Some(&link.to));
         for (peer, link) in gone {
             link.end(if voters.contains_key(&peer) { MOVED } else { NOT_ADMITTED });
@@ -253,7 +253,7 @@ impl Sending {
 }
 
 impl Link {
-    fn end(self, why: Close) {
+    fn end(self, why: CloseReason) {
         self.connection.into_iter().for_each(|connection| why.close(&[connection]));
     }
 }
@@ -284,7 +284,7 @@ fn quinn_config(identity: &TpuIdentity) -> Result<ClientConfig, NetError> {
 /// The capacity of the send queue. A slot normally needs two votes and a few certificates.
 const QUEUE_MAX: usize = 1_024;
 /// The interval at which lost and failed connections are retried.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 /// After a change of identity, a refused or failed connection is retried this often, so that no vote misses its reward.
-const QUICK_LOOK_EVERY: Duration = Duration::from_millis(200);
-const QUICK_LOOKS: u32 = 15;
+const QUICK_POLL_EVERY: Duration = Duration::from_millis(200);
+const QUICK_POLLS: u32 = 15;

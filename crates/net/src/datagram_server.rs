@@ -12,10 +12,10 @@ use {
             BANNED, FLOODING, HANDSHAKE_TIMEOUT, IDENTITY_CHANGED, INVALID_IDENTITY, MTU, NOT_ADMITTED, STOPPED,
             TOO_MANY, transport,
         },
-        link::{Offered, Outlet, PeerDatagram},
+        link::{OfferOutcome, Outlet, PeerDatagram},
         tls::{self, TpuIdentity},
     },
-    admission::{Admission, Admitted, Refusal, Verdict},
+    admission::{Admission, Grant, Refusal, Verdict},
     quinn::{Connection, Endpoint, Incoming, ServerConfig, crypto::rustls::QuicServerConfig},
     std::{
         collections::HashSet,
@@ -202,17 +202,17 @@ async fn serve(server: Arc<Server>, incoming: Incoming, room: OwnedSemaphorePerm
 }
 
 /// Forwards the connection's datagrams, within the peer's rate limit, until either side closes it.
-async fn read(server: &Server, peer: Pubkey, connection: &Connection, admitted: &Admitted) {
+async fn read(server: &Server, peer: Pubkey, connection: &Connection, admitted: &Grant) {
     let counters = &server.counters;
     while let Ok(bytes) = connection.read_datagram().await {
         let datagram = PeerDatagram::new(peer, bytes);
         match admitted.allowance.datagram(datagram.received_at) {
             Verdict::Taken => match server.out.offer(datagram) {
-                Offered::Taken => {
+                OfferOutcome::Taken => {
                     bump(&counters.received);
                     server.out.wake();
                 }
-                Offered::Full | Offered::Closed => bump(&counters.dropped_full),
+                OfferOutcome::Full | OfferOutcome::Closed => bump(&counters.dropped_full),
             },
             Verdict::Dropped => bump(&counters.dropped_rate),
             Verdict::Flood => {

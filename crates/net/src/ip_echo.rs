@@ -119,23 +119,23 @@ impl Drop for IpEchoServer {
 struct Server {
     shred_version: Box<dyn Fn() -> Option<u16> + Send + Sync>,
     connections_max: usize,
-    busy: Mutex<Busy>,
+    busy: Mutex<Connections>,
     counters: Arc<EchoCounters>,
 }
 
 #[derive(Default)]
-struct Busy {
+struct Connections {
     connections: usize,
     addresses: HashSet<IpAddr>,
 }
 
 /// The permit for one ip echo connection, which is released on drop.
-struct Place {
+struct Permit {
     server: Arc<Server>,
     ip: IpAddr,
 }
 
-impl Place {
+impl Permit {
     /// Takes a permit unless the server is full or `ip` has one. Loopback may have several, for test clusters.
     fn take(server: &Arc<Server>, ip: IpAddr) -> Option<Self> {
         let mut busy = server.busy.lock().unwrap_or_else(PoisonError::into_inner);
@@ -147,7 +147,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         let mut busy = self.server.busy.lock().unwrap_or_else(PoisonError::into_inner);
         busy.connections -= 1;
@@ -162,13 +162,13 @@ async fn accept(server: Arc<Server>, listener: tokio::net::TcpListener) {
             time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let Some(place) = Place::take(&server, from.ip()) else {
+        let Some(permit) = Permit::take(&server, from.ip()) else {
             server.counters.rejected.fetch_add(1, Ordering::Relaxed);
             continue;
         };
         tokio::spawn(async move {
-            let answered = time::timeout(IO_TIMEOUT, answer(&place.server, stream, from)).await;
-            let counters = &place.server.counters;
+            let answered = time::timeout(IO_TIMEOUT, answer(&permit.server, stream, from)).await;
+            let counters = &permit.server.counters;
             let counter = if let Ok(Ok(true)) = answered { &counters.answered } else { &counters.rejected };
             counter.fetch_add(1, Ordering::Relaxed);
         });
@@ -266,15 +266,15 @@ mod tests {
             counters: Arc::default(),
         });
         let ip: IpAddr = "192.0.2.7".parse().unwrap();
-        let place = Place::take(&server, ip).expect("free");
-        assert!(Place::take(&server, ip).is_none());
-        drop(place);
-        let again = Place::take(&server, ip);
+        let permit = Permit::take(&server, ip).expect("free");
+        assert!(Permit::take(&server, ip).is_none());
+        drop(permit);
+        let again = Permit::take(&server, ip);
         assert!(again.is_some());
         let here = Ipv4Addr::LOCALHOST.into();
-        let local = Place::take(&server, here);
-        assert!(local.is_some() && Place::take(&server, here).is_none(), "two in all");
+        let local = Permit::take(&server, here);
+        assert!(local.is_some() && Permit::take(&server, here).is_none(), "two in all");
         drop(again);
-        assert!(Place::take(&server, here).is_some());
+        assert!(Permit::take(&server, here).is_some());
     }
 }

@@ -24,7 +24,7 @@ pub use {
     arrivals::Arrivals,
     datagram_client::{DatagramSender, DatagramSenderCounters},
     datagram_server::{DatagramCounters, DatagramPeers, DatagramServer},
-    link::{Link, Offered, Outlet, Packet, PeerDatagram, TpuPacket},
+    link::{Link, OfferOutcome, Outlet, Packet, PeerDatagram, TpuPacket},
     quic_client::{SenderCounters, SenderOptions, TpuSender},
     quic_server::{QuicServer, QuicServerCounters, QuicServerOptions, Stake, StakeLookup},
     tls::{SignHandshake, TpuIdentity},

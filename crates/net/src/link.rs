@@ -43,7 +43,7 @@ impl PeerDatagram {
 /// The sending end of a bounded queue. The consumer provides the implementation.
 pub trait Link<T>: Send + Sync {
     /// Tries to enqueue `item`, without blocking and without waking the consumer.
-    fn offer(&self, item: T) -> Offered;
+    fn offer(&self, item: T) -> OfferOutcome;
 
     /// Wakes the consumer after one or more items were enqueued.
     fn wake(&self);
@@ -64,7 +64,7 @@ impl<T> Clone for Outlet<T> {
 
 /// The result of offering an item to a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Offered {
+pub enum OfferOutcome {
     Taken,
     /// The reader is too slow; the item is dropped.
     Full,
@@ -79,7 +79,7 @@ impl<T> Outlet<T> {
     }
 
     /// Tries to enqueue `item` without waking the consumer. Call `wake` once after a batch.
-    pub fn offer(&self, item: T) -> Offered {
+    pub fn offer(&self, item: T) -> OfferOutcome {
         self.0.offer(item)
     }
 
@@ -101,11 +101,11 @@ impl<T: Send + 'static> From<Sender<T>> for Outlet<T> {
 
 /// A channel wakes its blocked receiver by itself, so `wake` does nothing.
 impl<T: Send> Link<T> for Sender<T> {
-    fn offer(&self, item: T) -> Offered {
+    fn offer(&self, item: T) -> OfferOutcome {
         match self.try_send(item) {
-            Ok(()) => Offered::Taken,
-            Err(TrySendError::Full(_)) => Offered::Full,
-            Err(TrySendError::Disconnected(_)) => Offered::Closed,
+            Ok(()) => OfferOutcome::Taken,
+            Err(TrySendError::Full(_)) => OfferOutcome::Full,
+            Err(TrySendError::Disconnected(_)) => OfferOutcome::Closed,
         }
     }
 

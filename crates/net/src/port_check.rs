@@ -16,7 +16,7 @@ use {
         arrivals::Arrivals,
         ip_echo::{self, IpEchoError},
     },
-    address::{Sighting, is_local},
+    address::{SeenAddress, is_local},
     std::{
         io::ErrorKind,
         net::{IpAddr, SocketAddr},
@@ -83,7 +83,7 @@ impl PortCheck {
             let reached = match self.ask_address(prober) {
                 Ok(seen) if seen == self.announced.ip() => self.send_probes(prober),
                 Ok(seen) => {
-                    let sighting = Sighting { prober, seen };
+                    let sighting = SeenAddress { prober, seen };
                     if let Some(evidence) = self.private_address_in_public_cluster(sighting) {
                         return Outcome::WrongAddress(evidence);
                     }

@@ -84,6 +84,7 @@ pub struct SenderCounters {
 
 /// A QUIC client for TPUs. Clones share the connections, and dropping the last one flushes and closes them.
 #[derive(Clone)]
+#[doc(alias("ConnectionCache", "ConnectionWorkersScheduler"))]
 pub struct TpuSender {
     queue: mpsc::Sender<(SocketAddr, Item)>,
     counters: Arc<SenderCounters>,

@@ -7,10 +7,10 @@ mod throttle;
 use {
     crate::{
         BindError, NetError, arrivals,
-        link::{Offered, Outlet, TpuPacket},
+        link::{OfferOutcome, Outlet, TpuPacket},
         tls::{self, TpuIdentity},
     },
-    admission::{Admission, Admitted, Peer, Refusal, scale_by_round_trip},
+    admission::{Admission, Grant, Peer, Refusal, scale_by_round_trip},
     bytes::{Bytes, BytesMut},
     quinn::{
         Connection, Endpoint, IdleTimeout, Incoming, RecvStream, ServerConfig, VarInt, crypto::rustls::QuicServerConfig,
@@ -208,7 +208,7 @@ impl Server {
     }
 
     /// Gives a connection its place and its share of streams, or closes it.
-    fn admit(&self, connection: &Connection, peer: Peer) -> Option<Admitted<Connection>> {
+    fn admit(&self, connection: &Connection, peer: Peer) -> Option<Grant<Connection>> {
         let admitted = self.admission().admit(peer, connection.clone(), Instant::now());
         self.publish_open();
         let refuse = |refusal: Refusal| {
@@ -375,12 +375,12 @@ async fn read_transaction(server: &Server, stream: &mut RecvStream) -> Result<By
 fn deliver(server: &Server, packet: TpuPacket) {
     let length = packet.bytes.len() as u64;
     match server.out.offer(packet) {
-        Offered::Taken => {
+        OfferOutcome::Taken => {
             bump(&server.counters.transactions);
             server.counters.bytes.fetch_add(length, Ordering::Relaxed);
             server.out.wake();
         }
-        Offered::Full | Offered::Closed => bump(&server.counters.dropped_full),
+        OfferOutcome::Full | OfferOutcome::Closed => bump(&server.counters.dropped_full),
     }
 }
 

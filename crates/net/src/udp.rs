@@ -2,13 +2,13 @@
 
 mod send;
 
-pub use send::Sent;
+pub use send::SendCounts;
 
 use {
     crate::{
         NetError,
         arrivals::{Arrivals, PROBE},
-        link::{Offered, Outlet, Packet},
+        link::{OfferOutcome, Outlet, Packet},
         mmsg,
     },
     socket2::{Domain, Protocol, SockRef, Socket, Type},
@@ -198,11 +198,11 @@ fn receive_until(
                 return;
             }
             match out.offer(Packet { from, bytes: bytes.to_vec() }) {
-                Offered::Taken => {}
-                Offered::Full => {
+                OfferOutcome::Taken => {}
+                OfferOutcome::Full => {
                     counters.dropped_full.fetch_add(1, Ordering::Relaxed);
                 }
-                Offered::Closed => closed = true,
+                OfferOutcome::Closed => closed = true,
             }
         });
         match received {
@@ -274,7 +274,7 @@ mod tests {
         let (receiver, sender) = (Receiver::start(1000), port());
         let payloads: Vec<Vec<u8>> = (0..200u16).map(|n| n.to_le_bytes().repeat(1 + usize::from(n))).collect();
         let datagrams: Vec<_> = payloads.iter().map(|p| (receiver.port.local_addr(), p.as_slice())).collect();
-        assert_eq!(sender.send_many(&datagrams), Sent { packets: 200, failed: 0 });
+        assert_eq!(sender.send_many(&datagrams), SendCounts { packets: 200, failed: 0 });
         for payload in payloads {
             assert_eq!(receiver.next(), Packet { from: sender.local_addr(), bytes: payload });
         }
@@ -311,7 +311,7 @@ mod tests {
         let v6: SocketAddr = "[::1]:9".parse().unwrap();
         let to = receiver.port.local_addr();
         let sent = sender.send_many(&[(to, b"a".as_slice()), (v6, b"b".as_slice()), (to, b"c".as_slice())]);
-        assert_eq!(sent, Sent { packets: 2, failed: 1 });
+        assert_eq!(sent, SendCounts { packets: 2, failed: 1 });
         assert_eq!(receiver.next().bytes, b"a");
         assert_eq!(receiver.next().bytes, b"c");
     }

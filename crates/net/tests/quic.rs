@@ -234,10 +234,10 @@ fn an_address_over_its_rate_is_not_answered() {
 }
 
 /// Opens a raw QUIC connection, with which a test can misbehave in ways that `TpuSender` cannot.
-async fn rude(addr: SocketAddr) -> quinn::Connection {
+async fn raw_client(addr: SocketAddr) -> quinn::Connection {
     #[derive(Debug)]
-    struct Anyone;
-    impl rustls::client::danger::ServerCertVerifier for Anyone {
+    struct AnyCertificate;
+    impl rustls::client::danger::ServerCertVerifier for AnyCertificate {
         fn verify_server_cert(
             &self,
             _: &rustls_pki_types::CertificateDer<'_>,
@@ -275,7 +275,7 @@ async fn rude(addr: SocketAddr) -> quinn::Connection {
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anyone))
+        .with_custom_certificate_verifier(Arc::new(AnyCertificate))
         .with_client_auth_cert(
             vec![tandem_net::tls::node_certificate(&keypair.pubkey())],
             rustls_pki_types::PrivateKeyDer::Pkcs8(pkcs8.into()),
@@ -294,7 +294,7 @@ fn a_slow_stream_is_given_up_and_the_next_is_read() {
     let server =
         Server::start(runtime.handle(), loopback(), |options| options.chunk_timeout = Duration::from_millis(50));
     runtime.block_on(async {
-        let connection = rude(server.addr()).await;
+        let connection = raw_client(server.addr()).await;
         let mut slow = connection.open_uni().await.unwrap();
         slow.write_all(b"half of a").await.unwrap();
         let mut good = connection.open_uni().await.unwrap();
@@ -313,7 +313,7 @@ fn stopping_closes_connections_with_a_reason() {
     let runtime = runtime();
     let server = Server::start(runtime.handle(), loopback(), |_| ());
     runtime.block_on(async {
-        let connection = rude(server.addr()).await;
+        let connection = raw_client(server.addr()).await;
         // Before the server's side of the handshake is done, QUIC does not let a reason through.
         until("the server has taken it", || at(&server.counters.accepted) == 1);
         server.server.stop();

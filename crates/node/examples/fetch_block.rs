@@ -8,11 +8,11 @@ use {
         time::{Duration, Instant},
     },
     tandem_env::wall_clock,
-    tandem_ledger::{Ledger, Options},
+    tandem_ledger::{Blockstore, Options},
     tandem_repair::{BlockFetcher, ClientEvent, Effect, Packet, RepairClient, RepairPeer, Signer},
     tandem_shred::Shred,
     tandem_state::block_tree,
-    tandem_types::{Keypair, Pubkey, Signature, Signer as _, Slot, Tick},
+    tandem_types::{Keypair, MonoTime, Pubkey, Signature, Signer as _, Slot},
     tandem_wire::NodeMessage,
 };
 
@@ -34,13 +34,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         return Err("usage: fetch_block SERVE_REPAIR_ADDRESS IDENTITY LEDGER_FOLDER SLOT".into());
     };
     let (addr, slot): (SocketAddr, Slot) = (addr.parse()?, slot.parse()?);
-    let (_ledger, reader) = Ledger::open(folder.as_ref(), Options::default())?;
+    let (_ledger, reader) = Blockstore::open(folder.as_ref(), Options::default())?;
     let id = block_tree(&reader, slot).ok_or("that slot has no complete block of Alpenglow in the ledger")?.id();
 
     let socket = UdpSocket::bind("127.0.0.1:0")?;
     socket.set_read_timeout(Some(Duration::from_millis(5)))?;
     let start = Instant::now();
-    let now = || Tick(u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX));
+    let now = || MonoTime(u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX));
     // The repair client also answers pings on behalf of the fetcher.
     let (key, mut client, mut fetcher) = (Key(Keypair::new()), RepairClient::new([7; 32]), BlockFetcher::new([8; 32]));
     fetcher.set_peers(vec![RepairPeer { pubkey: pubkey.parse()?, addr, stake: 1, lowest_slot: 0 }]);

@@ -6,7 +6,7 @@ use {
     tandem_entry::Header,
     tandem_env::wall_clock,
     tandem_identity::read_keypair_file,
-    tandem_ledger::{Ledger, Options, Source},
+    tandem_ledger::{Blockstore, Options, Source},
     tandem_shred::{Cursor, Shredder},
     tandem_state::block_tree,
     tandem_types::{BlockId, Hash, Signature, Signer},
@@ -18,7 +18,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         return Err("usage: fork_ledger LEDGER_FOLDER LEADER_KEYPAIR".into());
     };
     let key = read_keypair_file(Path::new(key))?;
-    let (mut ledger, reader) = Ledger::open(folder.as_ref(), Options::default())?;
+    let (mut ledger, reader) = Blockstore::open(folder.as_ref(), Options::default())?;
     let executed = reader.slots_from(reader.root()).take_while(|slot| reader.bank_hash(*slot).is_some());
     let parent = executed.last().unwrap_or(reader.root());
     let slot = parent + 1;

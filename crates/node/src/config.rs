@@ -2,8 +2,8 @@
 
 pub use {
     crate::{leading::EngineChoice, stages::replay::snapshots::Intervals},
-    tandem_accounts::{AccountIndex, IndexedBy, OwnerFilter},
-    tandem_bootstrap::{Fetch, Survey},
+    tandem_accounts::{AccountIndex, IndexKind, OwnerFilter},
+    tandem_bootstrap::{FetchOptions, Survey},
     tandem_net::QuicServerOptions,
     tandem_rpc::{Limits, PubsubConfig},
     tandem_snapshot::{Compression, Retention},
@@ -47,6 +47,7 @@ impl Default for Threads {
 
 /// The validator's settings, after validation.
 #[derive(Debug)]
+#[doc(alias = "ValidatorConfig")]
 pub struct Config {
     /// The commit that this program was built from, or `None` if it was built without git.
     pub commit: Option<&'static str>,
@@ -61,7 +62,7 @@ pub struct Config {
     /// The folder in which this node writes snapshot archives, and from which it serves them.
     pub archives: PathBuf,
     /// The settings for writing snapshots, or `None` to write none.
-    pub write_snapshots: Option<WriteSnapshots>,
+    pub write_snapshots: Option<SnapshotConfig>,
     /// Whether to start from a snapshot archive even if the last run's state is newer.
     pub always_from_archives: bool,
     pub accounts: PathBuf,
@@ -76,7 +77,7 @@ pub struct Config {
     pub ledger_shreds_max: Option<u64>,
     /// Whether to store the transaction history for JSON-RPC on disk, as far back as the blockstore reaches.
     pub transaction_history: bool,
-    pub fetch: Fetch,
+    pub fetch: FetchOptions,
     pub keys: Keys,
     /// The vote account. A node without one never votes or leads.
     pub vote_account: Option<Pubkey>,
@@ -87,7 +88,7 @@ pub struct Config {
     pub network: Network,
     /// The settings of the Yellowstone gRPC server, if it is enabled.
     pub grpc: Option<Grpc>,
-    pub leading: Leading,
+    pub leading: LeaderConfig,
     pub tpu: Tpu,
     pub expected_genesis_hash: Option<Hash>,
     pub expected_shred_version: Option<u16>,
@@ -98,7 +99,7 @@ pub struct Config {
     pub tower_storage: TowerStorage,
     /// Whether a ledger folder that was last used with etcd may switch to a file vote store (`--leave-etcd`).
     pub leave_etcd: bool,
-    pub roles: Roles,
+    pub roles: FailoverConfig,
     /// This machine's priority, if `--failover auto` is set.
     pub auto: Option<u8>,
     /// Use the portable implementations of all cryptography instead of the hand-written SIMD code.
@@ -126,7 +127,7 @@ pub struct Grpc {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Leading {
+pub struct LeaderConfig {
     /// An engine and BAM are set only together with `tips`.
     pub engine: Option<EngineChoice>,
     pub bam: Option<EngineChoice>,
@@ -154,7 +155,7 @@ pub struct Tpu {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct WriteSnapshots {
+pub struct SnapshotConfig {
     pub intervals: Intervals,
     pub retention: Retention,
     pub compression: Compression,
@@ -173,7 +174,7 @@ pub struct Keys {
 
 /// The operator's failover settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Roles {
+pub struct FailoverConfig {
     /// This node's name in the vote store. It is stable across restarts, and differs between nodes on one computer.
     pub host: String,
     pub failback: tandem_role::Failback,
@@ -223,7 +224,7 @@ pub struct Network {
     pub allow_private_addresses: bool,
     /// Is true if the node asks other nodes to probe its ports.
     pub check_ports: bool,
-    pub public: Public,
+    pub public: PublicAddresses,
     /// The address at which the pair's other machine reaches this one. `None` means a free port at the announced IP.
     pub pair: Option<SocketAddr>,
 }
@@ -241,7 +242,7 @@ pub const OPERATOR_RPC_PATH_FILE: &str = "operator-rpc-path";
 
 /// The addresses to announce in gossip instead of the sockets' local ones.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Public {
+pub struct PublicAddresses {
     /// The public address of both JSON-RPC and WebSocket.
     pub rpc: Option<SocketAddr>,
     pub tpu: Option<SocketAddr>,

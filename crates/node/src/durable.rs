@@ -16,16 +16,16 @@ use {
     tandem_accounts::StoreError,
     tandem_bank::Forks,
     tandem_env::Doorbell,
-    tandem_ledger::LedgerSyncer,
+    tandem_ledger::BlockstoreSyncer,
     tandem_types::Slot,
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
 /// Moves the durable point. The accounts stage does so regularly, and two other stages when they need it.
 pub struct DurablePoint {
     forks: Arc<Forks>,
-    views: Arc<Views>,
-    ledger: LedgerSyncer,
+    node_state: Arc<NodeState>,
+    blockstore: BlockstoreSyncer,
     history_bell: Doorbell,
     /// The write cache may take this much memory.
     write_cache_bytes_max: u64,
@@ -37,13 +37,13 @@ impl DurablePoint {
     /// Begins at the root of `forks`, which is on disk.
     pub fn new(
         forks: Arc<Forks>,
-        views: Arc<Views>,
-        ledger: LedgerSyncer,
+        node_state: Arc<NodeState>,
+        blockstore: BlockstoreSyncer,
         history_bell: Doorbell,
         write_cache_bytes_max: u64,
     ) -> Self {
-        views.figures.durable_slot.store(forks.root(), Relaxed);
-        Self { synced: Mutex::new(forks.root()), forks, views, ledger, history_bell, write_cache_bytes_max }
+        node_state.metrics.durable_slot.store(forks.root(), Relaxed);
+        Self { synced: Mutex::new(forks.root()), forks, node_state, blockstore, history_bell, write_cache_bytes_max }
     }
 
     /// Makes the newest root durable, and waits for that.
@@ -55,8 +55,8 @@ impl DurablePoint {
             flushed.set(slot.max(*synced));
         })?;
         *synced = flushed.get();
-        self.views.figures.durable_slot.store(*synced, Relaxed);
-        if let Err(error) = self.ledger.set_durable_root(*synced) {
+        self.node_state.metrics.durable_slot.store(*synced, Relaxed);
+        if let Err(error) = self.blockstore.set_durable_root(*synced) {
             tracing::warn!("`ledger purge` will keep more blocks than a start needs: {error}");
         }
         Ok(())
@@ -71,7 +71,7 @@ impl DurablePoint {
 
     /// Returns whether so many roots or bytes wait that the point should advance now.
     pub fn is_due(&self) -> bool {
-        let slots = self.forks.root().saturating_sub(self.views.figures.durable_slot.load(Relaxed));
+        let slots = self.forks.root().saturating_sub(self.node_state.metrics.durable_slot.load(Relaxed));
         slots >= SLOTS_MAX || self.unflushed_bytes() > self.write_cache_bytes_max / 2
     }
 
@@ -86,11 +86,11 @@ impl DurablePoint {
 
     /// The accounts do not need these blocks, so a disk that fails here is reported and holds nothing up.
     fn sync_blocks(&self, from: Slot, root: Slot) {
-        if let Err(error) = self.ledger.sync(from..=root) {
+        if let Err(error) = self.blockstore.sync(from..=root) {
             tracing::error!(root, "a power cut could take blocks out of the blockstore: {error}");
-            self.views.counters.add("ledger_sync_errors", 1);
+            self.node_state.counters.add("ledger_sync_errors", 1);
         }
-        let (history, deadline) = (&self.views.history, Instant::now() + HISTORY_WAIT_MAX);
+        let (history, deadline) = (&self.node_state.history, Instant::now() + HISTORY_WAIT_MAX);
         while history.unfiled().is_some_and(|block| block.slot <= root) && Instant::now() < deadline {
             self.history_bell.ring();
             thread::sleep(HISTORY_POLL_INTERVAL);
@@ -101,7 +101,7 @@ impl DurablePoint {
             Err(error) => error.to_string(),
         };
         tracing::error!(root, "a restart now could leave a gap in the transaction history: {cause}");
-        self.views.counters.add("history_sync_errors", 1);
+        self.node_state.counters.add("history_sync_errors", 1);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Holds the settings of block production that several stages read, and what they know of the block engine and BAM.
 
 use {
-    crate::{config::Leading, multicast::Groups},
+    crate::{config::LeaderConfig, multicast::Groups},
     arc_swap::{ArcSwap, ArcSwapOption},
     std::{
         collections::HashMap,
@@ -10,7 +10,7 @@ use {
         time::Duration,
     },
     tandem_admin::leading::{EngineStatus, Setting},
-    tandem_block_engine::{EngineUrl, Terms},
+    tandem_block_engine::{EngineUrl, SessionTerms},
     tandem_env::{Doorbell, exit::Failure},
     tandem_identity::Permit,
     tandem_net::Stake,
@@ -20,7 +20,7 @@ use {
 };
 
 #[derive(Default)]
-pub struct LeadingState {
+pub struct LeaderContext {
     /// The node cranks the tip programs, and can take bundles, only if this is set.
     pub tips: Option<TipPrograms>,
     pub builder_percent_max: u64,
@@ -52,7 +52,7 @@ pub struct Supplier {
     pub service: Service,
     /// This changes with the session and with the builder. Work runs only under the generation that it came with.
     pub generation: u64,
-    pub terms: Terms,
+    pub terms: SessionTerms,
 }
 
 /// Names the block engine or the BAM server that the operator has chosen.
@@ -69,7 +69,7 @@ pub struct SessionFacts {
     pub region: Option<String>,
     pub round_trip: Option<Duration>,
     /// This is set while the server has accepted our login.
-    pub terms: Option<Terms>,
+    pub terms: Option<SessionTerms>,
     pub has_stream: bool,
     pub last_error: Option<String>,
 }
@@ -82,9 +82,9 @@ impl EngineChoice {
     }
 }
 
-impl LeadingState {
+impl LeaderContext {
     /// Takes over the settings of the start. `bell` is that of the block engine stage.
-    pub fn new(config: &Leading, bell: Doorbell) -> Self {
+    pub fn new(config: &LeaderConfig, bell: Doorbell) -> Self {
         Self {
             tips: config.tips.map(TipPrograms::new),
             builder_percent_max: config.builder_percent_max,
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn an_override_replaces_the_stake_on_chain_in_the_total_too() {
-        let (state, key) = (LeadingState::default(), |byte| Pubkey::new_from_array([byte; 32]));
+        let (state, key) = (LeaderContext::default(), |byte| Pubkey::new_from_array([byte; 32]));
         state.change(Setting::StakeOverrides(HashMap::from([(key(1), 50), (key(9), 7)]))).expect("valid");
         let stake = |byte| state.stake_of(&key(byte), |node| if *node == key(9) { 0 } else { 10 }, 100);
         assert_eq!([1, 2, 9].map(|byte| (stake(byte).of_peer, stake(byte).total)), [(50, 147), (10, 147), (7, 147)]);

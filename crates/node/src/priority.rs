@@ -1,7 +1,7 @@
 //! Lowers the scheduling priority of background threads.
 
 /// Sets the niceness of the calling thread only, which Linux allows. A failure is harmless, and is only logged.
-pub(crate) fn step_back(niceness: i8, who: &str) {
+pub(crate) fn lower_priority(niceness: i8, who: &str) {
     // SAFETY: the call takes numbers and touches no memory of ours.
     let refused = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, niceness.into()) } != 0;
     if refused {

@@ -1,30 +1,30 @@
 //! Maps the causes of missed votes and lost leader slots to values of the metric label `reason`.
 
-use {tandem_producer::Why, tandem_tower_storage::RecordError, tandem_types::Slot, tandem_vote::Hold};
+use {tandem_producer::AbandonReason, tandem_tower_storage::RecordError, tandem_types::Slot, tandem_vote::HoldReason};
 
 /// Returns the `reason` label for a leader slot without a block.
-pub fn of_slot(why: Why) -> &'static str {
+pub fn of_slot(why: AbandonReason) -> &'static str {
     match why {
-        Why::Halted => "halted",
-        Why::OtherFork => "other_fork",
-        Why::Refused => "refused",
-        Why::Unclaimed => "unclaimed",
-        Why::Exists => "exists",
-        Why::NotPropagated => "not_propagated",
-        Why::Late => "late",
-        Why::Slept => "slept",
+        AbandonReason::Halted => "halted",
+        AbandonReason::OtherFork => "other_fork",
+        AbandonReason::Refused => "refused",
+        AbandonReason::Unclaimed => "unclaimed",
+        AbandonReason::Exists => "exists",
+        AbandonReason::NotPropagated => "not_propagated",
+        AbandonReason::Late => "late",
+        AbandonReason::Slept => "slept",
     }
 }
 
 /// Returns the `reason` label for a withheld Tower vote, and the slot that was not voted for.
-pub fn of_hold(hold: &Hold) -> (&'static str, Slot) {
+pub fn of_hold(hold: &HoldReason) -> (&'static str, Slot) {
     match *hold {
-        Hold::LockedOut { slot, .. } => ("locked_out", slot),
-        Hold::RootMissing { slot, .. } => ("root_missing", slot),
-        Hold::Threshold { slot, .. } => ("threshold", slot),
-        Hold::Switch { slot, .. } => ("switch", slot),
-        Hold::DuplicateRollback { slot, .. } => ("duplicate", slot),
-        Hold::NotPropagated { slot, .. } => ("not_propagated", slot),
+        HoldReason::LockedOut { slot, .. } => ("locked_out", slot),
+        HoldReason::RootMissing { slot, .. } => ("root_missing", slot),
+        HoldReason::Threshold { slot, .. } => ("threshold", slot),
+        HoldReason::Switch { slot, .. } => ("switch", slot),
+        HoldReason::DuplicateRollback { slot, .. } => ("duplicate", slot),
+        HoldReason::NotPropagated { slot, .. } => ("not_propagated", slot),
     }
 }
 
@@ -47,36 +47,36 @@ pub fn of_refusal(error: &RecordError) -> &'static str {
 mod tests {
     use {
         super::*, tandem_fence::kv::KvError, tandem_tower_storage::Violation, tandem_types::Pubkey,
-        tandem_views::Figures,
+        tandem_views::Metrics,
     };
 
     /// A `reason` label that its metric does not list would not be counted.
     #[test]
     fn each_reason_has_its_count() {
-        let figures = Figures::default();
+        let metrics = Metrics::default();
         let whys = [
-            Why::Halted,
-            Why::OtherFork,
-            Why::Refused,
-            Why::Unclaimed,
-            Why::Exists,
-            Why::NotPropagated,
-            Why::Late,
-            Why::Slept,
+            AbandonReason::Halted,
+            AbandonReason::OtherFork,
+            AbandonReason::Refused,
+            AbandonReason::Unclaimed,
+            AbandonReason::Exists,
+            AbandonReason::NotPropagated,
+            AbandonReason::Late,
+            AbandonReason::Slept,
         ];
         whys.into_iter()
             .map(of_slot)
             .chain(["not_signed", "shred_limit"])
-            .for_each(|why| figures.leader_slots_lost.add(why));
-        assert!(figures.leader_slots_lost.all().iter().all(|(_, count)| *count == 1));
+            .for_each(|why| metrics.leader_slots_lost.add(why));
+        assert!(metrics.leader_slots_lost.all().iter().all(|(_, count)| *count == 1));
 
         let holds = [
-            Hold::LockedOut { slot: 1, by: 0, until: 2 },
-            Hold::RootMissing { slot: 1, root: 0 },
-            Hold::Threshold { slot: 1, deep: 0, stake: 1, total: 3 },
-            Hold::Switch { slot: 1, stake: 1, total: 3 },
-            Hold::DuplicateRollback { slot: 1, duplicate: 0 },
-            Hold::NotPropagated { slot: 1, own: 0 },
+            HoldReason::LockedOut { slot: 1, by: 0, until: 2 },
+            HoldReason::RootMissing { slot: 1, root: 0 },
+            HoldReason::Threshold { slot: 1, deep: 0, stake: 1, total: 3 },
+            HoldReason::Switch { slot: 1, stake: 1, total: 3 },
+            HoldReason::DuplicateRollback { slot: 1, duplicate: 0 },
+            HoldReason::NotPropagated { slot: 1, own: 0 },
         ];
         let (store, reason) = (String::new(), String::new());
         let source = KvError::Unavailable { endpoint: String::new(), reason: String::new() };
@@ -91,7 +91,7 @@ mod tests {
             RecordError::Quarantined { store, reason },
         ];
         let reasons = holds.iter().map(|hold| of_hold(hold).0).chain(errors.iter().map(of_refusal));
-        reasons.chain(["not_signed"]).for_each(|why| figures.votes_missed.add(why));
-        assert!(figures.votes_missed.all().iter().all(|(_, count)| *count == 1));
+        reasons.chain(["not_signed"]).for_each(|why| metrics.votes_missed.add(why));
+        assert!(metrics.votes_missed.all().iter().all(|(_, count)| *count == 1));
     }
 }

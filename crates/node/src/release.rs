@@ -9,23 +9,23 @@ use {
         exit::{Failure, Status},
         unix_nanos,
     },
-    tandem_genesis::Beginning,
-    tandem_tower_storage::PromisedAt,
-    tandem_witness::{self as witness, RecordKind, ReleaseLog},
+    tandem_genesis::NewClusterMarker,
+    tandem_tower_storage::RecordPosition,
+    tandem_witness::{RecordKind, ReleaseLog},
 };
 
 pub struct ReleaseRecorder {
     /// The release log, if `--release-log` is set.
     log: Option<Mutex<ReleaseLog>>,
-    beginning: Mutex<Beginning>,
+    new_cluster_marker: Mutex<NewClusterMarker>,
 }
 
 impl ReleaseRecorder {
     /// Opens the release log at `path` for appending, if one is given. A half-written last record is cut off.
-    pub fn open(path: Option<&Path>, beginning: Beginning) -> Result<Self, Failure> {
-        let beginning = Mutex::new(beginning);
+    pub fn open(path: Option<&Path>, new_cluster_marker: NewClusterMarker) -> Result<Self, Failure> {
+        let new_cluster_marker = Mutex::new(new_cluster_marker);
         match path {
-            None => Ok(Self { log: None, beginning }),
+            None => Ok(Self { log: None, new_cluster_marker }),
             Some(path) => {
                 let log = ReleaseLog::append(path)
                     .map_err(|error| Failure::failed(error).remedy("choose another file with --release-log"))?;
@@ -36,41 +36,41 @@ impl ReleaseRecorder {
                         "the release log ended in a half-written record, as a killed process leaves it: cut off, nothing of it was sent"
                     );
                 }
-                Ok(Self { log: Some(Mutex::new(log)), beginning })
+                Ok(Self { log: Some(Mutex::new(log)), new_cluster_marker })
             }
         }
     }
 
     /// Logs a Tower vote transaction. The caller must not send it if this fails.
-    pub fn tower_vote(&self, at: PromisedAt, transaction: &[u8]) -> Result<(), Failure> {
-        self.speak()?;
+    pub fn tower_vote(&self, at: RecordPosition, transaction: &[u8]) -> Result<(), Failure> {
+        self.note_vote()?;
         self.write(RecordKind::Vote, at, transaction)
     }
 
     /// Logs an Alpenglow vote in its wire format. The caller must not send it if this fails.
-    pub fn vote(&self, at: PromisedAt, message: &[u8]) -> Result<(), Failure> {
-        self.speak()?;
-        self.write(RecordKind::Ballot, at, message)
+    pub fn vote(&self, at: RecordPosition, message: &[u8]) -> Result<(), Failure> {
+        self.note_vote()?;
+        self.write(RecordKind::AlpenglowVote, at, message)
     }
 
     /// Logs a shred of our own block. The caller must not send it if this fails.
-    pub fn shred(&self, at: PromisedAt, payload: &[u8]) -> Result<(), Failure> {
+    pub fn shred(&self, at: RecordPosition, payload: &[u8]) -> Result<(), Failure> {
         self.write(RecordKind::Shred, at, payload)
     }
 
     /// Clears the new-cluster marker, so that a node that has voted never bootstraps its cluster again after data loss.
-    fn speak(&self) -> Result<(), Failure> {
-        let mut beginning = self.beginning.lock().unwrap_or_else(PoisonError::into_inner);
-        beginning.end().map_err(|error| Failure::caused(Status::Failed, &error))
+    fn note_vote(&self) -> Result<(), Failure> {
+        let mut new_cluster_marker = self.new_cluster_marker.lock().unwrap_or_else(PoisonError::into_inner);
+        new_cluster_marker.end().map_err(|error| Failure::caused(Status::Failed, &error))
     }
 
     /// Appends a record. A message that cannot be logged must not be sent, because the audit would miss it.
-    fn write(&self, kind: RecordKind, at: PromisedAt, bytes: &[u8]) -> Result<(), Failure> {
+    fn write(&self, kind: RecordKind, at: RecordPosition, bytes: &[u8]) -> Result<(), Failure> {
         let Some(log) = &self.log else { return Ok(()) };
-        let promise = witness::PromisedAt { store: at.store_id, term: at.term.0, revision: at.revision };
+        let position = tandem_witness::RecordPosition { store: at.store_id, term: at.term.0, revision: at.revision };
         log.lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .write(kind, unix_nanos(), Some(promise), bytes)
+            .write(kind, unix_nanos(), Some(position), bytes)
             .map_err(|error| Failure::failed(format!("writing the release log: {error}")))
     }
 }

@@ -25,7 +25,7 @@ use {
     },
     tandem_admin::RoleRequest,
     tandem_env::{
-        Waits,
+        BlockingSender,
         exit::{Failure, Status},
     },
     tandem_role::event::Event,
@@ -54,7 +54,7 @@ const IGNORED: [libc::c_int; 8] = [
 ];
 
 /// The link that carries exit requests to the role stage. It is set before the identity can be claimed.
-static ROLE: OnceLock<Waits<RoleInput>> = OnceLock::new();
+static ROLE: OnceLock<BlockingSender<RoleInput>> = OnceLock::new();
 /// Replaces the usual response to a signal that ends the process.
 static ON_END: OnceLock<Box<dyn Fn() + Send + Sync>> = OnceLock::new();
 static IS_ASKED_TO_END: AtomicBool = AtomicBool::new(false);
@@ -67,7 +67,7 @@ pub fn hold() {
 }
 
 /// Unblocks the signals, so that they have their default action in subcommands.
-pub fn let_go() {
+pub fn unblock() {
     mask(libc::SIG_UNBLOCK);
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn explain_bus_errors(accounts: &Path) {
 }
 
 /// Routes exit signals to the role stage from now on, because it may have to release the identity.
-pub fn forward(role: Waits<RoleInput>) {
+pub fn forward(role: BlockingSender<RoleInput>) {
     let _set_before_by_nobody = ROLE.set(role);
 }
 

@@ -11,7 +11,7 @@ use {
         time::Duration,
     },
     tandem_env::{Doorbell, MonotonicClock, exit::Failure},
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 /// The result of one step of a stage, which says when to step again.
@@ -20,12 +20,12 @@ pub enum Progress {
     /// The stage may have more work, and is stepped again at once.
     Busy,
     /// The stage has no work until this deadline, if any, or until its doorbell rings.
-    Idle(Option<Tick>),
+    Idle(Option<MonoTime>),
 }
 
 /// A part of the node's pipeline that reads links, feeds state machines and performs their effects.
 pub trait Stage: Send {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure>;
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure>;
 
     /// Cleans up after the last step when the node stops.
     fn stop(&mut self) {}

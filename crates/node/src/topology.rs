@@ -9,9 +9,9 @@
 mod inputs;
 
 pub use inputs::{
-    ChainInput, Destination, Disagreed, EarningsMessage, Forward, GossipCommand, ProducerInput, RelayedMessage,
-    RepairInput, ReplayInput, RoleInput, ShredInput, SnapshotOrder, Supplied, VerifiedBatch, VerifiedTransaction,
-    VotorInput,
+    ChainInput, Destination, DivergentBlock, EarningsMessage, Forward, GossipCommand, ProducerInput, RelayedMessage,
+    RepairInput, ReplayInput, RoleInput, ShredInput, SnapshotRequest, SupplierInput, VerifiedBatch,
+    VerifiedTransaction, VotorInput,
 };
 
 use {
@@ -21,11 +21,11 @@ use {
     },
     std::sync::Arc,
     tandem_bank::Bank,
-    tandem_env::{Doorbell, Drops, Owes, Rx, Tx, Waits, link},
-    tandem_failover::{Consensus, StoreRequest, VoterInput, orders::PromiseInput},
+    tandem_env::{BlockingSender, Doorbell, LossySender, ReplySender, Rx, Tx, link},
+    tandem_failover::{Consensus, StoreRequest, VoterInput, orders::VotingInput},
     tandem_net::{Packet, PeerDatagram},
     tandem_rpc::Submission,
-    tandem_views::{Views, metrics::LinkState},
+    tandem_views::{NodeState, metrics::LinkState},
 };
 
 /// The doorbell of each stage. Every link into a stage rings it to wake the stage.
@@ -40,13 +40,13 @@ pub struct Bells {
     pub vote: Doorbell,
     /// The doorbell of the stage that votes under this consensus. See [`Bells::new`].
     pub voter: Doorbell,
-    pub promise: Doorbell,
+    pub voting: Doorbell,
     pub store: Doorbell,
     pub role: Doorbell,
     pub producer: Doorbell,
     pub tpu: Doorbell,
-    pub ballots: Doorbell,
-    pub courier: Doorbell,
+    pub votor: Doorbell,
+    pub send_transaction: Doorbell,
     pub forwarding: Doorbell,
     /// The accounts stage's doorbell, which rings only at shutdown.
     pub accounts: Doorbell,
@@ -65,7 +65,7 @@ impl Bells {
     pub fn new(consensus: Consensus) -> Self {
         let bells = Self::default();
         let voter = match consensus {
-            Consensus::Alpenglow => bells.ballots.clone(),
+            Consensus::Alpenglow => bells.votor.clone(),
             Consensus::TowerBft => bells.vote.clone(),
         };
         Self { voter, ..bells }
@@ -115,9 +115,9 @@ macro_rules! outs {
             }
         )*
     };
-    (@ Drops $link:expr) => { $link.drops() };
-    (@ Waits $link:expr) => { $link.waits() };
-    (@ Owes $link:expr) => { $link.owes() };
+    (@ LossySender $link:expr) => { $link.lossy() };
+    (@ BlockingSender $link:expr) => { $link.blocking() };
+    (@ ReplySender $link:expr) => { $link.reply_sender() };
 }
 
 // Each row reads `name: item, capacity, label => reader`. The string is the value of the metric label `link`, which
@@ -139,12 +139,12 @@ links! {
     vote: ChainInput, 8_192, "vote" => vote;
     /// Commands for the Votor stage or the Tower stage. Neither ever waits for room in another link.
     voter: VoterInput, 1_024, "voter" => voter;
-    promise: PromiseInput, 256, "promise" => promise;
+    voting: VotingInput, 256, "promise" => voting;
     /// Holds the one request that is in flight.
     store: StoreRequest, 1, "store" => store;
     producer: ProducerInput, 1_024, "producer" => producer;
     transactions: VerifiedTransaction, 16_384, "transactions" => producer;
-    bundles: Supplied, 2_048, "bundles" => producer;
+    bundles: SupplierInput, 2_048, "bundles" => producer;
     /// Inputs from stages, and from threads that no stage waits for: admin, signals, etcd watch, background requests.
     role: RoleInput, 1_024, "role" => role;
     /// Transactions that arrive over QUIC at the TPU port.
@@ -157,15 +157,15 @@ links! {
     /// Tower vote transactions from the UDP vote port.
     vote_packets: Packet, 8_192, "vote_packets" => tpu;
     /// Alpenglow votes and certificates from the network, six per slot from each voter.
-    ballot_packets: PeerDatagram, 16_384, "ballot_packets" => ballots;
-    ballots: VotorInput, 1_024, "ballots" => ballots;
+    votor_packets: PeerDatagram, 16_384, "ballot_packets" => votor;
+    votor: VotorInput, 1_024, "ballots" => votor;
     /// Votes and certificates from the other machine of the pair.
-    relayed: RelayedMessage, 16_384, "relayed" => ballots;
+    relayed: RelayedMessage, 16_384, "relayed" => votor;
     /// Transactions from JSON-RPC, which returns an error to the client when the link is full.
-    courier: Submission, 8_192, "courier" => courier;
+    send_transaction: Submission, 8_192, "courier" => send_transaction;
     earnings: EarningsMessage, 1_024, "earnings" => earnings;
     /// Snapshot requests. One can wait while another is being written.
-    snapshots: SnapshotOrder, 1, "snapshots" => snapshots;
+    snapshots: SnapshotRequest, 1, "snapshots" => snapshots;
     /// Events for gRPC subscribers. Nobody may wait for this link.
     stream: StreamEvent, 2_048, "stream" => stream;
 }
@@ -174,130 +174,130 @@ links! {
 outs! {
     gossip writes GossipOut {
         /// Other validators' Tower votes from gossip.
-        votes: Drops<ChainInput> => vote,
-        duplicates: Waits<ChainInput> => vote,
+        votes: LossySender<ChainInput> => vote,
+        duplicates: BlockingSender<ChainInput> => vote,
         /// Reports of our identity at another address. They repeat as long as that node is alive.
-        role: Drops<RoleInput> => role,
+        role: LossySender<RoleInput> => role,
     }
     shreds writes ShredsOut {
-        gossip: Waits<GossipCommand> => gossip,
-        vote: Waits<ChainInput> => vote,
+        gossip: BlockingSender<GossipCommand> => gossip,
+        vote: BlockingSender<ChainInput> => vote,
         /// Slot progress for replay. The shred stage keeps an update that does not fit, and retries.
-        progress: Drops<ReplayInput> => replay,
+        progress: LossySender<ReplayInput> => replay,
         /// Notices that the blockstore refused our own block.
-        producer: Owes<ProducerInput> => producer,
+        producer: ReplySender<ProducerInput> => producer,
     }
     repair writes RepairOut {
-        shreds: Waits<ShredInput> => shreds,
+        shreds: BlockingSender<ShredInput> => shreds,
         /// Blocks fetched by id. A dropped one is fetched again while it is needed.
-        versions: Drops<ReplayInput> => replay,
+        versions: LossySender<ReplayInput> => replay,
         /// Tells Votor of a fetched block. Repair offers the block again if the link is full.
-        votor: Drops<VotorInput> => ballots,
+        votor: LossySender<VotorInput> => votor,
     }
     replay writes ReplayOut {
-        shreds: Waits<ShredInput> => shreds,
-        vote: Waits<ChainInput> => vote,
+        shreds: BlockingSender<ShredInput> => shreds,
+        vote: BlockingSender<ChainInput> => vote,
         /// Slots to repair. A request is repeated while the slot is missing.
-        repair: Drops<RepairInput> => repair,
+        repair: LossySender<RepairInput> => repair,
         /// Reports of a twin's votes. A dropped one is harmless, because a twin votes again in the next slot.
-        role: Drops<RoleInput> => role,
-        ballots: Waits<VotorInput> => ballots,
-        certificates: Drops<VotorInput> => ballots,
+        role: LossySender<RoleInput> => role,
+        votor: BlockingSender<VotorInput> => votor,
+        certificates: LossySender<VotorInput> => votor,
         /// Frozen banks to build on, one message for each block.
-        producer: Owes<ProducerInput> => producer,
+        producer: ReplySender<ProducerInput> => producer,
         /// Snapshot requests. A dropped one only skips that snapshot.
-        snapshots: Drops<SnapshotOrder> => snapshots,
+        snapshots: LossySender<SnapshotRequest> => snapshots,
         /// Roots to write. The next is sent only after the root stage has replied.
-        roots: Owes<Arc<Bank>> => roots,
+        roots: ReplySender<Arc<Bank>> => roots,
     }
     roots writes RootsOut {
-        replay: Owes<ReplayInput> => replay,
+        replay: ReplySender<ReplayInput> => replay,
     }
     snapshots writes SnapshotsOut {
-        gossip: Waits<GossipCommand> => gossip,
+        gossip: BlockingSender<GossipCommand> => gossip,
     }
     vote writes VoteOut {
         /// Tower votes to record, with one in flight at a time.
-        promise: Owes<PromiseInput> => promise,
-        role: Owes<RoleInput> => role,
+        voting: ReplySender<VotingInput> => voting,
+        role: ReplySender<RoleInput> => role,
         /// Resets of the producer's parent bank, at most one for each block that replay has reported.
-        producer: Owes<ProducerInput> => producer,
+        producer: ReplySender<ProducerInput> => producer,
         /// Roots and confirmations of blocks that replay has reported.
-        replay: Owes<ReplayInput> => replay,
+        replay: ReplySender<ReplayInput> => replay,
     }
-    promise writes PromiseOut {
-        gossip: Waits<GossipCommand> => gossip,
-        voter: Waits<VoterInput> => voter,
-        role: Owes<RoleInput> => role,
-        producer: Owes<ProducerInput> => producer,
+    voting writes VotingOut {
+        gossip: BlockingSender<GossipCommand> => gossip,
+        voter: BlockingSender<VoterInput> => voter,
+        role: ReplySender<RoleInput> => role,
+        producer: ReplySender<ProducerInput> => producer,
         /// The next request is sent when this one is answered.
-        store: Owes<StoreRequest> => store,
+        store: ReplySender<StoreRequest> => store,
     }
     store writes StoreOut {
-        results: Owes<PromiseInput> => promise,
+        results: ReplySender<VotingInput> => voting,
     }
     producer writes ProducerOut {
-        replay: Waits<ReplayInput> => replay,
-        shreds: Waits<ShredInput> => shreds,
-        promise: Waits<PromiseInput> => promise,
-        ballots: Waits<VotorInput> => ballots,
-        role: Owes<RoleInput> => role,
-        forwards: Drops<Forward> => forwards,
+        replay: BlockingSender<ReplayInput> => replay,
+        shreds: BlockingSender<ShredInput> => shreds,
+        voting: BlockingSender<VotingInput> => voting,
+        votor: BlockingSender<VotorInput> => votor,
+        role: ReplySender<RoleInput> => role,
+        forwards: LossySender<Forward> => forwards,
     }
     role writes RoleOut {
-        gossip: Waits<GossipCommand> => gossip,
-        promise: Waits<PromiseInput> => promise,
-        voter: Waits<VoterInput> => voter,
-        producer: Waits<ProducerInput> => producer,
+        gossip: BlockingSender<GossipCommand> => gossip,
+        voting: BlockingSender<VotingInput> => voting,
+        voter: BlockingSender<VoterInput> => voter,
+        producer: BlockingSender<ProducerInput> => producer,
     }
     tpu writes TpuOut {
-        votes: Drops<ChainInput> => vote,
-        transactions: Drops<VerifiedTransaction> => transactions,
-        forwards: Drops<Forward> => forwards,
-        role: Drops<RoleInput> => role,
+        votes: LossySender<ChainInput> => vote,
+        transactions: LossySender<VerifiedTransaction> => transactions,
+        forwards: LossySender<Forward> => forwards,
+        role: LossySender<RoleInput> => role,
     }
-    ballots writes VotorOut {
+    votor writes VotorOut {
         /// Finalization and `ParentReady` events. A later event supersedes a dropped one.
-        follower: Drops<ChainInput> => vote,
+        follower: LossySender<ChainInput> => vote,
         /// Votes to record, a few for each slot.
-        promise: Owes<PromiseInput> => promise,
-        role: Owes<RoleInput> => role,
+        voting: ReplySender<VotingInput> => voting,
+        role: ReplySender<RoleInput> => role,
         /// A few `ParentReady` events for each leader window, and one footer for each block of ours.
-        producer: Owes<ProducerInput> => producer,
+        producer: ReplySender<ProducerInput> => producer,
         /// Reports of a twin's votes. A dropped one is harmless, because a twin votes again in the next slot.
-        twins: Drops<RoleInput> => role,
+        twins: LossySender<RoleInput> => role,
         /// Blocks to fetch. A request is repeated while the block is missing.
-        repair: Drops<RepairInput> => repair,
+        repair: LossySender<RepairInput> => repair,
     }
     relay writes RelayOut {
-        messages: Drops<RelayedMessage> => relayed,
-        role: Drops<RoleInput> => role,
-        shreds: Drops<ShredInput> => shreds,
-        transactions: Drops<tandem_net::TpuPacket> => relayed_transactions,
-        earnings: Drops<EarningsMessage> => earnings,
+        messages: LossySender<RelayedMessage> => relayed,
+        role: LossySender<RoleInput> => role,
+        shreds: LossySender<ShredInput> => shreds,
+        transactions: LossySender<tandem_net::TpuPacket> => relayed_transactions,
+        earnings: LossySender<EarningsMessage> => earnings,
     }
     block_engine writes BlockEngineOut {
-        transactions: Drops<VerifiedTransaction> => transactions,
-        bundles: Drops<Supplied> => bundles,
+        transactions: LossySender<VerifiedTransaction> => transactions,
+        bundles: LossySender<SupplierInput> => bundles,
     }
     tap writes StreamOut {
         /// All stages share this end. A dropped event ends the streams with an error.
-        stream: Drops<StreamEvent> => stream,
+        stream: LossySender<StreamEvent> => stream,
     }
-    courier writes CourierOut {
-        transactions: Drops<VerifiedTransaction> => transactions,
+    send_transaction writes SendTransactionOut {
+        transactions: LossySender<VerifiedTransaction> => transactions,
     }
 }
 
 /// The state and services that most stages use besides their links.
 #[derive(Clone)]
 pub struct Shared {
-    pub views: Arc<Views>,
+    pub node_state: Arc<NodeState>,
     pub release: Arc<ReleaseRecorder>,
     pub clock: tandem_env::MonotonicClock,
     pub probe: crate::shadow::Probe,
     pub relay: crate::stages::relay::Relay,
     pub stream: StreamTap,
-    pub leading: Arc<crate::leading::LeadingState>,
+    pub leading: Arc<crate::leading::LeaderContext>,
     pub threads: crate::config::Threads,
 }

@@ -44,7 +44,7 @@ use {
         topology::{self, Bells, RoleInput, Shared, StreamOut},
     },
     arc_swap::{ArcSwap, ArcSwapOption},
-    roles::{role_of, vault_of},
+    roles::{keyring_of, role_of},
     sockets::Ports,
     stages::Parts,
     std::{
@@ -55,11 +55,11 @@ use {
         time::{Duration, SystemTime},
     },
     tandem_admin::{
-        self, AdminContext, AdminServer, desk::Whose, pair::PairView, startup::Startup, status::NodeStatus,
+        self, AdminContext, AdminServer, desk::SharedIdentity, pair::PairView, startup::Startup, status::NodeStatus,
     },
     tandem_chain::{ChainView, History},
     tandem_env::{
-        MonotonicClock, Pulse,
+        MonotonicClock, PauseDetector,
         exit::{Failure, Status},
         random_instance_id,
     },
@@ -67,7 +67,7 @@ use {
     tandem_net::TpuIdentity,
     tandem_telemetry::logging,
     tandem_types::Keypair,
-    tandem_views::{OwnVotes, Views, VoteNews, influx},
+    tandem_views::{NodeState, OwnVotes, VoteNotifier, influx},
     tokio::sync::broadcast,
 };
 
@@ -96,9 +96,9 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let quic_runtimes = QuicRuntimes::start()?;
 
     // Run every check that can refuse the start before anything is announced or claimed.
-    let files = files::make_room()?;
+    let files = files::divide_limit()?;
     tandem_admin::usable_socket_path(&config.ledger)?;
-    let (mut ledger, reader) = chain::open_ledger(&config, files.ledger)?;
+    let (mut ledger, reader) = chain::open_blockstore(&config, files.ledger)?;
     let instance = random_instance_id();
     // We hold the ledger's lock, so every process recorded there earlier has exited.
     let runs = runs::record(&config.ledger, &config.roles.host, instance)?;
@@ -111,7 +111,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     start::link_incremental_archives(&config)?;
     let accounts = start::StartAccounts::open(&config, &startup)?;
     let kv = store::open(&config, &runtime)?;
-    let listening = tandem_bootstrap::Listening::default();
+    let listening = tandem_bootstrap::GossipSpy::default();
     let fetch = |wanted, root| {
         startup.begin("looking for a snapshot");
         chain::fetch_missing(&config, &reader, (wanted, root, &accounts), (&kv, &listening), &runtime)
@@ -133,21 +133,21 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let history = chain::open_history(&config, &root)?;
     let role = role_of(&config, &root);
     let ports = Ports::bind(&config, root.is_alpenglow())?;
-    let (cluster, beginning) = chain::said_of_cluster(&config, root.slot(), restarted)?;
-    let release = ReleaseRecorder::open(config.release_log.as_deref(), beginning)?;
+    let (cluster, new_cluster_marker) = chain::cluster_start(&config, root.slot(), restarted)?;
+    let release = ReleaseRecorder::open(config.release_log.as_deref(), new_cluster_marker)?;
 
-    let vault = Arc::new(vault_of(&config, role)?);
-    failover::take_key(&config, role.identity, &vault)?;
+    let keyring = Arc::new(keyring_of(&config, role)?);
+    failover::take_key(&config, role.identity, &keyring)?;
     let tls = TpuIdentity::new(&Keypair::new());
-    let node_key = vault.node();
+    let node_key = keyring.node();
     tls.set_signer(node_key.pubkey(), Arc::new(move |message: &[u8]| node_key.sign_handshake(message).ok()));
 
     let exit = ExitLatch::default();
     let consensus = if root.is_alpenglow() { Consensus::Alpenglow } else { Consensus::TowerBft };
     let bells = Bells::new(consensus);
     let (writers, readers) = topology::build(&bells);
-    let contact = contacts::own(&config, &ports, vault.node().pubkey(), shred_version)?;
-    let views = Arc::new(Views {
+    let contact = contacts::own(&config, &ports, keyring.node().pubkey(), shred_version)?;
+    let node_state = Arc::new(NodeState {
         chain: Arc::new(ArcSwap::from_pointee(ChainView {
             processed: root.clone(),
             confirmed: root.clone(),
@@ -165,8 +165,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         peers: ArcSwap::default(),
         awaited_stake: Default::default(),
         contact: Arc::new(ArcSwap::from_pointee(contact)),
-        identity: Arc::new(ArcSwap::from_pointee(vault.node().pubkey())),
-        status: Arc::new(ArcSwap::from_pointee(NodeStatus::starting(&vault))),
+        identity: Arc::new(ArcSwap::from_pointee(keyring.node().pubkey())),
+        status: Arc::new(ArcSwap::from_pointee(NodeStatus::starting(&keyring))),
         blockstore: reader.clone(),
         history: Arc::new(History::since(
             &root,
@@ -175,24 +175,24 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         )),
         events: broadcast::Sender::new(EVENTS_BEHIND_MAX),
         arrivals: broadcast::Sender::new(EVENTS_BEHIND_MAX),
-        votes: VoteNews::new(EVENTS_BEHIND_MAX),
-        speaker: vault.speaker(),
+        votes: VoteNotifier::new(EVENTS_BEHIND_MAX),
+        gossip_identity: keyring.gossip_identity(),
         genesis_hash: genesis.hash,
         shred_version,
         vote_account: config.vote_account.filter(|_| config.voting),
         counters: Default::default(),
         is_writing_snapshot: Default::default(),
-        pulse: Pulse::start(clock).map_err(|error| Failure::failed(format!("starting the pulse: {error}")))?,
+        pulse: PauseDetector::start(clock).map_err(|error| Failure::failed(format!("starting the pulse: {error}")))?,
         vote_path: Default::default(),
-        figures: Default::default(),
+        metrics: Default::default(),
         standing: Default::default(),
         lacks_rules: Default::default(),
         is_restarting: Default::default(),
     });
-    probe.started(&views, &exit, &writers, &root);
-    let leading = Arc::new(crate::leading::LeadingState::new(&config.leading, bells.block_engine.clone()));
+    probe.started(&node_state, &exit, &writers, &root);
+    let leading = Arc::new(crate::leading::LeaderContext::new(&config.leading, bells.block_engine.clone()));
     let shared = Shared {
-        views: views.clone(),
+        node_state: node_state.clone(),
         release: Arc::new(release),
         clock,
         probe,
@@ -201,42 +201,43 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         stream: config.grpc.as_ref().map(|_| StreamTap::new(StreamOut::of(&writers))).unwrap_or_default(),
         threads: config.threads,
     };
-    let whose: Whose = Arc::new(ArcSwapOption::from(role.identity.map(Arc::new)));
-    let desk = kv.desk((genesis.hash, fork), whose.clone(), &config).map(Arc::new);
-    views.history.root(&[(root.slot(), root.clock().unix_timestamp)]);
+    let pair_identity: SharedIdentity = Arc::new(ArcSwapOption::from(role.identity.map(Arc::new)));
+    let inspector = kv.inspector((genesis.hash, fork), pair_identity.clone(), &config).map(Arc::new);
+    node_state.history.root(&[(root.slot(), root.clock().unix_timestamp)]);
 
     let start = (clock.now().since(began), restarted == Some(root.slot()));
-    influx::start(config.influx.clone(), genesis.config.cluster_type, start, &views, &runtime)?;
-    disks::watch(&config, &kv, &views)?;
-    etcd_survey::start(&kv, &views.figures.health_inputs)?;
+    influx::start(config.influx.clone(), genesis.config.cluster_type, start, &node_state, &runtime)?;
+    disks::watch(&config, &kv, &node_state)?;
+    etcd_survey::start(&kv, &node_state.metrics.health_inputs)?;
     // Bind JSON-RPC before any claim, as its port may be taken. It reports the node as starting until the stages run.
     let (rpc_files, grpc_files) = if config.grpc.is_some() { files.with_grpc() } else { (files.rpc, 0) };
-    let rpc = rpc::start(&config, rpc_files, &clients, &views, &writers, &kv)?;
+    let rpc = rpc::start(&config, rpc_files, &clients, &node_state, &writers, &kv)?;
     let stream_log = config.grpc.as_ref().map(|grpc| Arc::new(grpc.settings.new_log(root.slot())));
-    let start_grpc = |(config, log)| grpc::start(config, log, grpc_files as usize, &views);
+    let start_grpc = |(config, log)| grpc::start(config, log, grpc_files as usize, &node_state);
     let subscribers = config.grpc.as_ref().zip(stream_log.clone()).map(start_grpc).transpose()?;
     pair::serve(&config, &kv, &shared, (&writers, instance), &runtime)?;
-    let strip = views.clone();
-    let strip = Box::new(move || strip.figures.strip.newest());
-    let pair_view = Arc::new(PairView::new(views.status.clone(), desk.clone(), strip));
-    page.record_epoch(&config, &views, &kv, desk.clone(), &clients);
+    let recent_slots = node_state.clone();
+    let recent_slots = Box::new(move || recent_slots.metrics.recent_slots.newest());
+    let pair_view = Arc::new(PairView::new(node_state.status.clone(), inspector.clone(), recent_slots));
+    page.record_epoch(&config, &node_state, &kv, inspector.clone(), &clients);
     page.pair.get_or_init(|| pair_view.clone());
 
     // From here on the identity may be claimed, so every exit must release it.
-    signals::forward(writers.role.waits());
+    signals::forward(writers.role.blocking());
     if let store::Store::Etcd { kv: etcd, .. } = &kv {
-        tandem_admin::etcd_leader::follow_owner(etcd, &views.status)?;
+        tandem_admin::etcd_leader::follow_owner(etcd, &node_state.status)?;
         let etcd = etcd.clone();
         signals::on_reload(Box::new(move || etcd.reload_certificates()));
     }
 
-    let stranded = stranded::Watch::new(config.clone(), kv.clone(), &views, (role.configured, writers.role.waits()));
+    let stranded =
+        stranded::Watch::new(config.clone(), kv.clone(), &node_state, (role.configured, writers.role.blocking()));
 
     // Start the stages from the network inwards. Links buffer their input until the reader runs.
     let parts = Parts {
         config: &config,
         shared: shared.clone(),
-        vault: &vault,
+        keyring: &keyring,
         writers: &writers,
         readers,
         bells,
@@ -249,7 +250,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         instance,
         runs,
         kv,
-        whose,
+        pair_identity,
         tls: tls.clone(),
         history,
         stream_log,
@@ -257,15 +258,15 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     };
     let (stages, durable) = parts.start(&quic_runtimes, ledger, &reader, (root, archives), &ports)?;
     logging::write_first_line();
-    files::tell(&files);
-    notify::start(&config, &views)?;
-    start::store_early_shreds(early_shreds, &views, writers.shreds.waits())?;
+    files::log_limits(&files);
+    notify::start(&config, &node_state)?;
+    start::store_early_shreds(early_shreds, &node_state, writers.shreds.blocking())?;
     stranded.start()?;
 
     // Accept network traffic only now that the stages run.
-    let receivers = ports.receive(&writers, &views)?;
+    let receivers = ports.receive(&writers, &node_state)?;
     let quic = ports.serve_quic(quic_runtimes.transactions.handle(), &tls, &shared, &writers, &config.tpu)?;
-    let ballots = ports.serve_votor(quic_runtimes.votes_in.handle(), &tls, &views, &writers)?;
+    let votor = ports.serve_votor(quic_runtimes.votes_in.handle(), &tls, &node_state, &writers)?;
     let echo = ports.serve_echo(runtime.handle(), (files.echo / 2).max(1), shred_version)?;
     startup.finish();
     drop(announcer);
@@ -275,17 +276,17 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
             rpc_addr: config.network.rpc,
             started: SystemTime::now(),
             role: {
-                let role = writers.role.waits();
+                let role = writers.role.blocking();
                 Box::new(move |request| role.send(RoleInput::Request(request)))
             },
-            contact: views.contact.clone(),
-            status: views.status.clone(),
-            voters: vault.authorized_voters(),
-            set_features: features::setter(config.clone(), views.clone()),
+            contact: node_state.contact.clone(),
+            status: node_state.status.clone(),
+            voters: keyring.authorized_voters(),
+            set_features: features::setter(config.clone(), node_state.clone()),
             set_log_filter: Box::new(logging::set_filter),
             change_setting: Box::new(move |setting| leading.change(setting)),
             writes_snapshots: config.write_snapshots.is_some(),
-            failover: desk,
+            failover: inspector,
             pair: pair_view,
             flags: config.flags.clone(),
         },
@@ -293,8 +294,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         runtime.handle(),
     )?;
 
-    let service = service::Service::ready(views.status.clone(), config.init_complete_file.as_deref());
-    let reason = parting::ended(&views, service.run(&exit, &views.is_restarting));
+    let service = service::Service::ready(node_state.status.clone(), config.init_complete_file.as_deref());
+    let reason = parting::exit_failure(&node_state, service.run(&exit, &node_state.is_restarting));
 
     // Stop admin and client requests first, then packets, then the stages, and finally their storage.
     tracing::info!("stopping: {reason}");
@@ -303,7 +304,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     subscribers.into_iter().for_each(tokio::runtime::Runtime::shutdown_background);
     drain(&shared, &exit, &reason);
     drop(quic);
-    drop(ballots);
+    drop(votor);
     drop(echo);
     exit.stop_stages();
     ports.stop();
@@ -318,7 +319,9 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     clients.shutdown_background();
     runtime.shutdown_timeout(Duration::from_millis(500));
     match reason.status {
-        Status::Done if views.is_restarting.load(Relaxed) && !signals::is_asked_to_end() => Err(stranded::restart()),
+        Status::Done if node_state.is_restarting.load(Relaxed) && !signals::is_asked_to_end() => {
+            Err(stranded::restart())
+        }
         Status::Done => Ok(()),
         _failed => Err(reason),
     }

@@ -23,7 +23,7 @@ pub struct Workers<Job, Done> {
 
 /// A worker pool's thread name, number of threads, and limit of jobs in flight.
 #[derive(Clone, Copy)]
-pub struct Crew {
+pub struct PoolConfig {
     pub name: &'static str,
     pub threads: usize,
     pub room: usize,
@@ -31,11 +31,11 @@ pub struct Crew {
 
 impl<Job: Send + 'static, Done: Send + 'static> Workers<Job, Done> {
     /// Starts threads that run `work` on each job and then ring `bell`. A job is dropped before its result is sent.
-    pub fn start(crew: Crew, bell: &Doorbell, work: fn(Job) -> Done) -> io::Result<Self> {
-        let ((jobs, waiting), (finished, done)) = (bounded(crew.room), bounded(crew.room));
-        for number in 0..crew.threads {
+    pub fn start(pool_config: PoolConfig, bell: &Doorbell, work: fn(Job) -> Done) -> io::Result<Self> {
+        let ((jobs, waiting), (finished, done)) = (bounded(pool_config.room), bounded(pool_config.room));
+        for number in 0..pool_config.threads {
             let (waiting, finished, bell): (Receiver<Job>, _, _) = (waiting.clone(), finished.clone(), bell.clone());
-            thread::Builder::new().name(format!("{}-{number}", crew.name)).spawn(move || {
+            thread::Builder::new().name(format!("{}-{number}", pool_config.name)).spawn(move || {
                 NUMBER.set(number);
                 for job in waiting {
                     let _the_stage_has_ended = finished.send(catch_unwind(AssertUnwindSafe(|| work(job))));
@@ -43,7 +43,7 @@ impl<Job: Send + 'static, Done: Send + 'static> Workers<Job, Done> {
                 }
             })?;
         }
-        Ok(Self { jobs, done, out: 0, room: crew.room })
+        Ok(Self { jobs, done, out: 0, room: pool_config.room })
     }
 
     /// Returns the number of submitted jobs whose results have not been taken.
@@ -103,7 +103,7 @@ mod tests {
         std::sync::{Arc, Barrier},
     };
 
-    const THREE: Crew = Crew { name: "test", threads: 3, room: 3 };
+    const THREE: PoolConfig = PoolConfig { name: "test", threads: 3, room: 3 };
 
     #[test]
     fn jobs_run_side_by_side_and_beside_who_gave_them() {

@@ -27,6 +27,7 @@ pub const VARIABLES: [&str; 5] =
 
 /// One place that gets messages, or the heartbeat URL.
 #[derive(Clone)]
+#[doc(alias("Notifier", "NotificationChannel"))]
 pub struct Receiver {
     /// The kind of receiver, such as `slack`.
     pub service: &'static str,

@@ -11,7 +11,7 @@ use {
         exit::{Failure, Status},
         write_durably,
     },
-    tandem_etcd::authority::Issued,
+    tandem_etcd::authority::IssuedCertificate,
 };
 
 pub use init::{CLIENT_NAME, https, make};
@@ -32,7 +32,7 @@ fn files(dir: &Path, name: &str) -> [PathBuf; 2] {
 }
 
 /// Writes the key and then the certificate, so the key is never missing. Readers keep the old pair until both match.
-fn write_pair(dir: &Path, name: &str, issued: &Issued) -> Result<(), Failure> {
+fn write_pair(dir: &Path, name: &str, issued: &IssuedCertificate) -> Result<(), Failure> {
     let [certificate, key] = files(dir, name);
     write(&key, &issued.key)?;
     write(&certificate, &issued.certificate)

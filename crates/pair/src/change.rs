@@ -7,7 +7,7 @@ use {
         folder::{DATA_DIR, FIREWALL, Folder, RESCUE, RETIRED},
         machines::Machines,
         output::Output,
-        plan::{Next, Role, Scope, Service, State, Step, Votes, Wait},
+        plan::{Decision, Role, Scope, Service, State, Step, Votes, Wait},
         survey::Survey,
     },
     std::{
@@ -61,7 +61,7 @@ impl<'a> Change<'a> {
         let mut machines = Machines::connect(&folder, |machine| names.is_empty() || names.contains(&machine.name));
         machines.require_all()?;
         machines.lock()?;
-        machines.look();
+        machines.refresh();
         machines.require_all()?;
         let mut survey = Survey::new(&folder, &machines, scope)?;
         let retired = folder.machines.iter().filter(|machine| machine.is_retired);
@@ -97,7 +97,7 @@ impl<'a> Change<'a> {
         (1..).zip(&lines).for_each(|(number, line)| self.out.say(&format!("{number:>3}. {line}")));
         self.out.set("plan", &lines);
         self.out.set("done", [""; 0]);
-        if let (Next::Refuse(why), Scope::Apply) = (end, self.survey.scope) {
+        if let (Decision::Refuse(why), Scope::Apply) = (end, self.survey.scope) {
             return Err(Failure::refused(format!("nothing was changed, because {why}")));
         }
         let touched = steps.iter().filter_map(|(step, _)| step.machine()).chain(firewalls.iter().copied());
@@ -161,21 +161,23 @@ impl<'a> Change<'a> {
     fn converge(&mut self) -> Result<(), Failure> {
         let (mut taken, mut waiting) = (HashMap::<Step, u32>::new(), None::<(Wait, Instant)>);
         loop {
-            self.machines.look();
+            self.machines.refresh();
             self.machines.require_all()?;
             let state = self.state();
             match state.next() {
-                Next::Done => return self.report_leftovers(&state),
-                Next::Refuse(why) if state.scope != Scope::Apply => {
+                Decision::Done => return self.report_leftovers(&state),
+                Decision::Refuse(why) if state.scope != Scope::Apply => {
                     self.out.warn(&format!("not all is in effect, because {why}"));
                     return self.report_leftovers(&state);
                 }
-                Next::Refuse(why) => return Err(Failure::refused(format!("the change has stopped, because {why}"))),
-                Next::GiveUp(index) => {
+                Decision::Refuse(why) => {
+                    return Err(Failure::refused(format!("the change has stopped, because {why}")));
+                }
+                Decision::GiveUp(index) => {
                     let has_crashed = state.machines[index].validator.as_ref().is_some_and(|it| it.has_crashed);
                     return Err(self.give_up(index, if has_crashed { "has exited" } else { "lands no votes" }));
                 }
-                Next::Do(step) => {
+                Decision::Do(step) => {
                     let times = taken.entry(step).or_default();
                     match (step, *times) {
                         (Step::HandOver(index), 1..) => return Err(self.give_up(index, "has lost the identity again")),
@@ -192,7 +194,7 @@ impl<'a> Change<'a> {
                     self.out.push("done", &format!("{}: {}", state.place(step), state.describe(step)));
                     waiting = None;
                 }
-                Next::Wait(wait) => {
+                Decision::Wait(wait) => {
                     // A validator that starts may download a snapshot for hours, and it reports its progress.
                     let validator =
                         if let Wait::Validator(at) = wait { state.machines[at].validator.as_ref() } else { None };

@@ -70,10 +70,10 @@ impl Machines {
     }
 
     /// Asks all machines and all members at once. It changes nothing.
-    pub fn look(&mut self) {
+    pub fn refresh(&mut self) {
         thread::scope(|scope| {
             for remote in &mut self.0 {
-                scope.spawn(|| remote.look());
+                scope.spawn(|| remote.refresh());
             }
         });
     }
@@ -128,7 +128,7 @@ impl Remote {
         Self { machine, session, error, facts: None, changes: None, changes_of: None, etcd, view: None }
     }
 
-    fn look(&mut self) {
+    fn refresh(&mut self) {
         let etcd = self.etcd.clone();
         thread::scope(|scope| {
             let view = scope.spawn(|| etcd?.member_view().ok());

@@ -134,7 +134,7 @@ pub enum Step {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Next {
+pub enum Decision {
     Do(Step),
     Wait(Wait),
     /// The change has broken this machine's validator, so the other one must vote and stay as it is.
@@ -154,7 +154,7 @@ pub enum Wait {
 
 impl State {
     /// Returns what to do now. Whatever can be done goes before waiting, and waiting goes before a refusal.
-    pub fn next(&self) -> Next {
+    pub fn next(&self) -> Decision {
         let parts = [
             self.check_change(),
             self.start_etcd(),
@@ -164,30 +164,30 @@ impl State {
             self.clean_etcd(),
             self.await_health(),
         ];
-        let rank = |next: &Next| match next {
-            Next::GiveUp(_) => 0,
-            Next::Do(_) => 1,
-            Next::Wait(_) => 2,
-            Next::Refuse(_) => 3,
-            Next::Done => 4,
+        let rank = |next: &Decision| match next {
+            Decision::GiveUp(_) => 0,
+            Decision::Do(_) => 1,
+            Decision::Wait(_) => 2,
+            Decision::Refuse(_) => 3,
+            Decision::Done => 4,
         };
-        parts.into_iter().flatten().min_by_key(rank).unwrap_or(Next::Done)
+        parts.into_iter().flatten().min_by_key(rank).unwrap_or(Decision::Done)
     }
 
     /// Returns the steps that would follow if each one worked, each with its description, and how the plan would end.
-    pub fn plan(&self) -> (Vec<(Step, String)>, Next) {
+    pub fn plan(&self) -> (Vec<(Step, String)>, Decision) {
         let (mut state, mut steps) = (self.clone(), Vec::new());
         for _ in 0..ROUNDS_MAX {
             match state.next() {
-                Next::Do(step) => {
+                Decision::Do(step) => {
                     steps.push((step, format!("{}: {}", state.place(step), state.describe(step))));
                     state.predict(step);
                 }
-                Next::Wait(wait) => state.predict_end_of(wait),
-                end @ (Next::GiveUp(_) | Next::Refuse(_) | Next::Done) => return (steps, end),
+                Decision::Wait(wait) => state.predict_end_of(wait),
+                end @ (Decision::GiveUp(_) | Decision::Refuse(_) | Decision::Done) => return (steps, end),
             }
         }
-        (steps, Next::Refuse("the plan does not end".to_owned()))
+        (steps, Decision::Refuse("the plan does not end".to_owned()))
     }
 
     /// Returns the name of the machine that a step changes.

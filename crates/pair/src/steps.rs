@@ -117,7 +117,7 @@ impl Change<'_> {
         }
         self.call(index, &["restore_package", package.replaced])?;
         while began.elapsed() < RETRY_MAX {
-            self.machines.look();
+            self.machines.refresh();
             match self.machines.0[index].facts.as_ref().map(survey::role) {
                 Some(Role::Starting(why) | Role::Unfit(why)) => {
                     self.out.waiting(&format!("the {name} cannot take over: {why}"))

@@ -20,18 +20,18 @@
 //! ```
 
 use {
-    crate::{Effect, Event, Why, seat::Seat},
+    crate::{AbandonReason, Effect, Event, seat::ProductionState},
     std::{
         collections::{BTreeMap, BTreeSet},
         time::Duration,
     },
-    tandem_types::{Block, BlockId, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
+    tandem_types::{Block, BlockId, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
 /// A ParentReady event: a leader window may be built on `parent`. A window may get several, and they may be repeated
 /// after a change of identity.
 #[derive(Clone, Copy, Debug)]
-pub struct Ready {
+pub struct ReadyParent {
     /// The first slot of the leader window, which is 1 for the window of the genesis block.
     pub first: Slot,
     pub parent: Block,
@@ -44,15 +44,15 @@ pub struct Ready {
 #[derive(Default)]
 pub(crate) struct Window {
     /// The latest window that has a parent, whoever leads it, or our next one once it has an optimistic parent.
-    turn: Option<Turn>,
+    turn: Option<LeaderWindow>,
 }
 
-struct Turn {
+struct LeaderWindow {
     first: Slot,
     is_mine: bool,
     slot_time: Duration,
     /// The time of the window's first `ParentReady`, from which all its deadlines count.
-    since: Option<Tick>,
+    since: Option<MonoTime>,
     optimistic_parent: Option<Block>,
     /// The ready parents of the window's first block, each with whether replay has frozen it.
     parents: BTreeMap<Block, bool>,
@@ -66,19 +66,25 @@ struct Turn {
 
 impl Window {
     /// Handles one event. `has_ended` says that the event has ended the block in production.
-    pub(crate) fn handle(&mut self, seat: &mut Seat, event: &Event, has_ended: bool, out: &mut Vec<Effect>) {
+    pub(crate) fn handle(
+        &mut self,
+        production: &mut ProductionState,
+        event: &Event,
+        has_ended: bool,
+        out: &mut Vec<Effect>,
+    ) {
         if let Event::ParentReady(ready) = event {
-            self.handle_ready(seat, ready, out);
+            self.handle_ready(production, ready, out);
         } else if let Event::OptimisticParent(ready) = event {
-            self.handle_optimistic_parent(seat, ready);
+            self.handle_optimistic_parent(production, ready);
         }
         let Some(turn) = &mut self.turn else { return };
         match *event {
             Event::Frozen(block) => turn.handle_frozen(block),
             // Only this window's slots matter, and peers could name any number of others.
             Event::BlockExists { slot } => turn.existing.extend(turn.has(slot).then_some(slot)),
-            Event::Broken { .. } if has_ended => turn.give_rest_up(seat, Why::Refused, out),
-            Event::Slept => turn.give_rest_up(seat, Why::Slept, out),
+            Event::Broken { .. } if has_ended => turn.abandon_window(production, AbandonReason::Refused, out),
+            Event::Slept => turn.abandon_window(production, AbandonReason::Slept, out),
             // The next `Allow` may be for another identity.
             Event::Halt(_) => turn.optimistic_parent = None,
             Event::ParentReady(_) | Event::OptimisticParent(_) | Event::Broken { .. } | Event::Timer | Event::Allow => {
@@ -86,41 +92,41 @@ impl Window {
             Event::SlotClaimed { .. } | Event::SlotRefused { .. } => {}
             Event::Reset(_) | Event::Run(_) => {}
         }
-        turn.advance(seat, out);
+        turn.advance(production, out);
     }
 
-    pub(crate) fn next_deadline(&self, seat: &Seat) -> Option<Tick> {
+    pub(crate) fn next_deadline(&self, production: &ProductionState) -> Option<MonoTime> {
         let turn = self.turn.as_ref()?;
-        let open = seat.producing().filter(|producing| !producing.has_ended).map(|producing| producing.slot);
-        open.or(turn.owed(seat)).and_then(|slot| turn.end_of(slot)).filter(|at| *at > seat.now())
+        let open = production.producing().filter(|producing| !producing.has_ended).map(|producing| producing.slot);
+        open.or(turn.next_to_produce(production)).and_then(|slot| turn.end_of(slot)).filter(|at| *at > production.now())
     }
 
-    fn handle_ready(&mut self, seat: &mut Seat, ready: &Ready, out: &mut Vec<Effect>) {
+    fn handle_ready(&mut self, production: &mut ProductionState, ready: &ReadyParent, out: &mut Vec<Effect>) {
         if let Some(mut over) = self.turn.take_if(|turn| turn.first < ready.first) {
             // The cluster has moved on without the unfinished blocks.
-            seat.abandon(Why::Late, out);
-            over.give_rest_up(seat, Why::Late, out);
-            seat.forget_before(ready.first);
+            production.abandon(AbandonReason::Late, out);
+            over.abandon_window(production, AbandonReason::Late, out);
+            production.forget_before(ready.first);
         }
-        let turn = self.turn.get_or_insert_with(|| Turn::new(ready));
+        let turn = self.turn.get_or_insert_with(|| LeaderWindow::new(ready));
         if turn.first == ready.first {
-            turn.since.get_or_insert(seat.now());
+            turn.since.get_or_insert(production.now());
             turn.optimistic_parent = None;
             turn.is_mine = ready.is_mine;
             *turn.parents.entry(ready.parent).or_default() |= ready.is_frozen;
         }
     }
 
-    fn handle_optimistic_parent(&mut self, seat: &mut Seat, ready: &Ready) {
-        if !ready.is_mine || !ready.is_frozen || !seat.is_allowed() || seat.producing().is_some() {
+    fn handle_optimistic_parent(&mut self, production: &mut ProductionState, ready: &ReadyParent) {
+        if !ready.is_mine || !ready.is_frozen || !production.is_allowed() || production.producing().is_some() {
             return;
         }
         let Some(turn) = &mut self.turn else { return };
         // The parent's own window must have had `ParentReady`. Otherwise a leader could send its blocks far ahead of
         // time and make us spend our slot on them.
         if turn.since.is_some() && turn.last() == ready.parent.slot {
-            *turn = Turn::new(ready);
-            seat.forget_before(ready.first);
+            *turn = LeaderWindow::new(ready);
+            production.forget_before(ready.first);
         }
         if turn.first == ready.first && turn.since.is_none() {
             turn.optimistic_parent = Some(ready.parent);
@@ -128,9 +134,9 @@ impl Window {
     }
 }
 
-impl Turn {
-    fn new(ready: &Ready) -> Self {
-        let Ready { first, is_mine, slot_time, .. } = *ready;
+impl LeaderWindow {
+    fn new(ready: &ReadyParent) -> Self {
+        let ReadyParent { first, is_mine, slot_time, .. } = *ready;
         let (parents, made, existing) = Default::default();
         Self { first, is_mine, slot_time, since: None, optimistic_parent: None, parents, made, existing, next: first }
     }
@@ -142,38 +148,40 @@ impl Turn {
         }
     }
 
-    fn advance(&mut self, seat: &mut Seat, out: &mut Vec<Effect>) {
-        self.settle_parent(seat, out);
-        if let Some(producing) = seat.producing().filter(|producing| self.is_due(producing.slot, seat.now())) {
+    fn advance(&mut self, production: &mut ProductionState, out: &mut Vec<Effect>) {
+        self.settle_parent(production, out);
+        if let Some(producing) =
+            production.producing().filter(|producing| self.is_due(producing.slot, production.now()))
+        {
             if producing.optimistic_parent.is_some() {
                 // No parent that `ParentReady` named was replayed in time.
-                seat.abandon(Why::Late, out);
-                return self.give_rest_up(seat, Why::Late, out);
+                production.abandon(AbandonReason::Late, out);
+                return self.abandon_window(production, AbandonReason::Late, out);
             }
-            seat.end(out);
+            production.end(out);
         }
         // Skip the blocks that the identity's previous owner produced.
         while self.made.contains_key(&self.next) {
             self.next += 1;
         }
-        let Some(next) = self.owed(seat) else { return };
-        if self.is_due(next, seat.now()) {
-            return self.give_rest_up(seat, self.held_by(seat, next), out);
+        let Some(next) = self.next_to_produce(production) else { return };
+        if self.is_due(next, production.now()) {
+            return self.abandon_window(production, self.held_by(production, next), out);
         }
-        if seat.producing().is_none() && seat.is_claimed(next) && !self.existing.contains(&next) {
-            self.start(seat, out);
+        if production.producing().is_none() && production.is_claimed(next) && !self.existing.contains(&next) {
+            self.start(production, out);
         }
         // Claim during the previous slot, so that the vote store's round trip takes no time from the block.
-        if let Some(next) = self.owed(seat).filter(|next| !self.existing.contains(next)) {
-            seat.claim(next, out);
+        if let Some(next) = self.next_to_produce(production).filter(|next| !self.existing.contains(next)) {
+            production.claim(next, out);
         }
     }
 
-    fn start(&mut self, seat: &mut Seat, out: &mut Vec<Effect>) {
+    fn start(&mut self, production: &mut ProductionState, out: &mut Vec<Effect>) {
         if let Some(parent) = self.parent() {
-            seat.start(self.next, parent, out);
+            production.start(self.next, parent, out);
         } else if let Some(parent) = self.optimistic_parent.filter(|_| self.next == self.first) {
-            seat.start_early(self.next, parent, out);
+            production.start_early(self.next, parent, out);
         } else {
             return;
         }
@@ -181,37 +189,37 @@ impl Turn {
     }
 
     /// Keeps the optimistic parent of the block in production if it is ready, or else switches to one that is.
-    fn settle_parent(&self, seat: &mut Seat, out: &mut Vec<Effect>) {
-        let Some(optimistic) = seat.producing().and_then(|producing| producing.optimistic_parent) else { return };
+    fn settle_parent(&self, production: &mut ProductionState, out: &mut Vec<Effect>) {
+        let Some(optimistic) = production.producing().and_then(|producing| producing.optimistic_parent) else { return };
         let parent = if self.parents.contains_key(&optimistic) { Some(optimistic) } else { self.ready_parent() };
         if let Some(parent) = parent {
-            seat.settle_parent(parent, out);
+            production.settle_parent(parent, out);
         }
     }
 
-    fn give_rest_up(&mut self, seat: &Seat, why: Why, out: &mut Vec<Effect>) {
-        if seat.is_allowed() && self.is_mine {
+    fn abandon_window(&mut self, production: &ProductionState, why: AbandonReason, out: &mut Vec<Effect>) {
+        if production.is_allowed() && self.is_mine {
             out.extend((self.next..=self.last()).map(|slot| Effect::Missed { slot, why }));
         }
         self.next = self.last() + 1;
     }
 
     /// Returns the next slot to produce, if this node leads the window and a slot is left.
-    fn owed(&self, seat: &Seat) -> Option<Slot> {
+    fn next_to_produce(&self, production: &ProductionState) -> Option<Slot> {
         let is_open = self.since.is_some() || self.optimistic_parent.is_some();
-        let leads = seat.is_allowed() && self.is_mine && is_open;
-        Some(self.next).filter(|next| leads && self.has(*next) && !seat.has_passed(*next))
+        let leads = production.is_allowed() && self.is_mine && is_open;
+        Some(self.next).filter(|next| leads && self.has(*next) && !production.has_passed(*next))
     }
 
-    fn held_by(&self, seat: &Seat, slot: Slot) -> Why {
+    fn held_by(&self, production: &ProductionState, slot: Slot) -> AbandonReason {
         if self.existing.contains(&slot) {
-            Why::Exists
-        } else if seat.is_refused(slot) {
-            Why::Refused
-        } else if seat.is_claimed(slot) {
-            Why::Late
+            AbandonReason::Exists
+        } else if production.is_refused(slot) {
+            AbandonReason::Refused
+        } else if production.is_claimed(slot) {
+            AbandonReason::Late
         } else {
-            Why::Unclaimed
+            AbandonReason::Unclaimed
         }
     }
 
@@ -238,20 +246,20 @@ impl Turn {
         self.parents.iter().find_map(|(parent, is_frozen)| is_frozen.then_some(*parent))
     }
 
-    fn is_due(&self, slot: Slot, now: Tick) -> bool {
+    fn is_due(&self, slot: Slot, now: MonoTime) -> bool {
         self.end_of(slot).is_some_and(|end| end <= now)
     }
 
     /// Returns the deadline for ending a slot's block. There is none before `ParentReady`.
-    fn end_of(&self, slot: Slot) -> Option<Tick> {
+    fn end_of(&self, slot: Slot) -> Option<MonoTime> {
         let place = u32::try_from(slot % NUM_CONSECUTIVE_LEADER_SLOTS).expect("invariant: a window is short");
-        Some(self.since? + self.slot_time.saturating_mul(place + 1).saturating_sub(ON_ITS_WAY))
+        Some(self.since? + self.slot_time.saturating_mul(place + 1).saturating_sub(BROADCAST_RESERVE))
     }
 }
 
 /// The time reserved at the end of a slot to finish the block and broadcast it (block_creation_loop.rs:
 /// TIME_TO_COMPLETE_BLOCK_BROADCAST, BLOCK_PRODUCTION_BUFFER).
-const ON_ITS_WAY: Duration = Duration::from_millis(6 + 50);
+const BROADCAST_RESERVE: Duration = Duration::from_millis(6 + 50);
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@
 use {
     crate::engine_login::{AcceptedWrite, LoginAction, LoginGate},
     std::time::Duration,
-    tandem_types::{Term, Tick},
+    tandem_types::{MonoTime, Term},
 };
 
 /// Names a service that supplies transactions to a leader.
@@ -31,7 +31,7 @@ pub struct BlockSources {
 
 impl BlockSources {
     /// Notes that the operator has chosen another server for a service, or none. The caller drops the old session.
-    pub fn configure(&mut self, now: Tick, service: Service, is_configured: bool) {
+    pub fn configure(&mut self, now: MonoTime, service: Service, is_configured: bool) {
         self.gates[service as usize].poll(now, None, None);
         (self.is_configured[service as usize], self.is_ready[service as usize]) = (is_configured, false);
     }
@@ -39,7 +39,7 @@ impl BlockSources {
     /// Returns the next thing to do, and is called until there is none. The arguments are those of `LoginGate::poll`.
     pub fn poll(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         term: Option<Term>,
         write: Option<AcceptedWrite>,
     ) -> Option<(Service, LoginAction)> {
@@ -58,7 +58,7 @@ impl BlockSources {
     }
 
     /// Notes that a login has failed or a session has ended.
-    pub fn session_ended(&mut self, now: Tick, service: Service) {
+    pub fn session_ended(&mut self, now: MonoTime, service: Service) {
         let was_ready = std::mem::take(&mut self.is_ready[service as usize]);
         let delay_max = if service == Service::Bam && !was_ready { BAM_RETRY_DELAY_MAX } else { RETRY_DELAY_MAX };
         self.gates[service as usize].session_ended(now, delay_max);
@@ -67,7 +67,7 @@ impl BlockSources {
     }
 
     /// Notes a sign that another machine may have taken over, such as a pause of this process.
-    pub fn doubt_ownership(&mut self, now: Tick) {
+    pub fn doubt_ownership(&mut self, now: MonoTime) {
         self.gates.iter_mut().for_each(|gate| gate.doubt(now));
     }
 

@@ -5,7 +5,7 @@
 
 use {
     std::time::Duration,
-    tandem_types::{Slot, Tick},
+    tandem_types::{MonoTime, Slot},
 };
 
 /// The entries to shred together. An empty last batch marks an abandoned block, so that receivers stop repairing it.
@@ -19,6 +19,7 @@ pub struct Batch {
 }
 
 #[derive(Default)]
+#[doc(alias = "BroadcastStage")]
 pub struct Coalescer {
     block: Option<Block>,
 }
@@ -31,7 +32,7 @@ struct Block {
     entries: Vec<Vec<u8>>,
     bytes: u64,
     bytes_max: u64,
-    since: Tick,
+    since: MonoTime,
 }
 
 impl Coalescer {
@@ -46,12 +47,12 @@ impl Coalescer {
             entries: Vec::new(),
             bytes: COUNT_BYTES,
             bytes_max: BATCH_BYTES_TARGET,
-            since: Tick::ZERO,
+            since: MonoTime::ZERO,
         });
     }
 
     /// Adds a serialized entry recorded at `tick_height`, which for a tick is its own. Full batches go to `out`.
-    pub fn push(&mut self, now: Tick, entry: Vec<u8>, tick_height: u64, out: &mut Vec<Batch>) {
+    pub fn push(&mut self, now: MonoTime, entry: Vec<u8>, tick_height: u64, out: &mut Vec<Batch>) {
         let Some(block) = &mut self.block else { return };
         let bytes = entry.len() as u64;
         if !block.entries.is_empty() && block.bytes + bytes > block.bytes_max {
@@ -79,7 +80,7 @@ impl Coalescer {
     }
 
     /// Emits the pending batch if its deadline has passed.
-    pub fn poll(&mut self, now: Tick, out: &mut Vec<Batch>) {
+    pub fn poll(&mut self, now: MonoTime, out: &mut Vec<Batch>) {
         if self.next_deadline().is_some_and(|due| due <= now) {
             self.flush(out);
         }
@@ -91,7 +92,7 @@ impl Coalescer {
     }
 
     /// Returns when the pending batch must be emitted, or `None` if no entry waits.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         self.block.as_ref().filter(|block| !block.entries.is_empty()).map(|block| block.since + COALESCE)
     }
 
@@ -147,8 +148,8 @@ mod tests {
         coalescer
     }
 
-    fn at(ms: u64) -> Tick {
-        Tick::from_millis(ms)
+    fn at(ms: u64) -> MonoTime {
+        MonoTime::from_millis(ms)
     }
 
     #[test]

@@ -7,7 +7,7 @@
 
 use {
     std::time::Duration,
-    tandem_types::{Term, Tick},
+    tandem_types::{MonoTime, Term},
 };
 
 /// Describes a write that the store has accepted from the owner of `term`.
@@ -15,12 +15,12 @@ use {
 pub struct AcceptedWrite {
     pub term: Term,
     /// The answer may come arbitrarily late, so the write proves ownership only as of this moment.
-    pub submitted_at: Tick,
+    pub submitted_at: MonoTime,
 }
 
 impl AcceptedWrite {
     /// Returns whether the write allows a step of a login under `term`, if ownership was last in doubt at `doubted_at`.
-    pub fn proves(&self, term: Term, doubted_at: Tick, now: Tick) -> bool {
+    pub fn proves(&self, term: Term, doubted_at: MonoTime, now: MonoTime) -> bool {
         self.term == term && self.submitted_at > doubted_at && now.since(self.submitted_at) <= WRITE_AGE_MAX
     }
 }
@@ -38,16 +38,16 @@ pub enum LoginAction {
 #[derive(Default, Debug)]
 pub struct LoginGate {
     /// The term of the open session, and when it began.
-    session: Option<(Term, Tick)>,
+    session: Option<(Term, MonoTime)>,
     /// A write that was submitted before this moment proves nothing.
-    doubted_at: Tick,
-    retry_at: Tick,
+    doubted_at: MonoTime,
+    retry_at: MonoTime,
     short_sessions: u32,
 }
 
 impl LoginGate {
     /// Returns what is to be done now. `term` is that of the live permit, and `write` is the newest accepted write.
-    pub fn poll(&mut self, now: Tick, term: Option<Term>, write: Option<AcceptedWrite>) -> Option<LoginAction> {
+    pub fn poll(&mut self, now: MonoTime, term: Option<Term>, write: Option<AcceptedWrite>) -> Option<LoginAction> {
         if let Some((logged_in, _)) = self.session {
             if term == Some(logged_in) {
                 return None;
@@ -63,7 +63,7 @@ impl LoginGate {
     }
 
     /// Records a failed login or an ended stream. Repeated failures back off up to `delay_max`.
-    pub fn session_ended(&mut self, now: Tick, delay_max: Duration) {
+    pub fn session_ended(&mut self, now: MonoTime, delay_max: Duration) {
         if self.session.take().is_some_and(|(_, since)| now.since(since) >= STEADY_AFTER) {
             self.short_sessions = 0;
         }
@@ -73,7 +73,7 @@ impl LoginGate {
     }
 
     /// Notes a sign that another machine may have taken over, such as a pause of this process.
-    pub fn doubt(&mut self, now: Tick) {
+    pub fn doubt(&mut self, now: MonoTime) {
         self.doubted_at = now;
     }
 }
@@ -88,8 +88,8 @@ mod tests {
     use super::*;
 
     fn poll(gate: &mut LoginGate, now: u64, term: Option<u64>, write: (u64, u64)) -> Option<LoginAction> {
-        let write = AcceptedWrite { term: Term(write.0), submitted_at: Tick::from_millis(write.1) };
-        gate.poll(Tick::from_millis(now), term.map(Term), Some(write))
+        let write = AcceptedWrite { term: Term(write.0), submitted_at: MonoTime::from_millis(write.1) };
+        gate.poll(MonoTime::from_millis(now), term.map(Term), Some(write))
     }
 
     #[test]
@@ -107,7 +107,7 @@ mod tests {
     fn a_write_from_before_the_end_of_a_session_or_a_pause_proves_nothing() {
         for doubt in [|gate: &mut LoginGate, now| gate.session_ended(now, Duration::ZERO), LoginGate::doubt] {
             let mut gate = LoginGate::default();
-            doubt(&mut gate, Tick::from_millis(1_000));
+            doubt(&mut gate, MonoTime::from_millis(1_000));
             assert_eq!(poll(&mut gate, 1_100, Some(1), (1, 990)), None);
             assert_eq!(poll(&mut gate, 1_200, Some(1), (1, 1_010)), Some(LoginAction::LogIn));
         }
@@ -119,7 +119,7 @@ mod tests {
         for now in 1..20_000 {
             if poll(&mut gate, now, Some(1), (1, now)).is_some() {
                 logins.push(now);
-                gate.session_ended(Tick::from_millis(now), Duration::from_secs(5));
+                gate.session_ended(MonoTime::from_millis(now), Duration::from_secs(5));
             }
         }
         assert_eq!(logins, [1, 2, 252, 1_002, 2_752, 6_502, 11_502, 16_502]);

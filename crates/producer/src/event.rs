@@ -3,10 +3,10 @@
 use {
     crate::{
         BlockParams,
-        alpenglow::Ready,
-        tower::{Reset, Run},
+        alpenglow::ReadyParent,
+        tower::{LeaderRange, Reset},
     },
-    tandem_types::{Block, Hash, Slot, Tick},
+    tandem_types::{Block, Hash, MonoTime, Slot},
 };
 
 #[derive(Clone, Debug)]
@@ -38,14 +38,14 @@ pub enum Event {
     /// so earlier slot claims are void.
     Slept,
     /// Alpenglow: a leader window has a ready parent.
-    ParentReady(Ready),
+    ParentReady(ReadyParent),
     /// Alpenglow with fast leader handover: the last block of the previous window is frozen, so the window's first
     /// block may start on it before `ParentReady`.
-    OptimisticParent(Ready),
+    OptimisticParent(ReadyParent),
     /// Tower BFT: fork choice has selected the block to build on.
     Reset(Reset),
     /// Tower BFT: the reply to `WantRun`, with our next consecutive leader slots at or after its `from`.
-    Run(Run),
+    Run(LeaderRange),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,7 +58,7 @@ pub enum Halt {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Why {
+pub enum AbandonReason {
     Halted,
     OtherFork,
     Refused,
@@ -98,12 +98,12 @@ pub enum Effect {
     /// the process was paused, nothing more is signed.
     Abandon {
         slot: Slot,
-        why: Why,
+        why: AbandonReason,
     },
     /// One of our leader slots has passed without a block.
     Missed {
         slot: Slot,
-        why: Why,
+        why: AbandonReason,
     },
     /// The reply to `Halt`: no block is in production, and none starts until `Allow`.
     Halted,
@@ -113,7 +113,7 @@ pub enum Effect {
     },
     /// Tower BFT: reset PoH to this blockhash. The fields are the arguments of `Pacer::new`.
     Anchor {
-        at: Tick,
+        at: MonoTime,
         blockhash: Hash,
         tick_height: u64,
         params: BlockParams,

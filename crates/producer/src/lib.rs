@@ -24,7 +24,7 @@ mod testing;
 pub mod tower;
 
 pub use {
-    event::{Effect, Event, Halt, Why},
+    event::{AbandonReason, Effect, Event, Halt},
     leader::Leader,
     params::BlockParams,
 };

@@ -8,7 +8,7 @@ use {
     crate::params::BlockParams,
     std::collections::VecDeque,
     tandem_entry::{Poh, PohEntry},
-    tandem_types::{Hash, Tick},
+    tandem_types::{Hash, MonoTime},
 };
 
 /// A PoH tick for the block. `height` is the tick height after it.
@@ -23,7 +23,7 @@ pub enum Pace {
     /// More hashes are due than this poll allowed. Record any pending transactions and poll again.
     Behind,
     /// No hash is due before this time, or with `None`, before the next reset or block.
-    Wait(Option<Tick>),
+    Wait(Option<MonoTime>),
     /// The block has reached its last tick.
     Ended,
 }
@@ -36,10 +36,11 @@ pub enum RecordError {
     SlotEnded,
 }
 
+#[doc(alias("PohRecorder", "PohService"))]
 pub struct Pacer {
     poh: Poh,
     params: BlockParams,
-    at: Tick,
+    at: MonoTime,
     start_hash: Hash,
     start_height: u64,
     height: u64,
@@ -51,7 +52,7 @@ pub struct Pacer {
 
 impl Pacer {
     /// Starts PoH at a parent's blockhash (`Effect::Anchor`). Each reset creates a new pacer.
-    pub fn new(at: Tick, blockhash: Hash, tick_height: u64, params: BlockParams) -> Self {
+    pub fn new(at: MonoTime, blockhash: Hash, tick_height: u64, params: BlockParams) -> Self {
         Self {
             poh: Poh::new(blockhash, usable(params.hashes_per_tick)),
             params,
@@ -66,11 +67,11 @@ impl Pacer {
 
     /// Begins the block that ends at `max_tick_height`, and moves the cached ticks of skipped slots to `out`. `poll`
     /// produces those that are still missing.
-    pub fn begin_block(&mut self, now: Tick, params: BlockParams, max_tick_height: u64, out: &mut Vec<PacedTick>) {
+    pub fn begin_block(&mut self, now: MonoTime, params: BlockParams, max_tick_height: u64, out: &mut Vec<PacedTick>) {
         if params.tick_ns() != self.params.tick_ns() {
             // The new slot length applies from now on, and does not change how many ticks are already due.
             let passed = params.time_of_ticks(self.due_height(now).saturating_sub(self.start_height));
-            self.at = Tick(now.0.saturating_sub(u64::try_from(passed.as_nanos()).unwrap_or(u64::MAX)));
+            self.at = MonoTime(now.0.saturating_sub(u64::try_from(passed.as_nanos()).unwrap_or(u64::MAX)));
         }
         if usable(params.hashes_per_tick) != self.poh.hashes_per_tick() {
             // The cached ticks have the parent's hash count, but the block needs its own (poh_recorder.rs: set_bank).
@@ -104,7 +105,7 @@ impl Pacer {
     }
 
     /// Computes up to `hashes_max` of the hashes that are due at `now`, and appends the block's new ticks to `out`.
-    pub fn poll(&mut self, now: Tick, hashes_max: u64, out: &mut Vec<PacedTick>) -> Pace {
+    pub fn poll(&mut self, now: MonoTime, hashes_max: u64, out: &mut Vec<PacedTick>) -> Pace {
         if self.ended() {
             return Pace::Ended;
         }
@@ -142,7 +143,7 @@ impl Pacer {
     }
 
     /// Returns a lower bound of `room` after `poll(now, hashes_max)`. Committed batches must still fit in the block.
-    pub fn room_after(&self, now: Tick, hashes_max: u64) -> u64 {
+    pub fn room_after(&self, now: MonoTime, hashes_max: u64) -> u64 {
         match self.poh.hashes_per_tick() {
             Some(_) => self.room().saturating_sub(hashes_max),
             None if Some(self.due_height(now)) >= self.block => 0,
@@ -160,14 +161,14 @@ impl Pacer {
         self.block.is_some_and(|max| self.height >= max)
     }
 
-    fn tick_while_due(&mut self, now: Tick, out: &mut Vec<PacedTick>) {
+    fn tick_while_due(&mut self, now: MonoTime, out: &mut Vec<PacedTick>) {
         let due = self.due_height(now);
         while self.height < due && !self.ended() {
             self.tick(out);
         }
     }
 
-    fn hash_while_due(&mut self, now: Tick, per_tick: u64, hashes_max: u64, out: &mut Vec<PacedTick>) -> Pace {
+    fn hash_while_due(&mut self, now: MonoTime, per_tick: u64, hashes_max: u64, out: &mut Vec<PacedTick>) -> Pace {
         let due = self.due_hashes(now, per_tick);
         let mut left = hashes_max;
         loop {
@@ -213,24 +214,24 @@ impl Pacer {
         }
     }
 
-    fn due_height(&self, now: Tick) -> u64 {
+    fn due_height(&self, now: MonoTime) -> u64 {
         let passed = u64::try_from(now.since(self.at).as_nanos()).unwrap_or(u64::MAX);
         self.start_height.saturating_add(passed / self.params.tick_ns())
     }
 
-    fn due_hashes(&self, now: Tick, per_tick: u64) -> u64 {
+    fn due_hashes(&self, now: MonoTime, per_tick: u64) -> u64 {
         let passed = now.since(self.at).as_nanos();
         let hashes = passed.saturating_mul(u128::from(per_tick)) / u128::from(self.params.tick_ns());
         u64::try_from(hashes).unwrap_or(u64::MAX)
     }
 
-    fn time_of(&self, height: u64) -> Tick {
+    fn time_of(&self, height: u64) -> MonoTime {
         self.at + self.params.time_of_ticks(height.saturating_sub(self.start_height))
     }
 
-    fn time_of_hash(&self, hashes: u64, per_tick: u64) -> Tick {
+    fn time_of_hash(&self, hashes: u64, per_tick: u64) -> MonoTime {
         let nanos = (u128::from(hashes) * u128::from(self.params.tick_ns())).div_ceil(u128::from(per_tick));
-        Tick(self.at.0.saturating_add(u64::try_from(nanos).unwrap_or(u64::MAX)))
+        MonoTime(self.at.0.saturating_add(u64::try_from(nanos).unwrap_or(u64::MAX)))
     }
 }
 

@@ -28,7 +28,7 @@ mod unit;
 pub use {
     limits::{AccountUse, BlockLimits, BlockUse},
     pacing::paced_cost,
-    unit::{Conflict, DropReason, Dropped, Limit, Outcome, Queue, Unit, priority},
+    unit::{Conflict, DropReason, DroppedUnit, Limit, Outcome, Queue, Unit, priority},
 };
 
 use {
@@ -84,6 +84,7 @@ pub enum Pause {
 }
 
 /// Holds the waiting units and the locks and costs of those in flight.
+#[doc(alias("GreedyScheduler", "SchedulerController"))]
 pub struct Scheduler {
     config: SchedulerConfig,
     units: AHashMap<u64, Entry>,
@@ -97,7 +98,7 @@ pub struct Scheduler {
     locks: Locks,
     order: Order,
     holds_tips: bool,
-    in_flight: BTreeMap<BatchId, InFlight>,
+    in_flight: BTreeMap<BatchId, InFlightBatch>,
     costs: Option<CostTracker>,
     block_height: u64,
     blocks_begun: u64,
@@ -115,7 +116,7 @@ struct Entry {
     turn: Option<usize>,
 }
 
-struct InFlight {
+struct InFlightBatch {
     ids: Vec<u64>,
     /// A batch that comes back after its block has ended must not change the next block's costs.
     block: u64,
@@ -144,11 +145,11 @@ impl Scheduler {
     }
 
     /// Queues a unit. `dropped` gets the unit itself if it is refused, or those that it displaces.
-    pub fn insert(&mut self, unit: Unit, dropped: &mut Vec<Dropped>) {
+    pub fn insert(&mut self, unit: Unit, dropped: &mut Vec<DroppedUnit>) {
         assert!(!self.units.contains_key(&unit.id), "a unit's id is not in use");
         let (id, rank) = (unit.id, Rank::of(&unit, self.arrivals));
         if let Err(reason) = self.make_room(&unit, rank, dropped) {
-            return dropped.push(Dropped { id, reason });
+            return dropped.push(DroppedUnit { id, reason });
         }
         self.arrivals += 1;
         self.messages.extend(unit.message_hash.map(|hash| (hash, id)));
@@ -163,7 +164,7 @@ impl Scheduler {
     }
 
     /// Drops the waiting units that no block of `height` or later accepts.
-    pub fn expire(&mut self, height: u64, dropped: &mut Vec<Dropped>) {
+    pub fn expire(&mut self, height: u64, dropped: &mut Vec<DroppedUnit>) {
         self.block_height = height;
         while let Some((_, id)) = self.expiries.first().copied().filter(|(last_height, _)| *last_height < height) {
             self.drop_waiting(id, DropReason::Expired, dropped);
@@ -171,14 +172,14 @@ impl Scheduler {
     }
 
     /// Drops all units that wait in `queue`, as expired.
-    pub fn clear(&mut self, queue: Queue, dropped: &mut Vec<Dropped>) {
+    pub fn clear(&mut self, queue: Queue, dropped: &mut Vec<DroppedUnit>) {
         while let Some(worst) = self.queues[queue as usize].worst() {
             self.drop_waiting(worst.id, DropReason::Expired, dropped);
         }
     }
 
     /// Drops a unit, unless it is in flight or gone.
-    pub fn remove(&mut self, id: u64, reason: DropReason, dropped: &mut Vec<Dropped>) {
+    pub fn remove(&mut self, id: u64, reason: DropReason, dropped: &mut Vec<DroppedUnit>) {
         if self.units.get(&id).is_some_and(|entry| entry.is_waiting) {
             self.drop_waiting(id, reason, dropped);
         }
@@ -197,7 +198,7 @@ impl Scheduler {
     }
 
     /// Opens the budget of a block. No batch is handed out before.
-    pub fn begin_block(&mut self, height: u64, limits: BlockLimits, dropped: &mut Vec<Dropped>) {
+    pub fn begin_block(&mut self, height: u64, limits: BlockLimits, dropped: &mut Vec<DroppedUnit>) {
         self.blocks_begun += 1;
         self.costs = Some(CostTracker::new(limits));
         self.expire(height, dropped);
@@ -224,7 +225,7 @@ impl Scheduler {
         &mut self,
         queues: &[Queue],
         paced_cost: u64,
-        dropped: &mut Vec<Dropped>,
+        dropped: &mut Vec<DroppedUnit>,
     ) -> Result<Batch, Pause> {
         if self.in_flight.len() >= self.config.batches_in_flight_max || self.costs.is_none() {
             return Err(Pause::Idle);
@@ -236,7 +237,7 @@ impl Scheduler {
                 ids.iter().for_each(|id| self.locks.acquire(&self.units[id].unit));
                 let id = BatchId(self.batches_begun);
                 self.batches_begun += 1;
-                self.in_flight.insert(id, InFlight { ids: ids.clone(), block: self.blocks_begun });
+                self.in_flight.insert(id, InFlightBatch { ids: ids.clone(), block: self.blocks_begun });
                 return Ok(Batch { id, queue: *queue, ids });
             }
             if pause != Pause::Idle {
@@ -248,8 +249,8 @@ impl Scheduler {
 
     /// Takes back a batch, with one outcome for each of its units. `periods` has a bit for each part of the block's
     /// time in which it ran.
-    pub fn complete(&mut self, batch: BatchId, outcomes: &[Outcome], periods: u64, dropped: &mut Vec<Dropped>) {
-        let InFlight { ids, block } = self.in_flight.remove(&batch).expect("invariant: a batch completes once");
+    pub fn complete(&mut self, batch: BatchId, outcomes: &[Outcome], periods: u64, dropped: &mut Vec<DroppedUnit>) {
+        let InFlightBatch { ids, block } = self.in_flight.remove(&batch).expect("invariant: a batch completes once");
         assert_eq!(ids.len(), outcomes.len(), "every unit of a batch has an outcome");
         for (id, outcome) in ids.into_iter().zip(outcomes) {
             let Entry { unit, times_late, .. } = self.units.get_mut(&id).expect(IS_HELD);
@@ -288,7 +289,7 @@ impl Scheduler {
     }
 
     /// Checks that `unit` may be queued, and drops what it replaces.
-    fn make_room(&mut self, unit: &Unit, rank: Rank, dropped: &mut Vec<Dropped>) -> Result<(), DropReason> {
+    fn make_room(&mut self, unit: &Unit, rank: Rank, dropped: &mut Vec<DroppedUnit>) -> Result<(), DropReason> {
         let names = |program: Pubkey| unit.reads.contains(&program) || unit.writes.contains(&program);
         if unit.queue != Queue::TipCrank && self.config.tip_payment_program.is_some_and(names) {
             return Err(DropReason::TipProgram);
@@ -320,7 +321,7 @@ impl Scheduler {
         Ok(())
     }
 
-    fn put_back(&mut self, id: u64, group: Option<Group>, dropped: &mut Vec<Dropped>) {
+    fn put_back(&mut self, id: u64, group: Option<Group>, dropped: &mut Vec<DroppedUnit>) {
         let unit = &self.units[&id].unit;
         let reason = if unit.conflict.is_some_and(|conflict| self.rivals.get(&conflict.key()) != Some(&id)) {
             DropReason::Superseded
@@ -332,9 +333,9 @@ impl Scheduler {
         self.give_up(id, reason, dropped);
     }
 
-    fn give_up(&mut self, id: u64, reason: DropReason, dropped: &mut Vec<Dropped>) {
+    fn give_up(&mut self, id: u64, reason: DropReason, dropped: &mut Vec<DroppedUnit>) {
         self.forget(id);
-        dropped.push(Dropped { id, reason });
+        dropped.push(DroppedUnit { id, reason });
     }
 
     fn enqueue(&mut self, id: u64, group: Option<Group>) {
@@ -351,7 +352,7 @@ impl Scheduler {
         self.queues[entry.unit.queue as usize].remove(entry.rank, entry.unit.transactions, entry.group.take());
     }
 
-    fn drop_waiting(&mut self, id: u64, reason: DropReason, dropped: &mut Vec<Dropped>) {
+    fn drop_waiting(&mut self, id: u64, reason: DropReason, dropped: &mut Vec<DroppedUnit>) {
         self.dequeue(id);
         self.give_up(id, reason, dropped);
     }

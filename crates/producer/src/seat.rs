@@ -3,16 +3,16 @@
 //! A slot is started only if the vote store has granted a claim for exactly that slot in this term (failover.md, 4).
 
 use {
-    crate::{Effect, Event, Halt, Why},
+    crate::{AbandonReason, Effect, Event, Halt},
     std::collections::BTreeSet,
-    tandem_types::{Block, Slot, Tick},
+    tandem_types::{Block, MonoTime, Slot},
 };
 
 #[derive(Default)]
-pub(crate) struct Seat {
-    now: Tick,
+pub(crate) struct ProductionState {
+    now: MonoTime,
     allowed: bool,
-    producing: Option<Producing>,
+    producing: Option<CurrentBlock>,
     /// The highest slot that was started. No slot at or below it is ever started again.
     started_max: Option<Slot>,
     claim_pending: Option<Slot>,
@@ -21,7 +21,7 @@ pub(crate) struct Seat {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Producing {
+pub(crate) struct CurrentBlock {
     pub slot: Slot,
     pub parent: Slot,
     /// Whether the block's last shreds were sent, so that it can no longer be abandoned.
@@ -30,8 +30,8 @@ pub(crate) struct Producing {
     pub optimistic_parent: Option<Block>,
 }
 
-impl Seat {
-    pub(crate) fn handle(&mut self, now: Tick, event: &Event, out: &mut Vec<Effect>) {
+impl ProductionState {
+    pub(crate) fn handle(&mut self, now: MonoTime, event: &Event, out: &mut Vec<Effect>) {
         self.now = self.now.max(now);
         match *event {
             Event::SlotClaimed { slot } => self.claimed.extend(self.claim_pending.take_if(|pending| *pending == slot)),
@@ -41,7 +41,7 @@ impl Seat {
                 self.refused.insert(slot);
             }
             Event::Frozen(Block { slot, .. }) | Event::Broken { slot } if self.is_producing(slot) => self.leave(out),
-            Event::BlockExists { slot } if self.is_producing(slot) => self.abandon(Why::Exists, out),
+            Event::BlockExists { slot } if self.is_producing(slot) => self.abandon(AbandonReason::Exists, out),
             Event::Allow if !self.allowed => {
                 self.forget_claims();
                 self.allowed = true;
@@ -49,7 +49,7 @@ impl Seat {
             Event::Halt(halt) => self.handle_halt(halt, out),
             Event::Slept => {
                 self.forget_claims();
-                self.abandon(Why::Slept, out);
+                self.abandon(AbandonReason::Slept, out);
             }
             Event::Frozen(_) | Event::Broken { .. } | Event::BlockExists { .. } | Event::Allow | Event::Timer => {}
             Event::ParentReady(_) | Event::OptimisticParent(_) => {}
@@ -58,7 +58,7 @@ impl Seat {
     }
 
     /// Returns the time of the latest event, which never decreases.
-    pub(crate) fn now(&self) -> Tick {
+    pub(crate) fn now(&self) -> MonoTime {
         self.now
     }
 
@@ -66,7 +66,7 @@ impl Seat {
         self.allowed
     }
 
-    pub(crate) fn producing(&self) -> Option<Producing> {
+    pub(crate) fn producing(&self) -> Option<CurrentBlock> {
         self.producing
     }
 
@@ -97,13 +97,13 @@ impl Seat {
     }
 
     pub(crate) fn start(&mut self, slot: Slot, parent: Block, out: &mut Vec<Effect>) {
-        self.use_claim(Producing { slot, parent: parent.slot, has_ended: false, optimistic_parent: None });
+        self.use_claim(CurrentBlock { slot, parent: parent.slot, has_ended: false, optimistic_parent: None });
         out.push(Effect::Start { slot, parent });
     }
 
     /// Starts a block on a parent that `ParentReady` has not named yet. It needs the slot's claim like any other block.
     pub(crate) fn start_early(&mut self, slot: Slot, parent: Block, out: &mut Vec<Effect>) {
-        self.use_claim(Producing { slot, parent: parent.slot, has_ended: false, optimistic_parent: Some(parent) });
+        self.use_claim(CurrentBlock { slot, parent: parent.slot, has_ended: false, optimistic_parent: Some(parent) });
         out.push(Effect::StartEarly { slot, parent });
     }
 
@@ -130,8 +130,8 @@ impl Seat {
         }
     }
 
-    pub(crate) fn abandon(&mut self, why: Why, out: &mut Vec<Effect>) {
-        if let Some(Producing { slot, has_ended: false, .. }) = self.producing {
+    pub(crate) fn abandon(&mut self, why: AbandonReason, out: &mut Vec<Effect>) {
+        if let Some(CurrentBlock { slot, has_ended: false, .. }) = self.producing {
             out.push(Effect::Abandon { slot, why });
         }
         self.leave(out);
@@ -149,8 +149,8 @@ impl Seat {
         self.refused = self.refused.split_off(&slot);
     }
 
-    fn use_claim(&mut self, producing: Producing) {
-        let Producing { slot, parent, .. } = producing;
+    fn use_claim(&mut self, producing: CurrentBlock) {
+        let CurrentBlock { slot, parent, .. } = producing;
         assert!(self.allowed && self.producing.is_none(), "one block at a time, and by the role machine's leave");
         assert!(self.claimed.remove(&slot), "a slot is started only on its own claim");
         assert!(!self.has_passed(slot), "slots are started in ascending order");
@@ -168,8 +168,8 @@ impl Seat {
         self.forget_claims();
         match (self.producing, halt) {
             (None, Halt::AfterSlot | Halt::Now) => out.push(Effect::Halted),
-            (Some(_), Halt::Now) | (Some(Producing { optimistic_parent: Some(_), .. }), Halt::AfterSlot) => {
-                self.abandon(Why::Halted, out);
+            (Some(_), Halt::Now) | (Some(CurrentBlock { optimistic_parent: Some(_), .. }), Halt::AfterSlot) => {
+                self.abandon(AbandonReason::Halted, out);
             }
             (Some(_), Halt::AfterSlot) => {}
         }

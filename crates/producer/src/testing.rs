@@ -2,7 +2,7 @@
 
 use {
     crate::{Effect, Event, Leader},
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 /// A leader under test. Each step gives a time in milliseconds, an event and the expected effects.
@@ -20,19 +20,19 @@ impl Run {
     #[track_caller]
     pub(crate) fn at(&mut self, ms: u64, event: Event, expect: &str) {
         let mut out = Vec::new();
-        self.window.handle(Tick::from_millis(ms), event, &mut out);
-        let told: Vec<String> = out.iter().map(tell).collect();
+        self.window.handle(MonoTime::from_millis(ms), event, &mut out);
+        let told: Vec<String> = out.iter().map(describe).collect();
         assert_eq!(told.join(", "), expect);
     }
 
     #[track_caller]
     pub(crate) fn due(&self, ms: Option<u64>) {
-        assert_eq!(self.window.next_deadline().map(Tick::as_millis), ms);
+        assert_eq!(self.window.next_deadline().map(MonoTime::as_millis), ms);
     }
 }
 
 /// Formats an effect in the short form that the tests expect.
-pub(crate) fn tell(effect: &Effect) -> String {
+pub(crate) fn describe(effect: &Effect) -> String {
     match effect {
         Effect::Anchor { tick_height, .. } => format!("anchor {tick_height}"),
         Effect::ClaimSlot { slot } => format!("claim {slot}"),

@@ -16,9 +16,9 @@
 //! hold the ticks of all skipped slots, time restarts at the parent.
 
 use {
-    crate::{BlockParams, Effect, Event, Why, seat::Seat},
+    crate::{AbandonReason, BlockParams, Effect, Event, seat::ProductionState},
     std::{collections::BTreeSet, time::Duration},
-    tandem_types::{Block, BlockId, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
+    tandem_types::{Block, BlockId, Hash, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +45,7 @@ pub struct Reset {
 }
 
 #[derive(Clone, Debug)]
-pub struct Run {
+pub struct LeaderRange {
     pub parent: Slot,
     pub from: Slot,
     pub mine: Option<(Slot, Slot)>,
@@ -58,24 +58,24 @@ pub(crate) struct Window {
     existing: BTreeSet<Slot>,
     /// Our just finished block, and until when we wait for a reset to it instead of building on its parent again. That
     /// reset never comes if the block was too late or another fork is heavier.
-    settling: Option<(Slot, Tick)>,
+    settling: Option<(Slot, MonoTime)>,
     /// The `from` slot of the pending `Effect::WantRun`, which prevents a second request.
     wanted: Option<Slot>,
     /// The slot up to which all our leader slots were started or reported as missed.
     accounted: Option<Slot>,
     /// The latest obstacle to starting a block, which is reported as the reason for a missed slot.
-    held_by: Option<Why>,
+    held_by: Option<AbandonReason>,
 }
 
 struct Anchor {
     reset: Reset,
-    at: Tick,
+    at: MonoTime,
 }
 
 enum Readiness {
     NotYet,
     Ready(Slot),
-    Blocked(Slot, Why),
+    Blocked(Slot, AbandonReason),
     Past(Slot),
 }
 
@@ -94,53 +94,60 @@ impl Window {
 
     /// Handles one event. `has_ended` says that it has ended the block in production. A failed block keeps the anchor,
     /// so time still counts from the same parent.
-    pub(crate) fn handle(&mut self, seat: &mut Seat, event: Event, has_ended: bool, out: &mut Vec<Effect>) {
+    pub(crate) fn handle(
+        &mut self,
+        production: &mut ProductionState,
+        event: Event,
+        has_ended: bool,
+        out: &mut Vec<Effect>,
+    ) {
         // Stop waiting for a reset to our finished block.
-        self.settling.take_if(|(_, until)| *until <= seat.now());
+        self.settling.take_if(|(_, until)| *until <= production.now());
         match event {
-            Event::Reset(reset) => self.handle_reset(seat, reset, out),
-            Event::Run(run) => self.handle_run(seat, &run, out),
+            Event::Reset(reset) => self.handle_reset(production, reset, out),
+            Event::Run(run) => self.handle_run(production, &run, out),
             Event::BlockExists { slot } | Event::Broken { slot } => self.handle_exists(slot),
-            Event::Frozen(block) if has_ended => self.handle_finished(seat, block.slot),
+            Event::Frozen(block) if has_ended => self.handle_finished(production, block.slot),
             Event::Frozen(_) | Event::Timer | Event::Allow | Event::Halt(_) | Event::Slept => {}
             Event::SlotClaimed { .. } | Event::SlotRefused { .. } => {}
             Event::ParentReady(_) | Event::OptimisticParent(_) => {}
         }
-        self.advance(seat, out);
+        self.advance(production, out);
     }
 
-    pub(crate) fn next_deadline(&self, seat: &Seat) -> Option<Tick> {
-        if seat.producing().is_some() || !seat.is_allowed() {
+    pub(crate) fn next_deadline(&self, production: &ProductionState) -> Option<MonoTime> {
+        if production.producing().is_some() || !production.is_allowed() {
             return None;
         }
         if let Some((_, until)) = self.settling {
-            return Some(until).filter(|until| *until > seat.now());
+            return Some(until).filter(|until| *until > production.now());
         }
         let anchor = self.anchor.as_ref()?;
         let (first, last) = anchor.reset.mine?;
         let per_slot = anchor.reset.params.ticks_per_slot;
         let start = anchor.time_of(first.saturating_mul(per_slot));
         let grace_over = anchor.time_of(first.saturating_mul(per_slot).saturating_add(anchor.grace_ticks()));
-        let claim = Tick(start.0.saturating_sub(u64::try_from(self.config.claim_lead.as_nanos()).unwrap_or(u64::MAX)));
-        let slot = anchor.slot_at(seat.now());
+        let claim =
+            MonoTime(start.0.saturating_sub(u64::try_from(self.config.claim_lead.as_nanos()).unwrap_or(u64::MAX)));
+        let slot = anchor.slot_at(production.now());
         let slot_over =
             (first..=last).contains(&slot).then(|| anchor.time_of(slot.saturating_add(1).saturating_mul(per_slot)));
         [Some(claim), Some(start), Some(grace_over), slot_over]
             .into_iter()
             .flatten()
-            .filter(|at| *at > seat.now())
+            .filter(|at| *at > production.now())
             .min()
     }
 
-    fn handle_reset(&mut self, seat: &mut Seat, reset: Reset, out: &mut Vec<Effect>) {
-        match seat.producing() {
+    fn handle_reset(&mut self, production: &mut ProductionState, reset: Reset, out: &mut Vec<Effect>) {
+        match production.producing() {
             // Fork choice keeps naming the parent while our block is in production.
             Some(producing) if reset.parent == producing.parent => return,
-            Some(producing) if reset.parent == producing.slot => seat.leave(out),
-            Some(_) | None => seat.abandon(Why::OtherFork, out),
+            Some(producing) if reset.parent == producing.slot => production.leave(out),
+            Some(_) | None => production.abandon(AbandonReason::OtherFork, out),
         }
         self.existing = self.existing.split_off(&reset.parent.saturating_add(1));
-        seat.forget_before(reset.parent.saturating_add(1));
+        production.forget_before(reset.parent.saturating_add(1));
         self.wanted = None;
         match &mut self.anchor {
             // For the same block, time keeps counting from the first reset.
@@ -148,22 +155,22 @@ impl Window {
             Some(_) | None => {
                 self.settling = None;
                 self.held_by = None;
-                self.anchor_on(seat, reset, out);
+                self.anchor_on(production, reset, out);
             }
         }
     }
 
     /// Resets PoH to the parent's last tick at the current time.
-    fn anchor_on(&mut self, seat: &Seat, reset: Reset, out: &mut Vec<Effect>) {
+    fn anchor_on(&mut self, production: &ProductionState, reset: Reset, out: &mut Vec<Effect>) {
         let (blockhash, params) = (reset.parent_blockhash, reset.params);
         let tick_height = params.last_tick_of(reset.parent);
-        out.push(Effect::Anchor { at: seat.now(), blockhash, tick_height, params });
-        self.anchor = Some(Anchor { reset, at: seat.now() });
+        out.push(Effect::Anchor { at: production.now(), blockhash, tick_height, params });
+        self.anchor = Some(Anchor { reset, at: production.now() });
     }
 
-    fn handle_run(&mut self, seat: &Seat, run: &Run, out: &mut Vec<Effect>) {
+    fn handle_run(&mut self, production: &ProductionState, run: &LeaderRange, out: &mut Vec<Effect>) {
         let Some(anchor) = self.anchor.as_mut().filter(|anchor| anchor.reset.parent == run.parent) else { return };
-        if self.wanted.take_if(|from| *from == run.from).is_none() || seat.producing().is_some() {
+        if self.wanted.take_if(|from| *from == run.from).is_none() || production.producing().is_some() {
             return;
         }
         let makeable = run.mine.filter(|(first, _)| *first <= run.parent.saturating_add(SKIPPED_SLOTS_MAX));
@@ -174,7 +181,7 @@ impl Window {
             // We cannot produce the slot that time has reached, for lack of a schedule or of room for the skipped
             // ticks, and no other block has come. Restart the clock at the parent.
             let reset = anchor.reset.clone();
-            self.anchor_on(seat, reset, out);
+            self.anchor_on(production, reset, out);
             self.want_run(run.parent, run.parent.saturating_add(1), out);
         }
     }
@@ -195,33 +202,39 @@ impl Window {
     }
 
     /// Waits up to one leader window for a reset to our finished block, and builds nothing on its parent meanwhile.
-    fn handle_finished(&mut self, seat: &Seat, slot: Slot) {
+    fn handle_finished(&mut self, production: &ProductionState, slot: Slot) {
         if let Some(anchor) = &self.anchor {
             let params = &anchor.reset.params;
             let window = params.time_of_ticks(params.ticks_per_slot.saturating_mul(NUM_CONSECUTIVE_LEADER_SLOTS));
-            self.settling = Some((slot, seat.now() + window));
+            self.settling = Some((slot, production.now() + window));
         }
     }
 
-    fn advance(&mut self, seat: &mut Seat, out: &mut Vec<Effect>) {
-        if let Some(producing) = seat.producing() {
-            return self.claim(seat, producing.slot.saturating_add(1), out);
+    fn advance(&mut self, production: &mut ProductionState, out: &mut Vec<Effect>) {
+        if let Some(producing) = production.producing() {
+            return self.claim(production, producing.slot.saturating_add(1), out);
         }
-        match self.readiness(seat) {
-            Readiness::NotYet => self.claim_ahead(seat, out),
-            Readiness::Ready(slot) => self.start(seat, slot, out),
+        match self.readiness(production) {
+            Readiness::NotYet => self.claim_ahead(production, out),
+            Readiness::Ready(slot) => self.start(production, slot, out),
             Readiness::Blocked(slot, why) => {
-                self.report_missed_below(seat, slot, out);
+                self.report_missed_below(production, slot, out);
                 self.held_by = Some(why);
                 match why {
-                    Why::Unclaimed => self.claim(seat, slot, out),
+                    AbandonReason::Unclaimed => self.claim(production, slot, out),
                     // This slot is lost; the next one should not start by waiting for its claim.
-                    Why::Refused | Why::Exists => self.claim(seat, slot.saturating_add(1), out),
-                    Why::Halted | Why::OtherFork | Why::NotPropagated | Why::Late | Why::Slept => {}
+                    AbandonReason::Refused | AbandonReason::Exists => {
+                        self.claim(production, slot.saturating_add(1), out)
+                    }
+                    AbandonReason::Halted
+                    | AbandonReason::OtherFork
+                    | AbandonReason::NotPropagated
+                    | AbandonReason::Late
+                    | AbandonReason::Slept => {}
                 }
             }
             Readiness::Past(slot) => {
-                self.report_missed_below(seat, slot, out);
+                self.report_missed_below(production, slot, out);
                 if let Some(parent) = self.anchor.as_ref().map(|anchor| anchor.reset.parent) {
                     self.want_run(parent, slot, out);
                 }
@@ -229,29 +242,29 @@ impl Window {
         }
     }
 
-    fn readiness(&self, seat: &Seat) -> Readiness {
+    fn readiness(&self, production: &ProductionState) -> Readiness {
         if self.settling.is_some() {
             return Readiness::NotYet;
         }
         let Some(anchor) = &self.anchor else { return Readiness::NotYet };
         let Some((first, last)) = anchor.reset.mine else { return Readiness::NotYet };
-        if !self.reached(seat, anchor, first) {
+        if !self.reached(production, anchor, first) {
             return Readiness::NotYet;
         }
-        let slot = anchor.slot_at(seat.now());
+        let slot = anchor.slot_at(production.now());
         if slot > last || slot > anchor.reset.parent.saturating_add(SKIPPED_SLOTS_MAX) {
             return Readiness::Past(slot);
         }
-        let blocked_by = if !seat.is_allowed() {
-            Some(Why::Halted)
-        } else if self.existing.contains(&slot) || seat.has_passed(slot) {
-            Some(Why::Exists)
+        let blocked_by = if !production.is_allowed() {
+            Some(AbandonReason::Halted)
+        } else if self.existing.contains(&slot) || production.has_passed(slot) {
+            Some(AbandonReason::Exists)
         } else if !anchor.reset.propagated {
-            Some(Why::NotPropagated)
-        } else if seat.is_refused(slot) {
-            Some(Why::Refused)
-        } else if !seat.is_claimed(slot) {
-            Some(Why::Unclaimed)
+            Some(AbandonReason::NotPropagated)
+        } else if production.is_refused(slot) {
+            Some(AbandonReason::Refused)
+        } else if !production.is_claimed(slot) {
+            Some(AbandonReason::Unclaimed)
         } else {
             None
         };
@@ -262,75 +275,75 @@ impl Window {
     }
 
     /// Returns whether our leader slot has come and any grace period is over (poh_recorder.rs: reached_leader_tick).
-    fn reached(&self, seat: &Seat, anchor: &Anchor, first: Slot) -> bool {
+    fn reached(&self, production: &ProductionState, anchor: &Anchor, first: Slot) -> bool {
         if anchor.reset.parent.saturating_add(1) == first {
             return true;
         }
-        let height = anchor.height_at(seat.now());
+        let height = anchor.height_at(production.now());
         let ideal = first.saturating_mul(anchor.reset.params.ticks_per_slot);
         if height < ideal {
             return false;
         }
-        height >= ideal.saturating_add(anchor.grace_ticks()) || self.may_skip_grace(seat, anchor)
+        height >= ideal.saturating_add(anchor.grace_ticks()) || self.may_skip_grace(production, anchor)
     }
 
     /// Returns whether we need not wait for the previous leader's blocks (poh_recorder.rs: can_skip_grace_ticks).
-    fn may_skip_grace(&self, seat: &Seat, anchor: &Anchor) -> bool {
+    fn may_skip_grace(&self, production: &ProductionState, anchor: &Anchor) -> bool {
         let reset = &anchor.reset;
         if reset.parent_was_mine {
             return true;
         }
-        let slot = anchor.slot_at(seat.now());
+        let slot = anchor.slot_at(production.now());
         let previous_window = slot.saturating_sub(NUM_CONSECUTIVE_LEADER_SLOTS)..slot;
         // The previous leader may have more blocks on the way, unless this was its last.
         !previous_window.contains(&reset.parent) || reset.others_slot_before == Some(reset.parent)
     }
 
-    fn claim_ahead(&self, seat: &mut Seat, out: &mut Vec<Effect>) {
-        if !seat.is_allowed() || self.settling.is_some() {
+    fn claim_ahead(&self, production: &mut ProductionState, out: &mut Vec<Effect>) {
+        if !production.is_allowed() || self.settling.is_some() {
             return;
         }
         let Some(anchor) = &self.anchor else { return };
         let Some((first, last)) = anchor.reset.mine else { return };
         let start = anchor.time_of(first.saturating_mul(anchor.reset.params.ticks_per_slot));
-        if start > seat.now() + self.config.claim_lead {
+        if start > production.now() + self.config.claim_lead {
             return;
         }
         // In the grace zone time may already have reached a later slot than the first.
-        let slot = anchor.slot_at(seat.now()).clamp(first, last);
+        let slot = anchor.slot_at(production.now()).clamp(first, last);
         if !self.existing.contains(&slot) {
-            self.claim(seat, slot, out);
+            self.claim(production, slot, out);
         }
     }
 
-    fn claim(&self, seat: &mut Seat, slot: Slot, out: &mut Vec<Effect>) {
+    fn claim(&self, production: &mut ProductionState, slot: Slot, out: &mut Vec<Effect>) {
         let mine = self.anchor.as_ref().and_then(|anchor| anchor.reset.mine);
         // One claim at a time: two unresolved ones on one record could land in either order.
-        if mine.is_some_and(|(first, last)| (first..=last).contains(&slot)) && !seat.awaits_claim() {
-            seat.claim(slot, out);
+        if mine.is_some_and(|(first, last)| (first..=last).contains(&slot)) && !production.awaits_claim() {
+            production.claim(slot, out);
         }
     }
 
-    fn start(&mut self, seat: &mut Seat, slot: Slot, out: &mut Vec<Effect>) {
-        self.report_missed_below(seat, slot, out);
+    fn start(&mut self, production: &mut ProductionState, slot: Slot, out: &mut Vec<Effect>) {
+        self.report_missed_below(production, slot, out);
         self.held_by = None;
         self.accounted = Some(slot);
         let anchor = self.anchor.as_ref().expect("invariant: readiness() was Ready, which needs an anchor");
-        seat.start(slot, Block { slot: anchor.reset.parent, id: anchor.reset.parent_id }, out);
-        self.claim(seat, slot.saturating_add(1), out);
+        production.start(slot, Block { slot: anchor.reset.parent, id: anchor.reset.parent_id }, out);
+        self.claim(production, slot.saturating_add(1), out);
     }
 
-    fn report_missed_below(&mut self, seat: &Seat, slot: Slot, out: &mut Vec<Effect>) {
+    fn report_missed_below(&mut self, production: &ProductionState, slot: Slot, out: &mut Vec<Effect>) {
         let Some((first, last)) = self.anchor.as_ref().and_then(|anchor| anchor.reset.mine) else { return };
         let from = self.accounted.map_or(first, |accounted| first.max(accounted.saturating_add(1)));
         // A leader window is a few slots; the bound only guards against a nonsensical range.
         for missed in (from..slot.min(last.saturating_add(1))).take(SLOTS_REPORTED_MAX) {
-            let why = if seat.is_refused(missed) {
-                Why::Refused
+            let why = if production.is_refused(missed) {
+                AbandonReason::Refused
             } else if self.existing.contains(&missed) {
-                Why::Exists
+                AbandonReason::Exists
             } else {
-                self.held_by.unwrap_or(Why::Late)
+                self.held_by.unwrap_or(AbandonReason::Late)
             };
             out.push(Effect::Missed { slot: missed, why });
             self.accounted = Some(missed);
@@ -343,18 +356,18 @@ impl Anchor {
         self.reset.parent == reset.parent && self.reset.parent_blockhash == reset.parent_blockhash
     }
 
-    fn height_at(&self, now: Tick) -> u64 {
+    fn height_at(&self, now: MonoTime) -> u64 {
         let params = &self.reset.params;
         let passed = u64::try_from(now.since(self.at).as_nanos()).unwrap_or(u64::MAX) / params.tick_ns();
         params.last_tick_of(self.reset.parent).saturating_add(passed)
     }
 
     /// Returns the slot that the next tick belongs to at `now`.
-    fn slot_at(&self, now: Tick) -> Slot {
+    fn slot_at(&self, now: MonoTime) -> Slot {
         self.height_at(now) / self.reset.params.ticks_per_slot.max(1)
     }
 
-    fn time_of(&self, height: u64) -> Tick {
+    fn time_of(&self, height: u64) -> MonoTime {
         let params = &self.reset.params;
         self.at + params.time_of_ticks(height.saturating_sub(params.last_tick_of(self.reset.parent)))
     }

@@ -3,7 +3,7 @@
 use {tandem_types::Slot, tandem_wire::repair::RequestKind};
 
 /// Returns the slot and index of a data shred that matches the request (agave's `ShredRepairType::verify_response`).
-pub(crate) fn answers(kind: &RequestKind, shred: &[u8]) -> Option<(Slot, u32)> {
+pub(crate) fn verify_response(kind: &RequestKind, shred: &[u8]) -> Option<(Slot, u32)> {
     let (slot, index, is_last) = data_shred(shred)?;
     let fits = match *kind {
         RequestKind::WindowIndex { slot: asked, shred_index } => slot == asked && u64::from(index) == shred_index,
@@ -22,7 +22,7 @@ pub(crate) fn answers(kind: &RequestKind, shred: &[u8]) -> Option<(Slot, u32)> {
 }
 
 /// Returns how many response packets the repair client accepts for one request of this kind.
-pub(crate) fn answers_max(kind: &RequestKind) -> u32 {
+pub(crate) fn responses_max(kind: &RequestKind) -> u32 {
     match kind {
         RequestKind::Orphan { .. } => ORPHAN_ANSWERS_MAX,
         RequestKind::WindowIndex { .. } | RequestKind::HighestWindowIndex { .. } => 1,

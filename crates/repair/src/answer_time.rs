@@ -4,21 +4,21 @@ use std::time::Duration;
 
 /// The smoothed response time. Nonces match even late responses to their request, so Karn's rule is not needed.
 #[derive(Default)]
-pub(crate) struct AnswerTime {
-    measured: Option<Smoothed>,
+pub(crate) struct ResponseTime {
+    measured: Option<Estimate>,
 }
 
-struct Smoothed {
+struct Estimate {
     mean: Duration,
     deviation: Duration,
 }
 
-impl AnswerTime {
+impl ResponseTime {
     pub(crate) fn measure(&mut self, took: Duration) {
         // Cap outliers, such as the response of a process that was stopped for a minute.
-        let took = took.min(PATIENCE_MAX);
-        let Some(Smoothed { mean, deviation }) = &mut self.measured else {
-            self.measured = Some(Smoothed { mean: took, deviation: took / 2 });
+        let took = took.min(TIMEOUT_MAX);
+        let Some(Estimate { mean, deviation }) = &mut self.measured else {
+            self.measured = Some(Estimate { mean: took, deviation: took / 2 });
             return;
         };
         *deviation = (*deviation * (DEVIATION_WEIGHT - 1) + mean.abs_diff(took)) / DEVIATION_WEIGHT;
@@ -26,12 +26,12 @@ impl AnswerTime {
     }
 
     /// Returns the timeout for a request that has timed out `times` times. It doubles each time, up to a limit.
-    pub(crate) fn patience(&self, times: u32) -> Duration {
+    pub(crate) fn timeout(&self, times: u32) -> Duration {
         let once = match &self.measured {
-            Some(Smoothed { mean, deviation }) => *mean + 4 * *deviation,
-            None => PATIENCE_AT_FIRST,
+            Some(Estimate { mean, deviation }) => *mean + 4 * *deviation,
+            None => TIMEOUT_INITIAL,
         };
-        (once.max(PATIENCE_MIN) * (1 << times.min(DOUBLINGS_MAX))).min(PATIENCE_MAX)
+        (once.max(TIMEOUT_MIN) * (1 << times.min(DOUBLINGS_MAX))).min(TIMEOUT_MAX)
     }
 }
 
@@ -40,10 +40,10 @@ impl AnswerTime {
 const MEAN_WEIGHT: u32 = 32;
 const DEVIATION_WEIGHT: u32 = 16;
 /// The shortest timeout (repair_service.rs: REPAIR_REQUEST_TIMEOUT_MS).
-const PATIENCE_MIN: Duration = Duration::from_millis(150);
+const TIMEOUT_MIN: Duration = Duration::from_millis(150);
 /// The timeout before the first measurement, which exceeds any round trip on earth.
-const PATIENCE_AT_FIRST: Duration = Duration::from_millis(500);
-const PATIENCE_MAX: Duration = Duration::from_secs(4);
+const TIMEOUT_INITIAL: Duration = Duration::from_millis(500);
+const TIMEOUT_MAX: Duration = Duration::from_secs(4);
 const DOUBLINGS_MAX: u32 = 3;
 
 #[cfg(test)]
@@ -54,30 +54,27 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    fn after(answers: &[(usize, u64)]) -> AnswerTime {
-        let mut time = AnswerTime::default();
+    fn after(answers: &[(usize, u64)]) -> ResponseTime {
+        let mut time = ResponseTime::default();
         answers.iter().for_each(|(count, took)| (0..*count).for_each(|_| time.measure(ms(*took))));
         time
     }
 
     #[test]
-    fn patience_follows_the_answers_within_its_bounds() {
-        assert_eq!(after(&[]).patience(0), PATIENCE_AT_FIRST);
-        assert_eq!(after(&[(1, 400)]).patience(0), ms(1200), "one measurement: three times as long");
-        assert_eq!(after(&[(200, 5)]).patience(0), PATIENCE_MIN);
-        let steady = after(&[(200, 400)]).patience(0);
+    fn timeout_follows_the_responses_within_its_bounds() {
+        assert_eq!(after(&[]).timeout(0), TIMEOUT_INITIAL);
+        assert_eq!(after(&[(1, 400)]).timeout(0), ms(1200), "one measurement: three times as long");
+        assert_eq!(after(&[(200, 5)]).timeout(0), TIMEOUT_MIN);
+        let steady = after(&[(200, 400)]).timeout(0);
         assert!((ms(400)..ms(420)).contains(&steady), "{steady:?}");
-        let slower = after(&[(200, 20), (10, 600)]).patience(0);
+        let slower = after(&[(200, 20), (10, 600)]).timeout(0);
         assert!(slower > ms(600), "ten late answers are enough to wait for the next: {slower:?}");
-        assert_eq!(after(&[(9, 60_000)]).patience(0), PATIENCE_MAX);
+        assert_eq!(after(&[(9, 60_000)]).timeout(0), TIMEOUT_MAX);
     }
 
     #[test]
     fn who_is_not_answered_waits_longer() {
         let time = after(&[(200, 5)]);
-        assert_eq!(
-            [0, 1, 2, 3, 4, 99].map(|times| time.patience(times).as_millis()),
-            [150, 300, 600, 1200, 1200, 1200]
-        );
+        assert_eq!([0, 1, 2, 3, 4, 99].map(|times| time.timeout(times).as_millis()), [150, 300, 600, 1200, 1200, 1200]);
     }
 }

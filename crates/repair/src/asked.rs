@@ -5,27 +5,27 @@ use {
         collections::{BTreeMap, BTreeSet},
         time::Duration,
     },
-    tandem_types::{Pubkey, Slot, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot},
     tandem_wire::repair::{Nonce, RequestKind},
 };
 
 /// The latest attempt of each unanswered repair request.
 #[derive(Default)]
-pub(crate) struct Asked(BTreeMap<RequestKind, Asking>);
+pub(crate) struct PendingRequests(BTreeMap<RequestKind, Attempt>);
 
 #[derive(Clone, Copy)]
-pub(crate) struct Asking {
+pub(crate) struct Attempt {
     pub nonce: Nonce,
     pub peer: Pubkey,
-    pub asked_at: Tick,
+    pub asked_at: MonoTime,
     /// The time at which this attempt times out, or `None` if it already has.
-    pub until: Option<Tick>,
+    pub until: Option<MonoTime>,
     /// The number of times that this request has timed out.
     pub times: u32,
 }
 
-impl Asked {
-    pub(crate) fn insert(&mut self, kind: RequestKind, asking: Asking) {
+impl PendingRequests {
+    pub(crate) fn insert(&mut self, kind: RequestKind, asking: Attempt) {
         self.0.insert(kind, asking);
     }
 
@@ -54,7 +54,7 @@ impl Asked {
     }
 
     /// Stops waiting for overdue requests, and returns those that asked for a shred.
-    pub(crate) fn expire(&mut self, now: Tick) -> Vec<Asking> {
+    pub(crate) fn expire(&mut self, now: MonoTime) -> Vec<Attempt> {
         let mut missed = Vec::new();
         for (kind, asking) in &mut self.0 {
             if asking.until.is_some_and(|until| until <= now) {
@@ -72,7 +72,7 @@ impl Asked {
     }
 
     /// Forgets the requests that were sent before `time`, so that they are repeated at once.
-    pub(crate) fn forget_before(&mut self, time: Tick) {
+    pub(crate) fn forget_before(&mut self, time: MonoTime) {
         self.0.retain(|_, asking| asking.asked_at >= time);
     }
 
@@ -89,13 +89,13 @@ fn is_shred(kind: &RequestKind) -> bool {
 /// Recently answered requests, whose shreds may not have reached the blockstore yet. A shred that the blockstore
 /// rejects is requested again when its entry here expires.
 #[derive(Default)]
-pub(crate) struct Taken {
+pub(crate) struct RecentResponses {
     newer: BTreeSet<RequestKind>,
     older: BTreeSet<RequestKind>,
-    turn_at: Tick,
+    turn_at: MonoTime,
 }
 
-impl Taken {
+impl RecentResponses {
     pub(crate) fn insert(&mut self, kind: RequestKind) {
         self.newer.insert(kind);
     }
@@ -105,7 +105,7 @@ impl Taken {
     }
 
     /// Expires the older generation, but normally waits while many shreds (`unwritten`) are queued for the blockstore.
-    pub(crate) fn forget_old(&mut self, now: Tick, unwritten: usize) {
+    pub(crate) fn forget_old(&mut self, now: MonoTime, unwritten: usize) {
         let is_old = now >= self.turn_at && unwritten < UNWRITTEN_FEW;
         if is_old || self.newer.len() >= TAKEN_MAX {
             self.turn_at = now + TAKEN_FOR;

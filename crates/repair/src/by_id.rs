@@ -13,32 +13,33 @@ use {
         time::Duration,
     },
     tandem_shred::{DATA_SHREDS_PER_SET, Reject, SetRoot, Shred, proves_parent, proves_set_root},
-    tandem_types::{Block, BlockId, Hash, Pubkey, Slot, Tick, UnixMillis},
+    tandem_types::{Block, BlockId, Hash, MonoTime, Pubkey, Slot, UnixMillis},
     tandem_wire::repair::{BlockIdResponse, Nonce, RepairRequest, RequestHeader, RequestKind, split_nonce},
 };
 
+#[doc(alias = "BlockIdRepairService")]
 pub struct BlockFetcher {
     /// The cluster requires Merkle proofs of 6 nodes (`enforce_correct_proof_size`), so a root fixes each data shred.
     pub enforces_proof_length: bool,
     rng: ChaChaRng,
     peers: Peers,
-    wanted: BTreeMap<(Slot, BlockId), Parts>,
+    wanted: BTreeMap<(Slot, BlockId), PartialBlock>,
     /// The requests in flight, by nonce.
-    asked: BTreeMap<Nonce, Question>,
+    asked: BTreeMap<Nonce, SentRequest>,
     waiting: BTreeSet<RequestKind>,
-    next_pass: Option<Tick>,
+    next_pass: Option<MonoTime>,
 }
 
-struct Question {
+struct SentRequest {
     kind: RequestKind,
     peer: Pubkey,
     to: SocketAddr,
-    at: Tick,
+    at: MonoTime,
 }
 
 /// The parts of a block that have been fetched so far.
 #[derive(Default)]
-struct Parts {
+struct PartialBlock {
     /// The Merkle root of each FEC set, if known. The list is empty until the FEC set count is known.
     roots: Vec<Option<SetRoot>>,
     shreds: BTreeMap<u32, Shred>,
@@ -46,7 +47,7 @@ struct Parts {
     unreadable: Option<Reject>,
 }
 
-impl Parts {
+impl PartialBlock {
     /// Lets proofs of 6 nodes displace all others in their set, and returns whether `shred` may be kept. A leader can
     /// hide a second data shred for one index among the coding shreds, under a proof of another length.
     fn prefer_full_proofs(&mut self, shred: &Shred) -> bool {
@@ -63,7 +64,7 @@ impl Parts {
     }
 
     /// Returns the requests for the block's missing parts, in the order in which to send them.
-    fn questions(&self, slot: Slot, block: BlockId) -> Vec<RequestKind> {
+    fn requests(&self, slot: Slot, block: BlockId) -> Vec<RequestKind> {
         if self.roots.is_empty() {
             return vec![RequestKind::ParentAndFecSetCount { slot, block }];
         }
@@ -102,7 +103,7 @@ impl BlockFetcher {
     }
 
     /// Starts to fetch a block, unless `WANTED_MAX` are pending. It is delivered once, as `Effect::Block`.
-    pub fn want(&mut self, now: Tick, slot: Slot, id: BlockId) {
+    pub fn want(&mut self, now: MonoTime, slot: Slot, id: BlockId) {
         if self.wanted.len() < WANTED_MAX {
             self.wanted.entry((slot, id)).or_default();
             self.next_pass.get_or_insert(now);
@@ -135,12 +136,12 @@ impl BlockFetcher {
     }
 
     /// Returns when to call `ask` next, or `None` if no block is being fetched.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         self.next_pass
     }
 
     /// Requests the missing parts of the wanted blocks, and repeats requests that have timed out.
-    pub fn ask(&mut self, now: Tick, wall: UnixMillis, signer: &dyn Signer, out: &mut Vec<Effect>) {
+    pub fn ask(&mut self, now: MonoTime, wall: UnixMillis, signer: &dyn Signer, out: &mut Vec<Effect>) {
         if self.next_pass.is_none_or(|at| at > now) {
             return;
         }
@@ -149,22 +150,22 @@ impl BlockFetcher {
             self.waiting.remove(&question.kind);
             self.peers.missed(&question.peer);
         }
-        let questions: Vec<RequestKind> = self
+        let requests: Vec<RequestKind> = self
             .wanted
             .iter()
             .take(AT_ONCE)
-            .flat_map(|((slot, id), parts)| parts.questions(*slot, *id))
+            .flat_map(|((slot, id), parts)| parts.requests(*slot, *id))
             .filter(|kind| !self.waiting.contains(kind))
             .take(ASKED_MAX.saturating_sub(self.asked.len()))
             .collect();
         let me = signer.pubkey();
-        for kind in questions {
+        for kind in requests {
             // If the peer is at its rate limit, the next pass continues.
             let Some(peer) = self.peers.choose(&mut self.rng, now, kind.slot(), &me, None) else { break };
             let nonce = self.rng.random();
             let header = RequestHeader { sender: me, recipient: peer.pubkey, timestamp: wall, nonce };
             let request = RepairRequest::ask(header, kind, |bytes| signer.sign(bytes));
-            self.asked.insert(nonce, Question { kind, peer: peer.pubkey, to: peer.addr, at: now });
+            self.asked.insert(nonce, SentRequest { kind, peer: peer.pubkey, to: peer.addr, at: now });
             self.waiting.insert(kind);
             out.push(Effect::Send { to: peer.addr, bytes: request.encode() });
         }
@@ -179,7 +180,7 @@ impl BlockFetcher {
             out.push(Effect::Counted(Reason::UnknownNonce));
             return;
         };
-        let Question { kind, peer, .. } = question;
+        let SentRequest { kind, peer, .. } = question;
         self.waiting.remove(&kind);
         if self.learn(kind, answer, is_signed).is_none() {
             self.peers.missed(&peer);

@@ -12,7 +12,7 @@ use {
         net::SocketAddr,
         time::Duration,
     },
-    tandem_types::{Pubkey, Signature, Slot, Tick, UnixMillis},
+    tandem_types::{MonoTime, Pubkey, Signature, Slot, UnixMillis},
     tandem_wire::{
         NodeMessage,
         ping::Ping,
@@ -48,9 +48,9 @@ struct Outcome {
 const SLOTS: std::ops::Range<Slot> = 10..74;
 const SHREDS: u32 = 128;
 
-struct Me;
+struct NullSigner;
 
-impl Signer for Me {
+impl Signer for NullSigner {
     fn pubkey(&self) -> Pubkey {
         Pubkey::new_from_array([9; 32])
     }
@@ -64,7 +64,7 @@ struct Peer {
     key: Key,
     is_dead: bool,
     knows_us: bool,
-    free_at: Tick,
+    free_at: MonoTime,
 }
 
 struct Run {
@@ -74,9 +74,9 @@ struct Run {
     peers: Vec<Peer>,
     has: BTreeMap<Slot, BTreeSet<u32>>,
     /// Packets on their way to us.
-    coming: BTreeMap<(Tick, usize), Packet>,
+    coming: BTreeMap<(MonoTime, usize), Packet>,
     /// Shreds that are queued for the blockstore, with the time at which each is written.
-    unwritten: VecDeque<(Tick, Slot, u32)>,
+    unwritten: VecDeque<(MonoTime, Slot, u32)>,
     asked: usize,
 }
 
@@ -90,7 +90,7 @@ fn addr(n: usize) -> SocketAddr {
 
 impl Run {
     fn new(world: World) -> Self {
-        let peer = |n| Peer { key: Key::new(n), is_dead: false, knows_us: false, free_at: Tick::ZERO };
+        let peer = |n| Peer { key: Key::new(n), is_dead: false, knows_us: false, free_at: MonoTime::ZERO };
         let mut peers: Vec<Peer> = (1..=4).map(peer).collect();
         peers[..world.dead].iter_mut().for_each(|peer| peer.is_dead = true);
         let has = SLOTS.map(|slot| (slot, BTreeSet::new())).collect();
@@ -98,13 +98,13 @@ impl Run {
         Self { world, rng, client, peers, has, coming: BTreeMap::new(), unwritten: VecDeque::new(), asked: 0 }
     }
 
-    fn handle(&mut self, now: Tick, event: ClientEvent) {
+    fn handle(&mut self, now: MonoTime, event: ClientEvent) {
         let mut effects = Vec::new();
-        self.client.handle(now, UnixMillis(77), event, &Me, &mut effects);
+        self.client.handle(now, UnixMillis(77), event, &NullSigner, &mut effects);
         for effect in effects {
             match effect {
                 Effect::Send { to, bytes } => self.reply(now, to, &bytes),
-                Effect::Request(request) => self.reply(now, request.to, &request.sign(&Me)),
+                Effect::Request(request) => self.reply(now, request.to, &request.sign(&NullSigner)),
                 Effect::Shred { bytes, .. } => {
                     let slot = Slot::from_le_bytes(*bytes[65..].first_chunk().unwrap());
                     let index = u32::from_le_bytes(*bytes[73..].first_chunk().unwrap());
@@ -117,7 +117,7 @@ impl Run {
         }
     }
 
-    fn reply(&mut self, now: Tick, to: SocketAddr, request: &[u8]) {
+    fn reply(&mut self, now: MonoTime, to: SocketAddr, request: &[u8]) {
         let n = usize::from(to.port() - 8000);
         let request = RepairRequest::decode(request).unwrap();
         let peer = &mut self.peers[n];
@@ -150,7 +150,8 @@ impl Run {
         let mut holes_left = 2_048;
         let mut gap = |(slot, has): (&Slot, &BTreeSet<u32>)| {
             let received = has.last().map_or(0, |last| last + 1);
-            let missing = (0..received).filter(|index| !has.contains(index) && !self.client.has_taken(*slot, *index));
+            let missing =
+                (0..received).filter(|index| !has.contains(index) && !self.client.has_received(*slot, *index));
             let missing: Vec<u32> = missing.take(holes_left).collect();
             holes_left -= missing.len();
             SlotGap { slot: *slot, received, missing, unknown_last: received < SHREDS, orphan: false }
@@ -159,7 +160,7 @@ impl Run {
     }
 
     fn play(mut self) -> Outcome {
-        let begin = Tick::from_millis(1_000);
+        let begin = MonoTime::from_millis(1_000);
         let peer = |(n, peer): (usize, &Peer)| {
             let pubkey = peer.key.pubkey();
             RepairPeer { pubkey, addr: addr(n), stake: 100, lowest_slot: 0 }

@@ -3,41 +3,42 @@
 use {
     crate::{
         ClientEvent, Effect, Packet, Reason, Request, Signer, SlotGap,
-        answer_time::AnswerTime,
-        asked::{Asked, Asking, Taken},
-        outstanding::{Match, Outstanding, Question},
+        answer_time::ResponseTime,
+        asked::{Attempt, PendingRequests, RecentResponses},
+        outstanding::{Match, OutstandingRequests, SentRequest},
         peers::Peers,
-        tokens::Tokens,
+        tokens::TokenBucket,
         window::Window,
     },
     rand::SeedableRng,
     rand_chacha::ChaChaRng,
     std::{collections::BTreeMap, time::Duration},
-    tandem_types::{Pubkey, Slot, Tick, UnixMillis},
+    tandem_types::{MonoTime, Pubkey, Slot, UnixMillis},
     tandem_wire::{
         ping::{Ping, Pong},
         repair::{Nonce, PING_RESPONSE_BYTES, RepairRequest, RepairResponse, RequestHeader, RequestKind, split_nonce},
     },
 };
 
+#[doc(alias = "RepairService")]
 pub struct RepairClient {
     rng: ChaChaRng,
     pub(crate) peers: Peers,
     /// The incomplete slots. The lowest is repaired first, because replay waits for it.
     gaps: BTreeMap<Slot, SlotGap>,
     /// The time at which each FEC set of a slot was first known to exist.
-    begun: BTreeMap<Slot, Vec<Tick>>,
-    asked: Asked,
-    taken: Taken,
+    begun: BTreeMap<Slot, Vec<MonoTime>>,
+    asked: PendingRequests,
+    taken: RecentResponses,
     /// The nonces whose responses are accepted, including those of requests that have been repeated since.
-    outstanding: Outstanding,
-    answer_time: AnswerTime,
+    outstanding: OutstandingRequests,
+    response_time: ResponseTime,
     window: Window,
     unwritten: usize,
-    pongs: Tokens,
-    next_pass: Option<Tick>,
+    pongs: TokenBucket,
+    next_pass: Option<MonoTime>,
     is_eager: bool,
-    last_response_at: Tick,
+    last_response_at: MonoTime,
 }
 
 impl RepairClient {
@@ -48,23 +49,23 @@ impl RepairClient {
             peers: Peers::default(),
             gaps: BTreeMap::new(),
             begun: BTreeMap::new(),
-            asked: Asked::default(),
-            taken: Taken::default(),
-            outstanding: Outstanding::default(),
-            answer_time: AnswerTime::default(),
+            asked: PendingRequests::default(),
+            taken: RecentResponses::default(),
+            outstanding: OutstandingRequests::default(),
+            response_time: ResponseTime::default(),
             window: Window::default(),
             unwritten: 0,
-            pongs: Tokens::per_second(PONGS_PER_SECOND),
+            pongs: TokenBucket::per_second(PONGS_PER_SECOND),
             next_pass: None,
             is_eager: false,
-            last_response_at: Tick::ZERO,
+            last_response_at: MonoTime::ZERO,
         }
     }
 
     /// Handles one event without blocking. Dropped input is reported as `Effect::Counted`.
     pub fn handle(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         wall: UnixMillis,
         event: ClientEvent,
         signer: &dyn Signer,
@@ -91,16 +92,16 @@ impl RepairClient {
     }
 
     /// Returns when to send `ClientEvent::Timer`, or `None` if nothing is missing.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         self.next_pass
     }
 
     /// Returns whether this shred was repaired so recently that the blockstore may not have it yet.
-    pub fn has_taken(&self, slot: Slot, index: u32) -> bool {
+    pub fn has_received(&self, slot: Slot, index: u32) -> bool {
         self.taken.contains(&shred_at(slot, index))
     }
 
-    fn handle_packet(&mut self, now: Tick, packet: Packet, signer: &dyn Signer, out: &mut Vec<Effect>) {
+    fn handle_packet(&mut self, now: MonoTime, packet: Packet, signer: &dyn Signer, out: &mut Vec<Effect>) {
         let Packet { from, mut bytes } = packet;
         // Only its length tells a ping from a shred (serve_repair.rs:handle_repair_response_pings).
         if bytes.len() == PING_RESPONSE_BYTES {
@@ -120,7 +121,7 @@ impl RepairClient {
                 // Turbine has brought nothing of a block that repair finds first, so its shreds are due at once.
                 let begun = self.begun.entry(slot).or_default();
                 if begun.is_empty() && self.gaps.contains_key(&slot) {
-                    begun.resize((index as usize / FEC_SET + 1).min(FEC_SETS_MAX), Tick::ZERO);
+                    begun.resize((index as usize / FEC_SET + 1).min(FEC_SETS_MAX), MonoTime::ZERO);
                 }
                 // The blockstore's next report of gaps may come only after our next pass.
                 self.taken.insert(shred_at(slot, index));
@@ -133,14 +134,14 @@ impl RepairClient {
     }
 
     /// Updates the timeout, peer statistics and window for a response. Late ones count too, and correct the timeout.
-    fn note_answer(&mut self, now: Tick, nonce: Nonce, question: &Question) {
-        let Question { kind, peer, asked_at } = question;
+    fn note_answer(&mut self, now: MonoTime, nonce: Nonce, question: &SentRequest) {
+        let SentRequest { kind, peer, asked_at } = question;
         if asked_at.since(std::mem::replace(&mut self.last_response_at, now)) >= OUTAGE_MIN {
             // What went unanswered during an outage says nothing about the slots or about the line.
             self.asked.forget_before(*asked_at);
             self.window = Window::default();
         }
-        self.answer_time.measure(now.since(*asked_at));
+        self.response_time.measure(now.since(*asked_at));
         self.peers.answered_request(peer, *asked_at, now);
         if self.asked.answered(kind, nonce) {
             self.window.answered();
@@ -151,7 +152,7 @@ impl RepairClient {
     /// Replies to a ping, because a repair server sends us no shreds until it has our pong.
     fn answer_ping(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         ping: &Ping,
         signer: &dyn Signer,
         from: std::net::SocketAddr,
@@ -174,7 +175,7 @@ impl RepairClient {
         }
     }
 
-    fn handle_missing(&mut self, now: Tick, gaps: Vec<SlotGap>) {
+    fn handle_missing(&mut self, now: MonoTime, gaps: Vec<SlotGap>) {
         self.gaps = gaps.into_iter().map(|gap| (gap.slot, gap)).collect();
         self.begun.retain(|slot, _| self.gaps.contains_key(slot));
         self.asked.retain(|slot| self.gaps.contains_key(&slot));
@@ -189,32 +190,32 @@ impl RepairClient {
         self.next_pass.get_or_insert(now);
     }
 
-    fn ask(&mut self, now: Tick, wall: UnixMillis, signer: &dyn Signer, out: &mut Vec<Effect>) {
-        for Asking { peer, asked_at, .. } in self.asked.expire(now) {
+    fn ask(&mut self, now: MonoTime, wall: UnixMillis, signer: &dyn Signer, out: &mut Vec<Effect>) {
+        for Attempt { peer, asked_at, .. } in self.asked.expire(now) {
             if let Some(loss) = self.peers.timed_out(&peer, asked_at) {
                 self.window.lost(loss);
             }
         }
         // There is no use in asking faster than the disk writes.
         let shreds = self.window.left(self.asked.shreds_waiting() + self.unwritten);
-        let mut left = Left { orphans: ORPHANS_MAX, unknown_last: UNKNOWN_LAST_MAX, shreds };
-        let mut questions = Vec::new();
+        let mut left = PassBudget { orphans: ORPHANS_MAX, unknown_last: UNKNOWN_LAST_MAX, shreds };
+        let mut requests = Vec::new();
         for gap in self.gaps.values() {
-            self.questions_about(now, gap, &mut left, &mut questions);
+            self.requests_for(now, gap, &mut left, &mut requests);
         }
         if left.shreds == 0 {
             self.window.filled();
         }
         // While no peer responds, the few allowed requests go to the lowest slot.
         let room = self.peers.room(now);
-        if room == 0 && !questions.is_empty() {
+        if room == 0 && !requests.is_empty() {
             out.push(Effect::Counted(Reason::NoPeer));
         }
-        questions.truncate(room);
+        requests.truncate(room);
         // Replay waits for the last shred of a block. So while the window has room to spare, a request that was lost
         // twice is sent two times, and so is a request whose first copy goes to a peer that has stopped answering.
         let mut spare = left.shreds.saturating_sub(self.asked.shreds_waiting());
-        for kind in questions {
+        for kind in requests {
             let was_lost_twice = (2..=QUICK_RETRIES).contains(&self.asked.last(&kind).1);
             let Some(peer) = self.put(now, wall, kind, signer.pubkey(), out) else { continue };
             let is_doubtful = was_lost_twice || self.peers.is_silent(&peer);
@@ -228,7 +229,7 @@ impl RepairClient {
     /// Sends one request, and returns the peer that gets it.
     fn put(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         wall: UnixMillis,
         kind: RequestKind,
         me: Pubkey,
@@ -236,46 +237,46 @@ impl RepairClient {
     ) -> Option<Pubkey> {
         let (last, times) = self.asked.last(&kind);
         let peer = self.peers.choose(&mut self.rng, now, kind.slot(), &me, last)?;
-        let nonce = self.outstanding.add(&mut self.rng, Question { kind, peer: peer.pubkey, asked_at: now });
+        let nonce = self.outstanding.add(&mut self.rng, SentRequest { kind, peer: peer.pubkey, asked_at: now });
         // A lost shred stays urgent. Other requests may be for a skipped slot, so they back off further.
         let backoff = times.saturating_sub(if self.peers.is_responsive(&peer.pubkey, now) { QUICK_RETRIES } else { 0 });
         let doublings = if matches!(kind, RequestKind::WindowIndex { .. }) { backoff.min(1) } else { backoff };
-        let until = Some(now + self.answer_time.patience(doublings));
-        self.asked.insert(kind, Asking { nonce, peer: peer.pubkey, asked_at: now, until, times });
+        let until = Some(now + self.response_time.timeout(doublings));
+        self.asked.insert(kind, Attempt { nonce, peer: peer.pubkey, asked_at: now, until, times });
         let header = RequestHeader { sender: me, recipient: peer.pubkey, timestamp: wall, nonce };
         out.push(Effect::Request(Request { to: peer.addr, header, kind }));
         Some(peer.pubkey)
     }
 
-    fn questions_about(&self, now: Tick, gap: &SlotGap, left: &mut Left, questions: &mut Vec<RequestKind>) {
+    fn requests_for(&self, now: MonoTime, gap: &SlotGap, left: &mut PassBudget, requests: &mut Vec<RequestKind>) {
         let slot = gap.slot;
         if gap.orphan {
-            self.question(RequestKind::Orphan { slot }, &mut left.orphans, questions);
+            self.question(RequestKind::Orphan { slot }, &mut left.orphans, requests);
         }
         let begun = self.begun.get(&slot).map_or(&[][..], Vec::as_slice);
         // Give Turbine time to deliver the rest of the FEC set, or enough of it for recovery.
         let delay = if self.is_eager { EAGER_REPAIR_DELAY } else { FEC_REPAIR_DELAY };
-        let is_due = |at: Option<&Tick>| at.is_some_and(|at| now.since(*at) >= delay);
+        let is_due = |at: Option<&MonoTime>| at.is_some_and(|at| now.since(*at) >= delay);
         // An empty slot has no FEC set to wait for. Otherwise, known gaps are requested first.
         let quiet = gap.received == 0 || (gap.missing.is_empty() && is_due(begun.last()));
         if gap.unknown_last && quiet {
             let highest = RequestKind::HighestWindowIndex { slot, shred_index: u64::from(gap.received) };
-            self.question(highest, &mut left.unknown_last, questions);
+            self.question(highest, &mut left.unknown_last, requests);
         }
         for index in &gap.missing {
             if left.shreds == 0 {
                 break;
             }
             if is_due(begun.get(*index as usize / FEC_SET)) {
-                self.question(shred_at(slot, *index), &mut left.shreds, questions);
+                self.question(shred_at(slot, *index), &mut left.shreds, requests);
             }
         }
     }
 
-    fn question(&self, kind: RequestKind, left: &mut usize, questions: &mut Vec<RequestKind>) {
+    fn question(&self, kind: RequestKind, left: &mut usize, requests: &mut Vec<RequestKind>) {
         if *left > 0 && !self.asked.is_waiting(&kind) && !self.taken.contains(&kind) {
             *left -= 1;
-            questions.push(kind);
+            requests.push(kind);
         }
     }
 }
@@ -285,7 +286,7 @@ fn shred_at(slot: Slot, index: u32) -> RequestKind {
 }
 
 /// The number of requests of each kind that this pass may still send.
-struct Left {
+struct PassBudget {
     orphans: usize,
     unknown_last: usize,
     shreds: usize,

@@ -2,7 +2,7 @@
 //!
 //! A congested path or a busy peer queues packets before it drops them, so its response times rise.
 
-use {std::time::Duration, tandem_types::Tick};
+use {std::time::Duration, tandem_types::MonoTime};
 
 /// Says why a request got no response in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,12 +19,12 @@ pub(crate) struct RoundTrips {
     smoothed: Option<Duration>,
     /// The shortest times of this period and the one before. Older ones are forgotten, because routes change.
     shortest: [Duration; 2],
-    period_ends: Tick,
+    period_ends: MonoTime,
 }
 
 impl RoundTrips {
     /// Adds the time of one response.
-    pub(crate) fn measure(&mut self, now: Tick, took: Duration) {
+    pub(crate) fn measure(&mut self, now: MonoTime, took: Duration) {
         let [current, previous] = self.shortest;
         if self.smoothed.is_some() && now < self.period_ends {
             self.shortest = [current.min(took), previous];
@@ -56,7 +56,7 @@ mod tests {
     fn only_responses_that_take_longer_than_they_can_mean_congestion() {
         let mut trips = RoundTrips::default();
         let mut loss_after = |second: u64, times: [u64; 2]| {
-            let now = Tick::from_millis(second * 1_000);
+            let now = MonoTime::from_millis(second * 1_000);
             (0..100).for_each(|n| trips.measure(now, Duration::from_millis(times[n % 2])));
             trips.loss()
         };

@@ -1,63 +1,63 @@
 //! Matches repair responses to outstanding requests by nonce, like agave's outstanding_requests.rs.
 
 use {
-    crate::answer::{answers, answers_max},
+    crate::answer::{responses_max, verify_response},
     rand::Rng,
     rand_chacha::ChaChaRng,
     std::{
         collections::{BTreeMap, VecDeque},
         time::Duration,
     },
-    tandem_types::{Pubkey, Slot, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot},
     tandem_wire::repair::{Nonce, RequestKind},
 };
 
 #[derive(Default)]
-pub(crate) struct Outstanding {
-    by_nonce: BTreeMap<Nonce, Waiting>,
+pub(crate) struct OutstandingRequests {
+    by_nonce: BTreeMap<Nonce, RequestStatus>,
     /// The nonces in the order of sending, for expiry. It may contain nonces that were already answered.
-    order: VecDeque<(Tick, Nonce)>,
+    order: VecDeque<(MonoTime, Nonce)>,
 }
 
-struct Waiting {
-    question: Question,
+struct RequestStatus {
+    question: SentRequest,
     answers_left: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Question {
+pub(crate) struct SentRequest {
     pub kind: RequestKind,
     pub peer: Pubkey,
-    pub asked_at: Tick,
+    pub asked_at: MonoTime,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Match {
     /// The shred matches the request `to`, even if that has timed out and was repeated.
-    Answer { slot: Slot, index: u32, to: Question },
+    Answer { slot: Slot, index: u32, to: SentRequest },
     /// No outstanding request has this nonce.
     Unknown,
     /// The shred does not match the request. This spends the nonce, so a guesser gets one try.
     Wrong,
 }
 
-impl Outstanding {
-    pub(crate) fn add(&mut self, rng: &mut ChaChaRng, question: Question) -> Nonce {
-        let Question { kind, asked_at: now, .. } = question;
+impl OutstandingRequests {
+    pub(crate) fn add(&mut self, rng: &mut ChaChaRng, question: SentRequest) -> Nonce {
+        let SentRequest { kind, asked_at: now, .. } = question;
         self.forget_old(now);
         let nonce = std::iter::repeat_with(|| rng.random::<Nonce>())
             .find(|nonce| !self.by_nonce.contains_key(nonce))
             .expect("invariant: the table holds far fewer than all nonces");
-        self.by_nonce.insert(nonce, Waiting { question, answers_left: answers_max(&kind) });
+        self.by_nonce.insert(nonce, RequestStatus { question, answers_left: responses_max(&kind) });
         self.order.push_back((now, nonce));
         nonce
     }
 
-    pub(crate) fn take(&mut self, now: Tick, nonce: Nonce, shred: &[u8]) -> Match {
+    pub(crate) fn take(&mut self, now: MonoTime, nonce: Nonce, shred: &[u8]) -> Match {
         self.forget_old(now);
         let Some(waiting) = self.by_nonce.get_mut(&nonce) else { return Match::Unknown };
         let to = waiting.question;
-        let answer = answers(&to.kind, shred);
+        let answer = verify_response(&to.kind, shred);
         waiting.answers_left -= 1;
         if answer.is_none() || waiting.answers_left == 0 {
             self.by_nonce.remove(&nonce);
@@ -65,7 +65,7 @@ impl Outstanding {
         answer.map_or(Match::Wrong, |(slot, index)| Match::Answer { slot, index, to })
     }
 
-    fn forget_old(&mut self, now: Tick) {
+    fn forget_old(&mut self, now: MonoTime) {
         while let Some((asked_at, nonce)) = self.order.front() {
             if now.since(*asked_at) < EXPIRE_AFTER && self.order.len() < OUTSTANDING_MAX {
                 break;
@@ -87,17 +87,17 @@ const OUTSTANDING_MAX: usize = 16 * 1024;
 mod tests {
     use {super::*, crate::testing::shred, rand::SeedableRng};
 
-    fn at(ms: u64) -> Tick {
-        Tick::from_millis(ms)
+    fn at(ms: u64) -> MonoTime {
+        MonoTime::from_millis(ms)
     }
 
-    fn question(ms: u64, kind: RequestKind) -> Question {
-        Question { kind, peer: Pubkey::new_from_array([8; 32]), asked_at: at(ms) }
+    fn question(ms: u64, kind: RequestKind) -> SentRequest {
+        SentRequest { kind, peer: Pubkey::new_from_array([8; 32]), asked_at: at(ms) }
     }
 
     #[test]
     fn each_question_takes_its_own_answer_once() {
-        let (mut rng, mut outstanding) = (ChaChaRng::from_seed([1; 32]), Outstanding::default());
+        let (mut rng, mut outstanding) = (ChaChaRng::from_seed([1; 32]), OutstandingRequests::default());
         let kind = RequestKind::WindowIndex { slot: 7, shred_index: 3 };
         let nonce = outstanding.add(&mut rng, question(0, kind));
         assert_eq!(outstanding.take(at(1), nonce ^ 1, &shred(7, 3)), Match::Unknown);
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn highest_and_orphan_take_what_fits_them() {
-        let (mut rng, mut outstanding) = (ChaChaRng::from_seed([1; 32]), Outstanding::default());
+        let (mut rng, mut outstanding) = (ChaChaRng::from_seed([1; 32]), OutstandingRequests::default());
         let highest = RequestKind::HighestWindowIndex { slot: 7, shred_index: 3 };
         for (answer, fits) in [(shred(7, 3), true), (shred(7, 63), true), (shred(7, 2), false), (shred(6, 3), false)] {
             let nonce = outstanding.add(&mut rng, question(0, highest));
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn it_forgets_in_time_and_never_grows_beyond_its_bound() {
-        let (mut rng, mut outstanding) = (ChaChaRng::from_seed([1; 32]), Outstanding::default());
+        let (mut rng, mut outstanding) = (ChaChaRng::from_seed([1; 32]), OutstandingRequests::default());
         let kind = RequestKind::WindowIndex { slot: 7, shred_index: 3 };
         let nonce = outstanding.add(&mut rng, question(0, kind));
         assert_eq!(outstanding.take(at(60_000), nonce, &shred(7, 3)), Match::Unknown);

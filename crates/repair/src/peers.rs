@@ -4,12 +4,12 @@ use {
     crate::{
         RepairClient, RepairPeer,
         congestion::{Loss, RoundTrips},
-        tokens::Tokens,
+        tokens::TokenBucket,
     },
     rand::Rng,
     rand_chacha::ChaChaRng,
     std::{collections::BTreeMap, time::Duration},
-    tandem_types::{Pubkey, Slot, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot},
 };
 
 #[derive(Default)]
@@ -17,46 +17,46 @@ pub(crate) struct Peers {
     peers: Vec<RepairPeer>,
     /// The cumulative weights of `peers`.
     sums: Vec<u64>,
-    standing: BTreeMap<Pubkey, Standing>,
+    state: BTreeMap<Pubkey, PeerState>,
 }
 
 /// A peer's record of responses. A new or unresponsive peer gets one request at a time, at growing intervals. That
 /// wastes few requests on a dead peer, and still detects its return.
 #[derive(Clone, Copy)]
-struct Standing {
+struct PeerState {
     /// The rate limit for our requests, which keeps them below what the peer can serve.
-    questions: Tokens,
+    requests: TokenBucket,
     answers: bool,
     /// The number of consecutive requests that timed out.
     missed: u32,
     /// The earliest time of the next request while the peer is unresponsive.
-    next_at: Tick,
+    next_at: MonoTime,
     has_pinged: bool,
     round_trips: RoundTrips,
     /// Holds the send time of the newest repair request that this peer has answered.
-    answered_up_to: Option<Tick>,
+    answered_up_to: Option<MonoTime>,
 }
 
-impl Standing {
+impl PeerState {
     fn new() -> Self {
         Self {
-            questions: Tokens::per_second(QUESTIONS_PER_SECOND),
+            requests: TokenBucket::per_second(REQUESTS_PER_SECOND),
             answers: false,
             missed: 0,
-            next_at: Tick::ZERO,
+            next_at: MonoTime::ZERO,
             has_pinged: false,
             round_trips: RoundTrips::default(),
             answered_up_to: None,
         }
     }
 
-    fn is_ready(&self, now: Tick) -> bool {
+    fn is_ready(&self, now: MonoTime) -> bool {
         self.answers || now >= self.next_at
     }
 
     /// Returns how many requests this peer may be sent now.
-    fn room(mut self, now: Tick) -> u64 {
-        let left = self.questions.left(now);
+    fn room(mut self, now: MonoTime) -> u64 {
+        let left = self.requests.left(now);
         if self.answers { left } else { left.min(u64::from(self.is_ready(now))) }
     }
 }
@@ -70,15 +70,15 @@ impl Peers {
             sum = sum.saturating_add(peer.stake.max(1));
             self.sums.push(sum);
         }
-        let standing =
-            |peer: &RepairPeer| (peer.pubkey, self.standing.get(&peer.pubkey).copied().unwrap_or_else(Standing::new));
-        self.standing = peers.iter().map(standing).collect();
+        let state =
+            |peer: &RepairPeer| (peer.pubkey, self.state.get(&peer.pubkey).copied().unwrap_or_else(PeerState::new));
+        self.state = peers.iter().map(state).collect();
         self.peers = peers;
     }
 
     /// Returns how many requests all peers together may be sent now.
-    pub(crate) fn room(&self, now: Tick) -> usize {
-        let room: u64 = self.standing.values().map(|standing| standing.room(now)).sum();
+    pub(crate) fn room(&self, now: MonoTime) -> usize {
+        let room: u64 = self.state.values().map(|state| state.room(now)).sum();
         usize::try_from(room).unwrap_or(usize::MAX)
     }
 
@@ -88,14 +88,13 @@ impl Peers {
     pub(crate) fn choose(
         &mut self,
         rng: &mut ChaChaRng,
-        now: Tick,
+        now: MonoTime,
         slot: Slot,
         me: &Pubkey,
         last: Option<Pubkey>,
     ) -> Option<RepairPeer> {
         let total = *self.sums.last()?;
-        let is_ready =
-            |peer: &RepairPeer| self.standing.get(&peer.pubkey).is_some_and(|standing| standing.is_ready(now));
+        let is_ready = |peer: &RepairPeer| self.state.get(&peer.pubkey).is_some_and(|state| state.is_ready(now));
         let fits = |peer: &&RepairPeer| peer.lowest_slot <= slot && peer.pubkey != *me && is_ready(peer);
         // A request never goes to two silent peers in a row while another peer can take it.
         let follows_silence = last.is_some_and(|last| self.is_silent(&last));
@@ -112,63 +111,63 @@ impl Peers {
             .or_else(|| self.peers.iter().find(fits_better))
             .or_else(|| self.peers.iter().find(fits))?
             .clone();
-        let standing = self.standing.get_mut(&chosen.pubkey)?;
-        standing.next_at = now + SILENT_EVERY * (1 << standing.missed.min(DOUBLINGS_MAX));
-        standing.questions.take(now, 1).then_some(chosen)
+        let state = self.state.get_mut(&chosen.pubkey)?;
+        state.next_at = now + SILENT_EVERY * (1 << state.missed.min(DOUBLINGS_MAX));
+        state.requests.take(now, 1).then_some(chosen)
     }
 
     pub(crate) fn answered(&mut self, peer: &Pubkey) {
-        if let Some(standing) = self.standing.get_mut(peer) {
-            (standing.answers, standing.missed) = (true, 0);
+        if let Some(state) = self.state.get_mut(peer) {
+            (state.answers, state.missed) = (true, 0);
         }
     }
 
     /// Works like `answered`, and also learns from the time that the response took.
-    pub(crate) fn answered_request(&mut self, peer: &Pubkey, asked_at: Tick, now: Tick) {
+    pub(crate) fn answered_request(&mut self, peer: &Pubkey, asked_at: MonoTime, now: MonoTime) {
         self.answered(peer);
-        if let Some(standing) = self.standing.get_mut(peer) {
-            standing.round_trips.measure(now, now.since(asked_at));
-            standing.answered_up_to = standing.answered_up_to.max(Some(asked_at));
+        if let Some(state) = self.state.get_mut(peer) {
+            state.round_trips.measure(now, now.since(asked_at));
+            state.answered_up_to = state.answered_up_to.max(Some(asked_at));
         }
     }
 
     /// Returns true if the peer is only asked in order to notice when it is back.
     pub(crate) fn is_silent(&self, peer: &Pubkey) -> bool {
-        self.standing.get(peer).is_some_and(|standing| !standing.answers && standing.missed >= DOUBLINGS_MAX)
+        self.state.get(peer).is_some_and(|state| !state.answers && state.missed >= DOUBLINGS_MAX)
     }
 
     /// Returns true if the peer has responded within the last second and without queueing.
-    pub(crate) fn is_responsive(&self, peer: &Pubkey, now: Tick) -> bool {
-        self.standing.get(peer).is_some_and(|standing| {
-            let is_recent = standing.answered_up_to.is_some_and(|at| now.since(at) < Duration::from_secs(1));
-            is_recent && standing.round_trips.loss() == Loss::Steady
+    pub(crate) fn is_responsive(&self, peer: &Pubkey, now: MonoTime) -> bool {
+        self.state.get(peer).is_some_and(|state| {
+            let is_recent = state.answered_up_to.is_some_and(|at| now.since(at) < Duration::from_secs(1));
+            is_recent && state.round_trips.loss() == Loss::Steady
         })
     }
 
     /// Notes that a request has timed out, and returns the kind of loss, or `None` if the peer is unresponsive.
-    pub(crate) fn timed_out(&mut self, peer: &Pubkey, asked_at: Tick) -> Option<Loss> {
-        let standing = self.standing.get(peer)?;
-        let loss = standing.round_trips.loss();
+    pub(crate) fn timed_out(&mut self, peer: &Pubkey, asked_at: MonoTime) -> Option<Loss> {
+        let state = self.state.get(peer)?;
+        let loss = state.round_trips.loss();
         // The losses of one burst time out together. They are no silence if the peer has answered a part of the burst.
-        (standing.answered_up_to >= Some(asked_at) || self.missed(peer)).then_some(loss)
+        (state.answered_up_to >= Some(asked_at) || self.missed(peer)).then_some(loss)
     }
 
     /// Counts a failed request. Returns whether the peer was responsive, so that the cause is loss or delay.
     pub(crate) fn missed(&mut self, peer: &Pubkey) -> bool {
-        let Some(standing) = self.standing.get_mut(peer) else { return false };
-        let was_answering = standing.answers;
-        standing.missed = standing.missed.saturating_add(1);
-        standing.answers &= standing.missed < MISSED_MAX;
+        let Some(state) = self.state.get_mut(peer) else { return false };
+        let was_answering = state.answers;
+        state.missed = state.missed.saturating_add(1);
+        state.answers &= state.missed < MISSED_MAX;
         was_answering
     }
 
     /// Notes a ping. Returns true for the first one of an unresponsive peer, which has dropped our requests so far.
     pub(crate) fn pinged(&mut self, peer: &Pubkey) -> bool {
-        let Some(standing) = self.standing.get_mut(peer) else { return false };
-        let is_first = !standing.has_pinged && !standing.answers;
-        standing.has_pinged = true;
+        let Some(state) = self.state.get_mut(peer) else { return false };
+        let is_first = !state.has_pinged && !state.answers;
+        state.has_pinged = true;
         if is_first {
-            standing.next_at = Tick::ZERO;
+            state.next_at = MonoTime::ZERO;
         }
         is_first
     }
@@ -177,14 +176,14 @@ impl Peers {
 impl RepairClient {
     /// Returns the peers that are known to be reachable, because they respond or have sent a ping.
     pub fn reached(&self) -> impl Iterator<Item = &Pubkey> {
-        let standing = self.peers.standing.iter();
-        standing.filter(|(_, standing)| standing.has_pinged || standing.answers).map(|(peer, _)| peer)
+        let state = self.peers.state.iter();
+        state.filter(|(_, state)| state.has_pinged || state.answers).map(|(peer, _)| peer)
     }
 }
 
 const DRAWS: usize = 8;
 /// An idle server of either client answers about 10,000 requests a second.
-const QUESTIONS_PER_SECOND: u64 = 8_000;
+const REQUESTS_PER_SECOND: u64 = 8_000;
 /// A peer is unresponsive after this many timeouts in a row, which is unlikely even if a third of packets are lost.
 const MISSED_MAX: u32 = 16;
 const SILENT_EVERY: Duration = Duration::from_millis(50);
@@ -205,7 +204,7 @@ mod tests {
 
     /// Chooses a peer, lets it respond, and returns its number.
     fn choose(peers: &mut Peers, rng: &mut ChaChaRng, ms: u64) -> Option<u8> {
-        let chosen = peers.choose(rng, Tick::from_millis(ms), 5, &me(), None)?.pubkey;
+        let chosen = peers.choose(rng, MonoTime::from_millis(ms), 5, &me(), None)?.pubkey;
         peers.answered(&chosen);
         Some(chosen.to_bytes()[0])
     }
@@ -237,7 +236,7 @@ mod tests {
         peers.set(vec![peer(1, 1, 0)]);
         let mut asked_within = |peers: &mut Peers, from: u64, ms: u64, missed: bool| {
             let mut ask = |at| {
-                let chosen = peers.choose(&mut rng, Tick::from_millis(at), 5, &me(), None);
+                let chosen = peers.choose(&mut rng, MonoTime::from_millis(at), 5, &me(), None);
                 chosen.inspect(|peer| assert!(!missed || !peers.missed(&peer.pubkey)))
             };
             (from..from + ms).filter_map(&mut ask).count()
@@ -249,7 +248,7 @@ mod tests {
         assert_eq!(asked_within(&mut peers, 20_000, 100, false), 100);
         assert!((0..MISSED_MAX).all(|_| peers.missed(&one)), "these were lost");
         assert!(!peers.missed(&one), "these were asked in vain");
-        assert_eq!(peers.room(Tick::from_millis(20_100)), 0);
+        assert_eq!(peers.room(MonoTime::from_millis(20_100)), 0);
     }
 
     #[test]
@@ -257,12 +256,12 @@ mod tests {
         let (mut rng, mut peers) = (ChaChaRng::from_seed([1; 32]), Peers::default());
         peers.set(vec![peer(1, 1_000_000, 0), peer(2, 1, 0)]);
         let last = Some(peer(1, 1, 0).pubkey);
-        assert_eq!(peers.choose(&mut rng, Tick::ZERO, 5, &me(), last), Some(peer(2, 1, 0)));
+        assert_eq!(peers.choose(&mut rng, MonoTime::ZERO, 5, &me(), last), Some(peer(2, 1, 0)));
         assert_eq!(
-            peers.choose(&mut rng, Tick::ZERO, 5, &me(), last),
+            peers.choose(&mut rng, MonoTime::ZERO, 5, &me(), last),
             Some(peer(1, 1_000_000, 0)),
             "there is nobody else"
         );
-        assert_eq!(peers.choose(&mut rng, Tick::ZERO, 5, &me(), last), None);
+        assert_eq!(peers.choose(&mut rng, MonoTime::ZERO, 5, &me(), last), None);
     }
 }

@@ -5,7 +5,7 @@ use {
     rand::Rng,
     rand_chacha::ChaChaRng,
     std::{collections::BTreeMap, net::SocketAddr, time::Duration},
-    tandem_types::{Hash, Pubkey, Tick},
+    tandem_types::{Hash, MonoTime, Pubkey},
     tandem_wire::ping::{Pong, pong_hash, token_of},
 };
 
@@ -13,9 +13,9 @@ type Node = (Pubkey, SocketAddr);
 
 /// Pinged and verified nodes, in separate maps so that a flood of unverified nodes cannot evict verified ones.
 #[derive(Default)]
-pub(crate) struct Pings {
-    waiting: BTreeMap<Node, (Tick, Hash)>,
-    proven: BTreeMap<Node, Tick>,
+pub(crate) struct PingCache {
+    waiting: BTreeMap<Node, (MonoTime, Hash)>,
+    proven: BTreeMap<Node, MonoTime>,
 }
 
 pub(crate) struct Check {
@@ -24,8 +24,8 @@ pub(crate) struct Check {
     pub ping: Option<[u8; 8]>,
 }
 
-impl Pings {
-    pub(crate) fn check(&mut self, rng: &mut ChaChaRng, now: Tick, node: Node) -> Check {
+impl PingCache {
+    pub(crate) fn check(&mut self, rng: &mut ChaChaRng, now: MonoTime, node: Node) -> Check {
         let age = self.proven.get(&node).map(|at| now.since(*at));
         let proven = age.is_some_and(|age| age <= TTL);
         if !proven {
@@ -43,7 +43,7 @@ impl Pings {
     }
 
     /// Marks the sender as verified and returns true if `pong` matches our last ping. The caller checks the signature.
-    pub(crate) fn receive(&mut self, rng: &mut ChaChaRng, now: Tick, pong: &Pong, from: SocketAddr) -> bool {
+    pub(crate) fn receive(&mut self, rng: &mut ChaChaRng, now: MonoTime, pong: &Pong, from: SocketAddr) -> bool {
         let node = (pong.from, from);
         let answers = self.waiting.get(&node).is_some_and(|(_, hash)| *hash == pong.hash);
         if answers {
@@ -75,8 +75,8 @@ mod tests {
 
     #[test]
     fn proof_is_the_right_pong_from_the_right_place_in_time() {
-        let (mut pings, mut rng) = (Pings::default(), ChaChaRng::from_seed([1; 32]));
-        let at = |seconds: u64| Tick::from_millis(seconds * 1000);
+        let (mut pings, mut rng) = (PingCache::default(), ChaChaRng::from_seed([1; 32]));
+        let at = |seconds: u64| MonoTime::from_millis(seconds * 1000);
         let (key, here, there) = (Pubkey::new_unique(), ([1, 2, 3, 4], 5).into(), ([1, 2, 3, 4], 6).into());
         let pong =
             |token: [u8; 8]| Pong { from: key, hash: pong_hash(&token_of(token)), signature: Signature::default() };
@@ -99,16 +99,16 @@ mod tests {
 
     #[test]
     fn strangers_cannot_displace_the_proven_nor_grow_the_table() {
-        let (mut pings, mut rng) = (Pings::default(), ChaChaRng::from_seed([1; 32]));
+        let (mut pings, mut rng) = (PingCache::default(), ChaChaRng::from_seed([1; 32]));
         let (friend, addr): (Pubkey, SocketAddr) = (Pubkey::new_unique(), ([1, 2, 3, 4], 5).into());
-        let token = pings.check(&mut rng, Tick::ZERO, (friend, addr)).ping.unwrap();
+        let token = pings.check(&mut rng, MonoTime::ZERO, (friend, addr)).ping.unwrap();
         let pong = Pong { from: friend, hash: pong_hash(&token_of(token)), signature: Signature::default() };
-        assert!(pings.receive(&mut rng, Tick::ZERO, &pong, addr));
+        assert!(pings.receive(&mut rng, MonoTime::ZERO, &pong, addr));
         for _ in 0..CAPACITY + 1000 {
             let stranger = Pubkey::new_from_array(rng.random());
-            pings.check(&mut rng, Tick::ZERO, (stranger, addr));
+            pings.check(&mut rng, MonoTime::ZERO, (stranger, addr));
         }
         assert_eq!(pings.waiting.len(), CAPACITY);
-        assert!(pings.check(&mut rng, Tick::ZERO, (friend, addr)).proven);
+        assert!(pings.check(&mut rng, MonoTime::ZERO, (friend, addr)).proven);
     }
 }

@@ -6,10 +6,10 @@ mod tests;
 use {
     crate::{
         Effect, Packet, Reason, ServerEvent, ShredSource, Signer,
-        answer::{ORPHAN_ANSWERS_MAX, answers},
-        pings::Pings,
-        tokens::Tokens,
-        trees::{Trees, about},
+        answer::{ORPHAN_ANSWERS_MAX, verify_response},
+        pings::PingCache,
+        tokens::TokenBucket,
+        trees::{TreeCache, response_for},
     },
     rand::SeedableRng,
     rand_chacha::ChaChaRng,
@@ -20,7 +20,7 @@ use {
         sync::Arc,
         time::Duration,
     },
-    tandem_types::{PACKET_BYTES_MAX, Pubkey, Slot, Tick, UnixMillis},
+    tandem_types::{MonoTime, PACKET_BYTES_MAX, Pubkey, Slot, UnixMillis},
     tandem_wire::{
         ping::{Ping, Pong},
         repair::{
@@ -29,22 +29,23 @@ use {
     },
 };
 
+#[doc(alias("ServeRepair", "ServeRepairService"))]
 pub struct RepairServer {
     rng: ChaChaRng,
     stakes: Arc<HashMap<Pubkey, u64>>,
     leading: bool,
-    pings: Pings,
-    bytes: Tokens,
+    pings: PingCache,
+    bytes: TokenBucket,
     /// The rate limit for decoding and verifying requests, which all requesters share.
-    looks: Tokens,
+    verifications: TokenBucket,
     /// The rate limit of each requesting address. Addresses with a full bucket are removed.
-    askers: BTreeMap<SocketAddr, Tokens>,
-    next_tidying: Tick,
-    trees: Trees,
+    requesters: BTreeMap<SocketAddr, TokenBucket>,
+    next_tidying: MonoTime,
+    trees: TreeCache,
 }
 
 /// A request that is well-formed, for us, and signed.
-struct Asked {
+struct VerifiedRequest {
     from: SocketAddr,
     sender: Pubkey,
     nonce: Nonce,
@@ -58,19 +59,19 @@ impl RepairServer {
             rng: ChaChaRng::from_seed(seed),
             stakes: Arc::default(),
             leading: false,
-            pings: Pings::default(),
-            bytes: Tokens::per_second(BYTES_PER_SECOND),
-            looks: Tokens::per_second(REQUESTS_OF_ALL),
-            askers: BTreeMap::new(),
-            next_tidying: Tick::ZERO,
-            trees: Trees::default(),
+            pings: PingCache::default(),
+            bytes: TokenBucket::per_second(BYTES_PER_SECOND),
+            verifications: TokenBucket::per_second(REQUESTS_OF_ALL),
+            requesters: BTreeMap::new(),
+            next_tidying: MonoTime::ZERO,
+            trees: TreeCache::default(),
         }
     }
 
     /// Handles one event. The server only responds, so it needs no timer.
     pub fn handle(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         wall: UnixMillis,
         event: ServerEvent,
         source: &mut dyn ShredSource,
@@ -86,7 +87,7 @@ impl RepairServer {
 
     fn handle_requests(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         wall: UnixMillis,
         packets: Vec<Packet>,
         source: &mut dyn ShredSource,
@@ -96,17 +97,17 @@ impl RepairServer {
         // Verifying a signature costs more than sending most responses. So verify only twice as many requests as the
         // byte budget could serve, which still leaves room to prefer staked ones.
         let affordable = 2 * self.bytes.left(now) / (PACKET_BYTES_MAX as u64 * self.cost_of_byte());
-        let looked_at = affordable.min(LOOKED_AT_MAX);
+        let looked_at = affordable.min(VERIFIED_MAX);
         let me = signer.pubkey();
         let (mut senders, mut requests) = (Vec::new(), Vec::new());
-        self.forget_askers(now);
+        self.forget_requesters(now);
         let mut count = 0;
         for packet in packets {
-            let checked = if count >= looked_at || self.looks.left(now) == 0 {
+            let checked = if count >= looked_at || self.verifications.left(now) == 0 {
                 Err(Reason::Overload)
             } else if self.may_ask(now, packet.from) {
                 count += 1;
-                self.looks.take(now, 1);
+                self.verifications.take(now, 1);
                 read(wall, &me, &packet)
             } else {
                 Err(Reason::TooMany)
@@ -126,7 +127,7 @@ impl RepairServer {
                 _ if !is_signed => out.push(Effect::Counted(Reason::BadSignature)),
                 RepairRequest::Pong(pong) => out.extend(self.receive_pong(now, &pong, from).err().map(Effect::Counted)),
                 RepairRequest::Ask { header, kind, .. } => {
-                    asked.push(Asked { from, sender: header.sender, nonce: header.nonce, kind });
+                    asked.push(VerifiedRequest { from, sender: header.sender, nonce: header.nonce, kind });
                 }
             }
         }
@@ -142,28 +143,29 @@ impl RepairServer {
 
     /// Returns true if the address is within its share, or if more than half of the budgets for all is unused. The
     /// signature is not checked yet, so a forged address can use up the share of its owner, who then asks others.
-    fn may_ask(&mut self, now: Tick, from: SocketAddr) -> bool {
-        let has_surplus = self.looks.left(now) > REQUESTS_OF_ALL / 2 && self.bytes.left(now) > BYTES_PER_SECOND / 2;
-        self.askers.entry(from).or_insert_with(|| Tokens::per_second(REQUESTS_OF_ONE)).take(now, 1)
+    fn may_ask(&mut self, now: MonoTime, from: SocketAddr) -> bool {
+        let has_surplus =
+            self.verifications.left(now) > REQUESTS_OF_ALL / 2 && self.bytes.left(now) > BYTES_PER_SECOND / 2;
+        self.requesters.entry(from).or_insert_with(|| TokenBucket::per_second(REQUESTS_OF_ONE)).take(now, 1)
             || has_surplus && !self.leading
     }
 
-    fn forget_askers(&mut self, now: Tick) {
+    fn forget_requesters(&mut self, now: MonoTime) {
         if now >= self.next_tidying {
             self.next_tidying = now + Duration::from_secs(1);
-            self.askers.retain(|_, tokens| tokens.left(now) < REQUESTS_OF_ONE);
+            self.requesters.retain(|_, tokens| tokens.left(now) < REQUESTS_OF_ONE);
         }
     }
 
-    fn receive_pong(&mut self, now: Tick, pong: &Pong, from: SocketAddr) -> Result<(), Reason> {
+    fn receive_pong(&mut self, now: MonoTime, pong: &Pong, from: SocketAddr) -> Result<(), Reason> {
         let expected = self.pings.receive(&mut self.rng, now, pong, from);
         if expected { Ok(()) } else { Err(Reason::UnexpectedPong) }
     }
 
     fn answer(
         &mut self,
-        now: Tick,
-        asked: &Asked,
+        now: MonoTime,
+        asked: &VerifiedRequest,
         source: &mut dyn ShredSource,
         signer: &dyn Signer,
         out: &mut Vec<Effect>,
@@ -217,11 +219,11 @@ impl RepairServer {
     }
 
     /// Returns the responses to a request, without nonces (repair_handler.rs, standard_repair_handler.rs).
-    fn answers_to(&mut self, now: Tick, kind: RequestKind, source: &mut dyn ShredSource) -> Vec<Vec<u8>> {
+    fn answers_to(&mut self, now: MonoTime, kind: RequestKind, source: &mut dyn ShredSource) -> Vec<Vec<u8>> {
         match kind {
             RequestKind::WindowIndex { slot, shred_index } => source.shred(slot, shred_index).into_iter().collect(),
             RequestKind::HighestWindowIndex { slot, .. } => {
-                source.highest(slot).filter(|shred| answers(&kind, shred).is_some()).into_iter().collect()
+                source.highest(slot).filter(|shred| verify_response(&kind, shred).is_some()).into_iter().collect()
             }
             RequestKind::Orphan { slot } => orphan_chain(slot, source),
             // agave returns hashes for duplicate-confirmed slots, and otherwise an empty list. A requester samples
@@ -231,7 +233,7 @@ impl RepairServer {
             | RequestKind::FecSetRoot { slot, block, .. }
             | RequestKind::WindowIndexForBlockId { slot, block, .. } => {
                 let tree = self.trees.find(now, slot, source).filter(|tree| tree.id() == block);
-                tree.and_then(|tree| about(tree, kind, source)).into_iter().collect()
+                tree.and_then(|tree| response_for(tree, kind, source)).into_iter().collect()
             }
         }
     }
@@ -279,7 +281,7 @@ const BYTES_PER_SECOND: u64 = 12_000_000;
 const LEADING_COST: u64 = 10;
 const TIME_WINDOW_MS: u64 = 10 * 60 * 1000;
 const ANSWERED_MAX: usize = 1024;
-const LOOKED_AT_MAX: u64 = 2 * ANSWERED_MAX as u64;
+const VERIFIED_MAX: u64 = 2 * ANSWERED_MAX as u64;
 /// The most requests per second from all peers. It matches the bandwidth limit, and takes half a core.
 const REQUESTS_OF_ALL: u64 = 10_000;
 /// One address may send this many requests in a second, however busy the server is. agave has no such share.

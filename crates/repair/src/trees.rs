@@ -1,29 +1,29 @@
 //! Serves repair requests by block id. Many requests concern the same few blocks, so their Merkle trees are cached.
 
 use {
-    crate::{ShredSource, tokens::Tokens},
+    crate::{ShredSource, tokens::TokenBucket},
     std::{collections::BTreeMap, time::Duration},
     tandem_shred::{BlockTree, DATA_SHREDS_PER_SET},
-    tandem_types::{Slot, Tick},
+    tandem_types::{MonoTime, Slot},
     tandem_wire::repair::{BlockIdResponse, RequestKind},
 };
 
-pub(crate) struct Trees {
+pub(crate) struct TreeCache {
     /// Each cached tree with the time at which it was built. `None` means that the slot has no complete block.
-    known: BTreeMap<Slot, (Tick, Option<BlockTree>)>,
+    known: BTreeMap<Slot, (MonoTime, Option<BlockTree>)>,
     /// The rate limit for building trees, because a peer could request one slot after another.
-    made: Tokens,
+    made: TokenBucket,
 }
 
-impl Default for Trees {
+impl Default for TreeCache {
     fn default() -> Self {
-        Self { known: BTreeMap::new(), made: Tokens::per_second(TREES_PER_SECOND) }
+        Self { known: BTreeMap::new(), made: TokenBucket::per_second(TREES_PER_SECOND) }
     }
 }
 
-impl Trees {
+impl TreeCache {
     /// Returns the slot's tree, if the rate limit allows. It is cached only briefly, as the block may be replaced.
-    pub fn find(&mut self, now: Tick, slot: Slot, source: &mut dyn ShredSource) -> Option<&BlockTree> {
+    pub fn find(&mut self, now: MonoTime, slot: Slot, source: &mut dyn ShredSource) -> Option<&BlockTree> {
         self.known.retain(|_, (since, _)| now.since(*since) < KEPT_FOR);
         if !self.known.contains_key(&slot) {
             if !self.made.take(now, 1) {
@@ -36,7 +36,7 @@ impl Trees {
 }
 
 /// Returns the response to a request by block id, without its nonce, or `None` if the block has no such part.
-pub(crate) fn about(tree: &BlockTree, kind: RequestKind, source: &mut dyn ShredSource) -> Option<Vec<u8>> {
+pub(crate) fn response_for(tree: &BlockTree, kind: RequestKind, source: &mut dyn ShredSource) -> Option<Vec<u8>> {
     match kind {
         RequestKind::ParentAndFecSetCount { .. } => {
             let (parent, parent_id) = tree.parent();

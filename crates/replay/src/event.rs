@@ -104,12 +104,12 @@ pub enum Effect {
     Rescan,
     Ignored {
         slot: Slot,
-        why: Ignored,
+        why: IgnoreReason,
     },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ignored {
+pub enum IgnoreReason {
     /// The slot is at or below the root.
     Rooted,
     TooFarAhead,

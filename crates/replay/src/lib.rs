@@ -13,5 +13,5 @@ mod cases;
 #[cfg(test)]
 mod property;
 
-pub use event::{Config, Effect, Event, Ignored, SlotView, StateView, View};
+pub use event::{Config, Effect, Event, IgnoreReason, SlotView, StateView, View};
 pub use replay::Replay;

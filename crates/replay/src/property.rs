@@ -18,7 +18,7 @@ struct Executor {
     root: Slot,
 }
 
-struct Ledger {
+struct MockBlockstore {
     /// Each slot's parent, component count and whether it is invalid.
     blocks: BTreeMap<Slot, (Slot, u32, bool)>,
 }
@@ -30,7 +30,7 @@ fn hash(slot: Slot) -> Hash {
 }
 
 impl Executor {
-    fn perform(&mut self, effects: Vec<Effect>, ledger: &Ledger, config: &Config) {
+    fn perform(&mut self, effects: Vec<Effect>, blockstore: &MockBlockstore, config: &Config) {
         for effect in effects {
             match effect {
                 Effect::Begin { slot, parent } => {
@@ -41,21 +41,21 @@ impl Executor {
                     let through = self.banks.get_mut(&slot).expect("a bank");
                     assert!(*through == from && from < upto, "parts follow each other");
                     *through = upto;
-                    let (_, components, is_bad) = ledger.blocks[&slot];
+                    let (_, components, is_bad) = blockstore.blocks[&slot];
                     assert_eq!(last, upto == components);
                     let fails = is_bad && last;
                     let bad = Event::Failed { slot, reason: String::new() };
                     self.ask(slot, if fails { bad } else { Event::Executed { slot, through: upto } }, config);
                 }
                 Effect::Finish { slot } => {
-                    assert_eq!(self.banks[&slot], ledger.blocks[&slot].1, "all parts are executed");
+                    assert_eq!(self.banks[&slot], blockstore.blocks[&slot].1, "all parts are executed");
                     self.ask(slot, Event::Frozen { slot, hash: hash(slot) }, config);
                 }
                 Effect::Drop { slot } => {
                     self.banks.remove(&slot);
                     self.frozen.remove(&slot);
                 }
-                Effect::Dead { slot } => assert!(ledger.blocks[&slot].2),
+                Effect::Dead { slot } => assert!(blockstore.blocks[&slot].2),
                 Effect::Dump { slot, .. } => self.dumped.push(slot),
                 Effect::Replace { slot } => self.replaced.push(slot),
                 Effect::MissingParent { .. } | Effect::Rescan | Effect::Ignored { .. } => {}
@@ -101,17 +101,17 @@ proptest! {
     ) {
         let config = Config { executing_max, unrooted_max: 1000, ahead_max: 1000 };
         let mut slots: Vec<Slot> = vec![0];
-        let mut ledger = Ledger { blocks: BTreeMap::new() };
+        let mut blockstore = MockBlockstore { blocks: BTreeMap::new() };
         for (at, (back, components, luck)) in shape.iter().enumerate() {
             let slot = at as Slot * 2 + 1;
             let parent = slots[slots.len().saturating_sub(*back)];
-            ledger.blocks.insert(slot, (parent, *components, *luck < 10));
+            blockstore.blocks.insert(slot, (parent, *components, *luck < 10));
             slots.push(slot);
         }
         let mut replay = Replay::new(config, 0, hash(0));
         let mut executor = Executor::default();
         // These events remain to be delivered: first that a slot exists, then each component.
-        let mut left: Vec<(Slot, Option<u32>)> = ledger.blocks.keys().map(|slot| (*slot, None)).collect();
+        let mut left: Vec<(Slot, Option<u32>)> = blockstore.blocks.keys().map(|slot| (*slot, None)).collect();
         let mut step = 0;
         let mut dumped = !dump;
         let mut replacements = 3;
@@ -124,7 +124,7 @@ proptest! {
             } else {
                 let at = choice / 3 % left.len();
                 let (slot, told) = left[at];
-                let (parent, components, _) = ledger.blocks[&slot];
+                let (parent, components, _) = blockstore.blocks[&slot];
                 let upto = told.map_or(0, |told| told + 1);
                 if upto == components { left.swap_remove(at); } else { left[at].1 = Some(upto); }
                 if told.is_none() { replay.handle(Event::Seen { slot, parent }, &mut out); }
@@ -132,25 +132,25 @@ proptest! {
                     replay.handle(Event::Ready { slot, upto, complete: upto == components }, &mut out);
                 }
             }
-            executor.perform(std::mem::take(&mut out), &ledger, &config);
+            executor.perform(std::mem::take(&mut out), &blockstore, &config);
             // Once in the run, the cluster confirms another hash for a frozen block.
             let unrooted: Vec<Slot> = executor.frozen.iter().copied().filter(|slot| *slot > replay.root()).collect();
             if !dumped && unrooted.len() > 2 {
                 dumped = true;
                 let slot = unrooted[choice % 2];
                 replay.handle(Event::DuplicateConfirmed { slot, hash: Hash::default() }, &mut out);
-                executor.perform(std::mem::take(&mut out), &ledger, &config);
+                executor.perform(std::mem::take(&mut out), &blockstore, &config);
                 prop_assert_eq!(std::mem::take(&mut executor.dumped), vec![slot]);
                 left.retain(|(at, _)| *at != slot);
                 // The cluster's version never arrives, so the slot's descendants must stay unexecuted.
-                ledger.blocks.get_mut(&slot).expect("a block").2 = true;
+                blockstore.blocks.get_mut(&slot).expect("a block").2 = true;
             } else if choice % 32 == 0 && replacements > 0 {
                 // Another version replaces the slot, and is delivered from its start.
                 replacements -= 1;
                 let slot = slots[choice / 32 % slots.len()];
-                if slot > replay.root() && !ledger.blocks[&slot].2 {
+                if slot > replay.root() && !blockstore.blocks[&slot].2 {
                     replay.handle(Event::Superseded { slot }, &mut out);
-                    executor.perform(std::mem::take(&mut out), &ledger, &config);
+                    executor.perform(std::mem::take(&mut out), &blockstore, &config);
                     prop_assert_eq!(std::mem::take(&mut executor.replaced), vec![slot]);
                     left.retain(|(at, _)| *at != slot);
                     left.push((slot, None));
@@ -160,17 +160,17 @@ proptest! {
             {
                 replay.handle(Event::Root(slot), &mut out);
                 executor.root = slot;
-                executor.perform(std::mem::take(&mut out), &ledger, &config);
+                executor.perform(std::mem::take(&mut out), &blockstore, &config);
             }
         }
         let root = replay.root();
         let is_good = |slot: &Slot| {
-            let path: Vec<Slot> = std::iter::successors(Some(*slot), |at| ledger.blocks.get(at).map(|block| block.0))
+            let path: Vec<Slot> = std::iter::successors(Some(*slot), |at| blockstore.blocks.get(at).map(|block| block.0))
                 .take_while(|at| *at != root && *at != 0).collect();
-            let reaches = path.last().is_none_or(|at| ledger.blocks[at].0 == root);
-            reaches && path.iter().all(|at| !ledger.blocks[at].2)
+            let reaches = path.last().is_none_or(|at| blockstore.blocks[at].0 == root);
+            reaches && path.iter().all(|at| !blockstore.blocks[at].2)
         };
-        let wanted: BTreeSet<Slot> = ledger.blocks.keys().copied().filter(|slot| *slot > root && is_good(slot)).collect();
+        let wanted: BTreeSet<Slot> = blockstore.blocks.keys().copied().filter(|slot| *slot > root && is_good(slot)).collect();
         let got: BTreeSet<Slot> = executor.frozen.into_iter().filter(|slot| *slot > root).collect();
         prop_assert_eq!(got, wanted);
     }

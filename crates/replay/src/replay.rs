@@ -13,14 +13,15 @@ mod versions;
 
 use {
     crate::{
-        Config, Effect, Event, Ignored, SlotView, StateView, View,
-        tree::{Asked, Node, State, Tree},
+        Config, Effect, Event, IgnoreReason, SlotView, StateView, View,
+        tree::{Node, Request, State, Tree},
     },
     std::collections::{BTreeMap, BTreeSet},
     tandem_types::{Hash, Slot},
 };
 
 #[derive(Debug)]
+#[doc(alias = "ProgressMap")]
 pub struct Replay {
     config: Config,
     tree: Tree,
@@ -124,7 +125,7 @@ impl Replay {
     fn handle_seen(&mut self, slot: Slot, parent: Slot, out: &mut Vec<Effect>) {
         if let Some(node) = self.tree.get(slot) {
             if node.parent != parent {
-                out.push(ignored(slot, Ignored::OtherParent));
+                out.push(ignored(slot, IgnoreReason::OtherParent));
             }
         } else if self.admit(slot, parent, State::Incomplete, out) && !self.tree.knows(parent) {
             out.push(Effect::MissingParent { slot, parent });
@@ -147,21 +148,21 @@ impl Replay {
                 self.busy.remove(&slot);
                 self.refresh(slot);
             }
-            Some(_) => out.push(ignored(slot, Ignored::Unexpected)),
+            Some(_) => out.push(ignored(slot, IgnoreReason::Unexpected)),
         }
     }
 
     /// Starts tracking a slot if it can descend from the root and there is room. Returns whether it did.
     fn admit(&mut self, slot: Slot, parent: Slot, state: State, out: &mut Vec<Effect>) -> bool {
         let refused = if slot <= self.tree.root {
-            Some(Ignored::Rooted)
+            Some(IgnoreReason::Rooted)
         } else if parent >= slot || parent < self.tree.root {
-            Some(Ignored::BadParent)
+            Some(IgnoreReason::BadParent)
         } else if slot - self.tree.root > self.config.ahead_max {
             self.was_full = true;
-            Some(Ignored::TooFarAhead)
+            Some(IgnoreReason::TooFarAhead)
         } else if self.tree.len() >= self.config.unrooted_max && !self.make_room(slot, out) {
-            Some(Ignored::NoRoom)
+            Some(IgnoreReason::NoRoom)
         } else {
             None
         };
@@ -184,18 +185,18 @@ impl Replay {
         let Some(highest) = highest.filter(|highest| *highest > slot) else { return false };
         self.tree.remove(highest);
         self.runnable.remove(&highest);
-        out.push(ignored(highest, Ignored::Evicted));
+        out.push(ignored(highest, IgnoreReason::Evicted));
         true
     }
 
     fn handle_ready(&mut self, slot: Slot, upto: u32, complete: bool, out: &mut Vec<Effect>) {
         let Some(node) = self.tree.get_mut(slot) else {
-            let why = if slot <= self.tree.root { Ignored::Rooted } else { Ignored::Unexpected };
+            let why = if slot <= self.tree.root { IgnoreReason::Rooted } else { IgnoreReason::Unexpected };
             out.push(ignored(slot, why));
             return;
         };
         if upto < node.available || (node.complete && upto > node.available) {
-            out.push(ignored(slot, Ignored::Unexpected));
+            out.push(ignored(slot, IgnoreReason::Unexpected));
             return;
         }
         node.available = upto;
@@ -209,14 +210,14 @@ impl Replay {
         }
         match self.tree.get_mut(slot) {
             Some(Node { state: State::Executing { asked }, executed, .. })
-                if *asked == Some(Asked::Execute { upto: through }) =>
+                if *asked == Some(Request::Execute { upto: through }) =>
             {
                 *asked = None;
                 *executed = through;
                 self.busy.remove(&slot);
                 self.refresh(slot);
             }
-            Some(_) | None => out.push(ignored(slot, Ignored::Unexpected)),
+            Some(_) | None => out.push(ignored(slot, IgnoreReason::Unexpected)),
         }
     }
 
@@ -225,11 +226,13 @@ impl Replay {
             return;
         }
         match self.tree.get_mut(slot) {
-            Some(node) if matches!(node.state, State::Producing | State::Executing { asked: Some(Asked::Finish) }) => {
+            Some(node)
+                if matches!(node.state, State::Producing | State::Executing { asked: Some(Request::Finish) }) =>
+            {
                 node.state = State::Frozen(hash);
             }
             Some(_) | None => {
-                out.push(ignored(slot, Ignored::Unexpected));
+                out.push(ignored(slot, IgnoreReason::Unexpected));
                 return;
             }
         }
@@ -253,7 +256,7 @@ impl Replay {
                 node.state = State::Dead(reason);
             }
             Some(_) | None => {
-                out.push(ignored(slot, Ignored::Unexpected));
+                out.push(ignored(slot, IgnoreReason::Unexpected));
                 return;
             }
         }
@@ -273,7 +276,7 @@ impl Replay {
                 node.state = State::Dead(reason);
             }
             Some(_) | None => {
-                out.push(ignored(slot, Ignored::Unexpected));
+                out.push(ignored(slot, IgnoreReason::Unexpected));
                 return;
             }
         }
@@ -297,7 +300,7 @@ impl Replay {
         let hash = match self.tree.get(root).map(|node| &node.state) {
             Some(State::Frozen(hash)) if self.tree.is_connected(root) => *hash,
             Some(_) | None => {
-                let why = if root <= self.tree.root { Ignored::Rooted } else { Ignored::Unexpected };
+                let why = if root <= self.tree.root { IgnoreReason::Rooted } else { IgnoreReason::Unexpected };
                 out.push(ignored(root, why));
                 return;
             }
@@ -356,11 +359,11 @@ impl Replay {
                 out.push(Effect::Begin { slot, parent: node.parent });
             }
             let (from, upto, last) = (node.executed, node.available, node.complete);
-            let asked = if upto > from { Asked::Execute { upto } } else { Asked::Finish };
+            let asked = if upto > from { Request::Execute { upto } } else { Request::Finish };
             node.state = State::Executing { asked: Some(asked) };
             out.push(match asked {
-                Asked::Execute { upto } => Effect::Execute { slot, from, upto, last },
-                Asked::Finish => Effect::Finish { slot },
+                Request::Execute { upto } => Effect::Execute { slot, from, upto, last },
+                Request::Finish => Effect::Finish { slot },
             });
         }
     }
@@ -375,6 +378,6 @@ impl Replay {
     }
 }
 
-fn ignored(slot: Slot, why: Ignored) -> Effect {
+fn ignored(slot: Slot, why: IgnoreReason) -> Effect {
     Effect::Ignored { slot, why }
 }

@@ -21,7 +21,7 @@ pub(crate) enum State {
     Incomplete,
     /// The slot has an open bank. `asked` is the pending `Execute` or `Finish`, if any.
     Executing {
-        asked: Option<Asked>,
+        asked: Option<Request>,
     },
     Producing,
     Frozen(Hash),
@@ -29,7 +29,7 @@ pub(crate) enum State {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Asked {
+pub(crate) enum Request {
     Execute { upto: u32 },
     Finish,
 }

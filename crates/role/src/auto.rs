@@ -17,12 +17,12 @@ use {
     silence::Silence,
     std::{collections::VecDeque, time::Duration},
     tandem_fence::{
-        hints::{BeatRecord, ReleaseCause},
+        hints::{HeartbeatRecord, ReleaseCause},
         kv::Revision,
-        protocol::Pulse,
+        protocol::PairActivity,
         records::OwnerRecord,
     },
-    tandem_types::{InstanceId, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Term, Tick},
+    tandem_types::{InstanceId, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Term},
 };
 
 /// The settings of automatic failover.
@@ -48,20 +48,20 @@ pub struct Monitor {
     config: AutoConfig,
     owner: Option<Owner>,
     silence: Silence,
-    hold_down_until: Tick,
+    hold_down_until: MonoTime,
     tip: Slot,
-    tip_moved_at: Tick,
+    tip_moved_at: MonoTime,
     /// The identity's newest vote in a block or in gossip, and when it was first seen.
-    newest_vote: (Slot, Tick),
+    newest_vote: (Slot, MonoTime),
     failed_terms: u32,
     /// The promotions of the last hour: when, over which term, and whether its owner was dead.
-    promotions: VecDeque<(Tick, Term, bool)>,
+    promotions: VecDeque<(MonoTime, Term, bool)>,
 }
 
 #[derive(Debug)]
 struct Owner {
     record: OwnerRecord,
-    seen_at: Tick,
+    seen_at: MonoTime,
     /// The revision of the newest write that only the owner can have made.
     newest_write: Revision,
     /// The owner cannot have voted much past this slot without another write.
@@ -80,21 +80,21 @@ struct Owner {
     judged_after: Slot,
     have_votes_counted: bool,
     has_failed: bool,
-    condition: (Condition, Tick),
+    condition: (Condition, MonoTime),
 }
 
 /// A slot that this machine has replayed and the owner has not.
 #[derive(Clone, Copy, Debug)]
 struct Lag {
     slot: Slot,
-    since: Tick,
+    since: MonoTime,
     /// The numbers of the first and of the newest heartbeat that showed it.
     beats: (u64, u64),
 }
 
 impl Monitor {
     /// Starts watching. The hold-down begins now.
-    pub fn new(config: AutoConfig, now: Tick) -> Self {
+    pub fn new(config: AutoConfig, now: MonoTime) -> Self {
         Self {
             owner: None,
             silence: Silence::new(config.turn, now),
@@ -109,7 +109,7 @@ impl Monitor {
     }
 
     /// Notes the owner record.
-    pub fn note_owner(&mut self, now: Tick, record: &OwnerRecord, revision: Revision) {
+    pub fn note_owner(&mut self, now: MonoTime, record: &OwnerRecord, revision: Revision) {
         if self.owner.as_ref().is_none_or(|owner| record.term > owner.record.term) {
             if let Some(last) = &self.owner {
                 self.failed_terms += u32::from(last.has_failed && !last.have_votes_counted);
@@ -133,7 +133,7 @@ impl Monitor {
     }
 
     /// Notes a write of the owner: a heartbeat, a vote or a leader slot.
-    pub fn note_write(&mut self, now: Tick, revision: Revision) {
+    pub fn note_write(&mut self, now: MonoTime, revision: Revision) {
         if let Some(owner) = self.owner.as_mut().filter(|owner| revision > owner.newest_write) {
             (owner.newest_write, owner.slot_at_write) = (revision, self.tip.max(self.newest_vote.0));
             (owner.probed_vote, self.hold_down_until) = (None, self.hold_down_until.min(now));
@@ -149,16 +149,16 @@ impl Monitor {
     }
 
     /// Notes what a heartbeat says about the owner's tip.
-    pub fn note_beat(&mut self, beat: &BeatRecord) {
+    pub fn note_beat(&mut self, beat: &HeartbeatRecord) {
         let Some(owner) = self.owner.as_mut().filter(|owner| owner.record.term == beat.term) else { return };
         owner.lag.take_if(|lag| beat.tip >= lag.slot);
         owner.lag.iter_mut().for_each(|lag| lag.beats.1 = lag.beats.1.max(beat.beat));
     }
 
     /// Notes a read of the store. A read does not prove silence: only [`Self::note_probe`] does.
-    pub fn note_read(&mut self, now: Tick, pulse: &Pulse) {
+    pub fn note_read(&mut self, now: MonoTime, pulse: &PairActivity) {
         let Some(found) = &pulse.owner else { return };
-        let (term, newest_write) = (found.value.term, pulse.newest_sign);
+        let (term, newest_write) = (found.value.term, pulse.newest_owner_write);
         // The first read cannot tell how old the owner's writes are.
         let known = if self.owner.is_none() { newest_write } else { found.mod_revision };
         self.note_owner(now, &found.value, known);
@@ -172,12 +172,12 @@ impl Monitor {
         owner.is_active |= presence.is_some_and(|presence| presence.role == "ACTIVE");
         owner.loses_blocks = presence.is_some_and(|presence| presence.reports_lost_blocks());
         // A lag begins with a read, because the watch may deliver old heartbeats.
-        let lag = |beat: &BeatRecord| Lag { slot: self.tip, since: now, beats: (beat.beat, beat.beat) };
+        let lag = |beat: &HeartbeatRecord| Lag { slot: self.tip, since: now, beats: (beat.beat, beat.beat) };
         owner.lag = owner.lag.or(beat.filter(|beat| beat.tip < self.tip).map(lag));
     }
 
     /// Notes the answer to a probe that was sent at `asked`, or `None` if the store did not answer in time.
-    pub fn note_probe(&mut self, asked: Tick, now: Tick, pulse: Option<&Pulse>) {
+    pub fn note_probe(&mut self, asked: MonoTime, now: MonoTime, pulse: Option<&PairActivity>) {
         let Some(pulse) = pulse else { return self.silence.failed(now) };
         self.silence.answered(asked, now);
         self.note_read(now, pulse);
@@ -195,7 +195,7 @@ impl Monitor {
     }
 
     /// Takes in the chain and the latency of the store, and judges the owner's condition. It must be called often.
-    pub fn update(&mut self, now: Tick, chain: &ChainStatus, votes: &VoteLog, latency: Duration) {
+    pub fn update(&mut self, now: MonoTime, chain: &ChainStatus, votes: &VoteLog, latency: Duration) {
         let was_halted = now.since(self.tip_moved_at) >= HALTED_AFTER.max(HALT_SLOTS * chain.schedule.slot_time);
         if chain.tip != self.tip {
             (self.tip, self.tip_moved_at) = (chain.tip, now);
@@ -248,7 +248,7 @@ impl Monitor {
     }
 
     /// Returns the owner record and the evidence as of the last update, once the store has shown an owner.
-    pub fn observe(&self, now: Tick, is_held: bool, is_unfit: bool) -> Option<(&OwnerRecord, Observation)> {
+    pub fn observe(&self, now: MonoTime, is_held: bool, is_unfit: bool) -> Option<(&OwnerRecord, Observation)> {
         let owner = self.owner.as_ref()?;
         let observation = Observation {
             term: owner.record.term,
@@ -284,7 +284,7 @@ impl Monitor {
     }
 
     /// Notes that this node promotes itself. Only the first attempt against an owner counts against the budget.
-    pub fn note_promotion(&mut self, now: Tick, seen: &Observation) {
+    pub fn note_promotion(&mut self, now: MonoTime, seen: &Observation) {
         self.promotions.retain(|(at, ..)| now.since(*at) < HOUR);
         if self.promotions.back().is_none_or(|(_, term, _)| *term != seen.term) {
             self.promotions.push_back((now, seen.term, seen.condition == Condition::Dead));
@@ -297,25 +297,25 @@ impl Monitor {
     }
 
     /// Returns how much of the hourly budget is left.
-    pub fn promotions_left(&self, now: Tick) -> usize {
+    pub fn promotions_left(&self, now: MonoTime) -> usize {
         PROMOTIONS_PER_HOUR.saturating_sub(self.promotions.iter().filter(|(at, ..)| now.since(*at) < HOUR).count())
     }
 
     /// Returns the owner's term if a probe is to be sent now. [`Self::note_probe`] takes the answer.
-    pub fn probe_due(&mut self, now: Tick) -> Option<Term> {
+    pub fn probe_due(&mut self, now: MonoTime) -> Option<Term> {
         self.next_probe().filter(|at| *at <= now)?;
         self.silence.sent(now);
         Some(self.owner.as_ref()?.record.term)
     }
 
-    fn next_probe(&self) -> Option<Tick> {
+    fn next_probe(&self) -> Option<MonoTime> {
         let owner = self.owner.as_ref()?;
         let is_settled = owner.record.released && owner.release.is_some() && self.silence.store_answers();
         (!is_settled).then(|| self.silence.next_probe(owner.record.released))
     }
 
     /// Returns when `probe_due` or `update` should be called next.
-    pub fn next_deadline(&self, now: Tick) -> Tick {
+    pub fn next_deadline(&self, now: MonoTime) -> MonoTime {
         let latest = now + BEAT_EVERY;
         self.next_probe().filter(|at| *at > now).map_or(latest, |at| at.min(latest))
     }
@@ -327,7 +327,7 @@ impl Monitor {
 }
 
 impl Owner {
-    fn new(now: Tick, record: &OwnerRecord, revision: Revision, tip: Slot) -> Self {
+    fn new(now: MonoTime, record: &OwnerRecord, revision: Revision, tip: Slot) -> Self {
         Self {
             record: record.clone(),
             seen_at: now,

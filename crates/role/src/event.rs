@@ -1,9 +1,9 @@
 //! The inputs and outputs of the role machine.
 
 pub use crate::{
-    facts::{Candidate, ChainStatus, ClaimFacts, LeaderSchedule, OwnerSign, StoreFacts},
+    facts::{Candidate, ChainStatus, ClaimFacts, LeaderSchedule, OwnerHeartbeat, StoreFacts},
     file_facts::FileFacts,
-    refusal::{Refused, RefusedKind},
+    refusal::{RefusalKind, RoleRefusal},
     state::{RoleState, Transition},
 };
 
@@ -39,9 +39,9 @@ pub enum Event {
     /// Answers `OpenStore`. All later store calls are for this identity.
     StoreOpened { identity: Pubkey },
     /// Answers `OpenStore`. No store is open now.
-    StoreNotOpened { identity: Pubkey, kind: RefusedKind, reason: String },
+    StoreNotOpened { identity: Pubkey, kind: RefusalKind, reason: String },
     /// An operator has accepted the store with `failover recover`, as it is or without its votes.
-    StoreVouched { tower_forgotten: bool },
+    StoreRecovered { tower_forgotten: bool },
     /// The owner record has changed. `None` means that the watch may have missed a change.
     OwnerChanged(Option<Box<OwnerRecord>>),
     /// Another machine asks the owner to release the identity.
@@ -151,7 +151,7 @@ pub enum Effect {
     /// Tells the operator of a twin.
     Alarm { reason: String },
     /// Answers `set-identity`.
-    Reply { request: RequestId, outcome: Result<HandoverReport, Refused> },
+    Reply { request: RequestId, outcome: Result<HandoverReport, RoleRefusal> },
     /// Ends the process.
     Exit { status: ExitStatus, reason: String },
     /// Logs a change of role, or why there is none.

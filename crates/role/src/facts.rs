@@ -48,7 +48,7 @@ pub struct ChainStatus {
     pub last_vote_replayed: bool,
     pub candidate: Candidate,
     /// The content of the owner's heartbeat, if there is a recent one.
-    pub owner: Option<OwnerSign>,
+    pub owner: Option<OwnerHeartbeat>,
     pub schedule: LeaderSchedule,
 }
 
@@ -62,7 +62,7 @@ pub struct LeaderSchedule {
 
 /// The owner's own account of its position. It can prevent a claim, and never causes one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct OwnerSign {
+pub struct OwnerHeartbeat {
     pub term: Term,
     pub tip: Slot,
     /// The owner sees blocks being finalized.

@@ -16,9 +16,9 @@
 mod since;
 
 use {
-    since::Since,
+    since::ConditionTimer,
     std::{collections::VecDeque, time::Duration},
-    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
+    tandem_types::{MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
 /// The inputs of the catch-up check that are fixed at start-up.
@@ -56,7 +56,7 @@ impl Cluster {
 
 /// The node's view of the cluster at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Sight {
+pub struct ClusterSample {
     /// Highest slot replayed on the fork this node prefers.
     pub tip: Slot,
     pub root: Slot,
@@ -82,7 +82,7 @@ pub struct Sight {
 
 /// The node's progress in catching up with the cluster, for the role machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Judgement {
+pub struct CatchUpStatus {
     /// The slots between our tip and the cluster's, or `u64::MAX` while that is unknown or replay has not begun.
     pub slots_behind: u64,
     /// Nobody has said where the cluster is, and this node has waited for it long enough.
@@ -105,45 +105,45 @@ pub struct Judgement {
 
 /// Looks again and again, and remembers since when things have been as they are.
 #[derive(Debug)]
-pub struct Joining {
+pub struct CatchUp {
     start: Start,
-    seen: Sight,
-    finality_moved_at: Option<Tick>,
+    seen: ClusterSample,
+    finality_moved_at: Option<MonoTime>,
     /// The last time our tip or the cluster's moved.
-    moved_at: Option<Tick>,
-    peers_since: Option<Tick>,
+    moved_at: Option<MonoTime>,
+    peers_since: Option<MonoTime>,
     /// When others first said where they are, and whether they have gone on since.
-    others_since: Option<Tick>,
+    others_since: Option<MonoTime>,
     others_go_on: bool,
     /// The newest slot that was here at the start, as shreds or by a snapshot.
     held: Option<Slot>,
     /// Nobody has named a cluster, and none was found.
     found_nothing: bool,
     /// Since when there has been a shred that is newer than that, and than all that others have said.
-    outrun: Since,
+    outrun: ConditionTimer,
     /// The cluster's tip was known once. From then on it is the others who say where it is.
     has_met: bool,
     has_arrived: bool,
     /// When somebody, and be it this identity's own owner, last reached a newer slot.
-    told_at: Option<Tick>,
+    told_at: Option<MonoTime>,
     /// Tips that were heard of and are not replayed yet, with the time they were first heard of; the oldest first.
-    awaited: VecDeque<(Slot, Tick)>,
-    on_time: Since,
-    near: Since,
+    awaited: VecDeque<(Slot, MonoTime)>,
+    on_time: ConditionTimer,
+    near: ConditionTimer,
     /// Since when it would see that something becomes final.
-    watches: Since,
+    watches: ConditionTimer,
     /// Since when gossip has had peers without a break.
-    connected: Since,
-    looked_at: Option<Tick>,
+    connected: ConditionTimer,
+    looked_at: Option<MonoTime>,
     /// This process stood still until then, and has had no news since that can be trusted to be of now.
-    woke_at: Option<Tick>,
+    woke_at: Option<MonoTime>,
     /// The end of the last pause of this process. Silence counts from here, because a paused process hears nothing.
-    awake_since: Tick,
+    awake_since: MonoTime,
 }
 
 /// The state of this node's search for the cluster's tip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum News {
+enum TipState {
     /// Not enough, so far.
     None,
     /// Nothing, and it has listened for long enough.
@@ -151,12 +151,12 @@ enum News {
     Tip,
 }
 
-impl Joining {
+impl CatchUp {
     /// Creates a tracker that has heard nothing from the cluster yet.
     pub fn new(start: Start) -> Self {
         Self {
             start,
-            seen: Sight::default(),
+            seen: ClusterSample::default(),
             finality_moved_at: None,
             moved_at: None,
             peers_since: None,
@@ -164,50 +164,50 @@ impl Joining {
             others_go_on: false,
             held: None,
             found_nothing: false,
-            outrun: Since::default(),
+            outrun: ConditionTimer::default(),
             has_met: false,
             has_arrived: false,
             told_at: None,
             awaited: VecDeque::new(),
-            on_time: Since::default(),
-            near: Since::default(),
-            watches: Since::default(),
-            connected: Since::default(),
+            on_time: ConditionTimer::default(),
+            near: ConditionTimer::default(),
+            watches: ConditionTimer::default(),
+            connected: ConditionTimer::default(),
             looked_at: None,
             woke_at: None,
-            awake_since: Tick::ZERO,
+            awake_since: MonoTime::ZERO,
         }
     }
 
     /// To be called many times a second: what happens between two looks is not seen.
-    pub fn look(&mut self, now: Tick, sight: &Sight) -> Judgement {
-        self.note_pause(now, sight);
-        self.note(now, sight);
+    pub fn look(&mut self, now: MonoTime, sample: &ClusterSample) -> CatchUpStatus {
+        self.note_pause(now, sample);
+        self.note(now, sample);
         let may_begin = matches!(self.start.cluster, Cluster::Unsaid | Cluster::Restarted(_));
         self.found_nothing |= may_begin && self.finds_nothing(now);
-        let news = if sight.tip >= self.start.replay_until { self.news(now) } else { News::None };
-        self.has_met |= news == News::Tip;
-        let is_known = news != News::None;
-        let behind = sight.cluster_tip.saturating_sub(sight.tip);
+        let news = if sample.tip >= self.start.replay_until { self.news(now) } else { TipState::None };
+        self.has_met |= news == TipState::Tip;
+        let is_known = news != TipState::None;
+        let behind = sample.cluster_tip.saturating_sub(sample.tip);
         let is_near = behind <= self.start.near_slots_max;
         self.on_time.note(now, is_known && self.is_on_time(now));
         self.near.note(now, is_known && is_near);
-        let is_stuck = sight.holds_third && self.is_stuck(now);
-        let is_silent = news == News::Silence && is_near;
+        let is_stuck = sample.holds_third && self.is_stuck(now);
+        let is_silent = news == TipState::Silence && is_near;
         let begins = self.begins(now, news);
         self.has_arrived |= is_known && (behind <= ARRIVED_WITHIN || self.near.lasts(now, ON_TIME_FOR) || is_stuck);
         self.watches.note(now, is_silent || is_known && self.has_arrived);
         let root_advancing = self.finality_moved_at.is_some_and(|at| now.since(at) < FINALITY_STALE);
         let stands_still = !root_advancing && self.watches.lasts(now, FINALITY_STALE);
-        self.connected.note(now, sight.has_peers);
+        self.connected.note(now, sample.has_peers);
         let is_informed = self.connected.lasts(now, ALONE_AFTER) && !self.is_outrun(now);
-        Judgement {
+        CatchUpStatus {
             slots_behind: match news {
-                News::None => u64::MAX,
-                News::Silence | News::Tip if is_silent || self.woke_at.is_some() => u64::MAX,
+                TipState::None => u64::MAX,
+                TipState::Silence | TipState::Tip if is_silent || self.woke_at.is_some() => u64::MAX,
                 // A tip that nobody delivers is not the cluster's.
-                News::Silence | News::Tip if is_stuck => 0,
-                News::Silence | News::Tip => behind,
+                TipState::Silence | TipState::Tip if is_stuck => 0,
+                TipState::Silence | TipState::Tip => behind,
             },
             is_silent,
             is_deaf: self.joins() && self.moved_at.is_none_or(|at| now.since(at) >= ALONE_AFTER),
@@ -215,58 +215,60 @@ impl Joining {
             begins,
             root_advancing,
             stands_still,
-            is_halted: sight.under_alpenglow && stands_still && is_near && is_informed,
-            root_needs_us: begins || sight.holds_third && is_known && (is_stuck || self.follows(now)),
+            is_halted: sample.under_alpenglow && stands_still && is_near && is_informed,
+            root_needs_us: begins || sample.holds_third && is_known && (is_stuck || self.follows(now)),
         }
     }
 
     /// Detects a pause of the process, after which both tips and the packets waiting in its sockets are stale.
-    fn note_pause(&mut self, now: Tick, sight: &Sight) {
+    fn note_pause(&mut self, now: MonoTime, sample: &ClusterSample) {
         let looked_at = self.looked_at.replace(now);
-        if now.since(looked_at.unwrap_or(Tick::ZERO)) >= PAUSE_MIN {
+        if now.since(looked_at.unwrap_or(MonoTime::ZERO)) >= PAUSE_MIN {
             self.woke_at = looked_at.and(Some(now));
             self.awake_since = now;
             for unbroken in [&mut self.outrun, &mut self.on_time, &mut self.near, &mut self.watches] {
                 unbroken.note(now, false);
             }
         }
-        let is_over = if sight.cluster_tip > self.seen.cluster_tip { FIRST_NEWS_FOR } else { HEARD_FOR };
+        let is_over = if sample.cluster_tip > self.seen.cluster_tip { FIRST_NEWS_FOR } else { HEARD_FOR };
         self.woke_at = self.woke_at.filter(|at| now.since(*at) < is_over);
     }
 
     /// Returns for how long this process has been running without a pause since `at`.
-    fn awake_for(&self, now: Tick, at: Tick) -> Duration {
+    fn awake_for(&self, now: MonoTime, at: MonoTime) -> Duration {
         now.since(at.max(self.awake_since))
     }
 
-    fn note(&mut self, now: Tick, sight: &Sight) {
-        let before = std::mem::replace(&mut self.seen, *sight);
+    fn note(&mut self, now: MonoTime, sample: &ClusterSample) {
+        let before = std::mem::replace(&mut self.seen, *sample);
         // A third of the stake trails the newest leader only slightly. Before any vote is heard, each new shred counts.
-        let ahead = if sight.others_heard { NEWEST_AHEAD } else { 0 };
-        let told = sight.cluster_tip.max(sight.tip).saturating_add(ahead);
-        let held = *self.held.get_or_insert(sight.newest_shred.max(sight.tip));
-        self.outrun.note(now, sight.newest_shred > told.max(held));
-        if self.hears_finality(now) && (sight.root > before.root || sight.confirmed > before.confirmed) {
+        let ahead = if sample.others_heard { NEWEST_AHEAD } else { 0 };
+        let told = sample.cluster_tip.max(sample.tip).saturating_add(ahead);
+        let held = *self.held.get_or_insert(sample.newest_shred.max(sample.tip));
+        self.outrun.note(now, sample.newest_shred > told.max(held));
+        if self.hears_finality(now) && (sample.root > before.root || sample.confirmed > before.confirmed) {
             self.finality_moved_at = Some(now);
         }
-        if (sight.tip, sight.cluster_tip, sight.newest_shred) != (before.tip, before.cluster_tip, before.newest_shred) {
+        if (sample.tip, sample.cluster_tip, sample.newest_shred)
+            != (before.tip, before.cluster_tip, before.newest_shred)
+        {
             self.moved_at = Some(now);
         }
-        if sight.has_peers {
+        if sample.has_peers {
             self.peers_since.get_or_insert(now);
         }
-        if sight.others_heard {
+        if sample.others_heard {
             let since = *self.others_since.get_or_insert(now);
-            self.others_go_on |= sight.cluster_tip > before.cluster_tip && now.since(since) >= FIRST_NEWS_FOR;
+            self.others_go_on |= sample.cluster_tip > before.cluster_tip && now.since(since) >= FIRST_NEWS_FOR;
         }
-        if sight.cluster_tip > before.cluster_tip {
+        if sample.cluster_tip > before.cluster_tip {
             self.told_at = Some(now);
             // When it is full, the oldest alone say that we are late.
             if self.awaited.len() < AWAITED_MAX {
-                self.awaited.push_back((sight.cluster_tip, now));
+                self.awaited.push_back((sample.cluster_tip, now));
             }
         }
-        while self.awaited.front().is_some_and(|(slot, _)| *slot <= sight.tip) {
+        while self.awaited.front().is_some_and(|(slot, _)| *slot <= sample.tip) {
             self.awaited.pop_front();
         }
     }
@@ -283,58 +285,58 @@ impl Joining {
 
     /// Returns whether local finality reflects the cluster. Replaying the blockstore does not, as an isolated node does
     /// that too. Nor do blocks from before other voters were heard, unless our own votes can have finalized them.
-    fn hears_finality(&self, now: Tick) -> bool {
+    fn hears_finality(&self, now: MonoTime) -> bool {
         let is_ours = (!self.joins() || self.seen.holds_third) && self.seen.tip >= self.start.replay_until;
-        self.news(now) != News::None && (self.seen.others_heard || is_ours)
+        self.news(now) != TipState::None && (self.seen.others_heard || is_ours)
     }
 
     /// Returns whether the cluster's tip is known, since silence must not pass for slot 0. The first data may be stale,
     /// but a vote cast while this node listens is not, and a current shred exposes repaired blocks as old.
-    fn news(&self, now: Tick) -> News {
+    fn news(&self, now: MonoTime) -> TipState {
         if !self.joins() || self.has_met {
-            return News::Tip;
+            return TipState::Tip;
         }
-        let listens_for = self.awake_for(now, self.peers_since.unwrap_or(Tick::ZERO));
+        let listens_for = self.awake_for(now, self.peers_since.unwrap_or(MonoTime::ZERO));
         let is_outrun = self.is_outrun(now);
         let is_enough = listens_for >= if self.seen.others_asked { ASKED_FOR } else { ALONE_AFTER };
         match self.seen.others_heard {
-            _ if is_outrun => News::None,
-            true if self.others_go_on || listens_for >= HEARD_FOR => News::Tip,
+            _ if is_outrun => TipState::None,
+            true if self.others_go_on || listens_for >= HEARD_FOR => TipState::Tip,
             // Where the owner has all the stake, nobody else is there to speak.
-            false if is_enough && self.told_at.is_some_and(|at| now.since(at) < ALONE_AFTER) => News::Tip,
-            false if is_enough => News::Silence,
-            true | false => News::None,
+            false if is_enough && self.told_at.is_some_and(|at| now.since(at) < ALONE_AFTER) => TipState::Tip,
+            false if is_enough => TipState::Silence,
+            true | false => TipState::None,
         }
     }
 
-    fn is_outrun(&self, now: Tick) -> bool {
+    fn is_outrun(&self, now: MonoTime) -> bool {
         self.outrun.0.is_some() && !self.outrun.lasts(now, OUTRUN_MAX)
     }
 
     /// Returns whether no peer has a block after the genesis or the restart. A live cluster's nodes contact its first
     /// voter by themselves. But they may be waiting for the first block, so the wait for their answer is bounded.
-    fn finds_nothing(&self, now: Tick) -> bool {
-        let Sight { tip, newest_shred, has_peers, others_asked, .. } = self.seen;
+    fn finds_nothing(&self, now: MonoTime) -> bool {
+        let ClusterSample { tip, newest_shred, has_peers, others_asked, .. } = self.seen;
         let is_answered = others_asked || !has_peers;
         let first = self.start.cluster.first();
-        let patience = if is_answered { ALONE_AFTER } else { OUTRUN_MAX };
-        tip == first && newest_shred <= first && self.awake_for(now, Tick::ZERO) >= patience
+        let wait_max = if is_answered { ALONE_AFTER } else { OUTRUN_MAX };
+        tip == first && newest_shred <= first && self.awake_for(now, MonoTime::ZERO) >= wait_max
     }
 
     /// Returns whether the cluster has finalized no block yet, so that this identity cannot have voted before. Every
     /// voter is needed then, however small its stake.
-    fn begins(&self, now: Tick, news: News) -> bool {
-        let Sight { tip, root, confirmed, others_asked, has_certificate, under_alpenglow, .. } = self.seen;
+    fn begins(&self, now: MonoTime, news: TipState) -> bool {
+        let ClusterSample { tip, root, confirmed, others_asked, has_certificate, under_alpenglow, .. } = self.seen;
         // After the first leader window, a leader needs certificates to complete a block. Such a block proves that
         // somebody has voted, even if no footer carries the certificates yet.
         let first_window_end = self.start.cluster.first().saturating_add(1) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
         let has_certificate = has_certificate || (under_alpenglow && tip > first_window_end);
         let is_quiet = self.moved_at.is_none_or(|at| self.awake_for(now, at) >= QUIET_FOR);
         let has_none = match news {
-            News::None => false,
-            News::Tip if !self.joins() => self.start.cluster == Cluster::Begun || self.found_nothing,
-            News::Tip => self.follows(now),
-            News::Silence => others_asked && is_quiet,
+            TipState::None => false,
+            TipState::Tip if !self.joins() => self.start.cluster == Cluster::Begun || self.found_nothing,
+            TipState::Tip => self.follows(now),
+            TipState::Silence => others_asked && is_quiet,
         };
         // The cluster may have begun while this process was paused.
         let is_current = self.woke_at.is_none();
@@ -342,12 +344,12 @@ impl Joining {
     }
 
     /// Nothing that was heard of has been waiting for long.
-    fn is_on_time(&self, now: Tick) -> bool {
+    fn is_on_time(&self, now: MonoTime) -> bool {
         self.awaited.front().is_none_or(|(_, at)| now.since(*at) <= LATE_AFTER)
     }
 
     /// Where nothing becomes final, only following shows that this node is on the cluster's fork.
-    fn follows(&self, now: Tick) -> bool {
+    fn follows(&self, now: MonoTime) -> bool {
         !self.joins()
             || !self.seen.others_heard
             || self.on_time.lasts(now, ON_TIME_FOR)
@@ -355,7 +357,7 @@ impl Joining {
     }
 
     /// Neither we nor the cluster get any further, and nothing becomes final: if it takes us to go on, then from here.
-    fn is_stuck(&self, now: Tick) -> bool {
+    fn is_stuck(&self, now: MonoTime) -> bool {
         self.moved_at.is_some_and(|at| self.awake_for(now, at) >= STUCK_AFTER)
             && self.finality_moved_at.is_none_or(|at| now.since(at) >= STUCK_AFTER)
     }

@@ -23,8 +23,8 @@ pub mod vote_log;
 pub use {
     config::{Config, ConfiguredRole, Failback, OnLoss, OnRestart},
     event::{
-        Candidate, ChainStatus, ClaimFacts, Effect, Event, HandoverReport, NodeIdentity, ReadId, Refused, RefusedKind,
-        RequestId, RoleState, SetIdentity, StoreCall, StoreFacts, TowerSource, Transition,
+        Candidate, ChainStatus, ClaimFacts, Effect, Event, HandoverReport, NodeIdentity, ReadId, RefusalKind,
+        RequestId, RoleRefusal, RoleState, SetIdentity, StoreCall, StoreFacts, TowerSource, Transition,
     },
     machine::Machine,
     tandem_types::ExitStatus,

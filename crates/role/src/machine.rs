@@ -32,17 +32,17 @@ use {
     crate::{
         ExitStatus,
         config::{Config, ConfiguredRole, OnRestart},
-        event::{ChainStatus, Effect, Event, HandoverReport, ReadId, RefusedKind, RoleState, StoreFacts, Transition},
+        event::{ChainStatus, Effect, Event, HandoverReport, ReadId, RefusalKind, RoleState, StoreFacts, Transition},
         policy::Interruption,
     },
-    active::Active,
+    active::ActiveOwner,
     attempt::{Attempt, Trigger},
     handover::Successor,
     requests::SharedRequest,
     std::{collections::BTreeMap, time::Duration},
     step_down::{Loss, StepDown},
     takeover::Takeover,
-    tandem_types::{InstanceId, Pubkey, Slot, Term, Tick},
+    tandem_types::{InstanceId, MonoTime, Pubkey, Slot, Term},
 };
 
 /// The role machine of one process.
@@ -59,7 +59,7 @@ pub struct Machine {
     has_identity_key: bool,
     state: State,
     /// The time of the event that is being handled, and its effects so far.
-    now: Tick,
+    now: MonoTime,
     out: Vec<Effect>,
     chain: ChainStatus,
     /// The tip goes back when another fork becomes the heaviest, but votes may have been cast up to this slot.
@@ -67,11 +67,11 @@ pub struct Machine {
     /// See [`crate::policy::Situation::is_starting`]. A node reclaims only once, or two machines would take turns.
     is_starting: bool,
     /// A failed attempt is not repeated before this time.
-    retry_at: Tick,
+    retry_at: MonoTime,
     /// A claim was never answered. If the store turns out to name this process, it claims again.
     is_claim_unresolved: bool,
     /// The last term that this process owned, why it stopped voting, and when.
-    last_term: Option<(Term, Interruption, Tick)>,
+    last_term: Option<(Term, Interruption, MonoTime)>,
     last_takeover: Option<HandoverReport>,
     successor: Option<Successor>,
     shared_request: SharedRequest,
@@ -83,18 +83,18 @@ pub struct Machine {
     is_behind_chain: bool,
     /// The cluster's tip when the quarantine began. Any vote that the store has lost is older.
     quarantined_at: Option<Slot>,
-    seen: Seen,
-    seen_in_other_stores: BTreeMap<Pubkey, Seen>,
+    seen: SeenState,
+    seen_in_other_stores: BTreeMap<Pubkey, SeenState>,
     watermark: Option<Slot>,
     read: Read,
     /// The identity whose store is being opened, and the last error of such an attempt.
     opening: Option<Pubkey>,
     open_error: Option<String>,
     /// When a standby reads the store next.
-    poll_at: Option<Tick>,
+    poll_at: Option<MonoTime>,
     store_latency: Duration,
     /// These two keep a lasting refusal from being logged again and again.
-    logged_objection: Option<(RefusedKind, Option<Pubkey>)>,
+    logged_objection: Option<(RefusalKind, Option<Pubkey>)>,
     logged_unknown_history: Option<&'static str>,
 }
 
@@ -104,7 +104,7 @@ enum State {
     /// The role is still STANDBY, and nothing has changed yet.
     Attempt(Box<Attempt>),
     Takeover(Box<Takeover>),
-    Active(Active),
+    Active(ActiveOwner),
     StepDown(Box<StepDown>),
     /// The process exits, and ignores all events.
     Ended(RoleState),
@@ -112,7 +112,7 @@ enum State {
 
 /// The newest state that an identity's store has shown. A store that later shows less is quarantined (I6).
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct SeenState {
     last_vote: Option<Slot>,
     term: Term,
     /// An operator has accepted that the store has lost its votes.
@@ -123,7 +123,7 @@ struct Seen {
 #[derive(Debug, Default)]
 struct Read {
     id: ReadId,
-    sent_at: Tick,
+    sent_at: MonoTime,
     /// The newest vote that was known when the read was sent. The answer must not be older.
     known_vote: Option<Slot>,
     /// The latest answer, with the vote that was known before it.
@@ -146,12 +146,12 @@ impl Machine {
             standby_identity,
             has_identity_key: true,
             state: State::Standby,
-            now: Tick::ZERO,
+            now: MonoTime::ZERO,
             out: Vec::new(),
             chain: ChainStatus::default(),
             highest_tip: 0,
             is_starting,
-            retry_at: Tick::ZERO,
+            retry_at: MonoTime::ZERO,
             is_claim_unresolved: false,
             last_term: None,
             last_takeover: None,
@@ -161,7 +161,7 @@ impl Machine {
             quarantine: None,
             is_behind_chain: false,
             quarantined_at: None,
-            seen: Seen::default(),
+            seen: SeenState::default(),
             seen_in_other_stores: BTreeMap::new(),
             watermark: None,
             read: Read::default(),
@@ -221,7 +221,7 @@ impl Machine {
     }
 
     /// Handles one event, and appends its effects to `out`.
-    pub fn handle(&mut self, now: Tick, event: Event, out: &mut Vec<Effect>) {
+    pub fn handle(&mut self, now: MonoTime, event: Event, out: &mut Vec<Effect>) {
         self.now = now;
         if !self.is_about_previous_store(&event) {
             self.dispatch(event);
@@ -260,7 +260,7 @@ impl Machine {
             }
             Event::StoreOpened { identity } => self.store_opened(identity),
             Event::StoreNotOpened { identity, kind, reason } => self.store_not_opened(identity, kind, reason),
-            Event::StoreVouched { tower_forgotten } => self.end_quarantine(tower_forgotten),
+            Event::StoreRecovered { tower_forgotten } => self.end_quarantine(tower_forgotten),
             Event::OwnerChanged(owner) if self.term().is_some() => self.owner_changed(owner.as_deref()),
             Event::OwnerChanged(owner) => self.standby_owner_changed(owner.as_deref()),
             Event::IntentSeen(intent) => self.intent_seen(&intent),
@@ -302,7 +302,7 @@ impl Machine {
     }
 
     /// Returns when `Event::Timer` is due.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         let own = match &self.state {
             State::Standby => self.poll_at,
             State::Attempt(attempt) => attempt.next_deadline(),
@@ -334,7 +334,7 @@ impl Machine {
     }
 
     fn remember(&mut self, facts: &StoreFacts) {
-        self.seen = Seen {
+        self.seen = SeenState {
             last_vote: self.seen.last_vote.max(facts.last_vote),
             term: facts.owner.as_ref().map_or(self.seen.term, |owner| owner.term.max(self.seen.term)),
             is_loss_accepted: facts.accepted,

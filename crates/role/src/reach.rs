@@ -10,28 +10,28 @@
 
 use {
     std::{collections::BTreeMap, time::Duration},
-    tandem_types::{Pubkey, Slot, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot},
 };
 
 /// The latest voted slot of each vote account, from votes whose signature and authorized voter were verified.
 #[derive(Debug, Default)]
-pub struct Reach {
-    said: BTreeMap<Pubkey, Said>,
+pub struct ClusterTipTracker {
+    said: BTreeMap<Pubkey, LatestVote>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Said {
+struct LatestVote {
     slot: Slot,
     /// When a vote for this slot was last seen.
-    at: Tick,
+    at: MonoTime,
 }
 
-impl Reach {
+impl ClusterTipTracker {
     /// Notes a vote. Votes arrive out of order, so a lower slot only replaces one that has not been seen for a while.
-    pub fn note(&mut self, now: Tick, vote_account: Pubkey, slot: Slot) {
-        let said = self.said.entry(vote_account).or_insert(Said { slot, at: now });
+    pub fn note(&mut self, now: MonoTime, vote_account: Pubkey, slot: Slot) {
+        let said = self.said.entry(vote_account).or_insert(LatestVote { slot, at: now });
         if slot >= said.slot || now.since(said.at) >= TAKEN_BACK_AFTER {
-            *said = Said { slot, at: now };
+            *said = LatestVote { slot, at: now };
         }
     }
 
@@ -79,9 +79,9 @@ mod tests {
 
     /// `stakes` of voters 1, 2, … ; `said` in order: (second, voter, slot).
     fn check(stakes: &[u64], said: &[(u64, u8, Slot)], expected: Slot) {
-        let mut reach = Reach::default();
+        let mut reach = ClusterTipTracker::default();
         for (second, name, slot) in said {
-            reach.note(Tick::from_millis(second * 1_000), voter(*name), *slot);
+            reach.note(MonoTime::from_millis(second * 1_000), voter(*name), *slot);
         }
         let stake_of = |account: &Pubkey| stakes.get(usize::from(account.to_bytes()[0]) - 1).copied().unwrap_or(0);
         assert_eq!(reach.slot(stake_of, stakes.iter().sum()), expected, "{stakes:?} {said:?}");
@@ -122,22 +122,22 @@ mod tests {
 
     #[test]
     fn ones_own_votes_say_nothing_about_the_others() {
-        let mut reach = Reach::default();
+        let mut reach = ClusterTipTracker::default();
         let stake_of = |account: &Pubkey| if *account == voter(1) { 40 } else { 20 };
-        reach.note(Tick::ZERO, voter(1), 90);
-        reach.note(Tick::ZERO, voter(2), 95);
+        reach.note(MonoTime::ZERO, voter(1), 90);
+        reach.note(MonoTime::ZERO, voter(2), 95);
         assert_eq!(reach.slot(stake_of, 100), 90);
         assert_eq!(reach.slot_of_others(Some(&voter(1)), stake_of, 100), 0, "a fifth of the stake is not a third");
-        reach.note(Tick::ZERO, voter(3), 93);
+        reach.note(MonoTime::ZERO, voter(3), 93);
         assert_eq!(reach.slot_of_others(Some(&voter(1)), stake_of, 100), 93);
         assert_eq!(reach.slot(stake_of, 100), 93, "and nobody was forgotten");
     }
 
     #[test]
     fn it_goes_down_when_the_stakes_say_so() {
-        let mut reach = Reach::default();
-        reach.note(Tick::ZERO, voter(1), 90);
-        reach.note(Tick::ZERO, voter(2), 40);
+        let mut reach = ClusterTipTracker::default();
+        reach.note(MonoTime::ZERO, voter(1), 90);
+        reach.note(MonoTime::ZERO, voter(2), 40);
         assert_eq!(reach.slot(|_| 1, 2), 90);
         assert_eq!(reach.slot(|account| if *account == voter(2) { 9 } else { 1 }, 10), 40);
         assert_eq!(reach.slot(|_| 0, 0), 0);

@@ -4,15 +4,15 @@ use {crate::ExitStatus, std::fmt};
 
 /// Nothing was claimed, or what was claimed was given back; the node is as it was.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Refused {
-    pub kind: RefusedKind,
+pub struct RoleRefusal {
+    pub kind: RefusalKind,
     pub reason: String,
     /// The advice for the operator.
     pub remedy: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RefusedKind {
+pub enum RefusalKind {
     Busy,
     NotCaughtUp,
     WrongVoteAccount,
@@ -33,7 +33,7 @@ pub enum RefusedKind {
     Stopping,
 }
 
-impl RefusedKind {
+impl RefusalKind {
     /// Returns the exit status that reports this refusal.
     pub fn exit_status(self) -> ExitStatus {
         match self {
@@ -54,7 +54,7 @@ impl RefusedKind {
     }
 }
 
-impl fmt::Display for Refused {
+impl fmt::Display for RoleRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "refused: {}; {}", self.reason, self.remedy)
     }

@@ -74,7 +74,7 @@ impl BlockTree {
 }
 
 /// Returns the Alpenglow block id for these FEC set roots and this parent.
-pub fn marked_block_id(set_roots: &[Hash], parent: Slot, parent_id: BlockId) -> BlockId {
+pub fn alpenglow_block_id(set_roots: &[Hash], parent: Slot, parent_id: BlockId) -> BlockId {
     BlockTree::new(set_roots, parent, parent_id).id()
 }
 

@@ -9,15 +9,16 @@ use {
 /// A filter that passes up to two versions of each shred id, which is enough to reveal a duplicate block. It keeps two
 /// generations, and drops the older one when the newer is full.
 #[derive(Debug)]
+#[doc(alias = "ShredDeduper")]
 pub struct Deduper {
-    newer: HashMap<ShredId, Seen>,
-    older: HashMap<ShredId, Seen>,
+    newer: HashMap<ShredId, SeenVersions>,
+    older: HashMap<ShredId, SeenVersions>,
     half: usize,
 }
 
 /// The versions seen of one shred id. They are compared by Merkle root, which ignores the retransmitter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Seen {
+enum SeenVersions {
     One(Hash),
     Two,
 }
@@ -32,9 +33,9 @@ impl Deduper {
     pub fn admit(&mut self, shred: &Shred) -> bool {
         let (id, root) = (shred.id(), shred.merkle_root());
         let seen = match self.newer.get(&id).or_else(|| self.older.get(&id)) {
-            None => Seen::One(root),
-            Some(Seen::One(one)) if *one != root => Seen::Two,
-            Some(Seen::One(_) | Seen::Two) => return false,
+            None => SeenVersions::One(root),
+            Some(SeenVersions::One(one)) if *one != root => SeenVersions::Two,
+            Some(SeenVersions::One(_) | SeenVersions::Two) => return false,
         };
         if self.newer.len() >= self.half {
             self.older = std::mem::take(&mut self.newer);

@@ -6,9 +6,9 @@ use {
         erasure,
         header::{Body, FLAGS_LAST, ShredHeader},
         layout::*,
-        merkle::{self, Tree},
+        merkle::{self, MerkleTree},
         shred::Shred,
-        shredder::Shredded,
+        shredder::ShredBatch,
     },
     tandem_types::{Hash, Signature},
 };
@@ -62,7 +62,7 @@ impl Fault {
 
     /// Returns the last set of `batch` with this fault: 32 data shreds, then 32 coding shreds. The erasure code fits
     /// the changed data shreds, every proof leads to the new Merkle root, and `sign` signs that root.
-    pub fn apply(self, batch: &Shredded, sign: impl Fn(&Hash) -> Signature) -> Vec<Shred> {
+    pub fn apply(self, batch: &ShredBatch, sign: impl Fn(&Hash) -> Signature) -> Vec<Shred> {
         let start = batch.data.len() - DATA_SHREDS_PER_SET;
         let set: Vec<&Shred> = batch.data[start..].iter().chain(&batch.code[start..]).collect();
         let mut headers: Vec<ShredHeader> = set.iter().map(|shred| *shred.header()).collect();
@@ -83,7 +83,7 @@ impl Fault {
         }
 
         let leaf = |(header, payload): (&ShredHeader, &Vec<u8>)| merkle::leaf(payload, header.layout.proof_at());
-        let tree = Tree::new(headers.iter().zip(&payloads).map(leaf));
+        let tree = MerkleTree::new(headers.iter().zip(&payloads).map(leaf));
         let signature = sign(&tree.root());
         let seal = |(place, mut payload): (usize, Vec<u8>)| {
             let layout = headers[place].layout;

@@ -6,6 +6,7 @@ use {
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[doc(alias = "ShredType")]
 pub enum ShredKind {
     Data,
     Code,
@@ -38,6 +39,7 @@ impl ShredId {
 
 /// The identifier of a FEC set of 32 data and 32 coding shreds. `index` is that of its first data shred.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[doc(alias = "ErasureSetId")]
 pub struct FecSetId {
     pub slot: Slot,
     pub index: u32,

@@ -48,6 +48,7 @@ pub(crate) const AT_POSITION: usize = 87;
 
 /// The decoded variant byte of a shred, which determines the offsets of its fields.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[doc(alias = "ShredVariant")]
 pub(crate) struct Layout {
     pub kind: ShredKind,
     /// The number of Merkle proof nodes. Honest leaders use 6, which recovery requires. Before SIMD-0317 agave accepts
@@ -159,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_of_the_protocol() {
+    fn sizes_of_the_protocol() {
         assert_eq!(Layout::data(false).capacity(), 963);
         assert_eq!(Layout::data(true).capacity(), 899);
         for resigned in [false, true] {

@@ -26,7 +26,7 @@ mod verified;
 mod version;
 
 pub use {
-    block_tree::{BlockTree, SetRoot, marked_block_id, proves_parent, proves_set_root},
+    block_tree::{BlockTree, SetRoot, alpenglow_block_id, proves_parent, proves_set_root},
     dedup::Deduper,
     deshred::{Component, DeshredError, Deshredder, block_id},
     header::{Body, Reject, ShredHeader, peek},
@@ -38,7 +38,7 @@ pub use {
     policy::{Discard, Policy, SlotRules, max_slot},
     recover::{RecoverError, recover},
     shred::Shred,
-    shredder::{Cursor, MakeError, ParentError, Shredded, Shredder},
+    shredder::{Cursor, MakeError, ParentError, ShredBatch, Shredder},
     strict::{Violation, check_and_recover},
     verified::VerifiedRoots,
     version::shred_version,

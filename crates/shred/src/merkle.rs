@@ -37,12 +37,12 @@ pub(crate) fn root_of(index: usize, leaf: Node, proof: &[u8]) -> Option<Hash> {
 }
 
 /// The complete Merkle tree of a FEC set.
-pub(crate) struct Tree {
+pub(crate) struct MerkleTree {
     /// Leaves, then each level up to the root.
     nodes: Vec<Node>,
 }
 
-impl Tree {
+impl MerkleTree {
     /// Builds the tree. Panics unless there are exactly 64 leaves.
     pub fn new(leaves: impl Iterator<Item = Node>) -> Self {
         let mut nodes = Vec::with_capacity(2 * SHREDS_PER_SET - 1);
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn every_leaf_proves_its_own_place_only() {
         let leaves: Vec<Node> = (0..64u8).map(|i| Sha256::digest([i]).into()).collect();
-        let tree = Tree::new(leaves.iter().copied());
+        let tree = MerkleTree::new(leaves.iter().copied());
         for index in 0..64 {
             let mut proof = [0; 120];
             tree.write_proof(index, &mut proof);

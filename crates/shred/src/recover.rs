@@ -5,7 +5,7 @@ use {
         erasure,
         header::{Body, ShredHeader},
         layout::*,
-        merkle::{self, Tree},
+        merkle::{self, MerkleTree},
         shred::Shred,
         shredder::{SET_BYTES, split},
         strict::Violation,
@@ -37,7 +37,7 @@ pub enum RecoverError {
 ///
 /// `present` must be verified. Its signature is valid for the recovered shreds, as the rebuilt root must be equal.
 pub fn recover(present: &[Shred]) -> Result<Vec<Shred>, RecoverError> {
-    let set = Set::of(present)?;
+    let set = FecSet::of(present)?;
     let mut payloads = vec![0; SET_BYTES];
     let mut hashes = [None; SHREDS_PER_SET];
     let mut places: Vec<&mut [u8]> = split(&mut payloads).collect();
@@ -68,7 +68,7 @@ pub fn recover(present: &[Shred]) -> Result<Vec<Shred>, RecoverError> {
     }
     let hash =
         |leaf: usize, payload: &[u8]| hashes[leaf].unwrap_or_else(|| merkle::leaf(payload, layout(leaf).proof_at()));
-    let tree = Tree::new(split(&mut payloads).enumerate().map(|(leaf, payload)| hash(leaf, payload)));
+    let tree = MerkleTree::new(split(&mut payloads).enumerate().map(|(leaf, payload)| hash(leaf, payload)));
     if tree.root() != set.root {
         return Err(RecoverError::Inconsistent);
     }
@@ -88,7 +88,7 @@ pub fn recover(present: &[Shred]) -> Result<Vec<Shred>, RecoverError> {
 }
 
 /// The fields that all shreds of a FEC set share.
-struct Set {
+struct FecSet {
     slot: u64,
     version: u16,
     fec_set_index: u32,
@@ -101,7 +101,7 @@ struct Set {
     code: Layout,
 }
 
-impl Set {
+impl FecSet {
     fn of(present: &[Shred]) -> Result<Self, RecoverError> {
         let Some((code, first_code_index)) =
             present.iter().find_map(|shred| Some((shred, shred.header().first_code_index()?)))
@@ -251,7 +251,7 @@ mod tests {
         let mut payloads: Vec<Vec<u8>> = all.iter().map(|shred| shred.payload().to_vec()).collect();
         payloads[40][500] ^= 1;
         let layout = |i| if i < 32 { Layout::data(false) } else { Layout::code(false) };
-        let tree = Tree::new(payloads.iter().enumerate().map(|(i, p)| merkle::leaf(p, layout(i).proof_at())));
+        let tree = MerkleTree::new(payloads.iter().enumerate().map(|(i, p)| merkle::leaf(p, layout(i).proof_at())));
         let signature = leader().sign_message(tree.root().as_ref());
         let evil: Vec<Shred> = payloads
             .into_iter()

@@ -8,7 +8,7 @@ use {
         erasure,
         header::{Body, FLAG_DATA_COMPLETE, FLAGS_LAST, REFERENCE_TICK_MAX, ShredHeader},
         layout::*,
-        merkle::{self, Tree},
+        merkle::{self, MerkleTree},
         shred::Shred,
     },
     bytes::Bytes,
@@ -36,7 +36,7 @@ impl Cursor {
 /// The shreds of one batch in index order, and the cursor for the next batch. After a slot's last batch,
 /// `next.chained_root` is the Tower BFT block id.
 #[derive(Clone, Debug)]
-pub struct Shredded {
+pub struct ShredBatch {
     pub data: Vec<Shred>,
     pub code: Vec<Shred>,
     pub next: Cursor,
@@ -95,7 +95,7 @@ impl Shredder {
         cursor: Cursor,
         batch: &[u8],
         last_in_slot: bool,
-    ) -> Result<Shredded, MakeError<E>> {
+    ) -> Result<ShredBatch, MakeError<E>> {
         let mut sign = sign;
         let plans = plan(batch, last_in_slot);
         let end = plans.len().saturating_mul(DATA_SHREDS_PER_SET).saturating_add(cursor.next_index as usize);
@@ -104,7 +104,7 @@ impl Shredder {
         };
         // Chained roots must be computed in order, but all the work before them can run in parallel.
         let prepare = |(number, plan): (usize, &Plan)| self.prepare(cursor, number as u32, plan);
-        let prepared: Vec<Prepared> = if plans.len() < PARALLEL_SETS_MIN {
+        let prepared: Vec<UnsignedSet> = if plans.len() < PARALLEL_SETS_MIN {
             plans.iter().enumerate().map(prepare).collect()
         } else {
             plans.par_iter().enumerate().map(prepare).collect()
@@ -118,7 +118,7 @@ impl Shredder {
             data.extend(shreds);
             chained_root = code.last().expect("invariant: a set has 32 code shreds").merkle_root();
         }
-        Ok(Shredded { data, code, next: Cursor { chained_root, next_index } })
+        Ok(ShredBatch { data, code, next: Cursor { chained_root, next_index } })
     }
 
     /// Serializes `entries` and shreds them with `make`.
@@ -128,12 +128,12 @@ impl Shredder {
         cursor: Cursor,
         entries: &[Entry],
         last_in_slot: bool,
-    ) -> Result<Shredded, MakeError<E>> {
+    ) -> Result<ShredBatch, MakeError<E>> {
         self.make(sign, cursor, &encode_entries(entries)?, last_in_slot)
     }
 
     /// Builds a FEC set as far as it does not depend on the previous set's Merkle root.
-    fn prepare(&self, cursor: Cursor, number: u32, plan: &Plan) -> Prepared {
+    fn prepare(&self, cursor: Cursor, number: u32, plan: &Plan) -> UnsignedSet {
         let fec_set_index = cursor.next_index + number * SET;
         let common = |layout, index, body| ShredHeader {
             slot: self.slot,
@@ -170,7 +170,7 @@ impl Shredder {
             .zip(&headers)
             .map(|(payload, header)| merkle::start_leaf(payload, header.layout.chained_root_at()))
             .collect();
-        Prepared { payloads, headers, leaves }
+        UnsignedSet { payloads, headers, leaves }
     }
 }
 
@@ -199,20 +199,20 @@ fn plan(batch: &[u8], last_in_slot: bool) -> Vec<Plan<'_>> {
     plans
 }
 
-struct Prepared {
+struct UnsignedSet {
     payloads: Vec<u8>,
     headers: Vec<ShredHeader>,
     leaves: Vec<Sha256>,
 }
 
-impl Prepared {
+impl UnsignedSet {
     fn finish<E>(
         self,
         chained_root: &Hash,
         sign: &mut impl FnMut(&Hash) -> Result<Signature, E>,
     ) -> Result<Vec<Shred>, E> {
         let Self { mut payloads, headers, leaves } = self;
-        let tree = Tree::new(leaves.into_iter().map(|leaf| merkle::finish_leaf(leaf, chained_root.as_ref())));
+        let tree = MerkleTree::new(leaves.into_iter().map(|leaf| merkle::finish_leaf(leaf, chained_root.as_ref())));
         let root = tree.root();
         let signature = sign(&root)?;
         for (leaf, (payload, header)) in split(&mut payloads).zip(&headers).enumerate() {

@@ -1,7 +1,7 @@
 //! A leader for the tests of this crate.
 
 use {
-    crate::shredder::{Cursor, Shredded, Shredder},
+    crate::shredder::{Cursor, ShredBatch, Shredder},
     std::convert::Infallible,
     tandem_types::{BlockId, Hash, Keypair, Signature, Signer, Slot},
 };
@@ -20,7 +20,7 @@ pub fn sign(root: &Hash) -> Result<Signature, Infallible> {
 }
 
 /// Shreds `batch` as the first batch of `slot`.
-pub fn make(slot: Slot, parent: Slot, batch: &[u8], last: bool) -> Shredded {
+pub fn make(slot: Slot, parent: Slot, batch: &[u8], last: bool) -> ShredBatch {
     let shredder = Shredder::new(slot, parent, VERSION, REFERENCE_TICK).unwrap();
     shredder.make(sign, Cursor::start(BlockId(Hash::new_from_array([2; 32]))), batch, last).unwrap()
 }

@@ -10,15 +10,15 @@ mod losses;
 mod record;
 mod votes;
 
-pub use record::Votes;
+pub use record::VoteOracle;
 
 use {
     crate::{
         chain::{self, Chain, OTHERS},
         node,
         votor::{ANYBODY, Token},
-        wire::Heard,
-        world::{Event as WorldEvent, MS, SECOND, SLOT, Time, What, World},
+        wire::ConsensusMessage,
+        world::{Event as WorldEvent, MS, NodeEvent, SECOND, SLOT, Time, World},
     },
     std::{
         collections::{BTreeMap, BTreeSet},
@@ -26,8 +26,11 @@ use {
         time::Duration,
     },
     tandem_bls::{AggregateSignature, BlsSecretKey, Vote},
-    tandem_types::{BlockId, BlockKey, Slot, Tick},
-    tandem_votor::{Block, Certificate, Effect, Epoch, Event, Ignored, PAID_AFTER, Record, Stakes, Start, Voter},
+    tandem_types::{BlockId, BlockKey, MonoTime, Slot},
+    tandem_votor::{
+        AdoptedHistory, Block, Certificate, Effect, Epoch, Event, IgnoreReason, NUM_SLOTS_FOR_REWARD, Stakes, Start,
+        Voter,
+    },
 };
 
 pub struct Cluster {
@@ -35,9 +38,9 @@ pub struct Cluster {
     /// The highest slot that any of the other validators knows to be finalized.
     pub finalized: Slot,
     /// The slots for which the cluster has received a vote of our identity, from any process.
-    own_said: BTreeSet<Slot>,
+    own_voted: BTreeSet<Slot>,
     /// The finalization certificates in each block's footer, by block index.
-    footers: BTreeMap<usize, Vec<Heard>>,
+    footers: BTreeMap<usize, Vec<ConsensusMessage>>,
     /// Whether an operator has run `failover recover --last-vote`, which closes the slots up to that vote.
     pub is_stated: bool,
     /// The slots for which the cluster has received at least one shred of our block.
@@ -53,9 +56,9 @@ struct Other {
 }
 
 /// An event for one of the cluster's other validators.
-pub enum News {
+pub enum PeerEvent {
     Timer,
-    Heard(Heard),
+    Heard(ConsensusMessage),
     Block(usize),
     /// The validator has produced a block, or two versions of one slot.
     Made(Vec<usize>),
@@ -83,9 +86,9 @@ impl Cluster {
     /// Returns the other validators, each rooted at the chain's first block.
     pub fn new(chain: &Chain) -> Self {
         Self {
-            others: (0..OTHERS).map(|_| Other::new(chain, 0, Tick::ZERO)).collect(),
+            others: (0..OTHERS).map(|_| Other::new(chain, 0, MonoTime::ZERO)).collect(),
             finalized: 0,
-            own_said: BTreeSet::new(),
+            own_voted: BTreeSet::new(),
             footers: BTreeMap::new(),
             is_stated: false,
             parts: BTreeSet::new(),
@@ -94,22 +97,22 @@ impl Cluster {
 
     /// Returns whether the block of `slot` rewards a vote of ours, or `None` if it is too early to reward any.
     pub fn rewards_own_vote(&self, slot: Slot) -> Option<bool> {
-        (slot > PAID_AFTER).then(|| self.own_said.contains(&(slot - PAID_AFTER)))
+        (slot > NUM_SLOTS_FOR_REWARD).then(|| self.own_voted.contains(&(slot - NUM_SLOTS_FOR_REWARD)))
     }
 
     /// Returns the slot of our newest vote that the blocks up to `tip` have rewarded.
     pub fn own_paid(&self, tip: Slot) -> Option<Slot> {
-        self.own_said.range(..=tip.checked_sub(PAID_AFTER)?).next_back().copied()
+        self.own_voted.range(..=tip.checked_sub(NUM_SLOTS_FOR_REWARD)?).next_back().copied()
     }
 }
 
 impl Other {
     /// Returns a validator that has all blocks up to `root`, and has not voted yet.
-    fn new(chain: &Chain, root: usize, now: Tick) -> Self {
+    fn new(chain: &Chain, root: usize, now: MonoTime) -> Self {
         // The first effects are dropped, because the validator has no block to build on yet.
         let mut out = vec![];
         let mut voter = Voter::new(now, start(chain, root), &mut out);
-        voter.handle(now, Event::Adopt(Record::default()), &mut out);
+        voter.handle(now, Event::Adopt(AdoptedHistory::default()), &mut out);
         Self { voter, blocks: (1..=root).collect(), wake: None, led: 0 }
     }
 }
@@ -131,18 +134,20 @@ pub fn key_of(Block { slot, id }: Block) -> BlockKey {
     BlockKey::new(slot, id.0)
 }
 
-impl<S> From<&Certificate<S>> for Heard {
+impl<S> From<&Certificate<S>> for ConsensusMessage {
     fn from(certificate: &Certificate<S>) -> Self {
         Self::Certificate { proves: certificate.proves, signers: certificate.signers.clone() }
     }
 }
 
-impl Heard {
+impl ConsensusMessage {
     /// Converts the message to a Votor event. `signature` must not be the default value, which counts as absent.
     fn event<S>(self, signature: S) -> Event<S> {
         match self {
-            Heard::Vote { voter: rank, vote } => Event::Vote { rank, vote, signature },
-            Heard::Certificate { proves, signers } => Event::Certificate(Certificate { proves, signature, signers }),
+            ConsensusMessage::Vote { voter: rank, vote } => Event::Vote { rank, vote, signature },
+            ConsensusMessage::Certificate { proves, signers } => {
+                Event::Certificate(Certificate { proves, signature, signers })
+            }
         }
     }
 }
@@ -153,29 +158,29 @@ impl World {
         let Some(cluster) = &self.alpenglow else { return };
         let newest = cluster.others.iter().filter_map(|other| other.blocks.last()).max().copied();
         let host = &mut self.hosts[node];
-        let Some(life) = &mut host.life else { return };
-        let is_quiet = self.now.saturating_sub(life.heard_at) >= SECOND;
-        life.asks_since = life.asks_since.or(Some(self.now)).filter(|_| is_quiet && !host.cluster_cut);
-        if life.asks_since.is_some() {
-            life.sight.parts.extend(&cluster.parts);
-            life.sight.newest = life.sight.newest.max(cluster.parts.last().copied().unwrap_or(0));
+        let Some(process) = &mut host.process else { return };
+        let is_quiet = self.now.saturating_sub(process.heard_at) >= SECOND;
+        process.asks_since = process.asks_since.or(Some(self.now)).filter(|_| is_quiet && !host.cluster_cut);
+        if process.asks_since.is_some() {
+            process.view.parts.extend(&cluster.parts);
+            process.view.newest = process.view.newest.max(cluster.parts.last().copied().unwrap_or(0));
         }
         if let Some(newest) = newest.filter(|newest| is_quiet && !host.cluster_cut && !host.blocks.contains(newest)) {
             let delay = self.rng.between(30 * MS, 400 * MS);
-            self.node_after(delay, node, What::Fetched(newest));
+            self.node_after(delay, node, NodeEvent::Fetched(newest));
         }
     }
 
     /// Schedules the first timer of each of the other validators.
     pub fn begin_alpenglow(&mut self) {
-        (0..OTHERS).for_each(|other| self.after(0, WorldEvent::Other { other, news: News::Timer }));
+        (0..OTHERS).for_each(|other| self.after(0, WorldEvent::Peer { other, news: PeerEvent::Timer }));
     }
 
     /// Starts a twin with the identity's keys and its own vote history. Returns false under Tower BFT.
     pub(super) fn begin_alpenglow_twin(&mut self) -> bool {
         let Some(cluster) = &mut self.alpenglow else { return false };
-        cluster.others.push(Other::new(&self.chain, self.chain.tip(), Tick(self.now)));
-        self.after(0, WorldEvent::Other { other: TWIN, news: News::Timer });
+        cluster.others.push(Other::new(&self.chain, self.chain.tip(), MonoTime(self.now)));
+        self.after(0, WorldEvent::Peer { other: TWIN, news: PeerEvent::Timer });
         true
     }
 
@@ -185,38 +190,38 @@ impl World {
     }
 
     /// Delivers an event to one of the other validators.
-    pub fn other(&mut self, other: usize, news: News) {
+    pub fn other(&mut self, other: usize, news: PeerEvent) {
         let Some(it) = self.alpenglow.as_mut().and_then(|cluster| cluster.others.get_mut(other)) else { return };
         match news {
-            News::Timer => {
+            PeerEvent::Timer => {
                 it.wake = None;
-                self.tell_other(other, Event::Timer);
+                self.send_to_other(other, Event::Timer);
             }
-            News::Heard(heard) => self.tell_other(other, heard.event(ANYBODY)),
-            News::Block(block) => {
+            PeerEvent::Heard(heard) => self.send_to_other(other, heard.event(ANYBODY)),
+            PeerEvent::Block(block) => {
                 for block in self.chain.complete(block, &mut it.blocks) {
                     let (block, parent) = self.chain.with_parent(block);
                     let (block, parent) = (block_of(block), block_of(parent));
-                    self.tell_other(other, Event::Received { block, parent });
-                    self.tell_other(other, Event::Frozen(block));
+                    self.send_to_other(other, Event::Received { block, parent });
+                    self.send_to_other(other, Event::Frozen(block));
                 }
             }
-            News::Made(versions) => self.publish(&versions),
-            News::Withheld(block) => (0..self.hosts.len()).for_each(|node| self.send_block(node, block)),
+            PeerEvent::Made(versions) => self.publish(&versions),
+            PeerEvent::Withheld(block) => (0..self.hosts.len()).for_each(|node| self.send_block(node, block)),
         }
     }
 
-    fn tell_other(&mut self, other: usize, event: Event<Token>) {
+    fn send_to_other(&mut self, other: usize, event: Event<Token>) {
         let Some(cluster) = &mut self.alpenglow else { return };
         let mut effects = vec![];
-        cluster.others[other].voter.handle(Tick(self.now), event, &mut effects);
+        cluster.others[other].voter.handle(MonoTime(self.now), event, &mut effects);
         effects.into_iter().for_each(|effect| self.other_said(other, effect));
         let Some(cluster) = &mut self.alpenglow else { return };
         let Other { voter, wake, .. } = &mut cluster.others[other];
         let at = voter.next_deadline().0.max(self.now + MS);
         if wake.is_none_or(|wake| at < wake) {
             *wake = Some(at);
-            self.at(at, WorldEvent::Other { other, news: News::Timer });
+            self.at(at, WorldEvent::Peer { other, news: PeerEvent::Timer });
         }
     }
 
@@ -228,17 +233,17 @@ impl World {
         }
         match effect {
             Effect::Record { id, votes, .. } => {
-                self.tell_other(other, Event::Recorded(id));
+                self.send_to_other(other, Event::Recorded(id));
                 votes.into_iter().for_each(|proposal| self.cast(other, proposal.vote));
             }
             Effect::Repeat(vote) => self.cast(other, vote),
             Effect::Certificate(Certificate { proves, signers, .. }) => {
-                let heard = Heard::Certificate { proves, signers };
+                let heard = ConsensusMessage::Certificate { proves, signers };
                 (0..self.hosts.len()).for_each(|node| self.send_node(node, heard.clone()));
             }
             Effect::Fetch(block) => {
                 if let Some(block) = self.chain.find(&key_of(block)) {
-                    self.after(50 * MS, WorldEvent::Other { other, news: News::Block(block) });
+                    self.after(50 * MS, WorldEvent::Peer { other, news: PeerEvent::Block(block) });
                 }
             }
             Effect::ParentReady { slot, .. } => self.lead_window(other, slot),
@@ -252,7 +257,7 @@ impl World {
             }
             Effect::Root(_) => {}
             Effect::Fault(fault) => self.oracle.violate("no fault", format!("voter {}: {fault}", rank_of(other))),
-            Effect::Ignored(Ignored::Contradiction { rank, vote }) => {
+            Effect::Ignored(IgnoreReason::Contradiction { rank, vote }) => {
                 self.contradicted(rank, &format!("voter {} refuses {vote:?}", rank_of(other)));
             }
             Effect::Ignored(_) => {}
@@ -261,7 +266,7 @@ impl World {
 
     /// Reports conflicting votes of `rank`. Ours are excused in runs with a twin or with lost vote records.
     fn contradicted(&mut self, rank: usize, what: &str) {
-        if rank != OWN_RANK || !self.oracle.has_broken() && !self.profile.twin {
+        if rank != OWN_RANK || !self.oracle.has_lost_history() && !self.profile.twin {
             self.oracle.violate("I1", format!("{what} of voter {rank}"));
         }
     }
@@ -269,42 +274,42 @@ impl World {
     /// Adds another validator's vote to its own pool, and broadcasts it.
     fn cast(&mut self, other: usize, vote: Vote) {
         if other == TWIN {
-            self.oracle.votes.iter_mut().for_each(|votes| votes.said_elsewhere(vote));
+            self.oracle.votes.iter_mut().for_each(|votes| votes.note_twin_vote(vote));
         }
-        let heard = Heard::Vote { voter: rank_of(other), vote };
-        self.tell_other(other, heard.clone().event(ANYBODY));
+        let heard = ConsensusMessage::Vote { voter: rank_of(other), vote };
+        self.send_to_other(other, heard.clone().event(ANYBODY));
         self.send_others(Some(other), &heard);
         self.send_machines(&heard);
     }
 
     /// Sends a message to the pair's machines. A standby is no voter, so it receives only certificates.
-    fn send_machines(&mut self, heard: &Heard) {
+    fn send_machines(&mut self, heard: &ConsensusMessage) {
         for node in 0..self.hosts.len() {
-            let Some(life) = &self.hosts[node].life else { continue };
-            if Some(life.vault.node().pubkey()) == life.role.machine().identity() {
+            let Some(process) = &self.hosts[node].process else { continue };
+            if Some(process.keyring.node().pubkey()) == process.role.machine().identity() {
                 self.send_node(node, heard.clone());
             }
         }
     }
 
     /// Sends a message to the other validators, with a random delay and without loss.
-    fn send_others(&mut self, from: Option<usize>, heard: &Heard) {
-        if let (Heard::Vote { voter: OWN_RANK, vote }, Some(cluster)) = (heard, &mut self.alpenglow) {
-            cluster.own_said.insert(vote.slot());
+    fn send_others(&mut self, from: Option<usize>, heard: &ConsensusMessage) {
+        if let (ConsensusMessage::Vote { voter: OWN_RANK, vote }, Some(cluster)) = (heard, &mut self.alpenglow) {
+            cluster.own_voted.insert(vote.slot());
         }
         let all = self.alpenglow.as_ref().map_or(0, |cluster| cluster.others.len());
         for other in (0..all).filter(|other| Some(*other) != from) {
             let delay = self.rng.between(5 * MS, 120 * MS);
-            self.after(delay, WorldEvent::Other { other, news: News::Heard(heard.clone()) });
+            self.after(delay, WorldEvent::Peer { other, news: PeerEvent::Heard(heard.clone()) });
         }
     }
 
     /// Sends a message to one of our nodes, unless it is cut off. A lost one is resent only in a standstill.
-    fn send_node(&mut self, node: usize, heard: Heard) {
+    fn send_node(&mut self, node: usize, heard: ConsensusMessage) {
         if self.hosts[node].cluster_cut || self.healed_at.is_none() && self.rng.permille(30) {
             return;
         }
         let delay = self.rng.between(5 * MS, 120 * MS);
-        self.node_after(delay, node, What::Heard(heard));
+        self.node_after(delay, node, NodeEvent::Heard(heard));
     }
 }

@@ -50,7 +50,7 @@ pub struct Chain {
     own_tower_votes: Vec<(BlockKey, Arc<TowerState>)>,
     /// Whether the other validators ignore their lockouts to follow the main fork. This stresses our lockouts, because
     /// a switch proof then exists long before they expire.
-    lawless: bool,
+    ignores_lockouts: bool,
     own_stake: u64,
     /// The slot of the chain's first block.
     first: Slot,
@@ -85,7 +85,7 @@ pub fn stray_key(slot: Slot) -> BlockKey {
 
 impl Chain {
     /// Returns a chain with only its root. With `history`, our identity has voted before it had a vote store.
-    pub fn new(history: bool, lawless: bool, own_stake: u64, account: Account) -> Self {
+    pub fn new(history: bool, ignores_lockouts: bool, own_stake: u64, account: Account) -> Self {
         let mut full = TowerState::default();
         for slot in ROOT_SLOT - 32..ROOT_SLOT {
             full.vote(slot);
@@ -107,7 +107,7 @@ impl Chain {
             side: None,
             side_since: 0,
             own_tower_votes: Vec::new(),
-            lawless,
+            ignores_lockouts,
             account,
             own_stake,
             first: ROOT_SLOT,
@@ -281,7 +281,7 @@ impl Chain {
     }
 
     fn may_vote(&self, other: &Other, tip: usize) -> bool {
-        self.lawless || self.allows(&other.tower, tip)
+        self.ignores_lockouts || self.allows(&other.tower, tip)
     }
 
     /// Returns whether the lockouts of `tower` allow a vote for `tip`.
@@ -291,7 +291,7 @@ impl Chain {
     }
 
     /// Returns the last voted slot of each of the other validators.
-    pub fn others_said(&self) -> [Slot; OTHERS] {
+    pub fn others_last_votes(&self) -> [Slot; OTHERS] {
         std::array::from_fn(|voter| self.others[voter].tower.last_voted_slot().unwrap_or(0))
     }
 

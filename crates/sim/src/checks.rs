@@ -2,13 +2,14 @@
 
 use {
     crate::{
-        alpenglow::Votes,
+        alpenglow::VoteOracle,
         node,
-        world::{SECOND, Time, What, World},
+        world::{NodeEvent, SECOND, Time, World},
     },
     tandem_fence::kv::{KvError, TxnReply},
     tandem_role::event::{
-        ChainStatus, HandoverReport, OwnerSign, Refused, RefusedKind, RequestId, RoleState, StoreFacts, TowerSource,
+        ChainStatus, HandoverReport, OwnerHeartbeat, RefusalKind, RequestId, RoleRefusal, RoleState, StoreFacts,
+        TowerSource,
     },
     tandem_tower_storage::StoredTower,
     tandem_types::{BlockKey, Slot, Term},
@@ -35,12 +36,12 @@ impl World {
 
     /// Notes whether a vote could be signed. An owner that repeatedly cannot sign must release the identity.
     pub fn vote_signed(&mut self, node: usize, signed: bool) {
-        let Some(life) = self.life(node) else { return };
-        life.seen.unsigned = if signed { 0 } else { life.seen.unsigned + 1 };
-        let term = life.role.machine().term().filter(|_| life.seen.unsigned == UNSIGNED_MAX);
+        let Some(process) = self.process(node) else { return };
+        process.seen.unsigned = if signed { 0 } else { process.seen.unsigned + 1 };
+        let term = process.role.machine().term().filter(|_| process.seen.unsigned == UNSIGNED_MAX);
         if let Some(term) = term {
             self.count("owners that cannot sign");
-            self.node_after(JUDGED_WITHIN, node, What::OverBy(term, "its votes cannot be signed", self.now));
+            self.node_after(JUDGED_WITHIN, node, NodeEvent::OverBy(term, "its votes cannot be signed", self.now));
         }
     }
 
@@ -49,7 +50,7 @@ impl World {
         &mut self,
         node: usize,
         request: RequestId,
-        outcome: Result<HandoverReport, Refused>,
+        outcome: Result<HandoverReport, RoleRefusal>,
         unlocked: bool,
     ) {
         let what = match &outcome {
@@ -58,20 +59,20 @@ impl World {
         };
         self.note(node, &what, request.0);
         let owner = self.oracle.owner();
-        let Some(life) = self.life(node) else { return };
-        let claims = std::mem::take(&mut life.seen.claim_out) && owner == Some(life.instance);
-        if claims && outcome.as_ref().is_err_and(|refused| refused.kind == RefusedKind::StoreUnavailable) {
+        let Some(process) = self.process(node) else { return };
+        let claims = std::mem::take(&mut process.seen.claim_out) && owner == Some(process.instance);
+        if claims && outcome.as_ref().is_err_and(|refused| refused.kind == RefusalKind::StoreUnavailable) {
             self.oracle.violate("order", format!("node {node} says that nothing was claimed, and the store names it"));
             return;
         }
-        if !life.requests.remove(&request) {
+        if !process.requests.remove(&request) {
             self.oracle.violate("one answer", format!("node {node} answered {request:?} twice, or unasked"));
             return;
         }
         match outcome {
             Ok(report) if report.role == RoleState::Active => {
-                let no_tower = life.role.claim().is_none_or(|claim| !claim.facts().has_record);
-                if life.seen.insists == Some(request) && no_tower {
+                let no_tower = process.role.claim().is_none_or(|claim| !claim.facts().has_record);
+                if process.seen.insists == Some(request) && no_tower {
                     let what = format!("node {node} became active without a tower, which was required");
                     self.oracle.violate("order", what);
                 }
@@ -83,7 +84,7 @@ impl World {
             Ok(_) => self.count("stepped down on request"),
             Err(refused) => {
                 self.count("set-identity refused");
-                if refused.kind == RefusedKind::NotCaughtUp {
+                if refused.kind == RefusalKind::NotCaughtUp {
                     self.repeat_set_identity(node);
                 }
             }
@@ -91,13 +92,13 @@ impl World {
     }
 
     /// Checks that each process locked its keys before it released the identity in the vote store.
-    pub fn check_let_go(&mut self) {
+    pub fn check_released(&mut self) {
         for instance in std::mem::take(&mut self.oracle.let_go) {
             let unlocked = self
                 .hosts
                 .iter()
-                .filter_map(|host| host.life.as_ref())
-                .any(|life| life.instance == instance && life.vault.is_unlocked());
+                .filter_map(|host| host.process.as_ref())
+                .any(|process| process.instance == instance && process.keyring.is_unlocked());
             if unlocked {
                 self.oracle
                     .violate("locked first", format!("{instance} gave the identity back with its keys unlocked"));
@@ -109,22 +110,22 @@ impl World {
     pub fn check_behind(&mut self, node: usize, term: Term, slot: Slot) {
         if self.oracle.last_stored() < Some(slot) {
             let since = self.now.saturating_sub(JUDGED_WITHIN);
-            self.check_over(node, term, "somebody else votes past its store", since);
+            self.check_stepped_down(node, term, "somebody else votes past its store", since);
         }
     }
 
     /// Checks that a node is no longer active under `term`, after it has had time to step down.
-    pub fn check_over(&mut self, node: usize, term: Term, why: &'static str, since: Time) {
+    pub fn check_stepped_down(&mut self, node: usize, term: Term, why: &'static str, since: Time) {
         // Time in which the process was paused does not count.
         if self.hosts[node].woke_at > since {
-            return self.node_after(JUDGED_WITHIN, node, What::OverBy(term, why, self.now));
+            return self.node_after(JUDGED_WITHIN, node, NodeEvent::OverBy(term, why, self.now));
         }
-        let Some(life) = self.hosts[node].life.as_ref() else { return };
+        let Some(process) = self.hosts[node].process.as_ref() else { return };
         // A store that was restored from a backup can issue the same term twice.
-        if self.oracle.active_from(life.instance, term) > since {
+        if self.oracle.active_from(process.instance, term) > since {
             return;
         }
-        let machine = life.role.machine();
+        let machine = process.role.machine();
         if machine.role() == RoleState::Active && machine.term() == Some(term) {
             self.oracle.violate("I7", format!("node {node} stays active under {term}, though {why}"));
         }
@@ -132,16 +133,17 @@ impl World {
 
     /// Checks that a node claims the identity only when its own view of the chain shows that it could vote.
     pub fn check_claim(&mut self, node: usize) {
-        let Some(life) = self.hosts[node].life.as_ref() else { return };
-        let look = life.role.chain_status();
-        let near = life.role.machine().caught_up_slots_max();
+        let Some(process) = self.hosts[node].process.as_ref() else { return };
+        let look = process.role.chain_status();
+        let near = process.role.machine().caught_up_slots_max();
         let is_behind = !is_near(&look, near) || !is_final(&look);
         // The owner's fresh heartbeat may show that it follows the cluster better than this node does.
-        let knows_better = |owner: OwnerSign| owner.tip > look.tip + near || owner.finalizes && !look.root_advancing;
+        let knows_better =
+            |owner: OwnerHeartbeat| owner.tip > look.tip + near || owner.finalizes && !look.root_advancing;
         if is_behind {
             self.oracle.violate("order", format!("node {node} claims and has not caught up: {look:?}"));
         } else if !self.chain.needs_us()
-            && life.sight.others(&self.chain) == 0
+            && process.view.others(&self.chain) == 0
             && !self.begins_now(look.begins)
             && !self.has_halted(&look)
         {
@@ -150,7 +152,7 @@ impl World {
             self.oracle
                 .violate("order", format!("node {node} claims from an owner that follows the cluster: {look:?}"));
         } else if !look.candidate.authorized_voter_held
-            && !life.sight.candidate(&self.chain, None).authorized_voter_held
+            && !process.view.candidate(&self.chain, None).authorized_voter_held
         {
             self.oracle.violate("order", format!("node {node} claims without the key that signs its votes"));
         }
@@ -162,48 +164,48 @@ impl World {
     }
 
     /// Checks that a node signs or releases within 30 s of its claim, not counting the waits that safety needs.
-    pub fn check_patience(&mut self, node: usize) {
+    pub fn check_signs_in_time(&mut self, node: usize) {
         let (now, hold) = (self.now, self.hosts[node].spec.config.chain_tower_hold_slots);
-        let Some(life) = self.life(node) else { return };
-        let role = life.role.machine().role();
-        let (tip, seen) = (life.role.chain_status().tip, &mut life.seen);
+        let Some(process) = self.process(node) else { return };
+        let role = process.role.machine().role();
+        let (tip, seen) = (process.role.chain_status().tip, &mut process.seen);
         // A newer vote moves the hold a little further.
         let held = seen.source == Some(TowerSource::Chain) && tip < seen.tip_at_claim + hold + 32;
         let waits = matches!(role, RoleState::Acquired | RoleState::Recovered) && !held && tip >= seen.free_from;
         seen.idle_since = seen.idle_since.filter(|_| waits).or(waits.then_some(now));
-        if seen.idle_since.is_some_and(|since| now - since > PATIENCE) {
+        if seen.idle_since.is_some_and(|since| now - since > FIRST_SIGNATURE_WITHIN) {
             self.oracle.violate("liveness", format!("node {node} keeps the identity in {role} and does not sign"));
         }
     }
 
     /// Checks that an owner steps down once its root shows that the vote account has another identity.
     pub fn check_named(&mut self, node: usize) {
-        let Some(life) = self.hosts[node].life.as_mut() else { return };
-        let machine = life.role.machine();
-        let named = life.sight.candidate(&self.chain, None).vote_account_node;
-        let term = machine.term().filter(|term| named != machine.identity() && life.seen.misnamed != Some(*term));
+        let Some(process) = self.hosts[node].process.as_mut() else { return };
+        let machine = process.role.machine();
+        let named = process.view.candidate(&self.chain, None).vote_account_node;
+        let term = machine.term().filter(|term| named != machine.identity() && process.seen.misnamed != Some(*term));
         if let Some(term) = term {
-            life.seen.misnamed = Some(term);
-            self.node_after(JUDGED_WITHIN, node, What::OverBy(term, "its vote account is another's", self.now));
+            process.seen.misnamed = Some(term);
+            self.node_after(JUDGED_WITHIN, node, NodeEvent::OverBy(term, "its vote account is another's", self.now));
         }
     }
 
     /// Checks that `failover plan` on a standby soon reports a quarantined vote store, which would block a takeover.
-    pub fn check_told(&mut self, node: usize) {
+    pub fn check_reported(&mut self, node: usize) {
         let now = self.now;
         let host = &mut self.hosts[node];
-        let Some(life) = host.life.as_mut().filter(|_| host.doubts) else { return };
-        let machine = life.role.machine();
+        let Some(process) = host.process.as_mut().filter(|_| host.doubts) else { return };
+        let machine = process.role.machine();
         let identity = machine.identity().filter(|identity| machine.is_standing_by() && host.memory.doubts(identity));
         let Some(identity) = identity else {
-            life.seen.silent_since = None;
+            process.seen.silent_since = None;
             return;
         };
         let known_vote = machine.recovery().newest_vote();
-        let plan = machine.plan(&identity, &life.sight.candidate(&self.chain, None), &nothing_wrong(), known_vote);
-        if plan.refused.iter().any(|(kind, ..)| *kind == RefusedKind::Quarantined) {
-            life.seen.silent_since = None;
-        } else if now - *life.seen.silent_since.get_or_insert(now) > TOLD_AFTER {
+        let plan = machine.plan(&identity, &process.view.candidate(&self.chain, None), &nothing_wrong(), known_vote);
+        if plan.refused.iter().any(|(kind, ..)| *kind == RefusalKind::Quarantined) {
+            process.seen.silent_since = None;
+        } else if now - *process.seen.silent_since.get_or_insert(now) > TOLD_AFTER {
             let what = format!("node {node} does not believe its store, and its plan does not say so: {plan:?}");
             self.oracle.violate("told", what);
         }
@@ -211,10 +213,10 @@ impl World {
 
     /// Checks that a node unlocks its keys only after it claimed `term` and adopted all votes that it has seen (I6).
     pub fn check_unlock(&mut self, node: usize, term: Term) {
-        let Some(life) = self.hosts[node].life.as_ref() else { return };
-        let (seen, adopted_vote) = (life.seen, life.role.adopted_vote());
+        let Some(process) = self.hosts[node].process.as_ref() else { return };
+        let (seen, adopted_vote) = (process.seen, process.role.adopted_vote());
         // Under Alpenglow there is no tower, so the stored vote history gives the last vote.
-        let bound_by = self.oracle.votes.as_ref().and_then(Votes::bound_until).max(seen.opened);
+        let bound_by = self.oracle.votes.as_ref().and_then(VoteOracle::bound_until).max(seen.opened);
         let adopted = adopted_vote.map(|block| block.slot).max(bound_by);
         if seen.claimed != Some(term) {
             self.oracle.violate("order", format!("node {node} unlocked {term} and had claimed {:?}", seen.claimed));
@@ -222,12 +224,12 @@ impl World {
         if !seen.prepared {
             self.oracle.violate("order", format!("node {node} unlocked before the tower was adopted"));
         }
-        if Some(life.vault.node().pubkey()) != life.role.machine().identity() {
+        if Some(process.keyring.node().pubkey()) != process.role.machine().identity() {
             self.oracle.violate("names", format!("node {node} unlocked under another name"));
         }
-        let look = life.role.chain_status();
-        let is_heir = life.role.machine().identity() == Some(node::heir());
-        self.oracle.unlocked(life.instance, term, self.now);
+        let look = process.role.chain_status();
+        let is_heir = process.role.machine().identity() == Some(node::next_identity());
+        self.oracle.unlocked(process.instance, term, self.now);
         let told = seen.vote_at_claim.max(look.own_vote_on_chain).max(look.own_vote_in_gossip).max(seen.in_store);
         let config = &self.hosts[node].spec.config;
         let hold = config.chain_tower_hold_slots;
@@ -242,7 +244,7 @@ impl World {
                 .violate("I7", format!("node {node} unlocked, though somebody voted for {slot} after its claim"));
         }
         let on_block =
-            adopted_vote.is_none_or(|block| life.sight.bank_hash(block.slot, &self.chain) == Some(block.hash));
+            adopted_vote.is_none_or(|block| process.view.bank_hash(block.slot, &self.chain) == Some(block.hash));
         if !on_block && look.tip < seen.free_from {
             let what = format!("node {node} unlocked at {} without the block of {adopted:?}", look.tip);
             self.oracle.violate("order", what);
@@ -268,31 +270,33 @@ impl World {
     /// Notes the revision and the votes that an etcd reply has shown to a node, for the no-rollback check (I6).
     pub fn learn_from(&mut self, node: usize, answer: &Result<TxnReply, KvError>) {
         let doubts = self.hosts[node].doubts;
-        let Some(life) = self.hosts[node].life.as_mut() else { return };
+        let Some(process) = self.hosts[node].process.as_mut() else { return };
         let Ok(reply) = answer else { return };
         let shown = (reply.store_id, reply.revision);
         // A read may be stale, so only its repetition through etcd's log can show a rollback.
-        if life.seen.is_reading && life.seen.store.is_some_and(|(id, revision)| id == shown.0 && revision > shown.1) {
+        if process.seen.is_reading
+            && process.seen.store.is_some_and(|(id, revision)| id == shown.0 && revision > shown.1)
+        {
             return;
         }
-        if let Some((id, revision)) = life.seen.store
+        if let Some((id, revision)) = process.seen.store
             && (id != shown.0 || revision > shown.1)
         {
-            life.seen.went_back = true;
+            process.seen.went_back = true;
         }
-        life.seen.store = Some(shown);
-        life.seen.in_store_before = life.seen.in_store;
+        process.seen.store = Some(shown);
+        process.seen.in_store_before = process.seen.in_store;
         for last_vote in reply.reads.iter().flatten().filter_map(|entry| self.oracle.last_vote_in(entry)) {
-            life.saw_vote(last_vote);
+            process.saw_vote(last_vote);
             // The contents of a quarantined or rolled-back store prove nothing.
-            if !life.seen.went_back && !doubts {
-                life.seen.in_store = life.seen.in_store.max(last_vote);
+            if !process.seen.went_back && !doubts {
+                process.seen.in_store = process.seen.in_store.max(last_vote);
             }
         }
     }
 
     /// Checks the result of `failover recover`. A store may pass as complete only if the node saw no newer vote in it.
-    pub fn vouched(&mut self, node: usize, done: Option<bool>, as_it_is: bool) {
+    pub fn check_recovery(&mut self, node: usize, done: Option<bool>, as_it_is: bool) {
         self.count(match done {
             Some(false) => "towers given up",
             Some(true) if as_it_is => "stores vouched for",
@@ -302,13 +306,13 @@ impl World {
         let (went_on, done) = (done == Some(true) && !as_it_is, done.is_some());
         self.hosts[node].doubts &= !done;
         let last_stored = self.oracle.last_stored();
-        let Some(life) = self.life(node).filter(|_| done) else { return };
-        (life.seen.store, life.seen.went_back) = (None, false);
+        let Some(process) = self.process(node).filter(|_| done) else { return };
+        (process.seen.store, process.seen.went_back) = (None, false);
         // The store keeps no record of this kind of recovery.
         if went_on {
-            (life.seen.in_store, life.seen.in_store_before) = (None, None);
+            (process.seen.in_store, process.seen.in_store_before) = (None, None);
         }
-        let seen = life.seen.in_store;
+        let seen = process.seen.in_store;
         if as_it_is && last_stored.is_some() && last_stored < seen {
             let what =
                 format!("node {node} believes a store that ends with {last_stored:?}, and was shown {seen:?} before");
@@ -318,8 +322,9 @@ impl World {
 
     /// Handles a voter that stopped at an unknown own vote. For an owner with an intact store, that is a false alarm.
     pub fn check_doubt(&mut self, node: usize, reason: &str) {
-        let owns = self.hosts[node].life.as_ref().is_some_and(|life| Some(life.instance) == self.oracle.owner());
-        if owns && !self.oracle.has_broken() && !self.profile.twin {
+        let owns =
+            self.hosts[node].process.as_ref().is_some_and(|process| Some(process.instance) == self.oracle.owner());
+        if owns && !self.oracle.has_lost_history() && !self.profile.twin {
             self.oracle
                 .violate("no false alarm", format!("node {node} owns the identity, and its voter stops: {reason}"));
         }
@@ -328,17 +333,17 @@ impl World {
 
     /// Schedules a check that a node whose voter has stopped also steps down.
     pub fn voter_stopped(&mut self, node: usize) {
-        let term = self.life(node).and_then(|life| life.role.machine().term());
+        let term = self.process(node).and_then(|process| process.role.machine().term());
         if let Some(term) = term {
-            self.node_after(JUDGED_WITHIN, node, What::OverBy(term, "its voter has stopped", self.now));
+            self.node_after(JUDGED_WITHIN, node, NodeEvent::OverBy(term, "its voter has stopped", self.now));
         }
     }
 
     /// Schedules a check that the owner steps down if the store still lacks another process's vote for `slot` (I7).
     pub fn must_yield(&mut self, node: usize, slot: Slot) {
-        let term = self.life(node).and_then(|life| life.role.machine().term());
+        let term = self.process(node).and_then(|process| process.role.machine().term());
         if let Some(term) = term.filter(|_| self.oracle.last_stored() < Some(slot)) {
-            self.node_after(JUDGED_WITHIN, node, What::Behind(term, slot));
+            self.node_after(JUDGED_WITHIN, node, NodeEvent::Behind(term, slot));
         }
     }
 }
@@ -374,7 +379,7 @@ fn nothing_wrong() -> StoreFacts {
 /// The time that an owner has to step down. It reads the store first, which may take a whole write timeout.
 const JUDGED_WITHIN: Time = 8 * SECOND;
 /// The time allowed from a claim to the first signature: 30 s on the slowest clock, plus a margin for pauses.
-const PATIENCE: Time = 60 * SECOND;
+const FIRST_SIGNATURE_WITHIN: Time = 60 * SECOND;
 /// The time within which a standby must report a quarantine. It covers several polls of the store, and a slow one.
 const TOLD_AFTER: Time = 10 * SECOND;
 /// The number of consecutive unsigned votes after which an owner must step down. It equals the threshold depth.

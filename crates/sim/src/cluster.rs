@@ -3,9 +3,9 @@
 use {
     crate::{
         chain,
-        loner::{LONER, Loner},
+        loner::{OUTSIDE_VOTER, OutsideVoter},
         wire::TowerInput,
-        world::{Event, MS, SECOND, SLOT, What, World},
+        world::{Event, MS, NodeEvent, SECOND, SLOT, World},
     },
     tandem_types::{BlockKey, InstanceId, Slot},
 };
@@ -25,7 +25,7 @@ impl World {
             self.spread(block, None);
         }
         self.rng = rng;
-        self.others_speak(slot);
+        self.gossip_other_votes(slot);
         if self.profile.duplicates && self.healed_at.is_none() && self.rng.permille(80) {
             self.prove_duplicate(slot);
         }
@@ -37,21 +37,21 @@ impl World {
         for node in 0..self.hosts.len() {
             if !self.hosts[node].cluster_cut && !self.rng.permille(150) {
                 let delay = self.rng.between(50 * MS, 3 * SECOND);
-                self.node_after(delay, node, What::Vote(TowerInput::Duplicate(slot)));
+                self.node_after(delay, node, NodeEvent::Vote(TowerInput::Duplicate(slot)));
             }
         }
     }
 
     /// Gossips the other validators' latest votes. One of them, with less than a third of the stake, may lie.
-    fn others_speak(&mut self, slot: Slot) {
-        let mut said = self.chain.others_said();
+    fn gossip_other_votes(&mut self, slot: Slot) {
+        let mut said = self.chain.others_last_votes();
         if self.profile.liar {
             said[0] = slot + self.rng.pick(&[0, 20, 400, 1 << 40]);
         }
         for node in 0..self.hosts.len() {
             if !self.hosts[node].cluster_cut && !self.rng.permille(100) {
                 let delay = self.rng.between(20 * MS, 250 * MS);
-                self.node_after(delay, node, What::Vote(TowerInput::Others(said)));
+                self.node_after(delay, node, NodeEvent::Vote(TowerInput::Others(said)));
             }
         }
     }
@@ -72,7 +72,7 @@ impl World {
         if self.healed_at.is_none() && self.rng.permille(60) {
             delay += self.rng.below(2 * SECOND);
         }
-        self.node_after(delay, node, What::Block(block));
+        self.node_after(delay, node, NodeEvent::Block(block));
     }
 
     /// Lets the pre-migration validator vote on a private fork. The vote never lands, and gossip may delay or lose it.
@@ -103,7 +103,7 @@ impl World {
             self.count("twins");
             self.note(0, "twin begins", 0);
             if !self.begin_alpenglow_twin() {
-                self.twin = Loner::start(self.chain.own_landed(self.chain.tip()).clone());
+                self.twin = OutsideVoter::start(self.chain.own_landed(self.chain.tip()).clone());
             }
         }
     }
@@ -119,7 +119,7 @@ impl World {
         {
             let tower = Box::new(twin.tower().clone());
             let delay = self.rng.between(30 * MS, 300 * MS);
-            self.after(delay, Event::VoteAtCluster(block, tower, LONER));
+            self.after(delay, Event::VoteAtCluster(block, tower, OUTSIDE_VOTER));
         }
     }
 
@@ -134,7 +134,7 @@ impl World {
                 continue;
             }
             let delay = self.rng.between(20 * MS, 250 * MS);
-            self.node_after(delay, node, What::Vote(TowerInput::Seen { block, by }));
+            self.node_after(delay, node, NodeEvent::Vote(TowerInput::Seen { block, by }));
         }
     }
 }

@@ -6,12 +6,12 @@
 use {
     crate::{Violation, rng::Rng},
     std::sync::Arc,
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_producer::{
         block_source::{BlockSources, Service},
         engine_login::{AcceptedWrite, LoginAction},
     },
-    tandem_types::{Keypair, Term, Tick, verify_signature},
+    tandem_types::{Keypair, MonoTime, Term, verify_signature},
 };
 
 #[derive(Default)]
@@ -67,8 +67,8 @@ pub fn run_engine_login_seed(seed: u64) -> Option<Violation> {
     }
     let has_bam = world.rng.permille(700);
     for Machine { sources, .. } in &mut world.machines {
-        sources.configure(Tick::ZERO, Service::Engine, true);
-        sources.configure(Tick::ZERO, Service::Bam, has_bam);
+        sources.configure(MonoTime::ZERO, Service::Engine, true);
+        sources.configure(MonoTime::ZERO, Service::Bam, has_bam);
     }
     while world.now < FAULTS_UNTIL_MS + HEALING_MS {
         world.now += STEP_MS;
@@ -101,9 +101,9 @@ pub fn run_engine_login_seed(seed: u64) -> Option<Violation> {
 
 /// Returns whether a challenge of this length gets BAM a signature of 32 bytes, such as a shred has of its Merkle root.
 fn signs_like_a_shred(bytes: usize) -> bool {
-    let (vault, challenge) = (Arc::new(Vault::new(Keypair::new_from_array([1; 32]))), "c".repeat(bytes));
-    let identity = vault.hold_identity(Keypair::new_from_array([2; 32]));
-    let signed = vault.engine_keys().sign_bam_login(&identity, &vault.unlock(Term(1)), &challenge);
+    let (keyring, challenge) = (Arc::new(Keyring::new(Keypair::new_from_array([1; 32]))), "c".repeat(bytes));
+    let identity = keyring.hold_identity(Keypair::new_from_array([2; 32]));
+    let signed = keyring.engine_keys().sign_bam_login(&identity, &keyring.unlock(Term(1)), &challenge);
     let root = format!("X_OFF_CHAIN_JITO_BAM_V1\0{challenge:c<8.8}");
     signed.is_ok_and(|signature| verify_signature(&signature, &identity, root.as_bytes()))
 }
@@ -152,7 +152,7 @@ impl World {
 
     /// Returns whether the machine has begun a login.
     fn run_machine(&mut self, index: usize) -> bool {
-        let (now, tick, machine) = (self.now, Tick::from_millis(self.now), &mut self.machines[index]);
+        let (now, tick, machine) = (self.now, MonoTime::from_millis(self.now), &mut self.machines[index]);
         if std::mem::take(&mut machine.paused_until) > 0 {
             machine.sources.doubt_ownership(tick);
         }

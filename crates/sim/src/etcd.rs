@@ -5,7 +5,7 @@ use {
     std::collections::{BTreeMap, BTreeSet, VecDeque},
     tandem_fence::{
         kv::{KeyValue, Op, Txn, TxnReply, WatchEvent},
-        memory::Memory,
+        memory::MemoryKv,
     },
     tandem_types::InstanceId,
 };
@@ -16,10 +16,10 @@ const HISTORY: usize = 6;
 const LEASE: Time = 3_000_000_000;
 
 pub struct Etcd {
-    pub memory: Memory,
+    pub memory: MemoryKv,
     /// The previous states of the store, if this run has stale reads.
-    older: Option<VecDeque<Memory>>,
-    pub backup: Option<Memory>,
+    older: Option<VecDeque<MemoryKv>>,
+    pub backup: Option<MemoryKv>,
     /// The time until which etcd has no leader and commits nothing.
     pub no_leader_until: Time,
     pub space: Space,
@@ -40,7 +40,7 @@ pub enum Space {
 }
 
 /// The result of an etcd transaction. Without a reply, the client gets the "database space exceeded" error.
-pub struct Verdict {
+pub struct TxnOutcome {
     pub reply: Option<TxnReply>,
     pub events: Vec<WatchEvent>,
 }
@@ -49,7 +49,7 @@ impl Etcd {
     /// Returns an empty etcd. With `lags`, it keeps old states to serve stale reads.
     pub fn new(store_id: u64, lags: bool) -> Self {
         Self {
-            memory: Memory::new(store_id),
+            memory: MemoryKv::new(store_id),
             older: lags.then(VecDeque::new),
             backup: None,
             no_leader_until: 0,
@@ -60,10 +60,10 @@ impl Etcd {
     }
 
     /// Applies a transaction unless the quota alarm forbids it, and lets the oracle check the change.
-    pub fn apply(&mut self, now: Time, txn: &Txn, writer: Option<InstanceId>, oracle: &mut Oracle) -> Verdict {
+    pub fn apply(&mut self, now: Time, txn: &Txn, writer: Option<InstanceId>, oracle: &mut Oracle) -> TxnOutcome {
         let puts = txn.then.iter().any(|op| matches!(op, Op::Put { .. } | Op::PutLeased { .. }));
         if puts && self.space == Space::Alarm {
-            return Verdict { reply: None, events: Vec::new() };
+            return TxnOutcome { reply: None, events: Vec::new() };
         }
         let crosses = puts && self.space == Space::Short;
         if crosses {
@@ -81,7 +81,7 @@ impl Etcd {
             }
         }
         if self.memory.revision == before {
-            return Verdict { reply: Some(reply).filter(|_| !crosses), events: Vec::new() };
+            return TxnOutcome { reply: Some(reply).filter(|_| !crosses), events: Vec::new() };
         }
         oracle.stored(&self.memory, writer);
         for op in &txn.then {
@@ -95,7 +95,7 @@ impl Etcd {
         let events = changed.map(|(key, (value, at))| {
             WatchEvent::Put(KeyValue { key: key.clone(), value: value.clone(), mod_revision: *at })
         });
-        Verdict { events: events.collect(), reply: Some(reply).filter(|_| !crosses) }
+        TxnOutcome { events: events.collect(), reply: Some(reply).filter(|_| !crosses) }
     }
 
     /// Answers a read as a member would that is `back` writes behind.
@@ -115,7 +115,7 @@ impl Etcd {
     }
 
     /// Restores a backup under a new cluster id, or by mistake the old one. Its leases restart, as in etcd 3.4.23.
-    pub fn restore(&mut self, now: Time, backup: Memory, new_id: Option<u64>) {
+    pub fn restore(&mut self, now: Time, backup: MemoryKv, new_id: Option<u64>) {
         self.older.iter_mut().for_each(VecDeque::clear);
         self.memory = backup;
         let leased = self.leased.iter().filter(|key| self.memory.entries.contains_key(*key));

@@ -5,17 +5,17 @@ use {
         alpenglow,
         etcd::Space,
         fiber::Answer,
-        node::{BEATS, Cut, ERRANDS, Host, Life, PROMISES, RECORDS, ROOT_STALE, Spec},
+        node::{BACKGROUND, Cut, HEARTBEATS, Host, Process, RECORDS, ROOT_STALE, Spec, VOTING},
         profile::{Fault, Weight},
-        promise::Memory,
-        world::{Event, MS, SECOND, SLOT, Time, What, World},
+        promise::LastSeenFiles,
+        world::{Event, MS, NodeEvent, SECOND, SLOT, Time, World},
     },
     std::collections::BTreeSet,
-    tandem_failover::{Consensus, LeadShell, VotorShell},
-    tandem_follow::certified::Follower,
+    tandem_failover::{Consensus, LeaderDriver, VotorDriver},
+    tandem_follow::certified::CommitmentTracker,
     tandem_producer::Leader,
     tandem_role::event::RoleState,
-    tandem_types::{Slot, Tick},
+    tandem_types::{MonoTime, Slot},
 };
 
 impl Host {
@@ -24,12 +24,12 @@ impl Host {
         Self {
             spec,
             consensus: Consensus::TowerBft,
-            life: None,
-            lives: 0,
+            process: None,
+            starts: 0,
             instances: Vec::new(),
             blocks: BTreeSet::new(),
             ledger_root: 0,
-            memory: Memory::default(),
+            memory: LastSeenFiles::default(),
             has_voter: false,
             doubts: false,
             wall_skew_ms: 0,
@@ -47,7 +47,7 @@ impl Host {
 impl World {
     /// Starts a machine's validator, unless it already runs or the machine is not set up.
     pub fn boot(&mut self, node: usize) {
-        if self.hosts[node].life.is_some() || !self.hosts[node].membership.can_boot() {
+        if self.hosts[node].process.is_some() || !self.hosts[node].membership.can_boot() {
             return;
         }
         let salt = self.rng.next();
@@ -56,28 +56,28 @@ impl World {
         let is_late = self.healed_at.is_none() && self.rng.permille(300);
         let identity = self.chain.account.identity_key(if is_late { root } else { now_at });
         let host = &mut self.hosts[node];
-        host.lives += 1;
-        let (number, root) = (host.lives, host.ledger_root);
-        let mut life = Life::boot(node, host, &self.chain, self.now, salt, &identity);
+        host.starts += 1;
+        let (number, root) = (host.starts, host.ledger_root);
+        let mut process = Process::boot(node, host, &self.chain, self.now, salt, &identity);
         if self.alpenglow.is_some() {
             let start = alpenglow::start(&self.chain, host.ledger_root);
-            life.follower = Some(Follower::new(start.root));
-            life.votes = Some(VotorShell::new(Tick::ZERO, start));
-            life.lead = LeadShell::new(life.vault.block_keys(), Leader::alpenglow());
+            process.follower = Some(CommitmentTracker::new(start.root));
+            process.votes = Some(VotorDriver::new(MonoTime::ZERO, start));
+            process.lead = LeaderDriver::new(process.keyring.block_keys(), Leader::alpenglow());
         }
-        host.life = Some(life);
-        let instance = host.life.as_ref().map(|life| life.instance);
+        host.process = Some(process);
+        let instance = host.process.as_ref().map(|process| process.instance);
         host.instances.extend(instance);
         // The blocks in the blockstore are replayed, and the rest is repaired when the next block arrives.
         let kept: Vec<usize> = host.blocks.iter().copied().filter(|block| *block > root).collect();
         self.note(node, "boots", number);
-        for lane in [RECORDS, ERRANDS, PROMISES].into_iter().chain(BEATS) {
+        for lane in [RECORDS, BACKGROUND, VOTING].into_iter().chain(HEARTBEATS) {
             self.drive(node, lane, Answer::Go);
         }
         for block in kept {
             self.executed(node, block);
         }
-        self.node_after(100 * MS, node, What::Look);
+        self.node_after(100 * MS, node, NodeEvent::Look);
     }
 
     /// Kills a node's process. Its memory is lost, but its requests in flight can still arrive.
@@ -85,7 +85,7 @@ impl World {
         let comes_through = self.rng.permille(500);
         let host = &mut self.hosts[node];
         host.memory.end(comes_through);
-        host.life = None;
+        host.process = None;
         host.deferred.clear();
         host.stopped_until = None;
     }
@@ -109,7 +109,7 @@ impl World {
 
     /// Kills the process of a node, which is started again after a while.
     pub fn crash(&mut self, node: usize) {
-        if self.hosts[node].life.is_none() {
+        if self.hosts[node].process.is_none() {
             return;
         }
         self.count("crashes");
@@ -119,7 +119,7 @@ impl World {
 
     fn stop(&mut self, node: usize, span: Time) {
         let host = &mut self.hosts[node];
-        if host.life.is_none() || host.stopped_until.is_some() {
+        if host.process.is_none() || host.stopped_until.is_some() {
             return;
         }
         host.stopped_until = Some(self.now + span);
@@ -130,7 +130,7 @@ impl World {
     }
 
     /// Resumes a paused process whose pause is over, and delivers the events that it has missed.
-    pub fn carry_on(&mut self, node: usize) {
+    pub fn resume_process(&mut self, node: usize) {
         if self.hosts[node].stopped_until.is_none_or(|until| until > self.now) {
             return;
         }
@@ -146,8 +146,8 @@ impl World {
     }
 
     /// Randomly pauses or kills a process between two of its steps. Returns the delay until it continues, if any.
-    pub fn sharp(&mut self, node: usize, _name: &'static str) -> Option<Time> {
-        if self.healed_at.is_some() || !self.rng.permille(self.profile.sharp) {
+    pub fn preempt(&mut self, node: usize, _name: &'static str) -> Option<Time> {
+        if self.healed_at.is_some() || !self.rng.permille(self.profile.preempt) {
             return None;
         }
         self.count("hits between two steps");
@@ -276,9 +276,9 @@ impl World {
             (host.etcd_cut, host.cluster_cut) = (None, false);
             if host.stopped_until.is_some() {
                 host.stopped_until = Some(self.now);
-                self.carry_on(node);
+                self.resume_process(node);
             }
-            if self.hosts[node].life.is_none() {
+            if self.hosts[node].process.is_none() {
                 self.after(SECOND, Event::Boot { node });
             }
             self.gap(node);
@@ -301,8 +301,9 @@ impl World {
         } else if self.now - self.rooted.1 > ROOT_STALE && self.profile.weight != Weight::Needed {
             self.sound_since = self.now;
         }
-        let active =
-            |host: &Host| host.life.as_ref().is_some_and(|life| life.role.machine().role() == RoleState::Active);
+        let active = |host: &Host| {
+            host.process.as_ref().is_some_and(|process| process.role.machine().role() == RoleState::Active)
+        };
         // If the other validators ignore their lockouts, ours may rightly block us for long or forever.
         let (tip, bound) = (self.tip_slot(), self.bound_until());
         if bound > tip + BOUND_FOR_GOOD {
@@ -315,11 +316,11 @@ impl World {
         }
         let voting = self.oracle.released_votes() >= self.votes_at_heal + 3;
         let owner = self.oracle.owner();
-        let impostor = |host: &Host| active(host) && host.life.as_ref().map(|life| life.instance) != owner;
+        let impostor = |host: &Host| active(host) && host.process.as_ref().map(|process| process.instance) != owner;
         // This is the vote account's final identity.
         let named = self.chain.account.identity(Slot::MAX);
         let speaks = |host: &Host| {
-            active(host) && host.life.as_ref().and_then(|life| life.role.machine().identity()) == Some(named)
+            active(host) && host.process.as_ref().and_then(|process| process.role.machine().identity()) == Some(named)
         };
         if voting && self.hosts.iter().any(speaks) && !self.hosts.iter().any(impostor) {
             self.count("live after the faults");
@@ -351,24 +352,26 @@ impl World {
             return;
         }
         // The operator tries the machines in turn, while none of them is taking over.
-        let idle = |host: &Host| host.life.as_ref().is_none_or(|life| life.role.machine().role() == RoleState::Standby);
+        let idle = |host: &Host| {
+            host.process.as_ref().is_none_or(|process| process.role.machine().role() == RoleState::Standby)
+        };
         if since >= 6 * SECOND && self.hosts.iter().all(idle) && (since / SECOND).is_multiple_of(3) {
             let node = (since / SECOND / 3) as usize % self.hosts.len();
-            self.node_after(0, node, What::SetIdentity { contested: true, require_tower: false });
+            self.node_after(0, node, NodeEvent::SetIdentity { contested: true, require_tower: false });
         }
     }
 }
 
 fn describe(host: &Host) -> String {
-    match &host.life {
+    match &host.process {
         None => format!("{} is down", host.spec.config.host),
-        Some(life) => format!(
+        Some(process) => format!(
             "{} {} {:?} {:?} {:?}",
             host.spec.config.host,
-            life.role.machine().role(),
-            life.lanes[RECORDS].state,
-            life.vote.voter().view().role,
-            life.role.chain_status()
+            process.role.machine().role(),
+            process.lanes[RECORDS].state,
+            process.vote.voter().view().role,
+            process.role.chain_status()
         ),
     }
 }

@@ -1,13 +1,13 @@
 //! Runs blocking code as a fiber (a stackful coroutine) that the simulator can schedule.
 //!
-//! `PromiseStore` blocks in `Kv::txn` and `Pace::pause`, and has its own thread in a real node. A fiber yields wherever
+//! `VoteStore` blocks in `Kv::txn` and `RetryClock::pause`, and has its own thread in a real node. A fiber yields wherever
 //! it would block. So the real store code runs unchanged, and any step of another node can come between two of its
 //! calls. Threads that take turns would be twenty times slower.
 //!
 //! A fiber and the simulator exchange data through a thread-local, because only one of them runs at a time.
 
 use {
-    crate::{promise::Inbox, wire::RoleInput},
+    crate::{promise::FiberInput, wire::RoleInput},
     generator::{Generator, Gn},
     std::{cell::RefCell, sync::Arc, time::Duration},
     tandem_failover::VoterInput,
@@ -16,13 +16,13 @@ use {
         records::Nonce,
     },
     tandem_identity::{SignedTowerVote, SignedVotes},
-    tandem_tower_storage::{LeaderSlotClaim, Pace},
+    tandem_tower_storage::{LeaderSlotClaim, RetryClock},
     tandem_types::{Slot, UnixMillis},
 };
 
 /// The reason why a fiber has yielded to the simulator.
 #[derive(Debug)]
-pub enum Ask {
+pub enum Wait {
     /// The fiber waits for the next message in its inbox.
     Input,
     /// The fiber waits for etcd's reply to a transaction.
@@ -39,7 +39,7 @@ pub enum Ask {
 }
 
 pub enum Answer {
-    Input(Inbox),
+    Input(FiberInput),
     Txn(Result<TxnReply, KvError>),
     Go,
 }
@@ -49,7 +49,7 @@ pub enum Out {
     Role(RoleInput),
     Voter(VoterInput),
     /// A request for the store worker, or its result for the voting driver.
-    Lane(Inbox),
+    Lane(FiberInput),
     SlotClaimed(LeaderSlotClaim),
     SlotRefused(Slot),
     Release(Box<SignedTowerVote>),
@@ -57,7 +57,7 @@ pub enum Out {
     /// The vote store refused a write or became unreachable, so this process must step down.
     Over(&'static str),
     /// The result of `failover recover`. `as_it_is` is set if the operator declared the store complete.
-    Vouched {
+    StoreRecovery {
         /// Whether the store's records were kept, or `None` if the recovery was refused.
         done: Option<bool>,
         as_it_is: bool,
@@ -69,7 +69,7 @@ pub enum Out {
 }
 
 #[derive(Default)]
-struct Port {
+struct Mailbox {
     answer: Option<Answer>,
     now: Duration,
     wall: UnixMillis,
@@ -77,7 +77,7 @@ struct Port {
 }
 
 thread_local! {
-    static PORT: RefCell<Port> = RefCell::default();
+    static MAILBOX: RefCell<Mailbox> = RefCell::default();
     /// A counter for unique nonces, whose values do not affect a run.
     static NONCES: RefCell<u64> = const { RefCell::new(0) };
 }
@@ -86,7 +86,7 @@ thread_local! {
 const STACK_WORDS: usize = 0x8000;
 
 pub struct Fiber {
-    coroutine: Generator<'static, (), Ask>,
+    coroutine: Generator<'static, (), Wait>,
 }
 
 impl Fiber {
@@ -94,16 +94,16 @@ impl Fiber {
     pub fn spawn(body: impl FnOnce() + Send + 'static) -> Self {
         let coroutine = Gn::new_opt(STACK_WORDS, move || {
             body();
-            Ask::Ended
+            Wait::Ended
         });
         Self { coroutine }
     }
 
     /// Runs until the fiber waits again. `now` is its clock, `wall` its wall clock.
-    pub fn resume(&mut self, now: Duration, wall: UnixMillis, answer: Answer) -> (Ask, Vec<Out>) {
-        PORT.with_borrow_mut(|port| *port = Port { answer: Some(answer), now, wall, out: Vec::new() });
-        let ask = self.coroutine.resume().unwrap_or(Ask::Ended);
-        (ask, PORT.with_borrow_mut(|port| std::mem::take(&mut port.out)))
+    pub fn resume(&mut self, now: Duration, wall: UnixMillis, answer: Answer) -> (Wait, Vec<Out>) {
+        MAILBOX.with_borrow_mut(|mailbox| *mailbox = Mailbox { answer: Some(answer), now, wall, out: Vec::new() });
+        let ask = self.coroutine.resume().unwrap_or(Wait::Ended);
+        (ask, MAILBOX.with_borrow_mut(|mailbox| std::mem::take(&mut mailbox.out)))
     }
 }
 
@@ -112,15 +112,15 @@ impl Fiber {
     deprecated,
     reason = "the scope that replaces it cannot reach into a `Box<dyn Kv>`, which lives as long as it likes"
 )]
-fn ask(ask: Ask) -> Answer {
+fn ask(ask: Wait) -> Answer {
     generator::yield_with(ask);
-    PORT.with_borrow_mut(|port| port.answer.take()).expect("invariant: a fiber is resumed with an answer")
+    MAILBOX.with_borrow_mut(|mailbox| mailbox.answer.take()).expect("invariant: a fiber is resumed with an answer")
 }
 
 /// Yields until the fiber's next input arrives, and returns it.
-pub fn next_input() -> Inbox {
+pub fn next_input() -> FiberInput {
     loop {
-        if let Answer::Input(input) = ask(Ask::Input) {
+        if let Answer::Input(input) = ask(Wait::Input) {
             return input;
         }
     }
@@ -128,22 +128,22 @@ pub fn next_input() -> Inbox {
 
 /// Yields at a point where the simulator may pause or kill the process.
 pub fn point(name: &'static str) {
-    ask(Ask::Point(name));
+    ask(Wait::Point(name));
 }
 
 /// Queues an output, which the simulator handles when the fiber next yields.
 pub fn send(out: Out) {
-    PORT.with_borrow_mut(|port| port.out.push(out));
+    MAILBOX.with_borrow_mut(|mailbox| mailbox.out.push(out));
 }
 
 /// Returns the monotonic time of the running fiber's process.
 pub fn now() -> Duration {
-    PORT.with_borrow(|port| port.now)
+    MAILBOX.with_borrow(|mailbox| mailbox.now)
 }
 
 /// Returns the wall-clock time of the running fiber's machine.
 pub fn wall_clock() -> UnixMillis {
-    PORT.with_borrow(|port| port.wall)
+    MAILBOX.with_borrow(|mailbox| mailbox.wall)
 }
 
 /// A fiber's client for the simulated etcd. It may hold a token that models the lock of a file store.
@@ -167,7 +167,7 @@ impl Kv for SimKv {
 
 impl SimKv {
     fn call(&self, store: Option<u64>, txn: &Txn, deadline: Duration) -> Result<TxnReply, KvError> {
-        match ask(Ask::Txn { store, txn: txn.clone(), deadline }) {
+        match ask(Wait::Txn { store, txn: txn.clone(), deadline }) {
             Answer::Txn(answer) => answer,
             Answer::Input(_) | Answer::Go => {
                 Err(KvError::Unavailable { endpoint: self.describe(), reason: "no answer".into() })
@@ -178,13 +178,13 @@ impl SimKv {
 
 pub struct SimPace;
 
-impl Pace for SimPace {
+impl RetryClock for SimPace {
     fn now(&mut self) -> Duration {
-        PORT.with_borrow(|port| port.now)
+        MAILBOX.with_borrow(|mailbox| mailbox.now)
     }
 
     fn pause(&mut self, span: Duration) {
-        ask(Ask::Pause(span));
+        ask(Wait::Pause(span));
     }
 
     fn nonce(&mut self) -> Nonce {

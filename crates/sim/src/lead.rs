@@ -2,44 +2,44 @@
 
 mod blocks;
 
-pub use blocks::Producing;
+pub use blocks::OpenBlock;
 
 use {
     crate::{
         alpenglow::{block_of, key_of},
         chain::Chain,
         profile::{Fault, Profile},
-        promise::Inbox,
-        sight::Sight,
+        promise::FiberInput,
+        sight::NodeView,
         wire::{ProducerInput, RoleInput},
-        world::{MS, SLOT, What, World},
+        world::{MS, NodeEvent, SLOT, World},
     },
     blocks::SETS,
     std::time::Duration,
     tandem_env::exit::Failure,
-    tandem_failover::{LeadPort, LeadShell, orders::PromiseInput},
+    tandem_failover::{LeaderDriver, LeaderIo, orders::VotingInput},
     tandem_identity::BlockSigner,
     tandem_producer::{
-        BlockParams, Event, Why,
-        alpenglow::Ready,
-        tower::{Reset, Run},
+        AbandonReason, BlockParams, Event,
+        alpenglow::ReadyParent,
+        tower::{LeaderRange, Reset},
     },
-    tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Tick},
+    tandem_types::{Block, Hash, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot},
 };
 
 /// The simulated I/O of the leader driver. It collects effects, which are performed after the driver returns.
-pub struct Wires<'a> {
+pub struct SimIo<'a> {
     chain: &'a Chain,
     profile: &'a Profile,
-    sight: &'a Sight,
+    view: &'a NodeView,
     /// The block to build on, under Tower BFT.
     parent: Option<usize>,
-    producing: &'a mut Option<Producing>,
-    said: Vec<Said>,
+    producing: &'a mut Option<OpenBlock>,
+    said: Vec<Output>,
 }
 
-enum Said {
-    Post(Box<What>),
+enum Output {
+    Post(Box<NodeEvent>),
     Begun(Slot),
     /// The block was begun before `ParentReady`.
     BegunEarly(Slot),
@@ -51,7 +51,7 @@ enum Said {
     Missed,
 }
 
-impl Wires<'_> {
+impl SimIo<'_> {
     fn next_run(&self, identity: &Pubkey, from: Slot) -> (Option<(Slot, Slot)>, Option<Slot>) {
         let leads = |slot: &Slot| self.profile.leads(*slot) && self.chain.account.identity(*slot) == *identity;
         let Some(first) = (from..from + RUNS_SEEN_SLOTS).find(leads) else { return (None, None) };
@@ -61,22 +61,22 @@ impl Wires<'_> {
     }
 }
 
-impl LeadPort for Wires<'_> {
-    fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure> {
-        self.said.push(Said::Post(Box::new(What::Promise(Inbox::Order(input)))));
+impl LeaderIo for SimIo<'_> {
+    fn send_to_voting(&mut self, input: VotingInput) -> Result<(), Failure> {
+        self.said.push(Output::Post(Box::new(NodeEvent::Voting(FiberInput::Order(input)))));
         Ok(())
     }
 
-    fn run(&self, identity: Option<&Pubkey>, parent: Slot, from: Slot) -> Run {
+    fn run(&self, identity: Option<&Pubkey>, parent: Slot, from: Slot) -> LeaderRange {
         let (mine, others_slot_before) = identity.map_or((None, None), |identity| self.next_run(identity, from));
-        Run { parent, from, mine, others_slot_before }
+        LeaderRange { parent, from, mine, others_slot_before }
     }
 
-    fn anchor(&mut self, _at: Tick, _blockhash: Hash, _tick_height: u64, _params: BlockParams) {}
+    fn anchor(&mut self, _at: MonoTime, _blockhash: Hash, _tick_height: u64, _params: BlockParams) {}
 
     fn reset(&self, identity: Option<&Pubkey>, propagated: bool) -> Option<Reset> {
         let made = &self.chain.blocks[self.parent?];
-        let Run { parent, mine, others_slot_before, .. } = self.run(identity, made.key.slot, made.key.slot + 1);
+        let LeaderRange { parent, mine, others_slot_before, .. } = self.run(identity, made.key.slot, made.key.slot + 1);
         Some(Reset {
             parent,
             parent_id: block_of(made.key).id,
@@ -89,11 +89,11 @@ impl LeadPort for Wires<'_> {
         })
     }
 
-    fn ready(&self, identity: Option<&Pubkey>, first: Slot, parent: Block) -> Ready {
-        Ready {
+    fn ready(&self, identity: Option<&Pubkey>, first: Slot, parent: Block) -> ReadyParent {
+        ReadyParent {
             first,
             parent,
-            is_frozen: self.sight.replayed.get(&parent.slot) == Some(&key_of(parent)),
+            is_frozen: self.view.replayed.get(&parent.slot) == Some(&key_of(parent)),
             is_mine: self.profile.leads(first) && identity == Some(&self.chain.account.identity(first)),
             slot_time: Duration::from_nanos(SLOT),
         }
@@ -101,18 +101,18 @@ impl LeadPort for Wires<'_> {
 
     fn frozen(&self, first: Slot) -> Vec<Block> {
         let window = first..=first | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
-        self.sight.replayed.range(window).map(|(_, key)| block_of(*key)).collect()
+        self.view.replayed.range(window).map(|(_, key)| block_of(*key)).collect()
     }
 
     fn is_free(&self, slot: Slot) -> bool {
-        !self.sight.replayed.contains_key(&slot) && !self.sight.parts.contains(&slot)
+        !self.view.replayed.contains_key(&slot) && !self.view.parts.contains(&slot)
     }
 
-    fn begin(&mut self, _now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
+    fn begin(&mut self, _now: MonoTime, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
         let slot = signer.slot();
         if let Some(parent) = self.chain.find(&key_of(parent)) {
-            *self.producing = Some(Producing::new(parent, signer));
-            self.said.push(Said::Begun(slot));
+            *self.producing = Some(OpenBlock::new(parent, signer));
+            self.said.push(Output::Begun(slot));
         }
         Ok(())
     }
@@ -121,11 +121,11 @@ impl LeadPort for Wires<'_> {
         self.profile.fast_handover
     }
 
-    fn begin_early(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
+    fn begin_early(&mut self, now: MonoTime, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
         self.begin(now, parent, signer)?;
         if let Some(producing) = self.producing {
             (producing.began_early, producing.is_optimistic) = (true, true);
-            self.said.push(Said::BegunEarly(producing.slot));
+            self.said.push(Output::BegunEarly(producing.slot));
         }
         Ok(())
     }
@@ -135,75 +135,79 @@ impl LeadPort for Wires<'_> {
         Ok(())
     }
 
-    fn update_parent(&mut self, _now: Tick, parent: Block) -> Result<(), Failure> {
+    fn update_parent(&mut self, _now: MonoTime, parent: Block) -> Result<(), Failure> {
         let Some(producing) = self.producing else { return Ok(()) };
         producing.parent = self.chain.find(&key_of(parent)).expect("invariant: a frozen block is in the chain");
         producing.is_optimistic = false;
-        self.said.push(Said::Updated(producing.slot));
+        self.said.push(Output::Updated(producing.slot));
         Ok(())
     }
 
-    fn end(&mut self, _now: Tick, slot: Slot) -> Result<(), Failure> {
-        self.said.push(Said::End(slot));
+    fn end(&mut self, _now: MonoTime, slot: Slot) -> Result<(), Failure> {
+        self.said.push(Output::End(slot));
         Ok(())
     }
 
-    fn give_up(&mut self, _now: Tick, _slot: Slot, _why: Why) -> Result<(), Failure> {
+    fn give_up(&mut self, _now: MonoTime, _slot: Slot, _why: AbandonReason) -> Result<(), Failure> {
         if self.producing.take().is_some_and(|producing| producing.began_early) {
-            self.said.push(Said::GivenUpEarly);
+            self.said.push(Output::GivenUpEarly);
         }
         Ok(())
     }
 
-    fn missed(&mut self, _slot: Slot, _why: Why) {
-        self.said.push(Said::Missed);
+    fn missed(&mut self, _slot: Slot, _why: AbandonReason) {
+        self.said.push(Output::Missed);
     }
 
     fn halted(&mut self) -> Result<(), Failure> {
-        self.said.push(Said::Post(Box::new(What::Role(RoleInput::ProducerHalted))));
+        self.said.push(Output::Post(Box::new(NodeEvent::Role(RoleInput::ProducerHalted))));
         Ok(())
     }
 }
 
 impl World {
     /// Calls `act` on a node's leader driver, and performs the resulting effects.
-    fn lead(&mut self, node: usize, act: impl FnOnce(&mut LeadShell, Tick, &mut Wires<'_>) -> Result<(), Failure>) {
+    fn lead(
+        &mut self,
+        node: usize,
+        act: impl FnOnce(&mut LeaderDriver, MonoTime, &mut SimIo<'_>) -> Result<(), Failure>,
+    ) {
         let now = self.now;
-        let Some(life) = self.hosts[node].life.as_mut() else { return };
-        let tick = life.tick(now);
-        let mut wires = Wires {
+        let Some(process) = self.hosts[node].process.as_mut() else { return };
+        let tick = process.tick(now);
+        let mut io = SimIo {
             chain: &self.chain,
             profile: &self.profile,
-            sight: &life.sight,
-            parent: life.lead_parent,
-            producing: &mut life.producing,
+            view: &process.view,
+            parent: process.lead_parent,
+            producing: &mut process.producing,
             said: Vec::new(),
         };
-        let done = act(&mut life.lead, tick, &mut wires);
-        for said in wires.said {
+        let done = act(&mut process.lead, tick, &mut io);
+        for said in io.said {
             match said {
-                Said::Post(what) => self.post(node, *what),
-                Said::Begun(slot) => {
+                Output::Post(what) => self.post(node, *what),
+                Output::Begun(slot) => {
                     self.note(node, "leads", slot);
                     // Under Alpenglow the last FEC set is signed when the driver ends the block.
                     for set in 0..SETS - u32::from(self.alpenglow.is_some()) {
-                        self.node_after(10 * MS + u64::from(set) * 180 * MS, node, What::LeadSet { slot, set });
+                        self.node_after(10 * MS + u64::from(set) * 180 * MS, node, NodeEvent::LeadSet { slot, set });
                     }
                 }
-                Said::BegunEarly(slot) => {
+                Output::BegunEarly(slot) => {
                     self.count("early starts");
                     self.note(node, "starts early", slot);
                     self.fail_over_within_slot(node, 40);
                 }
-                Said::Updated(slot) => {
+                Output::Updated(slot) => {
                     self.count("parent updates");
                     self.note(node, "updates its parent", slot);
                     self.send_marker(node, slot);
                     self.fail_over_within_slot(node, 250);
                 }
-                Said::GivenUpEarly => self.count("early blocks given up"),
-                Said::End(slot) => self.lead_set(node, slot, SETS - 1),
-                Said::Missed => self.count("leader slots missed"),
+                Output::GivenUpEarly => self.count("early blocks given up"),
+                Output::End(slot) => self.lead_set(node, slot, SETS - 1),
+                Output::Missed => self.count("leader slots missed"),
             }
         }
         if let Err(failure) = done {
@@ -222,24 +226,24 @@ impl World {
             self.crash(node);
         }
         let (successor, delay) = ((node + 1) % self.hosts.len(), self.rng.below(100 * MS));
-        self.node_after(delay, successor, What::SetIdentity { contested: true, require_tower: false });
+        self.node_after(delay, successor, NodeEvent::SetIdentity { contested: true, require_tower: false });
     }
 
     fn arm_lead(&mut self, node: usize) {
         let now = self.now;
-        let Some(life) = self.life(node) else { return };
-        let Some(deadline) = life.lead.next_deadline() else { return };
-        let at = life.time_of(deadline).max(now + MS);
-        if life.timers[2].is_none_or(|armed| at < armed) {
-            life.timers[2] = Some(at);
-            self.node_after(at - now, node, What::LeadTimer);
+        let Some(process) = self.process(node) else { return };
+        let Some(deadline) = process.lead.next_deadline() else { return };
+        let at = process.time_of(deadline).max(now + MS);
+        if process.timers[2].is_none_or(|armed| at < armed) {
+            process.timers[2] = Some(at);
+            self.node_after(at - now, node, NodeEvent::LeadTimer);
         }
     }
 
     /// Fires the timer of a node's leader driver, if it is due.
     pub fn lead_timer(&mut self, node: usize) {
         let now = self.now;
-        if !self.life(node).is_some_and(|life| life.takes_timer(2, now)) {
+        if !self.process(node).is_some_and(|process| process.takes_timer(2, now)) {
             return;
         }
         self.lead_event(node, Event::Timer);
@@ -247,22 +251,26 @@ impl World {
 
     /// Gives an input to a node's leader driver, as `stages/producer.rs` in `crates/node` does.
     pub fn producer_take(&mut self, node: usize, input: ProducerInput) {
-        if let (ProducerInput::Reset { block, .. }, Some(life)) = (&input, self.life(node)) {
-            life.lead_parent = Some(*block);
+        if let (ProducerInput::Reset { block, .. }, Some(process)) = (&input, self.process(node)) {
+            process.lead_parent = Some(*block);
         }
-        if let (ProducerInput::ParentReady { first, parent }, Some(life)) = (&input, self.life(node)) {
-            life.ready_parents.insert((*first, *parent));
+        if let (ProducerInput::ParentReady { first, parent }, Some(process)) = (&input, self.process(node)) {
+            process.ready_parents.insert((*first, *parent));
         }
         let is_halt = matches!(input, ProducerInput::Halt { .. });
-        self.lead(node, |shell, now, port| match input {
-            ProducerInput::Reset { propagated, .. } => shell.reset(now, propagated, port),
-            ProducerInput::ParentReady { first, parent } => shell.parent_ready(now, first, parent, port),
-            ProducerInput::Claimed(claim) => shell.claimed(now, claim, port),
-            ProducerInput::Refused(slot) => shell.event(now, Event::SlotRefused { slot }, port),
-            ProducerInput::Allow { identity, permit, after } => shell.allow(now, identity, permit, after, port),
-            ProducerInput::Halt { abandon } => shell.halt(now, abandon, port),
+        self.lead(node, |driver, now, io| match input {
+            ProducerInput::Reset { propagated, .. } => driver.reset(now, propagated, io),
+            ProducerInput::ParentReady { first, parent } => driver.parent_ready(now, first, parent, io),
+            ProducerInput::Claimed(claim) => driver.claimed(now, claim, io),
+            ProducerInput::Refused(slot) => driver.event(now, Event::SlotRefused { slot }, io),
+            ProducerInput::Allow { identity, permit, after } => driver.allow(now, identity, permit, after, io),
+            ProducerInput::Halt { abandon } => driver.halt(now, abandon, io),
         });
-        if is_halt && self.life(node).and_then(|life| life.producing.as_ref()).is_some_and(|block| block.is_optimistic)
+        if is_halt
+            && self
+                .process(node)
+                .and_then(|process| process.producing.as_ref())
+                .is_some_and(|block| block.is_optimistic)
         {
             self.oracle.violate("handover", format!("node {node} holds a handover up for a block without ParentReady"));
         }
@@ -270,20 +278,20 @@ impl World {
 
     /// Reports to a node's leader driver that the process was paused. This precedes all other events.
     pub fn slept(&mut self, node: usize) {
-        self.lead(node, |shell, now, port| shell.slept(now, port));
+        self.lead(node, |driver, now, io| driver.slept(now, io));
     }
 
     /// Reports a replayed Alpenglow block to the leader driver. One for the slot in production came from another owner.
     pub fn lead_block(&mut self, node: usize, block: Block) {
-        let is_at_work = |producing: &Producing| producing.slot == block.slot;
-        if self.life(node).is_some_and(|life| life.producing.as_ref().is_some_and(is_at_work)) {
+        let is_at_work = |producing: &OpenBlock| producing.slot == block.slot;
+        if self.process(node).is_some_and(|process| process.producing.as_ref().is_some_and(is_at_work)) {
             self.lead_event(node, Event::BlockExists { slot: block.slot });
         }
         self.lead_event(node, Event::Frozen(block));
     }
 
     fn lead_event(&mut self, node: usize, event: Event) {
-        self.lead(node, |shell, now, port| shell.event(now, event, port));
+        self.lead(node, |driver, now, io| driver.event(now, event, io));
     }
 }
 

@@ -10,27 +10,27 @@ use {
     std::{sync::Arc, time::Duration},
     tandem_fence::{
         kv::{Kv, KvError, Txn, TxnReply},
-        memory::Memory,
+        memory::MemoryKv,
         records::Preference,
     },
-    tandem_identity::{Permit, Vault, VoteKeys},
-    tandem_tower_storage::{ClaimRequest, Opening, PromiseStore, Tower, TowerVoteDecision, TowerVoteKind},
+    tandem_identity::{Keyring, Permit, VoteKeys},
+    tandem_tower_storage::{ClaimRequest, Tower, TowerVoteDecision, TowerVoteKind, VoteStore, VoteStoreConfig},
     tandem_types::{BlockKey, Hash, InstanceId, Slot, Term, UnixMillis},
     tandem_vote::TowerState,
 };
 
 /// A Tower BFT voter with the identity's keys and a private vote store.
-pub struct Loner {
+pub struct OutsideVoter {
     keys: VoteKeys,
     permit: Permit,
-    store: PromiseStore,
+    store: VoteStore,
     tower: TowerState,
 }
 
 /// An in-memory key-value store that never fails.
-struct Alone(Memory);
+struct PrivateKv(MemoryKv);
 
-impl Kv for Alone {
+impl Kv for PrivateKv {
     fn txn(&mut self, txn: &Txn, _: Duration) -> Result<TxnReply, KvError> {
         Ok(self.0.apply(txn))
     }
@@ -40,19 +40,19 @@ impl Kv for Alone {
     }
 }
 
-impl Loner {
+impl OutsideVoter {
     /// Starts a voter that continues from `tower`.
     pub fn start(tower: TowerState) -> Option<Self> {
-        let vault = Arc::new(Vault::new(standby_key(usize::from(STANDBY))));
-        vault.hold_identity(identity_key());
-        let opening = Opening {
+        let keyring = Arc::new(Keyring::new(standby_key(usize::from(STANDBY))));
+        keyring.hold_identity(identity_key());
+        let opening = VoteStoreConfig {
             genesis_hash: Hash::default(),
             identity: identity(),
             vote_account: Some(chain::vote_account()),
-            instance: LONER,
+            instance: OUTSIDE_VOTER,
             limits: LIMITS,
         };
-        let mut store = PromiseStore::open(Box::new(Alone(Memory::new(0))), Box::new(SimPace), opening);
+        let mut store = VoteStore::open(Box::new(PrivateKv(MemoryKv::new(0))), Box::new(SimPace), opening);
         let claim = ClaimRequest {
             owner_revision: store.read().ok()?.owner_revision,
             term_seen: Term(0),
@@ -67,9 +67,9 @@ impl Loner {
             require_tower: false,
             options: Default::default(),
         };
-        let permit = vault.unlock(store.claim(claim).ok()?.term);
-        store.adopt_chain_tower(promised(&tower)).ok()?;
-        Some(Self { keys: vault.vote_keys(), permit, store, tower })
+        let permit = keyring.unlock(store.claim(claim).ok()?.term);
+        store.adopt_chain_tower(recorded(&tower)).ok()?;
+        Some(Self { keys: keyring.vote_keys(), permit, store, tower })
     }
 
     /// Returns the number of votes in the tower whose lockouts have not expired at `slot`.
@@ -93,22 +93,22 @@ impl Loner {
             slot: block.slot,
             hash: block.hash,
             block_id: block.hash,
-            tower: promised(&tower),
+            tower: recorded(&tower),
             timestamp: None,
             recent_blockhash: Hash::default(),
             switch: false,
         };
-        let promised = self.store.record(decision, &self.keys).ok()?;
-        let signed = self.keys.sign_tower_vote(promised, &self.permit, &identity).ok()?;
+        let recorded = self.store.record(decision, &self.keys).ok()?;
+        let signed = self.keys.sign_tower_vote(recorded, &self.permit, &identity).ok()?;
         self.tower = tower;
         Some(signed.bytes())
     }
 }
 
-fn promised(tower: &TowerState) -> Tower {
+fn recorded(tower: &TowerState) -> Tower {
     Tower { votes: tower.votes.iter().map(|vote| (vote.slot(), vote.confirmation_count())).collect(), root: tower.root }
 }
 
 /// A machine number that none of the pair's machines has.
 const STANDBY: u8 = 99;
-pub const LONER: InstanceId = InstanceId([STANDBY; 16]);
+pub const OUTSIDE_VOTER: InstanceId = InstanceId([STANDBY; 16]);

@@ -5,20 +5,20 @@ use {
         chain,
         fiber::{self, Out},
         node,
-        promise::{Inbox, LIMITS},
-        world::{Event, MS, SECOND, What, World},
+        promise::{FiberInput, LIMITS},
+        world::{Event, MS, NodeEvent, SECOND, World},
     },
     std::{
         sync::{Arc, Mutex, PoisonError},
         time::Duration,
     },
-    tandem_failover::orders::{PromiseInput, StoreCommand, Vouch},
+    tandem_failover::orders::{RecoveryOverride, StoreCommand, VotingInput},
     tandem_fence::{
         kv::{Kv, KvError, Op, Txn, TxnReply},
-        memory::Memory,
+        memory::MemoryKv,
         records::Nonce,
     },
-    tandem_tower_storage::{Opening, Pace, PromiseStore, StoreSnapshot, copy_for_rescue},
+    tandem_tower_storage::{RetryClock, StoreSnapshot, VoteStore, VoteStoreConfig, copy_for_rescue},
     tandem_types::{Hash, InstanceId, Slot, UnixMillis},
 };
 
@@ -77,7 +77,8 @@ impl World {
                 self.after(soon, Event::Maintain(Job::ShutOut));
             }
             Job::ShutOut => {
-                let owns = self.hosts[OLD].life.as_ref().is_some_and(|life| life.role.machine().term().is_some());
+                let owns =
+                    self.hosts[OLD].process.as_ref().is_some_and(|process| process.role.machine().term().is_some());
                 self.count(if owns { "owners replaced" } else { "other machines replaced" });
                 self.note(OLD, "shut out", 0);
                 self.hosts[OLD].membership = Membership::ShutOut;
@@ -100,7 +101,7 @@ impl World {
     /// Runs the rescue once the surviving machine has followed the cluster for a while, as `pair rescue` does.
     fn try_rescue(&mut self, first_tip: Option<Slot>) {
         let survivor = &self.hosts[SURVIVOR];
-        let role = survivor.life.as_ref().filter(|_| survivor.stopped_until.is_none()).map(|life| &life.role);
+        let role = survivor.process.as_ref().filter(|_| survivor.stopped_until.is_none()).map(|process| &process.role);
         let is_ready = role.is_some_and(|role| role.is_caught_up() && role.machine().term().is_none());
         let tip = role.map(|role| role.chain_status().tip).filter(|_| is_ready);
         match first_tip.zip(tip).filter(|(first, tip)| *tip >= first + WATCHED_SLOTS) {
@@ -112,7 +113,7 @@ impl World {
     fn rescue(&mut self, tip: Slot) {
         let Some(mut last_member) = self.etcd.backup.take() else { return };
         let all = Txn { then: vec![Op::GetPrefix { prefix: String::new(), limit: u32::MAX }], ..Txn::default() };
-        let mut new = Memory::new(9_000);
+        let mut new = MemoryKv::new(9_000);
         copy_for_rescue(last_member.apply(&all).reads.concat()).iter().for_each(|txn| drop(new.apply(txn)));
         let new = LocalKv(Arc::new(Mutex::new(new)));
         if let Err(error) = new.open().rescue(tip, true, UnixMillis(0)) {
@@ -128,9 +129,9 @@ impl World {
         (self.is_quorum_lost, self.votes_at_heal) = (false, self.oracle.released_votes());
         self.count("rescues");
         self.note(SURVIVOR, "rescued", tip);
-        let reply = Box::new(|done: Result<_, _>| fiber::send(Out::Vouched { done: done.ok(), as_it_is: true }));
-        let command = StoreCommand::Vouch { vouch: Vouch::Store, reply };
-        self.post(SURVIVOR, What::Promise(Inbox::Order(PromiseInput::Store(command))));
+        let reply = Box::new(|done: Result<_, _>| fiber::send(Out::StoreRecovery { done: done.ok(), as_it_is: true }));
+        let command = StoreCommand::RecoveryOverride { recovery_override: RecoveryOverride::Store, reply };
+        self.post(SURVIVOR, NodeEvent::Voting(FiberInput::Order(VotingInput::Store(command))));
     }
 
     /// Checks that the rescued store forbids conflicts with all of the lost quorum's records, even unreplicated ones.
@@ -151,18 +152,18 @@ impl World {
 
 /// A store that no validator can reach yet.
 #[derive(Clone)]
-struct LocalKv(Arc<Mutex<Memory>>);
+struct LocalKv(Arc<Mutex<MemoryKv>>);
 
 impl LocalKv {
-    fn open(&self) -> PromiseStore {
-        let opening = Opening {
+    fn open(&self) -> VoteStore {
+        let opening = VoteStoreConfig {
             genesis_hash: Hash::default(),
             identity: node::identity(),
             vote_account: Some(chain::vote_account()),
             instance: InstanceId([0xee; 16]),
             limits: LIMITS,
         };
-        PromiseStore::open(Box::new(self.clone()), Box::new(CountingPace(0)), opening)
+        VoteStore::open(Box::new(self.clone()), Box::new(CountingPace(0)), opening)
     }
 }
 
@@ -178,7 +179,7 @@ impl Kv for LocalKv {
 
 struct CountingPace(u64);
 
-impl Pace for CountingPace {
+impl RetryClock for CountingPace {
     fn now(&mut self) -> Duration {
         Duration::ZERO
     }

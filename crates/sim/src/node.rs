@@ -4,9 +4,9 @@ use {
     crate::{
         chain::{self, Chain},
         fiber::Fiber,
-        lead::Producing,
-        promise::{self, Inbox, Memory},
-        sight::Sight,
+        lead::OpenBlock,
+        promise::{self, FiberInput, LastSeenFiles},
+        sight::NodeView,
         world::Time,
     },
     std::{
@@ -15,14 +15,14 @@ use {
         time::Duration,
     },
     tandem_bls::Vote,
-    tandem_failover::{AutoSetup, Consensus, LeadShell, RoleShell, TowerShell, VotorShell},
+    tandem_failover::{AutoSetup, Consensus, LeaderDriver, RoleDriver, TowerDriver, VotorDriver},
     tandem_fence::records::Preference,
-    tandem_follow::certified::Follower,
-    tandem_identity::Vault,
+    tandem_follow::certified::CommitmentTracker,
+    tandem_identity::Keyring,
     tandem_producer::{Leader, tower::WindowConfig},
     tandem_role::{Config, Machine, OnRestart, auto::AutoConfig, event::RequestId},
-    tandem_types::{Block, InstanceId, Keypair, Pubkey, Signer, Slot, Tick, UnixMillis},
-    tandem_vote::Now,
+    tandem_types::{Block, InstanceId, Keypair, MonoTime, Pubkey, Signer, Slot, UnixMillis},
+    tandem_vote::ClockReadings,
 };
 
 /// The configuration of a simulated machine, which stays the same across restarts.
@@ -43,14 +43,14 @@ pub struct Spec {
 pub struct Host {
     pub spec: Spec,
     pub consensus: Consensus,
-    pub life: Option<Life>,
-    pub lives: u64,
+    pub process: Option<Process>,
+    pub starts: u64,
     /// The instance id of each process that has run on this machine, oldest first.
     pub instances: Vec<InstanceId>,
     pub blocks: BTreeSet<usize>,
     pub ledger_root: usize,
     /// The machine's on-disk record of the newest state that it has seen in the vote store.
-    pub memory: Memory,
+    pub memory: LastSeenFiles,
     /// Whether the machine has the vote account's next voter and next identity as `--authorized-voter` keys.
     pub has_voter: bool,
     /// Whether the machine has quarantined the vote store, and no operator has recovered it since.
@@ -85,15 +85,15 @@ pub enum Cut {
 pub struct Lane {
     pub fiber: Option<Fiber>,
     pub state: FiberState,
-    pub inbox: VecDeque<Inbox>,
+    pub inbox: VecDeque<FiberInput>,
 }
 
 /// The lane of the store worker. The next two are those of the background requests and of the voting driver.
 pub const RECORDS: usize = 0;
-pub const ERRANDS: usize = 1;
-pub const PROMISES: usize = 2;
+pub const BACKGROUND: usize = 1;
+pub const VOTING: usize = 2;
 /// Heartbeats take turns in these lanes, so that they overlap as in a node.
-pub const BEATS: [usize; 2] = [3, 4];
+pub const HEARTBEATS: [usize; 2] = [3, 4];
 
 impl Lane {
     fn new(fiber: Fiber) -> Self {
@@ -109,18 +109,18 @@ pub enum FiberState {
     Dead,
 }
 
-pub struct Life {
+pub struct Process {
     pub instance: InstanceId,
     pub boot: Time,
     pub clock_ppm: i64,
-    pub vault: Arc<Vault>,
-    pub sight: Sight,
-    pub role: RoleShell,
-    pub vote: TowerShell,
+    pub keyring: Arc<Keyring>,
+    pub view: NodeView,
+    pub role: RoleDriver,
+    pub vote: TowerDriver,
     /// The Votor driver, which replaces the Tower driver under Alpenglow.
-    pub votes: Option<VotorShell>,
+    pub votes: Option<VotorDriver>,
     /// The commitment tracker under Alpenglow. The Tower driver has its own.
-    pub follower: Option<Follower>,
+    pub follower: Option<CommitmentTracker>,
     /// The time at which the last block arrived.
     pub heard_at: Time,
     /// The time since which the node has asked reachable peers for blocks without getting any.
@@ -132,21 +132,21 @@ pub struct Life {
     pub met: Option<Pubkey>,
     /// Requests of operators that were not answered yet.
     pub requests: BTreeSet<RequestId>,
-    pub lead: LeadShell,
+    pub lead: LeaderDriver,
     /// The index of the block on which our next block is built.
     pub lead_parent: Option<usize>,
-    pub producing: Option<Producing>,
+    pub producing: Option<OpenBlock>,
     /// Every `ParentReady` that the leader driver was given: the window's first slot, and the parent.
     pub ready_parents: BTreeSet<(Slot, Block)>,
     pub timers: [Option<Time>; 3],
     /// The newest confirmed slot that was reported to the role driver, and the last vote that had landed by then.
     pub sampled: (Slot, Option<Slot>),
-    pub seen: Seen,
+    pub seen: Observations,
 }
 
 /// The observations of one process that the oracles check it against, mainly for rollbacks (I6).
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Seen {
+pub struct Observations {
     pub vote: Option<Slot>,
     /// The identity's newest vote that the node had seen on chain or in gossip when it sent its last claim.
     pub vote_at_claim: Option<Slot>,
@@ -184,7 +184,7 @@ pub struct Seen {
 
 // The keypairs are cached, because deriving a public key costs more than most simulation steps.
 static IDENTITY: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([77; 32]));
-static HEIR: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([78; 32]));
+static NEXT_IDENTITY: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([78; 32]));
 static VOTER: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([88; 32]));
 
 /// Returns the keypair of the pair's first staked identity.
@@ -198,13 +198,13 @@ pub fn identity() -> Pubkey {
 }
 
 /// Returns the keypair of the identity that the vote account may be moved to.
-pub fn heir_key() -> Keypair {
-    HEIR.insecure_clone()
+pub fn next_identity_key() -> Keypair {
+    NEXT_IDENTITY.insecure_clone()
 }
 
 /// Returns the public key of the identity that the vote account may be moved to.
-pub fn heir() -> Pubkey {
-    HEIR.pubkey()
+pub fn next_identity() -> Pubkey {
+    NEXT_IDENTITY.pubkey()
 }
 
 /// Returns the keypair of the vote account's next authorized voter.
@@ -222,7 +222,7 @@ pub fn standby_key(node: usize) -> Keypair {
     Keypair::new_from_array([10 + node as u8; 32])
 }
 
-impl Life {
+impl Process {
     /// Creates a validator process on `host`. It gets `identity` only if the machine is configured to know it.
     pub fn boot(node: usize, host: &Host, chain: &Chain, now: Time, salt: u64, identity: &Keypair) -> Self {
         let Host { spec, memory, ledger_root: root, .. } = host;
@@ -232,17 +232,17 @@ impl Life {
         instance[..8].copy_from_slice(&salt.to_le_bytes());
         instance[8] = node as u8;
         let instance = InstanceId(instance);
-        let vault = Arc::new(Vault::with_blank_votes(standby_key(node)));
+        let keyring = Arc::new(Keyring::with_blank_votes(standby_key(node)));
         if spec.knows_identity {
-            vault.hold_identity(identity.insecure_clone());
+            keyring.hold_identity(identity.insecure_clone());
         }
-        vault.add_voter(identity_key());
+        keyring.add_voter(identity_key());
         if host.has_voter {
-            vault.add_voter(voter_key());
-            vault.add_voter(heir_key());
+            keyring.add_voter(voter_key());
+            keyring.add_voter(next_identity_key());
         }
         let known = spec.knows_identity.then_some(name);
-        let machine = Machine::new(spec.config.clone(), instance, known, vault.standby());
+        let machine = Machine::new(spec.config.clone(), instance, known, keyring.standby());
         // The other machines lose their id and the list of their runs at each start.
         let knows_runs = spec.config.on_restart == OnRestart::Resume;
         let machine_id = if knows_runs { node.to_string() } else { instance.to_string() };
@@ -252,7 +252,7 @@ impl Life {
         let block = chain.frozen(root);
         let key = block.key;
         let setup = promise::Setup {
-            vault: vault.clone(),
+            keyring: keyring.clone(),
             identity: known,
             vote_account: chain::vote_account(),
             instance,
@@ -261,27 +261,27 @@ impl Life {
             require_tower: spec.config.require_tower,
             memory: memory.clone(),
         };
-        let (shell_vault, account) = (vault.clone(), chain.account);
+        let (driver_keyring, account) = (keyring.clone(), chain.account);
         Self {
             instance,
             boot: now,
             clock_ppm: spec.clock_ppm,
-            sight: Sight::new(vault.clone(), root, key),
-            role: RoleShell::new(vault.clone(), machine, host.consensus, known.map(|_| host.spec.auto_setup())),
-            lead: LeadShell::new(vault.block_keys(), Leader::tower(WINDOW)),
-            vote: TowerShell::new(config, block, Some(chain::vote_account())),
+            view: NodeView::new(keyring.clone(), root, key),
+            role: RoleDriver::new(keyring.clone(), machine, host.consensus, known.map(|_| host.spec.auto_setup())),
+            lead: LeaderDriver::new(keyring.block_keys(), Leader::tower(WINDOW)),
+            vote: TowerDriver::new(config, block, Some(chain::vote_account())),
             votes: None,
             follower: None,
             heard_at: now,
             asks_since: None,
             own_votes: HashSet::new(),
-            vault,
+            keyring,
             lanes: [
                 Lane::new(Fiber::spawn(move || promise::run_worker(setup))),
-                Lane::new(Fiber::spawn(move || promise::run_errands(instance))),
-                Lane::new(Fiber::spawn(move || promise::run_shell(shell_vault, account))),
-                Lane::new(Fiber::spawn(move || promise::run_errands(instance))),
-                Lane::new(Fiber::spawn(move || promise::run_errands(instance))),
+                Lane::new(Fiber::spawn(move || promise::run_background(instance))),
+                Lane::new(Fiber::spawn(move || promise::run_driver(driver_keyring, account))),
+                Lane::new(Fiber::spawn(move || promise::run_background(instance))),
+                Lane::new(Fiber::spawn(move || promise::run_background(instance))),
             ],
             requests: BTreeSet::new(),
             met: known,
@@ -290,24 +290,24 @@ impl Life {
             ready_parents: BTreeSet::new(),
             timers: [None; 3],
             sampled: (key.slot, None),
-            seen: Seen { in_store: memory.newest_vote(), ..Seen::default() },
+            seen: Observations { in_store: memory.newest_vote(), ..Observations::default() },
         }
     }
 
     /// Returns the reading of this process's drifting monotonic clock at the true time `now`.
-    pub fn tick(&self, now: Time) -> Tick {
-        Tick(now.saturating_sub(self.boot) * (1_000_000 + self.clock_ppm) as u64 / 1_000_000)
+    pub fn tick(&self, now: Time) -> MonoTime {
+        MonoTime(now.saturating_sub(self.boot) * (1_000_000 + self.clock_ppm) as u64 / 1_000_000)
     }
 
     /// Converts a reading of this process's monotonic clock to true time.
-    pub fn time_of(&self, tick: Tick) -> Time {
+    pub fn time_of(&self, tick: MonoTime) -> Time {
         let age = i128::from(tick.0) * 1_000_000 / i128::from(1_000_000 + self.clock_ppm);
         self.boot + age as u64 + 1
     }
 
     /// Returns this process's monotonic and wall-clock readings at the true time `now`.
-    pub fn now(&self, now: Time, wall_skew_ms: i64) -> Now {
-        Now { tick: self.tick(now), wall: wall(now, wall_skew_ms) }
+    pub fn now(&self, now: Time, wall_skew_ms: i64) -> ClockReadings {
+        ClockReadings { tick: self.tick(now), wall: wall(now, wall_skew_ms) }
     }
 
     /// Disarms a timer if it is due, and returns whether it was. A timer that was moved to a later time is not due.
@@ -327,7 +327,7 @@ pub fn wall(now: Time, skew_ms: i64) -> UnixMillis {
 }
 
 /// Converts a monotonic clock reading to the duration that fibers use as their clock.
-pub fn pace(now: Tick) -> Duration {
+pub fn pace(now: MonoTime) -> Duration {
     Duration::from_nanos(now.0)
 }
 

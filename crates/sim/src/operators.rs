@@ -3,11 +3,11 @@
 use {
     crate::{
         fiber::{self, Out},
-        node::{heir_key, standby_key, voter_key},
-        promise::Inbox,
-        world::{Event, MS, SECOND, What, World},
+        node::{next_identity_key, standby_key, voter_key},
+        promise::FiberInput,
+        world::{Event, MS, NodeEvent, SECOND, World},
     },
-    tandem_failover::orders::{PromiseInput, StoreCommand, Vouch},
+    tandem_failover::orders::{RecoveryOverride, StoreCommand, VotingInput},
     tandem_role::event::RoleState,
     tandem_types::NUM_CONSECUTIVE_LEADER_SLOTS,
 };
@@ -22,7 +22,7 @@ impl World {
         self.after(next, Event::Operator);
         let node = self.rng.index(self.hosts.len());
         let require_tower = self.rng.permille(150);
-        let contested = What::SetIdentity { contested: true, require_tower };
+        let contested = NodeEvent::SetIdentity { contested: true, require_tower };
         match self.rng.below(100) {
             0..55 => self.node_after(0, node, contested),
             55..75 => {
@@ -30,10 +30,10 @@ impl World {
                 let other = (node + 1) % self.hosts.len();
                 self.node_after(0, node, contested);
                 let delay = self.rng.below(30 * MS);
-                self.node_after(delay, other, What::SetIdentity { contested: true, require_tower: false });
+                self.node_after(delay, other, NodeEvent::SetIdentity { contested: true, require_tower: false });
             }
-            75..87 => self.node_after(0, node, What::SetIdentity { contested: false, require_tower: false }),
-            87..94 => self.node_after(0, node, What::Shutdown),
+            75..87 => self.node_after(0, node, NodeEvent::SetIdentity { contested: false, require_tower: false }),
+            87..94 => self.node_after(0, node, NodeEvent::Shutdown),
             _ => self.recover(),
         }
     }
@@ -42,26 +42,26 @@ impl World {
     pub fn set_identity(&mut self, node: usize, contested: bool, require_tower: bool) {
         // The vote account's identity may differ between the tip and the root. A refusal names the right one.
         let goes_by_root = self.healed_at.is_some() || self.rng.permille(200);
-        let root = self.life(node).map_or(0, |life| life.sight.root);
+        let root = self.process(node).map_or(0, |process| process.view.root);
         let named_at = if goes_by_root { root } else { self.tip_slot() };
         let keypair = if contested { self.chain.account.identity_key(named_at) } else { standby_key(node) };
-        let Some(life) = self.life(node) else { return };
-        let request = life.role.next_request();
-        life.requests.insert(request);
-        life.seen.claim_out = false;
-        if require_tower && life.role.machine().role() == RoleState::Standby {
-            life.seen.insists = Some(request);
+        let Some(process) = self.process(node) else { return };
+        let request = process.role.next_request();
+        process.requests.insert(request);
+        process.seen.claim_out = false;
+        if require_tower && process.role.machine().role() == RoleState::Standby {
+            process.seen.insists = Some(request);
         }
         self.note(node, "set-identity", u64::from(contested));
         let flags = tandem_failover::IdentityFlags { require_tower, may_adopt: false };
-        self.role(node, |shell, now, port| shell.set_identity(now, request, keypair, flags, port));
+        self.role(node, |driver, now, io| driver.set_identity(now, request, keypair, flags, io));
     }
 
     /// Runs `failover recover` on each machine that has quarantined the store, and follows its advice.
     pub fn recover(&mut self) {
         for node in 0..self.hosts.len() {
-            let Some(life) = self.hosts[node].life.as_ref() else { continue };
-            let machine = life.role.machine();
+            let Some(process) = self.hosts[node].process.as_ref() else { continue };
+            let machine = process.role.machine();
             if machine.term().is_some() {
                 continue;
             }
@@ -73,27 +73,38 @@ impl World {
             }
             let safe = known.safe_from.and_then(|slot| known.accepts(slot).ok());
             // The operator may declare the store complete, which the node must refuse if it has seen newer records.
-            let vouch = match safe {
-                Some(slot) if self.rng.permille(500) => Vouch::NoTower { slot, voted_since: known.voted_since },
-                Some(_) | None => Vouch::Store,
+            let recovery_override = match safe {
+                Some(slot) if self.rng.permille(500) => {
+                    RecoveryOverride::NoTower { slot, voted_since: known.voted_since }
+                }
+                Some(_) | None => RecoveryOverride::Store,
             };
-            let as_it_is = matches!(vouch, Vouch::Store);
-            let reply = Box::new(move |done: Result<_, _>| fiber::send(Out::Vouched { done: done.ok(), as_it_is }));
-            self.post(node, What::Promise(Inbox::Order(PromiseInput::Store(StoreCommand::Vouch { vouch, reply }))));
+            let as_it_is = matches!(recovery_override, RecoveryOverride::Store);
+            let reply =
+                Box::new(move |done: Result<_, _>| fiber::send(Out::StoreRecovery { done: done.ok(), as_it_is }));
+            self.post(
+                node,
+                NodeEvent::Voting(FiberInput::Order(VotingInput::Store(StoreCommand::RecoveryOverride {
+                    recovery_override,
+                    reply,
+                }))),
+            );
         }
     }
 
     /// Runs `authorized-voter add` on the standbys whose takeover would be refused for a missing key.
     pub fn add_voters(&mut self) {
         for host in &mut self.hosts {
-            let Some(life) = host.life.as_ref().filter(|life| !life.vault.is_unlocked()) else { continue };
-            let tip = life.sight.tip(&self.chain);
+            let Some(process) = host.process.as_ref().filter(|process| !process.keyring.is_unlocked()) else {
+                continue;
+            };
+            let tip = process.view.tip(&self.chain);
             // A machine that has votes of the next epoch to repeat says so.
-            let lacks = |slot| !life.vault.holds_voter(&self.chain.account.authorized_voter(slot));
+            let lacks = |slot| !process.keyring.holds_voter(&self.chain.account.authorized_voter(slot));
             if !host.has_voter && (tip + 1..=tip + 2 * NUM_CONSECUTIVE_LEADER_SLOTS).any(lacks) {
                 host.has_voter = true;
-                life.vault.add_voter(voter_key());
-                life.vault.add_voter(heir_key());
+                process.keyring.add_voter(voter_key());
+                process.keyring.add_voter(next_identity_key());
             }
         }
     }

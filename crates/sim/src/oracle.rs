@@ -5,13 +5,13 @@ mod one_block;
 mod slot_claims;
 
 use {
-    crate::{alpenglow::Votes, node::Life, world::Time},
+    crate::{alpenglow::VoteOracle, node::Process, world::Time},
     std::collections::{BTreeMap, BTreeSet},
-    tandem_failover::Watched,
+    tandem_failover::WatchedKeys,
     tandem_fence::{
         keys::Keys,
         kv::{KeyValue, Revision},
-        memory::Memory,
+        memory::MemoryKv,
         records::{OwnerRecord, Record as _, WindowRecord},
     },
     tandem_types::{BlockKey, Hash, InstanceId, Pubkey, Slot, Term},
@@ -27,7 +27,7 @@ pub struct Violation {
 }
 
 /// Returns the value and revision of `key` if its revision differs from `seen`, and updates `seen`.
-fn changed<'a>(memory: &'a Memory, key: &str, seen: &mut Revision) -> Option<(&'a [u8], Revision)> {
+fn changed<'a>(memory: &'a MemoryKv, key: &str, seen: &mut Revision) -> Option<(&'a [u8], Revision)> {
     let (bytes, revision) = memory.entries.get(key).filter(|(_, revision)| revision != seen)?;
     *seen = *revision;
     Some((bytes, *revision))
@@ -37,7 +37,7 @@ fn changed<'a>(memory: &'a Memory, key: &str, seen: &mut Revision) -> Option<(&'
 type Recording = (InstanceId, Term, u64);
 
 /// A Tower BFT vote that one of the machines has sent.
-struct Cast {
+struct SentVote {
     order: u64,
     by: (InstanceId, Term),
     block: BlockKey,
@@ -48,7 +48,7 @@ struct Cast {
 struct Records {
     identity: Pubkey,
     keys: Keys,
-    watched: Watched,
+    watched: WatchedKeys,
     owner: String,
     tower: String,
     window: String,
@@ -77,7 +77,7 @@ pub struct Oracle {
     /// The votes and shreds that each machine has sent. The last entry has the votes that bypassed the vote store.
     released: Vec<Vec<Record>>,
     order: u64,
-    casts: Vec<Cast>,
+    casts: Vec<SentVote>,
     /// The sequence numbers at which the store lost history, by a restore or because an operator discarded its tower.
     breaks: Vec<u64>,
     /// The ranges of sequence numbers whose records a restore has lost, each without its start and with its end.
@@ -92,7 +92,7 @@ pub struct Oracle {
     /// The sequence numbers of the messages that a machine sent while it was cut off.
     unheard: BTreeSet<u64>,
     /// The checker of Alpenglow votes, which replaces the tower checks.
-    pub votes: Option<Votes>,
+    pub votes: Option<VoteOracle>,
 }
 
 impl Oracle {
@@ -105,7 +105,7 @@ impl Oracle {
             let (identity, owned, last_window) = (*identity, false, None);
             Records {
                 identity,
-                watched: Watched::new(&keys),
+                watched: WatchedKeys::new(&keys),
                 keys,
                 owner,
                 tower,
@@ -147,7 +147,7 @@ impl Oracle {
     }
 
     /// Returns the keys of an identity that a machine watches.
-    pub fn watched(&self, identity: &Pubkey) -> Option<&Watched> {
+    pub fn watched(&self, identity: &Pubkey) -> Option<&WatchedKeys> {
         Some(&self.records.iter().find(|records| records.identity == *identity)?.watched)
     }
 
@@ -171,7 +171,7 @@ impl Oracle {
     }
 
     /// Checks a write to the store against the term (I3) and watermark rules, and notes who recorded which vote.
-    pub fn stored(&mut self, memory: &Memory, writer: Option<InstanceId>) {
+    pub fn stored(&mut self, memory: &MemoryKv, writer: Option<InstanceId>) {
         for at in 0..self.records.len() {
             // A release gives slots back in the transaction that ends the term.
             self.window_stored(memory, at, writer);
@@ -187,7 +187,7 @@ impl Oracle {
         self.found.extend(judged.err());
     }
 
-    fn owner_stored(&mut self, memory: &Memory, at: usize) {
+    fn owner_stored(&mut self, memory: &MemoryKv, at: usize) {
         let records = &mut self.records[at];
         let Some((bytes, revision)) = changed(memory, &records.owner, &mut records.owner_revision) else { return };
         match OwnerRecord::decode(bytes) {
@@ -202,7 +202,7 @@ impl Oracle {
         }
     }
 
-    fn window_stored(&mut self, memory: &Memory, at: usize, writer: Option<InstanceId>) {
+    fn window_stored(&mut self, memory: &MemoryKv, at: usize, writer: Option<InstanceId>) {
         let records = &mut self.records[at];
         let Some((bytes, _)) = changed(memory, &records.window, &mut records.window_revision) else { return };
         let window = match WindowRecord::decode(bytes) {
@@ -218,7 +218,7 @@ impl Oracle {
         }
     }
 
-    fn tower_stored(&mut self, memory: &Memory, at: usize, writer: Option<InstanceId>) {
+    fn tower_stored(&mut self, memory: &MemoryKv, at: usize, writer: Option<InstanceId>) {
         let records = &mut self.records[at];
         if records.tower_revision != 0 && !memory.entries.contains_key(&records.tower) {
             records.tower_revision = 0;
@@ -288,7 +288,7 @@ impl Oracle {
     }
 
     /// Resets the oracle's view of the store to a restored backup. Votes that were sent since still count.
-    pub fn restored(&mut self, memory: &Memory) {
+    pub fn restored(&mut self, memory: &MemoryKv) {
         self.votes.iter_mut().for_each(|votes| votes.restored(memory));
         self.lost.push((self.backed_up, self.order));
         self.breaks.push(self.order);
@@ -309,13 +309,13 @@ impl Oracle {
     }
 
     /// Returns whether the store has lost history, by a restore or because an operator discarded its tower.
-    pub fn has_broken(&self) -> bool {
+    pub fn has_lost_history(&self) -> bool {
         !self.breaks.is_empty()
     }
 
     /// Returns the slot of the last vote in the store.
     pub fn last_stored(&self) -> Option<Slot> {
-        self.votes.as_ref().map_or(self.tower_last, Votes::bound_until)
+        self.votes.as_ref().map_or(self.tower_last, VoteOracle::bound_until)
     }
 
     /// Notes when a process first saw a vote, from any source.
@@ -329,24 +329,24 @@ impl Oracle {
     }
 
     /// Checks that a vote that is being sent was recorded by the same process under the term of its signature.
-    pub fn vote_released(&mut self, machine: usize, life: &Life, vote: &Vote, term: Term, bytes: Vec<u8>) {
+    pub fn vote_released(&mut self, machine: usize, process: &Process, vote: &Vote, term: Term, bytes: Vec<u8>) {
         let (slot, hash) = (vote.slot, Hash::new_from_array(vote.hash));
         let recorders = self.recorded.get(&(slot, hash)).into_iter().flatten().rev();
-        let mut own = recorders.filter(|(instance, then, _)| (*instance, *then) == (life.instance, term));
+        let mut own = recorders.filter(|(instance, then, _)| (*instance, *then) == (process.instance, term));
         let Some((_, _, order)) = own.next().copied() else {
             let what = format!("node {machine} released a vote for {slot} that it had not recorded under {term}");
             return self.violate("recorded", what);
         };
         // A pause or the network can delay a vote without limit, so votes are checked in the order of recording.
-        self.released[machine].push(Record { kind: RecordKind::Vote, unix_nanos: order, promise: None, bytes });
+        self.released[machine].push(Record { kind: RecordKind::Vote, unix_nanos: order, position: None, bytes });
         let (block, lockouts) = (BlockKey::new(slot, hash), vote.lockouts.clone());
-        self.casts.push(Cast { order, by: (life.instance, term), block, lockouts });
+        self.casts.push(SentVote { order, by: (process.instance, term), block, lockouts });
     }
 
     /// Notes a vote for our vote account that bypassed the pair's vote store.
     pub fn voted_outside(&mut self, bytes: Vec<u8>) {
         self.order += 1;
-        let vote = Record { kind: RecordKind::Vote, unix_nanos: self.order, promise: None, bytes };
+        let vote = Record { kind: RecordKind::Vote, unix_nanos: self.order, position: None, bytes };
         self.released.last_mut().expect("invariant: one more than there are machines").push(vote);
     }
 
@@ -354,26 +354,26 @@ impl Oracle {
     pub fn shred_released(
         &mut self,
         machine: usize,
-        life: &Life,
+        process: &Process,
         (slot, is_cut): (Slot, bool),
         term: Term,
         bytes: Vec<u8>,
     ) {
-        if !self.slot_claims.signed((term, life.instance), slot) {
+        if !self.slot_claims.signed((term, process.instance), slot) {
             let what = format!("node {machine} signed a block for {slot} without its claim under {term}");
             self.violate("recorded", what);
         }
         self.slots_led.insert(slot);
         self.order += 1;
         self.unheard.extend(is_cut.then_some(self.order));
-        self.released[machine].push(Record { kind: RecordKind::Shred, unix_nanos: self.order, promise: None, bytes });
+        self.released[machine].push(Record { kind: RecordKind::Shred, unix_nanos: self.order, position: None, bytes });
     }
 
     /// Notes the loss of all machines and the store, and forgets the messages that no validator has received.
     pub fn all_lost(&mut self) {
         let unheard = std::mem::take(&mut self.unheard);
         self.released.iter_mut().for_each(|sent| sent.retain(|record| !unheard.contains(&record.unix_nanos)));
-        self.votes.iter_mut().for_each(Votes::all_lost);
+        self.votes.iter_mut().for_each(VoteOracle::all_lost);
     }
 
     /// Returns the process that owns the identity according to the store.
@@ -384,6 +384,6 @@ impl Oracle {
     /// Returns the number of Tower votes and notarize votes that were sent for the identity.
     pub fn released_votes(&self) -> usize {
         let votes = self.released.iter().flatten().filter(|record| record.kind == RecordKind::Vote).count();
-        votes + self.votes.as_ref().map_or(0, Votes::notarized)
+        votes + self.votes.as_ref().map_or(0, VoteOracle::notarized)
     }
 }

@@ -66,18 +66,18 @@ pub struct Profile {
     pub fast_handover: bool,
     pub weight: Weight,
     /// The way in which the machines come to lack all vote history under Alpenglow, if they do.
-    pub blank: Option<Blank>,
+    pub blank: Option<HistoryLoss>,
     /// One of the other voters claims to be far ahead.
     pub liar: bool,
     pub stale_reads: bool,
     /// How long a call to the store takes on top of the usual few milliseconds.
     pub store_latency: Time,
     /// Whether the other validators switch forks regardless of their lockouts.
-    pub lawless: bool,
+    pub ignores_lockouts: bool,
     /// Our identity leads one in this many leader windows.
     lead_every: u64,
     /// The chance in a thousand that a process is paused or killed at each point between two steps.
-    pub sharp: u64,
+    pub preempt: u64,
 }
 
 /// How much of the stake our identity has.
@@ -103,7 +103,7 @@ impl Weight {
 
 /// A way in which all machines come to lack the identity's vote history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Blank {
+pub enum HistoryLoss {
     /// All machines and etcd are replaced at this time.
     Lost(Time),
     /// The machines start this long after a twin that has the identity's keys and its own vote history.
@@ -138,25 +138,25 @@ impl Profile {
         }
         let history = rng.permille(250);
         // An identity change is simulated only with a store that loses nothing.
-        let heir_from = (!may_lose && rng.permille(120)).then(|| rng.between(42, 70));
+        let next_identity_from = (!may_lose && rng.permille(120)).then(|| rng.between(42, 70));
         Self {
             specs,
             faults,
             // The root shows a new identity only 32 slots later.
-            fault_span: rng.between(if heir_from.is_some() { 20 } else { 8 }, 36) * SECOND,
+            fault_span: rng.between(if next_identity_from.is_some() { 20 } else { 8 }, 36) * SECOND,
             history,
-            strays: history && heir_from.is_none() && rng.permille(700),
+            strays: history && next_identity_from.is_none() && rng.permille(700),
             twin,
-            account: Account { heir_from, voter_from: rng.permille(200).then(|| rng.between(45, 110)) },
+            account: Account { next_identity_from, voter_from: rng.permille(200).then(|| rng.between(45, 110)) },
             duplicates: rng.permille(200),
             weight: if rng.permille(150) { Weight::Third } else { Weight::Little },
             fast_handover: false,
             blank: None,
             liar: rng.permille(300),
             stale_reads,
-            lawless: !may_lose && rng.permille(400),
+            ignores_lockouts: !may_lose && rng.permille(400),
             lead_every: rng.between(2, 6),
-            sharp: rng.pick(&[0, 5, 15, 40]),
+            preempt: rng.pick(&[0, 5, 15, 40]),
             store_latency: if rng.permille(300) { rng.between(20 * MS, 300 * MS) } else { 0 },
         }
     }
@@ -189,9 +189,9 @@ impl Profile {
             liar: false,
             stale_reads: false,
             store_latency: rng.pick(&[0, 0, 160 * MS]),
-            lawless: false,
+            ignores_lockouts: false,
             lead_every: rng.between(3, 7),
-            sharp: 0,
+            preempt: 0,
         }
     }
 
@@ -201,11 +201,11 @@ impl Profile {
         let weight = if is_weighty && rng.permille(500) { Weight::Needed } else { self.weight };
         let may_lose = self.twin || self.stale_reads || self.has(Fault::Restore);
         let blank = match rng.below(100) {
-            0..10 if !may_lose => Some(Blank::Lost(rng.between(4 * SECOND, self.fault_span))),
-            10..15 if !may_lose => Some(Blank::Late(rng.between(3 * SECOND, self.fault_span / 2))),
+            0..10 if !may_lose => Some(HistoryLoss::Lost(rng.between(4 * SECOND, self.fault_span))),
+            10..15 if !may_lose => Some(HistoryLoss::Late(rng.between(3 * SECOND, self.fault_span / 2))),
             _ => None,
         };
-        let is_late = matches!(blank, Some(Blank::Late(_)));
+        let is_late = matches!(blank, Some(HistoryLoss::Late(_)));
         // A node that is cut off from the cluster could not detect the twin.
         let is_told = |fault: &Fault| !is_late || !matches!(fault, Fault::CutCluster | Fault::CutGossip);
         Self {
@@ -217,7 +217,7 @@ impl Profile {
             history: false,
             strays: false,
             liar: false,
-            lawless: false,
+            ignores_lockouts: false,
             // If over a fifth of the stake equivocates, two blocks may be finalized. If that much is intermittently
             // offline while leaders equivocate, the cluster may halt forever.
             twin: is_late || self.twin && !is_weighty,
@@ -239,8 +239,8 @@ impl Profile {
     /// Returns the earliest time at which a machine may start.
     pub fn starts_after(&self) -> Time {
         match self.blank {
-            Some(Blank::Late(after)) => after,
-            Some(Blank::Lost(_)) | None => 0,
+            Some(HistoryLoss::Late(after)) => after,
+            Some(HistoryLoss::Lost(_)) | None => 0,
         }
     }
 

@@ -6,7 +6,7 @@ use {
         account::Account,
         chain,
         fiber::{self, Out, SimKv, SimPace},
-        node::{BEATS, ERRANDS, PROMISES, RECORDS},
+        node::{BACKGROUND, HEARTBEATS, RECORDS, VOTING},
         wire::RoleInput,
     },
     std::{
@@ -16,30 +16,30 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_failover::{
-        Errand, Keeper, MissedVote, OwnerInfo, PromisePort, PromiseSetup, PromiseShell, StoreRequest, StoreSetup,
-        StoreWorker, VoterInput, When, first_look, orders::PromiseInput,
+        BackgroundRequest, Durability, LastSeenStorage, MissedVote, OwnerInfo, StoreRequest, StoreSetup, StoreWorker,
+        VoterInput, VotingDriver, VotingIo, VotingSetup, check_store_at_start, orders::VotingInput,
     },
     tandem_fence::{keys::Keys, records::Preference},
-    tandem_identity::{SignedTowerVote, SignedVotes, Vault, VoteSigner},
+    tandem_identity::{Keyring, SignedTowerVote, SignedVotes, VoteSigner},
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{Claim, Known, LeaderSlotClaim, Limits, Opening, PromiseStore, RecordError},
-    tandem_types::{Hash, InstanceId, Pubkey, Slot, Tick},
+    tandem_tower_storage::{Claim, LastSeen, LeaderSlotClaim, Limits, RecordError, VoteStore, VoteStoreConfig},
+    tandem_types::{Hash, InstanceId, MonoTime, Pubkey, Slot},
 };
 
 /// An input for one of a node's fibers.
-pub enum Inbox {
-    Order(PromiseInput),
+pub enum FiberInput {
+    Order(VotingInput),
     /// A background request, with the identity whose records it concerns.
-    Errand(Box<Errand>, Pubkey),
+    BackgroundRequest(Box<BackgroundRequest>, Pubkey),
     Request(Box<StoreRequest>),
 }
 
-impl Inbox {
+impl FiberInput {
     /// Returns the number of the lane that takes this input.
     pub fn lane(&self) -> usize {
         match self {
-            Self::Order(_) => PROMISES,
-            Self::Errand(errand, _) => lane_of(errand),
+            Self::Order(_) => VOTING,
+            Self::BackgroundRequest(request, _) => lane_of(request),
             Self::Request(_) => RECORDS,
         }
     }
@@ -47,7 +47,7 @@ impl Inbox {
 
 /// The settings with which a node's store worker starts.
 pub struct Setup {
-    pub vault: Arc<Vault>,
+    pub keyring: Arc<Keyring>,
     /// The identity whose vote store is opened at startup, if any.
     pub identity: Option<Pubkey>,
     pub vote_account: Pubkey,
@@ -55,26 +55,26 @@ pub struct Setup {
     pub host: String,
     pub preference: Preference,
     pub require_tower: bool,
-    pub memory: Memory,
+    pub memory: LastSeenFiles,
 }
 
 pub const LIMITS: Limits = Limits { call_deadline: Duration::from_millis(500), write_timeout: Duration::from_secs(5) };
 
 /// A machine's simulated files with the last seen state of each identity's vote store. They survive restarts.
 #[derive(Clone, Default)]
-pub struct Memory(Arc<Mutex<BTreeMap<Pubkey, Kept>>>);
+pub struct LastSeenFiles(Arc<Mutex<BTreeMap<Pubkey, FileState>>>);
 
 /// The simulated file with the last seen state of one identity's vote store.
-struct MemoryOf(Memory, Pubkey);
+struct LastSeenFile(LastSeenFiles, Pubkey);
 
 #[derive(Default)]
-struct Kept {
-    durable: Option<Known>,
+struct FileState {
+    durable: Option<LastSeen>,
     /// The state that was written but not yet synced.
-    written: Option<Known>,
+    written: Option<LastSeen>,
 }
 
-impl Memory {
+impl LastSeenFiles {
     /// Handles the exit of the process. Unsynced writes survive only if `comes_through` is set.
     pub fn end(&self, comes_through: bool) {
         for kept in self.lock().values_mut() {
@@ -84,12 +84,12 @@ impl Memory {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Pubkey, Kept>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Pubkey, FileState>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the durable last seen state of an identity's store, which the next process reads.
-    fn known(&self, identity: &Pubkey) -> Option<Known> {
+    fn known(&self, identity: &Pubkey) -> Option<LastSeen> {
         self.lock().get(identity)?.durable.clone()
     }
 
@@ -105,13 +105,13 @@ impl Memory {
     }
 }
 
-impl Keeper for MemoryOf {
-    fn keep(&mut self, known: &Known, when: When) -> Result<(), Failure> {
+impl LastSeenStorage for LastSeenFile {
+    fn keep(&mut self, known: &LastSeen, when: Durability) -> Result<(), Failure> {
         let mut all = self.0.lock();
         let kept = all.entry(self.1).or_default();
         match when {
-            When::Now => *kept = Kept { durable: Some(known.clone()), written: None },
-            When::Soon => kept.written = Some(known.clone()),
+            Durability::Now => *kept = FileState { durable: Some(known.clone()), written: None },
+            Durability::Soon => kept.written = Some(known.clone()),
         }
         Ok(())
     }
@@ -133,22 +133,22 @@ fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
                 "one store: that of {identity} is opened, and the one before was not let go"
             )));
         }
-        let opening = Opening {
+        let opening = VoteStoreConfig {
             genesis_hash: Hash::default(),
             identity: *identity,
             vote_account: Some(vote_account),
             instance,
             limits: LIMITS,
         };
-        let mut store = PromiseStore::open(Box::new(SimKv { _lock: Some(lock.clone()) }), Box::new(SimPace), opening);
+        let mut store = VoteStore::open(Box::new(SimKv { _lock: Some(lock.clone()) }), Box::new(SimPace), opening);
         let known = memory.known(identity);
         known.iter().for_each(|known| store.remember(known));
-        first_look(&mut store, known.is_some())?;
-        Ok((store, Box::new(MemoryOf(memory.clone(), *identity)) as Box<dyn Keeper>))
+        check_store_at_start(&mut store, known.is_some())?;
+        Ok((store, Box::new(LastSeenFile(memory.clone(), *identity)) as Box<dyn LastSeenStorage>))
     };
     let Setup { host, preference, require_tower, identity, .. } = setup;
     let mut worker = StoreWorker::new(StoreSetup {
-        keys: setup.vault.vote_keys(),
+        keys: setup.keyring.vote_keys(),
         open: Box::new(open),
         owner: OwnerInfo { instance, host, version: "sim".into(), preference, require_tower },
         vote_account: Some(vote_account),
@@ -156,69 +156,69 @@ fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
         wall_clock: fiber::wall_clock,
     })?;
     loop {
-        if let Inbox::Request(request) = fiber::next_input() {
+        if let FiberInput::Request(request) = fiber::next_input() {
             let result = Box::new(worker.perform(*request)?);
-            fiber::send(Out::Lane(Inbox::Order(PromiseInput::Completed(result))));
+            fiber::send(Out::Lane(FiberInput::Order(VotingInput::Completed(result))));
         }
     }
 }
 
 /// Runs the voting driver for as long as the process lives.
-pub fn run_shell(vault: Arc<Vault>, account: Account) {
-    let setup = PromiseSetup { keys: vault.vote_keys(), vote_account: Some(chain::vote_account()), shred_version: 0 };
-    let mut shell = PromiseShell::new(Wires { vault, account, owed: None }, setup);
+pub fn run_driver(keyring: Arc<Keyring>, account: Account) {
+    let setup = VotingSetup { keys: keyring.vote_keys(), vote_account: Some(chain::vote_account()), shred_version: 0 };
+    let mut driver = VotingDriver::new(SimIo { keyring, account, owed: None }, setup);
     loop {
-        let Inbox::Order(input) = fiber::next_input() else { continue };
-        if let Err(failure) = shell.take(input).and_then(|()| shell.submit_next()) {
+        let FiberInput::Order(input) = fiber::next_input() else { continue };
+        if let Err(failure) = driver.take(input).and_then(|()| driver.submit_next()) {
             return fiber::send(Out::Broken(format!("the voting driver failed: {failure}")));
         }
     }
 }
 
 /// Performs background requests on a fiber, as `stages/role/errands.rs` in `crates/node` does on a thread.
-pub fn run_errands(instance: InstanceId) {
+pub fn run_background(instance: InstanceId) {
     let mut keys: Option<(Pubkey, Keys)> = None;
     loop {
-        let Inbox::Errand(errand, identity) = fiber::next_input() else { continue };
+        let FiberInput::BackgroundRequest(request, identity) = fiber::next_input() else { continue };
         let (_, keys) = match keys.take().filter(|(whose, _)| *whose == identity) {
             Some(same) => keys.insert(same),
             None => keys.insert((identity, Keys::new(&Hash::default(), &identity))),
         };
-        if let Some(heard) = errand.run(&mut SimKv { _lock: None }, keys, instance, fiber::wall_clock()) {
+        if let Some(heard) = request.run(&mut SimKv { _lock: None }, keys, instance, fiber::wall_clock()) {
             fiber::send(Out::Role(RoleInput::Failover(heard)));
         }
     }
 }
 
 /// The simulated I/O of the voting driver. The process may be paused or killed at each call.
-struct Wires {
-    vault: Arc<Vault>,
+struct SimIo {
+    keyring: Arc<Keyring>,
     account: Account,
     /// The reason for a failed write that has not been reported to the role driver yet.
     owed: Option<&'static str>,
 }
 
-impl Wires {
+impl SimIo {
     fn over(&mut self, why: &'static str) {
         self.owed = Some(why);
         fiber::send(Out::Over(why));
     }
 
     /// Checks that a failed write was reported to the role driver before the stage that waits for it is answered.
-    fn check_told(&mut self) {
+    fn check_reported(&mut self) {
         if let Some(why) = self.owed.take() {
             fiber::send(Out::Broken(format!("{why}, and the role driver was not told")));
         }
     }
 }
 
-impl PromisePort for Wires {
-    fn now(&mut self) -> Tick {
-        Tick(u64::try_from(fiber::now().as_nanos()).unwrap_or(u64::MAX))
+impl VotingIo for SimIo {
+    fn now(&mut self) -> MonoTime {
+        MonoTime(u64::try_from(fiber::now().as_nanos()).unwrap_or(u64::MAX))
     }
 
     fn submit(&mut self, request: StoreRequest) -> Result<(), Failure> {
-        fiber::send(Out::Lane(Inbox::Request(Box::new(request))));
+        fiber::send(Out::Lane(FiberInput::Request(Box::new(request))));
         Ok(())
     }
 
@@ -231,7 +231,7 @@ impl PromisePort for Wires {
     }
 
     fn send_tower_vote(&mut self, vote: SignedTowerVote) -> Result<(), Failure> {
-        if !self.vault.is_unlocked() {
+        if !self.keyring.is_unlocked() {
             fiber::send(Out::Broken(format!("locked first: a vote for {} was signed with locked keys", vote.slot())));
         }
         fiber::point("signed");
@@ -239,7 +239,7 @@ impl PromisePort for Wires {
         Ok(())
     }
 
-    fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
         match &event {
             RoleEvent::Recorded { .. } => fiber::point("recorded"),
             RoleEvent::RecordFenced { .. } | RoleEvent::RecordTimeout { .. } => self.owed = None,
@@ -255,7 +255,7 @@ impl PromisePort for Wires {
     }
 
     fn send_votes(&mut self, votes: &SignedVotes) -> Result<(), Failure> {
-        if !self.vault.is_unlocked() {
+        if !self.keyring.is_unlocked() {
             let what = format!("locked first: {:?} were signed with locked keys", votes.votes());
             fiber::send(Out::Broken(what));
         }
@@ -264,8 +264,8 @@ impl PromisePort for Wires {
         Ok(())
     }
 
-    fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
-        self.check_told();
+    fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
+        self.check_reported();
         fiber::send(Out::Voter(input));
         Ok(())
     }
@@ -273,7 +273,7 @@ impl PromisePort for Wires {
     fn missed(&mut self, _why: MissedVote<'_>) {}
 
     fn answer_slot(&mut self, slot: Slot, claim: Option<LeaderSlotClaim>) -> Result<(), Failure> {
-        self.check_told();
+        self.check_reported();
         if claim.is_some() {
             fiber::point("slot claimed");
         }
@@ -294,13 +294,13 @@ impl PromisePort for Wires {
         }
     }
 
-    fn vote_took(&mut self, _frozen_at: Tick, _record_from: Tick, _record: Duration) {}
+    fn vote_took(&mut self, _frozen_at: MonoTime, _record_from: MonoTime, _record: Duration) {}
 }
 
 /// Returns the lane that performs a background request.
-pub fn lane_of(errand: &Errand) -> usize {
-    match errand {
-        Errand::Beat { sign, .. } => BEATS[sign.beat as usize % BEATS.len()],
-        _other => ERRANDS,
+pub fn lane_of(request: &BackgroundRequest) -> usize {
+    match request {
+        BackgroundRequest::Beat { sign, .. } => HEARTBEATS[sign.beat as usize % HEARTBEATS.len()],
+        _other => BACKGROUND,
     }
 }

@@ -3,50 +3,50 @@
 use {
     crate::{
         chain::{self, Chain},
-        node::{ERRANDS, Host, Spec, wall},
+        node::{BACKGROUND, Host, Spec, wall},
         profile::Weight,
-        promise::{Inbox, lane_of},
-        sight::Sight,
+        promise::{FiberInput, lane_of},
+        sight::NodeView,
         wire::{ProducerInput, RoleInput},
-        world::{MS, SECOND, SLOT, What, World},
+        world::{MS, NodeEvent, SECOND, SLOT, World},
     },
     std::time::Duration,
     tandem_env::exit::Failure,
     tandem_failover::{
-        AutoSetup, Errand, Hint, RolePort, RoleShell, VoterInput,
-        orders::{PromiseInput, StoreCommand},
+        AutoSetup, BackgroundRequest, Hint, RoleDriver, RoleIo, VoterInput,
+        orders::{StoreCommand, VotingInput},
     },
     tandem_fence::kv::WatchEvent,
     tandem_identity::Permit,
     tandem_role::{
         ExitStatus,
         event::{
-            Candidate, ChainStatus, Event, HandoverReport, LeaderSchedule, Refused, RequestId, RoleState, TowerSource,
-            Transition,
+            Candidate, ChainStatus, Event, HandoverReport, LeaderSchedule, RequestId, RoleRefusal, RoleState,
+            TowerSource, Transition,
         },
         vote_log::BlockSample,
     },
     tandem_tower_storage::{StoredTower, Tower},
-    tandem_types::{Keypair, Pubkey, Signer, Slot, Term, Tick, UnixMillis},
-    tandem_vote::Adopted,
+    tandem_types::{Keypair, MonoTime, Pubkey, Signer, Slot, Term, UnixMillis},
+    tandem_vote::AdoptedTower,
 };
 
 /// The simulated I/O of the role driver. It collects effects, which are performed after the driver returns.
-pub struct Wires<'a> {
+pub struct SimIo<'a> {
     chain: &'a Chain,
-    sight: &'a Sight,
+    view: &'a NodeView,
     wall: UnixMillis,
     spec: &'a Spec,
     met: &'a mut Option<Pubkey>,
     /// The number of background requests that wait in each lane.
     waiting: [usize; 5],
-    said: Vec<Said>,
+    said: Vec<Output>,
 }
 
-const ERRANDS_WAITING_MAX: usize = 4;
+const BACKGROUND_WAITING_MAX: usize = 4;
 
-enum Said {
-    Post(What),
+enum Output {
+    Post(NodeEvent),
     Adopted(TowerSource),
     /// The node sends a claim, which compares the owner record of this term. So does the next variant's request.
     Claims(Term),
@@ -57,43 +57,43 @@ enum Said {
     Alarm,
     Count(&'static str),
     /// The answer to an operator's request, and whether the keys were unlocked at that moment.
-    Answer(RequestId, Result<HandoverReport, Refused>, bool),
+    Answer(RequestId, Result<HandoverReport, RoleRefusal>, bool),
     End(ExitStatus),
 }
 
-impl Wires<'_> {
-    fn post(&mut self, what: What) -> Result<(), Failure> {
-        self.said.push(Said::Post(what));
+impl SimIo<'_> {
+    fn post(&mut self, what: NodeEvent) -> Result<(), Failure> {
+        self.said.push(Output::Post(what));
         Ok(())
     }
 }
 
-impl RolePort for Wires<'_> {
+impl RoleIo for SimIo<'_> {
     fn wall_clock(&self) -> UnixMillis {
         self.wall
     }
 
     fn tip(&self) -> Slot {
-        self.sight.tip(self.chain)
+        self.view.tip(self.chain)
     }
 
     fn candidate(&self, with: Option<&Keypair>) -> Candidate {
-        self.sight.candidate(self.chain, with.map(Signer::pubkey).as_ref())
+        self.view.candidate(self.chain, with.map(Signer::pubkey).as_ref())
     }
 
-    fn adopted(&self, stored: &StoredTower) -> Adopted {
-        self.sight.adopted(stored, self.chain)
+    fn adopted(&self, stored: &StoredTower) -> AdoptedTower {
+        self.view.adopted(stored, self.chain)
     }
 
-    fn chain_tower(&self) -> Result<(Adopted, Tower), String> {
-        self.sight.chain_tower(self.chain)
+    fn chain_tower(&self) -> Result<(AdoptedTower, Tower), String> {
+        self.view.chain_tower(self.chain)
     }
 
     /// Starts watching the vote store of `identity`, as `wiring/failover.rs` in `crates/node` does.
-    fn meet(&mut self, identity: Pubkey) -> Result<Option<AutoSetup>, Failure> {
-        let vault = &self.sight.vault;
+    fn watch_identity(&mut self, identity: Pubkey) -> Result<Option<AutoSetup>, Failure> {
+        let keyring = &self.view.keyring;
         if self.spec.auto.is_some() {
-            vault.take_up_identity(&identity);
+            keyring.select_identity(&identity);
         }
         *self.met = Some(identity);
         Ok(Some(self.spec.auto_setup()))
@@ -101,40 +101,40 @@ impl RolePort for Wires<'_> {
 
     fn store(&mut self, command: StoreCommand) -> Result<(), Failure> {
         match &command {
-            StoreCommand::Claim { term_seen, .. } => self.said.push(Said::Claims(*term_seen)),
-            StoreCommand::WriteIntent { term_seen, .. } => self.said.push(Said::Asks(*term_seen)),
-            StoreCommand::AdoptChainTower { .. } => self.said.push(Said::Adopted(TowerSource::Chain)),
+            StoreCommand::Claim { term_seen, .. } => self.said.push(Output::Claims(*term_seen)),
+            StoreCommand::WriteIntent { term_seen, .. } => self.said.push(Output::Asks(*term_seen)),
+            StoreCommand::AdoptChainTower { .. } => self.said.push(Output::Adopted(TowerSource::Chain)),
             _other => {}
         }
-        self.post(What::Promise(Inbox::Order(PromiseInput::Store(command))))
+        self.post(NodeEvent::Voting(FiberInput::Order(VotingInput::Store(command))))
     }
 
-    fn errand(&mut self, errand: Errand) -> bool {
-        let lane = lane_of(&errand);
-        let room = if lane == ERRANDS { ERRANDS_WAITING_MAX } else { 1 };
+    fn request(&mut self, request: BackgroundRequest) -> bool {
+        let lane = lane_of(&request);
+        let room = if lane == BACKGROUND { BACKGROUND_WAITING_MAX } else { 1 };
         let whose = self.met.filter(|_| self.waiting[lane] < room);
         if let Some(identity) = whose {
             self.waiting[lane] += 1;
-            self.said.push(Said::Post(What::Promise(Inbox::Errand(Box::new(errand), identity))));
+            self.said.push(Output::Post(NodeEvent::Voting(FiberInput::BackgroundRequest(Box::new(request), identity))));
         }
         whose.is_some()
     }
 
-    fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
-        self.post(What::Voter(input))
+    fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
+        self.post(NodeEvent::Voter(input))
     }
 
     fn allow_lead(&mut self, identity: Pubkey, permit: Permit, after: Option<Slot>) -> Result<(), Failure> {
-        self.said.push(Said::Unlocked(permit.clone()));
-        self.post(What::Producer(ProducerInput::Allow { identity, permit, after }))
+        self.said.push(Output::Unlocked(permit.clone()));
+        self.post(NodeEvent::Producer(ProducerInput::Allow { identity, permit, after }))
     }
 
     fn halt_lead(&mut self, abandon: bool) -> Result<(), Failure> {
-        self.post(What::Producer(ProducerInput::Halt { abandon }))
+        self.post(NodeEvent::Producer(ProducerInput::Halt { abandon }))
     }
 
-    fn speaks_as(&mut self, node: Pubkey) -> Result<(), Failure> {
-        self.said.push(Said::SpeaksAs(node));
+    fn set_gossip_identity(&mut self, node: Pubkey) -> Result<(), Failure> {
+        self.said.push(Output::SpeaksAs(node));
         Ok(())
     }
 
@@ -145,44 +145,48 @@ impl RolePort for Wires<'_> {
     fn phase(&mut self, _name: &'static str) {}
 
     fn transition(&mut self, transition: Transition) {
-        self.said.push(Said::Transition(transition));
+        self.said.push(Output::Transition(transition));
     }
 
-    fn alarm(&mut self, _now: Tick, _reason: String) {
-        self.said.push(Said::Alarm);
+    fn alarm(&mut self, _now: MonoTime, _reason: String) {
+        self.said.push(Output::Alarm);
     }
 
     fn count(&mut self, what: &'static str) {
-        self.said.push(Said::Count(what));
+        self.said.push(Output::Count(what));
     }
 
-    fn answer(&mut self, request: RequestId, outcome: Result<HandoverReport, Refused>) {
-        self.said.push(Said::Answer(request, outcome, self.sight.vault.is_unlocked()));
+    fn answer(&mut self, request: RequestId, outcome: Result<HandoverReport, RoleRefusal>) {
+        self.said.push(Output::Answer(request, outcome, self.view.keyring.is_unlocked()));
     }
 
     fn end(&mut self, status: ExitStatus, _reason: String) {
-        self.said.push(Said::End(status));
+        self.said.push(Output::End(status));
     }
 }
 
 impl World {
     /// Calls `act` on a node's role driver, and performs the resulting effects.
-    pub fn role(&mut self, node: usize, act: impl FnOnce(&mut RoleShell, Tick, &mut Wires<'_>) -> Result<(), Failure>) {
+    pub fn role(
+        &mut self,
+        node: usize,
+        act: impl FnOnce(&mut RoleDriver, MonoTime, &mut SimIo<'_>) -> Result<(), Failure>,
+    ) {
         let (now, skew) = (self.now, self.hosts[node].wall_skew_ms);
-        let Host { life: Some(life), spec, .. } = &mut self.hosts[node] else { return };
-        let tick = life.tick(now);
-        let mut wires = Wires {
+        let Host { process: Some(process), spec, .. } = &mut self.hosts[node] else { return };
+        let tick = process.tick(now);
+        let mut io = SimIo {
             chain: &self.chain,
-            sight: &life.sight,
+            view: &process.view,
             wall: wall(now, skew),
             spec,
-            met: &mut life.met,
-            waiting: life.lanes.each_ref().map(|lane| lane.inbox.len()),
+            met: &mut process.met,
+            waiting: process.lanes.each_ref().map(|lane| lane.inbox.len()),
             said: Vec::new(),
         };
-        let done = act(&mut life.role, tick, &mut wires);
-        let forgotten = !life.role.is_asked() && life.role.keys_in_hand() > 0;
-        for said in wires.said {
+        let done = act(&mut process.role, tick, &mut io);
+        let forgotten = !process.role.has_pending_request() && process.role.pending_key_count() > 0;
+        for said in io.said {
             self.role_said(node, said);
         }
         if forgotten {
@@ -199,20 +203,21 @@ impl World {
         match input {
             RoleInput::Event(event) => self.role_event(node, event),
             RoleInput::Claimed(claim) => {
-                if let Some(life) = self.life(node) {
-                    (life.seen.claimed, life.seen.prepared, life.seen.source) = (Some(claim.term), false, None);
-                    life.seen.tip_at_answer = life.role.chain_status().tip;
+                if let Some(process) = self.process(node) {
+                    (process.seen.claimed, process.seen.prepared, process.seen.source) =
+                        (Some(claim.term), false, None);
+                    process.seen.tip_at_answer = process.role.chain_status().tip;
                 }
-                self.role(node, |shell, now, port| shell.claimed(now, *claim, port));
+                self.role(node, |driver, now, io| driver.claimed(now, *claim, io));
             }
             RoleInput::Prepared(prepared) => {
-                if let Some(life) = self.life(node) {
-                    life.seen.free_from = prepared.free_from;
+                if let Some(process) = self.process(node) {
+                    process.seen.free_from = prepared.free_from;
                 }
-                self.role(node, |shell, now, port| shell.prepared(now, prepared, port));
+                self.role(node, |driver, now, io| driver.prepared(now, prepared, io));
             }
             RoleInput::ProducerHalted => self.role_event(node, Event::LeaderSlotDone),
-            RoleInput::Failover(input) => self.role(node, |shell, now, port| shell.hint(now, input, port)),
+            RoleInput::Failover(input) => self.role(node, |driver, now, io| driver.hint(now, input, io)),
         }
     }
 
@@ -224,56 +229,56 @@ impl World {
         if let Event::StoreQuarantined { .. } = &event {
             self.count("quarantines");
             self.hosts[node].doubts = true;
-            if let Some(life) = self.life(node) {
-                life.seen.in_store = life.seen.in_store_before;
+            if let Some(process) = self.process(node) {
+                process.seen.in_store = process.seen.in_store_before;
             }
-            if !self.oracle.has_broken() {
+            if !self.oracle.has_lost_history() {
                 self.oracle.violate("no false alarm", format!("node {node} doubts a store that is sound: {event:?}"));
             }
         }
-        self.role(node, |shell, now, port| shell.event(now, event, port));
+        self.role(node, |driver, now, io| driver.event(now, event, io));
     }
 
     fn arm_role(&mut self, node: usize) {
         let now = self.now;
-        let Some(life) = self.life(node) else { return };
-        let tick = life.tick(now);
-        let Some(deadline) = life.role.next_deadline(tick) else { return };
-        let at = life.time_of(deadline).max(now + MS);
-        if life.timers[0].is_none_or(|armed| at < armed) {
-            life.timers[0] = Some(at);
-            self.node_after(at - now, node, What::RoleTimer);
+        let Some(process) = self.process(node) else { return };
+        let tick = process.tick(now);
+        let Some(deadline) = process.role.next_deadline(tick) else { return };
+        let at = process.time_of(deadline).max(now + MS);
+        if process.timers[0].is_none_or(|armed| at < armed) {
+            process.timers[0] = Some(at);
+            self.node_after(at - now, node, NodeEvent::RoleTimer);
         }
     }
 
     /// Fires the timer of a node's role driver, if it is due.
     pub fn role_timer(&mut self, node: usize) {
         let now = self.now;
-        if !self.life(node).is_some_and(|life| life.takes_timer(0, now)) {
+        if !self.process(node).is_some_and(|process| process.takes_timer(0, now)) {
             return;
         }
-        self.role(node, |shell, now, port| {
-            shell.keep_watch(now, port)?;
-            shell.timer(now, port)
+        self.role(node, |driver, now, io| {
+            driver.poll_failover(now, io)?;
+            driver.timer(now, io)
         });
     }
 
     /// Reports a node's chain status to its role driver, and schedules the next poll in 100 ms.
     pub fn look(&mut self, node: usize) {
-        self.node_after(100 * MS, node, What::Look);
+        self.node_after(100 * MS, node, NodeEvent::Look);
         self.ask_for_more(node);
         let (now, is_cut) = (self.now, self.hosts[node].cluster_cut);
-        let Some(life) = self.hosts[node].life.as_mut() else { return };
-        let tick = life.tick(now);
-        let (adopted, owner) = (life.role.adopted_vote(), life.role.owner_sign(tick));
+        let Some(process) = self.hosts[node].process.as_mut() else { return };
+        let tick = process.tick(now);
+        let (adopted, owner) = (process.role.adopted_vote(), process.role.owner_heartbeat(tick));
         let status = match &self.alpenglow {
             None => {
-                let is_heard = life.sight.others(&self.chain) > 0;
-                life.sight.status(tick, &self.chain, adopted, owner, (is_heard, is_heard), false)
+                let is_heard = process.view.others(&self.chain) > 0;
+                process.view.status(tick, &self.chain, adopted, owner, (is_heard, is_heard), false)
             }
             Some(cluster) => {
-                let is_answered = life.asks_since.is_some_and(|since| now - since >= SECOND);
-                let status = life.sight.status(tick, &self.chain, adopted, owner, (!is_cut, is_answered), true);
+                let is_answered = process.asks_since.is_some_and(|since| now - since >= SECOND);
+                let status = process.view.status(tick, &self.chain, adopted, owner, (!is_cut, is_answered), true);
                 ChainStatus {
                     is_indispensable: self.profile.weight == Weight::Needed,
                     own_vote_on_chain: cluster.own_paid(status.tip),
@@ -281,111 +286,113 @@ impl World {
                 }
             }
         };
-        let own_block = status.begins.then(|| life.sight.newest_block(|slot| self.profile.leads(slot))).flatten();
+        let own_block = status.begins.then(|| process.view.newest_block(|slot| self.profile.leads(slot))).flatten();
         let own_slots = (0..64).filter(|bit| self.profile.leads(status.tip + 1 + bit)).map(|bit| 1 << bit).sum();
         let schedule = LeaderSchedule { own_slots, slot_time: Duration::from_nanos(SLOT) };
         let status = ChainStatus { own_block, schedule, ..status };
-        life.saw_vote(status.own_vote_on_chain);
+        process.saw_vote(status.own_vote_on_chain);
         self.sample_votes(node);
-        self.check_patience(node);
-        self.check_told(node);
+        self.check_signs_in_time(node);
+        self.check_reported(node);
         self.check_named(node);
-        self.role(node, |shell, now, port| {
-            shell.look(now, status, port)?;
-            shell.keep_watch(now, port)
+        self.role(node, |driver, now, io| {
+            driver.look(now, status, io)?;
+            driver.poll_failover(now, io)
         });
     }
 
     /// Reports whether the newest confirmed block has our vote, as `stages/role/health.rs` in `crates/node` does.
     fn sample_votes(&mut self, node: usize) {
-        let Some(life) = self.hosts[node].life.as_mut().filter(|life| life.sight.confirmed > life.sampled.0) else {
+        let Some(process) =
+            self.hosts[node].process.as_mut().filter(|process| process.view.confirmed > process.sampled.0)
+        else {
             return;
         };
-        let slot = life.sight.confirmed;
+        let slot = process.view.confirmed;
         let (has_vote, last_vote) = match &self.alpenglow {
             Some(cluster) => (cluster.rewards_own_vote(slot), cluster.own_paid(slot)),
             None => {
                 let block = self.chain.find(&chain::key(slot));
                 let landed = block.and_then(|block| self.chain.own_landed(block).last_voted_slot());
-                (Some(landed > life.sampled.1), landed)
+                (Some(landed > process.sampled.1), landed)
             }
         };
-        life.sampled = (slot, last_vote);
+        process.sampled = (slot, last_vote);
         let (is_own, is_alpenglow) = (self.profile.leads(slot), self.alpenglow.is_some());
         if let Some(has_vote) = has_vote {
-            life.role.note_block(BlockSample { slot, is_own, has_vote, last_vote, is_alpenglow, can_count: true });
+            process.role.note_block(BlockSample { slot, is_own, has_vote, last_vote, is_alpenglow, can_count: true });
         }
     }
 
     /// Delivers an etcd watch event to a node's role driver.
     pub fn watch_event(&mut self, node: usize, event: WatchEvent) {
         // A secondary watches nothing until it knows the staked identity.
-        let Some(identity) = self.life(node).and_then(|life| life.met) else { return };
+        let Some(identity) = self.process(node).and_then(|process| process.met) else { return };
         let Some(watched) = self.oracle.watched(&identity) else { return };
         for hint in watched.hints(event) {
             match hint {
-                Hint::Failover(input) => self.role(node, |shell, now, port| shell.hint(now, input, port)),
+                Hint::Failover(input) => self.role(node, |driver, now, io| driver.hint(now, input, io)),
                 Hint::Event(event) => self.role_event(node, *event),
             }
         }
     }
 
-    fn role_said(&mut self, node: usize, said: Said) {
+    fn role_said(&mut self, node: usize, said: Output) {
         match said {
-            Said::Post(what) => {
-                if let What::Voter(VoterInput::Prepare(_)) = &what
-                    && let Some(life) = self.life(node)
+            Output::Post(what) => {
+                if let NodeEvent::Voter(VoterInput::Prepare(_)) = &what
+                    && let Some(process) = self.process(node)
                 {
-                    life.seen.prepared = true;
+                    process.seen.prepared = true;
                 }
                 self.post(node, what);
             }
-            Said::Adopted(source) => {
+            Output::Adopted(source) => {
                 self.count("towers from the chain");
-                if let Some(life) = self.life(node) {
-                    life.seen.source = Some(source);
+                if let Some(process) = self.process(node) {
+                    process.seen.source = Some(source);
                 }
             }
-            Said::Asks(term) => self.check_takeover(node, term),
-            Said::Claims(term) => {
+            Output::Asks(term) => self.check_takeover(node, term),
+            Output::Claims(term) => {
                 self.check_takeover(node, term);
                 // Votes that the node sees after this are checked when it unlocks its keys.
-                let Some(life) = self.life(node) else { return };
-                let look = life.role.chain_status();
-                life.seen.vote_at_claim = look.own_vote_on_chain.max(look.own_vote_in_gossip);
-                life.seen.tip_at_claim = look.tip;
-                life.seen.claim_out = true;
+                let Some(process) = self.process(node) else { return };
+                let look = process.role.chain_status();
+                process.seen.vote_at_claim = look.own_vote_on_chain.max(look.own_vote_in_gossip);
+                process.seen.tip_at_claim = look.tip;
+                process.seen.claim_out = true;
                 self.check_claim(node);
                 // An operator who migrates stops the old validator first.
                 self.before = None;
             }
-            Said::Unlocked(permit) => self.check_unlock(node, permit.term()),
-            Said::SpeaksAs(name) => {
-                let Some(life) = self.life(node) else { return };
-                if Some(name) != life.role.machine().identity() && life.vault.is_unlocked() {
+            Output::Unlocked(permit) => self.check_unlock(node, permit.term()),
+            Output::SpeaksAs(name) => {
+                let Some(process) = self.process(node) else { return };
+                if Some(name) != process.role.machine().identity() && process.keyring.is_unlocked() {
                     self.oracle.violate("locked first", format!("node {node} speaks as another while unlocked"));
                 }
             }
-            Said::Alarm => {
+            Output::Alarm => {
                 self.count("alarms");
-                if !self.oracle.has_broken() && !self.profile.twin {
+                if !self.oracle.has_lost_history() && !self.profile.twin {
                     self.oracle
                         .violate("no false alarm", format!("node {node} takes its own identity's votes for a twin's"));
                 }
             }
-            Said::Count("automatic_promotions") => self.count("automatic promotions begun"),
+            Output::Count("automatic_promotions") => self.count("automatic promotions begun"),
             // The other events are counted where they arrive.
-            Said::Count(_) => {}
-            Said::Answer(request, outcome, unlocked) => self.answered(node, request, outcome, unlocked),
-            Said::End(status) => {
+            Output::Count(_) => {}
+            Output::Answer(request, outcome, unlocked) => self.answered(node, request, outcome, unlocked),
+            Output::End(status) => {
                 self.note(node, "exit", u64::from(status.code()));
                 self.count("exits");
-                if self.hosts[node].life.as_ref().is_some_and(|life| life.vault.is_unlocked()) {
+                if self.hosts[node].process.as_ref().is_some_and(|process| process.keyring.is_unlocked()) {
                     self.oracle.violate("locked first", format!("node {node} ended with its keys unlocked"));
                 }
                 self.end(node);
             }
-            Said::Transition(transition) => {
+            Output::Transition(transition) => {
                 self.note(node, &transition.to_string(), transition.term.map_or(0, |term| term.0));
                 match (transition.from, transition.to) {
                     (RoleState::CaughtUp, RoleState::Active) => self.count("takeovers"),

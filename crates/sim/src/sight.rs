@@ -6,26 +6,26 @@ use {
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
     },
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_role::{
-        event::{Candidate, ChainStatus, OwnerSign},
-        joining::{self, Joining, Start},
-        reach::Reach,
+        event::{Candidate, ChainStatus, OwnerHeartbeat},
+        joining::{self, CatchUp, Start},
+        reach::ClusterTipTracker,
     },
     tandem_tower_storage::{StoredTower, Tower},
-    tandem_types::{BlockKey, Hash, Pubkey, Slot, Tick},
-    tandem_vote::{Adopted, LastVote, Lockout, TowerState, VoteTime},
+    tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot},
+    tandem_vote::{AdoptedTower, LastVote, Lockout, TowerState, VoteTime},
 };
 
-pub struct Sight {
-    pub vault: Arc<Vault>,
+pub struct NodeView {
+    pub keyring: Arc<Keyring>,
     pub replayed: BTreeMap<Slot, BlockKey>,
     /// The index of the block that fork choice has selected as the tip.
     pub processed: usize,
     pub root: Slot,
     /// The newest confirmed slot that this process has replayed.
     pub confirmed: Slot,
-    joining: Joining,
+    joining: CatchUp,
     pub own_vote_seen: Slot,
     /// The newest own vote in any replayed block. A node sees it even if its block is on another fork than the tip.
     pub own_vote_replayed: Option<Slot>,
@@ -35,30 +35,30 @@ pub struct Sight {
     pub parts: BTreeSet<Slot>,
     pub has_certificate: bool,
     /// The cluster's tip, as estimated from the other validators' votes.
-    pub reach: Reach,
+    pub reach: ClusterTipTracker,
 }
 
 /// The most slots that a caught-up node may be behind, as in `stages/role/status.rs` in `crates/node`.
 pub const CAUGHT_UP_SLOTS_MAX: Slot = 8;
 
-impl Sight {
+impl NodeView {
     /// Returns the view of a process that has only its root block.
-    pub fn new(vault: Arc<Vault>, root: usize, key: BlockKey) -> Self {
+    pub fn new(keyring: Arc<Keyring>, root: usize, key: BlockKey) -> Self {
         let start =
             Start { cluster: joining::Cluster::Joined, replay_until: key.slot, near_slots_max: CAUGHT_UP_SLOTS_MAX };
         Self {
-            vault,
+            keyring,
             replayed: BTreeMap::from([(key.slot, key)]),
             processed: root,
             root: key.slot,
             confirmed: key.slot,
-            joining: Joining::new(start),
+            joining: CatchUp::new(start),
             own_vote_seen: 0,
             own_vote_replayed: None,
             newest: key.slot,
             parts: BTreeSet::new(),
             has_certificate: false,
-            reach: Reach::default(),
+            reach: ClusterTipTracker::default(),
         }
     }
 
@@ -76,7 +76,7 @@ impl Sight {
             root: self.root,
             node_at_tip: Some(chain.account.identity(tip)),
             vote_account_node: Some(chain.account.identity(self.root)),
-            authorized_voter_held: with == Some(&voter) || self.vault.holds_voter(&voter),
+            authorized_voter_held: with == Some(&voter) || self.keyring.holds_voter(&voter),
             voter_held_until: None,
         }
     }
@@ -90,17 +90,17 @@ impl Sight {
     /// Returns the chain status for the role state machine, as `stages/role/chain.rs` in `crates/node` does.
     pub fn status(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         chain: &Chain,
         adopted_vote: Option<BlockKey>,
-        owner: Option<OwnerSign>,
+        owner: Option<OwnerHeartbeat>,
         (has_peers, others_asked): (bool, bool),
         under_alpenglow: bool,
     ) -> ChainStatus {
         let (tip, others) = (self.tip(chain), self.others(chain));
-        let judgement = self.joining.look(
+        let catch_up_status = self.joining.look(
             now,
-            &joining::Sight {
+            &joining::ClusterSample {
                 tip,
                 root: self.root,
                 confirmed: self.confirmed,
@@ -119,17 +119,17 @@ impl Sight {
         ChainStatus {
             schedule: Default::default(),
             tip,
-            slots_behind: judgement.slots_behind,
-            is_silent: judgement.is_silent,
-            is_deaf: judgement.is_deaf,
-            begins: judgement.begins,
-            arrives: judgement.arrives,
+            slots_behind: catch_up_status.slots_behind,
+            is_silent: catch_up_status.is_silent,
+            is_deaf: catch_up_status.is_deaf,
+            begins: catch_up_status.begins,
+            arrives: catch_up_status.arrives,
             under_alpenglow,
             is_indispensable: false,
-            root_advancing: judgement.root_advancing,
-            stands_still: judgement.stands_still,
-            is_halted: judgement.is_halted,
-            root_needs_us: judgement.root_needs_us,
+            root_advancing: catch_up_status.root_advancing,
+            stands_still: catch_up_status.stands_still,
+            is_halted: catch_up_status.is_halted,
+            root_needs_us: catch_up_status.root_needs_us,
             owner,
             own_vote_on_chain: on_chain,
             own_vote_in_gossip: Some(self.own_vote_seen).filter(|slot| *slot > 0).or(on_other_fork),
@@ -153,7 +153,7 @@ impl Sight {
     }
 
     /// Converts a stored tower to the one that the voter adopts, as `stages/role/tower.rs` in `crates/node` does.
-    pub fn adopted(&self, stored: &StoredTower, chain: &Chain) -> Adopted {
+    pub fn adopted(&self, stored: &StoredTower, chain: &Chain) -> AdoptedTower {
         let tower = state_of(stored.tower());
         let last_vote = stored.last_vote().map(|last| LastVote {
             block: BlockKey::new(last.slot, last.hash),
@@ -162,14 +162,14 @@ impl Sight {
         });
         let rooted = self.rooted(&tower, chain);
         let last_timestamp = stored.last_timestamp().map(|(slot, unix)| VoteTime { slot, unix });
-        Adopted { tower, last_vote, last_timestamp, rooted, outlived: None }
+        AdoptedTower { tower, last_vote, last_timestamp, rooted, outlived: None }
     }
 
     /// Returns the vote account's tower at this process's tip, in the forms for the voter and for the vote store.
-    pub fn chain_tower(&self, chain: &Chain) -> Result<(Adopted, Tower), String> {
+    pub fn chain_tower(&self, chain: &Chain) -> Result<(AdoptedTower, Tower), String> {
         let tower = chain.own_landed(self.processed).clone();
         let votes = tower.votes.iter().map(|vote| (vote.slot(), vote.confirmation_count())).collect();
-        let promised = Tower { votes, root: tower.root };
+        let recorded = Tower { votes, root: tower.root };
         let last_vote = match tower.last_voted_slot() {
             None => None,
             Some(slot) => {
@@ -178,7 +178,7 @@ impl Sight {
             }
         };
         let rooted = self.rooted(&tower, chain);
-        Ok((Adopted { tower, last_vote, last_timestamp: None, rooted, outlived: None }, promised))
+        Ok((AdoptedTower { tower, last_vote, last_timestamp: None, rooted, outlived: None }, recorded))
     }
 
     fn rooted(&self, tower: &TowerState, chain: &Chain) -> Vec<Slot> {

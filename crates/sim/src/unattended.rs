@@ -7,7 +7,7 @@ use {
     crate::{
         node,
         wire::RoleInput,
-        world::{Event, MS, SECOND, Time, What, World},
+        world::{Event, MS, NodeEvent, SECOND, Time, World},
     },
     property::Property,
     std::rc::Rc,
@@ -18,7 +18,7 @@ use {
 };
 
 /// The state of a run without an operator's help.
-pub struct Unattended {
+pub struct UnattendedRun {
     incidents_left: u32,
     /// The next incident begins when the present one is over and the pair has recovered.
     incident_ends_at: Time,
@@ -73,7 +73,7 @@ pub enum Action {
     CheckBlocks,
 }
 
-impl Unattended {
+impl UnattendedRun {
     /// Returns the state at the start of a run with this many machines.
     pub fn new(machines: usize) -> Self {
         Self {
@@ -118,13 +118,13 @@ impl World {
             }
             Action::Exit(node) => {
                 owner.filter(|owner| *owner == node).into_iter().for_each(|owner| run.property.note_exit(owner, now));
-                self.node_after(0, node, What::Shutdown);
+                self.node_after(0, node, NodeEvent::Shutdown);
             }
             Action::TakeOver(node) | Action::Silence(node) => {
                 run.wants_silence = matches!(action, Action::Silence(_));
                 run.property.note_handover(tip);
                 let contested = !run.wants_silence;
-                self.node_after(0, node, What::SetIdentity { contested, require_tower: false });
+                self.node_after(0, node, NodeEvent::SetIdentity { contested, require_tower: false });
             }
             Action::LoseVotes(node, loss) => run.machines[node].vote_loss = loss,
             Action::CutOff(node, span) => {
@@ -159,9 +159,11 @@ impl World {
 
     /// Tells the other machines that their link to this machine's process is lost. Tower BFT has no link.
     fn lose_link(&mut self, node: usize) {
-        let Some(peer) = self.life(node).map(|life| life.instance).filter(|_| self.alpenglow.is_some()) else { return };
+        let Some(peer) = self.process(node).map(|process| process.instance).filter(|_| self.alpenglow.is_some()) else {
+            return;
+        };
         for other in (0..self.hosts.len()).filter(|other| *other != node) {
-            let lost = What::Role(RoleInput::Failover(FailoverInput::Link { peer, is_up: false }));
+            let lost = NodeEvent::Role(RoleInput::Failover(FailoverInput::Link { peer, is_up: false }));
             self.node_after(MS + self.profile.store_latency / 4, other, lost);
         }
     }
@@ -199,7 +201,7 @@ impl World {
         // A vote of Tower BFT also earns credits for the earlier slots in its tower, so a few votes still count.
         let loss =
             self.rng.pick(&[VoteLoss::All, if self.alpenglow.is_some() { VoteLoss::Most } else { VoteLoss::All }]);
-        let mend = |node: usize| LoseVotes(node, VoteLoss::None);
+        let restore = |node: usize| LoseVotes(node, VoteLoss::None);
         let pause = self.rng.between(300 * MS, 4 * SECOND);
         let within_handover = self.rng.below(40 * MS + 6 * self.profile.store_latency);
         // Only the model of Alpenglow has a link between the machines, and can halt.
@@ -211,16 +213,16 @@ impl World {
             4 => ("crashes after a handover", vec![(0, TakeOver(standby)), (SECOND, Kill(standby, long))]),
             5 | 6 => ("deaths in a handover", vec![(0, TakeOver(standby)), (within_handover, Kill(standby, long))]),
             7 => ("silences", vec![(0, Silence(owner)), (4 * SECOND, Kill(either, 0)), (long, TakeOver(either))]),
-            8 => ("owners that lose votes", vec![(0, LoseVotes(owner, loss)), (long, mend(owner))]),
+            8 => ("owners that lose votes", vec![(0, LoseVotes(owner, loss)), (long, restore(owner))]),
             9 => {
-                let first = [(0, LoseVotes(owner, VoteLoss::All)), (long, mend(owner))];
-                let second = [(long + 5 * SECOND, LoseVotes(standby, loss)), (2 * long + 5 * SECOND, mend(standby))];
+                let first = [(0, LoseVotes(owner, VoteLoss::All)), (long, restore(owner))];
+                let second = [(long + 5 * SECOND, LoseVotes(standby, loss)), (2 * long + 5 * SECOND, restore(standby))];
                 ("machines that lose votes in turn", [first, second].concat())
             }
             10 => {
                 let both = [(0, LoseVotes(owner, loss)), (0, LoseVotes(standby, loss))];
-                let mended = [(long, mend(either)), (3 * long, mend(owner)), (3 * long, mend(standby))];
-                ("pairs that lose votes", [&both[..], &mended].concat())
+                let restored = [(long, restore(either)), (3 * long, restore(owner)), (3 * long, restore(standby))];
+                ("pairs that lose votes", [&both[..], &restored].concat())
             }
             11 => ("owners cut off from the cluster", vec![(0, CutOff(owner, long))]),
             12 => ("pauses of the store", vec![(0, StoreOutage(pause))]),

@@ -3,30 +3,30 @@
 use {
     crate::{
         chain::{self, Chain},
-        promise::Inbox,
-        sight::Sight,
+        promise::FiberInput,
+        sight::NodeView,
         wire::{ProducerInput, RoleInput, TowerInput},
-        world::{Event as WorldEvent, MS, What, World},
+        world::{Event as WorldEvent, MS, NodeEvent, World},
     },
     tandem_env::exit::Failure,
     tandem_failover::{
-        Consensus, TowerPort, TowerShell, VoterInput,
-        orders::{Prepared, PromiseInput},
+        Consensus, TowerDriver, TowerIo, VoterInput,
+        orders::{PreparedHistory, VotingInput},
     },
     tandem_identity::SignedTowerVote,
     tandem_role::event::Event as RoleEvent,
-    tandem_types::{BlockKey, Hash, Slot, Tick},
-    tandem_vote::{Decision, DecisionKind, Event, Hold, Ignored, Lockout, Now},
+    tandem_types::{BlockKey, Hash, MonoTime, Slot},
+    tandem_vote::{ClockReadings, Decision, DecisionKind, Event, HoldReason, IgnoreReason, Lockout},
 };
 
 /// The simulated I/O of the Tower driver. It updates the node's view of the chain at once, and defers other effects.
-pub struct Wires<'a> {
+pub struct SimIo<'a> {
     chain: &'a Chain,
-    sight: &'a mut Sight,
-    said: Vec<Said>,
+    view: &'a mut NodeView,
+    said: Vec<Output>,
 }
 
-enum Said {
+enum Output {
     Decided(Decision),
     Role(RoleInput),
     Rooted(BlockKey),
@@ -34,70 +34,74 @@ enum Said {
     Held,
 }
 
-impl TowerPort for Wires<'_> {
+impl TowerIo for SimIo<'_> {
     fn is_replayed(&self, block: &BlockKey) -> bool {
-        self.sight.replayed.get(&block.slot) == Some(block)
+        self.view.replayed.get(&block.slot) == Some(block)
     }
 
     fn saw_own_vote(&mut self, slot: Slot) {
-        self.sight.own_vote_seen = self.sight.own_vote_seen.max(slot);
+        self.view.own_vote_seen = self.view.own_vote_seen.max(slot);
     }
 
-    fn record(&mut self, decision: Decision, _frozen_at: Option<Tick>) -> Result<(), Failure> {
-        self.said.push(Said::Decided(decision));
+    fn record(&mut self, decision: Decision, _frozen_at: Option<MonoTime>) -> Result<(), Failure> {
+        self.said.push(Output::Decided(decision));
         Ok(())
     }
 
-    fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure> {
-        self.said.push(Said::Role(RoleInput::Prepared(prepared)));
+    fn prepared(&mut self, prepared: PreparedHistory) -> Result<(), Failure> {
+        self.said.push(Output::Role(RoleInput::Prepared(prepared)));
         Ok(())
     }
 
-    fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
-        self.said.push(Said::Role(RoleInput::Event(event)));
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
+        self.said.push(Output::Role(RoleInput::Event(event)));
         Ok(())
     }
 
     fn reset(&mut self, to: BlockKey, may_lead: bool) -> Result<(), Failure> {
         if let Some(block) = self.chain.blocks.iter().rposition(|block| block.key == to) {
-            self.sight.processed = block;
-            self.said.push(Said::Reset(block, may_lead));
+            self.view.processed = block;
+            self.said.push(Output::Reset(block, may_lead));
         }
         Ok(())
     }
 
     fn root(&mut self, block: BlockKey, _majority: Option<Slot>) -> Result<(), Failure> {
-        self.sight.root = block.slot;
-        self.said.push(Said::Rooted(block));
+        self.view.root = block.slot;
+        self.said.push(Output::Rooted(block));
         Ok(())
     }
 
     fn majority_root(&mut self, _slot: Slot) {}
 
     fn confirmed(&mut self, block: BlockKey) {
-        self.sight.confirmed = self.sight.confirmed.max(block.slot);
+        self.view.confirmed = self.view.confirmed.max(block.slot);
     }
 
     fn duplicate_confirmed(&mut self, _block: BlockKey) -> Result<(), Failure> {
         Ok(())
     }
 
-    fn held(&mut self, _hold: &Hold) {
-        self.said.push(Said::Held);
+    fn held(&mut self, _hold: &HoldReason) {
+        self.said.push(Output::Held);
     }
 
-    fn ignored(&mut self, _what: &Ignored) {}
+    fn ignored(&mut self, _what: &IgnoreReason) {}
 }
 
 impl World {
     /// Calls `act` on a node's Tower driver, and performs the resulting effects.
-    fn vote(&mut self, node: usize, act: impl FnOnce(&mut TowerShell, Now, &mut Wires<'_>) -> Result<(), Failure>) {
+    fn vote(
+        &mut self,
+        node: usize,
+        act: impl FnOnce(&mut TowerDriver, ClockReadings, &mut SimIo<'_>) -> Result<(), Failure>,
+    ) {
         let (now, skew) = (self.now, self.hosts[node].wall_skew_ms);
-        let Some(life) = self.hosts[node].life.as_mut() else { return };
-        let at = life.now(now, skew);
-        let mut wires = Wires { chain: &self.chain, sight: &mut life.sight, said: Vec::new() };
-        let done = act(&mut life.vote, at, &mut wires);
-        for said in wires.said {
+        let Some(process) = self.hosts[node].process.as_mut() else { return };
+        let at = process.now(now, skew);
+        let mut io = SimIo { chain: &self.chain, view: &mut process.view, said: Vec::new() };
+        let done = act(&mut process.vote, at, &mut io);
+        for said in io.said {
             self.vote_said(node, said);
         }
         if let Err(failure) = done {
@@ -111,42 +115,42 @@ impl World {
         match input {
             TowerInput::Frozen(block) => {
                 let (frozen, landed) = (self.chain.frozen(block), self.chain.own_landed(block).last_voted_slot());
-                let Some(life) = self.life(node) else { return };
-                life.sight.own_vote_replayed = life.sight.own_vote_replayed.max(landed);
-                life.sight.replayed.insert(frozen.key.slot, frozen.key);
-                self.vote(node, |shell, now, port| shell.frozen(now, frozen, now.tick, port));
+                let Some(process) = self.process(node) else { return };
+                process.view.own_vote_replayed = process.view.own_vote_replayed.max(landed);
+                process.view.replayed.insert(frozen.key.slot, frozen.key);
+                self.vote(node, |driver, now, io| driver.frozen(now, frozen, now.tick, io));
             }
             TowerInput::Seen { block, by } => {
                 let at = self.now;
-                let Some(life) = self.hosts[node].life.as_mut() else { return };
-                self.oracle.heard(life.instance, block, at);
-                life.saw_vote(Some(block.slot));
+                let Some(process) = self.hosts[node].process.as_mut() else { return };
+                self.oracle.heard(process.instance, block, at);
+                process.saw_vote(Some(block.slot));
                 // This mirrors `stages/observe.rs` in `crates/node`.
-                let is_foreign = life.vault.is_unlocked() && by != life.instance;
-                self.vote(node, |shell, now, port| shell.seen(now, vec![(chain::vote_account(), block)], port));
+                let is_foreign = process.keyring.is_unlocked() && by != process.instance;
+                self.vote(node, |driver, now, io| driver.seen(now, vec![(chain::vote_account(), block)], io));
                 if is_foreign {
                     self.count("votes from elsewhere");
                     let event = RoleEvent::VoteElsewhere { slot: block.slot, voter_stopped: false };
-                    self.post(node, What::Role(RoleInput::Event(event)));
+                    self.post(node, NodeEvent::Role(RoleInput::Event(event)));
                     self.must_yield(node, block.slot);
                 }
             }
             TowerInput::Others(said) => {
                 let now = self.now;
-                let Some(life) = self.life(node) else { return };
-                let tick = life.tick(now);
+                let Some(process) = self.process(node) else { return };
+                let tick = process.tick(now);
                 let votes =
                     said.into_iter().enumerate().map(|(voter, slot)| (chain::account(voter + 1), chain::key(slot)));
                 for (account, block) in votes.clone() {
-                    life.sight.reach.note(tick, account, block.slot);
+                    process.view.reach.note(tick, account, block.slot);
                 }
                 // The voter needs the other validators' gossip votes only to resolve duplicate blocks.
                 if self.profile.duplicates {
-                    self.vote(node, |shell, now, port| shell.seen(now, votes.collect(), port));
+                    self.vote(node, |driver, now, io| driver.seen(now, votes.collect(), io));
                 }
             }
             TowerInput::Duplicate(slot) => {
-                self.vote(node, |shell, now, port| shell.event(now, Event::DuplicateSlot(slot), port));
+                self.vote(node, |driver, now, io| driver.event(now, Event::DuplicateSlot(slot), io));
             }
         }
     }
@@ -155,62 +159,65 @@ impl World {
     pub fn voter_take(&mut self, node: usize, input: VoterInput) {
         match self.hosts[node].consensus {
             Consensus::Alpenglow => self.votor_take(node, input),
-            Consensus::TowerBft => self.vote(node, |shell, now, port| shell.take(now, input, port)),
+            Consensus::TowerBft => self.vote(node, |driver, now, io| driver.take(now, input, io)),
         }
     }
 
-    fn vote_said(&mut self, node: usize, said: Said) {
+    fn vote_said(&mut self, node: usize, said: Output) {
         match said {
-            Said::Decided(decision) => {
+            Output::Decided(decision) => {
                 if decision.kind == DecisionKind::Refresh {
                     self.count("refreshes");
                 }
                 self.count("decisions");
                 let decision = Box::new(decision);
-                self.post(node, What::Promise(Inbox::Order(PromiseInput::TowerVote { decision, frozen_at: None })));
+                self.post(
+                    node,
+                    NodeEvent::Voting(FiberInput::Order(VotingInput::TowerVote { decision, frozen_at: None })),
+                );
             }
-            Said::Role(input) => {
+            Output::Role(input) => {
                 if let RoleInput::Event(event) = &input {
                     let reason = format!("{event:?}");
                     self.count("voter quarantined");
                     self.note(node, &reason, 0);
                     self.check_doubt(node, &reason);
                 }
-                self.post(node, What::Role(input));
+                self.post(node, NodeEvent::Role(input));
             }
-            Said::Rooted(key) => {
+            Output::Rooted(key) => {
                 let found = self.chain.blocks.iter().rposition(|block| block.key == key);
                 self.hosts[node].ledger_root = found.unwrap_or(self.hosts[node].ledger_root);
             }
-            Said::Reset(block, propagated) => {
-                self.post(node, What::Producer(ProducerInput::Reset { block, propagated }));
+            Output::Reset(block, propagated) => {
+                self.post(node, NodeEvent::Producer(ProducerInput::Reset { block, propagated }));
             }
-            Said::Held => self.count("votes held"),
+            Output::Held => self.count("votes held"),
         }
     }
 
     fn arm_voter(&mut self, node: usize) {
         let now = self.now;
-        let Some(life) = self.life(node) else { return };
-        let Some(deadline) = life.vote.next_deadline() else { return };
-        let at = life.time_of(deadline);
+        let Some(process) = self.process(node) else { return };
+        let Some(deadline) = process.vote.next_deadline() else { return };
+        let at = process.time_of(deadline);
         // A deadline that has already passed is not armed again, because that would spin.
-        if at > now && life.timers[1].is_none_or(|armed| at < armed) {
-            life.timers[1] = Some(at);
-            self.node_after(at - now, node, What::VoteTimer);
+        if at > now && process.timers[1].is_none_or(|armed| at < armed) {
+            process.timers[1] = Some(at);
+            self.node_after(at - now, node, NodeEvent::VoteTimer);
         }
     }
 
     /// Fires the timer of a node's Tower driver or Votor driver, if it is due.
     pub fn vote_timer(&mut self, node: usize) {
         let now = self.now;
-        if !self.life(node).is_some_and(|life| life.takes_timer(1, now)) {
+        if !self.process(node).is_some_and(|process| process.takes_timer(1, now)) {
             return;
         }
         if self.alpenglow.is_some() {
             return self.votor_timer(node);
         }
-        self.vote(node, |shell, now, port| shell.timer(now, port).map(drop));
+        self.vote(node, |driver, now, io| driver.timer(now, io).map(drop));
     }
 
     /// Checks a node's signed Tower vote, and sends it to the cluster.
@@ -220,9 +227,9 @@ impl World {
             return self.oracle.violate("I1", "a vote that the auditor cannot read".into());
         };
         let key = BlockKey::new(parsed.slot, Hash::new_from_array(parsed.hash));
-        let Some(life) = self.hosts[node].life.as_ref() else { return };
-        let by = life.instance;
-        self.oracle.vote_released(node, life, &parsed, vote.term(), bytes);
+        let Some(process) = self.hosts[node].process.as_ref() else { return };
+        let by = process.instance;
+        self.oracle.vote_released(node, process, &parsed, vote.term(), bytes);
         self.note(node, "vote", parsed.slot);
         self.count("votes released");
         let lockout = |(slot, count): &(Slot, u32)| Lockout::new_with_confirmation_count(*slot, *count);
@@ -238,9 +245,9 @@ impl World {
     /// Delivers a block with its missing ancestors to a node, which replays them.
     pub fn block_arrives(&mut self, node: usize, block: usize) {
         let (now, slot) = (self.now, self.chain.blocks[block].key.slot);
-        if let Some(life) = self.life(node) {
-            life.heard_at = now;
-            life.sight.newest = life.sight.newest.max(slot);
+        if let Some(process) = self.process(node) {
+            process.heard_at = now;
+            process.view.newest = process.view.newest.max(slot);
         }
         for block in self.chain.complete(block, &mut self.hosts[node].blocks) {
             self.executed(node, block);

@@ -9,7 +9,7 @@ mod token;
 mod world;
 
 pub(crate) use {
-    judge::{may_stand_together, votes_in},
+    judge::{are_compatible, votes_in},
     token::{ANYBODY, Token, signers},
 };
 
@@ -31,7 +31,7 @@ pub fn run_votor_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
 fn run(seed: u64, verbose: bool) -> (Outcome, Vec<String>) {
     let mut world = World::new(seed, verbose);
     let panic = guarded(|| world.run());
-    let violation = panic.or_else(|| world.judge.found.first().cloned());
+    let violation = panic.or_else(|| world.oracle.found.first().cloned());
     let log = world.log.take().unwrap_or_default();
     (Outcome { seed, trace: world.trace, violation, counts: std::mem::take(&mut world.counts) }, log)
 }

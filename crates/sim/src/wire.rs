@@ -3,8 +3,8 @@
 use {
     crate::chain::OTHERS,
     std::sync::Arc,
-    tandem_bls::{Certified, Vote},
-    tandem_failover::orders::{FailoverInput, Prepared},
+    tandem_bls::{CertificateType, Vote},
+    tandem_failover::orders::{FailoverInput, PreparedHistory},
     tandem_identity::Permit,
     tandem_role::event::Event,
     tandem_tower_storage::{Claim, LeaderSlotClaim},
@@ -15,7 +15,7 @@ use {
 pub enum RoleInput {
     Event(Event),
     Claimed(Box<Claim>),
-    Prepared(Prepared),
+    Prepared(PreparedHistory),
     ProducerHalted,
     Failover(FailoverInput),
 }
@@ -35,14 +35,14 @@ pub enum TowerInput {
 
 /// An Alpenglow vote or certificate, without its signature.
 #[derive(Clone)]
-pub enum Heard {
+pub enum ConsensusMessage {
     /// A vote of the validator with the rank `voter`. Ours has rank 0.
     Vote {
         voter: usize,
         vote: Vote,
     },
     Certificate {
-        proves: Certified,
+        proves: CertificateType,
         signers: Arc<[u8]>,
     },
 }

@@ -5,22 +5,22 @@ mod event;
 mod setup;
 mod store;
 
-pub use event::{Event, What};
+pub use event::{Event, NodeEvent};
 
 use {
-    self::event::Queued,
+    self::event::QueuedEvent,
     crate::{
         alpenglow::Cluster,
         chain::Chain,
         etcd::{Etcd, Space},
-        fiber::{Answer, Ask, Out},
-        loner::{LONER, Loner},
+        fiber::{Answer, Out, Wait},
+        loner::{OUTSIDE_VOTER, OutsideVoter},
         memo::Memo,
-        node::{self, FiberState, Host, Lane, Life, RECORDS},
+        node::{self, FiberState, Host, Lane, Process, RECORDS},
         oracle::Oracle,
         profile::Profile,
         rng::Rng,
-        unattended::Unattended,
+        unattended::UnattendedRun,
         wire::{ProducerInput, TowerInput},
     },
     std::collections::{BTreeMap, BinaryHeap},
@@ -38,7 +38,7 @@ pub const SLOT: Time = 400 * MS;
 
 pub struct World {
     pub now: Time,
-    queue: BinaryHeap<Queued>,
+    queue: BinaryHeap<QueuedEvent>,
     order: u64,
     pub rng: Rng,
     pub profile: Profile,
@@ -48,11 +48,11 @@ pub struct World {
     /// The other validators, if the cluster runs Alpenglow.
     pub alpenglow: Option<Cluster>,
     /// The pre-migration validator, which votes on a private fork until the first machine claims the identity.
-    pub before: Option<Loner>,
+    pub before: Option<OutsideVoter>,
     /// A process with a store of its own that votes while the machines do.
-    pub twin: Option<Loner>,
+    pub twin: Option<OutsideVoter>,
     /// The state of a run in which no operator helps, if this is one.
-    pub unattended: Option<Unattended>,
+    pub unattended: Option<UnattendedRun>,
     pub oracle: Oracle,
     pub owner_record: Memo<OwnerRecord>,
     /// The decoded stored towers of the vote account's first and next identity.
@@ -81,7 +81,7 @@ impl World {
     /// Runs the simulation to its end, or to the first violation.
     pub fn run(&mut self) {
         while !self.done && self.oracle.found.is_empty() {
-            let Some(Queued { at, event, .. }) = self.queue.pop() else { break };
+            let Some(QueuedEvent { at, event, .. }) = self.queue.pop() else { break };
             self.now = self.now.max(at);
             self.take(*event);
         }
@@ -119,7 +119,7 @@ impl World {
     /// Schedules an event at a true time. Events of the same time keep their order.
     pub fn at(&mut self, at: Time, event: Event) {
         self.order += 1;
-        self.queue.push(Queued { at, order: self.order, event: Box::new(event) });
+        self.queue.push(QueuedEvent { at, order: self.order, event: Box::new(event) });
     }
 
     /// Schedules an event `span` nanoseconds from now.
@@ -128,40 +128,40 @@ impl World {
     }
 
     /// Schedules an event for a node's current process. It is dropped if that process exits first.
-    pub fn node_after(&mut self, span: Time, node: usize, what: What) {
-        let life = self.hosts[node].lives;
-        self.after(span, Event::Node { node, life, what });
+    pub fn node_after(&mut self, span: Time, node: usize, what: NodeEvent) {
+        let process = self.hosts[node].starts;
+        self.after(span, Event::Node { node, process, what });
     }
 
     /// Sends a message between two stages of a node, in order and with a short random delay.
-    pub fn post(&mut self, node: usize, what: What) {
+    pub fn post(&mut self, node: usize, what: NodeEvent) {
         let mut delay = self.rng.between(5_000, 120_000);
         if self.rng.permille(3) {
             delay += self.rng.below(30 * MS);
         }
         let at = (self.now + delay).max(self.last_post[node]);
         self.last_post[node] = at;
-        let life = self.hosts[node].lives;
-        self.at(at, Event::Node { node, life, what });
+        let process = self.hosts[node].starts;
+        self.at(at, Event::Node { node, process, what });
     }
 
     /// Returns a node's running process, if it has one.
-    pub fn life(&mut self, node: usize) -> Option<&mut Life> {
-        self.hosts[node].life.as_mut()
+    pub fn process(&mut self, node: usize) -> Option<&mut Process> {
+        self.hosts[node].process.as_mut()
     }
 
     fn take(&mut self, event: Event) {
         match event {
-            Event::Node { node, life, what } => {
+            Event::Node { node, process, what } => {
                 if self.hosts[node].stopped_until.is_some() {
-                    self.hosts[node].deferred.push(Event::Node { node, life, what });
-                } else if self.hosts[node].lives == life && self.hosts[node].life.is_some() {
+                    self.hosts[node].deferred.push(Event::Node { node, process, what });
+                } else if self.hosts[node].starts == process && self.hosts[node].process.is_some() {
                     self.step(node, what);
                 }
             }
-            Event::Arrives { node, life, call, store, txn } => self.arrives(node, life, call, store, txn),
-            Event::Other { other, news } => match self.unattended.as_ref().map(|run| run.halted_until) {
-                Some(until) if until > self.now => self.at(until, Event::Other { other, news }),
+            Event::Arrives { node, process, call, store, txn } => self.arrives(node, process, call, store, txn),
+            Event::Peer { other, news } => match self.unattended.as_ref().map(|run| run.halted_until) {
+                Some(until) if until > self.now => self.at(until, Event::Peer { other, news }),
                 Some(_) | None => self.other(other, news),
             },
             Event::Act(action) => self.act(action),
@@ -174,10 +174,10 @@ impl World {
             Event::Twin => self.begin_twin(),
             Event::LoseAll => self.lose_all(),
             Event::Hears { node, block } => {
-                self.node_after(0, node, What::Vote(TowerInput::Seen { block, by: LONER }));
+                self.node_after(0, node, NodeEvent::Vote(TowerInput::Seen { block, by: OUTSIDE_VOTER }));
             }
             Event::Boot { node } => self.boot(node),
-            Event::Continue { node } => self.carry_on(node),
+            Event::Continue { node } => self.resume_process(node),
             Event::EtcdLink { node } => {
                 self.hosts[node].etcd_cut = None;
                 self.gap(node);
@@ -200,17 +200,17 @@ impl World {
         }
     }
 
-    fn step(&mut self, node: usize, what: What) {
+    fn step(&mut self, node: usize, what: NodeEvent) {
         match what {
-            What::Role(input) => self.role_take(node, input),
-            What::Vote(input) => self.vote_take(node, input),
-            What::Heard(heard) => self.hear(node, heard),
-            What::Voter(input) => self.voter_take(node, input),
-            What::Producer(input) => self.producer_take(node, input),
-            What::Promise(input) => {
-                let Some(life) = self.life(node) else { return };
+            NodeEvent::Role(input) => self.role_take(node, input),
+            NodeEvent::Vote(input) => self.vote_take(node, input),
+            NodeEvent::Heard(heard) => self.hear(node, heard),
+            NodeEvent::Voter(input) => self.voter_take(node, input),
+            NodeEvent::Producer(input) => self.producer_take(node, input),
+            NodeEvent::Voting(input) => {
+                let Some(process) = self.process(node) else { return };
                 let lane = input.lane();
-                let Lane { state, inbox, .. } = &mut life.lanes[lane];
+                let Lane { state, inbox, .. } = &mut process.lanes[lane];
                 inbox.push_back(input);
                 if *state == FiberState::Idle
                     && let Some(input) = inbox.pop_front()
@@ -218,7 +218,7 @@ impl World {
                     self.drive(node, lane, Answer::Input(input));
                 }
             }
-            What::Answer { call, answer } => {
+            NodeEvent::Answer { call, answer } => {
                 let Some(lane) = self.waiting_for(node, call) else { return };
                 // Replies to heartbeats and background reads decide nothing, so I6 does not cover them.
                 if lane == RECORDS {
@@ -229,29 +229,29 @@ impl World {
                 }
                 self.drive(node, lane, Answer::Txn(answer));
             }
-            What::Go { call } => {
+            NodeEvent::Go { call } => {
                 if let Some(lane) = self.waiting_for(node, call) {
                     self.drive(node, lane, Answer::Go);
                 }
             }
-            What::Look => self.look(node),
-            What::RoleTimer => self.role_timer(node),
-            What::VoteTimer => self.vote_timer(node),
-            What::Watch(event) => self.watch_event(node, event),
-            What::Block(block) => self.block_arrives(node, block),
-            What::Fetched(block) => self.fetched(node, block),
-            What::SetIdentity { contested, require_tower } => self.set_identity(node, contested, require_tower),
-            What::Shutdown => self.role_event(node, tandem_role::event::Event::Shutdown),
-            What::LeadTimer => self.lead_timer(node),
-            What::LeadSet { slot, set } => self.lead_set(node, slot, set),
-            What::OverBy(term, why, since) => self.check_over(node, term, why, since),
-            What::Behind(term, slot) => self.check_behind(node, term, slot),
+            NodeEvent::Look => self.look(node),
+            NodeEvent::RoleTimer => self.role_timer(node),
+            NodeEvent::VoteTimer => self.vote_timer(node),
+            NodeEvent::Watch(event) => self.watch_event(node, event),
+            NodeEvent::Block(block) => self.block_arrives(node, block),
+            NodeEvent::Fetched(block) => self.fetched(node, block),
+            NodeEvent::SetIdentity { contested, require_tower } => self.set_identity(node, contested, require_tower),
+            NodeEvent::Shutdown => self.role_event(node, tandem_role::event::Event::Shutdown),
+            NodeEvent::LeadTimer => self.lead_timer(node),
+            NodeEvent::LeadSet { slot, set } => self.lead_set(node, slot, set),
+            NodeEvent::OverBy(term, why, since) => self.check_stepped_down(node, term, why, since),
+            NodeEvent::Behind(term, slot) => self.check_behind(node, term, slot),
         }
     }
 
     fn waiting_for(&self, node: usize, call: u64) -> Option<usize> {
-        let life = self.hosts[node].life.as_ref()?;
-        life.lanes.iter().position(|lane| lane.state == FiberState::Waiting(call))
+        let process = self.hosts[node].process.as_ref()?;
+        process.lanes.iter().position(|lane| lane.state == FiberState::Waiting(call))
     }
 
     /// Runs a node's fiber with an answer until it waits for something again.
@@ -259,40 +259,40 @@ impl World {
         let mut answer = answer;
         loop {
             let (now, skew) = (self.now, self.hosts[node].wall_skew_ms);
-            let Some(life) = self.life(node) else { return };
-            let Some(mut fiber) = life.lanes[lane].fiber.take() else { return };
-            let (ask, outs) = fiber.resume(node::pace(life.tick(now)), node::wall(now, skew), answer);
-            life.lanes[lane].fiber = Some(fiber);
+            let Some(process) = self.process(node) else { return };
+            let Some(mut fiber) = process.lanes[lane].fiber.take() else { return };
+            let (ask, outs) = fiber.resume(node::pace(process.tick(now)), node::wall(now, skew), answer);
+            process.lanes[lane].fiber = Some(fiber);
             for out in outs {
                 self.fiber_said(node, out);
             }
             let call = self.next_call + 1;
             match ask {
-                Ask::Input => {
-                    let Some(life) = self.life(node) else { return };
-                    life.lanes[lane].state = FiberState::Idle;
-                    let Some(input) = life.lanes[lane].inbox.pop_front() else { return };
+                Wait::Input => {
+                    let Some(process) = self.process(node) else { return };
+                    process.lanes[lane].state = FiberState::Idle;
+                    let Some(input) = process.lanes[lane].inbox.pop_front() else { return };
                     answer = Answer::Input(input);
                     continue;
                 }
-                Ask::Txn { store, txn, deadline } => self.call(node, lane, store, txn, deadline),
-                Ask::Pause(span) => {
+                Wait::Txn { store, txn, deadline } => self.call(node, lane, store, txn, deadline),
+                Wait::Pause(span) => {
                     self.wait(node, lane);
                     let span = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
-                    self.node_after(span, node, What::Go { call });
+                    self.node_after(span, node, NodeEvent::Go { call });
                 }
-                Ask::Point(name) => {
-                    if let Some(delay) = self.sharp(node, name) {
+                Wait::Point(name) => {
+                    if let Some(delay) = self.preempt(node, name) {
                         self.wait(node, lane);
-                        self.node_after(delay, node, What::Go { call });
-                    } else if self.hosts[node].life.is_some() {
+                        self.node_after(delay, node, NodeEvent::Go { call });
+                    } else if self.hosts[node].process.is_some() {
                         answer = Answer::Go;
                         continue;
                     }
                 }
-                Ask::Ended => {
-                    if let Some(life) = self.life(node) {
-                        life.lanes[lane].state = FiberState::Dead;
+                Wait::Ended => {
+                    if let Some(process) = self.process(node) {
+                        process.lanes[lane].state = FiberState::Dead;
                     }
                 }
             }
@@ -303,28 +303,28 @@ impl World {
     fn wait(&mut self, node: usize, lane: usize) -> u64 {
         self.next_call += 1;
         let call = self.next_call;
-        if let Some(life) = self.life(node) {
-            life.lanes[lane].state = FiberState::Waiting(call);
+        if let Some(process) = self.process(node) {
+            process.lanes[lane].state = FiberState::Waiting(call);
         }
         call
     }
 
     fn fiber_said(&mut self, node: usize, out: Out) {
         match out {
-            Out::Role(input) => self.post(node, What::Role(input)),
-            Out::Voter(input) => self.post(node, What::Voter(input)),
-            Out::Lane(input) => self.post(node, What::Promise(input)),
-            Out::SlotClaimed(claim) => self.post(node, What::Producer(ProducerInput::Claimed(claim))),
-            Out::SlotRefused(slot) => self.post(node, What::Producer(ProducerInput::Refused(slot))),
+            Out::Role(input) => self.post(node, NodeEvent::Role(input)),
+            Out::Voter(input) => self.post(node, NodeEvent::Voter(input)),
+            Out::Lane(input) => self.post(node, NodeEvent::Voting(input)),
+            Out::SlotClaimed(claim) => self.post(node, NodeEvent::Producer(ProducerInput::Claimed(claim))),
+            Out::SlotRefused(slot) => self.post(node, NodeEvent::Producer(ProducerInput::Refused(slot))),
             Out::Release(vote) => self.release_vote(node, &vote),
             Out::ReleaseVotes(votes) => self.release_votes(node, &votes),
             Out::Over(why) => {
-                let term = self.life(node).and_then(|life| life.role.machine().term());
+                let term = self.process(node).and_then(|process| process.role.machine().term());
                 if let Some(term) = term {
-                    self.node_after(TOLD_WITHIN, node, What::OverBy(term, why, self.now));
+                    self.node_after(TOLD_WITHIN, node, NodeEvent::OverBy(term, why, self.now));
                 }
             }
-            Out::Vouched { done, as_it_is } => self.vouched(node, done, as_it_is),
+            Out::StoreRecovery { done, as_it_is } => self.check_recovery(node, done, as_it_is),
             Out::Failed(why) => {
                 self.note(node, &why, 0);
                 self.count("processes that could not go on");

@@ -153,7 +153,7 @@ fn clusters_under_alpenglow_agree_and_go_on() {
 /// Runs the seeds above 1,000 that once found bugs. Unit tests cover most of those bugs too, because a change to the
 /// simulator gives a seed another run.
 #[test]
-fn what_was_found_stays_mended() {
+fn what_was_found_stays_fixed() {
     for seed in [6_109, 7_939, 10_931, 20_201, 23_257, 23_889, 26_377, 40_812, 42_196, 48_548, 54_839] {
         assert_eq!(run_seed(seed).violation.as_ref().map(|found| format!("{found:?}")), None, "seed {seed}");
     }

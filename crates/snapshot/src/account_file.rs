@@ -11,7 +11,7 @@ use {
 };
 
 /// Describes the whole records at the start of a buffer.
-pub(crate) struct Scanned {
+pub(crate) struct ScanResult {
     pub(crate) bytes: usize,
     pub(crate) accounts: u64,
     /// A buffer of this size holds the next record, or at least its header. `None` if the file has no more records.
@@ -19,7 +19,7 @@ pub(crate) struct Scanned {
 }
 
 /// Validates the records in `bytes`, and finds where the last whole one ends. `is_at_end` says that the file ends here.
-pub(crate) fn scan(bytes: &[u8], is_at_end: bool) -> io::Result<Scanned> {
+pub(crate) fn scan(bytes: &[u8], is_at_end: bool) -> io::Result<ScanResult> {
     let (mut at, mut accounts) = (0, 0);
     let next_record_bytes = loop {
         let rest = &bytes[at..];
@@ -27,7 +27,7 @@ pub(crate) fn scan(bytes: &[u8], is_at_end: bool) -> io::Result<Scanned> {
             // A file may end with zeros that are shorter than a record.
             break (!is_at_end || rest.iter().any(|byte| *byte != 0)).then_some(HEAD_BYTES);
         };
-        let head = Head::parse(head)?;
+        let head = Header::parse(head)?;
         // A file may be longer than what was written to it, and the rest is zero.
         if head.lamports == 0 && head.key == Pubkey::default() {
             break None;
@@ -41,15 +41,15 @@ pub(crate) fn scan(bytes: &[u8], is_at_end: bool) -> io::Result<Scanned> {
     };
     match next_record_bytes {
         Some(_) if is_at_end => Err(io::ErrorKind::UnexpectedEof.into()),
-        next_record_bytes => Ok(Scanned { bytes: at, accounts, next_record_bytes }),
+        next_record_bytes => Ok(ScanResult { bytes: at, accounts, next_record_bytes }),
     }
 }
 
 /// Visits the records that `scan` has found whole. An account without lamports is a deletion.
 pub(crate) fn for_each(mut records: &[u8], visit: &mut dyn FnMut(&Pubkey, &AccountRef<'_>)) {
     while let Some((head, rest)) = records.split_first_chunk() {
-        let head = Head::parse(head).expect("invariant: the records were scanned");
-        let Head { key, lamports, rent_epoch, owner, executable, data_bytes } = head;
+        let head = Header::parse(head).expect("invariant: the records were scanned");
+        let Header { key, lamports, rent_epoch, owner, executable, data_bytes } = head;
         visit(&key, &AccountRef { owner, lamports, rent_epoch, executable, data: &rest[..data_bytes] });
         records = records.get(head.record_bytes()..).unwrap_or_default();
     }
@@ -70,7 +70,7 @@ pub(crate) fn append(file: &mut Vec<u8>, key: &Pubkey, account: &impl ReadableAc
     file.resize(file.len().next_multiple_of(ALIGNMENT), 0);
 }
 
-struct Head {
+struct Header {
     key: Pubkey,
     lamports: u64,
     rent_epoch: u64,
@@ -79,7 +79,7 @@ struct Head {
     data_bytes: usize,
 }
 
-impl Head {
+impl Header {
     fn record_bytes(&self) -> usize {
         HEAD_BYTES + self.data_bytes.next_multiple_of(ALIGNMENT)
     }

@@ -8,7 +8,7 @@ use {
         path::{Path, PathBuf},
         sync::{Arc, atomic::AtomicU64},
     },
-    tandem_limits::{Counted, Expansion, HeaderLimit},
+    tandem_limits::{CountingReader, ExpansionLimit, HeaderLimit},
     tandem_types::Slot,
     tar::EntryType,
 };
@@ -46,7 +46,7 @@ pub(crate) fn for_each_member(
     let name = ArchiveName::of(path)?;
     let damaged = |member, source| SnapshotError::Damaged { path: path.to_owned(), member, source };
     let list = |source| damaged(Member::Archive, source);
-    let file = Counted { source: file, bytes: bytes_read.clone() };
+    let file = CountingReader { source: file, bytes: bytes_read.clone() };
     let (mut archive, header_limit) = HeaderLimit::open(decompress(path, name.compression, file)?);
     let mut total_bytes = 0u64;
     for (index, entry) in archive.entries().map_err(list)?.enumerate() {
@@ -129,7 +129,7 @@ fn number(text: &str) -> Option<u64> {
 
 /// The bank's fields and the status cache are full of keys and hashes. Even new vote accounts, which are mostly zeros,
 /// shrink by less than 250 times.
-const EXPANSION: Expansion = Expansion { free_bytes: 16 << 20, ratio: 250 };
+const EXPANSION: ExpansionLimit = ExpansionLimit { free_bytes: 16 << 20, ratio: 250 };
 const NAME_BYTES_SHOWN: usize = 200;
 const BUFFER_BYTES: usize = 1 << 17;
 /// The base-2 logarithm of the largest zstd window. This is zstd's default limit of 128 MiB.

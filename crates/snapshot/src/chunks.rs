@@ -10,7 +10,7 @@ use {
         sync::mpsc::{self, Receiver, Sender, SyncSender},
         thread,
     },
-    tandem_accounts::{AccountChunk, AccountRef, Filled, RootedStore, StoreError},
+    tandem_accounts::{AccountChunk, AccountRef, LoadSummary, RootedStore, StoreError},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -32,7 +32,7 @@ struct Chunk {
 pub(crate) fn fill_from<T>(
     store: &dyn RootedStore,
     read: impl FnOnce(&ChunkSender) -> T,
-) -> (T, Result<Filled, StoreError>) {
+) -> (T, Result<LoadSummary, StoreError>) {
     thread::scope(|scope| {
         let (chunks, received) = mpsc::sync_channel(CHUNKS_AHEAD_MAX);
         let (give_back, free_buffers) = mpsc::channel();

@@ -23,10 +23,10 @@ mod write_manifest;
 mod write_members;
 
 pub use error::{Member, SnapshotError};
-pub use load::{Loaded, Progress, Source, load, load_increment, load_part, load_stream, load_to_read};
+pub use load::{LoadedSnapshot, Progress, Source, load, load_increment, load_part, load_stream, load_to_read};
 pub use name::{
     ArchiveName, Compression, Kind, find_highest, find_increment, find_newest, find_newest_upto, find_states,
     link_incremental_folder, locate,
 };
 pub use retention::Retention;
-pub use write::{Base, Snapshot, WriteError, Written, remove_leftovers, write};
+pub use write::{ArchiveInfo, Base, Snapshot, WriteError, remove_leftovers, write};

@@ -20,7 +20,7 @@ use {
         },
         time::Duration,
     },
-    tandem_accounts::{Accounts, Filled, Totals},
+    tandem_accounts::{Accounts, LoadSummary, Totals},
     tandem_bank::{
         Bank, BlockhashQueue, RestoreError, RestoredBank, RestoredEpochStakes, RestoredStakes, SnapshotStatuses,
     },
@@ -47,7 +47,7 @@ pub struct Progress {
 
 impl Progress {
     /// Formats the percentage read, the rate and the estimated time left for an operator.
-    pub fn told(&self, elapsed: Duration) -> String {
+    pub fn describe(&self, elapsed: Duration) -> String {
         let Self { bytes, bytes_total, accounts } = *self;
         let percent = bytes.saturating_mul(100).checked_div(bytes_total).unwrap_or(100);
         let rate = bytes as f64 / elapsed.as_secs_f64().max(0.001);
@@ -56,7 +56,7 @@ impl Progress {
     }
 }
 
-pub struct Loaded {
+pub struct LoadedSnapshot {
     pub bank: Arc<Bank>,
     pub accounts: u64,
     /// The accounts deleted since the full snapshot, with their slots. The next incremental one must list them too.
@@ -71,7 +71,7 @@ pub fn load(
     genesis: &Genesis,
     accounts: Accounts,
     progress: impl FnMut(Progress),
-) -> Result<Loaded, SnapshotError> {
+) -> Result<LoadedSnapshot, SnapshotError> {
     let contents = Contents::read(Input::of_source(source)?, &accounts, progress)?;
     contents.restored(|restored, totals| Bank::restore(genesis, restored, accounts, totals))
 }
@@ -82,7 +82,7 @@ pub fn load_to_read(
     genesis: &Genesis,
     accounts: Accounts,
     progress: impl FnMut(Progress),
-) -> Result<Loaded, SnapshotError> {
+) -> Result<LoadedSnapshot, SnapshotError> {
     let contents = Contents::read(Input::of_source(source)?, &accounts, progress)?;
     contents.restored(|restored, totals| Bank::restore_to_read(genesis, restored, accounts, totals))
 }
@@ -93,7 +93,7 @@ pub fn load_part(
     genesis: &Genesis,
     accounts: Accounts,
     progress: impl FnMut(Progress),
-) -> Result<Loaded, SnapshotError> {
+) -> Result<LoadedSnapshot, SnapshotError> {
     let contents = Contents::read(Input::of_source(source)?, &accounts, progress)?;
     contents.restored(|restored, _| Bank::restore_part(genesis, restored, accounts))
 }
@@ -104,7 +104,7 @@ pub fn load_stream(
     (path, content, bytes): (&Path, Box<dyn Read>, u64),
     genesis: &Genesis,
     accounts: Accounts,
-) -> Result<Loaded, SnapshotError> {
+) -> Result<LoadedSnapshot, SnapshotError> {
     let name = ArchiveName::of(path)?;
     check_pair(path, (name, None))?;
     let contents = Contents::read(vec![Input { path, name, content, bytes }], &accounts, |_| {})?;
@@ -118,7 +118,7 @@ pub fn load_increment(
     genesis: &Genesis,
     accounts: Accounts,
     progress: impl FnMut(Progress),
-) -> Result<Loaded, SnapshotError> {
+) -> Result<LoadedSnapshot, SnapshotError> {
     let contents = Contents::read(vec![Input::open(path)?], &accounts, progress)?;
     contents.restored(|restored, totals| Bank::restore(genesis, restored, accounts, totals))
 }
@@ -164,11 +164,12 @@ impl Contents {
         let bytes = inputs.iter().map(|input| input.bytes).sum();
         let (read, stored) = chunks::fill_from(accounts.rooted(), |out| {
             let bytes_read = Arc::default();
-            let mut reading = Reading { out, accounts: 0, bytes_read, bytes_total: bytes, progress: &mut progress };
+            let mut reading =
+                ArchiveReader { out, accounts: 0, bytes_read, bytes_total: bytes, progress: &mut progress };
             inputs.into_iter().try_fold(None, |_, input| reading.archive(input).map(Some))
         });
         // If the store's error is why the reading ended, it says more.
-        let Filled { deleted, totals } = stored?;
+        let LoadSummary { deleted, totals } = stored?;
         let full_slot = last.base().unwrap_or(last.slot);
         let deletions = deleted.into_iter().filter(|(_, slot)| *slot > full_slot).collect();
         let archive = read?.expect(ONE_AT_LEAST);
@@ -182,10 +183,10 @@ impl Contents {
     fn restored(
         self,
         restore: impl FnOnce(RestoredBank, &Totals) -> Result<Arc<Bank>, RestoreError>,
-    ) -> Result<Loaded, SnapshotError> {
+    ) -> Result<LoadedSnapshot, SnapshotError> {
         let Self { archive, totals, deletions, bytes } = self;
         let bank = restore(into_restored(archive), &totals)?;
-        Ok(Loaded { bank, accounts: totals.accounts, deletions, bytes })
+        Ok(LoadedSnapshot { bank, accounts: totals.accounts, deletions, bytes })
     }
 }
 
@@ -202,7 +203,7 @@ fn check_pair(full_path: &Path, names: (ArchiveName, Option<ArchiveName>)) -> Re
     }
 }
 
-struct Reading<'a> {
+struct ArchiveReader<'a> {
     out: &'a ChunkSender,
     accounts: u64,
     bytes_read: Arc<AtomicU64>,
@@ -215,7 +216,7 @@ struct ArchiveState {
     statuses: SnapshotStatuses,
 }
 
-impl Reading<'_> {
+impl ArchiveReader<'_> {
     fn archive(&mut self, Input { path, name, content, .. }: Input<'_>) -> Result<ArchiveState, SnapshotError> {
         let base = name.base();
         let refused = |reason: String| SnapshotError::Refused { path: path.to_owned(), reason };
@@ -373,8 +374,8 @@ mod tests {
     #[test]
     fn progress_says_rate_and_time_left() {
         let progress = Progress { bytes: 25_000_000, bytes_total: 100_000_000, accounts: 7 };
-        assert_eq!(progress.told(Duration::from_secs(5)), " 25 % read, 7 accounts, 5.0 MB/s, about 15 s left");
-        let nothing = Progress::default().told(Duration::ZERO);
+        assert_eq!(progress.describe(Duration::from_secs(5)), " 25 % read, 7 accounts, 5.0 MB/s, about 15 s left");
+        let nothing = Progress::default().describe(Duration::ZERO);
         assert!(nothing.starts_with("100 % read"), "{nothing}");
     }
 }

@@ -11,6 +11,7 @@ use {
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(alias = "SnapshotArchiveInfo")]
 pub struct ArchiveName {
     pub kind: Kind,
     pub slot: Slot,

@@ -19,6 +19,7 @@ use {
 };
 
 /// The root and the options of an archive to write.
+#[doc(alias = "SnapshotPackage")]
 pub struct Snapshot {
     pub root: RootView,
     /// The base of an incremental snapshot, or `None` for a full one.
@@ -34,7 +35,7 @@ pub struct Base {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Written {
+pub struct ArchiveInfo {
     pub path: PathBuf,
     pub bytes: u64,
     pub accounts: u64,
@@ -57,7 +58,7 @@ pub fn write(
     folder: &Path,
     snapshot: Snapshot,
     progress: &mut dyn FnMut(u64) -> ControlFlow<()>,
-) -> Result<Written, WriteError> {
+) -> Result<ArchiveInfo, WriteError> {
     let name = name(&snapshot);
     let own_folder = folder.join(crate::name::INCREMENTAL);
     let folder = if snapshot.base.is_some() && own_folder.is_dir() { &own_folder } else { folder };
@@ -73,7 +74,7 @@ pub fn write(
         let bytes = fs::metadata(&beside).map_err(failed)?.len();
         fs::rename(&beside, &path).map_err(failed)?;
         File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
-        Ok(Written { path: path.clone(), bytes, accounts })
+        Ok(ArchiveInfo { path: path.clone(), bytes, accounts })
     });
     if written.is_err() {
         // The partial file is useless, and the disk may be full. If removing it fails, the next start retries.

@@ -24,7 +24,7 @@ use {
         thread,
         time::Duration,
     },
-    tandem_accounts::{AccountRef, FrozenAccounts, VisitRef},
+    tandem_accounts::{AccountRef, FrozenAccounts, RefVisitor},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -119,7 +119,7 @@ impl<'a> AccountFiles<'a> {
     fn write_on_all_cores(&self, accounts: &dyn FrozenAccounts, base: Option<Slot>) -> Result<(), Failure> {
         let threads = thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
         let mut states: Vec<(Records, io::Result<()>)> = (0..threads).map(|_| (Records::new(), Ok(()))).collect();
-        let mut visitors: Vec<Box<VisitRef<'_>>> = Vec::new();
+        let mut visitors: Vec<Box<RefVisitor<'_>>> = Vec::new();
         for (records, result) in &mut states {
             visitors.push(Box::new(move |key: &Pubkey, account: &AccountRef<'_>| {
                 records.add(key, account);

@@ -20,11 +20,11 @@ impl<W: Write> Members<W> {
 
     /// Adds a file. `write` is called twice, first to measure the size, and must write the same bytes both times.
     pub(crate) fn written(&mut self, name: &str, write: impl Fn(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
-        let mut counted = Counted { out: io::sink(), bytes: 0 };
+        let mut counted = CountingWriter { out: io::sink(), bytes: 0 };
         write(&mut counted)?;
         let size = counted.bytes;
         self.head(name, EntryType::Regular, 0o644, size)?;
-        let mut counted = Counted { out: &mut self.out, bytes: 0 };
+        let mut counted = CountingWriter { out: &mut self.out, bytes: 0 };
         write(&mut counted)?;
         assert_eq!(counted.bytes, size, "{name} has changed while it was written");
         self.out.write_all(padding(size))
@@ -56,12 +56,12 @@ fn header(name: &str, kind: EntryType, mode: u32, size: u64) -> io::Result<[u8; 
     Ok(*header.as_bytes())
 }
 
-struct Counted<W> {
+struct CountingWriter<W> {
     out: W,
     bytes: u64,
 }
 
-impl<W: Write> Write for Counted<W> {
+impl<W: Write> Write for CountingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.out.write(bytes)?;
         self.bytes += count as u64;

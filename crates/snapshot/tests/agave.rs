@@ -11,7 +11,7 @@ use {
     },
     tandem_accounts::Accounts,
     tandem_genesis::Genesis,
-    tandem_snapshot::{Loaded, Progress, SnapshotError, Source, find_newest, load},
+    tandem_snapshot::{LoadedSnapshot, Progress, SnapshotError, Source, find_newest, load},
     tandem_types::Hash,
 };
 
@@ -24,19 +24,19 @@ fn newest() -> Source {
     Source { full, incremental }
 }
 
-fn load_here(source: &Source) -> Result<Loaded, SnapshotError> {
+fn load_here(source: &Source) -> Result<LoadedSnapshot, SnapshotError> {
     let genesis = Genesis::load(&testdata().join("genesis.tar.bz2")).unwrap();
     load(source, &genesis, Accounts::new(), |_| {})
 }
 
 /// The values that agave logged when it froze a bank.
-struct Frozen {
+struct ExpectedBank {
     slot: u64,
     hash: &'static str,
     capitalization: u64,
 }
 
-fn check(loaded: &Loaded, agave: &Frozen) {
+fn check(loaded: &LoadedSnapshot, agave: &ExpectedBank) {
     let bank = &loaded.bank;
     assert_eq!(bank.slot(), agave.slot);
     assert_eq!(bank.hash(), Hash::from_str(agave.hash).unwrap());
@@ -179,13 +179,19 @@ fn a_genesis_of_another_cluster_is_refused() {
     assert!(report.contains("another cluster"), "{report}");
 }
 
-const MIGRATED: Frozen = Frozen {
+const MIGRATED: ExpectedBank = ExpectedBank {
     slot: 5604,
     hash: "3s84TXaTEUt4LAd56qKVcGcaPwyCeCLKJMpXrCFB439N",
     capitalization: 500_011_284_183_860_434,
 };
-const FULL: Frozen =
-    Frozen { slot: 200, hash: "9rrC6Nx4w2pBD2zj7XCtPw1tUcXMCs3JbfdbhvyuTwSW", capitalization: 500_010_732_479_561_975 };
+const FULL: ExpectedBank = ExpectedBank {
+    slot: 200,
+    hash: "9rrC6Nx4w2pBD2zj7XCtPw1tUcXMCs3JbfdbhvyuTwSW",
+    capitalization: 500_010_732_479_561_975,
+};
 /// The bank of the incremental snapshot, which is one epoch after the full one.
-const INCREMENTAL: Frozen =
-    Frozen { slot: 300, hash: "HvmKK4W7s2yYynKj2LY8fkJisW5hUJGVZ7QDUBHGTa69", capitalization: 500_010_747_892_346_785 };
+const INCREMENTAL: ExpectedBank = ExpectedBank {
+    slot: 300,
+    hash: "HvmKK4W7s2yYynKj2LY8fkJisW5hUJGVZ7QDUBHGTa69",
+    capitalization: 500_010_747_892_346_785,
+};

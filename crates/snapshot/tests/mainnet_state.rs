@@ -55,7 +55,7 @@ fn a_state_in_mainnets_shape_is_written_once_and_its_large_accounts_are_read_onc
     assert_eq!((loaded.bank.hash(), loaded.accounts), (made.hash(), archive.accounts));
     assert!(archive.accounts > SHAPE.accounts + SHAPE.delegations);
     loaded.bank.forks().save(&loaded.bank).unwrap();
-    store.take_place().unwrap();
+    store.install().unwrap();
     drop((loaded, store));
     let on_disk = bytes_in(&folder);
     let stored = (on_disk - LARGE_BYTES) / archive.accounts;

@@ -18,7 +18,8 @@ use {
     tandem_epoch::{DOUBLE_DISINFLATION, RewardType, gate_ids::INTEGER_INFLATION},
     tandem_genesis::{DevelopmentGenesis, Genesis, ValidatorSpec},
     tandem_snapshot::{
-        Base, Compression, Loaded, Snapshot, Source, WriteError, Written, find_newest, load, remove_leftovers, write,
+        ArchiveInfo, Base, Compression, LoadedSnapshot, Snapshot, Source, WriteError, find_newest, load,
+        remove_leftovers, write,
     },
     tandem_types::{EpochSchedule, Hash, Keypair, Pubkey, Signer, Slot},
 };
@@ -32,12 +33,12 @@ fn agaves() -> (Genesis, Source) {
     (Genesis::load(&testdata().join("genesis.tar.bz2")).unwrap(), Source { full, incremental })
 }
 
-fn load_one(genesis: &Genesis, full: &Path, incremental: Option<&Path>) -> Loaded {
+fn load_one(genesis: &Genesis, full: &Path, incremental: Option<&Path>) -> LoadedSnapshot {
     let source = Source { full: full.to_owned(), incremental: incremental.map(Path::to_owned) };
     load(&source, genesis, tandem_accounts::Accounts::new(), |_| {}).unwrap()
 }
 
-fn write_to(folder: &Path, bank: &Arc<Bank>, base: Option<(Slot, &[Pubkey])>) -> Written {
+fn write_to(folder: &Path, bank: &Arc<Bank>, base: Option<(Slot, &[Pubkey])>) -> ArchiveInfo {
     try_to_write(folder, RootView::of(bank), base, Compression::Zstd).unwrap()
 }
 
@@ -46,7 +47,7 @@ fn try_to_write(
     root: RootView,
     base: Option<(Slot, &[Pubkey])>,
     compression: Compression,
-) -> Result<Written, WriteError> {
+) -> Result<ArchiveInfo, WriteError> {
     let base = base.map(|(slot, deletions)| Base { slot, deletions: deletions.to_vec() });
     write(folder, Snapshot { root, base, compression }, &mut |_| ControlFlow::Continue(()))
 }
@@ -145,14 +146,14 @@ impl Chain {
 fn an_increment_says_what_is_gone() {
     let folder = tempfile::tempdir().unwrap();
     let mut chain = Chain::new();
-    let (faucet, guest) = (chain.faucet.insecure_clone(), Keypair::new_from_array([9; 32]));
-    chain.block(&faucet, &guest.pubkey(), SOL);
+    let (faucet, recipient) = (chain.faucet.insecure_clone(), Keypair::new_from_array([9; 32]));
+    chain.block(&faucet, &recipient.pubkey(), SOL);
     let full = write_to(folder.path(), &chain.tip, None);
     assert_same(&load_one(&chain.genesis, &full.path, None).bank, &chain.tip);
 
-    chain.block(&guest, &faucet.pubkey(), SOL - FEE);
-    chain.block(&faucet, &guest.pubkey(), TOO_MUCH);
-    assert!(chain.tip.account(&guest.pubkey()).is_none());
+    chain.block(&recipient, &faucet.pubkey(), SOL - FEE);
+    chain.block(&faucet, &recipient.pubkey(), TOO_MUCH);
+    assert!(chain.tip.account(&recipient.pubkey()).is_none());
     let check = |chain: &Chain, wanted: &[Pubkey]| {
         let deletions = chain.tip.forks().deletions_between(1, chain.tip.slot()).unwrap().unwrap();
         let increment = write_to(folder.path(), &chain.tip, Some((1, &deletions)));
@@ -160,8 +161,8 @@ fn an_increment_says_what_is_gone() {
         assert_same(&both.bank, &chain.tip);
         assert_eq!(both.deletions.iter().map(|(key, _)| *key).collect::<Vec<_>>(), wanted);
     };
-    check(&chain, &[guest.pubkey()]);
-    chain.block(&faucet, &guest.pubkey(), SOL);
+    check(&chain, &[recipient.pubkey()]);
+    chain.block(&faucet, &recipient.pubkey(), SOL);
     check(&chain, &[]);
 }
 
@@ -182,8 +183,8 @@ fn a_bank_loaded_from_a_snapshot_pays_the_same_integer_inflation() {
     };
     bincode::serialize_into(&mut data[..], &VoteStateVersions::new_v4(state)).unwrap();
     let mut steady = Chain::of(Genesis::new(config).unwrap(), faucet.insecure_clone());
-    let guest = Pubkey::new_from_array([9; 32]);
-    (0..32).for_each(|_| steady.block(&faucet, &guest, SOL));
+    let recipient = Pubkey::new_from_array([9; 32]);
+    (0..32).for_each(|_| steady.block(&faucet, &recipient, SOL));
     assert!(steady.tip.feature_set().is_active(&INTEGER_INFLATION));
 
     // The first block of the epoch has computed the rewards, and the next one pays them.
@@ -193,7 +194,7 @@ fn a_bank_loaded_from_a_snapshot_pays_the_same_integer_inflation() {
     assert_same(&tip, &steady.tip);
     let mut loaded = Chain { genesis: steady.genesis.clone(), faucet: faucet.insecure_clone(), tip };
     for slot in 33..=64 {
-        [&mut steady, &mut loaded].into_iter().for_each(|chain| chain.block(&faucet, &guest, SOL));
+        [&mut steady, &mut loaded].into_iter().for_each(|chain| chain.block(&faucet, &recipient, SOL));
         let pays_stake = loaded.tip.rewards().iter().any(|(_, info)| info.reward_type == RewardType::Staking);
         assert_eq!(pays_stake, slot == 33);
         assert_eq!((loaded.tip.rewards(), loaded.tip.hash()), (steady.tip.rewards(), steady.tip.hash()));
@@ -206,11 +207,11 @@ fn a_bank_loaded_from_a_snapshot_pays_the_same_integer_inflation() {
 fn the_root_moves_on_while_it_is_written() {
     let folder = tempfile::tempdir().unwrap();
     let mut chain = Chain::new();
-    let (faucet, guest) = (chain.faucet.insecure_clone(), Keypair::new_from_array([9; 32]));
-    chain.block(&faucet, &guest.pubkey(), SOL);
+    let (faucet, recipient) = (chain.faucet.insecure_clone(), Keypair::new_from_array([9; 32]));
+    chain.block(&faucet, &recipient.pubkey(), SOL);
     let before = write_to(folder.path(), &chain.tip, None);
     let view = RootView::of(&chain.tip);
-    chain.block(&guest, &faucet.pubkey(), SOL - FEE);
+    chain.block(&recipient, &faucet.pubkey(), SOL - FEE);
     chain.block(&faucet, &Pubkey::new_from_array([8; 32]), SOL);
     let after = try_to_write(folder.path(), view, None, Compression::Lz4).unwrap();
     let [before, after] = [before, after].map(|written| load_one(&chain.genesis, &written.path, None).bank);

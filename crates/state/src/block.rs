@@ -4,8 +4,8 @@
 use {
     crate::{
         BlockCapture,
-        fault::{Dead, FormCheck, FormFault, StateFault, Waiver},
-        marked::Marked,
+        fault::{DeadReason, FormCheck, FormFault, StateFault, Waiver},
+        marked::BlockComponentProcessor,
         shred_rules::check_shreds,
     },
     std::{
@@ -14,16 +14,20 @@ use {
     },
     tandem_bank::{Bank, BlockExecution, ReplayTimings, ReplayedTx, Verify},
     tandem_chain::TransactionRecord,
-    tandem_entry::{Entry, Footer, MarkedPart, TickError, TickVerifier, verify_chain},
-    tandem_ledger::LedgerReader,
+    tandem_entry::{BlockComponent, Entry, Footer, TickError, TickVerifier, verify_chain},
+    tandem_ledger::BlockstoreReader,
     tandem_shred::{Component, shred_version},
     tandem_stream::Run,
     tandem_types::{BlockId, Hash, Pubkey, Signature, Slot, VersionedTransaction},
 };
 
 /// Replays a complete block from the blockstore on `parent`, and freezes its bank.
-pub fn replay_block(parent: &Arc<Bank>, slot: Slot, ledger: &LedgerReader) -> Result<Finished, Dead> {
-    replay_read(parent, slot, &ledger.components(slot, 0), ledger)
+pub fn replay_block(
+    parent: &Arc<Bank>,
+    slot: Slot,
+    blockstore: &BlockstoreReader,
+) -> Result<FinishedBlock, DeadReason> {
+    replay_read(parent, slot, &blockstore.components(slot, 0), blockstore)
 }
 
 /// Works like `replay_block`, with components that were already read.
@@ -31,10 +35,10 @@ pub(crate) fn replay_read(
     parent: &Arc<Bank>,
     slot: Slot,
     components: &[Component],
-    ledger: &LedgerReader,
-) -> Result<Finished, Dead> {
-    let checked_before = ledger.bank_hash(slot).filter(|_| slot <= ledger.root());
-    Building::begin(parent, slot, checked_before, None).replay_whole(components, ledger)
+    blockstore: &BlockstoreReader,
+) -> Result<FinishedBlock, DeadReason> {
+    let checked_before = blockstore.bank_hash(slot).filter(|_| slot <= blockstore.root());
+    ReplayingBlock::begin(parent, slot, checked_before, None).replay_whole(components, blockstore)
 }
 
 /// Replays the block on which the cluster restarts, with new hard forks at its slot or later.
@@ -42,15 +46,16 @@ pub fn replay_block_with_forks(
     parent: &Arc<Bank>,
     slot: Slot,
     hard_forks: &[Slot],
-    ledger: &LedgerReader,
-) -> Result<Finished, Dead> {
-    let mut building = Building::of(Bank::child_with_forks(parent, slot, hard_forks), parent, None, None);
-    building.has_new_hash = hard_forks.contains(&slot);
-    building.replay_whole(&ledger.components(slot, 0), ledger)
+    blockstore: &BlockstoreReader,
+) -> Result<FinishedBlock, DeadReason> {
+    let mut replaying = ReplayingBlock::of(Bank::child_with_forks(parent, slot, hard_forks), parent, None, None);
+    replaying.has_new_hash = hard_forks.contains(&slot);
+    replaying.replay_whole(&blockstore.components(slot, 0), blockstore)
 }
 
 /// Holds a block that is being replayed. Its transactions run in the background until it ends or is dropped.
-pub struct Building {
+#[doc(alias("ConfirmationProgress", "blockstore_processor"))]
+pub struct ReplayingBlock {
     bank: Arc<Bank>,
     execution: BlockExecution,
     footer_time: Duration,
@@ -71,27 +76,27 @@ pub struct Building {
     vote_account: Option<Pubkey>,
     own_tower_votes: Vec<VersionedTransaction>,
     /// A failure that an UpdateParent marker may still discard. It counts if the block ends without a marker.
-    deferred_failure: Option<Dead>,
+    deferred_failure: Option<DeadReason>,
 }
 
 enum Rules {
     Tower(TickVerifier),
-    Alpenglow(Marked),
+    Alpenglow(BlockComponentProcessor),
 }
 
-impl Building {
+impl ReplayingBlock {
     /// Creates the bank of `slot` on `parent`. Transactions that name our `vote_account` are collected separately.
     pub fn begin(parent: &Arc<Bank>, slot: Slot, checked_before: Option<Hash>, vote_account: Option<Pubkey>) -> Self {
-        let mut building = Self::of(Bank::child(parent, slot), parent, checked_before, vote_account);
+        let mut replaying = Self::of(Bank::child(parent, slot), parent, checked_before, vote_account);
         if checked_before.is_some() {
-            building.waive_form(Waiver::Replayed);
+            replaying.waive_form(Waiver::Replayed);
         }
-        building
+        replaying
     }
 
     fn of(bank: Arc<Bank>, parent: &Bank, checked_before: Option<Hash>, vote_account: Option<Pubkey>) -> Self {
         let rules = match bank.is_alpenglow() {
-            true => Rules::Alpenglow(Marked::default()),
+            true => Rules::Alpenglow(BlockComponentProcessor::default()),
             false => {
                 Rules::Tower(TickVerifier::new(bank.max_tick_height() - bank.tick_height(), bank.hashes_per_tick()))
             }
@@ -118,16 +123,20 @@ impl Building {
         }
     }
 
-    fn replay_whole(mut self, components: &[Component], ledger: &LedgerReader) -> Result<Finished, Dead> {
-        if ledger.bank_hash(self.bank.slot()).is_some() {
+    fn replay_whole(
+        mut self,
+        components: &[Component],
+        blockstore: &BlockstoreReader,
+    ) -> Result<FinishedBlock, DeadReason> {
+        if blockstore.bank_hash(self.bank.slot()).is_some() {
             self.waive_form(Waiver::Replayed);
         }
-        self.check_parent(ledger)?;
+        self.check_parent(blockstore)?;
         self.execute(components, |_| {})?;
-        self.finish(ledger)
+        self.finish(blockstore)
     }
 
-    /// Executes the block in spite of faults of form, of which `Finished::waived` has the first. It must be called
+    /// Executes the block in spite of faults of form, of which `FinishedBlock::waived` has the first. It must be called
     /// before anything is executed.
     pub fn waive_form(&mut self, waiver: Waiver) {
         self.form.waiver = Some(waiver);
@@ -142,10 +151,10 @@ impl Building {
 
     /// Checks what the shreds say of the parent: an UpdateParent marker, and under Tower BFT the chained block id
     /// (blockstore_processor.rs: check_chained_block_id, v4.4.0). A root without a block id passes.
-    pub fn check_parent(&mut self, ledger: &LedgerReader) -> Result<(), Dead> {
+    pub fn check_parent(&mut self, blockstore: &BlockstoreReader) -> Result<(), DeadReason> {
         let slot = self.bank.slot();
-        ledger.check_parent_update(slot).or_else(|error| self.form.report(FormFault::UpdateParent(error)))?;
-        match (&self.rules, self.parent_id, ledger.parent_block_id(slot)) {
+        blockstore.check_parent_update(slot).or_else(|error| self.form.report(FormFault::UpdateParent(error)))?;
+        match (&self.rules, self.parent_id, blockstore.parent_block_id(slot)) {
             (Rules::Tower(_), Some(parent), Some(said)) if parent != said => {
                 self.form.report(FormFault::ParentBlockId { said, parent })
             }
@@ -154,7 +163,7 @@ impl Building {
     }
 
     /// Compares the parent's block id with the one in the header. agave does not do so for a child of slot 0.
-    fn check_parent_id(&mut self, said: BlockId) -> Result<(), Dead> {
+    fn check_parent_id(&mut self, said: BlockId) -> Result<(), DeadReason> {
         let slot = self.bank.parent_slot();
         match self.parent_id.filter(|parent| slot > 0 && *parent != said) {
             None => Ok(()),
@@ -162,20 +171,20 @@ impl Building {
             Some(parent) if slot <= self.bank.forks().root() => {
                 self.form.report(FormFault::ParentBlockId { said, parent })
             }
-            Some(parent) => Err(Dead::OtherParent { said, parent }),
+            Some(parent) => Err(DeadReason::OtherParent { said, parent }),
         }
     }
 
     /// Executes the block's next components. `hears` gets their entries before they are checked.
     ///
     /// Before a possible UpdateParent marker a failure is not returned: the rest is skipped, and `finish` returns it.
-    pub fn execute(&mut self, components: &[Component], hears: impl Fn(&[Entry])) -> Result<(), Dead> {
+    pub fn execute(&mut self, components: &[Component], on_entries: impl Fn(&[Entry])) -> Result<(), DeadReason> {
         if self.deferred_failure.is_some() {
             return Ok(());
         }
-        let Err(dead) = self.execute_components(components, hears) else { return Ok(()) };
+        let Err(dead) = self.execute_components(components, on_entries) else { return Ok(()) };
         // A transaction that came earlier may still turn out to be invalid.
-        let dead = self.execution.wait().map_or_else(Dead::from, |_| dead);
+        let dead = self.execution.wait().map_or_else(DeadReason::from, |_| dead);
         let is_last = components.last().is_some_and(|component| component.last_in_slot);
         match &self.rules {
             Rules::Alpenglow(marked) if !is_last && marked.may_be_discarded(&self.bank) => {
@@ -186,7 +195,11 @@ impl Building {
         }
     }
 
-    fn execute_components(&mut self, components: &[Component], hears: impl Fn(&[Entry])) -> Result<(), Dead> {
+    fn execute_components(
+        &mut self,
+        components: &[Component],
+        on_entries: impl Fn(&[Entry]),
+    ) -> Result<(), DeadReason> {
         // Submit all entries together, so that no transaction waits at a component boundary.
         let mut waiting = Vec::new();
         for component in components {
@@ -201,26 +214,26 @@ impl Building {
                 }
                 Rules::Alpenglow(marked) => match marked.read(component, &self.bank, &mut self.form)? {
                     None => continue,
-                    Some(MarkedPart::Header(header)) => {
+                    Some(BlockComponent::Header(header)) => {
                         self.check_parent_id(header.parent_id)?;
                         continue;
                     }
-                    Some(MarkedPart::Entries(entries)) => entries,
-                    Some(MarkedPart::Footer(footer)) => {
+                    Some(BlockComponent::Entries(entries)) => entries,
+                    Some(BlockComponent::Footer(footer)) => {
                         self.run_to_footer(std::mem::take(&mut waiting), &footer)?;
                         continue;
                     }
-                    Some(MarkedPart::Tick(tick)) => vec![tick],
+                    Some(BlockComponent::Tick(tick)) => vec![tick],
                 },
             };
-            hears(&entries);
+            on_entries(&entries);
             waiting.extend(entries);
         }
         self.run(waiting)
     }
 
     /// Executes the last entries, verifies the footer's certificates while they run, and then applies the footer.
-    fn run_to_footer(&mut self, entries: Vec<Entry>, footer: &Footer) -> Result<(), Dead> {
+    fn run_to_footer(&mut self, entries: Vec<Entry>, footer: &Footer) -> Result<(), DeadReason> {
         let (bank, verify) = (self.bank.clone(), if self.trusts_footer { Verify::Done } else { self.verify() });
         self.run(entries)?;
         bank.check_footer(footer, self.shred_version, verify)
@@ -235,7 +248,7 @@ impl Building {
         Ok(())
     }
 
-    fn run(&mut self, mut entries: Vec<Entry>) -> Result<(), Dead> {
+    fn run(&mut self, mut entries: Vec<Entry>) -> Result<(), DeadReason> {
         let Some(last) = entries.last() else { return Ok(()) };
         // After a waived fault, nothing bounds the number of hashes any more.
         if self.verify() == Verify::Signatures && self.form.waived.is_none() && !verify_chain(&self.last_hash, &entries)
@@ -293,7 +306,7 @@ impl Building {
     }
 
     /// Makes the final checks of a complete block and its shreds, and freezes the bank. Call it only once.
-    pub fn finish(&mut self, ledger: &LedgerReader) -> Result<Finished, Dead> {
+    pub fn finish(&mut self, blockstore: &BlockstoreReader) -> Result<FinishedBlock, DeadReason> {
         if let Some(dead) = self.deferred_failure.take() {
             return Err(dead);
         }
@@ -301,13 +314,13 @@ impl Building {
         let replayed = self.execution.wait()?;
         self.record(replayed);
         let (id, footer_hash) = match &self.rules {
-            Rules::Tower(_) => (ledger.block_id(bank.slot()), None),
-            Rules::Alpenglow(marked) => (marked.block_id(ledger, bank.slot()), Some(marked.bank_hash()?)),
+            Rules::Tower(_) => (blockstore.block_id(bank.slot()), None),
+            Rules::Alpenglow(marked) => (marked.block_id(blockstore, bank.slot()), Some(marked.bank_hash()?)),
         };
         self.complete_bank()?;
-        let id = id.ok_or(Dead::Gone)?;
+        let id = id.ok_or(DeadReason::Gone)?;
         let confirmed_hash = match self.form.waiver {
-            Some(Waiver::BlockId(finalized)) if finalized != id => return Err(Dead::Gone),
+            Some(Waiver::BlockId(finalized)) if finalized != id => return Err(DeadReason::Gone),
             Some(Waiver::BankHash(hash)) => Some(hash),
             Some(Waiver::BlockId(_) | Waiver::Replayed) | None => None,
         };
@@ -315,7 +328,7 @@ impl Building {
             self.form.report(FormFault::Cost(excess))?;
         }
         if self.checked_before.is_none() {
-            self.form.judge(check_shreds(&bank, ledger))?;
+            self.form.judge(check_shreds(&bank, blockstore))?;
         }
         let began = Instant::now();
         bank.freeze();
@@ -328,11 +341,11 @@ impl Building {
         let (records, own_tower_votes) = (std::mem::take(&mut self.records), std::mem::take(&mut self.own_tower_votes));
         let capture = std::mem::take(&mut self.capture);
         let (hash_before, waived) = (self.checked_before, self.form.waived.take());
-        Ok(Finished { bank, records, capture, own_tower_votes, hash_before, waived, timings })
+        Ok(FinishedBlock { bank, records, capture, own_tower_votes, hash_before, waived, timings })
     }
 
     /// Ends a block that lacks ticks. The hash of its last entry becomes its blockhash.
-    fn complete_bank(&mut self) -> Result<(), Dead> {
+    fn complete_bank(&mut self) -> Result<(), DeadReason> {
         while !self.bank.is_complete() {
             self.form.report(FormFault::Ticks(TickError::TooFewTicks))?;
             self.bank.register_tick(&self.last_hash);
@@ -347,7 +360,7 @@ pub fn signatures_of(entries: &[Entry]) -> Vec<Signature> {
     transactions.filter_map(|transaction| transaction.signatures.first().copied()).collect()
 }
 
-pub struct Finished {
+pub struct FinishedBlock {
     pub bank: Arc<Bank>,
     pub records: Vec<TransactionRecord>,
     /// Holds the entries that the stream has not had yet.

@@ -10,7 +10,7 @@ use {
 
 /// The totals of an accounts store that has passed verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Checked {
+pub struct AccountsReport {
     pub slot: Slot,
     pub accounts: u64,
     pub lamports: u64,
@@ -24,7 +24,7 @@ pub struct Checked {
 
 /// Verifies all accounts against the last root, and returns the first fault. It changes no file, but locks the folder,
 /// so the node must be stopped.
-pub fn check_accounts(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Checked, Failure> {
+pub fn check_accounts(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Result<AccountsReport, Failure> {
     if !folder.is_dir() {
         return Err(Failure::usage(format!("there is no folder of accounts {}", folder.display()))
             .remedy("name the node's ledger with --ledger, or the folder with --accounts"));
@@ -58,7 +58,7 @@ pub fn check_accounts(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Resu
     let index_entries = index_entries.map_err(|error| failed(&error).remedy(remedy))?;
 
     let (slot, (lattice, lamports)) = (root.slot(), root.totals().map_err(|error| failed(&error))?);
-    let found = Checked {
+    let found = AccountsReport {
         slot,
         accounts: totals.accounts,
         lamports: totals.lamports,

@@ -4,8 +4,8 @@
 use {
     crate::{
         block::{replay_block, replay_block_with_forks},
-        first::{First, first_bank},
-        kept::Kept,
+        first::{FirstBank, first_bank},
+        kept::StoredState,
     },
     std::{
         ops::ControlFlow,
@@ -15,15 +15,15 @@ use {
     tandem_bank::{Bank, RestartChanges, RootView},
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
-    tandem_ledger::{LedgerReader, ReadOnlyLedger},
+    tandem_ledger::{BlockstoreReader, ReadOnlyBlockstore},
     tandem_shred::shred_version,
-    tandem_snapshot::{Base, Compression, Snapshot, Written, find_highest, remove_leftovers, write},
+    tandem_snapshot::{ArchiveInfo, Base, Compression, Snapshot, find_highest, remove_leftovers, write},
     tandem_types::{FeatureSettings, Slot},
 };
 
 /// The arguments of `create_snapshot`.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct SnapshotOptions {
     pub ledger: PathBuf,
     pub accounts: PathBuf,
     /// The folder of existing snapshot archives that replay may start from.
@@ -43,7 +43,7 @@ pub struct Order {
     pub features: FeatureSettings,
 }
 
-impl Order {
+impl SnapshotOptions {
     /// Returns true if the hard forks are added to the block of `slot`, which is therefore executed again. Otherwise
     /// the new block after it gets them.
     fn forks_at_slot(&self) -> bool {
@@ -58,11 +58,11 @@ pub enum Step {
     Written { accounts: u64, of: u64 },
 }
 
-pub struct Made {
+pub struct CreatedSnapshot {
     pub bank: Arc<Bank>,
     /// The shred version of a cluster that starts from this snapshot.
     pub shred_version: u16,
-    pub archive: Written,
+    pub archive: ArchiveInfo,
     /// The slot of the base snapshot, if the new one is incremental.
     pub base: Option<Slot>,
     /// The slot that replay started from.
@@ -71,15 +71,16 @@ pub struct Made {
 }
 
 /// Writes the requested snapshot archive. It locks the ledger folder, so the node must be stopped.
-pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<Made, Failure> {
+pub fn create_snapshot(order: &SnapshotOptions, progress: &mut dyn FnMut(Step)) -> Result<CreatedSnapshot, Failure> {
     if !order.ledger.is_dir() {
         return Err(Failure::usage(format!("there is no ledger folder {}", order.ledger.display()))
             .remedy("name the node's with --ledger"));
     }
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
-    let read_only = ReadOnlyLedger::open(&order.ledger).map_err(|error| failed(&error))?;
+    let read_only = ReadOnlyBlockstore::open(&order.ledger).map_err(|error| failed(&error))?;
     let ledger = read_only.reader();
-    let order = &Order { slot: order.slot.or(order.hard_forks.first().map(|_| ledger.root())), ..order.clone() };
+    let order =
+        &SnapshotOptions { slot: order.slot.or(order.hard_forks.first().map(|_| ledger.root())), ..order.clone() };
     if let Some((fork, slot)) = order.hard_forks.iter().min().zip(order.slot).filter(|(fork, slot)| *fork < slot) {
         return Err(Failure::usage(format!(
             "--hard-fork {fork} lies before slot {slot}, on which the cluster restarts"
@@ -115,14 +116,14 @@ pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<
 
 /// Replays the ledger from `first` up to `slot`, and writes the archive.
 fn make_from(
-    order: &Order,
+    order: &SnapshotOptions,
     slot: Slot,
-    first: First,
-    ledger: &LedgerReader,
+    first: FirstBank,
+    ledger: &BlockstoreReader,
     progress: &mut dyn FnMut(Step),
-) -> Result<Made, Failure> {
+) -> Result<CreatedSnapshot, Failure> {
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
-    let First { bank: first, full, deletions } = first;
+    let FirstBank { bank: first, full, deletions } = first;
     let base = match (order.incremental, full) {
         (false, _) => None,
         (true, Some(full)) => {
@@ -157,15 +158,15 @@ fn make_from(
     }
     let archive = archive(&order.folder, &bank, base, progress)?;
     let shred_version = shred_version(&bank.genesis_hash(), &bank.hard_forks());
-    Ok(Made { bank, shred_version, archive, base, from, blocks })
+    Ok(CreatedSnapshot { bank, shred_version, archive, base, from, blocks })
 }
 
 /// Returns the bank of the stored root, or `None` if the requested snapshot cannot be made from it.
-fn last_root(order: &Order, genesis: &Genesis) -> Result<Option<First>, Failure> {
+fn last_root(order: &SnapshotOptions, genesis: &Genesis) -> Result<Option<FirstBank>, Failure> {
     if !order.accounts.is_dir() {
         return Ok(None);
     }
-    let Some(kept) = Kept::open_read_only(&order.accounts)? else { return Ok(None) };
+    let Some(kept) = StoredState::open_read_only(&order.accounts)? else { return Ok(None) };
     let Some(slot) = kept.root().map(|(slot, _)| slot) else { return Ok(None) };
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
     let highest = match order.snapshots.is_dir() {
@@ -187,11 +188,11 @@ fn last_root(order: &Order, genesis: &Genesis) -> Result<Option<First>, Failure>
             return Ok(None);
         }
     }
-    Ok(Some(First { bank, full, deletions: Vec::new() }))
+    Ok(Some(FirstBank { bank, full, deletions: Vec::new() }))
 }
 
 /// Returns the chain of slots after `from` up to `slot`, oldest first. Fails if a block is incomplete or dead.
-fn line_to(ledger: &LedgerReader, from: Slot, slot: Slot) -> Result<Vec<Slot>, Failure> {
+fn line_to(ledger: &BlockstoreReader, from: Slot, slot: Slot) -> Result<Vec<Slot>, Failure> {
     let mut line = Vec::new();
     let mut next = slot;
     while next > from {
@@ -215,7 +216,12 @@ fn line_to(ledger: &LedgerReader, from: Slot, slot: Slot) -> Result<Vec<Slot>, F
     Ok(line)
 }
 
-fn replay(parent: &Arc<Bank>, slot: Slot, hard_forks: &[Slot], ledger: &LedgerReader) -> Result<Arc<Bank>, Failure> {
+fn replay(
+    parent: &Arc<Bank>,
+    slot: Slot,
+    hard_forks: &[Slot],
+    ledger: &BlockstoreReader,
+) -> Result<Arc<Bank>, Failure> {
     let finished = match hard_forks {
         [] => replay_block(parent, slot, ledger),
         _ => replay_block_with_forks(parent, slot, hard_forks, ledger),
@@ -240,7 +246,7 @@ fn archive(
     bank: &Arc<Bank>,
     base: Option<Slot>,
     progress: &mut dyn FnMut(Step),
-) -> Result<Written, Failure> {
+) -> Result<ArchiveInfo, Failure> {
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
     let base = match base {
         Some(slot) => {

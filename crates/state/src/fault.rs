@@ -6,14 +6,15 @@
 
 use {
     tandem_bank::{DeadBlock, FooterError},
-    tandem_entry::{DecodeError, MarkedError, TickError},
+    tandem_entry::{BlockComponentError, DecodeError, TickError},
     tandem_ledger::{InvalidFecSet, UpdateParentError},
     tandem_types::{BlockId, Hash, Slot},
 };
 
 /// The reason why replay did not freeze a block.
 #[derive(Debug, thiserror::Error)]
-pub enum Dead {
+#[doc(alias = "BlockstoreProcessorError")]
+pub enum DeadReason {
     #[error("{0} (rule {rule})", rule = .0.rule().name())]
     Form(#[from] FormFault),
     #[error("{0} (rule {rule})", rule = .0.rule().name())]
@@ -44,7 +45,7 @@ pub enum FormFault {
     #[error("its first shred does not hold its whole header")]
     HeaderPosition,
     #[error("{0}")]
-    Components(MarkedError),
+    Components(BlockComponentError),
     #[error("{0}")]
     Ticks(TickError),
     #[error("its entries do not follow from each other")]
@@ -135,7 +136,7 @@ impl FormFault {
             Self::ShredParent => BlockRule::ShredParent,
             Self::ParentBlockId { .. } => BlockRule::ParentBlockId,
             Self::HeaderPosition => BlockRule::HeaderPosition,
-            Self::Ticks(_) | Self::Components(MarkedError::Hashes) => BlockRule::Ticks,
+            Self::Ticks(_) | Self::Components(BlockComponentError::Hashes) => BlockRule::Ticks,
             Self::Components(_) => BlockRule::ComponentOrder,
             Self::EntryChain => BlockRule::EntryChain,
             Self::UpdateParent(_) | Self::UpdateParentInactive => BlockRule::UpdateParent,
@@ -162,7 +163,7 @@ fn footer_rule(error: &FooterError) -> BlockRule {
     if *error == FooterError::Time { BlockRule::FooterTime } else { BlockRule::FooterCertificates }
 }
 
-impl From<DeadBlock> for Dead {
+impl From<DeadBlock> for DeadReason {
     fn from(error: DeadBlock) -> Self {
         match error {
             DeadBlock::Transaction { .. } => StateFault::Transaction(error).into(),
@@ -171,13 +172,13 @@ impl From<DeadBlock> for Dead {
     }
 }
 
-impl From<MarkedError> for Dead {
-    fn from(error: MarkedError) -> Self {
+impl From<BlockComponentError> for DeadReason {
+    fn from(error: BlockComponentError) -> Self {
         match error {
-            MarkedError::Component(error) => StateFault::Entries(error).into(),
-            MarkedError::Marker => StateFault::Marker.into(),
-            MarkedError::NoHeader => StateFault::NoHeader.into(),
-            MarkedError::Order | MarkedError::Hashes | MarkedError::MisplacedUpdateParent => {
+            BlockComponentError::Component(error) => StateFault::Entries(error).into(),
+            BlockComponentError::Marker => StateFault::Marker.into(),
+            BlockComponentError::NoHeader => StateFault::NoHeader.into(),
+            BlockComponentError::Order | BlockComponentError::Hashes | BlockComponentError::MisplacedUpdateParent => {
                 FormFault::Components(error).into()
             }
         }
@@ -204,7 +205,7 @@ pub(crate) struct FormCheck {
 
 impl FormCheck {
     /// Makes the block dead, unless it has a waiver.
-    pub fn report(&mut self, fault: FormFault) -> Result<(), Dead> {
+    pub fn report(&mut self, fault: FormFault) -> Result<(), DeadReason> {
         if self.waiver.is_none() {
             return Err(fault.into());
         }
@@ -213,9 +214,9 @@ impl FormCheck {
     }
 
     /// Passes a failure on, unless it is a fault of form and the block has a waiver.
-    pub fn judge(&mut self, result: Result<(), Dead>) -> Result<(), Dead> {
+    pub fn judge(&mut self, result: Result<(), DeadReason>) -> Result<(), DeadReason> {
         match result {
-            Err(Dead::Form(fault)) => self.report(fault),
+            Err(DeadReason::Form(fault)) => self.report(fault),
             other => other,
         }
     }

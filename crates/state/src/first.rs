@@ -14,19 +14,19 @@ use {
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
     tandem_snapshot::{
-        ArchiveName, Loaded, SnapshotError, Source, find_newest_upto, load, load_increment, load_stream,
+        ArchiveName, LoadedSnapshot, SnapshotError, Source, find_newest_upto, load, load_increment, load_stream,
     },
     tandem_types::{Pubkey, Slot},
 };
 
-pub struct First {
+pub struct FirstBank {
     pub bank: Arc<Bank>,
     pub full: Option<Slot>,
     /// The accounts that the incremental snapshot marks as deleted, with their slots.
     pub deletions: Vec<(Pubkey, Slot)>,
 }
 
-impl First {
+impl FirstBank {
     /// Wraps a bank that was not loaded from a snapshot.
     pub fn alone(bank: Arc<Bank>) -> Self {
         Self { bank, full: None, deletions: Vec::new() }
@@ -40,7 +40,7 @@ pub fn first_bank(
     genesis: &Genesis,
     slot: Slot,
     scratch: Option<&Path>,
-) -> Result<First, Failure> {
+) -> Result<FirstBank, Failure> {
     let newest = match snapshots {
         Some(folder) if folder.exists() => {
             find_newest_upto(folder, slot).map_err(|error| Failure::caused(Status::Failed, &error))?
@@ -52,7 +52,7 @@ pub fn first_bank(
     match source {
         Some(source) => snapshot_bank(&source, genesis, accounts, &|_| {})
             .map_err(|error| scratch_failure(&error).unwrap_or_else(|| refused(&error))),
-        None => Ok(First::alone(genesis_bank(genesis, accounts)?)),
+        None => Ok(FirstBank::alone(genesis_bank(genesis, accounts)?)),
     }
 }
 
@@ -62,7 +62,7 @@ pub fn snapshot_bank(
     genesis: &Genesis,
     accounts: Accounts,
     report: &dyn Fn(Progress),
-) -> Result<First, SnapshotError> {
+) -> Result<FirstBank, SnapshotError> {
     let incremental = source.incremental.as_deref().map(file_name);
     tracing::info!(full = file_name(&source.full), incremental, "loading a snapshot");
     let full = ArchiveName::of(&source.full)?.slot;
@@ -74,7 +74,7 @@ pub fn streamed_bank(
     (path, content, bytes): (&Path, Box<dyn Read>, u64),
     genesis: &Genesis,
     accounts: Accounts,
-) -> Result<First, SnapshotError> {
+) -> Result<FirstBank, SnapshotError> {
     tracing::info!(full = file_name(path), "loading a snapshot while it is downloaded");
     let full = ArchiveName::of(path)?.slot;
     load_and_save(full, &|_| {}, |_| load_stream((path, content, bytes), genesis, accounts))
@@ -86,7 +86,7 @@ pub fn increment_bank(
     genesis: &Genesis,
     accounts: Accounts,
     report: &dyn Fn(Progress),
-) -> Result<First, SnapshotError> {
+) -> Result<FirstBank, SnapshotError> {
     tracing::info!(incremental = file_name(path), "applying an incremental snapshot to the accounts that are here");
     load_and_save(base, report, |progress| load_increment(path, genesis, accounts, progress))
 }
@@ -94,21 +94,21 @@ pub fn increment_bank(
 fn load_and_save(
     full: Slot,
     report: &dyn Fn(Progress),
-    load: impl FnOnce(&mut (dyn FnMut(tandem_snapshot::Progress) + '_)) -> Result<Loaded, SnapshotError>,
-) -> Result<First, SnapshotError> {
+    load: impl FnOnce(&mut (dyn FnMut(tandem_snapshot::Progress) + '_)) -> Result<LoadedSnapshot, SnapshotError>,
+) -> Result<FirstBank, SnapshotError> {
     let started = Instant::now();
     let mut said = started;
     let loaded = load(&mut |progress| {
         report(Progress { doing: "loading a snapshot", done: progress.bytes, of: progress.bytes_total, unit: "bytes" });
         if said.elapsed() >= PROGRESS_EVERY {
             said = Instant::now();
-            tracing::info!("snapshot: {}", progress.told(started.elapsed()));
+            tracing::info!("snapshot: {}", progress.describe(started.elapsed()));
         }
     })?;
     let (slot, accounts, seconds) = (loaded.bank.slot(), loaded.accounts, started.elapsed().as_secs_f64());
     tracing::info!(slot, hash = %loaded.bank.hash(), accounts, seconds, "the snapshot is loaded, and every check passed");
     loaded.bank.forks().save(&loaded.bank)?;
-    Ok(First { bank: loaded.bank, full: Some(full), deletions: loaded.deletions })
+    Ok(FirstBank { bank: loaded.bank, full: Some(full), deletions: loaded.deletions })
 }
 
 fn file_name(path: &Path) -> String {
@@ -135,7 +135,7 @@ pub fn genesis_bank(genesis: &Genesis, accounts: Accounts) -> Result<Arc<Bank>, 
     bank.set_block_id(slot_zero.block_id);
     bank.freeze();
     bank.forks().accounts().check().map_err(|error| Failure::caused(Status::Failed, error))?;
-    if let Some(beyond) = bank.beyond_us() {
+    if let Some(beyond) = bank.unsupported_chain() {
         return Err(Failure::refused(format!("this version cannot follow the genesis' cluster: {beyond}")).remedy(
             "see `validator doctor`; a node that goes on without a rule of its cluster votes for a fork of its own",
         ));

@@ -20,7 +20,7 @@ use {
 };
 
 /// The accounts store and the saved root bank that the previous run left on disk.
-pub struct Kept {
+pub struct StoredState {
     folder: PathBuf,
     store: DiskStore,
     root: Option<SavedBank>,
@@ -28,7 +28,7 @@ pub struct Kept {
     is_read_only: bool,
 }
 
-impl Kept {
+impl StoredState {
     /// Opens the accounts for a validator. `indexes` are the secondary indexes; `None` keeps those of the last
     /// run. The log is spread over `folder` and `other_folders`. Accounts that cannot be read end the start.
     pub fn open(
@@ -70,7 +70,7 @@ impl Kept {
         let store = open(&options, &mut |progress| {
             if said.elapsed() >= PROGRESS_EVERY {
                 said = Instant::now();
-                tracing::info!("{}", progress.told(started.elapsed()));
+                tracing::info!("{}", progress.describe(started.elapsed()));
             }
         })
         .map_err(|error| match &error {
@@ -115,7 +115,7 @@ impl Kept {
 
     /// Lets `load` fill an empty store, which then replaces this one. After a failure or a crash the old one remains.
     pub fn replace<T>(self, load: impl FnOnce(Accounts) -> Result<T, Failure>) -> Result<T, Failure> {
-        commit_load(self.store.begin_beside(&self.options).map_err(|error| failed(&error))?, load)
+        commit_load(self.store.begin_replacement(&self.options).map_err(|error| failed(&error))?, load)
     }
 
     /// Works like `replace`, but `load` applies an incremental snapshot to the accounts that are here. Its base slot
@@ -137,7 +137,7 @@ impl Kept {
 fn commit_load<T>(store: DiskStore, load: impl FnOnce(Accounts) -> Result<T, Failure>) -> Result<T, Failure> {
     let store = Arc::new(WriteCache::new(store));
     let loaded = load(Accounts::over(store.clone()))?;
-    store.flushed().and_then(DiskStore::take_place).map_err(|error| failed(&error))?;
+    store.flushed().and_then(DiskStore::install).map_err(|error| failed(&error))?;
     Ok(loaded)
 }
 

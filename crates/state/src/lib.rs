@@ -21,16 +21,16 @@ mod shred_rules;
 mod testing;
 
 pub use {
-    block::{Building, Finished, replay_block, signatures_of},
+    block::{FinishedBlock, ReplayingBlock, replay_block, signatures_of},
     capture::BlockCapture,
-    check_accounts::{Checked, check_accounts},
-    create_snapshot::{Made, Order, Step, create_snapshot},
-    fault::{BlockRule, Dead, FormFault, StateFault, Waiver},
-    first::{First, first_bank, genesis_bank, increment_bank, refused, snapshot_bank, streamed_bank},
-    kept::Kept,
-    making::{BlockInProgress, EndError, Executed, SignSet, UpdateError},
+    check_accounts::{AccountsReport, check_accounts},
+    create_snapshot::{CreatedSnapshot, SnapshotOptions, Step, create_snapshot},
+    fault::{BlockRule, DeadReason, FormFault, StateFault, Waiver},
+    first::{FirstBank, first_bank, genesis_bank, increment_bank, refused, snapshot_bank, streamed_bank},
+    kept::StoredState,
+    making::{BlockInProgress, CommittedBatch, EndError, SignFecSet, UpdateError},
     marked::block_tree,
-    replay_blocks::{Attempt, replay_blocks},
-    replay_ledger::{Replayed, replay_ledger},
+    replay_blocks::{ReplayAttempt, replay_blocks},
+    replay_ledger::{ReplayedRoot, replay_ledger},
     scratch::{scratch_accounts, scratch_failure},
 };

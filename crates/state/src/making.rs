@@ -8,24 +8,25 @@ use {
     crate::BlockCapture,
     solana_transaction_error::TransactionError,
     std::sync::Arc,
-    tandem_bank::{Bank, CommitInfo, Fate, FooterError, Mode, PreparedTx},
+    tandem_bank::{Bank, CommitInfo, FooterError, Mode, PreparedTx, TxOutcome},
     tandem_chain::TransactionRecord,
-    tandem_entry::{Entry, Footer, Header, Poh, PohEntry, Unplaced, UpdateParent, component_of, encode_entries},
+    tandem_entry::{Entry, Footer, Header, PendingEntry, Poh, PohEntry, UpdateParent, component_of, encode_entries},
     tandem_producer::{
         broadcast::{Batch, Coalescer},
         pacer::{PacedTick, Pacer},
     },
-    tandem_shred::{Cursor, DATA_SHREDS_PER_SET, MakeError, Shredded, Shredder, marked_block_id, shred_version},
+    tandem_shred::{Cursor, DATA_SHREDS_PER_SET, MakeError, ShredBatch, Shredder, alpenglow_block_id, shred_version},
     tandem_stream::Run,
-    tandem_types::{BlockId, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Signature, Slot, Tick},
+    tandem_types::{BlockId, Hash, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Signature, Slot},
 };
 
 /// A callback that signs a FEC set, given its first data shred index and Merkle root. It runs once per set, in order.
-pub trait SignSet<E>: FnMut(u32, &Hash) -> Result<Signature, E> {}
+pub trait SignFecSet<E>: FnMut(u32, &Hash) -> Result<Signature, E> {}
 
-impl<E, F: FnMut(u32, &Hash) -> Result<Signature, E>> SignSet<E> for F {}
+impl<E, F: FnMut(u32, &Hash) -> Result<Signature, E>> SignFecSet<E> for F {}
 
 /// A block that this node is producing. Once the signer has refused a FEC set, no more of it may be sent.
+#[doc(alias = "StandardBroadcastRun")]
 pub struct BlockInProgress {
     bank: Arc<Bank>,
     shredder: Shredder,
@@ -46,14 +47,14 @@ pub struct BlockInProgress {
 }
 
 /// The transactions of a batch that are committed to the bank, but not yet recorded as an entry.
-pub struct Executed {
-    entry: Unplaced,
+pub struct CommittedBatch {
+    entry: PendingEntry,
     records: Vec<TransactionRecord>,
     payer_balances: Vec<u64>,
     first_error: Option<(usize, TransactionError)>,
 }
 
-impl Executed {
+impl CommittedBatch {
     /// Returns each committed transaction's result, and the lamports that its fee payer had after it.
     pub fn committed(&self) -> impl Iterator<Item = (&CommitInfo, u64)> {
         self.records.iter().map(|record| &record.info).zip(self.payer_balances.iter().copied())
@@ -72,7 +73,7 @@ impl Executed {
         txs: Vec<PreparedTx>,
         mode: Mode<'_>,
         may_commit: impl FnOnce() -> bool,
-    ) -> Result<(Self, Fates), Vec<PreparedTx>> {
+    ) -> Result<(Self, Outcomes), Vec<PreparedTx>> {
         let executed = bank.execute(&txs, mode);
         if !may_commit() {
             drop(executed);
@@ -80,9 +81,11 @@ impl Executed {
         }
         let first_error = executed.first_error().map(|(index, error)| (index, error.clone()));
         let payer_balances = executed.payer_balances().collect();
-        let fates: Vec<Fate> = executed.fates().collect();
-        let is_processed = |fate: &Fate| matches!(fate, Fate::Processed { .. });
-        let entry = Unplaced::of(txs.iter().zip(&fates).filter(|(_, fate)| is_processed(fate)).map(|(tx, _)| &**tx));
+        let outcomes: Vec<TxOutcome> = executed.outcomes().collect();
+        let is_processed = |outcome: &TxOutcome| matches!(outcome, TxOutcome::Processed { .. });
+        let entry = PendingEntry::of(
+            txs.iter().zip(&outcomes).filter(|(_, outcome)| is_processed(outcome)).map(|(tx, _)| &**tx),
+        );
         let mut committed = entry.mixin().map(|_| bank.commit(executed)).into_iter().flatten();
         let mut records = Vec::with_capacity(txs.len());
         let left = txs.into_iter().map(|tx| match committed.next() {
@@ -92,12 +95,12 @@ impl Executed {
             }
             Some(Err(_)) | None => Some(tx),
         });
-        let fates = fates.into_iter().zip(left).collect();
-        Ok((Self { entry, records, payer_balances, first_error }, fates))
+        let outcomes = outcomes.into_iter().zip(left).collect();
+        Ok((Self { entry, records, payer_balances, first_error }, outcomes))
     }
 }
 
-type Fates = Vec<(Fate, Option<PreparedTx>)>;
+type Outcomes = Vec<(TxOutcome, Option<PreparedTx>)>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum EndError<E> {
@@ -150,7 +153,12 @@ impl BlockInProgress {
     }
 
     /// Records a committed batch as an entry. Tower BFT needs a `pacer`, which must have room for it.
-    pub fn add(&mut self, now: Tick, Executed { entry, records, .. }: Executed, pacer: Option<&mut Pacer>) {
+    pub fn add(
+        &mut self,
+        now: MonoTime,
+        CommittedBatch { entry, records, .. }: CommittedBatch,
+        pacer: Option<&mut Pacer>,
+    ) {
         // An entry without transactions would be a tick.
         let Some(mixin) = entry.mixin() else { return };
         let mut ticks = Vec::new();
@@ -166,28 +174,28 @@ impl BlockInProgress {
     }
 
     /// Adds a pacer's ticks. The last tick completes the block, so no batch may be executing when it is added.
-    pub fn add_ticks(&mut self, now: Tick, ticks: &[PacedTick]) {
+    pub fn add_ticks(&mut self, now: MonoTime, ticks: &[PacedTick]) {
         for tick in ticks {
             self.bank.register_tick(&tick.entry.hash);
             self.capture.add_entry(tick.entry.num_hashes, tick.entry.hash, 0);
-            self.push(now, (tick.entry, tick.height), Unplaced::of(std::iter::empty()));
+            self.push(now, (tick.entry, tick.height), PendingEntry::of(std::iter::empty()));
         }
     }
 
     /// Returns when `cut` will have more shreds, unless entries are added before.
-    pub fn next_cut(&self) -> Option<Tick> {
+    pub fn next_cut(&self) -> Option<MonoTime> {
         self.coalescer.next_deadline()
     }
 
     /// Shreds the entries that have waited long enough or fill their FEC sets. The first call also shreds the header.
-    pub fn cut<E>(&mut self, now: Tick, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, MakeError<E>> {
+    pub fn cut<E>(&mut self, now: MonoTime, sign: &mut impl SignFecSet<E>) -> Result<Vec<ShredBatch>, MakeError<E>> {
         self.coalescer.poll(now, &mut self.batches);
         self.shred_batches(sign)
     }
 
     /// Ends an Alpenglow block: freezes the bank and returns the last shreds. It fills in the footer's bank hash,
     /// clamps its time to what followers accept, and verifies its certificates. Do not call it again after a success.
-    pub fn end<E>(&mut self, footer: Footer, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, EndError<E>> {
+    pub fn end<E>(&mut self, footer: Footer, sign: &mut impl SignFecSet<E>) -> Result<Vec<ShredBatch>, EndError<E>> {
         assert!(self.header.is_some(), "a block of Tower BFT ends with its last tick");
         let time_ns = self.bank.nearest_time(footer.time_ns);
         let footer = Footer { time_ns, ..footer };
@@ -217,8 +225,8 @@ impl BlockInProgress {
         &mut self,
         parent: &Arc<Bank>,
         discarded: &mut impl Extend<TransactionRecord>,
-        sign: &mut impl SignSet<E>,
-    ) -> Result<Vec<Shredded>, UpdateError<E>> {
+        sign: &mut impl SignFecSet<E>,
+    ) -> Result<Vec<ShredBatch>, UpdateError<E>> {
         let slot = self.bank.slot();
         let update = self.marker_for(parent).ok_or(UpdateError::NotAllowed(parent.slot()))?;
         let (used, limit) = self.data_shreds();
@@ -257,7 +265,7 @@ impl BlockInProgress {
     }
 
     /// Returns shreds that end the block as dead, so that followers stop repairing it.
-    pub fn abort<E>(&mut self, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, MakeError<E>> {
+    pub fn abort<E>(&mut self, sign: &mut impl SignFecSet<E>) -> Result<Vec<ShredBatch>, MakeError<E>> {
         self.batches.clear();
         self.coalescer.abandon(&mut self.batches);
         self.shred_batches(sign)
@@ -290,12 +298,12 @@ impl BlockInProgress {
     }
 
     /// Queues an entry for shredding. `height` is its tick height, which for a tick includes that tick.
-    fn push(&mut self, now: Tick, (mixed, height): (PohEntry, u64), entry: Unplaced) {
+    fn push(&mut self, now: MonoTime, (mixed, height): (PohEntry, u64), entry: PendingEntry) {
         self.last_hash = mixed.hash;
         self.coalescer.push(now, entry.place(mixed), height, &mut self.batches);
     }
 
-    fn shred_batches<E>(&mut self, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, MakeError<E>> {
+    fn shred_batches<E>(&mut self, sign: &mut impl SignFecSet<E>) -> Result<Vec<ShredBatch>, MakeError<E>> {
         let mut shreds = Vec::new();
         if let Some(header) = self.header.as_ref().filter(|_| self.set_roots.is_empty()) {
             shreds.push(self.shred(&header.to_component(), 0, false, sign)?);
@@ -313,8 +321,8 @@ impl BlockInProgress {
         component: &[u8],
         tick: u8,
         is_last: bool,
-        sign: &mut impl SignSet<E>,
-    ) -> Result<Shredded, MakeError<E>> {
+        sign: &mut impl SignFecSet<E>,
+    ) -> Result<ShredBatch, MakeError<E>> {
         let mut set = self.cursor.next_index;
         let sign = |root: &Hash| {
             let signature = sign(set, root);
@@ -326,8 +334,8 @@ impl BlockInProgress {
         self.set_roots.extend(shredded.data.chunks(DATA_SHREDS_PER_SET).map(|set| set[0].merkle_root()));
         if is_last && self.bank.is_complete() {
             self.bank.set_block_id(match (&self.update, &self.header) {
-                (Some(update), _) => marked_block_id(&self.set_roots, update.parent, update.parent_id),
-                (None, Some(header)) => marked_block_id(&self.set_roots, header.parent, header.parent_id),
+                (Some(update), _) => alpenglow_block_id(&self.set_roots, update.parent, update.parent_id),
+                (None, Some(header)) => alpenglow_block_id(&self.set_roots, header.parent, header.parent_id),
                 (None, None) => BlockId(self.last_root()),
             });
         }

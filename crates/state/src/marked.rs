@@ -1,47 +1,47 @@
 //! Checks the header, footer and UpdateParent marker of an Alpenglow block against the bank that replays it.
 
 use {
-    crate::fault::{Dead, FormCheck, FormFault, StateFault},
+    crate::fault::{DeadReason, FormCheck, FormFault, StateFault},
     tandem_bank::Bank,
-    tandem_entry::{Header, MarkedPart, MarkedReader, TickError},
-    tandem_ledger::LedgerReader,
-    tandem_shred::{BlockTree, Component, DATA_SHREDS_PER_SET, marked_block_id},
+    tandem_entry::{BlockComponent, BlockComponentReader, Header, TickError},
+    tandem_ledger::BlockstoreReader,
+    tandem_shred::{BlockTree, Component, DATA_SHREDS_PER_SET, alpenglow_block_id},
     tandem_types::{BlockId, Hash, Slot},
 };
 
 /// Returns the Merkle tree of a complete Alpenglow block in the ledger, executed or not. The tree covers all FEC sets,
 /// also those that an UpdateParent marker discards, and its last leaf names the marker's parent.
-pub fn block_tree(ledger: &LedgerReader, slot: Slot) -> Option<BlockTree> {
-    let set_roots = ledger.set_roots(slot)?;
-    let header = match ledger.parent_update(slot) {
+pub fn block_tree(blockstore: &BlockstoreReader, slot: Slot) -> Option<BlockTree> {
+    let set_roots = blockstore.set_roots(slot)?;
+    let header = match blockstore.parent_update(slot) {
         Some(update) => update.marker.as_header(),
-        None => Header::find(ledger.shred(slot, 0)?.data()).or_else(|| header_in_first_set(ledger, slot))?,
+        None => Header::find(blockstore.shred(slot, 0)?.data()).or_else(|| header_in_first_set(blockstore, slot))?,
     };
     Some(BlockTree::new(&set_roots, header.parent, header.parent_id))
 }
 
-fn header_in_first_set(ledger: &LedgerReader, slot: Slot) -> Option<Header> {
-    let shreds = (0..DATA_SHREDS_PER_SET as u32).map_while(|index| ledger.shred(slot, index));
+fn header_in_first_set(blockstore: &BlockstoreReader, slot: Slot) -> Option<Header> {
+    let shreds = (0..DATA_SHREDS_PER_SET as u32).map_while(|index| blockstore.shred(slot, index));
     Header::find(&Vec::from_iter(shreds.flat_map(|shred| shred.data().to_vec())))
 }
 
 #[derive(Default)]
-pub(crate) struct Marked {
-    reader: MarkedReader,
+pub(crate) struct BlockComponentProcessor {
+    reader: BlockComponentReader,
     /// The header, or the UpdateParent marker that takes its place.
     header: Option<Header>,
     is_after_update_parent: bool,
     bank_hash: Option<Hash>,
 }
 
-impl Marked {
+impl BlockComponentProcessor {
     /// Reads the next component of `bank`'s block. Returns `None` for a marker that is out of place and has no effect.
     pub fn read(
         &mut self,
         component: &Component,
         bank: &Bank,
         form: &mut FormCheck,
-    ) -> Result<Option<MarkedPart>, Dead> {
+    ) -> Result<Option<BlockComponent>, DeadReason> {
         // The ledger leaves out what a marker discards, so only a marker can be a first component after shred 0.
         let part = if self.header.is_none() && component.shreds.start > 0 {
             Some(self.read_update_parent(&component.bytes, bank, form)?)
@@ -50,34 +50,39 @@ impl Marked {
                 Ok(part) => Some(part),
                 Err(error) => {
                     form.judge(Err(error.into()))?;
-                    MarkedPart::out_of_order(&component.bytes)
+                    BlockComponent::out_of_order(&component.bytes)
                 }
             }
         };
         match &part {
-            Some(MarkedPart::Header(header)) => {
+            Some(BlockComponent::Header(header)) => {
                 if header.parent != bank.parent_slot() {
                     return Err(StateFault::ParentSlot { header: header.parent, shreds: bank.parent_slot() }.into());
                 }
                 self.header = Some(*header);
             }
-            Some(MarkedPart::Footer(footer)) => self.bank_hash = Some(footer.bank_hash),
-            Some(MarkedPart::Tick(_)) if !component.last_in_slot => {
+            Some(BlockComponent::Footer(footer)) => self.bank_hash = Some(footer.bank_hash),
+            Some(BlockComponent::Tick(_)) if !component.last_in_slot => {
                 form.report(FormFault::Ticks(TickError::InvalidLastTick))?;
             }
-            Some(MarkedPart::Entries(_) | MarkedPart::Tick(_)) | None => {}
+            Some(BlockComponent::Entries(_) | BlockComponent::Tick(_)) | None => {}
         }
         Ok(part)
     }
 
-    fn read_update_parent(&mut self, component: &[u8], bank: &Bank, form: &mut FormCheck) -> Result<MarkedPart, Dead> {
+    fn read_update_parent(
+        &mut self,
+        component: &[u8],
+        bank: &Bank,
+        form: &mut FormCheck,
+    ) -> Result<BlockComponent, DeadReason> {
         self.is_after_update_parent = true;
         if !bank.allows_update_parent(bank.slot()) {
             form.report(FormFault::UpdateParentInactive)?;
         }
-        let (reader, marker) = MarkedReader::at_update_parent(component)?;
+        let (reader, marker) = BlockComponentReader::at_update_parent(component)?;
         self.reader = reader;
-        Ok(MarkedPart::Header(marker.as_header()))
+        Ok(BlockComponent::Header(marker.as_header()))
     }
 
     /// Returns true if an UpdateParent marker may still come and discard what was read so far.
@@ -86,9 +91,9 @@ impl Marked {
     }
 
     /// Computes the block id, or returns `None` if the header or a FEC set is missing.
-    pub fn block_id(&self, ledger: &LedgerReader, slot: Slot) -> Option<BlockId> {
+    pub fn block_id(&self, blockstore: &BlockstoreReader, slot: Slot) -> Option<BlockId> {
         let header = self.header?;
-        Some(marked_block_id(&ledger.set_roots(slot)?, header.parent, header.parent_id))
+        Some(alpenglow_block_id(&blockstore.set_roots(slot)?, header.parent, header.parent_id))
     }
 
     /// Returns the bank hash in the footer.

@@ -8,12 +8,12 @@ use {
     },
     tandem_bank::Bank,
     tandem_env::exit::{Failure, Status},
-    tandem_ledger::LedgerReader,
+    tandem_ledger::BlockstoreReader,
     tandem_types::Slot,
 };
 
 /// The result of replaying one block.
-pub struct Attempt {
+pub struct ReplayAttempt {
     pub slot: Slot,
     pub parent: Slot,
     /// The frozen bank, or the reason why the block is dead.
@@ -24,9 +24,9 @@ pub struct Attempt {
 /// blocks. It fails only if a root cannot be stored.
 pub fn replay_blocks(
     root: &Arc<Bank>,
-    blocks: &LedgerReader,
+    blocks: &BlockstoreReader,
     until: Option<Slot>,
-    each: &mut dyn FnMut(Attempt),
+    each: &mut dyn FnMut(ReplayAttempt),
 ) -> Result<(), Failure> {
     let parents = descendants(root.slot(), blocks, until.unwrap_or(Slot::MAX));
     let trunk = trunk(&parents);
@@ -37,7 +37,7 @@ pub fn replay_blocks(
         if let Ok(bank) = &bank {
             banks.insert(*slot, bank.clone());
         }
-        each(Attempt { slot: *slot, parent: *parent, bank });
+        each(ReplayAttempt { slot: *slot, parent: *parent, bank });
         // Root the common ancestor of the remaining blocks, so that memory need not hold every fork.
         if let Some(common) = trunk.get(slot).and_then(|slot| banks.get(slot)).cloned() {
             common.forks().set_root(&common).map_err(|error| Failure::caused(Status::Failed, &error))?;
@@ -48,7 +48,7 @@ pub fn replay_blocks(
 }
 
 /// Maps each complete block that descends from `root` to its parent.
-fn descendants(root: Slot, blocks: &LedgerReader, until: Slot) -> BTreeMap<Slot, Slot> {
+fn descendants(root: Slot, blocks: &BlockstoreReader, until: Slot) -> BTreeMap<Slot, Slot> {
     let mut parents = BTreeMap::new();
     for slot in blocks.slots_from(root).take_while(|slot| *slot <= until) {
         let parent = blocks.slot_meta(slot).filter(|_| blocks.is_complete(slot)).and_then(|meta| meta.parent);

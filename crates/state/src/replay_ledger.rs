@@ -10,13 +10,13 @@ use {
     tandem_bank::Bank,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
-    tandem_ledger::{LedgerReader, ReadOnlyLedger},
+    tandem_ledger::{BlockstoreReader, ReadOnlyBlockstore},
     tandem_shred::Component,
     tandem_types::{Hash, Slot},
 };
 
 /// The bank of a replayed root, with the hash that it should have.
-pub struct Replayed {
+pub struct ReplayedRoot {
     pub bank: Arc<Bank>,
     /// The bank hash in the blockstore, or `None` if the node never froze this block.
     pub hash_before: Option<Hash>,
@@ -30,14 +30,14 @@ pub fn replay_ledger(
     features: tandem_types::FeatureSettings,
     until: Option<Slot>,
     scratch: Option<&Path>,
-    each: &mut dyn FnMut(&Replayed),
+    each: &mut dyn FnMut(&ReplayedRoot),
 ) -> Result<(), Failure> {
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
     if !ledger.join("slots").is_dir() {
         return Err(Failure::usage(format!("there is no ledger in {}", ledger.display()))
             .remedy("name the validator's with --ledger"));
     }
-    let read_only = ReadOnlyLedger::open(ledger).map_err(|error| failed(&error))?;
+    let read_only = ReadOnlyBlockstore::open(ledger).map_err(|error| failed(&error))?;
     let reader = read_only.reader();
     let genesis = Genesis { features, ..Genesis::load(ledger).map_err(|error| failed(&error))? };
     let until = until.unwrap_or_else(|| reader.root());
@@ -54,8 +54,8 @@ pub fn replay_ledger(
 fn replay_on(
     mut bank: Arc<Bank>,
     blocks: impl Iterator<Item = (Slot, Vec<Component>)>,
-    reader: &LedgerReader,
-    each: &mut dyn FnMut(&Replayed),
+    reader: &BlockstoreReader,
+    each: &mut dyn FnMut(&ReplayedRoot),
 ) -> Result<(), Failure> {
     for (slot, components) in blocks {
         let meta = reader.slot_meta(slot).filter(|meta| meta.is_complete());
@@ -68,7 +68,7 @@ fn replay_on(
         }
         let finished = replay_read(&bank, slot, &components, reader)
             .map_err(|dead| Failure::failed(format!("the block of slot {slot} is not valid: {dead}")))?;
-        let replayed = Replayed { bank: finished.bank, hash_before: reader.bank_hash(slot) };
+        let replayed = ReplayedRoot { bank: finished.bank, hash_before: reader.bank_hash(slot) };
         each(&replayed);
         bank = replayed.bank;
         if let Some(before) = replayed.hash_before.filter(|before| *before != bank.hash()) {

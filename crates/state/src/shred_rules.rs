@@ -4,16 +4,16 @@
 //! up may store a slot before it has replayed an activation, and a block that is fetched again is stored unchecked.
 
 use {
-    crate::fault::{Dead, FormFault},
+    crate::fault::{DeadReason, FormFault},
     tandem_bank::Bank,
     tandem_epoch::gate_ids::STRICTER_SHREDS,
-    tandem_ledger::{FecCheckError, LedgerReader},
+    tandem_ledger::{BlockstoreReader, FecCheckError},
 };
 
 /// Returns the first rule that the shreds of the bank's block break.
-pub(crate) fn check_shreds(bank: &Bank, ledger: &LedgerReader) -> Result<(), Dead> {
+pub(crate) fn check_shreds(bank: &Bank, blockstore: &BlockstoreReader) -> Result<(), DeadReason> {
     let (slot, limit) = (bank.slot(), bank.slot_params().data_shreds_max);
-    let form = ledger.shred_form(slot).ok_or(Dead::Gone)?;
+    let form = blockstore.shred_form(slot).ok_or(DeadReason::Gone)?;
     let is_in_force = |gate| bank.is_in_force_for_shreds(&gate, slot);
     let faults = [
         (form.data_shreds > limit).then_some(FormFault::ShredCount { count: form.data_shreds, limit }),
@@ -23,7 +23,7 @@ pub(crate) fn check_shreds(bank: &Bank, ledger: &LedgerReader) -> Result<(), Dea
         // agave 4.4.0 checks this until Alpenglow's first full epoch (window_service.rs), and 4.5 never does.
         form.unchained_set.filter(|_| !is_in_force(agave_feature_set::alpenglow::ID)).map(FormFault::ChainedMerkleRoot),
         // agave reads the parent's block id from shred 0 alone (blockstore.rs: maybe_parse_block_header).
-        (bank.is_alpenglow() && !form.has_header_in_first_shred && ledger.parent_update(slot).is_none())
+        (bank.is_alpenglow() && !form.has_header_in_first_shred && blockstore.parent_update(slot).is_none())
             .then_some(FormFault::HeaderPosition),
     ];
     if let Some(fault) = faults.into_iter().flatten().next() {
@@ -32,8 +32,8 @@ pub(crate) fn check_shreds(bank: &Bank, ledger: &LedgerReader) -> Result<(), Dea
     if !is_in_force(STRICTER_SHREDS) {
         return Ok(());
     }
-    ledger.check_fec_sets(slot).map_err(|error| match error {
+    blockstore.check_fec_sets(slot).map_err(|error| match error {
         FecCheckError::Invalid(set) => FormFault::FecSet(set).into(),
-        FecCheckError::Incomplete => Dead::Gone,
+        FecCheckError::Incomplete => DeadReason::Gone,
     })
 }

@@ -14,7 +14,7 @@ use {
     tandem_types::Slot,
 };
 
-pub struct Recorded {
+pub struct RecordedBlock {
     pub slot: Slot,
     pub parent: Slot,
     pub components: Vec<Component>,
@@ -26,7 +26,7 @@ pub fn testdata() -> PathBuf {
 }
 
 /// Reads the recorded blocks. Each is a slot, parent and count, then length-prefixed components. All numbers are u64.
-pub fn recorded() -> Vec<Recorded> {
+pub fn recorded() -> Vec<RecordedBlock> {
     let bytes = zstd::decode_all(File::open(testdata().join("blocks.bin.zst")).unwrap()).unwrap();
     let mut rest = bytes.as_slice();
     let number = |rest: &mut &[u8]| u64::from_le_bytes(rest.split_off(..8).unwrap().try_into().unwrap());
@@ -39,7 +39,7 @@ pub fn recorded() -> Vec<Recorded> {
             Component { bytes, shreds: 0..0, last_in_slot: index + 1 == count }
         };
         let components = (0..count).map(component).collect();
-        blocks.push(Recorded { slot, parent, components });
+        blocks.push(RecordedBlock { slot, parent, components });
     }
     blocks
 }

@@ -18,7 +18,7 @@ pub struct BankRef {
 }
 
 /// Gives the sequencer what it needs of a committed transaction.
-pub trait Committed {
+pub trait CommittedTransaction {
     /// Returns the first signature, and moves the transaction's writes out.
     fn take_writes(&mut self) -> (Signature, Vec<Write>);
 }

@@ -12,7 +12,7 @@ mod tests;
 mod update;
 
 pub use {
-    input::{BankRef, Committed, EntryHead, Input, Run, Write},
+    input::{BankRef, CommittedTransaction, EntryHead, Input, Run, Write},
     sequencer::{Output, Sequencer},
     update::{AccountWrite, Commitment, EntryUpdate, Summary, Update},
 };

@@ -1,7 +1,7 @@
 //! Turns the stages' events into updates. It is a pure state machine.
 
 use {
-    crate::{AccountWrite, BankRef, Commitment, Committed, EntryUpdate, Input, Run, Summary, Update, Write},
+    crate::{AccountWrite, BankRef, Commitment, CommittedTransaction, EntryUpdate, Input, Run, Summary, Update, Write},
     ahash::AHashMap,
     solana_account::AccountSharedData,
     std::{collections::BTreeMap, sync::Arc},
@@ -9,6 +9,13 @@ use {
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Signature, Slot},
 };
 
+#[doc(alias(
+    "AccountsUpdateNotifier",
+    "TransactionNotifier",
+    "SlotStatusNotifier",
+    "EntryNotifier",
+    "BlockMetadataNotifier"
+))]
 pub struct Sequencer {
     /// Holds the newest bank of each slot, from the last finalized one on.
     banks: BTreeMap<Slot, BankState>,
@@ -26,12 +33,12 @@ struct BankState {
     parent: Slot,
     created_at: u64,
     /// The progress of the bank's execution, or `None` once it is frozen.
-    open: Option<Open>,
+    open: Option<OpenBank>,
     frozen: Option<(Hash, Commitment)>,
 }
 
 #[derive(Default)]
-struct Open {
+struct OpenBank {
     is_after_update_parent: bool,
     transactions: u64,
     entries: u64,
@@ -65,7 +72,7 @@ impl Sequencer {
     }
 
     /// Turns one event of a stage into updates for subscribers.
-    pub fn handle<T: Committed, M>(&mut self, input: Input<T, M>) -> Output<T, M> {
+    pub fn handle<T: CommittedTransaction, M>(&mut self, input: Input<T, M>) -> Output<T, M> {
         let mut out = Output { first: self.next_position, updates: Vec::new(), overwritten: Vec::new(), gap: None };
         match input {
             Input::FirstShred(slot) => out.updates.push(Update::FirstShred(slot)),
@@ -106,12 +113,12 @@ impl Sequencer {
         }
         let created_at = out.position();
         out.updates.push(Update::Created { bank, parent });
-        let mut open = Open { is_after_update_parent: update_parent.is_some(), ..Open::default() };
+        let mut open = OpenBank { is_after_update_parent: update_parent.is_some(), ..OpenBank::default() };
         writes.iter().for_each(|write| open.write(bank, write.clone(), (0, None), out));
         self.banks.insert(bank.slot, BankState { bank, parent, created_at, open: Some(open), frozen: None });
     }
 
-    fn execute<T: Committed, M>(
+    fn execute<T: CommittedTransaction, M>(
         &mut self,
         Run { bank, entries, transactions, footer }: Run<T>,
         out: &mut Output<T, M>,
@@ -199,7 +206,7 @@ impl BankState {
     }
 }
 
-impl Open {
+impl OpenBank {
     /// `place` is 0 before the transactions, a transaction's index plus one, or `CLOSING_POSITION`.
     fn write<T, M>(
         &mut self,

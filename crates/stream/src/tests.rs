@@ -11,7 +11,7 @@ use {
 #[derive(Debug)]
 struct Transaction(Vec<Write>);
 
-impl Committed for Transaction {
+impl CommittedTransaction for Transaction {
     fn take_writes(&mut self) -> (Signature, Vec<Write>) {
         (Signature::default(), std::mem::take(&mut self.0))
     }

@@ -23,6 +23,7 @@ use {
 };
 
 /// An InfluxDB data point, stamped with the time of its creation.
+#[doc(alias = "DataPoint")]
 pub struct Point {
     name: &'static str,
     fields: String,
@@ -31,6 +32,7 @@ pub struct Point {
 
 /// A handle for submitting data points. The writer thread ends when the last clone is dropped.
 #[derive(Clone)]
+#[doc(alias = "MetricsAgent")]
 pub struct Influx {
     queue: Sender<Point>,
     lost: Arc<AtomicU64>,

@@ -18,11 +18,11 @@ use {
         prelude::*,
         reload,
     },
-    writer::{Lines, Target},
+    writer::{LogSender, Target},
 };
 
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
-static LINES: OnceLock<Lines> = OnceLock::new();
+static LINES: OnceLock<LogSender> = OnceLock::new();
 
 /// Starts logging, once. A file is appended to, so that it can be rotated by copying and truncating, or by moving it
 /// away and sending SIGUSR1.
@@ -45,7 +45,7 @@ pub fn start(file: Option<&Path>, first_line: &str) -> Result<(), Failure> {
             (target, false)
         }
     };
-    let lines = Lines::start(target).map_err(|error| failure(&error))?;
+    let lines = LogSender::start(target).map_err(|error| failure(&error))?;
     let mut time = String::new();
     SystemTime.format_time(&mut Writer::new(&mut time)).map_err(|error| failure(&error))?;
     lines.hold_first_line(format!("{time}  INFO validator: {first_line}\n"));
@@ -98,7 +98,7 @@ pub fn reopen(why: &str) {
 
 /// Returns how many log lines were dropped because they could not be written in time.
 pub fn dropped() -> u64 {
-    LINES.get().map_or(0, Lines::dropped)
+    LINES.get().map_or(0, LogSender::dropped)
 }
 
 /// Waits briefly for the queued log lines to be written. Call it before the process exits.

@@ -7,7 +7,7 @@ use {
         net::SocketAddr,
         time::{Duration, Instant},
     },
-    tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Room},
+    tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Scratch},
     tandem_types::Pubkey,
 };
 
@@ -21,7 +21,7 @@ fn main() {
         let contacts = (0..count).map(|n| (key(n), address(n)));
         let cluster =
             ClusterNodes::new(key(me), Some(address(me)), &stakes, contacts, Cipher::ChaCha8, AddressRule::Any);
-        let (mut room, mut shreds, mut sent) = (Room::default(), 0_u32, 0);
+        let (mut room, mut shreds, mut sent) = (Scratch::default(), 0_u32, 0);
         let began = Instant::now();
         while began.elapsed() < Duration::from_secs(1) {
             let seed = |number: u32| std::array::from_fn(|at| number.to_le_bytes()[at % 4]);

@@ -46,7 +46,7 @@ fn ipv4(tvu: Option<SocketAddr>) -> Option<SocketAddrV4> {
 
 /// Reusable memory for shuffles, which saves an allocation of about 100 KB per shred.
 #[derive(Default)]
-pub struct Room([[Order; IN_STEP]; 2]);
+pub struct Scratch([[Order; IN_STEP]; 2]);
 
 /// The error for an attempt to retransmit a shred of our own leader slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -156,7 +156,7 @@ impl ClusterNodes {
     }
 
     /// Returns whether this node is the root of the tree of a shred of `leader`'s.
-    pub fn is_root(&self, Room([[order, ..], _]): &mut Room, seed: [u8; 32], leader: &Pubkey) -> bool {
+    pub fn is_root(&self, Scratch([[order, ..], _]): &mut Scratch, seed: [u8; 32], leader: &Pubkey) -> bool {
         self.begin(order, seed, leader);
         order.draw_to(1);
         order.drawn.first().is_some_and(|root| self.nodes[*root].0 == self.me)
@@ -167,7 +167,7 @@ impl ClusterNodes {
     /// Most nodes are leaves, so a shuffle stops after the last inner node unless this node has children.
     pub fn retransmit_children(
         &self,
-        Room([waiting, fresh]): &mut Room,
+        Scratch([waiting, fresh]): &mut Scratch,
         seeds: &[[u8; 32]],
         leader: &Pubkey,
         fanout: usize,

@@ -10,6 +10,6 @@ mod shuffle;
 mod tree;
 
 pub use {
-    cluster::{AddressRule, ClusterNodes, FANOUT, Loopback, Node, Room},
+    cluster::{AddressRule, ClusterNodes, FANOUT, Loopback, Node, Scratch},
     rng::Cipher,
 };

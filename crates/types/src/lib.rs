@@ -25,7 +25,7 @@ pub use solana_transaction::versioned::VersionedTransaction;
 pub use solana_transaction_error::{TransactionError, TransactionResult};
 pub use tandem_ed25519::{is_portable_crypto, use_portable_crypto};
 pub use term::{InstanceId, Term};
-pub use time::{Tick, UnixMillis};
+pub use time::{MonoTime, UnixMillis};
 
 /// The release of agave that this version follows, as gossip, RPC and `--version` report it. The linked execution
 /// engine may be a pre-release of it; `crates/epoch/src/release.rs` lists the differences in their feature gates.

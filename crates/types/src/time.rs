@@ -10,10 +10,10 @@ use {
 
 /// A reading of the node's monotonic clock, in nanoseconds since the process started.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Tick(pub u64);
+pub struct MonoTime(pub u64);
 
-impl Tick {
-    pub const ZERO: Tick = Tick(0);
+impl MonoTime {
+    pub const ZERO: MonoTime = MonoTime(0);
 
     /// Returns the time `ms` milliseconds after the process started.
     pub fn from_millis(ms: u64) -> Self {
@@ -26,24 +26,24 @@ impl Tick {
     }
 
     /// Returns the time from `earlier` to `self`, or zero if `earlier` is later.
-    pub fn since(self, earlier: Tick) -> Duration {
+    pub fn since(self, earlier: MonoTime) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 }
 
-impl Add<Duration> for Tick {
-    type Output = Tick;
+impl Add<Duration> for MonoTime {
+    type Output = MonoTime;
 
-    fn add(self, span: Duration) -> Tick {
+    fn add(self, span: Duration) -> MonoTime {
         let nanos = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
-        Tick(self.0.saturating_add(nanos))
+        MonoTime(self.0.saturating_add(nanos))
     }
 }
 
-impl Sub for Tick {
+impl Sub for MonoTime {
     type Output = Duration;
 
-    fn sub(self, earlier: Tick) -> Duration {
+    fn sub(self, earlier: MonoTime) -> Duration {
         self.since(earlier)
     }
 }

@@ -76,7 +76,7 @@ impl Earnings {
 }
 
 /// Counts what the scheduler and the checks before it did with transactions and bundles.
-pub struct SchedulerFigures {
+pub struct SchedulerMetrics {
     /// Counts the transactions that were dropped before their execution, by reason.
     pub dropped: Tally<9>,
     /// Counts the bundles by outcome. A landed one is in a block of ours, which the cluster may still skip.
@@ -84,7 +84,7 @@ pub struct SchedulerFigures {
     waiting: AtomicUsize,
 }
 
-impl SchedulerFigures {
+impl SchedulerMetrics {
     /// Publishes how many ordinary transactions wait for a block.
     pub fn set_waiting(&self, transactions: usize) {
         self.waiting.store(transactions, Relaxed);
@@ -95,7 +95,7 @@ impl SchedulerFigures {
     }
 }
 
-impl Default for SchedulerFigures {
+impl Default for SchedulerMetrics {
     fn default() -> Self {
         let dropped = [
             "duplicate",

@@ -5,32 +5,32 @@ use {
         collections::{BTreeSet, VecDeque},
         sync::{Mutex, PoisonError},
     },
-    tandem_admin::status::VoteFates,
+    tandem_admin::status::InclusionOutcomes,
     tandem_telemetry::Tally,
     tandem_types::Slot,
 };
 
-pub struct Fates {
+pub struct VoteInclusion {
     /// Slots counted by where our vote was included: a consensus `certificate`, only the `reward` one, or `none`.
     pub all: Tally<3>,
-    seen: Mutex<Seen>,
+    seen: Mutex<State>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct State {
     /// The slots in which a certificate includes our vote, and whose rewards are not settled yet.
     certified: BTreeSet<Slot>,
     /// The outcomes of the most recently settled slots.
     recent: VecDeque<&'static str>,
 }
 
-impl Default for Fates {
+impl Default for VoteInclusion {
     fn default() -> Self {
         Self { all: Tally::new([CERTIFICATE, NONE, REWARD]), seen: Mutex::default() }
     }
 }
 
-impl Fates {
+impl VoteInclusion {
     /// Records that a certificate for `slot` includes our vote.
     pub fn certified(&self, slot: Slot) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
@@ -43,7 +43,7 @@ impl Fates {
     /// Counts the outcome of `slot` once a finalized block has paid its vote rewards. Later certificates do not count.
     pub fn settled(&self, slot: Slot, is_paid: bool) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let fate = match (seen.certified.contains(&slot), is_paid) {
+        let outcome = match (seen.certified.contains(&slot), is_paid) {
             (true, _) => CERTIFICATE,
             (false, true) => REWARD,
             (false, false) => NONE,
@@ -52,15 +52,15 @@ impl Fates {
         if seen.recent.len() >= RECENT {
             seen.recent.pop_front();
         }
-        seen.recent.push_back(fate);
-        self.all.add(fate);
+        seen.recent.push_back(outcome);
+        self.all.add(outcome);
     }
 
     /// Returns the outcomes of our votes in the last hundred settled slots.
-    pub fn recent(&self) -> VoteFates {
+    pub fn recent(&self) -> InclusionOutcomes {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = |fate| seen.recent.iter().filter(|other| **other == fate).count();
-        VoteFates { in_certificate: count(CERTIFICATE), in_reward: count(REWARD), lost: count(NONE) }
+        let count = |outcome| seen.recent.iter().filter(|other| **other == outcome).count();
+        InclusionOutcomes { in_certificate: count(CERTIFICATE), in_reward: count(REWARD), lost: count(NONE) }
     }
 }
 
@@ -77,15 +77,15 @@ mod tests {
 
     #[test]
     fn a_vote_is_in_a_certificate_or_paid_or_lost() {
-        let fates = Fates::default();
-        (0..5_000).for_each(|slot| fates.certified(slot));
-        fates.certified(5_002);
+        let outcomes = VoteInclusion::default();
+        (0..5_000).for_each(|slot| outcomes.certified(slot));
+        outcomes.certified(5_002);
         for (slot, is_paid) in [(4_999, true), (5_000, true), (5_001, false), (5_002, false)] {
-            fates.settled(slot, is_paid);
+            outcomes.settled(slot, is_paid);
         }
-        assert_eq!(fates.recent(), VoteFates { in_certificate: 2, in_reward: 1, lost: 1 });
-        (6_000..6_200).for_each(|slot| fates.settled(slot, false));
-        assert_eq!(fates.recent(), VoteFates { in_certificate: 0, in_reward: 0, lost: 100 });
-        assert_eq!(fates.all.all(), [(CERTIFICATE, 2), (NONE, 201), (REWARD, 1)]);
+        assert_eq!(outcomes.recent(), InclusionOutcomes { in_certificate: 2, in_reward: 1, lost: 1 });
+        (6_000..6_200).for_each(|slot| outcomes.settled(slot, false));
+        assert_eq!(outcomes.recent(), InclusionOutcomes { in_certificate: 0, in_reward: 0, lost: 100 });
+        assert_eq!(outcomes.all.all(), [(CERTIFICATE, 2), (NONE, 201), (REWARD, 1)]);
     }
 }

@@ -3,11 +3,11 @@
 
 use {
     crate::{
-        earnings::{Earnings, SchedulerFigures},
-        fates::Fates,
+        earnings::{Earnings, SchedulerMetrics},
+        fates::VoteInclusion,
         leader_slots::LeaderSlots,
         problems::Problems,
-        strip::Strip,
+        strip::RecentSlots,
     },
     arc_swap::ArcSwap,
     std::sync::{Arc, atomic::AtomicU64},
@@ -16,7 +16,7 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
-pub struct Figures {
+pub struct Metrics {
     /// The time from a block's first shred to its last.
     pub shreds: Histogram,
     /// The time from a block's last shred until its bank is frozen.
@@ -37,13 +37,13 @@ pub struct Figures {
     /// Explains the leader slots that have no finalized block.
     pub leader_slots: LeaderSlots,
     pub votes_missed: Tally<14>,
-    pub fates: Fates,
+    pub vote_inclusion: VoteInclusion,
     /// The Alpenglow votes and certificates received from other nodes, by kind.
     pub alpenglow_received: Tally<10>,
     pub alpenglow_refused: Tally<12>,
     /// Measures the time from the arrival of another voter's vote until the pool counts it.
     pub vote_intake: Histogram,
-    pub strip: Strip,
+    pub recent_slots: RecentSlots,
     /// The block production counts, which the replay stage updates with each root.
     pub production: ArcSwap<Production>,
     /// Holds the lasting conditions that an operator should fix.
@@ -56,11 +56,11 @@ pub struct Figures {
     pub stream_log_bytes: AtomicU64,
     pub stream_first_slot: AtomicU64,
     pub health_inputs: Arc<HealthInputs>,
-    pub scheduler: SchedulerFigures,
+    pub scheduler: SchedulerMetrics,
     pub earnings: Earnings,
 }
 
-impl Default for Figures {
+impl Default for Metrics {
     fn default() -> Self {
         Self {
             shreds: Histogram::of_times(),
@@ -104,7 +104,7 @@ impl Default for Figures {
                 "threshold",
                 "wrong_account",
             ]),
-            fates: Fates::default(),
+            vote_inclusion: VoteInclusion::default(),
             alpenglow_received: Tally::new([
                 "finalize",
                 "finalized",
@@ -132,7 +132,7 @@ impl Default for Figures {
                 "version",
             ]),
             vote_intake: Histogram::of_short_times(),
-            strip: Strip::default(),
+            recent_slots: RecentSlots::default(),
             production: Default::default(),
             problems: Problems::default(),
             disks: Default::default(),

@@ -2,7 +2,7 @@
 //! the same events as JSON-RPC subscribers, and no stage depends on it.
 
 use {
-    crate::views::Views,
+    crate::views::NodeState,
     solana_cluster_type::ClusterType,
     std::{
         sync::{Arc, Weak},
@@ -20,7 +20,7 @@ pub fn start(
     target: Option<Target>,
     cluster: ClusterType,
     (start_time, waits_for_supermajority): (Duration, bool),
-    views: &Arc<Views>,
+    node_state: &Arc<NodeState>,
     runtime: &tokio::runtime::Runtime,
 ) -> Result<(), Failure> {
     let Some(target) = target else { return Ok(()) };
@@ -36,10 +36,10 @@ pub fn start(
         return Err(Failure::usage(what).remedy("name this cluster's own database, or unset the variable"));
     }
     tracing::info!("sending metrics to {target}");
-    let identity = views.identity.clone();
+    let identity = node_state.identity.clone();
     let influx = Influx::start(target, move || identity.load().to_string())
         .map_err(|error| Failure::failed(format!("starting the thread for InfluxDB: {error}")))?;
-    let id = views.identity.load().to_string();
+    let id = node_state.identity.load().to_string();
     // Delegation programs compare this version with agave's, so it is the one that gossip announces.
     let point = Point::new("validator-new")
         .text("id", &id)
@@ -49,13 +49,13 @@ pub fn start(
         .number("cluster_type", cluster as u64)
         .number("elapsed_ms", start_time.as_millis() as u64)
         .boolean("waited_for_supermajority", waits_for_supermajority)
-        .number("shred_version", views.shred_version.into());
+        .number("shred_version", node_state.shred_version.into());
     influx.submit(point);
-    runtime.spawn(listen(influx, views.events.subscribe(), Arc::downgrade(views)));
+    runtime.spawn(listen(influx, node_state.events.subscribe(), Arc::downgrade(node_state)));
     Ok(())
 }
 
-async fn listen(influx: Influx, mut events: Receiver<ChainEvent>, views: Weak<Views>) {
+async fn listen(influx: Influx, mut events: Receiver<ChainEvent>, node_state: Weak<NodeState>) {
     let mut last_vote = None;
     loop {
         let event = match events.recv().await {
@@ -63,30 +63,30 @@ async fn listen(influx: Influx, mut events: Receiver<ChainEvent>, views: Weak<Vi
             Err(RecvError::Lagged(_)) => continue,
             Err(RecvError::Closed) => return,
         };
-        let Some(views) = views.upgrade() else { return };
-        tell(&influx, &views, event);
-        let vote = views.status.load().last_vote;
+        let Some(node_state) = node_state.upgrade() else { return };
+        report(&influx, &node_state, event);
+        let vote = node_state.status.load().last_vote;
         if let Some(latest) = vote.filter(|_| vote != last_vote) {
-            let root = views.root.load(std::sync::atomic::Ordering::Relaxed);
+            let root = node_state.root.load(std::sync::atomic::Ordering::Relaxed);
             influx.submit(Point::new("tower-vote").number("latest", latest).number("root", root));
         }
         last_vote = vote;
     }
 }
 
-fn tell(influx: &Influx, views: &Views, event: ChainEvent) {
+fn report(influx: &Influx, node_state: &NodeState, event: ChainEvent) {
     let of_slot = |name, slot: Slot| Point::new(name).number("slot", slot);
     match event {
         ChainEvent::FirstShred(slot) => influx.submit(of_slot("retransmit-first-shred", slot)),
         ChainEvent::Complete(slot) => {
-            let Some(meta) = views.ledger.slot_meta(slot) else { return };
+            let Some(meta) = node_state.blockstore.slot_meta(slot) else { return };
             let took = wall_clock().0.saturating_sub(meta.first_shred_at.0);
             let point = of_slot("shred_insert_is_full", slot).number("total_time_ms", took);
             influx.submit(point.number("last_index", meta.last_index.unwrap_or_default().into()));
         }
         ChainEvent::Created { slot, .. } => {
-            let leader = views.chain.load().processed.leader_at(slot).map(|leader| leader.identity);
-            if let Some(leader) = leader.filter(|leader| *leader == **views.identity.load()) {
+            let leader = node_state.chain.load().processed.leader_at(slot).map(|leader| leader.identity);
+            if let Some(leader) = leader.filter(|leader| *leader == **node_state.identity.load()) {
                 influx.submit(of_slot("replay_stage-new_leader", slot).text("leader", &leader.to_string()));
             }
         }

@@ -22,13 +22,13 @@ mod vote_news;
 
 pub use {
     counters::Counters,
-    figures::{Figures, Production, Slots},
+    figures::{Metrics, Production, Slots},
     leader_slots::LeaderSlots,
     own_tower_votes::OwnTowerVotes,
     own_votes::OwnVotes,
     problems::Problems,
     rooted::note_rooted,
-    strip::Strip,
-    views::Views,
-    vote_news::VoteNews,
+    strip::RecentSlots,
+    views::NodeState,
+    vote_news::VoteNotifier,
 };

@@ -6,7 +6,7 @@ mod solana;
 mod storage;
 
 use {
-    crate::{figures::Figures, views::Views},
+    crate::{figures::Metrics, views::NodeState},
     std::sync::atomic::Ordering::Relaxed,
     tandem_admin::{
         health::{EtcdReport, Health},
@@ -14,7 +14,7 @@ use {
         problem::{Problem, ProblemKind},
         status::NodeStatus,
     },
-    tandem_etcd::EndpointFigures,
+    tandem_etcd::EndpointMetrics,
     tandem_telemetry::{Histogram, Page},
 };
 
@@ -33,10 +33,10 @@ pub struct LinkState {
 }
 
 /// Returns all metrics in Prometheus' text format. `endpoints` is empty unless the vote store is etcd.
-pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>]) -> String {
-    let status = views.status.load();
+pub fn page(node_state: &NodeState, links: &[LinkState], endpoints: &[EndpointMetrics<'_>]) -> String {
+    let status = node_state.status.load();
     let mut page = Page::new("tandem");
-    let vote_account = views.vote_account.map(|account| account.to_string()).unwrap_or_default();
+    let vote_account = node_state.vote_account.map(|account| account.to_string()).unwrap_or_default();
     let version = env!("CARGO_PKG_VERSION").to_owned();
     page.info("node", "Vote account and version", &[("vote_account", vote_account), ("version", version)]);
     let build = [("version", &status.version), ("commit", &status.commit)];
@@ -48,33 +48,33 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
         page.gauge(name, help, i64::try_from(value).unwrap_or(i64::MAX));
     }
     page.gauges("slots_behind", "Slots behind the cluster, NaN while that is not known", &[(&[], behind(&status))]);
-    let root = views.chain.load().finalized.clone();
+    let root = node_state.chain.load().finalized.clone();
     page.gauge(
         "unknown_features",
         "Features on chain, waiting or active, that this version does not have",
-        root.foreign_gates().len() as i64,
+        root.unsupported_gates().len() as i64,
     );
     let ends_at = root.ends_at().and_then(|slot| i64::try_from(slot).ok()).unwrap_or_default();
     let help = "Slot at which this node exits, because rules that this version lacks activate; 0: none is known";
     page.gauge("ends_at_slot", help, ends_at);
-    for (name, value) in views.counters.with_zeros() {
+    for (name, value) in node_state.counters.with_zeros() {
         page.counter(name, "Counted since this process started", value);
     }
-    stream(&mut page, &views.figures, &status);
+    stream(&mut page, &node_state.metrics, &status);
     problems(&mut page, &status.problems);
     status.etcd.iter().for_each(|etcd| etcd_members(&mut page, etcd));
-    storage::disks(&mut page, &views.figures.disks.load());
+    storage::disks(&mut page, &node_state.metrics.disks.load());
     storage::read_cache(&mut page, &root);
-    storage::writes(&mut page, &root, views.figures.durable_slot.load(Relaxed));
-    caches::add(&mut page, &root, &views.history);
-    earnings::add(&mut page, &views.figures, &status);
+    storage::writes(&mut page, &root, node_state.metrics.durable_slot.load(Relaxed));
+    caches::add(&mut page, &root, &node_state.history);
+    earnings::add(&mut page, &node_state.metrics, &status);
     show_links(&mut page, links);
-    slots(&mut page, &views.figures);
-    if views.chain.load().finalized.is_alpenglow() {
-        alpenglow(&mut page, views);
+    slots(&mut page, &node_state.metrics);
+    if node_state.chain.load().finalized.is_alpenglow() {
+        alpenglow(&mut page, node_state);
     }
     store(&mut page, endpoints);
-    Page::text(&[page, solana::page(views, &status)])
+    Page::text(&[page, solana::page(node_state, &status)])
 }
 
 /// Returns the slots behind the cluster, or NaN if unknown, so that alerts and charts do not see a false 0.
@@ -106,15 +106,15 @@ fn etcd_members(page: &mut Page, etcd: &EtcdReport) {
 }
 
 /// Adds the state of the gRPC stream, which is all zeros on a node without one.
-fn stream(page: &mut Page, figures: &Figures, status: &NodeStatus) {
+fn stream(page: &mut Page, metrics: &Metrics, status: &NodeStatus) {
     page.gauge("serving", "1 while this machine of a pair should get the clients", status.is_serving.into());
     for (name, help, value) in [
-        ("grpc_subscribers", "Open gRPC subscriptions", &figures.stream_subscribers),
-        ("grpc_log_bytes", "Memory of the updates that gRPC subscribers can still read", &figures.stream_log_bytes),
+        ("grpc_subscribers", "Open gRPC subscriptions", &metrics.stream_subscribers),
+        ("grpc_log_bytes", "Memory of the updates that gRPC subscribers can still read", &metrics.stream_log_bytes),
         (
             "grpc_first_available_slot",
             "Oldest slot from which a gRPC subscription can begin",
-            &figures.stream_first_slot,
+            &metrics.stream_first_slot,
         ),
     ] {
         page.gauge(name, help, value.load(Relaxed) as i64);
@@ -129,41 +129,41 @@ fn problems(page: &mut Page, present: &[Problem]) {
 }
 
 /// Adds the metrics that explain why a block or a vote was late or missed.
-fn slots(page: &mut Page, figures: &Figures) {
-    let block = [("shreds", &figures.shreds), ("replay", &figures.replay), ("build", &figures.build)];
+fn slots(page: &mut Page, metrics: &Metrics) {
+    let block = [("shreds", &metrics.shreds), ("replay", &metrics.replay), ("build", &metrics.build)];
     let block_help = "Blocks by stage: from the first shred to the last, from there until frozen; our own until frozen";
     page.histograms_by("block_seconds", block_help, "stage", &block);
     let names = tandem_bank::ReplayTimings::default().named().map(|(name, _)| name);
-    let parts = Vec::from_iter(names.into_iter().zip(&figures.replay_parts));
+    let parts = Vec::from_iter(names.into_iter().zip(&metrics.replay_parts));
     page.histograms_by("replay_seconds", "Time of each part of a block's replay, summed over threads", "part", &parts);
-    let vote = [("decide", &figures.decide), ("record", &figures.record), ("send", &figures.send)];
+    let vote = [("decide", &metrics.decide), ("record", &metrics.record), ("send", &metrics.send)];
     let vote_help = "Votes by stage: from a frozen block to the decision, until it was in the store, until it was sent";
     page.histograms_by("vote_seconds", vote_help, "stage", &vote);
     let latency_help = "Slots between a vote of the vote account and the block it landed in";
-    page.histogram("vote_latency_slots", latency_help, &figures.vote_latency);
-    let lost = figures.leader_slots_lost.all();
+    page.histogram("vote_latency_slots", latency_help, &metrics.vote_latency);
+    let lost = metrics.leader_slots_lost.all();
     page.counters_by("leader_slots_lost", "Leader slots without a block of ours, by reason", "reason", &lost);
-    let missed = figures.votes_missed.all();
+    let missed = metrics.votes_missed.all();
     page.counters_by("votes_missed", "Blocks without a vote of ours while active, by reason", "reason", &missed);
-    let fates_help = "Rewarded Alpenglow slots, by where our vote was included: a consensus certificate, only the reward certificate, or none";
-    page.counters_by("votes_counted", fates_help, "in", &figures.fates.all.all());
+    let inclusion_help = "Rewarded Alpenglow slots, by where our vote was included: a consensus certificate, only the reward certificate, or none";
+    page.counters_by("votes_counted", inclusion_help, "in", &metrics.vote_inclusion.all.all());
 }
 
 /// Adds the metrics of Alpenglow's connections and of the votes and certificates received.
-fn alpenglow(page: &mut Page, views: &Views) {
-    let (figures, open) = (&views.figures, views.counters.alpenglow.open.load(Relaxed));
+fn alpenglow(page: &mut Page, node_state: &NodeState) {
+    let (metrics, open) = (&node_state.metrics, node_state.counters.alpenglow.open.load(Relaxed));
     page.gauge("alpenglow_connections", "Connections by which voters send to this node", open as i64);
-    let reached = views.counters.alpenglow_sent.open.load(Relaxed);
+    let reached = node_state.counters.alpenglow_sent.open.load(Relaxed);
     page.gauge("alpenglow_voters_reached", "Voters that this node can send to", reached as i64);
-    let received = figures.alpenglow_received.all();
+    let received = metrics.alpenglow_received.all();
     page.counters_by("alpenglow_received", "Votes and certificates from other nodes", "kind", &received);
-    let refused = figures.alpenglow_refused.all();
+    let refused = metrics.alpenglow_refused.all();
     page.counters_by("alpenglow_refused", "Votes and certificates refused, by reason", "reason", &refused);
     let help = "Time from the arrival of a vote until it is verified and counted";
-    page.histogram("alpenglow_vote_intake_seconds", help, &figures.vote_intake);
+    page.histogram("alpenglow_vote_intake_seconds", help, &metrics.vote_intake);
 }
 
-fn store(page: &mut Page, endpoints: &[EndpointFigures<'_>]) {
+fn store(page: &mut Page, endpoints: &[EndpointMetrics<'_>]) {
     let answers: Vec<(&str, &Histogram)> = endpoints.iter().map(|of| (of.endpoint, of.answers)).collect();
     page.histograms_by("etcd_transaction_seconds", "Transactions that an etcd endpoint answered", "endpoint", &answers);
     let failures: Vec<(&str, u64)> = endpoints.iter().map(|of| (of.endpoint, of.failures)).collect();

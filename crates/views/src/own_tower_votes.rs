@@ -16,7 +16,7 @@ pub struct OwnTowerVotes {
 
 impl OwnTowerVotes {
     /// Remembers a vote as ours. Call this before sending it, so that its echo is never taken for a twin's.
-    pub fn releases(&self, slot: Slot, signature: Signature) {
+    pub fn note_sent(&self, slot: Slot, signature: Signature) {
         let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         if released.len() >= KEPT_MAX {
             released.pop_front();
@@ -49,18 +49,18 @@ mod tests {
     fn what_was_released_here_is_ours_and_nothing_else() {
         let votes = OwnTowerVotes::default();
         assert!(votes.is_foreign(5, &signature(5)), "nothing was released yet");
-        votes.releases(5, signature(5));
+        votes.note_sent(5, signature(5));
         assert!(!votes.is_foreign(5, &signature(5)));
         assert!(votes.is_foreign(5, &signature(6)), "the same slot, voted for by another");
         // A refreshed vote is another transaction for the same slot.
-        votes.releases(5, signature(6));
+        votes.note_sent(5, signature(6));
         assert!(!votes.is_foreign(5, &signature(6)) && !votes.is_foreign(5, &signature(5)));
     }
 
     #[test]
     fn memory_is_bounded_and_what_was_forgotten_is_not_judged() {
         let votes = OwnTowerVotes::default();
-        (0..3_000).for_each(|slot| votes.releases(slot, signature(slot)));
+        (0..3_000).for_each(|slot| votes.note_sent(slot, signature(slot)));
         assert_eq!(votes.released.lock().expect("not poisoned").len(), KEPT_MAX);
         assert!(!votes.is_foreign(2_999, &signature(2_999)));
         assert!(!votes.is_foreign(3, &signature(3)), "ours, long ago");

@@ -24,7 +24,7 @@ impl OwnVotes {
     }
 
     /// Remembers a vote as ours, once. Call this before sending it, so that its echo is never taken for a twin's.
-    pub fn releases(&self, vote: Vote) {
+    pub fn note_sent(&self, vote: Vote) {
         let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         if released.contains(&vote) {
             return;
@@ -59,7 +59,7 @@ mod tests {
     fn what_was_released_here_is_ours_and_nothing_else() {
         let votes = OwnVotes::default();
         assert!(votes.is_foreign(5, |_| true), "nothing was released yet");
-        votes.releases(skip(5));
+        votes.note_sent(skip(5));
         assert!(!votes.is_foreign(5, |_| true) && !votes.is_foreign(5, |vote| *vote == skip(5)));
         assert!(votes.is_foreign(5, |vote| matches!(vote, Vote::Finalize { .. })), "the slot, and another word");
         assert!(votes.is_foreign(6, |_| true));
@@ -70,8 +70,8 @@ mod tests {
     #[test]
     fn memory_is_bounded_and_what_is_sent_again_takes_none() {
         let votes = OwnVotes::default();
-        (0..5_000).for_each(|slot| votes.releases(skip(slot)));
-        (0..5_000).for_each(|_| votes.releases(skip(4_999)));
+        (0..5_000).for_each(|slot| votes.note_sent(skip(slot)));
+        (0..5_000).for_each(|_| votes.note_sent(skip(4_999)));
         assert_eq!(votes.released.lock().expect("not poisoned").len(), KEPT_MAX);
         assert!(!votes.is_foreign(4_998, |_| true));
         assert!(!votes.is_foreign(3, |_| true), "ours, long ago");

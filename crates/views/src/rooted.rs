@@ -2,22 +2,22 @@
 
 use {
     crate::{
-        figures::{Figures, Production},
+        figures::{Metrics, Production},
         leader_slots::{FinalizedSlot, LostWindow, Machine},
-        views::Views,
+        views::NodeState,
     },
     std::sync::Arc,
-    tandem_admin::{pair::VoteFate, status::NodeStatus},
+    tandem_admin::{pair::InclusionOutcome, status::NodeStatus},
     tandem_bank::Bank,
     tandem_role::event::RoleState,
     tandem_types::{Pubkey, Slot},
 };
 
 /// Counts the leader slots and votes of `chain`, which holds the newly finalized blocks above `old_root` in order.
-pub fn note_rooted(views: &Views, old_root: Slot, chain: &[Arc<Bank>]) {
-    let (figures, vote_account) = (&views.figures, views.vote_account.as_ref());
+pub fn note_rooted(node_state: &NodeState, old_root: Slot, chain: &[Arc<Bank>]) {
+    let (metrics, vote_account) = (&node_state.metrics, node_state.vote_account.as_ref());
     let mut finalized = Vec::new();
-    let mut production = **figures.production.load();
+    let mut production = **metrics.production.load();
     let mut slot = old_root;
     for bank in chain {
         let ours = vote_account.and_then(|account| bank.vote_accounts().get(account).cloned());
@@ -29,22 +29,22 @@ pub fn note_rooted(views: &Views, old_root: Slot, chain: &[Arc<Bank>]) {
             slot += 1;
             let is_own = production.count(bank, slot);
             let has_block = slot == bank.slot();
-            figures.strip.add(slot, is_own, has_block);
+            metrics.recent_slots.add(slot, is_own, has_block);
             finalized.push(FinalizedSlot { slot, is_own, has_block });
         }
         let votes = ours.iter().flat_map(|account| &account.state().votes);
         // The latency shows which votes landed in this block. It is 0 in older vote state layouts.
         let landed = votes.filter(|vote| vote.latency > 0 && vote.slot + u64::from(vote.latency) == bank.slot());
         landed.for_each(|vote| {
-            figures.vote_latency.add(vote.latency.into());
-            figures.strip.voted(vote.slot, VoteFate::Counted);
+            metrics.vote_latency.add(vote.latency.into());
+            metrics.recent_slots.voted(vote.slot, InclusionOutcome::Counted);
         });
-        vote_account.into_iter().for_each(|account| note_votes(figures, account, bank));
+        vote_account.into_iter().for_each(|account| note_votes(metrics, account, bank));
     }
-    figures.production.store(Arc::new(production));
-    figures.earnings.finalize(&finalized);
-    let machine = machine_of(&views.status.load(), slot);
-    figures.leader_slots.finalize(machine, &finalized, &figures.problems).iter().for_each(LostWindow::log);
+    metrics.production.store(Arc::new(production));
+    metrics.earnings.finalize(&finalized);
+    let machine = machine_of(&node_state.status.load(), slot);
+    metrics.leader_slots.finalize(machine, &finalized, &metrics.problems).iter().for_each(LostWindow::log);
 }
 
 fn machine_of(status: &NodeStatus, root: Slot) -> Machine {
@@ -57,16 +57,16 @@ fn machine_of(status: &NodeStatus, root: Slot) -> Machine {
 }
 
 /// Records whether the finalization and reward certificates of an Alpenglow block include our vote.
-fn note_votes(figures: &Figures, vote_account: &Pubkey, bank: &Bank) {
+fn note_votes(metrics: &Metrics, vote_account: &Pubkey, bank: &Bank) {
     if let Some(finalized) = bank.finalizing_votes().filter(|finalized| finalized.voters.contains(vote_account)) {
-        figures.fates.certified(finalized.slot);
-        figures.strip.voted(finalized.slot, VoteFate::Counted);
+        metrics.vote_inclusion.certified(finalized.slot);
+        metrics.recent_slots.voted(finalized.slot, InclusionOutcome::Counted);
     }
     let Some(paid) = bank.paid_votes() else { return };
     if bank.ranks(paid.slot).is_ok_and(|ranks| ranks.voters().iter().any(|voter| voter.vote == *vote_account)) {
         let is_paid = paid.voters.contains(vote_account);
-        figures.fates.settled(paid.slot, is_paid);
-        figures.strip.voted(paid.slot, if is_paid { VoteFate::Paid } else { VoteFate::Lost });
+        metrics.vote_inclusion.settled(paid.slot, is_paid);
+        metrics.recent_slots.voted(paid.slot, if is_paid { InclusionOutcome::Paid } else { InclusionOutcome::Lost });
     }
 }
 
@@ -80,8 +80,8 @@ impl Production {
         let is_own = self.node.is_some() && bank.leader_at(slot).map(|leader| leader.identity) == self.node;
         let own = is_own.then_some([&mut self.own, &mut self.own_in_epoch]);
         for slots in own.into_iter().flatten().chain([&mut self.all_in_epoch]) {
-            let fate = if slot == bank.slot() { &mut slots.valid } else { &mut slots.skipped };
-            *fate += 1;
+            let outcome = if slot == bank.slot() { &mut slots.valid } else { &mut slots.skipped };
+            *outcome += 1;
         }
         is_own
     }

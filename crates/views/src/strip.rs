@@ -5,14 +5,14 @@ use {
         collections::VecDeque,
         sync::{Mutex, MutexGuard, PoisonError},
     },
-    tandem_admin::pair::{SlotLine, VoteFate},
+    tandem_admin::pair::{InclusionOutcome, SlotLine},
     tandem_types::Slot,
 };
 
 #[derive(Default)]
-pub struct Strip(Mutex<VecDeque<SlotLine>>);
+pub struct RecentSlots(Mutex<VecDeque<SlotLine>>);
 
-impl Strip {
+impl RecentSlots {
     /// Appends a finalized or skipped slot. Each slot must be added once, in ascending order.
     pub fn add(&self, slot: Slot, leads: bool, has_block: bool) {
         let mut lines = self.lines();
@@ -23,12 +23,12 @@ impl Strip {
     }
 
     /// Sets the outcome of our vote for `slot`, unless it is already `Counted`.
-    pub fn voted(&self, slot: Slot, fate: VoteFate) {
+    pub fn voted(&self, slot: Slot, outcome: InclusionOutcome) {
         let mut lines = self.lines();
         if let Some(line) = lines.iter_mut().rev().find(|line| line.slot == slot)
-            && line.vote != Some(VoteFate::Counted)
+            && line.vote != Some(InclusionOutcome::Counted)
         {
-            line.vote = Some(fate);
+            line.vote = Some(outcome);
         }
     }
 
@@ -51,16 +51,19 @@ mod tests {
 
     #[test]
     fn it_is_short_and_knows_the_best_of_each_vote() {
-        let strip = Strip::default();
-        (1..=200).for_each(|slot| strip.add(slot, slot % 4 == 0, slot % 5 != 0));
-        strip.voted(198, VoteFate::Counted);
-        strip.voted(198, VoteFate::Lost);
-        strip.voted(199, VoteFate::Lost);
-        strip.voted(1, VoteFate::Lost);
-        let newest = strip.newest();
+        let recent_slots = RecentSlots::default();
+        (1..=200).for_each(|slot| recent_slots.add(slot, slot % 4 == 0, slot % 5 != 0));
+        recent_slots.voted(198, InclusionOutcome::Counted);
+        recent_slots.voted(198, InclusionOutcome::Lost);
+        recent_slots.voted(199, InclusionOutcome::Lost);
+        recent_slots.voted(1, InclusionOutcome::Lost);
+        let newest = recent_slots.newest();
         assert_eq!((newest.len(), newest[0].slot), (LENGTH, 105));
         let [.., before, last, open] = newest.as_slice() else { panic!("it is shorter") };
-        assert_eq!([before, last, open].map(|line| line.vote), [Some(VoteFate::Counted), Some(VoteFate::Lost), None]);
+        assert_eq!(
+            [before, last, open].map(|line| line.vote),
+            [Some(InclusionOutcome::Counted), Some(InclusionOutcome::Lost), None]
+        );
         assert!(open.leads && !open.has_block);
     }
 }

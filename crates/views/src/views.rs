@@ -2,29 +2,30 @@
 
 use {
     crate::{
-        counters::Counters, figures::Figures, own_tower_votes::OwnTowerVotes, own_votes::OwnVotes, vote_news::VoteNews,
+        counters::Counters, figures::Metrics, own_tower_votes::OwnTowerVotes, own_votes::OwnVotes,
+        vote_news::VoteNotifier,
     },
     arc_swap::{ArcSwap, ArcSwapOption},
     std::sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    tandem_admin::status::{AwaitedStake, NodeStatus, StandingReport},
+    tandem_admin::status::{AdmissionReport, AwaitedStake, NodeStatus},
     tandem_bank::Bank,
     tandem_bls::Vote,
-    tandem_chain::{Arrived, ChainEvent, ChainView, History},
-    tandem_env::Pulse,
+    tandem_chain::{ChainEvent, ChainView, History, ReceivedSignatures},
+    tandem_env::PauseDetector,
     tandem_epoch::PubkeyMap,
-    tandem_identity::Speaker,
-    tandem_ledger::LedgerReader,
-    tandem_role::reach::Reach,
+    tandem_identity::GossipIdentity,
+    tandem_ledger::BlockstoreReader,
+    tandem_role::reach::ClusterTipTracker,
     tandem_telemetry::VotePath,
-    tandem_types::{BlockKey, Hash, Pubkey, Slot, Tick},
+    tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot},
     tandem_wire::contact_info::ContactInfo,
     tokio::sync::broadcast,
 };
 
-pub struct Views {
+pub struct NodeState {
     /// The processed, confirmed and finalized banks, written by the follow stage or the Tower stage.
     pub chain: Arc<ArcSwap<ChainView>>,
     /// This node's root slot, written by the follow stage or the Tower stage.
@@ -33,7 +34,7 @@ pub struct Views {
     pub cluster_tip: AtomicU64,
     /// The cluster's tip, computed without our own vote account.
     pub others_tip: AtomicU64,
-    pub reach: Mutex<Reach>,
+    pub reach: Mutex<ClusterTipTracker>,
     /// The newest slot for which our vote account's vote was seen in gossip, on the vote port or in a certificate.
     pub own_vote_seen: AtomicU64,
     /// The Tower votes that this process has sent, written by the voting stage.
@@ -54,14 +55,14 @@ pub struct Views {
     pub identity: Arc<ArcSwap<Pubkey>>,
     /// The status that the admin socket reports, written by the role stage.
     pub status: Arc<ArcSwap<NodeStatus>>,
-    pub ledger: LedgerReader,
+    pub blockstore: BlockstoreReader,
     pub history: Arc<History>,
     /// Slot events for subscribers. Each kind of event has its own channel, so that one cannot crowd out another.
     pub events: broadcast::Sender<ChainEvent>,
-    pub arrivals: broadcast::Sender<Arc<Arrived>>,
-    pub votes: VoteNews,
+    pub arrivals: broadcast::Sender<Arc<ReceivedSignatures>>,
+    pub votes: VoteNotifier,
     /// The handle on the key that this node currently uses in gossip and repair.
-    pub speaker: Speaker,
+    pub gossip_identity: GossipIdentity,
     pub genesis_hash: Hash,
     pub shred_version: u16,
     pub vote_account: Option<Pubkey>,
@@ -69,21 +70,21 @@ pub struct Views {
     /// Whether a snapshot is pending. Replay sets it, and the snapshot stage clears it when idle.
     pub is_writing_snapshot: Arc<AtomicBool>,
     /// The detector of pauses of the whole process.
-    pub pulse: Pulse,
+    pub pulse: PauseDetector,
     /// The latencies of recording and sending votes, written by the voting stage.
     pub vote_path: VotePath,
-    pub figures: Figures,
+    pub metrics: Metrics,
     /// Whether our votes count, as far ahead as can be told; written by the replay stage, under Alpenglow.
-    pub standing: ArcSwapOption<StandingReport>,
+    pub standing: ArcSwapOption<AdmissionReport>,
     /// Whether the cluster has rules that this version lacks. It determines the exit status.
     pub lacks_rules: AtomicBool,
     /// Is true if the node stops only to start again from a newer snapshot; written by the role stage.
     pub is_restarting: AtomicBool,
 }
 
-impl Views {
+impl NodeState {
     /// Updates the cluster's tip from votes whose signatures and authorized voters have been verified.
-    pub fn saw_votes(&self, now: Tick, bank: &Bank, votes: &[(Pubkey, BlockKey)]) {
+    pub fn saw_votes(&self, now: MonoTime, bank: &Bank, votes: &[(Pubkey, BlockKey)]) {
         let Some(stakes) = bank.epoch_stakes(bank.epoch()).filter(|_| !votes.is_empty()) else { return };
         let mut reach = self.reach.lock().unwrap_or_else(PoisonError::into_inner);
         for (vote_account, block) in votes {
@@ -102,7 +103,7 @@ impl Views {
     pub fn saw_certified<'a>(&self, slot: Slot, votes: &[Vote], mut signers: impl Iterator<Item = &'a Pubkey>) -> bool {
         let has_ours = signers.any(|signer| Some(*signer) == self.vote_account);
         if has_ours {
-            self.figures.fates.certified(slot);
+            self.metrics.vote_inclusion.certified(slot);
         }
         let is_foreign = has_ours && self.own_votes.is_foreign(slot, |vote| votes.contains(vote));
         if is_foreign {

@@ -5,25 +5,25 @@ use {
         collections::HashMap,
         sync::{Arc, Mutex, PoisonError},
     },
-    tandem_chain::VoteSeen,
+    tandem_chain::ObservedVote,
     tandem_types::{Pubkey, Slot, VersionedTransaction},
     tandem_wire::vote_tx::ParsedVote,
     tokio::sync::broadcast,
 };
 
-pub struct VoteNews {
-    pub subscribers: broadcast::Sender<Arc<VoteSeen>>,
+pub struct VoteNotifier {
+    pub subscribers: broadcast::Sender<Arc<ObservedVote>>,
     latest: Mutex<HashMap<Pubkey, Slot>>,
 }
 
-impl VoteNews {
+impl VoteNotifier {
     /// Creates the channel. A subscriber that lags by more than `behind_max` votes loses some.
     pub fn new(behind_max: usize) -> Self {
         Self { subscribers: broadcast::Sender::new(behind_max), latest: Mutex::default() }
     }
 
     /// Publishes a vote if it is its account's newest. The caller verifies its authorized voter, which bounds memory.
-    pub fn tell(&self, transaction: &VersionedTransaction) {
+    pub fn notify(&self, transaction: &VersionedTransaction) {
         if self.subscribers.receiver_count() == 0 {
             return;
         }
@@ -35,7 +35,7 @@ impl VoteNews {
         }
         latest.insert(vote.vote_account, slot);
         // Send under the lock, so that each voter's votes stay in order.
-        let _nobody_listens = self.subscribers.send(Arc::new(VoteSeen {
+        let _nobody_listens = self.subscribers.send(Arc::new(ObservedVote {
             vote_account: vote.vote_account,
             slots: vote.lockouts.iter().map(|(slot, _)| *slot).collect(),
             hash: vote.hash,
@@ -56,17 +56,17 @@ mod tests {
 
     #[test]
     fn each_vote_is_told_once() {
-        let (news, voter, account) = (VoteNews::new(8), Keypair::new(), Pubkey::new_unique());
+        let (news, voter, account) = (VoteNotifier::new(8), Keypair::new(), Pubkey::new_unique());
         let vote = |slot| -> VersionedTransaction {
             let sync =
                 vote_tx::tower_sync(&[(slot - 1, 2), (slot, 1)], None, Hash::default(), Some(7), Hash::default());
             let instruction = vote_tx::tower_sync_instruction(&account, &voter.pubkey(), sync, None);
             Transaction::new_signed_with_payer(&[instruction], Some(&voter.pubkey()), &[&voter], Hash::default()).into()
         };
-        news.tell(&vote(3));
+        news.notify(&vote(3));
         let mut told = news.subscribers.subscribe();
         // The same vote arrives by gossip and by the vote port, followed by an outdated one.
-        [5, 5, 4, 6].map(vote).iter().for_each(|vote| news.tell(vote));
+        [5, 5, 4, 6].map(vote).iter().for_each(|vote| news.notify(vote));
         let slots: Vec<_> = std::iter::from_fn(|| told.try_recv().ok()).map(|vote| vote.slots.clone()).collect();
         assert_eq!(slots, [[4, 5], [5, 6]]);
     }

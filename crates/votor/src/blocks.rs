@@ -7,10 +7,10 @@ use {
 };
 
 #[derive(Debug, Default)]
-pub(crate) struct Blocks(BTreeMap<Slot, BTreeMap<BlockId, Here>>);
+pub(crate) struct Blocks(BTreeMap<Slot, BTreeMap<BlockId, ReceivedBlock>>);
 
 #[derive(Clone, Copy, Debug)]
-struct Here {
+struct ReceivedBlock {
     parent: Block,
     is_frozen: bool,
     is_malformed: bool,
@@ -19,7 +19,7 @@ struct Here {
 impl Blocks {
     /// Records a received block. If it is reported again, the first parent stays.
     pub fn receive(&mut self, block: Block, parent: Block) {
-        self.0.entry(block.slot).or_default().entry(block.id).or_insert(Here {
+        self.0.entry(block.slot).or_default().entry(block.id).or_insert(ReceivedBlock {
             parent,
             is_frozen: false,
             is_malformed: false,
@@ -79,7 +79,7 @@ impl Blocks {
         self.0 = self.0.split_off(&root.saturating_add(1));
     }
 
-    fn get(&self, block: Block) -> Option<&Here> {
+    fn get(&self, block: Block) -> Option<&ReceivedBlock> {
         self.0.get(&block.slot)?.get(&block.id)
     }
 }

@@ -12,7 +12,7 @@
 use {tandem_bls::Vote, tandem_types::BlockId};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Cast {
+pub(crate) struct SlotVotes {
     pub notarize: Option<BlockId>,
     pub skip: bool,
     pub notarize_fallback: Vec<BlockId>,
@@ -27,7 +27,7 @@ pub(crate) enum Refusal {
     Contradiction,
 }
 
-impl Cast {
+impl SlotVotes {
     /// Checks that a vote is new and conflicts with none of the others, whatever their order of arrival.
     pub fn admits(&self, vote: Vote) -> Result<(), Refusal> {
         if self.has(vote) {
@@ -55,7 +55,7 @@ impl Cast {
     }
 
     /// Returns whether the validator has cast a Skip or fallback vote, which forbids Finalize.
-    pub fn has_helped_others(&self) -> bool {
+    pub fn has_skip_or_fallback(&self) -> bool {
         self.skip || self.skip_fallback || !self.notarize_fallback.is_empty()
     }
 
@@ -79,7 +79,7 @@ impl Cast {
                 self.finalize || self.notarize == Some(block) || self.notarize_fallback.len() == FALLBACKS_MAX
             }
             Vote::SkipFallback { .. } => self.skip || self.finalize,
-            Vote::Finalize { .. } => self.has_helped_others(),
+            Vote::Finalize { .. } => self.has_skip_or_fallback(),
         }
     }
 }
@@ -120,7 +120,7 @@ mod tests {
         ];
         for one in all {
             for other in all {
-                let mut cast = Cast::default();
+                let mut cast = SlotVotes::default();
                 assert_eq!(cast.add(one), Ok(()));
                 let expected = if one == other {
                     Err(Refusal::Known)
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_fourth_fallback_is_one_too_many() {
-        let mut cast = Cast::default();
+        let mut cast = SlotVotes::default();
         assert_eq!([1, 2, 3].map(|id| cast.add(fallback(id))), [Ok(()); 3]);
         assert_eq!(cast.add(fallback(4)), Err(Refusal::Contradiction));
         assert_eq!(cast.add(fallback(3)), Err(Refusal::Known));

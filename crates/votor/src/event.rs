@@ -3,7 +3,7 @@
 use {
     crate::{Block, Epoch},
     std::{fmt::Debug, sync::Arc},
-    tandem_bls::{AggregateSignature, Certified, Vote},
+    tandem_bls::{AggregateSignature, CertificateType, Vote},
     tandem_types::Slot,
 };
 
@@ -20,7 +20,7 @@ impl Signatures for AggregateSignature {
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Certificate<S> {
-    pub proves: Certified,
+    pub proves: CertificateType,
     pub signature: S,
     /// The signers' ranks, encoded by `tandem_bls::bitmap`.
     pub signers: Arc<[u8]>,
@@ -47,7 +47,7 @@ pub enum Event<S> {
     /// The vote store has refused this `Effect::Record` because our term is over. Voting stops until the next `Adopt`.
     Refused(RecordId),
     /// This node may start voting, bound by this vote history.
-    Adopt(Record),
+    Adopt(AdoptedHistory),
     /// This node must stop voting until the next `Adopt`.
     StandDown,
     /// The validator set of a later epoch.
@@ -58,7 +58,7 @@ pub enum Event<S> {
 
 /// The vote history that a new owner adopts. Every earlier write to the vote store is in it or has failed for good.
 #[derive(Clone, Debug, Default)]
-pub struct Record {
+pub struct AdoptedHistory {
     /// The recorded votes from the root slot on. Notarizing the root's child may depend on our vote for the root.
     pub votes: Vec<Vote>,
     /// The slot at or below which no new vote is cast, because the history may lack earlier votes there.
@@ -104,7 +104,7 @@ pub enum Effect<S> {
     Root(Block),
     /// The cluster or our own vote history has violated safety, so no later decision can be trusted.
     Fault(Fault),
-    Ignored(Ignored),
+    Ignored(IgnoreReason),
 }
 
 /// A safety violation, which cannot happen while less than 20 % of the stake is faulty.
@@ -123,7 +123,7 @@ pub enum Fault {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ignored {
+pub enum IgnoreReason {
     /// The slot is already decided, or too far ahead.
     OutOfRange(Slot),
     /// The validator set of this slot's epoch is not known.
@@ -144,7 +144,7 @@ pub enum Ignored {
 
 /// A change in the consensus pool that the voting rules must react to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum News {
+pub(crate) enum PoolEvent {
     /// This block has enough Notarize and NotarizeFallback votes to be built on.
     Certified(Block),
     ParentReady {

@@ -4,10 +4,12 @@
 //! `3r`. `recorded` confirms the oldest pending `record`, and feeds our votes back to the pool as a node does.
 
 use {
-    crate::{Block, Effect, Epoch, Event, Fault, Ignored, Record, RecordId, Signatures, Stakes, Start, Voter},
+    crate::{
+        AdoptedHistory, Block, Effect, Epoch, Event, Fault, IgnoreReason, RecordId, Signatures, Stakes, Start, Voter,
+    },
     std::time::Duration,
-    tandem_bls::{Certified, Vote},
-    tandem_types::{BlockId, Hash, Slot, Tick},
+    tandem_bls::{CertificateType, Vote},
+    tandem_types::{BlockId, Hash, MonoTime, Slot},
 };
 
 /// A mock aggregate signature, with one bit for each rank and kind of vote.
@@ -32,7 +34,7 @@ pub fn check_with(stakes: &[u64], history: &str) {
     let epochs = vec![Epoch { slots, stakes: Stakes::new(stakes.to_vec()), block_time }];
     let mut out = vec![];
     let mut run =
-        Run { voter: Voter::new(Tick::ZERO, Start { root, epochs }, &mut out), now: Tick::ZERO, asked: vec![] };
+        Run { voter: Voter::new(MonoTime::ZERO, Start { root, epochs }, &mut out), now: MonoTime::ZERO, asked: vec![] };
     for line in history.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let (input, expected) = line.split_once("=>").unwrap_or((line, ""));
         let out = run.line(input.trim());
@@ -42,7 +44,7 @@ pub fn check_with(stakes: &[u64], history: &str) {
 
 struct Run {
     voter: Voter<Bits>,
-    now: Tick,
+    now: MonoTime,
     asked: Vec<(RecordId, Vec<Vote>)>,
 }
 
@@ -52,12 +54,14 @@ impl Run {
         match words[..] {
             ["adopt", ref votes @ ..] => {
                 let votes = votes.chunks(2).map(|vote| self::vote(vote[0], vote[1])).collect();
-                self.handle(Event::Adopt(Record { votes, floor: 0 }))
+                self.handle(Event::Adopt(AdoptedHistory { votes, floor: 0 }))
             }
-            ["floor", slot] => self.handle(Event::Adopt(Record { votes: vec![], floor: slot.parse().unwrap() })),
+            ["floor", slot] => {
+                self.handle(Event::Adopt(AdoptedHistory { votes: vec![], floor: slot.parse().unwrap() }))
+            }
             ["floor", "without", "record"] => vec![self.voter.floor_without_record().to_string()],
             ["at", ms] => {
-                self.now = Tick::from_millis(ms.parse().unwrap());
+                self.now = MonoTime::from_millis(ms.parse().unwrap());
                 self.handle(Event::Timer)
             }
             ["received", id, "on", parent] => self.handle(Event::Received { block: block(id), parent: block(parent) }),
@@ -111,11 +115,11 @@ impl Run {
                 self.asked.push((*id, votes.iter().map(|proposal| proposal.vote).collect()));
             }
         }
-        out.into_iter().map(tell).collect()
+        out.into_iter().map(describe).collect()
     }
 }
 
-fn tell(effect: Effect<Bits>) -> String {
+fn describe(effect: Effect<Bits>) -> String {
     match effect {
         Effect::Record { votes, .. } => {
             let votes: Vec<String> = votes.into_iter().map(|proposal| spell(proposal.vote)).collect();
@@ -123,13 +127,15 @@ fn tell(effect: Effect<Bits>) -> String {
         }
         Effect::Repeat(vote) => format!("repeat {}", spell(vote)),
         Effect::Certificate(certificate) => match certificate.proves {
-            Certified::Notarized { slot, block } => format!("proof notarized {}", name(Block { slot, id: block })),
-            Certified::NotarizedFallback { slot, block } => {
+            CertificateType::Notarized { slot, block } => {
+                format!("proof notarized {}", name(Block { slot, id: block }))
+            }
+            CertificateType::NotarizedFallback { slot, block } => {
                 format!("proof fallback {}", name(Block { slot, id: block }))
             }
-            Certified::FinalizedFast { slot, block } => format!("proof fast {}", name(Block { slot, id: block })),
-            Certified::Finalized { slot } => format!("proof final {slot}"),
-            Certified::Skipped { slot } => format!("proof skipped {slot}"),
+            CertificateType::FinalizedFast { slot, block } => format!("proof fast {}", name(Block { slot, id: block })),
+            CertificateType::Finalized { slot } => format!("proof final {slot}"),
+            CertificateType::Skipped { slot } => format!("proof skipped {slot}"),
         },
         Effect::Fetch(block) => format!("fetch {}", name(block)),
         Effect::ParentReady { slot, parent } => format!("ready {slot} on {}", name(parent)),
@@ -137,11 +143,13 @@ fn tell(effect: Effect<Bits>) -> String {
         Effect::Root(block) => format!("root {}", name(block)),
         Effect::Fault(fault) => format!("fault {}", short(&fault)),
         Effect::Ignored(ignored) => match ignored {
-            Ignored::OutOfRange(_) => "out of range".into(),
-            Ignored::Known => "known".into(),
-            Ignored::Contradiction { rank, .. } => format!("contradiction of {rank}"),
-            Ignored::UnknownEpoch(_) | Ignored::UnknownRank(_) | Ignored::UnknownBlock(_) => "unknown".into(),
-            Ignored::StaleAnswer(_) => "stale".into(),
+            IgnoreReason::OutOfRange(_) => "out of range".into(),
+            IgnoreReason::Known => "known".into(),
+            IgnoreReason::Contradiction { rank, .. } => format!("contradiction of {rank}"),
+            IgnoreReason::UnknownEpoch(_) | IgnoreReason::UnknownRank(_) | IgnoreReason::UnknownBlock(_) => {
+                "unknown".into()
+            }
+            IgnoreReason::StaleAnswer(_) => "stale".into(),
         },
     }
 }
@@ -178,14 +186,14 @@ fn vote(kind: &str, what: &str) -> Vote {
     }
 }
 
-fn certified(kind: &str, what: &str) -> Certified {
+fn certified(kind: &str, what: &str) -> CertificateType {
     let slot = || what.parse::<Slot>().unwrap();
     match kind {
-        "notarized" => Certified::Notarized { slot: block(what).slot, block: block(what).id },
-        "fallback" => Certified::NotarizedFallback { slot: block(what).slot, block: block(what).id },
-        "fast" => Certified::FinalizedFast { slot: block(what).slot, block: block(what).id },
-        "final" => Certified::Finalized { slot: slot() },
-        "skipped" => Certified::Skipped { slot: slot() },
+        "notarized" => CertificateType::Notarized { slot: block(what).slot, block: block(what).id },
+        "fallback" => CertificateType::NotarizedFallback { slot: block(what).slot, block: block(what).id },
+        "fast" => CertificateType::FinalizedFast { slot: block(what).slot, block: block(what).id },
+        "final" => CertificateType::Finalized { slot: slot() },
+        "skipped" => CertificateType::Skipped { slot: slot() },
         _ => panic!("no certificate is called {kind}"),
     }
 }

@@ -26,8 +26,8 @@ mod harness;
 
 pub use {
     block::Block,
-    event::{Certificate, Effect, Event, Fault, Ignored, Proposal, Record, RecordId, Signatures},
-    pay::{Earned, PAID_AFTER, Pay, Signed, earns},
+    event::{AdoptedHistory, Certificate, Effect, Event, Fault, IgnoreReason, Proposal, RecordId, Signatures},
+    pay::{AggregateVote, NUM_SLOTS_FOR_REWARD, RewardCertificates, RewardVotePool, earns_reward},
     stakes::{Epoch, Stakes},
     voter::{Start, Voter},
 };

@@ -5,18 +5,21 @@
 //! certificates, at most a dozen of under a kilobyte for each slot, up to 30,000 slots past the root.
 
 use {
-    crate::{Block, Certificate, Effect, Epoch, Ignored, Signatures, event::News, proofs::Proofs, tally::Tally},
+    crate::{
+        Block, Certificate, Effect, Epoch, IgnoreReason, Signatures, event::PoolEvent, proofs::CertificateTracker,
+        tally::Tally,
+    },
     std::{
         collections::{BTreeMap, BTreeSet},
         ops::RangeInclusive,
         time::Duration,
     },
-    tandem_bls::{Certified, Vote},
+    tandem_bls::{CertificateType, Vote},
     tandem_types::{BlockId, Slot},
 };
 
 #[derive(Debug)]
-pub(crate) struct Pool<S> {
+pub(crate) struct ConsensusPool<S> {
     root: Slot,
     finalized: Slot,
     /// Votes are also taken for these slots, which lie around those of the adopted vote history.
@@ -24,14 +27,14 @@ pub(crate) struct Pool<S> {
     epochs: Vec<Epoch>,
     tallies: BTreeMap<Slot, Tally<S>>,
     certificates: BTreeMap<Slot, Vec<Certificate<S>>>,
-    pub proofs: Proofs,
+    pub proofs: CertificateTracker,
 }
 
-impl<S: Signatures> Pool<S> {
+impl<S: Signatures> ConsensusPool<S> {
     /// Creates an empty pool, in which `root` counts as a valid parent.
     pub fn new(root: Block, epochs: Vec<Epoch>) -> Self {
         let (tallies, certificates) = (BTreeMap::new(), BTreeMap::new());
-        let proofs = Proofs::new(root);
+        let proofs = CertificateTracker::new(root);
         Self { root: root.slot, finalized: root.slot, resumed: None, epochs, tallies, certificates, proofs }
     }
 
@@ -57,7 +60,7 @@ impl<S: Signatures> Pool<S> {
     /// Returns true if the voter has already cast a vote that forbids this one.
     pub fn conflicts(&self, rank: usize, vote: Vote) -> bool {
         let admitted = self.tallies.get(&vote.slot()).map(|tally| tally.admits(&[rank], vote));
-        matches!(admitted, Some(Err(Ignored::Contradiction { .. })))
+        matches!(admitted, Some(Err(IgnoreReason::Contradiction { .. })))
     }
 
     /// Counts the votes of all these voters or of none, and builds the certificate that they complete.
@@ -65,25 +68,25 @@ impl<S: Signatures> Pool<S> {
         &mut self,
         (ranks, vote): (&[usize], Vote),
         signature: &S,
-        news: &mut Vec<News>,
+        events: &mut Vec<PoolEvent>,
         out: &mut Vec<Effect<S>>,
-    ) -> Result<(), Ignored> {
+    ) -> Result<(), IgnoreReason> {
         let slot = vote.slot();
         let last = self.finalized.max(self.proofs.highest_ready()).saturating_add(VOTES_AHEAD);
         let is_resumed = self.resumed.as_ref().is_some_and(|slots| slots.contains(&slot));
         if slot <= self.finalized || (slot > last && !is_resumed) {
-            return Err(Ignored::OutOfRange(slot));
+            return Err(IgnoreReason::OutOfRange(slot));
         }
-        let stakes = &epoch_of(&self.epochs, slot).ok_or(Ignored::UnknownEpoch(slot))?.stakes;
+        let stakes = &epoch_of(&self.epochs, slot).ok_or(IgnoreReason::UnknownEpoch(slot))?.stakes;
         let add = |sum: u64, rank: &usize| stakes.of(*rank).map(|it| sum.saturating_add(it)).ok_or(*rank);
-        let stake = ranks.iter().try_fold(0, add).map_err(Ignored::UnknownRank)?;
+        let stake = ranks.iter().try_fold(0, add).map_err(IgnoreReason::UnknownRank)?;
         let tally = self.tallies.entry(slot).or_default();
         tally.add(ranks, stake, vote, signature)?;
         if tally.has_become_safe(stakes) {
-            news.push(News::Safe(slot));
+            events.push(PoolEvent::Safe(slot));
         }
         if let Some(certificate) = tally.complete(vote, stakes, self.proofs.of(slot)) {
-            self.take(certificate, news, out);
+            self.take(certificate, events, out);
         }
         Ok(())
     }
@@ -92,17 +95,17 @@ impl<S: Signatures> Pool<S> {
     pub fn add_certificate(
         &mut self,
         certificate: Certificate<S>,
-        news: &mut Vec<News>,
+        events: &mut Vec<PoolEvent>,
         out: &mut Vec<Effect<S>>,
-    ) -> Result<(), Ignored> {
+    ) -> Result<(), IgnoreReason> {
         let slot = certificate.proves.slot();
         if slot <= self.root || slot > self.root.saturating_add(CERTIFICATES_AHEAD) {
-            return Err(Ignored::OutOfRange(slot));
+            return Err(IgnoreReason::OutOfRange(slot));
         }
         if self.proofs.of(slot).covers(certificate.proves) {
-            return Err(Ignored::Known);
+            return Err(IgnoreReason::Known);
         }
-        self.take(certificate, news, out);
+        self.take(certificate, events, out);
         Ok(())
     }
 
@@ -136,8 +139,13 @@ impl<S: Signatures> Pool<S> {
         let Some(id) = self.proofs.of(self.finalized).final_block() else { return Vec::new() };
         let (slot, certificates) = (self.finalized, self.certificates(self.finalized));
         let find = |proves| certificates.iter().find(|certificate| certificate.proves == proves);
-        let fast = find(Certified::FinalizedFast { slot, block: id });
-        let slow = || Some(vec![find(Certified::Notarized { slot, block: id })?, find(Certified::Finalized { slot })?]);
+        let fast = find(CertificateType::FinalizedFast { slot, block: id });
+        let slow = || {
+            Some(vec![
+                find(CertificateType::Notarized { slot, block: id })?,
+                find(CertificateType::Finalized { slot })?,
+            ])
+        };
         fast.map(|fast| vec![fast]).or_else(slow).unwrap_or_default()
     }
 
@@ -159,8 +167,8 @@ impl<S: Signatures> Pool<S> {
         self.epochs.retain(|epoch| *epoch.slots.end() > root);
     }
 
-    fn take(&mut self, certificate: Certificate<S>, news: &mut Vec<News>, out: &mut Vec<Effect<S>>) {
-        if let Err(fault) = self.proofs.add(certificate.proves, news) {
+    fn take(&mut self, certificate: Certificate<S>, events: &mut Vec<PoolEvent>, out: &mut Vec<Effect<S>>) {
+        if let Err(fault) = self.proofs.add(certificate.proves, events) {
             out.push(Effect::Fault(fault));
             return;
         }

@@ -6,21 +6,22 @@
 //! ```
 
 use {
-    crate::{Block, Fault, block::begins_window, event::News},
+    crate::{Block, Fault, block::begins_window, event::PoolEvent},
     std::collections::BTreeMap,
-    tandem_bls::Certified,
+    tandem_bls::CertificateType,
     tandem_types::{BlockId, Slot},
 };
 
 #[derive(Debug)]
-pub(crate) struct Proofs {
-    slots: BTreeMap<Slot, Proven>,
+#[doc(alias = "ParentReadyTracker")]
+pub(crate) struct CertificateTracker {
+    slots: BTreeMap<Slot, CertifiedSlot>,
     highest_ready: Slot,
 }
 
 /// The facts that certificates have established about one slot.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Proven {
+pub(crate) struct CertifiedSlot {
     /// The block with a notarization certificate. A finalization certificate for the slot then finalizes it.
     notarized: Option<BlockId>,
     finalized_fast: Option<BlockId>,
@@ -30,10 +31,10 @@ pub(crate) struct Proven {
     parents: Vec<BlockId>,
 }
 
-impl Proofs {
+impl CertificateTracker {
     /// Creates a tracker in which `root` is a valid parent without a certificate.
     pub fn new(root: Block) -> Self {
-        let proven = Proven { parents: vec![root.id], ..Proven::default() };
+        let proven = CertifiedSlot { parents: vec![root.id], ..CertifiedSlot::default() };
         Self { slots: BTreeMap::from([(root.slot, proven)]), highest_ready: root.slot.saturating_add(1) }
     }
 
@@ -43,12 +44,12 @@ impl Proofs {
     }
 
     /// Returns the certified state of a slot, which is empty if it has no certificate.
-    pub fn of(&self, slot: Slot) -> &Proven {
+    pub fn of(&self, slot: Slot) -> &CertifiedSlot {
         self.slots.get(&slot).unwrap_or(NOTHING)
     }
 
     /// Applies a new certificate and appends the resulting events. Fails if it conflicts with an earlier one.
-    pub fn add(&mut self, certified: Certified, news: &mut Vec<News>) -> Result<(), Fault> {
+    pub fn add(&mut self, certified: CertificateType, events: &mut Vec<PoolEvent>) -> Result<(), Fault> {
         let slot = certified.slot();
         let before = self.of(slot).clone();
         let mut proven = before.clone();
@@ -57,14 +58,14 @@ impl Proofs {
         self.slots.insert(slot, proven);
         if let Some(id) = parents.get(before.parents.len()) {
             let block = Block { slot, id: *id };
-            news.push(News::Certified(block));
-            self.connect(slot, &[block], news);
+            events.push(PoolEvent::Certified(block));
+            self.connect(slot, &[block], events);
         }
         if is_skipped && !before.is_skipped {
-            self.connect(slot, &self.parents_of(slot), news);
+            self.connect(slot, &self.parents_of(slot), events);
         }
         if let (None, Some(id)) = (before.final_block(), final_block) {
-            news.push(News::Finalized(Block { slot, id }));
+            events.push(PoolEvent::Finalized(Block { slot, id }));
         }
         Ok(())
     }
@@ -96,14 +97,14 @@ impl Proofs {
     }
 
     /// Makes `parents` ready for the slots after `from`, up to and including the first that is not skipped.
-    fn connect(&mut self, from: Slot, parents: &[Block], news: &mut Vec<News>) {
+    fn connect(&mut self, from: Slot, parents: &[Block], events: &mut Vec<PoolEvent>) {
         if parents.is_empty() {
             return;
         }
         for slot in from.saturating_add(1).. {
             self.highest_ready = self.highest_ready.max(slot);
             if begins_window(slot) {
-                news.extend(parents.iter().map(|parent| News::ParentReady { slot, parent: *parent }));
+                events.extend(parents.iter().map(|parent| PoolEvent::ParentReady { slot, parent: *parent }));
             }
             if !self.of(slot).is_skipped {
                 return;
@@ -112,15 +113,15 @@ impl Proofs {
     }
 }
 
-impl Proven {
+impl CertifiedSlot {
     /// Returns whether a certificate of this type would prove nothing new.
-    pub fn covers(&self, certified: Certified) -> bool {
+    pub fn covers(&self, certified: CertificateType) -> bool {
         match certified {
-            Certified::FinalizedFast { block, .. } => self.finalized_fast == Some(block),
-            Certified::Notarized { block, .. } => [self.notarized, self.finalized_fast].contains(&Some(block)),
-            Certified::NotarizedFallback { block, .. } => self.parents.contains(&block),
-            Certified::Finalized { .. } => self.is_finalized || self.finalized_fast.is_some(),
-            Certified::Skipped { .. } => self.is_skipped,
+            CertificateType::FinalizedFast { block, .. } => self.finalized_fast == Some(block),
+            CertificateType::Notarized { block, .. } => [self.notarized, self.finalized_fast].contains(&Some(block)),
+            CertificateType::NotarizedFallback { block, .. } => self.parents.contains(&block),
+            CertificateType::Finalized { .. } => self.is_finalized || self.finalized_fast.is_some(),
+            CertificateType::Skipped { .. } => self.is_skipped,
         }
     }
 
@@ -139,20 +140,20 @@ impl Proven {
         self.finalized_fast.or_else(|| self.notarized.filter(|_| self.is_finalized))
     }
 
-    fn take(&mut self, certified: Certified) -> Result<(), Fault> {
+    fn take(&mut self, certified: CertificateType) -> Result<(), Fault> {
         match certified {
-            Certified::Notarized { slot, block } | Certified::FinalizedFast { slot, block } => {
+            CertificateType::Notarized { slot, block } | CertificateType::FinalizedFast { slot, block } => {
                 if self.notarized.or(self.finalized_fast).is_some_and(|other| other != block) {
                     return Err(Fault::TwoNotarized(slot));
                 }
-                let is_fast = matches!(certified, Certified::FinalizedFast { .. });
+                let is_fast = matches!(certified, CertificateType::FinalizedFast { .. });
                 let place = if is_fast { &mut self.finalized_fast } else { &mut self.notarized };
                 *place = Some(block);
                 self.certify(slot, block)?;
             }
-            Certified::NotarizedFallback { slot, block } => self.certify(slot, block)?,
-            Certified::Finalized { .. } => self.is_finalized = true,
-            Certified::Skipped { .. } => self.is_skipped = true,
+            CertificateType::NotarizedFallback { slot, block } => self.certify(slot, block)?,
+            CertificateType::Finalized { .. } => self.is_finalized = true,
+            CertificateType::Skipped { .. } => self.is_skipped = true,
         }
         let is_final = self.is_finalized || self.finalized_fast.is_some();
         if is_final && self.is_skipped { Err(Fault::FinalAndSkipped(certified.slot())) } else { Ok(()) }
@@ -170,8 +171,13 @@ impl Proven {
     }
 }
 
-const NOTHING: &Proven =
-    &Proven { notarized: None, finalized_fast: None, is_finalized: false, is_skipped: false, parents: Vec::new() };
+const NOTHING: &CertifiedSlot = &CertifiedSlot {
+    notarized: None,
+    finalized_fast: None,
+    is_finalized: false,
+    is_skipped: false,
+    parents: Vec::new(),
+};
 
 /// The most certified blocks in a slot. Agave exits at a fifth (agave-votor 4.4.0 common.rs:
 /// MAX_NOTAR_FALLBACK_BLOCKS).

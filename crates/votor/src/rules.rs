@@ -12,23 +12,23 @@
 
 use {
     crate::{
-        Block, Fault, Proposal, Record, RecordId, Signatures,
+        AdoptedHistory, Block, Fault, Proposal, RecordId, Signatures,
         block::{begins_window, window},
         blocks::Blocks,
-        cast::{Cast, FALLBACKS_MAX, Refusal},
-        pool::Pool,
+        cast::{FALLBACKS_MAX, Refusal, SlotVotes},
+        pool::ConsensusPool,
         timers::Timers,
     },
     std::collections::{BTreeMap, BTreeSet},
     tandem_bls::Vote,
-    tandem_types::{BlockId, Slot, Tick},
+    tandem_types::{BlockId, MonoTime, Slot},
 };
 
 /// Our own votes: those of the adopted vote history, and those decided since.
 #[derive(Debug, Default)]
-pub(crate) struct Mandate {
+pub(crate) struct OwnVoteHistory {
     floor: Slot,
-    own: BTreeMap<Slot, Own>,
+    own: BTreeMap<Slot, OwnSlot>,
     /// The decided votes that wait for the vote store, by request.
     waiting: BTreeMap<RecordId, Vec<Proposal>>,
     /// The decided votes that were not yet submitted to the vote store.
@@ -36,25 +36,25 @@ pub(crate) struct Mandate {
 }
 
 #[derive(Debug, Default)]
-struct Own {
-    cast: Cast,
+struct OwnSlot {
+    cast: SlotVotes,
     recorded: Vec<Vote>,
 }
 
-pub(crate) struct Sight<'a, S> {
-    pub now: Tick,
+pub(crate) struct RuleContext<'a, S> {
+    pub now: MonoTime,
     pub root: Slot,
-    pub pool: &'a Pool<S>,
+    pub pool: &'a ConsensusPool<S>,
     pub blocks: &'a Blocks,
     pub timers: &'a Timers,
 }
 
-impl Mandate {
+impl OwnVoteHistory {
     /// Adopts a vote history. Fails if a slot's votes conflict or lack a first vote.
-    pub fn new(record: Record) -> Result<Self, Fault> {
-        let mut mandate = Self { floor: record.floor, ..Self::default() };
+    pub fn new(record: AdoptedHistory) -> Result<Self, Fault> {
+        let mut history = Self { floor: record.floor, ..Self::default() };
         for vote in record.votes {
-            let own = mandate.own.entry(vote.slot()).or_default();
+            let own = history.own.entry(vote.slot()).or_default();
             match own.cast.add(vote) {
                 Ok(()) => own.recorded.push(vote),
                 Err(Refusal::Known) => {}
@@ -62,32 +62,32 @@ impl Mandate {
             }
         }
         // Every other vote follows a Notarize or Skip, so a history without one has lost votes.
-        let torn = mandate.own.iter().find(|(_, own)| !own.cast.has_voted()).map(|(slot, _)| *slot);
-        torn.map_or(Ok(mandate), |slot| Err(Fault::Record(slot)))
+        let torn = history.own.iter().find(|(_, own)| !own.cast.has_voted()).map(|(slot, _)| *slot);
+        torn.map_or(Ok(history), |slot| Err(Fault::Record(slot)))
     }
 
     /// Decides every vote that the rules now allow in the leader window of `slot`.
-    pub fn settle<S: Signatures>(&mut self, slot: Slot, sight: &Sight<'_, S>) {
-        let open: Vec<Slot> = window(slot).filter(|slot| *slot > sight.root.max(self.floor)).collect();
+    pub fn settle<S: Signatures>(&mut self, slot: Slot, context: &RuleContext<'_, S>) {
+        let open: Vec<Slot> = window(slot).filter(|slot| *slot > context.root.max(self.floor)).collect();
         // A lagging node must not skip finalized slots, because it can still earn the reward for notarizing them.
-        let is_undecided = |slot: &Slot| *slot > sight.pool.finalized();
+        let is_undecided = |slot: &Slot| *slot > context.pool.finalized();
         let undecided: Vec<Slot> = open.iter().copied().filter(is_undecided).collect();
         // Without a Notarize for a malformed block, we can notarize no later block of its window either.
-        if let Some(first) = open.iter().position(|slot| sight.blocks.has_malformed(*slot)) {
+        if let Some(first) = open.iter().position(|slot| context.blocks.has_malformed(*slot)) {
             self.skip_the_rest(&open[first..]);
         }
         loop {
             let before = self.decided.len();
             for slot in &open {
-                self.notarize(*slot, sight);
-                self.finalize(*slot, sight);
+                self.notarize(*slot, context);
+                self.finalize(*slot, context);
             }
-            let is_late = |slot: &Slot| sight.timers.is_late(*slot, sight.now) && !self.cast(*slot).has_voted();
+            let is_late = |slot: &Slot| context.timers.is_late(*slot, context.now) && !self.cast(*slot).has_voted();
             if undecided.iter().any(is_late) {
                 self.skip_the_rest(&undecided);
             }
             for slot in &open {
-                self.fall_back(*slot, &undecided, sight);
+                self.fall_back(*slot, &undecided, context);
             }
             // One vote can allow the next one, in the same slot or in the next.
             if self.decided.len() == before {
@@ -155,12 +155,12 @@ impl Mandate {
         self.own = self.own.split_off(&root);
     }
 
-    fn notarize<S: Signatures>(&mut self, slot: Slot, sight: &Sight<'_, S>) {
+    fn notarize<S: Signatures>(&mut self, slot: Slot, context: &RuleContext<'_, S>) {
         // A finalized block had a ready parent, even if those certificates never reach us.
-        let final_block = sight.pool.proofs.of(slot).final_block();
+        let final_block = context.pool.proofs.of(slot).final_block();
         let may_follow = |block: BlockId, parent: Block| {
             if begins_window(slot) {
-                final_block == Some(block) || sight.pool.proofs.is_ready(slot, parent)
+                final_block == Some(block) || context.pool.proofs.is_ready(slot, parent)
             } else {
                 parent.slot + 1 == slot && self.cast(parent.slot).notarize == Some(parent.id)
             }
@@ -168,15 +168,15 @@ impl Mandate {
         if self.cast(slot).has_voted() {
             return;
         }
-        if let Some((block, parent)) = sight.blocks.frozen(slot).find(|(block, parent)| may_follow(*block, *parent)) {
+        if let Some((block, parent)) = context.blocks.frozen(slot).find(|(block, parent)| may_follow(*block, *parent)) {
             self.propose(Proposal { vote: Vote::Notarize { slot, block }, parent: Some(parent) });
         }
     }
 
-    fn finalize<S: Signatures>(&mut self, slot: Slot, sight: &Sight<'_, S>) {
+    fn finalize<S: Signatures>(&mut self, slot: Slot, context: &RuleContext<'_, S>) {
         let own = self.cast(slot);
-        let is_notarized = own.notarize.is_some_and(|block| sight.pool.proofs.of(slot).is_notarized(block));
-        if is_notarized && !own.finalize && !own.has_helped_others() {
+        let is_notarized = own.notarize.is_some_and(|block| context.pool.proofs.of(slot).is_notarized(block));
+        if is_notarized && !own.finalize && !own.has_skip_or_fallback() {
             self.decide(Vote::Finalize { slot });
         }
     }
@@ -189,16 +189,16 @@ impl Mandate {
         }
     }
 
-    fn fall_back<S: Signatures>(&mut self, slot: Slot, undecided: &[Slot], sight: &Sight<'_, S>) {
+    fn fall_back<S: Signatures>(&mut self, slot: Slot, undecided: &[Slot], context: &RuleContext<'_, S>) {
         let own = self.cast(slot);
         if !own.has_voted() || own.finalize {
             return;
         }
         let is_other = |block: &BlockId| own.notarize != Some(*block) && !own.notarize_fallback.contains(block);
-        let may_stand = |id: &BlockId| begins_window(slot) || sight.continues_certified(Block { slot, id: *id });
-        let blocks = sight.pool.safe_to_notarize(slot).filter(is_other).filter(may_stand);
+        let may_stand = |id: &BlockId| begins_window(slot) || context.continues_certified(Block { slot, id: *id });
+        let blocks = context.pool.safe_to_notarize(slot).filter(is_other).filter(may_stand);
         let blocks: Vec<BlockId> = blocks.take(FALLBACKS_MAX - own.notarize_fallback.len()).collect();
-        let may_skip = own.notarize.is_some() && !own.skip_fallback && sight.pool.is_safe_to_skip(slot);
+        let may_skip = own.notarize.is_some() && !own.skip_fallback && context.pool.is_safe_to_skip(slot);
         if blocks.is_empty() && !may_skip {
             return;
         }
@@ -211,7 +211,7 @@ impl Mandate {
         }
     }
 
-    fn cast(&self, slot: Slot) -> &Cast {
+    fn cast(&self, slot: Slot) -> &SlotVotes {
         self.own.get(&slot).map_or(NOTHING, |own| &own.cast)
     }
 
@@ -227,7 +227,7 @@ impl Mandate {
     }
 }
 
-impl<S: Signatures> Sight<'_, S> {
+impl<S: Signatures> RuleContext<'_, S> {
     fn continues_certified(&self, block: Block) -> bool {
         let parent = self.blocks.parent(block);
         parent.is_some_and(|parent| self.pool.proofs.of(parent.slot).is_certified(parent.id))
@@ -237,5 +237,5 @@ impl<S: Signatures> Sight<'_, S> {
 /// The vote history counts as that of a handover if it was written at most this many slots ago.
 const HANDOVER_SLOTS_MAX: Slot = 32;
 
-const NOTHING: &Cast =
-    &Cast { notarize: None, skip: false, notarize_fallback: Vec::new(), skip_fallback: false, finalize: false };
+const NOTHING: &SlotVotes =
+    &SlotVotes { notarize: None, skip: false, notarize_fallback: Vec::new(), skip_fallback: false, finalize: false };

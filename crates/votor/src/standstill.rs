@@ -3,26 +3,26 @@
 
 use {
     std::{collections::BTreeSet, time::Duration},
-    tandem_types::{Slot, Tick},
+    tandem_types::{MonoTime, Slot},
 };
 
 #[derive(Debug)]
 pub(crate) struct Standstill {
     finalized: Slot,
     is_on: bool,
-    next: Tick,
+    next: MonoTime,
     /// The last slot whose messages were sent again.
     cursor: Slot,
 }
 
 impl Standstill {
     /// Starts the standstill timer, with `root` as the highest finalized slot.
-    pub fn new(now: Tick, root: Slot) -> Self {
-        Self { finalized: root, is_on: false, next: now + QUIET_MAX, cursor: root }
+    pub fn new(now: MonoTime, root: Slot) -> Self {
+        Self { finalized: root, is_on: false, next: now + DELTA_STANDSTILL, cursor: root }
     }
 
     /// Ends any standstill and restarts the timer, if `slot` is the highest finalized slot so far.
-    pub fn handle_finalized(&mut self, now: Tick, slot: Slot) {
+    pub fn handle_finalized(&mut self, now: MonoTime, slot: Slot) {
         if slot > self.finalized {
             *self = Self::new(now, slot);
         }
@@ -39,13 +39,13 @@ impl Standstill {
     }
 
     /// Returns when the next resend is due, unless a slot is finalized before.
-    pub fn next_deadline(&self) -> Tick {
+    pub fn next_deadline(&self) -> MonoTime {
         self.next
     }
 
     /// Returns the slots to resend now: the last finalized one, then as many of `slots` in rotation as the rate allows.
     /// `count` gives a slot's number of messages. The caller checks the deadline.
-    pub fn take_due(&mut self, now: Tick, slots: &BTreeSet<Slot>, count: impl Fn(Slot) -> usize) -> Vec<Slot> {
+    pub fn take_due(&mut self, now: MonoTime, slots: &BTreeSet<Slot>, count: impl Fn(Slot) -> usize) -> Vec<Slot> {
         let mut due = vec![self.finalized];
         let mut left = MESSAGES_A_SECOND.saturating_sub(count(self.finalized));
         let (after, before) = (slots.range(self.cursor.saturating_add(1)..), slots.range(..=self.cursor));
@@ -66,7 +66,7 @@ impl Standstill {
 
 /// The time without a finalization that counts as a standstill (agave-votor 4.4.0 common.rs: DELTA_STANDSTILL). The
 /// resend rate below is from voting_service.rs. Peers close a connection that sends much more.
-const QUIET_MAX: Duration = Duration::from_secs(10);
+const DELTA_STANDSTILL: Duration = Duration::from_secs(10);
 const ROUND: Duration = Duration::from_secs(1);
 const MESSAGES_A_SECOND: usize = 20;
 
@@ -76,17 +76,18 @@ mod tests {
 
     #[test]
     fn all_slots_get_their_turn() {
-        let mut standstill = Standstill::new(Tick::ZERO, 3);
-        assert_eq!((standstill.next_deadline(), standstill.since()), (Tick::from_millis(10_000), None));
+        let mut standstill = Standstill::new(MonoTime::ZERO, 3);
+        assert_eq!((standstill.next_deadline(), standstill.since()), (MonoTime::from_millis(10_000), None));
         let slots: BTreeSet<Slot> = (4..=9).collect();
-        let mut round = || standstill.take_due(Tick::from_millis(10_000), &slots, |slot| if slot == 3 { 2 } else { 5 });
+        let mut round =
+            || standstill.take_due(MonoTime::from_millis(10_000), &slots, |slot| if slot == 3 { 2 } else { 5 });
         assert_eq!([round(), round(), round()], [[3, 4, 5, 6], [3, 7, 8, 9], [3, 4, 5, 6]]);
-        assert_eq!((standstill.next_deadline(), standstill.since()), (Tick::from_millis(11_000), Some(3)));
-        let mut round = || standstill.take_due(Tick::from_millis(10_000), &slots, |_| 25);
+        assert_eq!((standstill.next_deadline(), standstill.since()), (MonoTime::from_millis(11_000), Some(3)));
+        let mut round = || standstill.take_due(MonoTime::from_millis(10_000), &slots, |_| 25);
         assert_eq!([round(), round()], [[3, 7], [3, 8]], "however much there is to say of one");
-        standstill.handle_finalized(Tick::from_millis(12_000), 3);
+        standstill.handle_finalized(MonoTime::from_millis(12_000), 3);
         assert_eq!(standstill.since(), Some(3), "that was known");
-        standstill.handle_finalized(Tick::from_millis(12_000), 5);
-        assert_eq!((standstill.next_deadline(), standstill.since()), (Tick::from_millis(22_000), None));
+        standstill.handle_finalized(MonoTime::from_millis(12_000), 5);
+        assert_eq!((standstill.next_deadline(), standstill.since()), (MonoTime::from_millis(22_000), None));
     }
 }

@@ -2,20 +2,21 @@
 
 use {
     crate::{
-        Certificate, Ignored, Signatures, Stakes,
-        cast::{Cast, Refusal},
-        pay::{Earned, Signed},
-        proofs::Proven,
+        Certificate, IgnoreReason, Signatures, Stakes,
+        cast::{Refusal, SlotVotes},
+        pay::{AggregateVote, RewardCertificates},
+        proofs::CertifiedSlot,
         stakes::{CERTIFIED, FINALIZED_FAST, Percent},
     },
     std::collections::{BTreeMap, BTreeSet},
-    tandem_bls::{Certified, Vote, bitmap},
+    tandem_bls::{CertificateType, Vote, bitmap},
     tandem_types::BlockId,
 };
 
 #[derive(Debug, Default)]
+#[doc(alias = "SlotStakeCounters")]
 pub(crate) struct Tally<S> {
-    cast: BTreeMap<usize, Cast>,
+    cast: BTreeMap<usize, SlotVotes>,
     notarize: BTreeMap<BlockId, Votes<S>>,
     notarize_fallback: BTreeMap<BlockId, Votes<S>>,
     skip: Votes<S>,
@@ -37,30 +38,30 @@ struct Votes<S> {
 
 impl<S: Signatures> Votes<S> {
     /// Returns the aggregate with its signer bitmap, or `None` if it is empty or its signatures cancel out.
-    fn signed(&self) -> Option<Signed<S>> {
+    fn signed(&self) -> Option<AggregateVote<S>> {
         let is_nothing = self.signature == S::default();
-        (!is_nothing).then(|| Signed { signature: self.signature.clone(), signers: bitmap(&self.ranks, &[]) })
+        (!is_nothing).then(|| AggregateVote { signature: self.signature.clone(), signers: bitmap(&self.ranks, &[]) })
     }
 }
 
 impl<S: Signatures> Tally<S> {
     /// Checks that none of these validators has already cast this vote or a conflicting one.
-    pub fn admits(&self, ranks: &[usize], vote: Vote) -> Result<(), Ignored> {
+    pub fn admits(&self, ranks: &[usize], vote: Vote) -> Result<(), IgnoreReason> {
         // A rank that is listed twice counts as a repeated vote.
         if !ranks.is_sorted_by(|one, next| one < next) {
-            return Err(Ignored::Known);
+            return Err(IgnoreReason::Known);
         }
         let mut known = ranks.iter().filter_map(|rank| Some((*rank, self.cast.get(rank)?)));
         known.try_for_each(|(rank, cast)| {
             cast.admits(vote).map_err(|refusal| match refusal {
-                Refusal::Known => Ignored::Known,
-                Refusal::Contradiction => Ignored::Contradiction { rank, vote },
+                Refusal::Known => IgnoreReason::Known,
+                Refusal::Contradiction => IgnoreReason::Contradiction { rank, vote },
             })
         })
     }
 
     /// Counts a vote for all `ranks` or none. `signature` is their aggregate, and `stake` their total.
-    pub fn add(&mut self, ranks: &[usize], stake: u64, vote: Vote, signature: &S) -> Result<(), Ignored> {
+    pub fn add(&mut self, ranks: &[usize], stake: u64, vote: Vote, signature: &S) -> Result<(), IgnoreReason> {
         self.admits(ranks, vote)?;
         let is_taken = ranks.iter().all(|rank| self.cast.entry(*rank).or_default().add(vote).is_ok());
         assert!(is_taken, "what is admitted is taken");
@@ -78,29 +79,31 @@ impl<S: Signatures> Tally<S> {
     }
 
     /// Returns the strongest new certificate that `vote` completes, if any.
-    pub fn complete(&self, vote: Vote, stakes: &Stakes, proven: &Proven) -> Option<Certificate<S>> {
+    pub fn complete(&self, vote: Vote, stakes: &Stakes, proven: &CertifiedSlot) -> Option<Certificate<S>> {
         let build = |certified, share, votes: [Option<&Votes<S>>; 2]| {
             if proven.covers(certified) { None } else { certificate(certified, share, votes, stakes) }
         };
         match vote {
             Vote::Notarize { slot, block } | Vote::NotarizeFallback { slot, block } => {
                 let (votes, fallback) = (self.notarize.get(&block), self.notarize_fallback.get(&block));
-                build(Certified::FinalizedFast { slot, block }, FINALIZED_FAST, [votes, None])
-                    .or_else(|| build(Certified::Notarized { slot, block }, CERTIFIED, [votes, None]))
-                    .or_else(|| build(Certified::NotarizedFallback { slot, block }, CERTIFIED, [votes, fallback]))
+                build(CertificateType::FinalizedFast { slot, block }, FINALIZED_FAST, [votes, None])
+                    .or_else(|| build(CertificateType::Notarized { slot, block }, CERTIFIED, [votes, None]))
+                    .or_else(|| build(CertificateType::NotarizedFallback { slot, block }, CERTIFIED, [votes, fallback]))
             }
             Vote::Skip { slot } | Vote::SkipFallback { slot } => {
-                build(Certified::Skipped { slot }, CERTIFIED, [Some(&self.skip), Some(&self.skip_fallback)])
+                build(CertificateType::Skipped { slot }, CERTIFIED, [Some(&self.skip), Some(&self.skip_fallback)])
             }
-            Vote::Finalize { slot } => build(Certified::Finalized { slot }, CERTIFIED, [Some(&self.finalize), None]),
+            Vote::Finalize { slot } => {
+                build(CertificateType::Finalized { slot }, CERTIFIED, [Some(&self.finalize), None])
+            }
         }
     }
 
     /// Returns the slot's reward certificates: its Skip votes, and the Notarize votes of the block with the most stake.
-    pub fn earned(&self) -> Earned<S> {
+    pub fn reward_certificates(&self) -> RewardCertificates<S> {
         let blocks = self.notarize.iter().filter_map(|(block, votes)| Some((votes.stake, *block, votes.signed()?)));
         let most = blocks.max_by_key(|(stake, block, _)| (*stake, *block));
-        Earned { skipped: self.skip.signed(), notarized: most.map(|(_, block, signed)| (block, signed)) }
+        RewardCertificates { skipped: self.skip.signed(), notarized: most.map(|(_, block, signed)| (block, signed)) }
     }
 
     /// Updates SafeToNotar and SafeToSkip, and returns whether either newly holds. Neither is ever revoked.
@@ -125,7 +128,7 @@ impl<S: Signatures> Tally<S> {
 
 /// Builds a certificate if the stake reaches `share`. `votes` holds the primary votes and the fallback votes.
 fn certificate<S: Signatures>(
-    proves: Certified,
+    proves: CertificateType,
     share: Percent,
     votes: [Option<&Votes<S>>; 2],
     stakes: &Stakes,
@@ -167,7 +170,7 @@ mod tests {
         let mut tally = Tally::default();
         let mut cast = |rank, vote, signature| {
             tally.add(&[rank], 20, vote, &Number(signature)).unwrap();
-            tally.complete(vote, &stakes, &Proven::default()).map(|certificate| certificate.signers.to_vec())
+            tally.complete(vote, &stakes, &CertifiedSlot::default()).map(|certificate| certificate.signers.to_vec())
         };
         assert_eq!(cast(0, fallback, 7), None);
         assert_eq!(cast(1, fallback, -7), None);

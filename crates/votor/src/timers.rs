@@ -7,25 +7,26 @@ use {
         collections::{BTreeMap, BTreeSet},
         time::Duration,
     },
-    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
+    tandem_types::{MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
 #[derive(Debug, Default)]
+#[doc(alias = "TimerManager")]
 pub(crate) struct Timers {
-    deadlines: BTreeMap<Slot, Tick>,
+    deadlines: BTreeMap<Slot, MonoTime>,
     /// The deadlines that have not expired, earliest first.
-    coming: BTreeSet<(Tick, Slot)>,
+    coming: BTreeSet<(MonoTime, Slot)>,
 }
 
 impl Timers {
     /// Sets a deadline for each slot of the window from `first` on. A second call for the window changes nothing, so
     /// another ready parent gives the leader no more time.
-    pub fn open(&mut self, first: Slot, now: Tick, block_time: Duration, standstill: Option<Slot>) {
+    pub fn open(&mut self, first: Slot, now: MonoTime, block_time: Duration, standstill: Option<Slot>) {
         let window = window(first);
         if self.deadlines.range(window.clone()).next().is_some() {
             return;
         }
-        let mut deadline = now + patience(first, standstill);
+        let mut deadline = now + timeout(first, standstill);
         for slot in first..=*window.end() {
             deadline = deadline + block_time;
             self.deadlines.insert(slot, deadline);
@@ -35,10 +36,10 @@ impl Timers {
 
     /// Gives each slot after `finalized` its full timeout from now, because a node that starts voting has received
     /// little and is behind. The standstill extension is left out, since the other validators have already granted it.
-    pub fn begin_anew(&mut self, finalized: Slot, now: Tick, block_time: Duration) {
+    pub fn restart_timeouts(&mut self, finalized: Slot, now: MonoTime, block_time: Duration) {
         for (slot, deadline) in self.deadlines.range_mut(finalized.saturating_add(1)..) {
             let before = slot % NUM_CONSECUTIVE_LEADER_SLOTS;
-            let least = (0..=before).fold(now + PATIENCE, |deadline, _| deadline + block_time);
+            let least = (0..=before).fold(now + DELTA_TIMEOUT, |deadline, _| deadline + block_time);
             if *deadline < least {
                 self.coming.remove(&(*deadline, *slot));
                 self.coming.insert((least, *slot));
@@ -48,7 +49,7 @@ impl Timers {
     }
 
     /// Returns the slots whose deadline has passed since the last call.
-    pub fn take_due(&mut self, now: Tick) -> BTreeSet<Slot> {
+    pub fn take_due(&mut self, now: MonoTime) -> BTreeSet<Slot> {
         let mut due = BTreeSet::new();
         while let Some((_, slot)) = self.coming.first().copied().filter(|(deadline, _)| *deadline <= now) {
             self.coming.pop_first();
@@ -58,12 +59,12 @@ impl Timers {
     }
 
     /// Returns whether the slot's timeout has expired.
-    pub fn is_late(&self, slot: Slot, now: Tick) -> bool {
+    pub fn is_late(&self, slot: Slot, now: MonoTime) -> bool {
         self.deadlines.get(&slot).is_some_and(|deadline| *deadline <= now)
     }
 
     /// Returns when the next timeout expires.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         self.coming.first().map(|(deadline, _)| *deadline)
     }
 
@@ -81,22 +82,22 @@ impl Timers {
 
 /// Returns the time allowed for a block's delivery. In a standstill it grows by 5 % with each leader window, until it
 /// suffices for the slowest part of the network.
-fn patience(slot: Slot, standstill: Option<Slot>) -> Duration {
+fn timeout(slot: Slot, standstill: Option<Slot>) -> Duration {
     let windows = standstill.map_or(0, |since| slot.saturating_sub(since) / NUM_CONSECUTIVE_LEADER_SLOTS);
-    let mut patience = PATIENCE;
+    let mut timeout = DELTA_TIMEOUT;
     for _ in 0..windows {
-        if patience >= PATIENCE_MAX {
-            return PATIENCE_MAX;
+        if timeout >= TIMEOUT_MAX {
+            return TIMEOUT_MAX;
         }
-        patience = patience * 21 / 20;
+        timeout = timeout * 21 / 20;
     }
-    patience
+    timeout
 }
 
 /// The time allowed for a block's delivery (agave-votor 4.4.0 common.rs: DELTA_TIMEOUT), and below it the cap for
 /// standstills (timer_manager/timers.rs: MAX_TIMEOUT).
-const PATIENCE: Duration = Duration::from_millis(400);
-const PATIENCE_MAX: Duration = Duration::from_hours(1);
+const DELTA_TIMEOUT: Duration = Duration::from_millis(400);
+const TIMEOUT_MAX: Duration = Duration::from_hours(1);
 
 #[cfg(test)]
 mod tests {
@@ -106,8 +107,8 @@ mod tests {
 
     fn deadlines(first: Slot, standstill: Option<Slot>) -> Vec<(Slot, u64)> {
         let mut timers = Timers::default();
-        timers.open(first, Tick::from_millis(1000), BLOCK_TIME, standstill);
-        timers.open(first, Tick::from_millis(5000), BLOCK_TIME, standstill);
+        timers.open(first, MonoTime::from_millis(1000), BLOCK_TIME, standstill);
+        timers.open(first, MonoTime::from_millis(5000), BLOCK_TIME, standstill);
         timers.deadlines.iter().map(|(slot, deadline)| (*slot, deadline.as_millis())).collect()
     }
 
@@ -118,40 +119,40 @@ mod tests {
     }
 
     #[test]
-    fn patience_grows_while_the_cluster_stands_still_and_has_an_end() {
+    fn the_timeout_grows_while_the_cluster_stands_still_and_has_an_end() {
         // Two windows: 400 ms * 1.05^2.
         assert_eq!(deadlines(16, Some(8))[0], (16, 1741));
-        assert_eq!(patience(u64::MAX, Some(0)), PATIENCE_MAX);
-        assert_eq!(patience(8, Some(9)), PATIENCE);
+        assert_eq!(timeout(u64::MAX, Some(0)), TIMEOUT_MAX);
+        assert_eq!(timeout(8, Some(9)), DELTA_TIMEOUT);
     }
 
     #[test]
     fn who_begins_to_vote_gives_each_block_its_time() {
         let mut timers = Timers::default();
-        timers.open(8, Tick::ZERO, BLOCK_TIME, None);
-        assert_eq!(timers.take_due(Tick::from_millis(1000)), BTreeSet::from([8, 9]));
-        timers.begin_anew(8, Tick::from_millis(1000), BLOCK_TIME);
-        assert!(timers.is_late(8, Tick::from_millis(1000)), "that one is final");
-        assert!(!timers.is_late(9, Tick::from_millis(1999)) && timers.is_late(9, Tick::from_millis(2000)));
-        assert_eq!(timers.next_deadline(), Some(Tick::from_millis(2000)));
-        timers.begin_anew(8, Tick::from_millis(10), BLOCK_TIME);
-        assert!(!timers.is_late(9, Tick::from_millis(1999)), "it takes no time away");
-        assert_eq!(timers.take_due(Tick::from_millis(9000)), BTreeSet::from([9, 10, 11]));
+        timers.open(8, MonoTime::ZERO, BLOCK_TIME, None);
+        assert_eq!(timers.take_due(MonoTime::from_millis(1000)), BTreeSet::from([8, 9]));
+        timers.restart_timeouts(8, MonoTime::from_millis(1000), BLOCK_TIME);
+        assert!(timers.is_late(8, MonoTime::from_millis(1000)), "that one is final");
+        assert!(!timers.is_late(9, MonoTime::from_millis(1999)) && timers.is_late(9, MonoTime::from_millis(2000)));
+        assert_eq!(timers.next_deadline(), Some(MonoTime::from_millis(2000)));
+        timers.restart_timeouts(8, MonoTime::from_millis(10), BLOCK_TIME);
+        assert!(!timers.is_late(9, MonoTime::from_millis(1999)), "it takes no time away");
+        assert_eq!(timers.take_due(MonoTime::from_millis(9000)), BTreeSet::from([9, 10, 11]));
     }
 
     #[test]
     fn each_deadline_comes_once() {
         let mut timers = Timers::default();
-        timers.open(8, Tick::ZERO, BLOCK_TIME, None);
-        assert_eq!(timers.next_deadline(), Some(Tick::from_millis(700)));
-        assert!(timers.take_due(Tick::from_millis(699)).is_empty());
-        assert_eq!(timers.take_due(Tick::from_millis(1000)), BTreeSet::from([8, 9]));
-        assert!(timers.take_due(Tick::from_millis(1000)).is_empty());
-        assert!(timers.is_late(9, Tick::from_millis(1000)) && !timers.is_late(10, Tick::from_millis(1000)));
+        timers.open(8, MonoTime::ZERO, BLOCK_TIME, None);
+        assert_eq!(timers.next_deadline(), Some(MonoTime::from_millis(700)));
+        assert!(timers.take_due(MonoTime::from_millis(699)).is_empty());
+        assert_eq!(timers.take_due(MonoTime::from_millis(1000)), BTreeSet::from([8, 9]));
+        assert!(timers.take_due(MonoTime::from_millis(1000)).is_empty());
+        assert!(timers.is_late(9, MonoTime::from_millis(1000)) && !timers.is_late(10, MonoTime::from_millis(1000)));
         timers.prune(10);
         assert_eq!(
             (timers.next_deadline(), timers.slots().collect::<Vec<_>>()),
-            (Some(Tick::from_millis(1600)), vec![11])
+            (Some(MonoTime::from_millis(1600)), vec![11])
         );
     }
 }

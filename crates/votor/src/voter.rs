@@ -8,32 +8,34 @@
 
 use {
     crate::{
-        Block, Certificate, Effect, Epoch, Event, Fault, Ignored, PAID_AFTER, Record, RecordId, Signatures,
+        AdoptedHistory, Block, Certificate, Effect, Epoch, Event, Fault, IgnoreReason, NUM_SLOTS_FOR_REWARD, RecordId,
+        Signatures,
         block::{begins_window, window},
         blocks::Blocks,
-        event::News,
-        pool::Pool,
-        rules::{Mandate, Sight},
+        event::PoolEvent,
+        pool::ConsensusPool,
+        rules::{OwnVoteHistory, RuleContext},
         standstill::Standstill,
         timers::Timers,
     },
     std::collections::{BTreeMap, BTreeSet},
     tandem_bls::Vote,
-    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
+    tandem_types::{MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
 #[derive(Debug)]
+#[doc(alias("Votor", "EventHandler"))]
 pub struct Voter<S> {
     root: Block,
     /// A finalized and frozen block that becomes the root after we have decided our votes, which still earn a reward.
     next_root: Option<Block>,
-    pool: Pool<S>,
+    pool: ConsensusPool<S>,
     blocks: Blocks,
     timers: Timers,
     standstill: Standstill,
     /// Holds the newest rooted blocks with their parents. A vote for them can still be rewarded.
     rooted: BTreeMap<Block, Block>,
-    mandate: Option<Mandate>,
+    history: Option<OwnVoteHistory>,
     next_id: RecordId,
 }
 
@@ -47,17 +49,17 @@ pub struct Start {
 
 impl<S: Signatures> Voter<S> {
     /// Creates the state machine at its root. It casts no votes until `Event::Adopt`.
-    pub fn new(now: Tick, start: Start, out: &mut Vec<Effect<S>>) -> Self {
+    pub fn new(now: MonoTime, start: Start, out: &mut Vec<Effect<S>>) -> Self {
         let Start { root, epochs } = start;
         let mut voter = Self {
             root,
             next_root: None,
-            pool: Pool::new(root, epochs),
+            pool: ConsensusPool::new(root, epochs),
             blocks: Blocks::default(),
             timers: Timers::default(),
             standstill: Standstill::new(now, root.slot),
             rooted: BTreeMap::new(),
-            mandate: None,
+            history: None,
             next_id: RecordId::default(),
         };
         let first = root.slot.saturating_add(1);
@@ -69,18 +71,20 @@ impl<S: Signatures> Voter<S> {
     }
 
     /// Handles one event. Bad input becomes `Effect::Ignored`.
-    pub fn handle(&mut self, now: Tick, event: Event<S>, out: &mut Vec<Effect<S>>) {
-        let mut news = vec![];
+    pub fn handle(&mut self, now: MonoTime, event: Event<S>, out: &mut Vec<Effect<S>>) {
+        let mut events = vec![];
         // These slots may need a vote now.
         let mut touched = self.timers.take_due(now);
         let handled = match event {
-            Event::Vote { rank, vote, signature } => self.pool.add_votes((&[rank], vote), &signature, &mut news, out),
-            Event::Votes { ranks, vote, signature } => self.pool.add_votes((&ranks, vote), &signature, &mut news, out),
-            Event::Certificate(certificate) => self.pool.add_certificate(certificate, &mut news, out),
+            Event::Vote { rank, vote, signature } => self.pool.add_votes((&[rank], vote), &signature, &mut events, out),
+            Event::Votes { ranks, vote, signature } => {
+                self.pool.add_votes((&ranks, vote), &signature, &mut events, out)
+            }
+            Event::Certificate(certificate) => self.pool.add_certificate(certificate, &mut events, out),
             Event::Received { block, parent } => self.handle_received(block, parent, &mut touched),
             Event::Frozen(block) => self.handle_frozen(block, &mut touched),
             Event::Malformed(block) => {
-                self.blocks.mark_malformed(block).then_some(()).ok_or(Ignored::UnknownBlock(block))
+                self.blocks.mark_malformed(block).then_some(()).ok_or(IgnoreReason::UnknownBlock(block))
             }
             Event::Recorded(id) => self.handle_recorded(id),
             Event::Refused(id) => self.handle_refused(id),
@@ -89,7 +93,7 @@ impl<S: Signatures> Voter<S> {
                 Ok(())
             }
             Event::StandDown => {
-                self.mandate = None;
+                self.history = None;
                 Ok(())
             }
             Event::Epoch(epoch) => {
@@ -101,8 +105,8 @@ impl<S: Signatures> Voter<S> {
         if let Err(ignored) = handled {
             out.push(Effect::Ignored(ignored));
         }
-        for news in news {
-            touched.insert(self.learn(now, news, out));
+        for events in events {
+            touched.insert(self.learn(now, events, out));
         }
         self.decide(now, &touched, out);
         if let Some(root) = self.next_root.take() {
@@ -114,7 +118,7 @@ impl<S: Signatures> Voter<S> {
     }
 
     /// Returns when the caller must send `Event::Timer`, unless another event comes first.
-    pub fn next_deadline(&self) -> Tick {
+    pub fn next_deadline(&self) -> MonoTime {
         let standstill = self.standstill.next_deadline();
         self.timers.next_deadline().map_or(standstill, |deadline| deadline.min(standstill))
     }
@@ -160,18 +164,23 @@ impl<S: Signatures> Voter<S> {
         window(seen).end().saturating_add(NUM_CONSECUTIVE_LEADER_SLOTS)
     }
 
-    fn handle_received(&mut self, block: Block, parent: Block, touched: &mut BTreeSet<Slot>) -> Result<(), Ignored> {
+    fn handle_received(
+        &mut self,
+        block: Block,
+        parent: Block,
+        touched: &mut BTreeSet<Slot>,
+    ) -> Result<(), IgnoreReason> {
         if block.slot <= self.root.slot || parent.slot >= block.slot {
-            return Err(Ignored::OutOfRange(block.slot));
+            return Err(IgnoreReason::OutOfRange(block.slot));
         }
         self.blocks.receive(block, parent);
         touched.insert(block.slot);
         Ok(())
     }
 
-    fn handle_frozen(&mut self, block: Block, touched: &mut BTreeSet<Slot>) -> Result<(), Ignored> {
+    fn handle_frozen(&mut self, block: Block, touched: &mut BTreeSet<Slot>) -> Result<(), IgnoreReason> {
         if !self.blocks.freeze(block) {
-            return Err(Ignored::UnknownBlock(block));
+            return Err(IgnoreReason::UnknownBlock(block));
         }
         touched.insert(block.slot);
         if self.pool.proofs.of(block.slot).final_block() == Some(block.id) {
@@ -180,31 +189,37 @@ impl<S: Signatures> Voter<S> {
         Ok(())
     }
 
-    fn handle_recorded(&mut self, id: RecordId) -> Result<(), Ignored> {
-        let is_known = self.mandate.as_mut().is_some_and(|mandate| mandate.handle_recorded(id));
-        if is_known { Ok(()) } else { Err(Ignored::StaleAnswer(id)) }
+    fn handle_recorded(&mut self, id: RecordId) -> Result<(), IgnoreReason> {
+        let is_known = self.history.as_mut().is_some_and(|history| history.handle_recorded(id));
+        if is_known { Ok(()) } else { Err(IgnoreReason::StaleAnswer(id)) }
     }
 
-    fn handle_refused(&mut self, id: RecordId) -> Result<(), Ignored> {
-        self.mandate.take_if(|mandate| mandate.is_waiting_for(id)).map(|_| ()).ok_or(Ignored::StaleAnswer(id))
+    fn handle_refused(&mut self, id: RecordId) -> Result<(), IgnoreReason> {
+        self.history.take_if(|history| history.is_waiting_for(id)).map(|_| ()).ok_or(IgnoreReason::StaleAnswer(id))
     }
 
     /// Adopts a vote history and resends its votes, because the previous owner may have crashed before sending them.
-    fn handle_adopt(&mut self, now: Tick, record: Record, touched: &mut BTreeSet<Slot>, out: &mut Vec<Effect<S>>) {
-        match Mandate::new(record) {
-            Ok(mut mandate) => {
-                mandate.notarize_rooted(&self.rooted, self.root.slot);
-                if let Some(votes) = mandate.take_decided(self.next_id) {
+    fn handle_adopt(
+        &mut self,
+        now: MonoTime,
+        record: AdoptedHistory,
+        touched: &mut BTreeSet<Slot>,
+        out: &mut Vec<Effect<S>>,
+    ) {
+        match OwnVoteHistory::new(record) {
+            Ok(mut history) => {
+                history.notarize_rooted(&self.rooted, self.root.slot);
+                if let Some(votes) = history.take_decided(self.next_id) {
                     out.push(Effect::Record { id: self.next_id, votes, root: self.root.slot });
                     self.next_id.0 += 1;
                 }
-                let slots = mandate.slots_after(self.spoken_for(self.root.slot));
+                let slots = history.slots_after(self.resend_after(self.root.slot));
                 self.pool.resume_at(&slots);
-                out.extend(slots.iter().flat_map(|slot| mandate.recorded(*slot)).map(|vote| Effect::Repeat(*vote)));
+                out.extend(slots.iter().flat_map(|slot| history.recorded(*slot)).map(|vote| Effect::Repeat(*vote)));
                 touched.extend(self.blocks.slots().chain(self.timers.slots()).chain(slots));
-                self.mandate = Some(mandate);
+                self.history = Some(history);
                 let finalized = self.pool.finalized().max(self.root.slot);
-                self.timers.begin_anew(finalized, now, self.pool.block_time(finalized));
+                self.timers.restart_timeouts(finalized, now, self.pool.block_time(finalized));
                 // A new owner may have missed the next window's ParentReady, but must still time out that leader.
                 let newest = self.blocks.slots().next_back().unwrap_or(0).max(self.root.slot);
                 self.open_window(now, newest.saturating_add(1));
@@ -214,18 +229,18 @@ impl<S: Signatures> Voter<S> {
     }
 
     /// Handles an event of the pool, and returns the slot in which it may allow a vote.
-    fn learn(&mut self, now: Tick, news: News, out: &mut Vec<Effect<S>>) -> Slot {
-        match news {
-            News::Certified(block) => {
+    fn learn(&mut self, now: MonoTime, events: PoolEvent, out: &mut Vec<Effect<S>>) -> Slot {
+        match events {
+            PoolEvent::Certified(block) => {
                 self.fetch(block, out);
                 block.slot
             }
-            News::ParentReady { slot, parent } => {
+            PoolEvent::ParentReady { slot, parent } => {
                 self.open_window(now, slot);
                 out.push(Effect::ParentReady { slot, parent });
                 slot
             }
-            News::Finalized(block) => {
+            PoolEvent::Finalized(block) => {
                 out.push(Effect::Finalized(block));
                 self.standstill.handle_finalized(now, block.slot);
                 // A node that joins within a window has missed its ParentReady, but needs timeouts for the rest.
@@ -238,7 +253,7 @@ impl<S: Signatures> Voter<S> {
                 }
                 block.slot
             }
-            News::Safe(slot) => {
+            PoolEvent::Safe(slot) => {
                 let blocks: Vec<_> = self.pool.safe_to_notarize(slot).collect();
                 blocks.into_iter().for_each(|id| self.fetch(Block { slot, id }, out));
                 slot
@@ -246,7 +261,7 @@ impl<S: Signatures> Voter<S> {
         }
     }
 
-    fn open_window(&mut self, now: Tick, first: Slot) {
+    fn open_window(&mut self, now: MonoTime, first: Slot) {
         self.timers.open(first, now, self.pool.block_time(first), self.standstill.since());
     }
 
@@ -265,29 +280,30 @@ impl<S: Signatures> Voter<S> {
             return;
         }
         let mut block = root;
-        while let Some(parent) = self.blocks.parent(block).filter(|_| block.slot + PAID_AFTER > root.slot) {
+        while let Some(parent) = self.blocks.parent(block).filter(|_| block.slot + NUM_SLOTS_FOR_REWARD > root.slot) {
             if !self.blocks.has_malformed(block.slot) {
                 self.rooted.insert(block, parent);
             }
             block = parent;
         }
-        self.rooted.retain(|block, _| block.slot + PAID_AFTER > root.slot);
+        self.rooted.retain(|block, _| block.slot + NUM_SLOTS_FOR_REWARD > root.slot);
         self.root = root;
         self.pool.set_root(root.slot);
         self.blocks.prune(root.slot);
         self.timers.prune(root.slot);
-        self.mandate.iter_mut().for_each(|mandate| mandate.prune(root.slot));
+        self.history.iter_mut().for_each(|history| history.prune(root.slot));
         out.push(Effect::Root(root));
     }
 
-    fn decide(&mut self, now: Tick, touched: &BTreeSet<Slot>, out: &mut Vec<Effect<S>>) {
-        let Some(mandate) = &mut self.mandate else { return };
-        let sight = Sight { now, root: self.root.slot, pool: &self.pool, blocks: &self.blocks, timers: &self.timers };
+    fn decide(&mut self, now: MonoTime, touched: &BTreeSet<Slot>, out: &mut Vec<Effect<S>>) {
+        let Some(history) = &mut self.history else { return };
+        let context =
+            RuleContext { now, root: self.root.slot, pool: &self.pool, blocks: &self.blocks, timers: &self.timers };
         let windows: BTreeSet<Slot> = touched.iter().map(|slot| *window(*slot).start()).collect();
         for first in windows {
-            mandate.settle(first, &sight);
+            history.settle(first, &context);
             // Use one write per window, because after a long standstill there are hundreds of windows to skip.
-            if let Some(votes) = mandate.take_decided(self.next_id) {
+            if let Some(votes) = history.take_decided(self.next_id) {
                 out.push(Effect::Record { id: self.next_id, votes, root: self.root.slot });
                 self.next_id.0 += 1;
             }
@@ -296,16 +312,16 @@ impl<S: Signatures> Voter<S> {
 
     /// Returns the slot above which our votes must be resent. A finalized slot's certificates replace them, but a
     /// restarted node has none, and may be the only one that saw the slot finalized.
-    fn spoken_for(&self, finalized: Slot) -> Slot {
+    fn resend_after(&self, finalized: Slot) -> Slot {
         if self.pool.certificates(finalized).is_empty() { finalized.saturating_sub(1) } else { finalized }
     }
 
-    fn repeat(&mut self, now: Tick, out: &mut Vec<Effect<S>>) {
-        let (pool, mandate, finalized) = (&self.pool, self.mandate.as_ref(), self.standstill.finalized());
-        let spoken_for = self.spoken_for(finalized);
-        let recorded = |slot| mandate.filter(|_| slot > spoken_for).map_or(&[][..], |mandate| mandate.recorded(slot));
+    fn repeat(&mut self, now: MonoTime, out: &mut Vec<Effect<S>>) {
+        let (pool, history, finalized) = (&self.pool, self.history.as_ref(), self.standstill.finalized());
+        let resend_after = self.resend_after(finalized);
+        let recorded = |slot| history.filter(|_| slot > resend_after).map_or(&[][..], |history| history.recorded(slot));
         let mut slots = pool.certified_after(finalized);
-        slots.extend(mandate.into_iter().flat_map(|mandate| mandate.slots_after(finalized)));
+        slots.extend(history.into_iter().flat_map(|history| history.slots_after(finalized)));
         let count = |slot| pool.certificates(slot).len() + recorded(slot).len();
         for slot in self.standstill.take_due(now, &slots, count) {
             out.extend(pool.certificates(slot).iter().cloned().map(Effect::Certificate));

@@ -5,8 +5,8 @@ use {
     solana_bls_signatures::{Keypair, Signature, SignatureProjective},
     solana_signer_store::{Decoded, decode},
     std::time::Duration,
-    tandem_bls::{AggregateSignature, Certified, Vote},
-    tandem_types::{BlockId, Hash, Tick},
+    tandem_bls::{AggregateSignature, CertificateType, Vote},
+    tandem_types::{BlockId, Hash, MonoTime},
     tandem_votor::{Block, Certificate, Effect, Epoch, Event, Stakes, Start, Voter},
 };
 
@@ -23,11 +23,11 @@ fn certificates(votes: &[(usize, Vote)]) -> Vec<Certificate<AggregateSignature>>
     let epochs = vec![Epoch { slots, stakes: Stakes::new(vec![20; 5]), block_time }];
     let root = Block { slot: 3, id: BlockId::default() };
     let mut out = vec![];
-    let mut voter = Voter::new(Tick::ZERO, Start { root, epochs }, &mut out);
+    let mut voter = Voter::new(MonoTime::ZERO, Start { root, epochs }, &mut out);
     for (rank, vote) in votes {
         let signature = Signature::from(pair(*rank).sign(&vote.signed_bytes(CLUSTER))).0;
         let signature = AggregateSignature::of_verified(signature).unwrap();
-        voter.handle(Tick::ZERO, Event::Vote { rank: *rank, vote: *vote, signature }, &mut out);
+        voter.handle(MonoTime::ZERO, Event::Vote { rank: *rank, vote: *vote, signature }, &mut out);
     }
     let certificate = |effect| match effect {
         Effect::Certificate(certificate) => Some(certificate),
@@ -60,7 +60,10 @@ fn certificates_of_one_kind_of_votes_hold() {
     let (notarize, finalize) = (Vote::Notarize { slot, block: BLOCK }, Vote::Finalize { slot });
     let built = certificates(&[4, 0, 2, 1].map(|rank| (rank, notarize)));
     let proves: Vec<_> = built.iter().map(|certificate| certificate.proves).collect();
-    assert_eq!(proves, [Certified::Notarized { slot, block: BLOCK }, Certified::FinalizedFast { slot, block: BLOCK }]);
+    assert_eq!(
+        proves,
+        [CertificateType::Notarized { slot, block: BLOCK }, CertificateType::FinalizedFast { slot, block: BLOCK }]
+    );
     assert_eq!(signers(&built[0], notarize, notarize), [0, 2, 4]);
     assert_eq!(signers(&built[1], notarize, notarize), [0, 1, 2, 4]);
     let built = certificates(&[0, 1, 2].map(|rank| (rank, finalize)));
@@ -77,6 +80,6 @@ fn certificates_of_two_kinds_of_votes_hold() {
     assert_eq!(signers(&built[0], skip, fallback), [0, 1, 3]);
     let (notarize, fallback) = (Vote::Notarize { slot, block: BLOCK }, Vote::NotarizeFallback { slot, block: BLOCK });
     let built = certificates(&[(2, notarize), (0, notarize), (4, fallback)]);
-    assert_eq!(built[0].proves, Certified::NotarizedFallback { slot, block: BLOCK });
+    assert_eq!(built[0].proves, CertificateType::NotarizedFallback { slot, block: BLOCK });
     assert_eq!(signers(&built[0], notarize, fallback), [0, 2, 4]);
 }

@@ -10,7 +10,7 @@ use {
         vote_tx::{self, ParsedVote},
     },
     sha2::{Digest, Sha256},
-    tandem_ed25519::{Claim, verify_each},
+    tandem_ed25519::{SignatureCheck, verify_each},
     tandem_types::{Hash, Pubkey, Signature, Slot, UnixMillis, VersionedTransaction},
 };
 
@@ -24,8 +24,8 @@ pub enum CrdsData {
     SnapshotHashes(SnapshotHashes),
     ContactInfo(ContactInfo),
     /// Both restart kinds are retired, but are still parsed so that the other values in their packet are not lost.
-    RestartLastVotedForkSlots(Opaque),
-    RestartHeaviestFork(Opaque),
+    RestartLastVotedForkSlots(RetiredData),
+    RestartHeaviestFork(RetiredData),
 }
 
 /// A vote transaction as its sender gossips it. Its own signatures are *not* checked by this crate.
@@ -61,7 +61,7 @@ pub struct SnapshotHashes {
 
 /// A retired CRDS value, of which only the origin and the wallclock are decoded.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Opaque {
+pub struct RetiredData {
     pub from: Pubkey,
     pub wallclock: UnixMillis,
     body: Vec<u8>,
@@ -153,7 +153,7 @@ impl CrdsValue {
         let origins: Vec<Pubkey> = values.iter().map(|value| value.origin()).collect();
         let claims = values.iter().zip(&origins).filter_map(|(value, origin)| {
             let (signature, message) = value.bytes.split_first_chunk()?;
-            Some(Claim { signature, signer: origin.as_array(), message })
+            Some(SignatureCheck { signature, signer: origin.as_array(), message })
         });
         let claims: Vec<_> = claims.collect();
         claims.len() == values.len() && !verify_each(&claims).contains(&false)
@@ -272,8 +272,8 @@ impl CrdsData {
             ),
             10 => Self::SnapshotHashes(SnapshotHashes::read(input)?),
             11 => Self::ContactInfo(ContactInfo::read(input)?),
-            12 => Self::RestartLastVotedForkSlots(Opaque::read(input, skip_last_voted_fork)?),
-            13 => Self::RestartHeaviestFork(Opaque::read(input, |input| input.take(8 + 32 + 8 + 2).map(|_| ()))?),
+            12 => Self::RestartLastVotedForkSlots(RetiredData::read(input, skip_last_voted_fork)?),
+            13 => Self::RestartHeaviestFork(RetiredData::read(input, |input| input.take(8 + 32 + 8 + 2).map(|_| ()))?),
             _ => return Err(Reject::Tag("gossip record", tag)),
         };
         if data.wallclock().0 >= WALLCLOCK_MAX {
@@ -344,7 +344,7 @@ impl SnapshotHashes {
     }
 }
 
-impl Opaque {
+impl RetiredData {
     fn read(input: &mut Reader, skip_body: impl FnOnce(&mut Reader) -> Result<(), Reject>) -> Result<Self, Reject> {
         let (from, wallclock) = (input.pubkey()?, UnixMillis(input.u64()?));
         let start = input.clone();

@@ -25,6 +25,7 @@ pub struct DuplicateShred {
 
 /// The two conflicting shreds (blockstore_meta.rs:DuplicateSlotProof), each as its payload.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "DuplicateSlotProof")]
 pub struct DuplicateProof {
     pub shred1: Vec<u8>,
     pub shred2: Vec<u8>,

@@ -10,7 +10,7 @@ use {
         codec::{Reader, Writer},
         ping::{Ping, Pong},
     },
-    tandem_ed25519::{Claim, verify_each},
+    tandem_ed25519::{SignatureCheck, verify_each},
     tandem_types::{BlockId, Hash, PACKET_BYTES_MAX, Pubkey, Signature, Slot, UnixMillis},
 };
 
@@ -46,6 +46,7 @@ pub enum RequestKind {
 
 /// A message to a repair server (serve_repair.rs:RepairProtocol, without its retired variants).
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(alias = "RepairProtocol")]
 pub enum RepairRequest {
     Pong(Pong),
     Ask { header: RequestHeader, kind: RequestKind, signature: Signature },
@@ -90,7 +91,7 @@ impl RepairRequest {
             Self::Ask { header, kind, signature } => (signature, &header.sender, signable(header, kind)),
         });
         let signed: Vec<_> = signed.collect();
-        let claims = signed.iter().map(|(signature, signer, message)| Claim {
+        let claims = signed.iter().map(|(signature, signer, message)| SignatureCheck {
             signature: signature.as_array(),
             signer: signer.as_array(),
             message,

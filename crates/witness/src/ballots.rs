@@ -4,7 +4,7 @@
 use {
     crate::{
         bytes::Reader,
-        verdict::{Finding, FindingKind, Item, Place, Places},
+        verdict::{Finding, FindingKind, InputNames, Item, Location},
         voters::{KeyEvidence, Voter},
     },
     std::collections::{BTreeMap, HashSet},
@@ -20,7 +20,7 @@ pub enum Kind {
 }
 
 /// Returns the slot of an Alpenglow vote message, or `None` if it cannot be parsed.
-pub fn slot_of_ballot(message: &[u8]) -> Option<u64> {
+pub fn slot_of_vote(message: &[u8]) -> Option<u64> {
     read(message).map(|(slot, ..)| slot)
 }
 
@@ -39,34 +39,34 @@ pub fn skipped_slot(message: &[u8]) -> Option<u64> {
 
 /// Holds the votes by slot, each once for each voter.
 #[derive(Default)]
-pub struct Ballots(BTreeMap<u64, Vec<Said>>);
+pub struct AlpenglowVotes(BTreeMap<u64, Vec<SeenVote>>);
 
-struct Said {
+struct SeenVote {
     kind: Kind,
     /// The shred version, or `None` for a vote from a vote history. Votes for different versions do not conflict.
     version: Option<u16>,
     voter: Voter,
     /// The last bytes of the signature, which are enough to compare two.
     signature: [u8; 16],
-    place: Place,
+    place: Location,
 }
 
-impl Ballots {
+impl AlpenglowVotes {
     /// Adds a vote as it was sent to other voters. Returns false if it cannot be read.
-    pub fn add(&mut self, message: &[u8], voter: Voter, place: Place) -> bool {
+    pub fn add(&mut self, message: &[u8], voter: Voter, place: Location) -> bool {
         let Some((slot, kind, version)) = read(message) else { return false };
         // The message ends with the signature and two bytes of shred version.
         let signature = message[..message.len() - 2].last_chunk().copied().unwrap_or_default();
-        self.insert(slot, Said { kind, version: Some(version), voter, signature, place });
+        self.insert(slot, SeenVote { kind, version: Some(version), voter, signature, place });
         true
     }
 
     /// Adds a vote from a vote history. It has no shred version, and is compared with the votes of every version.
-    pub fn add_from_history(&mut self, slot: u64, kind: Kind, voter: Voter, place: Place) {
-        self.insert(slot, Said { kind, version: None, voter, signature: Default::default(), place });
+    pub fn add_from_history(&mut self, slot: u64, kind: Kind, voter: Voter, place: Location) {
+        self.insert(slot, SeenVote { kind, version: None, voter, signature: Default::default(), place });
     }
 
-    fn insert(&mut self, slot: u64, new: Said) {
+    fn insert(&mut self, slot: u64, new: SeenVote) {
         let said = self.0.entry(slot).or_default();
         if !said.iter().any(|known| (known.vote(), known.voter) == (new.vote(), new.voter)) {
             said.push(new);
@@ -78,15 +78,15 @@ impl Ballots {
         &self,
         (slot, version): (u64, u16),
         id: [u8; 32],
-        places: &Places,
+        places: &InputNames,
     ) -> Option<Item> {
-        let is_other = |said: &&Said| matches!(said.kind, Kind::Notarize(block) if block != id);
+        let is_other = |said: &&SeenVote| matches!(said.kind, Kind::Notarize(block) if block != id);
         let said = self.0.get(&slot)?.iter().filter(|said| said.version == Some(version)).find(is_other)?;
         Some(Item { what: format!("{} for slot {slot}", name(said.kind)), seen: places.name(said.place) })
     }
 
     /// Returns each two votes that contradict each other, unless they are known to be of different voters.
-    pub fn findings(&self, places: &Places) -> Vec<Finding> {
+    pub fn findings(&self, places: &InputNames) -> Vec<Finding> {
         let mut keys = KeyEvidence::default();
         for (_, one, other) in self.pairs().filter(|(_, one, other)| one.vote() == other.vote()) {
             keys.add(one.voter, other.voter, one.signature == other.signature);
@@ -102,7 +102,7 @@ impl Ballots {
             .collect()
     }
 
-    fn pairs(&self) -> impl Iterator<Item = (u64, &Said, &Said)> {
+    fn pairs(&self) -> impl Iterator<Item = (u64, &SeenVote, &SeenVote)> {
         self.0.iter().flat_map(|(slot, said)| {
             let later = |number: usize| said[number + 1..].iter();
             said.iter().enumerate().flat_map(move |(number, one)| later(number).map(move |other| (*slot, one, other)))
@@ -110,15 +110,15 @@ impl Ballots {
     }
 }
 
-impl Said {
+impl SeenVote {
     fn vote(&self) -> (Kind, Option<u16>) {
         (self.kind, self.version)
     }
 }
 
-fn finding((slot, one, other): (u64, &Said, &Said), places: &Places) -> Finding {
+fn finding((slot, one, other): (u64, &SeenVote, &SeenVote), places: &InputNames) -> Finding {
     let item =
-        |said: &Said| Item { what: format!("{} for slot {slot}", name(said.kind)), seen: places.name(said.place) };
+        |said: &SeenVote| Item { what: format!("{} for slot {slot}", name(said.kind)), seen: places.name(said.place) };
     Finding {
         kind: FindingKind::ConflictingVotes,
         account: String::new(),
@@ -141,14 +141,14 @@ fn name(kind: Kind) -> String {
 /// Parses a vote: u8 version 1 | u8 kind | u64 slot | block id (two kinds) | 192-byte signature | u16 shred version.
 fn read(message: &[u8]) -> Option<(u64, Kind, u16)> {
     let mut reader = Reader(message);
-    let (1, (slot, kind)) = (reader.u8()?, read_ballot(&mut reader)?) else { return None };
+    let (1, (slot, kind)) = (reader.u8()?, read_vote(&mut reader)?) else { return None };
     reader.take(192)?;
     let version = reader.u16()?;
     reader.0.is_empty().then_some((slot, kind, version))
 }
 
 /// Reads a vote's kind, slot and block id, which messages and vote history files encode alike.
-pub fn read_ballot(reader: &mut Reader<'_>) -> Option<(u64, Kind)> {
+pub fn read_vote(reader: &mut Reader<'_>) -> Option<(u64, Kind)> {
     let (kind, slot) = (reader.u8()?, reader.u64()?);
     let kind = match kind {
         1 => Kind::Notarize(reader.array()?),
@@ -186,13 +186,13 @@ mod tests {
     }
 
     fn reasons(messages: &[Vec<u8>]) -> Vec<String> {
-        let mut places = Places::default();
+        let mut places = InputNames::default();
         let source = places.add("log", "record");
-        let mut ballots = Ballots::default();
+        let mut alpenglow_votes = AlpenglowVotes::default();
         for (number, message) in (1..).zip(messages) {
-            assert!(ballots.add(message, Voter::Any, Place { source, number }));
+            assert!(alpenglow_votes.add(message, Voter::Any, Location { source, number }));
         }
-        ballots.findings(&places).into_iter().map(|finding| finding.reason).collect()
+        alpenglow_votes.findings(&places).into_iter().map(|finding| finding.reason).collect()
     }
 
     #[test]
@@ -217,10 +217,10 @@ mod tests {
         }
         let forked = [&skip[..skip.len() - 2], &[9, 0]].concat();
         assert!(reasons(&[notarize, forked]).is_empty(), "the cluster was restarted between them");
-        let mut torn = Ballots::default();
+        let mut torn = AlpenglowVotes::default();
         assert!(
-            !torn.add(&skip[..50], Voter::Any, Place { source: 0, number: 1 })
-                && !torn.add(&message(6, 5, Some(1)), Voter::Any, Place { source: 0, number: 1 })
+            !torn.add(&skip[..50], Voter::Any, Location { source: 0, number: 1 })
+                && !torn.add(&message(6, 5, Some(1)), Voter::Any, Location { source: 0, number: 1 })
         );
     }
 }

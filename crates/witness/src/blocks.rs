@@ -2,10 +2,10 @@
 
 use {
     crate::{
-        ballots::Ballots,
+        ballots::AlpenglowVotes,
         markers::Markers,
         shred::{SHREDS_PER_SET, ShredView},
-        verdict::{Finding, FindingKind, Item, Place, Places},
+        verdict::{Finding, FindingKind, InputNames, Item, Location},
     },
     std::collections::{BTreeMap, HashMap},
 };
@@ -20,28 +20,28 @@ pub struct Blocks {
 
 #[derive(Default)]
 struct Block {
-    machine: Option<(usize, Seen)>,
-    sets: BTreeMap<u32, Set>,
+    machine: Option<(usize, SeenShred)>,
+    sets: BTreeMap<u32, FecSet>,
     /// The data shred with the last-in-slot flag. `highest` is the one with the highest index.
-    last: Option<Seen>,
-    highest: Option<Seen>,
-    markers: Markers<Seen>,
+    last: Option<SeenShred>,
+    highest: Option<SeenShred>,
+    markers: Markers<SeenShred>,
     /// The first two conflicting shreds, and a description of the conflict.
-    conflict: Option<(Seen, Seen, &'static str)>,
+    conflict: Option<(SeenShred, SeenShred, &'static str)>,
 }
 
-struct Set {
-    first: Seen,
+struct FecSet {
+    first: SeenShred,
     chained_root: [u8; 32],
 }
 
 #[derive(Clone, Copy)]
-struct Seen {
+struct SeenShred {
     index: u32,
     is_data: bool,
     set: u32,
     root: [u8; 32],
-    place: Place,
+    place: Location,
 }
 
 impl Blocks {
@@ -49,7 +49,7 @@ impl Blocks {
     pub fn add(
         &mut self,
         shred: &ShredView<'_>,
-        place: Place,
+        place: Location,
         machine: Option<usize>,
         identities: &[[u8; 32]],
     ) -> bool {
@@ -63,13 +63,13 @@ impl Blocks {
     }
 
     /// Returns one finding for each slot that has more than one block.
-    pub fn findings(&self, ballots: &Ballots, places: &Places) -> Vec<Finding> {
+    pub fn findings(&self, alpenglow_votes: &AlpenglowVotes, places: &InputNames) -> Vec<Finding> {
         let of_slot = |((slot, version), block): (&(u64, u16), &Block)| {
             let (items, reason) = match block.conflict.or_else(|| block.second_marker()) {
                 Some((first, second, reason)) => (vec![first.item(*slot, places), second.item(*slot, places)], reason),
                 None => {
                     let (marker, id) = block.updated_id()?;
-                    let vote = ballots.notarization_of_other_block((*slot, *version), id, places)?;
+                    let vote = alpenglow_votes.notarization_of_other_block((*slot, *version), id, places)?;
                     (
                         vec![marker.item(*slot, places), vote],
                         "a vote names another id than its UpdateParent marker gives",
@@ -89,15 +89,15 @@ impl Blocks {
 }
 
 impl Block {
-    fn add(&mut self, shred: &ShredView<'_>, place: Place, machine: Option<usize>) {
-        let seen = Seen { index: shred.index, is_data: shred.is_data, set: shred.set, root: shred.root, place };
+    fn add(&mut self, shred: &ShredView<'_>, place: Location, machine: Option<usize>) {
+        let seen = SeenShred { index: shred.index, is_data: shred.is_data, set: shred.set, root: shred.root, place };
         if self.conflict.is_none() {
             self.conflict = self.conflict_with(shred, seen, machine);
         }
         if let Some(machine) = machine {
             self.machine.get_or_insert((machine, seen));
         }
-        self.sets.entry(shred.set).or_insert(Set { first: seen, chained_root: shred.chained_root });
+        self.sets.entry(shred.set).or_insert(FecSet { first: seen, chained_root: shred.chained_root });
         if shred.is_data {
             self.markers.add(shred, seen);
             if shred.is_last {
@@ -109,13 +109,13 @@ impl Block {
         }
     }
 
-    fn second_marker(&self) -> Option<(Seen, Seen, &'static str)> {
+    fn second_marker(&self) -> Option<(SeenShred, SeenShred, &'static str)> {
         let mut updates = self.markers.updates();
         Some((updates.next()?.1, updates.next()?.1, "two UpdateParent markers"))
     }
 
     /// Returns the marker and the block id of a block with an UpdateParent marker, if all its FEC sets were seen.
-    fn updated_id(&self) -> Option<(Seen, [u8; 32])> {
+    fn updated_id(&self) -> Option<(SeenShred, [u8; 32])> {
         let (update, seen) = self.markers.updates().next()?;
         let sets = (0..=self.last?.set).step_by(SHREDS_PER_SET as usize);
         let roots: Option<Vec<_>> = sets.map(|set| Some(self.sets.get(&set)?.first.root)).collect();
@@ -125,9 +125,9 @@ impl Block {
     fn conflict_with(
         &self,
         shred: &ShredView<'_>,
-        seen: Seen,
+        seen: SeenShred,
         machine: Option<usize>,
-    ) -> Option<(Seen, Seen, &'static str)> {
+    ) -> Option<(SeenShred, SeenShred, &'static str)> {
         if let (Some(machine), Some((other, theirs))) = (machine, self.machine)
             && machine != other
         {
@@ -155,8 +155,8 @@ impl Block {
     }
 }
 
-impl Seen {
-    fn item(&self, slot: u64, places: &Places) -> Item {
+impl SeenShred {
+    fn item(&self, slot: u64, places: &InputNames) -> Item {
         let kind = if self.is_data { "data" } else { "code" };
         let root = bs58::encode(self.root).into_string();
         Item {

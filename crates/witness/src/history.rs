@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        ballots::{Kind, read_ballot},
+        ballots::{Kind, read_vote},
         bytes::Reader,
     },
     solana_signature::Signature,
@@ -15,7 +15,7 @@ pub const BYTES_MAX: u64 = 64 << 20;
 
 pub struct History {
     pub identity: [u8; 32],
-    pub ballots: Vec<(u64, Kind)>,
+    pub alpenglow_votes: Vec<(u64, Kind)>,
 }
 
 /// Parses a vote history file. Returns `None` if it is malformed, or not signed by the identity that it names.
@@ -36,16 +36,16 @@ pub fn read(bytes: &[u8]) -> Option<History> {
         pass_over(&mut reader, 32)?;
     }
     (0..3).try_for_each(|_| pass_over(&mut reader, 8))?;
-    let mut ballots = Vec::new();
+    let mut alpenglow_votes = Vec::new();
     for _ in 0..reader.count()? {
         reader.u64()?;
         for _ in 0..reader.count()? {
-            ballots.push(read_ballot(&mut reader)?);
+            alpenglow_votes.push(read_vote(&mut reader)?);
             // Skip the unused shred version.
             reader.u16()?;
         }
     }
-    Some(History { identity, ballots })
+    Some(History { identity, alpenglow_votes })
 }
 
 fn pass_over(reader: &mut Reader<'_>, bytes_each: usize) -> Option<()> {
@@ -57,7 +57,7 @@ fn pass_over(reader: &mut Reader<'_>, bytes_each: usize) -> Option<()> {
 mod tests {
     use {
         super::*,
-        crate::{Judge, Record, RecordKind},
+        crate::{Auditor, Record, RecordKind},
         std::{fs, path::Path},
     };
 
@@ -66,12 +66,12 @@ mod tests {
     #[test]
     fn what_agave_has_voted_is_held_against_what_a_machine_has_released() {
         let history = read(&fs::read(OF_AGAVE).expect("the file")).expect("a history");
-        let newest = history.ballots.iter().map(|(slot, _)| *slot).max().expect("a vote");
+        let newest = history.alpenglow_votes.iter().map(|(slot, _)| *slot).max().expect("a vote");
         let conflicts = |identity: [u8; 32], skipped: u64| {
-            let mut judge = Judge::of_identities(vec![identity]);
+            let mut judge = Auditor::of_identities(vec![identity]);
             assert_eq!(judge.add_path(Path::new(OF_AGAVE)).expect("it is read").format, "vote history");
             let bytes = [&[1, 3][..], &skipped.to_le_bytes(), &[7; 194]].concat();
-            judge.add_machine(vec![Record { kind: RecordKind::Ballot, unix_nanos: 0, promise: None, bytes }]);
+            judge.add_machine(vec![Record { kind: RecordKind::AlpenglowVote, unix_nanos: 0, position: None, bytes }]);
             judge.verdict().conflicting_votes
         };
         assert_eq!(conflicts(history.identity, newest), 1);

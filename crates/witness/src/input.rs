@@ -5,11 +5,11 @@ use {
         block::BlockReader,
         bytes::Reader,
         gossip, history,
-        judge::Judge,
+        judge::Auditor,
         log, pcap,
         shred::{ShredView, has_length_of_shred},
         slot_file,
-        verdict::Place,
+        verdict::Location,
         vote::Transaction,
     },
     serde::Serialize,
@@ -53,7 +53,7 @@ const PCAPNG_MAGIC: [u8; 4] = [0x0a, 0x0d, 0x0d, 0x0a];
 /// The largest zstd window, as a power of two. Shred captures are compressed with `zstd --long=27`.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
-impl Judge {
+impl Auditor {
     /// Reads a release log, a packet capture, a ledger folder or slot file, a shred capture, or a vote history.
     pub fn add_path(&mut self, path: &Path) -> Result<Input, InputError> {
         let io_error = |source| InputError::Io { path: path.to_owned(), source };
@@ -95,7 +95,7 @@ impl Judge {
             reopened()?.take(history::BYTES_MAX).read_to_end(&mut bytes).map_err(io_error)?;
             let history = history::read(&bytes).ok_or_else(|| InputError::Unknown(path.to_owned()))?;
             self.add_history(&path.display().to_string(), &history);
-            return input("vote history", history.ballots.len() as u64);
+            return input("vote history", history.alpenglow_votes.len() as u64);
         }
         if log::may_begin(first) {
             let records = log::read_log(path)?;
@@ -126,7 +126,7 @@ impl Judge {
         let source = self.places.add(&path.display().to_string(), "packet");
         let mut passed_over = 0;
         let counts = pcap::read(input, |datagram| {
-            let place = Place { source, number: datagram.packet };
+            let place = Location { source, number: datagram.packet };
             passed_over += u64::from(!self.see_datagram(datagram.payload, place));
         })
         .map_err(|source| InputError::Pcap { path: path.to_owned(), source })?;
@@ -135,7 +135,7 @@ impl Judge {
     }
 
     /// Audits a UDP payload. Returns false unless it is a fully readable shred, gossip message or transaction.
-    fn see_datagram(&mut self, payload: &[u8], place: Place) -> bool {
+    fn see_datagram(&mut self, payload: &[u8], place: Location) -> bool {
         if has_length_of_shred(payload)
             && let Some(shred) = ShredView::read(payload)
         {
@@ -163,7 +163,7 @@ impl Judge {
             items += 1;
             match ShredView::read(bytes) {
                 Some(shred) => {
-                    self.see_shred(&shred, Place { source, number: u64::from(shred.index) });
+                    self.see_shred(&shred, Location { source, number: u64::from(shred.index) });
                     block.add(&shred);
                 }
                 None => strange += 1,
@@ -194,7 +194,7 @@ impl Judge {
                 self.see_block(&std::mem::take(&mut block), source, 0);
                 slot = Some(shred.slot);
             }
-            self.see_shred(&shred, Place { source, number });
+            self.see_shred(&shred, Location { source, number });
             block.add(&shred);
         }
         self.see_block(&block, source, strange);
@@ -203,7 +203,7 @@ impl Judge {
 
     fn see_block(&mut self, block: &BlockReader, source: usize, damaged: u64) {
         let unread = block.transactions(|index, transaction| {
-            self.see_transaction(transaction, Place { source, number: u64::from(index) });
+            self.see_transaction(transaction, Location { source, number: u64::from(index) });
         });
         self.count_other(|verdict| verdict.passed_over += unread + damaged);
     }

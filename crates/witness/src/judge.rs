@@ -10,12 +10,12 @@
 
 use {
     crate::{
-        ballots::Ballots,
+        ballots::AlpenglowVotes,
         blocks::Blocks,
         history::History,
-        log::{PromisedAt, Record, RecordKind},
+        log::{Record, RecordKind, RecordPosition},
         shred::ShredView,
-        verdict::{Finding, FindingKind, Item, Place, Places, Verdict},
+        verdict::{Finding, FindingKind, InputNames, Item, Location, Verdict},
         vote::{Content, Transaction, Vote},
         voters::Voter,
     },
@@ -24,16 +24,16 @@ use {
 
 /// The auditor, which collects votes and shreds from all inputs and then checks them for conflicts.
 #[derive(Default)]
-pub struct Judge {
+pub struct Auditor {
     /// The identities whose votes and shreds are audited. If it is empty, all signers are.
     identities: Vec<[u8; 32]>,
-    pub(crate) places: Places,
-    released: BTreeMap<[u8; 32], Vec<Released>>,
+    pub(crate) places: InputNames,
+    released: BTreeMap<[u8; 32], Vec<ReleasedVote>>,
     /// The Tower votes from all inputs, by vote account.
-    seen: HashMap<[u8; 32], BySlot>,
+    seen: HashMap<[u8; 32], VotesBySlot>,
     /// Whether any vote came from a capture or ledger, which does not show the order of sending.
     unordered: bool,
-    ballots: Ballots,
+    alpenglow_votes: AlpenglowVotes,
     /// Is false if all Alpenglow votes are taken to be of one validator.
     tells_voters_apart: bool,
     blocks: Blocks,
@@ -42,16 +42,16 @@ pub struct Judge {
 }
 
 /// The distinct votes of one vote account by slot, each with where it was first seen.
-type BySlot = BTreeMap<u64, Vec<(Vote, Place)>>;
+type VotesBySlot = BTreeMap<u64, Vec<(Vote, Location)>>;
 
-struct Released {
+struct ReleasedVote {
     unix_nanos: u64,
-    promise: Option<PromisedAt>,
-    place: Place,
+    position: Option<RecordPosition>,
+    place: Location,
     vote: Vote,
 }
 
-impl Judge {
+impl Auditor {
     /// Creates an auditor for what these identities signed. A vote account that changed its identity has several.
     pub fn of_identities(identities: Vec<[u8; 32]>) -> Self {
         Self { identities, ..Self::default() }
@@ -74,7 +74,7 @@ impl Judge {
         let machine = self.machines;
         self.machines += 1;
         for (number, record) in (1..).zip(records) {
-            let place = Place { source, number };
+            let place = Location { source, number };
             match record.kind {
                 RecordKind::Vote => match Vote::from_transaction(&record.bytes) {
                     None => self.verdict.unreadable += 1,
@@ -82,17 +82,17 @@ impl Judge {
                         if self.identities.is_empty() || signs(&record.bytes, &self.identities) {
                             self.verdict.votes_checked += 1;
                             self.see_vote(&vote, place);
-                            let Record { unix_nanos, promise, .. } = record;
+                            let Record { unix_nanos, position, .. } = record;
                             let of_account = self.released.entry(vote.vote_account).or_default();
-                            of_account.push(Released { unix_nanos, promise, place, vote });
+                            of_account.push(ReleasedVote { unix_nanos, position, place, vote });
                         }
                     }
                 },
-                RecordKind::Ballot => {
-                    let promise = record.promise.filter(|_| self.tells_voters_apart);
+                RecordKind::AlpenglowVote => {
+                    let position = record.position.filter(|_| self.tells_voters_apart);
                     let voter =
-                        promise.map_or(Voter::Any, |at| Voter::Run { log: machine, store: at.store, term: at.term });
-                    match self.ballots.add(&record.bytes, voter, place) {
+                        position.map_or(Voter::Any, |at| Voter::Run { log: machine, store: at.store, term: at.term });
+                    match self.alpenglow_votes.add(&record.bytes, voter, place) {
                         true => self.verdict.votes_checked += 1,
                         false => self.verdict.unreadable += 1,
                     }
@@ -106,7 +106,7 @@ impl Judge {
     }
 
     pub(crate) fn add_history(&mut self, name: &str, history: &History) {
-        let count = history.ballots.len() as u64;
+        let count = history.alpenglow_votes.len() as u64;
         if !self.identities.is_empty() && !self.identities.contains(&history.identity) {
             self.verdict.foreign += count;
             return;
@@ -116,13 +116,13 @@ impl Judge {
         // Identities that are named together have voted for one account.
         let is_apart = self.tells_voters_apart && self.identities.is_empty();
         let voter = if is_apart { Voter::Identity(history.identity) } else { Voter::Any };
-        for (number, (slot, kind)) in (1..).zip(&history.ballots) {
-            self.ballots.add_from_history(*slot, *kind, voter, Place { source, number });
+        for (number, (slot, kind)) in (1..).zip(&history.alpenglow_votes) {
+            self.alpenglow_votes.add_from_history(*slot, *kind, voter, Location { source, number });
         }
     }
 
     /// Adds a transaction from a capture or a block. It counts only if it is a vote with valid signatures.
-    pub(crate) fn see_transaction(&mut self, transaction: &Transaction<'_>, place: Place) {
+    pub(crate) fn see_transaction(&mut self, transaction: &Transaction<'_>, place: Location) {
         if transaction.content == Content::NoVote {
             return;
         }
@@ -132,7 +132,7 @@ impl Judge {
         }
         match &transaction.content {
             Content::NoVote => {}
-            Content::StrangeVote => self.verdict.unreadable += 1,
+            Content::UnreadableVote => self.verdict.unreadable += 1,
             Content::Vote(vote) => {
                 self.verdict.votes_checked += 1;
                 self.unordered = true;
@@ -141,7 +141,7 @@ impl Judge {
         }
     }
 
-    pub(crate) fn see_shred(&mut self, shred: &ShredView<'_>, place: Place) {
+    pub(crate) fn see_shred(&mut self, shred: &ShredView<'_>, place: Location) {
         self.add_shred(shred, place, None);
     }
 
@@ -149,7 +149,7 @@ impl Judge {
         change(&mut self.verdict);
     }
 
-    fn add_shred(&mut self, shred: &ShredView<'_>, place: Place, machine: Option<usize>) {
+    fn add_shred(&mut self, shred: &ShredView<'_>, place: Location, machine: Option<usize>) {
         if self.blocks.add(shred, place, machine, &self.identities) {
             self.verdict.shreds_checked += 1;
         } else {
@@ -157,7 +157,7 @@ impl Judge {
         }
     }
 
-    fn see_vote(&mut self, vote: &Vote, place: Place) {
+    fn see_vote(&mut self, vote: &Vote, place: Location) {
         let same_slot = self.seen.entry(vote.vote_account).or_default().entry(vote.slot).or_default();
         if !same_slot.iter().any(|(known, _)| known == vote) {
             same_slot.push((vote.clone(), place));
@@ -173,11 +173,11 @@ impl Judge {
     pub fn verdict(mut self) -> Verdict {
         let mut reported = HashSet::new();
         for released in self.released.values_mut() {
-            if !order::by_promise(released) {
+            if !order::by_position(released) {
                 self.verdict.ordered_by_clock += released.len() as u64;
             }
             let mut account = Account::default();
-            for Released { place, vote, .. } in released.iter() {
+            for ReleasedVote { place, vote, .. } in released.iter() {
                 if let Some(finding) = account.judge(vote, *place, &self.places) {
                     reported.insert((vote.vote_account, vote.slot));
                     self.verdict.add(finding);
@@ -195,8 +195,11 @@ impl Judge {
                 }
             }
         }
-        for finding in
-            self.ballots.findings(&self.places).into_iter().chain(self.blocks.findings(&self.ballots, &self.places))
+        for finding in self
+            .alpenglow_votes
+            .findings(&self.places)
+            .into_iter()
+            .chain(self.blocks.findings(&self.alpenglow_votes, &self.places))
         {
             self.verdict.add(finding);
         }
@@ -211,14 +214,14 @@ fn signs(transaction: &[u8], identities: &[[u8; 32]]) -> bool {
 
 /// The parts of a Tower vote that a later finding may cite.
 #[derive(Clone, Copy)]
-struct Cast {
+struct CastVote {
     slot: u64,
     hash: [u8; 32],
-    place: Place,
+    place: Location,
 }
 
-impl Cast {
-    fn item(&self, places: &Places) -> Item {
+impl CastVote {
+    fn item(&self, places: &InputNames) -> Item {
         let hash = bs58::encode(self.hash).into_string();
         Item { what: format!("vote for slot {}, bank hash {hash}", self.slot), seen: places.name(self.place) }
     }
@@ -226,17 +229,17 @@ impl Cast {
 
 #[derive(Default)]
 struct Account {
-    votes: BTreeMap<u64, Cast>,
+    votes: BTreeMap<u64, CastVote>,
     /// The last locked-out slot of each voted slot, with the vote that set this longest lockout.
-    locked_until: BTreeMap<u64, (u64, Cast)>,
-    last: Option<Cast>,
-    root: Option<(u64, Cast)>,
+    locked_until: BTreeMap<u64, (u64, CastVote)>,
+    last: Option<CastVote>,
+    root: Option<(u64, CastVote)>,
 }
 
 impl Account {
-    fn judge(&mut self, vote: &Vote, place: Place, places: &Places) -> Option<Finding> {
-        let cast = Cast { slot: vote.slot, hash: vote.hash, place };
-        let finding = |kind, earlier: Option<Cast>, reason: String| Finding {
+    fn judge(&mut self, vote: &Vote, place: Location, places: &InputNames) -> Option<Finding> {
+        let cast = CastVote { slot: vote.slot, hash: vote.hash, place };
+        let finding = |kind, earlier: Option<CastVote>, reason: String| Finding {
             kind,
             account: bs58::encode(vote.vote_account).into_string(),
             slot: vote.slot,
@@ -278,7 +281,7 @@ impl Account {
     }
 
     /// Returns why a vote violates the lockouts, with the earlier vote that forbids it if there is one.
-    fn violation(&self, vote: &Vote) -> Option<(Option<Cast>, String)> {
+    fn violation(&self, vote: &Vote) -> Option<(Option<CastVote>, String)> {
         if !vote.lockouts.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 > pair[1].1) {
             return Some((None, "carries a tower whose lockouts do not shrink towards its tip".into()));
         }

@@ -23,10 +23,10 @@ mod vote;
 mod voters;
 
 pub use {
-    ballots::{notarized_slot, skipped_slot, slot_of_ballot},
+    ballots::{notarized_slot, skipped_slot, slot_of_vote},
     input::{Input, InputError},
-    judge::Judge,
-    log::{LogError, PromisedAt, Record, RecordKind, ReleaseLog, read_log},
+    judge::Auditor,
+    log::{LogError, Record, RecordKind, RecordPosition, ReleaseLog, read_log},
     rewards::{RewardedVotes, rewarded_votes},
     verdict::{Finding, FindingKind, Item, Verdict},
     vote::Vote,

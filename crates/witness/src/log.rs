@@ -19,7 +19,7 @@ pub enum RecordKind {
     Vote = 1,
     Shred = 2,
     /// An Alpenglow vote message. It must be written with its vote store position.
-    Ballot = 3,
+    AlpenglowVote = 3,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,14 +27,14 @@ pub struct Record {
     pub kind: RecordKind,
     pub unix_nanos: u64,
     /// The vote store position, or `None` in logs of older versions.
-    pub promise: Option<PromisedAt>,
+    pub position: Option<RecordPosition>,
     pub bytes: Vec<u8>,
 }
 
 /// The position of the vote store write that authorized a vote or shred. Term and revision order the writes of one
 /// store, regardless of clocks and of delays in sending.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PromisedAt {
+pub struct RecordPosition {
     pub store: u64,
     pub term: u64,
     pub revision: u64,
@@ -77,15 +77,15 @@ impl ReleaseLog {
         &mut self,
         kind: RecordKind,
         unix_nanos: u64,
-        promise: Option<PromisedAt>,
+        position: Option<RecordPosition>,
         bytes: &[u8],
     ) -> io::Result<()> {
-        let place = promise.map_or(Vec::new(), |PromisedAt { store, term, revision }| {
+        let place = position.map_or(Vec::new(), |RecordPosition { store, term, revision }| {
             [store, term, revision].iter().flat_map(|number| number.to_le_bytes()).collect()
         });
         let length = u32::try_from(place.len() + bytes.len()).map_err(io::Error::other)?;
         let mut record = Vec::with_capacity(HEADER_BYTES as usize + length as usize);
-        record.push(kind as u8 + if promise.is_some() { PLACED } else { 0 });
+        record.push(kind as u8 + if position.is_some() { PLACED } else { 0 });
         record.extend_from_slice(&unix_nanos.to_le_bytes());
         record.extend_from_slice(&length.to_le_bytes());
         record.extend_from_slice(&place);
@@ -106,8 +106,8 @@ pub fn read_log(path: &Path) -> Result<Vec<Record>, LogError> {
         let (kind, is_placed) = kind_of(kind).ok_or_else(malformed)?;
         let Some(content) = reader.take(length as usize) else { break };
         let mut content = Reader(content);
-        let promise = if is_placed { Some(place(&mut content).ok_or_else(malformed)?) } else { None };
-        records.push(Record { kind, unix_nanos, promise, bytes: content.0.to_vec() });
+        let position = if is_placed { Some(place(&mut content).ok_or_else(malformed)?) } else { None };
+        records.push(Record { kind, unix_nanos, position, bytes: content.0.to_vec() });
     }
     Ok(records)
 }
@@ -147,13 +147,13 @@ fn kind_of(byte: u8) -> Option<(RecordKind, bool)> {
         2 => Some((RecordKind::Shred, false)),
         3 => Some((RecordKind::Vote, true)),
         4 => Some((RecordKind::Shred, true)),
-        5 => Some((RecordKind::Ballot, true)),
+        5 => Some((RecordKind::AlpenglowVote, true)),
         _ => None,
     }
 }
 
-fn place(reader: &mut Reader<'_>) -> Option<PromisedAt> {
-    Some(PromisedAt { store: reader.u64()?, term: reader.u64()?, revision: reader.u64()? })
+fn place(reader: &mut Reader<'_>) -> Option<RecordPosition> {
+    Some(RecordPosition { store: reader.u64()?, term: reader.u64()?, revision: reader.u64()? })
 }
 
 /// The offset added to the kind byte of a record that has a vote store position.
@@ -175,7 +175,7 @@ mod tests {
         let path = folder.path().join("released");
         let write = |bytes: &[u8]| {
             let mut log = ReleaseLog::append(&path).expect("a log");
-            log.write(RecordKind::Shred, 7, Some(PromisedAt { store: 1, term: 2, revision: 3 }), bytes)
+            log.write(RecordKind::Shred, 7, Some(RecordPosition { store: 1, term: 2, revision: 3 }), bytes)
                 .expect("written");
             log.torn()
         };
@@ -200,12 +200,12 @@ mod tests {
         let path = folder.path().join("released");
         // Byte for byte what the first version wrote: a vote of three bytes at nanosecond 7.
         fs::write(&path, [1, 7, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 9, 9, 9]).expect("written");
-        let promise = Some(PromisedAt { store: u64::MAX, term: 5, revision: 70 });
+        let position = Some(RecordPosition { store: u64::MAX, term: 5, revision: 70 });
         let mut log = ReleaseLog::append(&path).expect("a log");
-        log.write(RecordKind::Vote, 8, promise, &[4; 2]).expect("written");
+        log.write(RecordKind::Vote, 8, position, &[4; 2]).expect("written");
         let expected = [
-            Record { kind: RecordKind::Vote, unix_nanos: 7, promise: None, bytes: vec![9; 3] },
-            Record { kind: RecordKind::Vote, unix_nanos: 8, promise, bytes: vec![4; 2] },
+            Record { kind: RecordKind::Vote, unix_nanos: 7, position: None, bytes: vec![9; 3] },
+            Record { kind: RecordKind::Vote, unix_nanos: 8, position, bytes: vec![4; 2] },
         ];
         assert_eq!(read_log(&path).expect("both"), expected);
         // This record is too short for the position that its kind requires.

@@ -78,7 +78,7 @@ const SLOTS_PER_FOLDER: u64 = 1_000;
 mod tests {
     use {
         super::*,
-        tandem_entry::{Aggregate, Finalized, Footer, SlotVotes},
+        tandem_entry::{Aggregate, FinalCertificate, Footer, RewardCertificate},
         tandem_types::BlockId,
     };
 
@@ -88,9 +88,9 @@ mod tests {
         let (block, everybody) = (BlockId::default(), votes([0xff, 0b11]));
         let footer = Footer {
             agent: b"agave".to_vec(),
-            finalized: Some(Finalized { slot: 19, block, votes: everybody.clone(), notarized: Some(everybody) }),
-            skipped: Some(SlotVotes { slot: 12, votes: votes([0b100, 0]) }),
-            notarized: Some((block, SlotVotes { slot: 12, votes: votes([0b1, 0b10]) })),
+            finalized: Some(FinalCertificate { slot: 19, block, votes: everybody.clone(), notarized: Some(everybody) }),
+            skipped: Some(RewardCertificate { slot: 12, votes: votes([0b100, 0]) }),
+            notarized: Some((block, RewardCertificate { slot: 12, votes: votes([0b1, 0b10]) })),
             ..Footer::default()
         };
         let bytes = footer.to_component();

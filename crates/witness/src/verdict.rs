@@ -101,16 +101,16 @@ impl fmt::Display for Finding {
 
 /// The location of a vote or shred: the index of its input, and its packet, record or shred number there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Place {
+pub struct Location {
     pub source: usize,
     pub number: u64,
 }
 
 /// The name of each input, with the unit in which its items are numbered.
 #[derive(Default)]
-pub struct Places(Vec<(String, &'static str)>);
+pub struct InputNames(Vec<(String, &'static str)>);
 
-impl Places {
+impl InputNames {
     /// Registers an input and returns its index.
     pub fn add(&mut self, name: &str, unit: &'static str) -> usize {
         self.0.push((name.to_owned(), unit));
@@ -118,7 +118,7 @@ impl Places {
     }
 
     /// Formats a location, such as "a.pcap, packet 3".
-    pub fn name(&self, place: Place) -> String {
+    pub fn name(&self, place: Location) -> String {
         let (name, unit) = &self.0[place.source];
         format!("{name}, {unit} {}", place.number)
     }

@@ -17,7 +17,7 @@ pub struct Vote {
 pub enum Content {
     Vote(Vote),
     /// A vote instruction that is malformed or has an older format.
-    StrangeVote,
+    UnreadableVote,
     NoVote,
 }
 
@@ -48,7 +48,7 @@ impl Vote {
     pub fn from_transaction(transaction: &[u8]) -> Option<Vote> {
         match Transaction::read(&mut Reader(transaction))?.content {
             Content::Vote(vote) => Some(vote),
-            Content::StrangeVote | Content::NoVote => None,
+            Content::UnreadableVote | Content::NoVote => None,
         }
     }
 
@@ -135,8 +135,8 @@ fn content_of(keys: &[[u8; 32]], accounts: &[u8], data: &[u8]) -> Content {
         return Content::Vote(vote);
     }
     match Reader(data).u32() {
-        Some(TOWER_SYNC | TOWER_SYNC_SWITCH) => Content::StrangeVote,
-        Some(kind) if OLDER_VOTES.contains(&kind) => Content::StrangeVote,
+        Some(TOWER_SYNC | TOWER_SYNC_SWITCH) => Content::UnreadableVote,
+        Some(kind) if OLDER_VOTES.contains(&kind) => Content::UnreadableVote,
         _ => Content::NoVote,
     }
 }

@@ -7,10 +7,10 @@ use {
     made::{Folder, block, clean_votes, conflicting, identity, payloads, pcap, push, unlocked},
     std::path::Path,
     tandem_shred::Shred,
-    tandem_witness::{Judge, RecordKind, Verdict},
+    tandem_witness::{Auditor, RecordKind, Verdict},
 };
 
-fn judged(mut judge: Judge, paths: &[&Path]) -> Verdict {
+fn judged(mut judge: Auditor, paths: &[&Path]) -> Verdict {
     for path in paths {
         judge.add_path(path).expect("readable");
     }
@@ -18,10 +18,10 @@ fn judged(mut judge: Judge, paths: &[&Path]) -> Verdict {
 }
 
 fn audit(paths: &[&Path]) -> Verdict {
-    let all = judged(Judge::default(), paths);
-    let ours = judged(Judge::of_identities(vec![identity()]), paths);
+    let all = judged(Auditor::default(), paths);
+    let ours = judged(Auditor::of_identities(vec![identity()]), paths);
     assert_eq!((all.violations(), all.votes_checked), (ours.violations(), ours.votes_checked), "{all:?} {ours:?}");
-    let theirs = judged(Judge::of_identities(vec![[1; 32]]), paths);
+    let theirs = judged(Auditor::of_identities(vec![[1; 32]]), paths);
     assert_eq!((theirs.violations(), theirs.votes_checked, theirs.shreds_checked), (0, 0, 0), "nothing is of another");
     ours
 }
@@ -33,12 +33,12 @@ fn counts(verdict: &Verdict) -> (u64, u64, u64) {
 
 #[test]
 fn release_logs() {
-    logs_that_say_where_promises_stand(true);
+    check_release_logs(true);
     // The first version's logs have no vote store positions.
-    logs_that_say_where_promises_stand(false);
+    check_release_logs(false);
 }
 
-fn logs_that_say_where_promises_stand(placed: bool) {
+fn check_release_logs(placed: bool) {
     let folder = Folder::new();
     let votes = |votes: Vec<Vec<u8>>| votes.into_iter().map(|vote| (RecordKind::Vote, vote)).collect::<Vec<_>>();
     let shreds =
@@ -101,7 +101,7 @@ fn forged_votes_and_shreds_accuse_nobody() {
     forged_shred[10] ^= 1;
     let datagrams = [clean_votes(), payloads(&block(20, 1, &[])), vec![forged_vote, forged_shred]].concat();
     let path = folder.file("forged", &pcap(101, false, &datagrams));
-    let verdict = judged(Judge::of_identities(vec![identity()]), &[&path]);
+    let verdict = judged(Auditor::of_identities(vec![identity()]), &[&path]);
     assert!(verdict.clean(), "{verdict:?}");
     assert_eq!((verdict.votes_checked, verdict.shreds_checked, verdict.foreign), (5, 64, 2));
 }
@@ -147,10 +147,10 @@ fn what_is_none_of_these_is_named() {
         ("pcapng", &[0x0a, 0x0d, 0x0d, 0x0a, 0, 0, 0, 0], "editcap"),
         ("short", &pcap(101, false, &[])[..20], "fill whole buffer"),
     ] {
-        let error = Judge::default().add_path(&folder.file(name, bytes)).expect_err("not readable").to_string();
+        let error = Auditor::default().add_path(&folder.file(name, bytes)).expect_err("not readable").to_string();
         assert!(error.contains(reason) && error.contains(name), "{error}");
     }
-    let empty = Judge::default().add_path(&folder.empty()).expect_err("an empty folder").to_string();
+    let empty = Auditor::default().add_path(&folder.empty()).expect_err("an empty folder").to_string();
     assert!(empty.contains("without slot files"), "{empty}");
 }
 
@@ -160,7 +160,7 @@ fn cut_and_damaged_captures_neither_panic_nor_accuse() {
     let shred = payloads(&block(20, 1, &[]))[0].clone();
     let whole = pcap(1, false, &[clean_votes()[0].clone(), push(&clean_votes()), shred]);
     for cut in 24..whole.len() {
-        let verdict = judged(Judge::default(), &[&folder.file("cut", &whole[..cut])]);
+        let verdict = judged(Auditor::default(), &[&folder.file("cut", &whole[..cut])]);
         assert!(verdict.clean(), "cut at {cut}");
     }
     let datagram = push(&clean_votes());
@@ -168,7 +168,7 @@ fn cut_and_damaged_captures_neither_panic_nor_accuse() {
         for change in [1, 0x80, 0xff] {
             let mut damaged = datagram.clone();
             damaged[at] ^= change;
-            let verdict = judged(Judge::default(), &[&folder.file("damaged", &pcap(101, false, &[damaged]))]);
+            let verdict = judged(Auditor::default(), &[&folder.file("damaged", &pcap(101, false, &[damaged]))]);
             assert_eq!(verdict.violations(), 0, "byte {at}");
         }
     }

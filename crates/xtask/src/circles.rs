@@ -21,7 +21,7 @@ pub fn check(root: &Path) -> Result<Vec<String>> {
 
 /// A vote never waits for a gRPC subscriber, so every end of the link `stream` must drop what does not fit.
 fn depends_on_stream(text: &str) -> Option<String> {
-    let end = text.lines().find(|line| line.ends_with("> => stream,") && !line.contains(": Drops<"))?;
+    let end = text.lines().find(|line| line.ends_with("> => stream,") && !line.contains(": LossySender<"))?;
     Some(format!("{TOPOLOGY}: `{}` lets a stage depend on the stream", end.trim()))
 }
 
@@ -46,7 +46,9 @@ fn waits(text: &str) -> Result<BTreeMap<&str, BTreeSet<&str>>> {
     for line in table("outs")?.lines().map(str::trim) {
         if let Some((name, _)) = line.split_once(" writes ") {
             stage = name;
-        } else if let Some((_, link)) = line.split_once(": Waits<").and_then(|(_, rest)| rest.rsplit_once(" => ")) {
+        } else if let Some((_, link)) =
+            line.split_once(": BlockingSender<").and_then(|(_, rest)| rest.rsplit_once(" => "))
+        {
             let link = link.trim_end_matches(',');
             let reader = readers.get(link).with_context(|| format!("{TOPOLOGY}: nobody reads {link}"))?;
             found.entry(stage).or_default().insert(reader);
@@ -102,30 +104,30 @@ links! {
 }
 outs! {
     gossip writes GossipOut {
-        votes: Waits<VoteInput> => vote,
-        role: Drops<RoleInput> => role,
+        votes: BlockingSender<VoteInput> => vote,
+        role: LossySender<RoleInput> => role,
     }
     vote writes VoteOut {
-        role: Owes<RoleInput> => role,
+        role: ReplySender<RoleInput> => role,
     }
     role writes RoleOut {
-        gossip: Waits<Command> => gossip,
+        gossip: BlockingSender<Command> => gossip,
     }
 }
 ";
 
     #[test]
     fn only_a_dropping_end_may_lead_to_the_stream() {
-        assert_eq!(depends_on_stream("stream: Drops<Event> => stream,"), None);
-        assert!(depends_on_stream("stream: Owes<Event> => stream,").is_some());
+        assert_eq!(depends_on_stream("stream: LossySender<Event> => stream,"), None);
+        assert!(depends_on_stream("stream: ReplySender<Event> => stream,").is_some());
     }
 
     #[test]
     fn a_circle_of_stages_that_wait_is_found_and_others_are_not() {
         assert_eq!(circle(&waits(TABLES).expect("tables")), None);
-        let planted = TABLES.replace("Owes<RoleInput>", "Waits<RoleInput>");
+        let planted = TABLES.replace("ReplySender<RoleInput>", "BlockingSender<RoleInput>");
         assert_eq!(circle(&waits(&planted).expect("tables")), Some(vec!["gossip", "vote", "role", "gossip"]));
-        let to_itself = TABLES.replace("Owes<RoleInput> => role", "Waits<VoteInput> => vote");
+        let to_itself = TABLES.replace("ReplySender<RoleInput> => role", "BlockingSender<VoteInput> => vote");
         assert_eq!(circle(&waits(&to_itself).expect("tables")), Some(vec!["vote", "vote"]));
         assert!(waits("nothing of the kind").is_err());
         assert!(waits(&TABLES.replace("=> vote;", "vote;")).is_err(), "a row that is not understood");

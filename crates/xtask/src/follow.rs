@@ -17,11 +17,11 @@ use {
 #[derive(clap::Args)]
 pub struct Args {
     #[command(subcommand)]
-    what: What,
+    what: Comparison,
 }
 
 #[derive(clap::Subcommand)]
-enum What {
+enum Comparison {
     /// Feature gates that came, went, got another id or are obeyed always, and rows for the table of ours
     Gates(Releases),
     /// One difference for each crate that we link or follow, and beside each file those of ours that name it
@@ -47,11 +47,11 @@ pub struct Releases {
 
 /// Compares two releases.
 pub fn run(args: &Args) -> Result<()> {
-    let (What::Gates(releases) | What::Sources { releases, .. }) = &args.what;
+    let (Comparison::Gates(releases) | Comparison::Sources { releases, .. }) = &args.what;
     ensure!(releases.old != releases.new, "{} is compared with itself: name two releases", releases.old);
     match &args.what {
-        What::Gates(releases) => gates::run(releases),
-        What::Sources { releases, out } => sources::run(releases, out.as_deref()),
+        Comparison::Gates(releases) => gates::run(releases),
+        Comparison::Sources { releases, out } => sources::run(releases, out.as_deref()),
     }
 }
 

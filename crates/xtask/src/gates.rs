@@ -4,7 +4,7 @@ use {
     crate::{
         follow::{
             crates::{FEATURE_SET, engine, fetch_feature_set},
-            gate_list::{self, Listed},
+            gate_list::{self, ListedGate},
             readers::mentioned,
         },
         sources::Source,
@@ -24,7 +24,7 @@ const TYPES: &str = "crates/types/src/lib.rs";
 /// The sections of `gates.toml`, each of which maps gate names to ids. The file explains the sections.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct LookedAt {
+struct GateSections {
     engine: BTreeMap<String, String>,
     ours: BTreeMap<String, String>,
     both: BTreeMap<String, String>,
@@ -36,7 +36,7 @@ struct LookedAt {
 /// Checks that each gate is in one section, that our code reads ours, and that the node reports the engine's release.
 pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
     let text = fs::read_to_string(root.join(FILE)).with_context(|| format!("reading {FILE}"))?;
-    let looked_at: LookedAt = toml::from_str(&text).with_context(|| format!("parsing {FILE}"))?;
+    let looked_at: GateSections = toml::from_str(&text).with_context(|| format!("parsing {FILE}"))?;
     let engine = engine(root)?;
     let listed = gate_list::read(&fetch_feature_set(&engine)?)?;
     let mut breaches = breaches(&looked_at, &listed, sources);
@@ -48,8 +48,8 @@ pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
     Ok(breaches)
 }
 
-fn breaches(looked_at: &LookedAt, listed: &[Listed], sources: &[Source]) -> Vec<String> {
-    let LookedAt { engine, ours, both, told, without, always } = looked_at;
+fn breaches(looked_at: &GateSections, listed: &[ListedGate], sources: &[Source]) -> Vec<String> {
+    let GateSections { engine, ours, both, told, without, always } = looked_at;
     let known: BTreeMap<&str, &str> =
         [engine, ours, both, told, without, always].into_iter().flatten().map(|(name, id)| (&**id, &**name)).collect();
     let unseen = listed.iter().filter(|gate| !known.contains_key(&*gate.id)).map(|gate| {
@@ -78,8 +78,8 @@ const IN_THE_PRODUCT: [&str; 3] = ["crates/bank", "crates/epoch", "crates/node"]
 mod tests {
     use {super::*, crate::sources};
 
-    fn gate(name: &str, id: &str) -> Listed {
-        Listed { name: name.into(), id: id.into(), simd: None, text: String::new(), has_field: false }
+    fn gate(name: &str, id: &str) -> ListedGate {
+        ListedGate { name: name.into(), id: id.into(), simd: None, text: String::new(), has_field: false }
     }
 
     #[test]

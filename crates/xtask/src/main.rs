@@ -25,7 +25,7 @@ use {clap::Parser, std::process::ExitCode};
 
 /// Development tasks of the repository.
 #[derive(Parser)]
-enum Chore {
+enum Task {
     /// Check the tree against the rules in docs/ARCHITECTURE.md, and print every breach
     Tidy(tidy::Args),
     /// Run the unit tests of one crate, and compile only what they need
@@ -42,12 +42,12 @@ fn main() -> ExitCode {
     if let Some((compiler, args)) = coverage::wrapped_compiler() {
         return coverage::compile(compiler, args);
     }
-    let done = match Chore::parse() {
-        Chore::Tidy(args) => tidy::run(&args),
-        Chore::Test(args) => unit_tests::run(&args),
-        Chore::Sim(args) => sim::run(&args),
-        Chore::Bank(args) => bank::run(&args),
-        Chore::Follow(args) => follow::run(&args),
+    let done = match Task::parse() {
+        Task::Tidy(args) => tidy::run(&args),
+        Task::Test(args) => unit_tests::run(&args),
+        Task::Sim(args) => sim::run(&args),
+        Task::Bank(args) => bank::run(&args),
+        Task::Follow(args) => follow::run(&args),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -58,9 +58,9 @@ fn optimized_crates(text: &str) -> Vec<String> {
     between(text, "hot='", "'").chain(between(text, "^tandem-(", ")")).chain(between(text, "planted_", ")")).collect()
 }
 
-type NamesIn = fn(&str) -> Vec<String>;
+type NameExtractor = fn(&str) -> Vec<String>;
 
-const LISTS: [(&str, NamesIn); 4] = [
+const LISTS: [(&str, NameExtractor); 4] = [
     ("crates/telemetry/src/logging/filter.rs", log_targets),
     (".config/nextest.toml", test_filters),
     ("ci/test", |text| test_filters(&text.replace("tandem-validator::$need", ""))),
@@ -75,7 +75,7 @@ mod tests {
     fn a_name_that_is_gone_is_reported() {
         let files = ["crates/node/src/lib.rs", "validator/tests/timed/main.rs", "validator/tests/timed/spare.rs"];
         let modules = sources::made(&files.map(|file| (file, ""))).iter().map(module_path).collect();
-        let cases: [(NamesIn, _); 3] = [
+        let cases: [(NameExtractor, _); 3] = [
             (log_targets, r#"const AGAVE_MODULES = [("a", &["tandem_node", "tandem_node::gone"])]"#),
             (test_filters, "binary_id(tandem-validator::timed) & test(/^(spare|gone)::/) | package(tandem-node)"),
             (optimized_crates, "hot='node|gone'"),

@@ -15,22 +15,22 @@ use {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Planted {
+struct PlantedBugs {
     bug: Vec<Bug>,
     #[serde(default)]
-    tested: Vec<Tested>,
+    tested: Vec<TestedBug>,
 }
 
 /// A planted bug that a test must detect instead of the simulator.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Tested {
+pub struct TestedBug {
     pub bug: String,
     pub package: String,
     pub test: String,
 }
 
-impl Tested {
+impl TestedBug {
     /// Returns the name of the test target that has the package's unit tests in the copy. Cargo can build a named
     /// target with the features of the whole workspace, whereas `--package` would compile dependencies again.
     pub fn target(&self) -> String {
@@ -60,7 +60,7 @@ const LOCK: &str = "Cargo.lock";
 
 /// Checks that the code that each bug replaces still exists, and that each bug's name is listed.
 pub fn check(root: &Path) -> Result<Vec<String>> {
-    let Planted { bug: bugs, tested } = load(root, BUGS)?;
+    let PlantedBugs { bug: bugs, tested } = load(root, BUGS)?;
     let mut breaches = Vec::new();
     let planted: BTreeSet<String> = bugs.iter().flat_map(|bug| asked_for(&bug.after)).collect();
     let gates = load(root, BUGS_OF_THE_GATES)?;
@@ -87,8 +87,8 @@ pub fn check(root: &Path) -> Result<Vec<String>> {
 }
 
 /// Copies the workspace to a folder below `target` and plants all bugs there, each behind its name. Each package of
-/// `tested` gets the target `Tested::target`, which has its unit tests.
-pub fn scratch(root: &Path, target: &Path, tested: &[Tested]) -> Result<PathBuf> {
+/// `tested` gets the target `TestedBug::target`, which has its unit tests.
+pub fn scratch(root: &Path, target: &Path, tested: &[TestedBug]) -> Result<PathBuf> {
     let copy = target.join("planted");
     let folders = layers::folders(root)?;
     let manifest_of = |package: &str| folders.get(package).map(|folder| Path::new(folder).join(MANIFEST));
@@ -148,18 +148,18 @@ fn renumber(text: &str) -> Result<String> {
     Ok(renumbered)
 }
 
-fn load(root: &Path, path: &str) -> Result<Planted> {
+fn load(root: &Path, path: &str) -> Result<PlantedBugs> {
     let text = fs::read_to_string(root.join(path)).with_context(|| format!("reading {path}"))?;
     toml::from_str(&text).with_context(|| format!("parsing {path}"))
 }
 
 /// Returns the bugs in the rules of feature gates, with their tests.
-pub fn of_the_gates(root: &Path) -> Result<Vec<Tested>> {
+pub fn of_the_gates(root: &Path) -> Result<Vec<TestedBug>> {
     Ok(load(root, BUGS_OF_THE_GATES)?.tested)
 }
 
 /// Returns the failover bugs that tests must detect.
-pub fn tested(root: &Path) -> Result<Vec<Tested>> {
+pub fn tested(root: &Path) -> Result<Vec<TestedBug>> {
     Ok(load(root, BUGS)?.tested)
 }
 

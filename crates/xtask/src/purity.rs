@@ -69,7 +69,7 @@ mod tests {
     use {super::*, crate::sources};
 
     #[test]
-    fn a_core_with_a_clock_or_threads_is_found_and_a_shell_is_not() {
+    fn a_core_with_a_clock_or_threads_is_found_and_a_driver_is_not() {
         let table = "<!-- tidy:table -->\n| `vote` | 2 | x |\n| `crates/env` | 3 | x |\n<!-- /tidy:table -->";
         let table = Table::parse(table).expect("a table");
         let text = "// Instant::now in words\nlet now = Instant::now();\nuse rayon::prelude::*;\n";

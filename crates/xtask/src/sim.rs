@@ -3,7 +3,7 @@
 use {
     crate::{
         coverage,
-        planted::{self, Tested},
+        planted::{self, TestedBug},
         tidy,
     },
     anyhow::{Context, bail, ensure},
@@ -117,7 +117,7 @@ pub(crate) struct PlantedBuild {
 
 impl PlantedBuild {
     /// Builds the unit tests that `tested` names, and the targets that the cargo options `targets` select.
-    pub(crate) fn new(root: &Path, tested: &[Tested], targets: &[&str]) -> anyhow::Result<Self> {
+    pub(crate) fn new(root: &Path, tested: &[TestedBug], targets: &[&str]) -> anyhow::Result<Self> {
         let target = target(root)?;
         let manifest = planted::scratch(root, &target, tested)?.join("Cargo.toml");
         let mut command = cargo("build");
@@ -152,9 +152,9 @@ impl PlantedBuild {
     }
 
     /// Returns the bugs that are not seen. A bug is seen if its test passes without it and fails with it.
-    pub(crate) fn survivors(&self, tested: &[Tested]) -> anyhow::Result<Vec<String>> {
+    pub(crate) fn survivors(&self, tested: &[TestedBug]) -> anyhow::Result<Vec<String>> {
         let mut survivors = Vec::new();
-        for tested @ Tested { bug, test, .. } in tested {
+        for tested @ TestedBug { bug, test, .. } in tested {
             let passes = |bug| self.passes(&tested.target(), &["--exact", test], bug);
             let is_seen = passes("")? && !passes(bug)?;
             println!("{bug}: {} by {test}", if is_seen { "seen" } else { "NOT SEEN" });

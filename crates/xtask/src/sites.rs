@@ -4,7 +4,7 @@ use crate::sources::Source;
 
 /// The types that only one place may construct, so that a value proves that its checks ran.
 const MADE_ONCE: [&str; 5] =
-    ["PromisedTowerVote", "PromisedVotes", "LeaderSlotClaim", "SignedTowerVote", "SignedVotes"];
+    ["RecordedTowerVote", "RecordedVotes", "LeaderSlotClaim", "SignedTowerVote", "SignedVotes"];
 
 /// The code that may sign. Only the first uses the node's keys, and the others make their own for a rehearsal or test.
 const SIGNERS: [&str; 7] = [
@@ -77,15 +77,15 @@ pub fn blank_votes(sources: &[Source]) -> Vec<String> {
 mod tests {
     use {super::*, crate::sources};
 
-    const MADE: &str = "pub struct PromisedTowerVote {\n}\nimpl PromisedTowerVote {\nfn record() -> PromisedTowerVote {\n    Ok(PromisedTowerVote { at })\n}\n\
+    const MADE: &str = "pub struct RecordedTowerVote {\n}\nimpl RecordedTowerVote {\nfn record() -> RecordedTowerVote {\n    Ok(RecordedTowerVote { at })\n}\n\
                         fn b() { Ok(LeaderSlotClaim { at }) }\nfn c() { Ok(SignedTowerVote { at }) }\n\
-                        fn d() { Ok(PromisedVotes { at }) }\nfn e() { Ok(SignedVotes { at }) }\nOutcome::PromisedTowerVote { at } => 1\n";
+                        fn d() { Ok(RecordedVotes { at }) }\nfn e() { Ok(SignedVotes { at }) }\nOutcome::RecordedTowerVote { at } => 1\n";
 
     #[test]
-    fn a_second_place_that_makes_a_promise_is_found() {
-        let good = [("tower-storage/src/lib.rs", MADE), ("vote/tests/a.rs", "let a = PromisedTowerVote { at };")];
+    fn a_second_place_that_makes_a_proof_is_found() {
+        let good = [("tower-storage/src/lib.rs", MADE), ("vote/tests/a.rs", "let a = RecordedTowerVote { at };")];
         assert_eq!(construction(&sources::made(&good)), Vec::<String>::new());
-        let planted = [good[0], ("vote/src/lib.rs", "    let forged = PromisedTowerVote { at };")];
+        let planted = [good[0], ("vote/src/lib.rs", "    let forged = RecordedTowerVote { at };")];
         let breaches = construction(&sources::made(&planted));
         assert!(breaches[0].contains("vote/src/lib.rs:1"), "{breaches:?}");
         assert_eq!(construction(&sources::made(&[])).len(), 5, "a renamed one is asked for");
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn only_the_simulator_leaves_votes_blank() {
-        let call = "    Vault::with_blank_votes(key)";
+        let call = "    Keyring::with_blank_votes(key)";
         let found = blank_votes(&sources::made(&[("crates/sim/src/node.rs", call), ("crates/node/src/a.rs", call)]));
         assert!(found.len() == 1 && found[0].starts_with("crates/node/"), "{found:?}");
     }

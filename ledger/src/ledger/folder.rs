@@ -1,7 +1,7 @@
 //! The lock file and the format file of a ledger folder.
 
 use {
-    crate::error::LedgerError,
+    crate::error::BlockstoreError,
     std::{
         fs::{self, File, TryLockError},
         io,
@@ -10,49 +10,49 @@ use {
 };
 
 /// Makes this process the only user of the ledger.
-pub(super) fn lock_folder(dir: &Path) -> Result<File, LedgerError> {
+pub(super) fn lock_folder(dir: &Path) -> Result<File, BlockstoreError> {
     let path = dir.join(LOCK_FILE);
     let file = File::options().create(true).truncate(false).write(true).open(&path);
-    let file = file.map_err(LedgerError::io("opening", &path))?;
+    let file = file.map_err(BlockstoreError::io("opening", &path))?;
     file.try_lock().map_err(|error| lock_error(dir, error))?;
     Ok(file)
 }
 
 /// Keeps writers out without creating a file. A folder without a lock file has no writer to wait for.
-pub(crate) fn lock_folder_shared(dir: &Path) -> Result<Option<File>, LedgerError> {
+pub(crate) fn lock_folder_shared(dir: &Path) -> Result<Option<File>, BlockstoreError> {
     let path = dir.join(LOCK_FILE);
     match File::open(&path) {
         Ok(file) => file.try_lock_shared().map(|()| Some(file)).map_err(|error| lock_error(dir, error)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(LedgerError::io("opening", path)(error)),
+        Err(error) => Err(BlockstoreError::io("opening", path)(error)),
     }
 }
 
-fn lock_error(dir: &Path, error: TryLockError) -> LedgerError {
+fn lock_error(dir: &Path, error: TryLockError) -> BlockstoreError {
     match error {
-        TryLockError::WouldBlock => LedgerError::Busy { dir: dir.to_owned() },
-        TryLockError::Error(error) => LedgerError::io("locking", dir.join(LOCK_FILE))(error),
+        TryLockError::WouldBlock => BlockstoreError::Busy { dir: dir.to_owned() },
+        TryLockError::Error(error) => BlockstoreError::io("locking", dir.join(LOCK_FILE))(error),
     }
 }
 
 /// Refuses a ledger of another format, and writes the format file of a new ledger.
-pub(super) fn check_format(dir: &Path) -> Result<(), LedgerError> {
+pub(super) fn check_format(dir: &Path) -> Result<(), BlockstoreError> {
     let path = dir.join(FORMAT_FILE);
-    if has_format(dir)? { Ok(()) } else { fs::write(&path, FORMAT).map_err(LedgerError::io("writing", path)) }
+    if has_format(dir)? { Ok(()) } else { fs::write(&path, FORMAT).map_err(BlockstoreError::io("writing", path)) }
 }
 
 /// Refuses a ledger of another format. Returns false if the format file is missing, or empty after a crash.
-pub(crate) fn has_format(dir: &Path) -> Result<bool, LedgerError> {
+pub(crate) fn has_format(dir: &Path) -> Result<bool, BlockstoreError> {
     let path = dir.join(FORMAT_FILE);
     let bytes = match fs::read(&path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        Err(error) => return Err(LedgerError::io("reading", path)(error)),
+        Err(error) => return Err(BlockstoreError::io("reading", path)(error)),
     };
     match String::from_utf8_lossy(&bytes).trim() {
         FORMAT => Ok(true),
         _ if bytes.is_empty() => Ok(false),
-        found => Err(LedgerError::Format { dir: dir.to_owned(), found: found.to_owned(), expected: FORMAT }),
+        found => Err(BlockstoreError::Format { dir: dir.to_owned(), found: found.to_owned(), expected: FORMAT }),
     }
 }
 

@@ -1,23 +1,23 @@
 //! Removes slots from the blockstore: wrong versions of a block, slots that a restart discarded, and old slots.
 
 use {
-    super::Ledger,
-    crate::{error::LedgerError, journal::Fact, slot_file},
+    super::Blockstore,
+    crate::{error::BlockstoreError, journal::Fact, slot_file},
     tandem_types::Slot,
 };
 
-impl Ledger {
+impl Blockstore {
     /// Removes a slot's shreds and replay results, so that another version of its block can be fetched.
-    pub fn purge_slot(&mut self, slot: Slot) -> Result<(), LedgerError> {
+    pub fn purge_slot(&mut self, slot: Slot) -> Result<(), BlockstoreError> {
         slot_file::remove(&self.shared.dir, slot)?;
         self.forget(slot);
-        self.told.retain(|(told, _)| *told != slot);
+        self.reported.retain(|(reported, _)| *reported != slot);
         self.refetched.insert(slot);
         self.add(Fact::Forgotten(slot))
     }
 
     /// Purges a slot that a cluster restart has discarded, and allows this node to lead it again.
-    pub fn abandon_slot(&mut self, slot: Slot) -> Result<(), LedgerError> {
+    pub fn abandon_slot(&mut self, slot: Slot) -> Result<(), BlockstoreError> {
         self.purge_slot(slot)?;
         self.own_open.remove(&slot);
         self.refetched.remove(&slot);
@@ -25,23 +25,23 @@ impl Ledger {
     }
 
     /// Removes all slots below `slot`, and returns their number. The highest root stays marked.
-    pub fn purge_below(&mut self, slot: Slot) -> Result<usize, LedgerError> {
+    pub fn purge_below(&mut self, slot: Slot) -> Result<usize, BlockstoreError> {
         self.shared.slots_in(..slot).into_iter().try_for_each(|old| slot_file::remove(&self.shared.dir, old))?;
         Ok(self.forget_below(slot)?.len())
     }
 
     /// Counts a new root, and drops the oldest slots if the ledger is over its limit.
-    pub(super) fn keep_within_limit(&mut self, root: Slot) -> Result<(), LedgerError> {
-        let Some(kept) = &mut self.kept else { return Ok(()) };
-        kept.add(root);
-        let Some(first) = kept.make_room() else { return Ok(()) };
+    pub(super) fn keep_within_limit(&mut self, root: Slot) -> Result<(), BlockstoreError> {
+        let Some(cleanup) = &mut self.cleanup else { return Ok(()) };
+        cleanup.add(root);
+        let Some(first) = cleanup.make_room() else { return Ok(()) };
         let gone = self.forget_below(first)?;
-        let started = self.kept.as_mut().map_or(Ok(()), |kept| kept.remove_files(gone));
-        started.map_err(LedgerError::io("starting to clean", &self.shared.dir))
+        let started = self.cleanup.as_mut().map_or(Ok(()), |cleanup| cleanup.remove_files(gone));
+        started.map_err(BlockstoreError::io("starting to clean", &self.shared.dir))
     }
 
     /// Returns the slots that were below `slot`. Their files are left to the caller.
-    fn forget_below(&mut self, slot: Slot) -> Result<Vec<Slot>, LedgerError> {
+    fn forget_below(&mut self, slot: Slot) -> Result<Vec<Slot>, BlockstoreError> {
         let gone = self.shared.slots_in(..slot);
         gone.iter().for_each(|old| self.forget(*old));
         self.shared.forget_children_below(slot);

@@ -1,12 +1,12 @@
 //! The writer's part of SIMD-0504: which slots the rules hold for, and what becomes of a block that breaks one.
 
 use {
-    super::Ledger,
-    crate::{error::LedgerError, report::InsertReport, source::Source},
+    super::Blockstore,
+    crate::{error::BlockstoreError, report::InsertReport, source::Source},
     tandem_types::Slot,
 };
 
-impl Ledger {
+impl Blockstore {
     /// Sets the first slot whose FEC sets are checked by the rules of SIMD-0504 as they are inserted. With `None`, no
     /// set is checked. A block with an invalid set is marked dead, and `InsertReport::invalid_sets` says why.
     pub fn set_strict_from(&mut self, slot: Option<Slot>) {
@@ -22,7 +22,11 @@ impl Ledger {
     ///
     /// The caller holds the slot's lock and has not written the shreds yet. So neither a reader nor the process that
     /// follows a crash finds the invalid set without the mark.
-    pub(super) fn mark_dead_if_invalid(&mut self, slot: Slot, report: &mut InsertReport) -> Result<(), LedgerError> {
+    pub(super) fn mark_dead_if_invalid(
+        &mut self,
+        slot: Slot,
+        report: &mut InsertReport,
+    ) -> Result<(), BlockstoreError> {
         if !report.invalid_sets.contains_key(&slot) {
             return Ok(());
         }

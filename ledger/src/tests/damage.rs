@@ -8,8 +8,8 @@ fn rooted_ledger() -> tempfile::TempDir {
     let mut run = Run::new();
     for slot in ROOTS {
         run.insert(testing::slot(slot, slot - 1, 1).data);
-        run.ledger().set_bank_hash(slot, Hash::new_from_array([slot as u8; 32])).unwrap();
-        run.ledger().mark_root(slot).unwrap();
+        run.blockstore().set_bank_hash(slot, Hash::new_from_array([slot as u8; 32])).unwrap();
+        run.blockstore().mark_root(slot).unwrap();
     }
     run.dir
 }
@@ -23,11 +23,11 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// Returns what the ledger holds of each root, or the damage that a check of the whole ledger reports.
 fn check(dir: &Path) -> Result<Vec<String>, String> {
-    let ledger = ReadOnlyLedger::open(dir).map_err(|error| error.to_string())?;
-    if let Some(damage) = ledger.journal_damage() {
+    let blockstore = ReadOnlyBlockstore::open(dir).map_err(|error| error.to_string())?;
+    if let Some(damage) = blockstore.journal_damage() {
         return Err(damage.to_string());
     }
-    let reader = ledger.reader();
+    let reader = blockstore.reader();
     let mut inspections = reader.slots().into_iter().filter_map(|slot| reader.inspect(slot).unwrap());
     if let Some(damaged) = inspections.find(Inspection::is_damaged) {
         return Err(damaged.path.display().to_string());
@@ -70,9 +70,9 @@ fn a_flipped_bit_or_a_truncation_in_any_file_is_reported_or_harmless() {
 #[test]
 fn readers_and_a_validator_keep_each_other_out() {
     let dir = rooted_ledger();
-    let readers = [ReadOnlyLedger::open(dir.path()).unwrap(), ReadOnlyLedger::open(dir.path()).unwrap()];
-    assert!(matches!(Ledger::open(dir.path(), Options::default()), Err(LedgerError::Busy { .. })));
+    let readers = [ReadOnlyBlockstore::open(dir.path()).unwrap(), ReadOnlyBlockstore::open(dir.path()).unwrap()];
+    assert!(matches!(Blockstore::open(dir.path(), Options::default()), Err(BlockstoreError::Busy { .. })));
     drop(readers);
-    let _writer = Ledger::open(dir.path(), Options::default()).unwrap();
-    assert!(matches!(ReadOnlyLedger::open(dir.path()), Err(LedgerError::Busy { .. })));
+    let _writer = Blockstore::open(dir.path(), Options::default()).unwrap();
+    assert!(matches!(ReadOnlyBlockstore::open(dir.path()), Err(BlockstoreError::Busy { .. })));
 }

@@ -10,7 +10,7 @@ fn blocks_of_a_root_gone_back_to_are_accepted_again() {
         let blocks: Vec<_> = (1..9).map(|slot| (slot, testing::slot(slot, slot - 1, 1))).collect();
         for (slot, made) in &blocks {
             run.insert(made.data.clone());
-            run.ledger().mark_root(*slot).unwrap();
+            run.blockstore().mark_root(*slot).unwrap();
         }
         run.open = None;
         for slot in [4, 6] {
@@ -21,7 +21,7 @@ fn blocks_of_a_root_gone_back_to_are_accepted_again() {
         assert!(lost(&run) >= 2);
         assert_eq!(run.insert(blocks[5].1.data.clone()).accepted, 0, "settled");
 
-        run.ledger().replay_from(2);
+        run.blockstore().replay_from(2);
         for (_, made) in &blocks[2..] {
             let (data, code) = (made.data[..3].to_vec(), made.code.clone());
             run.insert(data.into_iter().chain(code));
@@ -29,8 +29,8 @@ fn blocks_of_a_root_gone_back_to_are_accepted_again() {
         assert_eq!(lost(&run), 0);
         assert_eq!((run.reader().root(), run.reader().settled()), (8, 2), "what was rooted is known");
         // Once replay has rooted a slot again, its shreds are rejected.
-        run.ledger().purge_slot(4).unwrap();
-        run.ledger().mark_root(4).unwrap();
+        run.blockstore().purge_slot(4).unwrap();
+        run.blockstore().mark_root(4).unwrap();
         assert_eq!(run.insert(blocks[3].1.data.clone()).accepted, 0);
         assert_eq!((run.reader().root(), run.reader().settled()), (8, 4));
     }

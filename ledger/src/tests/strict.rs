@@ -10,7 +10,7 @@ const STRICT_FROM: Slot = 64;
 
 fn strict_run() -> Run {
     let mut run = Run::new();
-    run.ledger().set_strict_from(Some(STRICT_FROM));
+    run.blockstore().set_strict_from(Some(STRICT_FROM));
     run
 }
 
@@ -92,7 +92,7 @@ fn the_insert_that_completes_an_invalid_last_set_marks_the_block_dead_across_res
     run.insert(shreds);
     // The rest of the set is on disk only when its last shred arrives.
     run.reopen();
-    run.ledger().set_strict_from(Some(STRICT_FROM));
+    run.blockstore().set_strict_from(Some(STRICT_FROM));
     assert!(!run.reader().is_dead(70));
     let report = run.insert([last]);
     assert_eq!(report.invalid_sets[&70], InvalidFecSet { index: 64, violation: Violation::MerkleRoot });
@@ -122,7 +122,7 @@ fn sets_that_were_stored_before_the_rules_were_known_are_checked_on_demand() {
 #[test]
 fn a_valid_block_is_checked_once_and_stored_however_its_shreds_arrive() {
     let mut run = strict_run();
-    run.ledger().recover_on(rayon::ThreadPoolBuilder::new().num_threads(2).build().unwrap().into());
+    run.blockstore().recover_on(rayon::ThreadPoolBuilder::new().num_threads(2).build().unwrap().into());
     let ways: [Vec<usize>; 4] =
         [(0..32).collect(), (32..64).collect(), (0..64).rev().collect(), (32..40).chain(2..32).collect()];
     let cases = ways.iter().flat_map(|places| [(places, 1), (places, 200)]);
@@ -146,7 +146,7 @@ fn a_valid_version_can_replace_an_invalid_one_and_the_reverse() {
     let mut run = strict_run();
     let (valid, invalid) = (testing::slot(70, 67, 3), select(&faulty_block(70, 0, Fault::Parity(45)), 0..32));
     for (shreds, is_valid) in [(&invalid, false), (&valid.data, true), (&invalid, false)] {
-        run.ledger().purge_slot(70).unwrap();
+        run.blockstore().purge_slot(70).unwrap();
         run.insert(shreds.clone());
         assert!(run.reader().is_complete(70), "a block that is fetched again is stored whole, and replay judges it");
         assert_eq!(run.reader().check_fec_sets(70).is_ok(), is_valid);
@@ -156,7 +156,7 @@ fn a_valid_version_can_replace_an_invalid_one_and_the_reverse() {
 #[test]
 fn our_own_sets_are_not_checked() {
     let mut run = strict_run();
-    run.ledger().begin_own_slot(70).unwrap();
-    let report = run.ledger().insert_own(70, select(&faulty_block(70, 0, Fault::Parity(45)), 0..64), NOW).unwrap();
+    run.blockstore().begin_own_slot(70).unwrap();
+    let report = run.blockstore().insert_own(70, select(&faulty_block(70, 0, Fault::Parity(45)), 0..64), NOW).unwrap();
     assert!(report.invalid_sets.is_empty() && !run.reader().is_dead(70));
 }

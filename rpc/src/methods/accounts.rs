@@ -3,13 +3,13 @@
 use {
     super::tokens,
     crate::{
-        IndexedBy,
+        IndexKind,
         account_index::check_indexed,
         context::{Context, PinnedBank},
         error::{Reply, invalid, refused},
         params::{bank, bank_of, parse, with_context},
-        scans::{Found, Scan},
-        table::{Table, Work},
+        scans::{Scan, ScannedAccount},
+        table::{MethodTable, Work},
     },
     serde::{Serialize, Serializer},
     solana_account::{AccountSharedData, ReadableAccount},
@@ -30,7 +30,7 @@ use {
 };
 
 /// Adds the account methods to `table`.
-pub fn register(table: &mut Table) {
+pub fn register(table: &mut MethodTable) {
     table.quick("getBalance", |params, context| {
         let (key, config): (String, Option<RpcContextConfig>) = params.read(1..=2)?;
         let key = parse(&key)?;
@@ -61,10 +61,10 @@ pub fn register(table: &mut Table) {
         let slice = config.data_slice;
         // Each account may need a disk read.
         if keys.len() > FEW_ACCOUNTS {
-            return Ok(Work::Long(Box::new(move |context| several(context, bank, keys, encoding, slice))));
+            return Ok(Work::Long(Box::new(move |context| lazy_accounts(context, bank, keys, encoding, slice))));
         }
         let bytes = keys.iter().map(|key| bytes(&bank.account(key))).sum();
-        Work::of(bytes, context, move |context| several(context, bank, keys, encoding, slice))
+        Work::of(bytes, context, move |context| lazy_accounts(context, bank, keys, encoding, slice))
     });
     table.scan("getProgramAccounts", |params, context, scan| {
         let (program, config): (String, Option<RpcProgramAccountsConfig>) = params.read(1..=2)?;
@@ -84,7 +84,7 @@ fn bytes(account: &Option<AccountSharedData>) -> usize {
 }
 
 /// Loads and encodes one account at a time while the response is written, because a hundred may have a gigabyte.
-pub(super) struct Several {
+pub(super) struct LazyAccounts {
     pub bank: PinnedBank,
     pub keys: Vec<Pubkey>,
     /// The results of a simulation, which are shown in place of the bank's accounts.
@@ -93,7 +93,7 @@ pub(super) struct Several {
     pub slice: Option<UiDataSliceConfig>,
 }
 
-impl Serialize for Several {
+impl Serialize for LazyAccounts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self { bank, keys, changed, encoding, slice } = self;
         serializer.collect_seq(keys.iter().map(|key| {
@@ -104,13 +104,13 @@ impl Serialize for Several {
     }
 }
 
-fn several(
+fn lazy_accounts(
     context: &Context,
     bank: PinnedBank,
     keys: Vec<Pubkey>,
     encoding: UiAccountEncoding,
     slice: Option<UiDataSliceConfig>,
-) -> Reply<Response<Several>> {
+) -> Reply<Response<LazyAccounts>> {
     if is_base58(encoding) {
         keys.iter().filter_map(|key| bank.account(key)).try_for_each(|account| check_base58(&account, slice))?;
     }
@@ -120,7 +120,7 @@ fn several(
         let accounts = keys.iter().filter_map(|key| bank.account(key));
         responses.ensure_room(accounts.map(|account| encoded_bytes_min(&account, encoding, slice)).sum())?;
     }
-    Ok(with_context(&bank.clone(), Several { bank, keys, changed: Vec::new(), encoding, slice }))
+    Ok(with_context(&bank.clone(), LazyAccounts { bank, keys, changed: Vec::new(), encoding, slice }))
 }
 
 fn program_accounts(
@@ -133,7 +133,7 @@ fn program_accounts(
     let account_config = config.account_config;
     let bank = bank(context, account_config.commitment, account_config.min_context_slot)?;
     let by_token = tokens::refine(owner, &mut filters)?;
-    check_indexed(&context.account_index, by_token.into_iter().chain([(IndexedBy::Program, *owner)]))?;
+    check_indexed(&context.account_index, by_token.into_iter().chain([(IndexKind::Program, *owner)]))?;
     let selection = by_token.into_iter().fold(Selection::program(*owner), Selection::and);
     let is_wanted = |account: &AccountSharedData| filters.iter().all(|filter| matches(filter, account));
     let accounts = find(scan, &bank, &selection, is_wanted, &account_config)?;
@@ -193,7 +193,7 @@ pub fn find(
     if is_base58(encoding) {
         found.iter().try_for_each(|found| check_base58(&found.account, None))?;
     }
-    let keyed = |Found { key, account, space }| RpcKeyedAccount {
+    let keyed = |ScannedAccount { key, account, space }| RpcKeyedAccount {
         pubkey: key.to_string(),
         account: UiAccount { space: Some(space), ..show(bank, &key, &account, encoding, late_slice) },
     };
@@ -284,7 +284,7 @@ fn substitute_for_parsing(account: &AccountSharedData) -> Option<AccountSharedDa
         return Some(substitute);
     }
     // The decoder knows vote accounts up to version 4.
-    VoteAccount::parse(account).ok()?.in_v4()
+    VoteAccount::parse(account).ok()?.to_v4()
 }
 
 /// Agave request.rs: MAX_GET_PROGRAM_ACCOUNT_FILTERS; system-interface: MAX_PERMITTED_DATA_LENGTH.

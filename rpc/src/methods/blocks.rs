@@ -6,7 +6,7 @@ use {
         encode,
         error::{Error, Reply, block_cleaned_up, block_not_available, invalid, not_encodable, slot_skipped},
         params::{at_least_confirmed, bank_of, check_encoding, parse},
-        table::Table,
+        table::MethodTable,
     },
     solana_commitment_config::CommitmentConfig,
     solana_rpc_client_types::{
@@ -18,7 +18,7 @@ use {
 };
 
 /// Adds the block methods to `table`.
-pub fn register(table: &mut Table) {
+pub fn register(table: &mut MethodTable) {
     table.slow("getBlock", |params, context| {
         let (slot, config): (Slot, Option<RpcEncodingConfigWrapper<RpcBlockConfig>>) = params.read(1..=2)?;
         let found = block(context, slot, config.map(|config| config.convert_to_current()).unwrap_or_default());
@@ -108,7 +108,7 @@ fn prioritization_fees(context: &Context, keys: &[Pubkey]) -> Vec<RpcPrioritizat
     let blocks = context.history.prices(tip.slot()).into_iter();
     let mut fees: Vec<_> = blocks
         .filter(|(slot, _)| context.is_on_chain(&tip, *slot))
-        .map(|(slot, prices)| RpcPrioritizationFee { slot, prioritization_fee: prices.to_write(keys) })
+        .map(|(slot, prices)| RpcPrioritizationFee { slot, prioritization_fee: prices.price_to_write(keys) })
         .take(FEE_BLOCKS)
         .collect();
     fees.reverse();

@@ -6,7 +6,7 @@ use {
         context::{Context, Health},
         error::{Error, Reply, invalid, no_slot_history, no_snapshot, unhealthy},
         params::{bank_of, parse, with_context},
-        table::Table,
+        table::MethodTable,
     },
     serde_json::json,
     solana_account::ReadableAccount,
@@ -21,13 +21,13 @@ use {
     solana_sdk_ids::sysvar,
     solana_slot_history::{Check, SlotHistory},
     std::collections::HashMap,
-    tandem_bank::{Bank, Certificate},
+    tandem_bank::{Bank, GenesisCertificate},
     tandem_chain::SAMPLES_MAX,
     tandem_types::{AGAVE_RELEASE, Pubkey, Slot},
 };
 
 /// Adds the node and cluster methods to `table`.
-pub fn register(table: &mut Table) {
+pub fn register(table: &mut MethodTable) {
     table.quick("getHealth", |params, context| {
         params.none()?;
         health_reply((context.health)()).map(|()| "ok")
@@ -66,7 +66,7 @@ pub fn register(table: &mut Table) {
     table.quick("getAgGenesisCert", |params, context| {
         params.none()?;
         // The result is null under Tower BFT.
-        Ok(context.bank(None).alpenglow_certificate().map(|Certificate { slot, block, signature, signers }| {
+        Ok(context.bank(None).alpenglow_certificate().map(|GenesisCertificate { slot, block, signature, signers }| {
             json!({
                 "block": { "slot": slot, "blockId": block.0.to_bytes() },
                 "signature": { "signature": signature.as_slice(), "bitmap": signers },

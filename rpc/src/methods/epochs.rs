@@ -6,10 +6,10 @@ use {
         context::Context,
         error::{
             Reply, block_cleaned_up, block_not_available, invalid, no_epoch_boundary, no_leader, refused,
-            rewards_are_paid,
+            rewards_period_active,
         },
         params::{at_least_confirmed, bank, bank_of, parse, with_context},
-        table::Table,
+        table::MethodTable,
     },
     agave_feature_set::{block_revenue_sharing, commission_rate_in_basis_points, upgrade_bpf_stake_program_to_v5},
     serde::Serialize,
@@ -28,7 +28,7 @@ use {
 };
 
 /// Adds the epoch methods to `table`.
-pub fn register(table: &mut Table) {
+pub fn register(table: &mut MethodTable) {
     table.quick("getEpochInfo", |params, context| {
         let bank = bank_of(context, params.optional()?)?;
         let (epoch, slot_index) = bank.epoch_schedule().get_epoch_and_slot_index(bank.slot());
@@ -230,7 +230,7 @@ fn inflation_rewards(
         }
         let Some(slot) = paying.get(reward_partition(address, partitions, &boundary.previous_blockhash)) else {
             let complete = boundary.block_height.saturating_add(partitions as u64).saturating_add(1);
-            return Err(rewards_are_paid(bank.slot(), bank.block_height(), complete));
+            return Err(rewards_period_active(bank.slot(), bank.block_height(), complete));
         };
         let rewards = match read.entry(*slot) {
             Entry::Occupied(known) => known.into_mut(),

@@ -6,7 +6,7 @@ use {
         encode,
         error::{Reply, invalid, not_encodable, transaction_not_found},
         params::{at_least_confirmed, bank, check_encoding, parse, with_context},
-        table::Table,
+        table::MethodTable,
     },
     solana_commitment_config::CommitmentConfig,
     solana_rpc_client_types::{
@@ -21,12 +21,12 @@ use {
     },
     std::ops::Range,
     tandem_bank::Bank,
-    tandem_chain::Found,
+    tandem_chain::LocatedTransaction,
     tandem_types::{Pubkey, Signature, Slot},
 };
 
 /// Adds the transaction history methods to `table`.
-pub fn register(table: &mut Table) {
+pub fn register(table: &mut MethodTable) {
     table.slow("getSignatureStatuses", |params, context| {
         let (signatures, config): (Vec<String>, Option<RpcSignatureStatusConfig>) = params.read(1..=2)?;
         if signatures.len() > STATUSES_MAX {
@@ -112,7 +112,7 @@ fn signatures_for_address(
         found.map(|found| (found.slot, found.index)).ok_or_else(|| transaction_not_found(&signature))
     };
     let (before, until) = (before.map(place).transpose()?, until.map(place).transpose()?);
-    let is_wanted = |place: Place| {
+    let is_wanted = |place: Position| {
         // The older transactions in the block of `before` count even if `until` is newer (blockstore.rs:
         // get_confirmed_signatures_for_address2).
         let is_of_before = before.is_some_and(|before| place.0 == before.0);
@@ -125,14 +125,14 @@ fn signatures_for_address(
     let older = (0, 0)..blocks.last().map_or((newest.saturating_add(1), 0), |oldest| (oldest.slot, 0));
     let blocks = blocks.iter().filter(|block| context.is_on_chain(&tip, block.slot));
     let all = blocks.flat_map(|block| (0..block.transactions.len()).rev().map(move |index| (block, index)));
-    let mut found: Vec<Found> = all
+    let mut found: Vec<LocatedTransaction> = all
         .filter(|(block, index)| is_wanted((block.slot, *index)))
         .filter(|(block, index)| block.transactions[*index].names(address))
         .filter_map(|(block, index)| block.found(index))
         .take(limit)
         .collect();
     let range = within(older, before, until);
-    found.extend(context.history.older_of(address, range, limit - found.len()));
+    found.extend(context.history.stored_for_address(address, range, limit - found.len()));
     if found.is_empty() {
         context.check_history()?;
     }
@@ -140,10 +140,10 @@ fn signatures_for_address(
     Ok(found.iter().map(|found| shown(found, found.slot <= finalized)).collect())
 }
 
-type Place = (Slot, usize);
+type Position = (Slot, usize);
 
 /// Narrows a range of transaction positions by `before` and `until`, as `signatures_for_address` does in memory.
-fn within(places: Range<Place>, before: Option<Place>, until: Option<Place>) -> Range<Place> {
+fn within(places: Range<Position>, before: Option<Position>, until: Option<Position>) -> Range<Position> {
     let end = before.map_or(places.end, |before| before.min(places.end));
     let start = match (until, before) {
         (Some(until), Some(before)) if until.0 > before.0 => (before.0, 0),
@@ -153,7 +153,7 @@ fn within(places: Range<Place>, before: Option<Place>, until: Option<Place>) -> 
     start.max(places.start)..end
 }
 
-fn shown(found: &Found, is_finalized: bool) -> RpcConfirmedTransactionStatusWithSignature {
+fn shown(found: &LocatedTransaction, is_finalized: bool) -> RpcConfirmedTransactionStatusWithSignature {
     let info = &found.record.info;
     RpcConfirmedTransactionStatusWithSignature {
         signature: info.signature.to_string(),

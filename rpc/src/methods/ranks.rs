@@ -5,7 +5,7 @@ use {
         context::Context,
         error::Reply,
         params::{bank, parse, with_context},
-        table::Table,
+        table::MethodTable,
     },
     serde::Deserialize,
     serde_json::{Value, json},
@@ -14,7 +14,7 @@ use {
 };
 
 /// Adds the rank map method to `table`.
-pub fn register(table: &mut Table) {
+pub fn register(table: &mut MethodTable) {
     // Early versions of agave 4.5 use the second name.
     for name in ["getVatActiveSetRankMap", "getRankMap"] {
         table.slow(name, |params, context| {

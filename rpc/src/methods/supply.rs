@@ -1,7 +1,7 @@
 //! The RPC methods for the supply and the largest accounts.
 
 use {
-    crate::{context::Context, error::Reply, params::with_context, scans::Scan, table::Table},
+    crate::{context::Context, error::Reply, params::with_context, scans::Scan, table::MethodTable},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_rpc_client_types::{
         config::{RpcLargestAccountsConfig, RpcLargestAccountsFilter, RpcSupplyConfig},
@@ -21,7 +21,7 @@ use {
 };
 
 /// Adds the supply methods to `table`.
-pub fn register(table: &mut Table) {
+pub fn register(table: &mut MethodTable) {
     table.scan("getSupply", |params, context, scan| {
         supply(context, scan, params.optional::<RpcSupplyConfig>()?.unwrap_or_default())
     });
@@ -78,7 +78,7 @@ fn largest_accounts(
         Some(RpcLargestAccountsFilter::Circulating) => !held_back.contains(key),
         Some(RpcLargestAccountsFilter::NonCirculating) => held_back.contains(key),
     };
-    let mut largest = Largest::default();
+    let mut largest = LargestAccounts::default();
     scan.visit(&bank, &Selection::default(), |key, account| {
         if is_wanted(key) {
             largest.offer(account.lamports(), *key);
@@ -90,9 +90,9 @@ fn largest_accounts(
 
 /// The twenty accounts with the largest amounts seen so far.
 #[derive(Default)]
-pub struct Largest(BinaryHeap<Reverse<(u64, Pubkey)>>);
+pub struct LargestAccounts(BinaryHeap<Reverse<(u64, Pubkey)>>);
 
-impl Largest {
+impl LargestAccounts {
     /// Adds an account, and drops the smallest if there are more than twenty.
     pub fn offer(&mut self, amount: u64, key: Pubkey) {
         self.0.push(Reverse((amount, key)));
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn the_twenty_largest_come_in_order() {
-        let mut largest = Largest::default();
+        let mut largest = LargestAccounts::default();
         (0..100u64).for_each(|amount| largest.offer(amount * 7 % 100, Pubkey::default()));
         let amounts: Vec<u64> = largest.descending().map(|(amount, _)| amount).collect();
         assert_eq!(amounts, (80..100).rev().collect::<Vec<u64>>());

@@ -1,16 +1,16 @@
 //! The RPC methods for SPL token balances, supplies and holders.
 
 use {
-    super::{accounts::find, supply::Largest},
+    super::{accounts::find, supply::LargestAccounts},
     crate::{
-        IndexedBy,
+        IndexKind,
         account_index::check_indexed,
         context::Context,
         error::{Reply, invalid},
         params::{bank, parse, with_context},
         protocol::Params,
         scans::Scan,
-        table::Table,
+        table::MethodTable,
     },
     solana_account::{AccountSharedData, ReadableAccount},
     solana_account_decoder::{
@@ -40,7 +40,7 @@ use {
 };
 
 /// Adds the token methods to `table`.
-pub fn register(table: &mut Table) {
+pub fn register(table: &mut MethodTable) {
     table.quick("getTokenAccountBalance", |params, context| {
         let (key, commitment): (String, Option<CommitmentConfig>) = params.read(1..=2)?;
         let key = parse(&key)?;
@@ -71,14 +71,14 @@ pub fn register(table: &mut Table) {
     });
     table.scan("getTokenAccountsByOwner", |params, context, scan| {
         let is_owned = |data: &[u8], owner: &Pubkey| key_at(data, OWNER_OFFSET) == Some(owner.as_array());
-        token_accounts(context, scan, params, |owner, _| Some((IndexedBy::TokenOwner, owner)), is_owned)
+        token_accounts(context, scan, params, |owner, _| Some((IndexKind::TokenOwner, owner)), is_owned)
     });
     table.scan("getTokenAccountsByDelegate", |params, context, scan| {
         let is_delegated = |data: &[u8], delegate: &Pubkey| {
             let has_delegate = data.get(DELEGATE_OFFSET..DELEGATE_OFFSET + 4) == Some(&[1, 0, 0, 0]);
             has_delegate && key_at(data, DELEGATE_OFFSET + 4) == Some(delegate.as_array())
         };
-        token_accounts(context, scan, params, |_, mint| mint.map(|mint| (IndexedBy::TokenMint, mint)), is_delegated)
+        token_accounts(context, scan, params, |_, mint| mint.map(|mint| (IndexKind::TokenMint, mint)), is_delegated)
     });
 }
 
@@ -92,9 +92,9 @@ fn largest_holders(
     if !is_token_program(&program) {
         return Err(invalid("Invalid param: not a Token mint"));
     }
-    let selection = Selection::program(program).and((IndexedBy::TokenMint, *mint));
+    let selection = Selection::program(program).and((IndexKind::TokenMint, *mint));
     check_indexed(&context.account_index, selection.keys())?;
-    let mut largest = Largest::default();
+    let mut largest = LargestAccounts::default();
     scan.visit(bank, &selection, |key, account| {
         if has_mint(account.data(), mint) {
             largest.offer(read_account(account).map_or(0, |token| token.amount), *key);
@@ -113,7 +113,7 @@ fn token_accounts(
     context: &Context,
     scan: &Scan<'_>,
     params: Params,
-    found_by: impl Fn(Pubkey, Option<Pubkey>) -> Option<(IndexedBy, Pubkey)>,
+    found_by: impl Fn(Pubkey, Option<Pubkey>) -> Option<(IndexKind, Pubkey)>,
     is_of: impl Fn(&[u8], &Pubkey) -> bool,
 ) -> Reply<Response<Vec<RpcKeyedAccount>>> {
     let (who, filter, config): (String, RpcTokenAccountsFilter, Option<RpcAccountInfoConfig>) = params.read(2..=3)?;
@@ -164,7 +164,7 @@ pub fn show(bank: &Bank, key: &Pubkey, account: &AccountSharedData) -> UiAccount
 
 /// Returns the token index and key that agave would use for these filters. A key must have 32 bytes, and an added
 /// filter excludes uninitialized accounts (rpc.rs: get_spl_token_owner_filter, get_spl_token_mint_filter).
-pub fn refine(program: &Pubkey, filters: &mut Vec<RpcFilterType>) -> Reply<Option<(IndexedBy, Pubkey)>> {
+pub fn refine(program: &Pubkey, filters: &mut Vec<RpcFilterType>) -> Reply<Option<(IndexKind, Pubkey)>> {
     if !is_token_program(program) {
         return Ok(None);
     }
@@ -177,7 +177,7 @@ pub fn refine(program: &Pubkey, filters: &mut Vec<RpcFilterType>) -> Reply<Optio
         RpcFilterType::Memcmp(_) => bytes_at(filter, ACCOUNT_BYTES) == Some(vec![AccountType::Account as u8]),
         RpcFilterType::TokenAccountState => true,
     };
-    for (by, what, offset) in [(IndexedBy::TokenOwner, "owner", OWNER_OFFSET), (IndexedBy::TokenMint, "mint", 0)] {
+    for (by, what, offset) in [(IndexKind::TokenOwner, "owner", OWNER_OFFSET), (IndexKind::TokenMint, "mint", 0)] {
         let keys: Vec<Vec<u8>> = filters.iter().filter_map(|filter| bytes_at(filter, offset)).collect();
         if let Some(odd) = keys.iter().find(|key| key.len() != PUBKEY_BYTES) {
             let length = odd.len();

@@ -1,13 +1,13 @@
 //! The RPC methods for blockhashes, fees, airdrops, and sending and simulating transactions.
 
 use {
-    super::{accounts::Several, cluster::health_reply},
+    super::{accounts::LazyAccounts, cluster::health_reply},
     crate::{
         context::{Context, Health, PinnedBank, Submission},
         encode,
         error::{Reply, internal, invalid, preflight, refused},
         params::{bank, bank_of, message, parse, transaction, with_context},
-        table::{Table, Work},
+        table::{MethodTable, Work},
     },
     serde::{
         Serialize, Serializer,
@@ -38,7 +38,7 @@ use {
 const PREFLIGHT_SLOTS_BEHIND_MAX: u64 = 128;
 
 /// Adds the methods that send and simulate transactions to `table`.
-pub fn register(table: &mut Table) {
+pub fn register(table: &mut MethodTable) {
     table.quick("getLatestBlockhash", |params, context| {
         let bank = bank_of(context, params.optional()?)?;
         Ok(with_context(&bank, latest_blockhash(&bank)))
@@ -173,7 +173,11 @@ fn submit(context: &Context, submission: Submission) -> Reply<String> {
     Ok(signature)
 }
 
-fn simulate(context: &Context, text: &str, config: RpcSimulateTransactionConfig) -> Reply<Response<Simulated>> {
+fn simulate(
+    context: &Context,
+    text: &str,
+    config: RpcSimulateTransactionConfig,
+) -> Reply<Response<SimulationResponse>> {
     let inner_encoding = config.inner_instructions_encoding.unwrap_or(UiTransactionEncoding::JsonParsed);
     if ![UiTransactionEncoding::Json, UiTransactionEncoding::JsonParsed].contains(&inner_encoding) {
         return Err(invalid(format!(
@@ -195,7 +199,7 @@ fn simulate(context: &Context, text: &str, config: RpcSimulateTransactionConfig)
         Ok(prepared) => prepared,
         Err(error) => {
             let result = RpcSimulateTransactionResult { replacement_blockhash: replacement, ..failed(error) };
-            return Ok(with_context(&bank, Simulated { result, accounts: None }));
+            return Ok(with_context(&bank, SimulationResponse { result, accounts: None }));
         }
     };
     let simulation = match is_signed {
@@ -207,16 +211,16 @@ fn simulate(context: &Context, text: &str, config: RpcSimulateTransactionConfig)
         replacement_blockhash: replacement,
         ..simulated(simulation, &prepared, inner_encoding)
     };
-    Ok(with_context(&bank, Simulated { result, accounts }))
+    Ok(with_context(&bank, SimulationResponse { result, accounts }))
 }
 
 /// The result of a simulation, whose accounts are encoded one at a time while the response is written.
-struct Simulated {
+struct SimulationResponse {
     result: RpcSimulateTransactionResult,
-    accounts: Option<Several>,
+    accounts: Option<LazyAccounts>,
 }
 
-impl Serialize for Simulated {
+impl Serialize for SimulationResponse {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Some(accounts) = &self.accounts else { return self.result.serialize(serializer) };
         let fields = serde_json::to_value(&self.result).map_err(S::Error::custom)?;
@@ -237,7 +241,7 @@ fn post_accounts(
     prepared: &PreparedTx,
     simulation: &SimulationResult,
     wanted: &RpcSimulateTransactionAccountsConfig,
-) -> Reply<Several> {
+) -> Reply<LazyAccounts> {
     let encoding = wanted.encoding.unwrap_or(UiAccountEncoding::Base64);
     if matches!(encoding, UiAccountEncoding::Binary | UiAccountEncoding::Base58) {
         return Err(invalid("base58 encoding not supported"));
@@ -253,7 +257,7 @@ fn post_accounts(
         let changed = simulation.post_accounts.iter().map(|(key, account)| (*key, Some(account.clone())));
         (wanted.addresses.iter().map(|text| parse(text)).collect::<Reply<_>>()?, changed.collect())
     };
-    Ok(Several { bank: bank.clone(), keys, changed, encoding, slice: None })
+    Ok(LazyAccounts { bank: bank.clone(), keys, changed, encoding, slice: None })
 }
 
 fn simulated(

@@ -1,7 +1,7 @@
 //! Subscriptions to slots, roots and votes. They take no parameters, so each has at most one task.
 
 use {
-    super::{Channel, Hub, wanted::Wanted},
+    super::{Channel, RpcSubscriptions, wanted::SubscriptionParams},
     crate::context::Context,
     serde::Serialize,
     solana_rpc_client_types::response::{RpcVote, SlotInfo, SlotTransactionStats, SlotUpdate},
@@ -9,25 +9,25 @@ use {
         sync::Arc,
         time::{SystemTime, UNIX_EPOCH},
     },
-    tandem_chain::{ChainEvent, VoteSeen},
+    tandem_chain::{ChainEvent, ObservedVote},
     tandem_types::Slot,
     tokio::sync::broadcast::{Receiver, error::RecvError},
 };
 
 /// Starts the channel's task. It gets every event that is sent after this call.
-pub fn start(hub: Hub, channel: Arc<Channel>) {
+pub fn start(hub: RpcSubscriptions, channel: Arc<Channel>) {
     let context = &hub.0.context;
     let events = || context.events.subscribe();
     match channel.wanted {
-        Wanted::Vote => tokio::spawn(serve(hub.clone(), channel, context.votes.subscribe(), vote)),
-        Wanted::Root => tokio::spawn(serve(hub.clone(), channel, events(), root)),
-        Wanted::Slot => tokio::spawn(serve(hub.clone(), channel, events(), slot)),
+        SubscriptionParams::Vote => tokio::spawn(serve(hub.clone(), channel, context.votes.subscribe(), vote)),
+        SubscriptionParams::Root => tokio::spawn(serve(hub.clone(), channel, events(), root)),
+        SubscriptionParams::Slot => tokio::spawn(serve(hub.clone(), channel, events(), slot)),
         _ => tokio::spawn(serve(hub.clone(), channel, events(), slot_update)),
     };
 }
 
 async fn serve<E: Clone, T: Serialize + Send>(
-    hub: Hub,
+    hub: RpcSubscriptions,
     channel: Arc<Channel>,
     mut events: Receiver<E>,
     convert: fn(&E, &Context) -> Option<T>,
@@ -41,7 +41,7 @@ async fn serve<E: Clone, T: Serialize + Send>(
             Ok(Some(notification)) => hub.publish_in_parallel(&channel, notification).await,
             Ok(None) => {}
             // No node sees all votes, so a subscriber cannot count on that.
-            Err(RecvError::Lagged(_)) if channel.wanted == Wanted::Vote => {}
+            Err(RecvError::Lagged(_)) if channel.wanted == SubscriptionParams::Vote => {}
             Err(RecvError::Lagged(_) | RecvError::Closed) => return hub.disconnect(&channel),
         }
     }
@@ -57,7 +57,7 @@ fn root(event: &ChainEvent, _: &Context) -> Option<Slot> {
     Some(slot)
 }
 
-fn vote(vote: &Arc<VoteSeen>, _: &Context) -> Option<RpcVote> {
+fn vote(vote: &Arc<ObservedVote>, _: &Context) -> Option<RpcVote> {
     Some(RpcVote {
         vote_pubkey: vote.vote_account.to_string(),
         slots: vote.slots.clone(),

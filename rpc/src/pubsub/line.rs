@@ -18,13 +18,13 @@ use {
 };
 
 #[derive(Clone)]
-pub struct Line(Arc<Mutex<State>>);
+pub struct Connection(Arc<Mutex<State>>);
 
 struct State {
     stream: TokioIo<Upgraded>,
     /// The rest of a partly written message, which must be written before anything else.
     rest: Bytes,
-    waiting: VecDeque<News>,
+    waiting: VecDeque<Frames>,
     /// The client's subscriptions, by subscription id.
     channels: HashMap<u64, (Arc<Channel>, Count)>,
     /// The waker of the connection's task while it is idle. Only then may notifiers write directly.
@@ -34,14 +34,14 @@ struct State {
 
 /// The WebSocket frames of one subscription's notifications. They expire if the client falls too far behind.
 #[derive(Clone)]
-pub struct News {
+pub struct Frames {
     pub subscription: u64,
     pub frames: Weak<Bytes>,
     /// Whether the subscription ends with these notifications.
     pub is_last: bool,
 }
 
-impl Line {
+impl Connection {
     /// Wraps a connection that was just upgraded to WebSocket.
     pub fn new(stream: TokioIo<Upgraded>) -> Self {
         let (rest, waiting, channels) = (Bytes::new(), VecDeque::new(), HashMap::new());
@@ -54,17 +54,17 @@ impl Line {
     }
 
     /// Writes or queues notifications. As in agave, a slow client is disconnected, because a silent gap would be worse.
-    pub fn tell(&self, news: News) {
+    pub fn notify(&self, batch: Frames) {
         let mut state = lock(&self.0);
         let state = &mut *state;
         if !state.rest.is_empty() || state.idle.is_none() {
-            state.is_lost |= state.waiting.len() >= NEWS_WAITING_MAX;
+            state.is_lost |= state.waiting.len() >= BACKLOG_MAX;
             if !state.is_lost {
-                state.waiting.push_back(news);
+                state.waiting.push_back(batch);
             }
             return;
         }
-        let told = state.begin(&news).map(|()| state.write(&mut Context::from_waker(Waker::noop())));
+        let told = state.begin(&batch).map(|()| state.write(&mut Context::from_waker(Waker::noop())));
         if !matches!(told, Ok(Poll::Ready(Ok(())))) {
             state.is_lost = !matches!(told, Ok(Poll::Pending));
             // The connection's task waits until the socket is writable, or closes it.
@@ -98,9 +98,9 @@ impl Line {
         poll_fn(|context| {
             let mut state = lock(&self.0);
             if state.rest.is_empty()
-                && let Some(news) = state.waiting.pop_front()
+                && let Some(batch) = state.waiting.pop_front()
             {
-                state.begin(&news)?;
+                state.begin(&batch)?;
             }
             state.write(context)
         })
@@ -120,12 +120,12 @@ impl Line {
     }
 
     /// Adds a subscription, so that the client gets the channel's notifications.
-    pub fn begins(&self, channel: Arc<Channel>, counted: Count) {
+    pub fn add_subscription(&self, channel: Arc<Channel>, counted: Count) {
         lock(&self.0).channels.insert(channel.id, (channel, counted));
     }
 
     /// Removes a subscription and returns its channel, or `None` if it is unknown or has already ended.
-    pub fn ends(&self, subscription: u64) -> Option<Arc<Channel>> {
+    pub fn remove_subscription(&self, subscription: u64) -> Option<Arc<Channel>> {
         lock(&self.0).channels.remove(&subscription).map(|(channel, _)| channel)
     }
 
@@ -137,12 +137,12 @@ impl Line {
 
 impl State {
     /// Makes these frames the next to write, unless their subscription has ended. Fails if they have expired.
-    fn begin(&mut self, news: &News) -> io::Result<()> {
-        if self.channels.contains_key(&news.subscription) {
-            self.rest = news.frames.upgrade().ok_or(io::ErrorKind::TimedOut)?.as_ref().clone();
+    fn begin(&mut self, batch: &Frames) -> io::Result<()> {
+        if self.channels.contains_key(&batch.subscription) {
+            self.rest = batch.frames.upgrade().ok_or(io::ErrorKind::TimedOut)?.as_ref().clone();
         }
-        if news.is_last {
-            self.channels.remove(&news.subscription);
+        if batch.is_last {
+            self.channels.remove(&batch.subscription);
         }
         Ok(())
     }
@@ -159,13 +159,13 @@ impl State {
     }
 }
 
-impl AsyncRead for Line {
+impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut lock(&self.0).stream).poll_read(context, buffer)
     }
 }
 
-impl AsyncWrite for Line {
+impl AsyncWrite for Connection {
     /// Accepts all of `bytes`, which are whole frames, so that no notification is written into the middle of a frame.
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let mut state = lock(&self.0);
@@ -187,4 +187,4 @@ impl AsyncWrite for Line {
 }
 
 /// The longest backlog of a connection. It holds several full blocks for a subscriber to all logs.
-const NEWS_WAITING_MAX: usize = 1 << 16;
+const BACKLOG_MAX: usize = 1 << 16;

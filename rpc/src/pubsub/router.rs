@@ -5,15 +5,15 @@
 
 use {
     super::{
-        Channel, Hub, lock,
+        Channel, RpcSubscriptions, lock,
         routes::{Route, Routes},
-        wanted::Wanted,
+        wanted::SubscriptionParams,
     },
     crate::context::PinnedBank,
     solana_commitment_config::CommitmentConfig,
     std::{collections::BTreeSet, future::pending, sync::Arc},
     tandem_accounts::WriteWatch,
-    tandem_chain::{Arrived, ChainEvent},
+    tandem_chain::{ChainEvent, ReceivedSignatures},
     tandem_types::{Hash, Slot},
     tokio::{
         sync::{
@@ -39,14 +39,19 @@ pub enum Kind {
 
 impl Topic {
     /// Returns `None` for subscriptions that do not depend on the content of blocks.
-    pub fn of(wanted: &Wanted) -> Option<Self> {
+    pub fn of(wanted: &SubscriptionParams) -> Option<Self> {
         Some(match *wanted {
-            Wanted::Account { commitment, .. } => Self(Kind::Account, commitment),
-            Wanted::Program { commitment, .. } => Self(Kind::Program, commitment),
-            Wanted::Logs { commitment, .. } => Self(Kind::Logs, commitment),
-            Wanted::Block(ref block) => Self(Kind::Block, block.commitment),
-            Wanted::Signature { commitment, with_arrival, .. } => Self(Kind::Signature { with_arrival }, commitment),
-            Wanted::Slot | Wanted::SlotsUpdates | Wanted::Root | Wanted::Vote => return None,
+            SubscriptionParams::Account { commitment, .. } => Self(Kind::Account, commitment),
+            SubscriptionParams::Program { commitment, .. } => Self(Kind::Program, commitment),
+            SubscriptionParams::Logs { commitment, .. } => Self(Kind::Logs, commitment),
+            SubscriptionParams::Block(ref block) => Self(Kind::Block, block.commitment),
+            SubscriptionParams::Signature { commitment, with_arrival, .. } => {
+                Self(Kind::Signature { with_arrival }, commitment)
+            }
+            SubscriptionParams::Slot
+            | SubscriptionParams::SlotsUpdates
+            | SubscriptionParams::Root
+            | SubscriptionParams::Vote => return None,
         })
     }
 }
@@ -58,7 +63,7 @@ pub enum Change {
 }
 
 struct Router {
-    hub: Hub,
+    hub: RpcSubscriptions,
     topic: Topic,
     routes: Routes,
     watch: Option<WriteWatch>,
@@ -70,7 +75,7 @@ struct Router {
 }
 
 /// Starts a router, which ends when it has no subscription left.
-pub fn start(hub: &Hub, topic: Topic) -> UnboundedSender<Change> {
+pub fn start(hub: &RpcSubscriptions, topic: Topic) -> UnboundedSender<Change> {
     let (context, Topic(kind, commitment)) = (&hub.0.context, topic);
     let (changes, inbox) = mpsc::unbounded_channel();
     // The router listens before it looks at the chain, so that it misses no block after the one that it sees.
@@ -90,7 +95,7 @@ async fn run(
     mut router: Router,
     mut inbox: UnboundedReceiver<Change>,
     mut events: Receiver<ChainEvent>,
-    mut arrivals: Option<Receiver<Arc<Arrived>>>,
+    mut arrivals: Option<Receiver<Arc<ReceivedSignatures>>>,
 ) -> Option<()> {
     loop {
         let mut changes = Vec::new();
@@ -119,7 +124,7 @@ async fn run(
 }
 
 /// Awaits the next received signatures. Missed ones are skipped, because subscribers still get the final result.
-async fn next_arrival(arrivals: &mut Option<Receiver<Arc<Arrived>>>) -> Option<Arc<Arrived>> {
+async fn next_arrival(arrivals: &mut Option<Receiver<Arc<ReceivedSignatures>>>) -> Option<Arc<ReceivedSignatures>> {
     match arrivals {
         Some(arrivals) => arrivals.recv().await.ok(),
         None => pending().await,
@@ -131,7 +136,7 @@ impl Router {
         &mut self,
         mut changes: Vec<Change>,
         inbox: &mut UnboundedReceiver<Change>,
-        arrivals: &mut Option<Receiver<Arc<Arrived>>>,
+        arrivals: &mut Option<Receiver<Arc<ReceivedSignatures>>>,
     ) {
         let context = self.hub.0.context.clone();
         // Subscribers look at the chain under this lock too. So those in `changes` saw no later block than `tip`, and

@@ -2,9 +2,9 @@
 
 use {
     super::{
-        Channel, Hub,
+        Channel, RpcSubscriptions,
         router::Kind,
-        wanted::{Mentioned, Wanted, WantedBlock},
+        wanted::{BlockParams, LogsFilter, SubscriptionParams},
     },
     crate::{encode, methods::accounts},
     solana_account::{AccountSharedData, ReadableAccount},
@@ -19,7 +19,7 @@ use {
         sync::Arc,
     },
     tandem_bank::Bank,
-    tandem_chain::{Arrived, BlockRecord, TransactionRecord},
+    tandem_chain::{BlockRecord, ReceivedSignatures, TransactionRecord},
     tandem_types::{Pubkey, Signature, Slot},
 };
 
@@ -31,13 +31,13 @@ enum Key {
 }
 
 impl Key {
-    fn of(wanted: &Wanted) -> Self {
+    fn of(wanted: &SubscriptionParams) -> Self {
         match *wanted {
-            Wanted::Account { key, .. }
-            | Wanted::Program { program: key, .. }
-            | Wanted::Logs { of: Mentioned::Account(key), .. }
-            | Wanted::Block(WantedBlock { mentioned: Some(key), .. }) => Self::Address(key),
-            Wanted::Signature { signature, .. } => Self::Signature(signature),
+            SubscriptionParams::Account { key, .. }
+            | SubscriptionParams::Program { program: key, .. }
+            | SubscriptionParams::Logs { of: LogsFilter::Account(key), .. }
+            | SubscriptionParams::Block(BlockParams { mentioned: Some(key), .. }) => Self::Address(key),
+            SubscriptionParams::Signature { signature, .. } => Self::Signature(signature),
             _ => Self::All,
         }
     }
@@ -55,14 +55,20 @@ impl Route {
     /// Returns the route of a subscription that begins after `bank`.
     pub fn new(channel: Arc<Channel>, bank: &Bank) -> Self {
         let written_in = match &channel.wanted {
-            Wanted::Account { key, .. } => bank.account_with_slot(key).map(|(_, slot)| slot),
+            SubscriptionParams::Account { key, .. } => bank.account_with_slot(key).map(|(_, slot)| slot),
             _ => None,
         };
         Self { channel, after: bank.slot(), written_in }
     }
 
-    fn send_account(&mut self, hub: &Hub, tip: &Bank, slot: Slot, found: Option<(AccountSharedData, Slot)>) {
-        let Wanted::Account { key, encoding, .. } = &self.channel.wanted else { return };
+    fn send_account(
+        &mut self,
+        hub: &RpcSubscriptions,
+        tip: &Bank,
+        slot: Slot,
+        found: Option<(AccountSharedData, Slot)>,
+    ) {
+        let SubscriptionParams::Account { key, encoding, .. } = &self.channel.wanted else { return };
         // As in agave, every write is sent, even one that changes nothing, unless the account stays absent.
         if found.is_some() || self.written_in.is_some() {
             self.written_in = found.as_ref().map(|(_, slot)| *slot);
@@ -74,7 +80,7 @@ impl Route {
 
 /// Holds the subscriptions of one router by the key that they wait for, and then by their id.
 pub struct Routes {
-    hub: Hub,
+    hub: RpcSubscriptions,
     by_key: HashMap<Key, BTreeMap<u64, Route>>,
     /// The first slot of a fork that was left, until its writes are taken back.
     abandoned: Option<Slot>,
@@ -82,7 +88,7 @@ pub struct Routes {
 
 impl Routes {
     /// Creates an empty table.
-    pub fn new(hub: Hub) -> Self {
+    pub fn new(hub: RpcSubscriptions) -> Self {
         Self { hub, by_key: HashMap::new(), abandoned: None }
     }
 
@@ -123,7 +129,7 @@ impl Routes {
     pub fn send_rollbacks(&mut self, tip: &Bank) {
         let Some(abandoned) = self.abandoned.take() else { return };
         for route in self.by_key.values_mut().flat_map(BTreeMap::values_mut) {
-            if let Wanted::Account { key, .. } = &route.channel.wanted
+            if let SubscriptionParams::Account { key, .. } = &route.channel.wanted
                 && route.written_in.is_none_or(|slot| slot >= abandoned)
                 && let found = tip.account_with_slot(key)
                 && found.as_ref().map(|(_, slot)| *slot) != route.written_in
@@ -134,7 +140,7 @@ impl Routes {
     }
 
     /// Tells subscribers that their transactions are in a block that is being received.
-    pub fn send_arrival(&self, arrived: &Arrived) {
+    pub fn send_arrival(&self, arrived: &ReceivedSignatures) {
         let result = || RpcSignatureResult::ReceivedSignature(ReceivedSignatureResult::ReceivedSignature);
         for route in arrived.signatures.iter().flat_map(|signature| self.waiting(Key::Signature(*signature), Slot::MAX))
         {
@@ -188,7 +194,7 @@ impl Routes {
     fn send_programs(&self, slot: Slot, tip: &Bank, writes: &[(Pubkey, AccountSharedData)]) {
         let existing = writes.iter().filter(|(_, account)| account.lamports() > 0);
         self.for_each_group(slot, existing.map(|write| (Key::Address(*write.1.owner()), write)), |channel, writes| {
-            let Wanted::Program { filters, encoding, .. } = &channel.wanted else { return };
+            let SubscriptionParams::Program { filters, encoding, .. } = &channel.wanted else { return };
             let wanted = writes.iter().filter(|(_, account)| filters.iter().all(|one| accounts::matches(one, account)));
             let keyed = wanted.map(|(key, account)| RpcKeyedAccount {
                 pubkey: key.to_string(),
@@ -200,8 +206,10 @@ impl Routes {
 
     fn send_logs(&self, slot: Slot, block: &BlockRecord) {
         self.for_each_group(slot, by_mention(block), |channel, records| {
-            let skips_votes =
-                matches!(channel.wanted, Wanted::Logs { of: Mentioned::Anybody { with_votes: false }, .. });
+            let skips_votes = matches!(
+                channel.wanted,
+                SubscriptionParams::Logs { of: LogsFilter::Anybody { with_votes: false }, .. }
+            );
             let infos = records.iter().map(|record| &record.info).filter(|info| !(skips_votes && info.is_simple_vote));
             let logs = infos.map(|info| RpcLogsResponse {
                 signature: info.signature.to_string(),
@@ -214,7 +222,7 @@ impl Routes {
 
     fn send_whole_block(&self, slot: Slot, block: &BlockRecord) {
         let send = |channel: &Channel| {
-            let Wanted::Block(wanted) = &channel.wanted else { return };
+            let SubscriptionParams::Block(wanted) = &channel.wanted else { return };
             let options = BlockEncodingOptions {
                 transaction_details: wanted.details,
                 show_rewards: wanted.with_rewards,
@@ -252,8 +260,9 @@ fn by_mention(block: &BlockRecord) -> impl Iterator<Item = (Key, &TransactionRec
 }
 
 /// Ends a subscription to a transaction that has reached its commitment, and returns whether it did.
-fn send_status(hub: &Hub, channel: &Arc<Channel>) -> bool {
-    let (context, Wanted::Signature { signature, commitment, .. }) = (&hub.0.context, &channel.wanted) else {
+fn send_status(hub: &RpcSubscriptions, channel: &Arc<Channel>) -> bool {
+    let (context, SubscriptionParams::Signature { signature, commitment, .. }) = (&hub.0.context, &channel.wanted)
+    else {
         return false;
     };
     let status = context.status(&context.bank(Some(CommitmentConfig::processed())), signature);

@@ -1,11 +1,11 @@
 //! Serves one WebSocket: its subscribe and unsubscribe calls, and its backlog of notifications.
 
 use {
-    super::{Hub, line::Line, wanted::Wanted},
+    super::{RpcSubscriptions, line::Connection, wanted::SubscriptionParams},
     crate::{
         error::{self, Reply, invalid},
         methods::cluster,
-        protocol::{self, Answer, Callee, Params},
+        protocol::{self, Answer, CallHandler, Params},
         responses::ResponseMemory,
     },
     futures_util::{SinkExt, StreamExt, future::poll_immediate},
@@ -22,7 +22,7 @@ use {
     },
 };
 
-type Socket = WebSocketStream<Line>;
+type Socket = WebSocketStream<Connection>;
 
 /// Returns whether the request asks for a WebSocket upgrade.
 pub fn is_wanted(request: &hyper::Request<Incoming>) -> bool {
@@ -31,7 +31,7 @@ pub fn is_wanted(request: &hyper::Request<Incoming>) -> bool {
 }
 
 /// Accepts a WebSocket upgrade, and spawns a task that serves the connection until it closes.
-pub fn open(mut request: hyper::Request<Incoming>, hub: Hub, stop: StopHandle) -> HttpResponse {
+pub fn open(mut request: hyper::Request<Incoming>, hub: RpcSubscriptions, stop: StopHandle) -> HttpResponse {
     let response = match create_response_with_body(&request, HttpBody::empty) {
         Ok(response) => response,
         Err(error) => {
@@ -48,9 +48,9 @@ pub fn open(mut request: hyper::Request<Incoming>, hub: Hub, stop: StopHandle) -
                     .read_buffer_size(READ_BYTES)
                     .max_message_size(Some(MESSAGE_BYTES_MAX))
                     .max_frame_size(Some(MESSAGE_BYTES_MAX));
-                let line = Line::new(TokioIo::new(upgraded));
-                let socket = WebSocketStream::from_raw_socket(line.clone(), Role::Server, Some(config)).await;
-                let _ = serve(socket, Subscriber { hub, line }, stop).await;
+                let connection = Connection::new(TokioIo::new(upgraded));
+                let socket = WebSocketStream::from_raw_socket(connection.clone(), Role::Server, Some(config)).await;
+                let _ = serve(socket, Subscriber { hub, connection }, stop).await;
             }
             Err(error) => tracing::debug!("a WebSocket did not open: {error}"),
         }
@@ -59,7 +59,7 @@ pub fn open(mut request: hyper::Request<Incoming>, hub: Hub, stop: StopHandle) -
 }
 
 async fn serve(mut socket: Socket, mut subscriber: Subscriber, stop: StopHandle) -> Option<()> {
-    let line = subscriber.line.clone();
+    let connection = subscriber.connection.clone();
     let mut stopped = pin!(stop.shutdown());
     loop {
         tokio::select! {
@@ -67,18 +67,18 @@ async fn serve(mut socket: Socket, mut subscriber: Subscriber, stop: StopHandle)
             () = &mut stopped => return None,
             // Calls come first, so that an unsubscribe does not wait behind notifications.
             message = socket.next() => {
-                line.start_work();
+                connection.start_work();
                 match message?.ok()? {
-                    Message::Text(text) => subscriber.hear(&text, &mut socket).await?,
-                    Message::Binary(bytes) => subscriber.hear(std::str::from_utf8(&bytes).ok()?, &mut socket).await?,
+                    Message::Text(text) => subscriber.handle_request(&text, &mut socket).await?,
+                    Message::Binary(bytes) => subscriber.handle_request(std::str::from_utf8(&bytes).ok()?, &mut socket).await?,
                     Message::Ping(_) => in_time(socket.flush()).await?,
                     Message::Pong(_) | Message::Frame(_) => {}
                     Message::Close(_) => return None,
                 }
             }
-            waits = line.idle() => {
+            waits = connection.idle() => {
                 waits?;
-                in_time(line.catch_up()).await?;
+                in_time(connection.catch_up()).await?;
             }
         }
     }
@@ -90,52 +90,52 @@ fn short(result: &impl serde::Serialize) -> Reply<Answer> {
 }
 
 struct Subscriber {
-    hub: Hub,
-    line: Line,
+    hub: RpcSubscriptions,
+    connection: Connection,
 }
 
 impl Subscriber {
-    async fn hear(&mut self, text: &str, socket: &mut Socket) -> Option<()> {
+    async fn handle_request(&mut self, text: &str, socket: &mut Socket) -> Option<()> {
         match protocol::answer(text, self).await {
             Some(answer) => in_time(socket.send(Message::Text(answer.try_into().ok()?))).await,
             None => Some(()),
         }
     }
 
-    fn subscribe(&mut self, wanted: Wanted) -> Reply<u64> {
+    fn subscribe(&mut self, wanted: SubscriptionParams) -> Reply<u64> {
         let refused = || error::internal("Internal Error: Subscription refused. Node subscription limit reached");
-        self.hub.subscribe(wanted, &self.line).ok_or_else(refused)
+        self.hub.subscribe(wanted, &self.connection).ok_or_else(refused)
     }
 
     fn unsubscribe(&mut self, id: u64) -> Reply<bool> {
-        let channel = self.line.ends(id).ok_or_else(|| invalid("Invalid subscription id."))?;
-        self.hub.unsubscribe(&channel, &self.line);
+        let channel = self.connection.remove_subscription(id).ok_or_else(|| invalid("Invalid subscription id."))?;
+        self.hub.unsubscribe(&channel, &self.connection);
         Ok(true)
     }
 }
 
-impl Callee for Subscriber {
+impl CallHandler for Subscriber {
     async fn call(&mut self, method: &str, params: Params) -> Reply<Answer> {
         let context = self.hub.0.context.clone();
         if method == "getVersion" {
             params.none()?;
             return short(&cluster::version(&context));
         }
-        if let Some(kind) = method.strip_suffix("Unsubscribe").filter(|kind| Wanted::KINDS.contains(kind)) {
+        if let Some(kind) = method.strip_suffix("Unsubscribe").filter(|kind| SubscriptionParams::KINDS.contains(kind)) {
             let (id,): (u64,) = params.read(1..=1)?;
-            if !Wanted::is_offered(kind, &context) {
+            if !SubscriptionParams::is_offered(kind, &context) {
                 return Err(error::no_method());
             }
             return short(&self.unsubscribe(id)?);
         }
         let kind = method.strip_suffix("Subscribe").ok_or_else(error::no_method)?;
-        short(&self.subscribe(Wanted::read(kind, params, &context)?)?)
+        short(&self.subscribe(SubscriptionParams::read(kind, params, &context)?)?)
     }
 }
 
 impl Drop for Subscriber {
     fn drop(&mut self) {
-        self.line.end_all().for_each(|channel| self.hub.unsubscribe(&channel, &self.line));
+        self.connection.end_all().for_each(|channel| self.hub.unsubscribe(&channel, &self.connection));
     }
 }
 

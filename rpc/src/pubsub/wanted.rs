@@ -23,7 +23,7 @@ use {
 };
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub enum Wanted {
+pub enum SubscriptionParams {
     Account {
         key: Pubkey,
         encoding: UiAccountEncoding,
@@ -36,7 +36,7 @@ pub enum Wanted {
         commitment: CommitmentConfig,
     },
     Logs {
-        of: Mentioned,
+        of: LogsFilter,
         commitment: CommitmentConfig,
     },
     /// A signature subscription. With `with_arrival`, the client is also notified when the transaction is received.
@@ -45,7 +45,7 @@ pub enum Wanted {
         commitment: CommitmentConfig,
         with_arrival: bool,
     },
-    Block(WantedBlock),
+    Block(BlockParams),
     Slot,
     SlotsUpdates,
     Root,
@@ -53,13 +53,13 @@ pub enum Wanted {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Mentioned {
+pub enum LogsFilter {
     Anybody { with_votes: bool },
     Account(Pubkey),
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct WantedBlock {
+pub struct BlockParams {
     pub mentioned: Option<Pubkey>,
     pub commitment: CommitmentConfig,
     pub encoding: UiTransactionEncoding,
@@ -68,7 +68,7 @@ pub struct WantedBlock {
     pub version_max: Option<u8>,
 }
 
-impl Wanted {
+impl SubscriptionParams {
     /// Parses the parameters of a subscribe call. `kind` is the method's name without `Subscribe`.
     pub fn read(kind: &str, params: Params, context: &Context) -> Reply<Self> {
         match kind {
@@ -121,22 +121,22 @@ fn parse<T: FromStr>(text: &str, what: &str) -> Reply<T> {
     text.parse().map_err(|_| invalid(format!("Invalid Request: Invalid {what} provided")))
 }
 
-fn account(params: Params) -> Reply<Wanted> {
+fn account(params: Params) -> Reply<SubscriptionParams> {
     let (key, config): (String, Option<RpcAccountInfoConfig>) = params.read(1..=2)?;
     let config = config.unwrap_or_default();
-    Ok(Wanted::Account {
+    Ok(SubscriptionParams::Account {
         key: parse(&key, "pubkey")?,
         encoding: config.encoding.unwrap_or(UiAccountEncoding::Binary),
         commitment: config.commitment.unwrap_or_default(),
     })
 }
 
-fn program(params: Params) -> Reply<Wanted> {
+fn program(params: Params) -> Reply<SubscriptionParams> {
     let (program, config): (String, Option<RpcProgramAccountsConfig>) = params.read(1..=2)?;
     let config = config.unwrap_or_default();
     // agave adds a second "Invalid params" prefix to these errors.
     let twice = |error: Error| invalid(format!("Invalid params: {}", error.message()));
-    Ok(Wanted::Program {
+    Ok(SubscriptionParams::Program {
         filters: accounts::checked(config.filters).map_err(twice)?,
         program: parse(&program, "pubkey")?,
         encoding: config.account_config.encoding.unwrap_or(UiAccountEncoding::Binary),
@@ -144,32 +144,32 @@ fn program(params: Params) -> Reply<Wanted> {
     })
 }
 
-fn logs(params: Params) -> Reply<Wanted> {
+fn logs(params: Params) -> Reply<SubscriptionParams> {
     let (filter, config): (RpcTransactionLogsFilter, Option<RpcTransactionLogsConfig>) = params.read(1..=2)?;
     let of = match filter {
-        RpcTransactionLogsFilter::All => Mentioned::Anybody { with_votes: false },
+        RpcTransactionLogsFilter::All => LogsFilter::Anybody { with_votes: false },
         // Under Tower BFT, votes are still transactions.
         #[allow(deprecated)]
-        RpcTransactionLogsFilter::AllWithVotes => Mentioned::Anybody { with_votes: true },
+        RpcTransactionLogsFilter::AllWithVotes => LogsFilter::Anybody { with_votes: true },
         RpcTransactionLogsFilter::Mentions(keys) => match keys.as_slice() {
-            [key] => Mentioned::Account(parse(key, "mentions")?),
+            [key] => LogsFilter::Account(parse(key, "mentions")?),
             _ => return Err(invalid("Invalid Request: Only 1 address supported")),
         },
     };
-    Ok(Wanted::Logs { of, commitment: config.and_then(|config| config.commitment).unwrap_or_default() })
+    Ok(SubscriptionParams::Logs { of, commitment: config.and_then(|config| config.commitment).unwrap_or_default() })
 }
 
-fn signature(params: Params) -> Reply<Wanted> {
+fn signature(params: Params) -> Reply<SubscriptionParams> {
     let (signature, config): (String, Option<RpcSignatureSubscribeConfig>) = params.read(1..=2)?;
     let config = config.unwrap_or_default();
-    Ok(Wanted::Signature {
+    Ok(SubscriptionParams::Signature {
         signature: parse(&signature, "signature")?,
         commitment: config.commitment.unwrap_or_default(),
         with_arrival: config.enable_received_notification.unwrap_or_default(),
     })
 }
 
-fn block(params: Params, context: &Context) -> Reply<Wanted> {
+fn block(params: Params, context: &Context) -> Reply<SubscriptionParams> {
     let (filter, config): (RpcBlockSubscribeFilter, Option<RpcBlockSubscribeConfig>) = params.read(1..=2)?;
     if !context.pubsub.blocks {
         return Err(no_method());
@@ -177,7 +177,7 @@ fn block(params: Params, context: &Context) -> Reply<Wanted> {
     let config = config.unwrap_or_default();
     let encoding = config.encoding.unwrap_or(UiTransactionEncoding::Base64);
     check_encoding(encoding, config.max_supported_transaction_version)?;
-    Ok(Wanted::Block(WantedBlock {
+    Ok(SubscriptionParams::Block(BlockParams {
         commitment: at_least_confirmed(config.commitment)?,
         mentioned: match filter {
             RpcBlockSubscribeFilter::All => None,

@@ -10,7 +10,7 @@ use {
     },
     solana_transaction_status::{EncodedConfirmedTransactionWithStatusMeta, TransactionStatus},
     tandem_accounts::OwnerFilter,
-    tandem_rpc::{AccountIndex, Health, IndexedBy, PubsubConfig},
+    tandem_rpc::{AccountIndex, Health, IndexKind, PubsubConfig},
     tandem_types::{AGAVE_RELEASE, Keypair, Signer, VersionedTransaction},
 };
 
@@ -286,7 +286,7 @@ fn accounts_left_out_of_the_index_are_not_looked_for() {
     let stake = "Stake11111111111111111111111111111111111111";
     let token = "TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA";
     let left_out = [stake, token].map(|text| text.parse().unwrap());
-    let index = AccountIndex { by: [IndexedBy::Program].into(), keys: OwnerFilter::AllBut(left_out.into()) };
+    let index = AccountIndex { by: [IndexKind::Program].into(), keys: OwnerFilter::AllBut(left_out.into()) };
     let node = Node::start_with(PubsubConfig { blocks: false, votes: false }, index);
     let refused = node.error("getProgramAccounts", json!([stake]));
     let message = format!("{stake} excluded from account secondary indexes; this RPC method unavailable for key");

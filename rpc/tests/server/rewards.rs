@@ -30,7 +30,7 @@ fn earn_without_commission(genesis: &mut GenesisConfig, inflation: u64) {
 }
 
 /// The rewards that the RPC server reports for the stake account after an epoch with one transaction.
-struct Paid {
+struct PaidRewards {
     /// The increase of the account's balance.
     lamports: u64,
     /// The type and lamports of each of its entries in the block that paid it.
@@ -38,7 +38,7 @@ struct Paid {
     inflation_reward: Value,
 }
 
-fn paid_for_epoch_0(change: impl FnOnce(&mut GenesisConfig)) -> Paid {
+fn paid_for_epoch_0(change: impl FnOnce(&mut GenesisConfig)) -> PaidRewards {
     let node = Node::start_alpenglow(change);
     node.block(&[node.transfer(key(50), SOL)]);
     (2..=65).for_each(|_| node.confirm(&node.block(&[])));
@@ -51,7 +51,7 @@ fn paid_for_epoch_0(change: impl FnOnce(&mut GenesisConfig)) -> Paid {
     });
     let inflation_reward = node.result("getInflationReward", json!([[stake], confirmed]))[0].take();
     assert_eq!((&inflation_reward["effectiveSlot"], &inflation_reward["postBalance"]), (&json!(65), &json!(balance)));
-    Paid { lamports: balance - 1_000 * SOL, entries: entries.collect(), inflation_reward }
+    PaidRewards { lamports: balance - 1_000 * SOL, entries: entries.collect(), inflation_reward }
 }
 
 #[test]
@@ -68,14 +68,15 @@ fn block_revenue_is_an_entry_of_its_own_and_part_of_the_amount() {
 
 #[test]
 fn a_stake_that_earned_only_block_revenue_has_a_reward() {
-    let Paid { lamports, entries, inflation_reward } = paid_for_epoch_0(|genesis| earn_without_commission(genesis, 0));
+    let PaidRewards { lamports, entries, inflation_reward } =
+        paid_for_epoch_0(|genesis| earn_without_commission(genesis, 0));
     assert_eq!((lamports, entries), (REVENUE, vec![("BlockRevenueSharing".to_owned(), REVENUE)]));
     assert_eq!([&inflation_reward["amount"], &inflation_reward["blockRewardAmount"]], [REVENUE; 2]);
 }
 
 #[test]
 fn the_block_reward_amount_is_null_without_revenue_sharing() {
-    let Paid { lamports, entries, inflation_reward } = paid_for_epoch_0(|genesis| {
+    let PaidRewards { lamports, entries, inflation_reward } = paid_for_epoch_0(|genesis| {
         earn_without_commission(genesis, SOL);
         genesis.accounts.remove(&block_revenue_sharing::id());
     });

@@ -15,8 +15,8 @@ use {
         time::{Duration, Instant},
     },
     tandem_accounts::{
-        AccountIndex, Accounts, Batch, FrozenAccounts, IndexedBy, Keys, MemoryStore, OwnerFilter, RootedStore,
-        Selection, StoreError, Visit,
+        AccountIndex, Accounts, Batch, FrozenAccounts, IndexKind, Keys, MemoryStore, OwnerFilter, RootedStore,
+        Selection, StoreError, Visitor,
     },
     tandem_rpc::SCANS_RUNNING_MAX,
     tandem_types::{Pubkey, Slot},
@@ -33,10 +33,10 @@ struct EndlessStore {
     pause: Mutex<Option<(Pubkey, Arc<Barrier>)>>,
 }
 
-struct Endless(Arc<AtomicUsize>);
+struct EndlessAccounts(Arc<AtomicUsize>);
 
-impl FrozenAccounts for Endless {
-    fn for_each_after(&self, _: Option<Slot>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+impl FrozenAccounts for EndlessAccounts {
+    fn for_each_after(&self, _: Option<Slot>, visit: &mut Visitor<'_>) -> Result<(), StoreError> {
         while visit(&key(200), &AccountSharedData::new(1, 0, &key(201)), 0).is_continue() {
             thread::sleep(Duration::from_millis(1));
         }
@@ -48,14 +48,14 @@ impl FrozenAccounts for Endless {
     }
 }
 
-impl Drop for Endless {
+impl Drop for EndlessAccounts {
     fn drop(&mut self) {
         self.0.fetch_add(1, SeqCst);
     }
 }
 
 impl RootedStore for EndlessStore {
-    fn for_each(&self, visit: &mut Visit<'_>) {
+    fn for_each(&self, visit: &mut Visitor<'_>) {
         self.accounts.for_each(visit);
     }
 
@@ -89,7 +89,7 @@ impl RootedStore for EndlessStore {
             return self.accounts.frozen();
         }
         self.begun.fetch_add(1, SeqCst);
-        Box::new(Endless(self.ended.clone()))
+        Box::new(EndlessAccounts(self.ended.clone()))
     }
 
     fn len(&self) -> usize {
@@ -107,7 +107,7 @@ impl RootedStore for EndlessStore {
 
 fn start() -> (Arc<EndlessStore>, Node) {
     let store = Arc::new(EndlessStore::default());
-    let index = AccountIndex { by: [IndexedBy::TokenMint].into(), keys: OwnerFilter::AllBut([].into()) };
+    let index = AccountIndex { by: [IndexKind::TokenMint].into(), keys: OwnerFilter::AllBut([].into()) };
     let node = Node::start_over(Accounts::over(store.clone()), index);
     store.is_endless.store(true, SeqCst);
     (store, node)

@@ -8,7 +8,7 @@ use {
         sync::Arc,
         time::Duration,
     },
-    tandem_chain::{Arrived, ChainEvent, VoteSeen},
+    tandem_chain::{ChainEvent, ObservedVote, ReceivedSignatures},
     tandem_rpc::PubsubConfig,
     tandem_types::{AGAVE_RELEASE, Hash, Signature, Signer},
     tungstenite::{Message, WebSocket},
@@ -67,7 +67,7 @@ fn a_signature_is_told_once_it_is_confirmed() {
     let config = json!({ "commitment": "confirmed", "enableReceivedNotification": true });
     let id = client.subscribe("signatureSubscribe", json!([transfer.signatures[0].to_string(), config]));
     let signatures = vec![Signature::from([9; 64]), transfer.signatures[0]];
-    node.arrivals.send(Arc::new(Arrived { slot: 2, signatures })).unwrap();
+    node.arrivals.send(Arc::new(ReceivedSignatures { slot: 2, signatures })).unwrap();
     let told = client.expect("signatureNotification", id);
     assert_eq!(told, json!({ "context": { "slot": 2 }, "value": "receivedSignature" }));
     let bank = node.block(std::slice::from_ref(&transfer));
@@ -81,7 +81,7 @@ fn a_signature_is_told_once_it_is_confirmed() {
 }
 
 #[test]
-fn accounts_and_programs_tell_of_writes() {
+fn account_and_program_subscriptions_report_writes() {
     let node = Node::start();
     let mut client = Client::connect(&node);
     let config = json!({ "commitment": "confirmed", "encoding": "base64" });
@@ -200,7 +200,7 @@ fn a_flood_of_arrivals_costs_no_slot() {
     client.subscribe("signatureSubscribe", json!([Signature::from([9; 64]).to_string(), config]));
     node.events.send(ChainEvent::Created { slot: 1, parent: 0, root: 0 }).unwrap();
     for slot in 0..10_000 {
-        node.arrivals.send(Arc::new(Arrived { slot, signatures: vec![Signature::default()] })).unwrap();
+        node.arrivals.send(Arc::new(ReceivedSignatures { slot, signatures: vec![Signature::default()] })).unwrap();
     }
     node.events.send(ChainEvent::Created { slot: 2, parent: 1, root: 0 }).unwrap();
     assert_eq!(client.expect("slotNotification", slots)["slot"], 1);
@@ -232,7 +232,7 @@ fn blocks_and_votes_are_there_if_the_operator_wants() {
 
     let votes = client.subscribe("voteSubscribe", json!([]));
     let (vote_account, hash, signature) = (node.vote, Hash::new_from_array([3; 32]), Signature::from([4; 64]));
-    let vote = VoteSeen { vote_account, slots: vec![1, 2], hash, timestamp: Some(7), signature };
+    let vote = ObservedVote { vote_account, slots: vec![1, 2], hash, timestamp: Some(7), signature };
     node.votes.send(Arc::new(vote)).unwrap();
     let expected = json!({
         "votePubkey": vote_account.to_string(), "slots": [1, 2], "hash": hash.to_string(), "timestamp": 7,
@@ -258,9 +258,15 @@ fn nonsense_is_refused_and_heartbeats_are_not_answered() {
 }
 
 /// Returns a vote of 64 kB as JSON, which is too large to share a write with other notifications.
-fn long_vote(node: &Node, number: u64) -> VoteSeen {
+fn long_vote(node: &Node, number: u64) -> ObservedVote {
     let slots = vec![1_000_000 + number; 8_192];
-    VoteSeen { vote_account: node.vote, slots, hash: Hash::default(), timestamp: None, signature: Signature::default() }
+    ObservedVote {
+        vote_account: node.vote,
+        slots,
+        hash: Hash::default(),
+        timestamp: None,
+        signature: Signature::default(),
+    }
 }
 
 #[test]
@@ -269,14 +275,14 @@ fn who_reads_late_misses_nothing_and_who_reads_too_late_is_cut_off() {
     let (mut keen, mut late) = (Client::connect(&node), Client::connect(&node));
     let id = keen.subscribe("voteSubscribe", json!([]));
     assert_eq!(late.subscribe("voteSubscribe", json!([])), id);
-    let mut tell = |numbers: std::ops::Range<u64>| {
+    let mut publish = |numbers: std::ops::Range<u64>| {
         for number in numbers {
             node.votes.send(Arc::new(long_vote(&node, number))).unwrap();
             assert_eq!(keen.expect("voteNotification", id)["slots"][0], 1_000_000 + number);
         }
     };
     // This backlog exceeds the socket's buffer, but not the node's limit.
-    tell(0..1_000);
+    publish(0..1_000);
     late.send("getVersion", json!([]));
     let mut next = 0;
     while next < 1_000 {
@@ -289,7 +295,7 @@ fn who_reads_late_misses_nothing_and_who_reads_too_late_is_cut_off() {
             assert!(next < 999, "the answer waited for all notifications");
         }
     }
-    tell(0..2_500);
+    publish(0..2_500);
     let told = std::iter::from_fn(|| late.0.read().ok()).count();
     assert!((1..2_500).contains(&told), "{told}");
 }

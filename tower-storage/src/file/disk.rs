@@ -26,10 +26,10 @@ pub trait Disk: Send {
 
 #[derive(Default)]
 pub struct RealDisk {
-    entered: Option<Entered>,
+    entered: Option<LockedFolder>,
 }
 
-struct Entered {
+struct LockedFolder {
     path: PathBuf,
     /// The open folder, so that the sync after a rename needs no new file descriptor. Running out of descriptors is
     /// harmless only before the rename.
@@ -46,7 +46,7 @@ impl Disk for RealDisk {
     fn enter(&mut self, folder: &Path) -> io::Result<()> {
         let lock = File::options().create(true).truncate(false).write(true).open(folder.join(LOCK))?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive)?;
-        self.entered = Some(Entered { path: folder.to_owned(), folder: File::open(folder)?, _lock: lock });
+        self.entered = Some(LockedFolder { path: folder.to_owned(), folder: File::open(folder)?, _lock: lock });
         Ok(())
     }
 

@@ -9,7 +9,7 @@
 use {
     sha2::{Digest, Sha256},
     std::collections::BTreeMap,
-    tandem_fence::memory::Memory,
+    tandem_fence::memory::MemoryKv,
     thiserror::Error,
 };
 
@@ -32,7 +32,7 @@ pub enum FormatError {
 }
 
 /// Serializes the whole store, followed by its checksum.
-pub fn encode(store: &Memory) -> Vec<u8> {
+pub fn encode(store: &MemoryKv) -> Vec<u8> {
     let size = store.entries.iter().map(|(key, (value, _))| key.len() + value.len() + 16).sum::<usize>();
     let mut out = Vec::with_capacity(size + 60);
     out.extend_from_slice(MAGIC);
@@ -50,7 +50,7 @@ pub fn encode(store: &Memory) -> Vec<u8> {
 }
 
 /// Parses a store file. Fails if it is truncated, damaged or of another format.
-pub fn decode(bytes: &[u8]) -> Result<Memory, FormatError> {
+pub fn decode(bytes: &[u8]) -> Result<MemoryKv, FormatError> {
     if !bytes.starts_with(MAGIC) {
         return Err(FormatError::Foreign);
     }
@@ -77,7 +77,7 @@ pub fn decode(bytes: &[u8]) -> Result<Memory, FormatError> {
         entries.insert(key, (input.bytes()?.to_vec(), changed));
     }
     match content.len() - input.at {
-        0 => Ok(Memory { store_id, revision, entries }),
+        0 => Ok(MemoryKv { store_id, revision, entries }),
         left => Err(FormatError::Trailing(left)),
     }
 }
@@ -130,8 +130,8 @@ const DIGEST_BYTES: usize = 32;
 mod tests {
     use {super::*, proptest::prelude::*};
 
-    fn store() -> Memory {
-        let mut store = Memory::new(0x1234);
+    fn store() -> MemoryKv {
+        let mut store = MemoryKv::new(0x1234);
         store.revision = 9;
         store.entries.insert("/a/owner".into(), (b"{}".to_vec(), 3));
         store.entries.insert("/a/tower".into(), (vec![0; 300], 9));
@@ -156,7 +156,7 @@ mod tests {
     proptest! {
         #[test]
         fn round_trip(entries in proptest::collection::btree_map("[a-z/]{0,20}", (proptest::collection::vec(any::<u8>(), 0..50), 1u64..100), 0..8)) {
-            let store = Memory { store_id: 7, revision: 100, entries };
+            let store = MemoryKv { store_id: 7, revision: 100, entries };
             prop_assert_eq!(decode(&encode(&store)), Ok(store));
         }
 

@@ -5,34 +5,34 @@ use {
     std::{fs, io, path::PathBuf, time::Duration},
     tandem_fence::{
         kv::{Kv, KvError, Op, Txn, TxnReply},
-        memory::Memory,
+        memory::MemoryKv,
     },
 };
 
-pub struct FileLook {
+pub struct FileKvReader {
     folder: PathBuf,
 }
 
-impl FileLook {
+impl FileKvReader {
     /// Creates a read-only view of the store in `folder`. A missing store reads as empty.
     pub fn new(folder: impl Into<PathBuf>) -> Self {
         Self { folder: folder.into() }
     }
 
-    fn state(&self) -> Result<Memory, FileKvError> {
+    fn state(&self) -> Result<MemoryKv, FileKvError> {
         let file = self.folder.join(STATE);
         match fs::read(&file) {
             Ok(bytes) => {
                 format::decode(&bytes).map_err(|error| FileKvError::Damaged { file, reason: error.to_string() })
             }
             // No validator has voted with this folder yet.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Memory::new(0)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(MemoryKv::new(0)),
             Err(source) => Err(FileKvError::Read { file, source }),
         }
     }
 }
 
-impl Kv for FileLook {
+impl Kv for FileKvReader {
     fn txn(&mut self, txn: &Txn, _deadline: Duration) -> Result<TxnReply, KvError> {
         let refused = |reason: String| KvError::Refused { endpoint: self.describe(), reason };
         if txn.then.iter().chain(&txn.otherwise).any(|op| !matches!(op, Op::Get { .. } | Op::GetPrefix { .. })) {
@@ -57,7 +57,7 @@ mod tests {
         let place = folder.path().join("store");
         let read = Txn { then: vec![Op::Get { key: "k".into() }], ..Txn::default() };
         let put = Txn { then: vec![Op::Put { key: "k".into(), value: b"v".to_vec() }], ..Txn::default() };
-        let mut look = FileLook::new(&place);
+        let mut look = FileKvReader::new(&place);
         assert_eq!(look.txn(&read, Duration::ZERO).unwrap().reads, vec![vec![]], "nobody has voted yet");
         assert!(!place.exists(), "looking makes no folder");
         let mut store = FileKv::open(&place).unwrap();

@@ -5,8 +5,8 @@
 use {
     super::{Disk, FileKv},
     crate::{
-        pace::Pace,
-        store::{Limits, Opening, PromiseStore},
+        pace::RetryClock,
+        store::{Limits, VoteStore, VoteStoreConfig},
         testing::{TestSigner, request, vote, vote_account},
         tower::{StoredTower, TowerSigner},
     },
@@ -23,15 +23,15 @@ use {
 
 /// The simulated disk's durable data, and the changes that are only in the kernel's cache.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Debug)]
-struct Platter {
-    names: BTreeMap<PathBuf, Thing>,
+struct DiskState {
+    names: BTreeMap<PathBuf, Inode>,
     /// The unsynced changes of directory entries. Any subset of them may survive a power cut.
     changes: Vec<Change>,
     files: Vec<Content>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-enum Thing {
+enum Inode {
     Folder,
     /// A file, given by its index in `files`.
     File(usize),
@@ -42,7 +42,7 @@ struct Change {
     /// The old path, if the change is a rename.
     from: Option<PathBuf>,
     to: PathBuf,
-    thing: Thing,
+    thing: Inode,
     /// Whether a sync of this change has failed. The kernel reports that once, and later syncs skip the change.
     is_lost: bool,
 }
@@ -54,8 +54,8 @@ struct Content {
     is_lost: bool,
 }
 
-impl Platter {
-    fn now(&self) -> BTreeMap<PathBuf, Thing> {
+impl DiskState {
+    fn now(&self) -> BTreeMap<PathBuf, Inode> {
         let mut names = self.names.clone();
         self.changes.iter().for_each(|change| change.apply(&mut names));
         names
@@ -63,12 +63,12 @@ impl Platter {
 
     fn file(&self, path: &Path) -> Option<usize> {
         match self.now().get(path) {
-            Some(Thing::File(at)) => Some(*at),
-            Some(Thing::Folder) | None => None,
+            Some(Inode::File(at)) => Some(*at),
+            Some(Inode::Folder) | None => None,
         }
     }
 
-    fn change(&mut self, from: Option<&Path>, to: &Path, thing: Thing) {
+    fn change(&mut self, from: Option<&Path>, to: &Path, thing: Inode) {
         self.changes.push(Change { from: from.map(Path::to_owned), to: to.to_owned(), thing, is_lost: false });
         if self.changes.len() > UNSYNCED_MAX {
             self.changes.remove(0).apply(&mut self.names);
@@ -76,7 +76,7 @@ impl Platter {
     }
 
     /// Returns every state that the disk may be in after a power cut.
-    fn after_power_cut(&self) -> HashSet<Platter> {
+    fn after_power_cut(&self) -> HashSet<DiskState> {
         let mut found = HashSet::new();
         for kept in 0u32..1 << self.changes.len() {
             let mut names = self.names.clone();
@@ -87,13 +87,13 @@ impl Platter {
             names.retain(|path, _| {
                 path.ancestors().skip(1).all(|above| above == Path::new("/") || all.contains_key(above))
             });
-            let mut open = vec![Platter { names: BTreeMap::new(), changes: Vec::new(), files: Vec::new() }];
+            let mut open = vec![DiskState { names: BTreeMap::new(), changes: Vec::new(), files: Vec::new() }];
             for (path, thing) in names {
                 let contents = match thing {
-                    Thing::Folder => vec![None],
-                    Thing::File(at) => self.files[at].after_power_cut().into_iter().map(Some).collect(),
+                    Inode::Folder => vec![None],
+                    Inode::File(at) => self.files[at].after_power_cut().into_iter().map(Some).collect(),
                 };
-                let with = |platter: Platter| {
+                let with = |platter: DiskState| {
                     contents.iter().map(|content| platter.with(&path, content.as_ref())).collect::<Vec<_>>()
                 };
                 open = open.into_iter().flat_map(with).collect();
@@ -105,9 +105,9 @@ impl Platter {
 
     fn with(&self, path: &Path, content: Option<&Vec<u8>>) -> Self {
         let mut next = self.clone();
-        let thing = content.map_or(Thing::Folder, |content| {
+        let thing = content.map_or(Inode::Folder, |content| {
             next.files.push(Content { kept: content.clone(), cached: content.clone(), is_lost: false });
-            Thing::File(next.files.len() - 1)
+            Inode::File(next.files.len() - 1)
         });
         next.names.insert(path.to_owned(), thing);
         next
@@ -115,7 +115,7 @@ impl Platter {
 }
 
 impl Change {
-    fn apply(&self, names: &mut BTreeMap<PathBuf, Thing>) {
+    fn apply(&self, names: &mut BTreeMap<PathBuf, Inode>) {
         if let Some(from) = &self.from {
             names.remove(from);
         }
@@ -138,7 +138,7 @@ impl Content {
 
 /// The disk's handling of syncs. The faulty variants show that the test detects data loss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Disks {
+enum SyncMode {
     Honest,
     IgnoresSyncOfFiles,
     IgnoresSyncOfFolders,
@@ -148,8 +148,8 @@ enum Disks {
 struct ModelDisk(Arc<Mutex<Machine>>);
 
 struct Machine {
-    platter: Platter,
-    disks: Disks,
+    platter: DiskState,
+    disks: SyncMode,
     steps: usize,
     /// The step before which the power fails or the process is killed.
     ends_at: usize,
@@ -192,7 +192,7 @@ impl Disk for ModelDisk {
             if machine.step()? {
                 return broken();
             }
-            machine.platter.change(None, path, Thing::Folder);
+            machine.platter.change(None, path, Inode::Folder);
         }
         Ok(())
     }
@@ -213,7 +213,7 @@ impl Disk for ModelDisk {
         let at = machine.platter.file(path).unwrap_or_else(|| {
             machine.platter.files.push(Content::default());
             let new = machine.platter.files.len() - 1;
-            machine.platter.change(None, path, Thing::File(new));
+            machine.platter.change(None, path, Inode::File(new));
             new
         });
         let written = if fails { &bytes[..bytes.len() / 3] } else { bytes };
@@ -226,7 +226,7 @@ impl Disk for ModelDisk {
         let mut machine = self.machine();
         let fails = machine.step()?;
         let at = machine.platter.file(path).ok_or(io::ErrorKind::NotFound)?;
-        let is_honest = machine.disks != Disks::IgnoresSyncOfFiles;
+        let is_honest = machine.disks != SyncMode::IgnoresSyncOfFiles;
         let file = &mut machine.platter.files[at];
         if fails {
             file.is_lost = true;
@@ -251,7 +251,7 @@ impl Disk for ModelDisk {
     fn sync_folder(&mut self, folder: &Path) -> io::Result<()> {
         let mut machine = self.machine();
         let fails = machine.step()?;
-        if machine.disks == Disks::IgnoresSyncOfFolders {
+        if machine.disks == SyncMode::IgnoresSyncOfFolders {
             return Ok(());
         }
         let platter = &mut machine.platter;
@@ -269,28 +269,28 @@ impl Disk for ModelDisk {
 
 /// The newest term, vote and leader slot that the store has confirmed, which must survive any crash.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Debug)]
-struct Given {
+struct ConfirmedState {
     term: Term,
     vote: Option<Slot>,
     leader_slot: Slot,
 }
 
 /// Runs one process: it opens the store, checks that nothing is lost, claims, votes, leads and releases.
-fn live(disk: &ModelDisk, life: u8, given: &mut Given) -> Result<(), String> {
+fn live(disk: &ModelDisk, life: u8, given: &mut ConfirmedState) -> Result<(), String> {
     let kv = match FileKv::open_on(Box::new(disk.clone()), FOLDER.into(), life.into()) {
         Ok(kv) => kv,
         Err(_) if disk.machine().is_off() || disk.machine().fails_at.is_some() => return Ok(()),
         Err(error) => return Err(format!("refused: {error}")),
     };
     let signer = TestSigner::new();
-    let opening = Opening {
+    let opening = VoteStoreConfig {
         genesis_hash: Hash::default(),
         identity: signer.identity(),
         vote_account: Some(vote_account()),
         instance: InstanceId([life; 16]),
         limits: Limits { call_deadline: Duration::from_millis(1), write_timeout: Duration::from_millis(12) },
     };
-    let mut store = PromiseStore::open(Box::new(kv), Box::new(Counted(u64::from(life) << 32)), opening);
+    let mut store = VoteStore::open(Box::new(kv), Box::new(CountingClock(u64::from(life) << 32)), opening);
     let found = store.read().map_err(|error| format!("refused: {error}"))?;
     let term = found.owner.as_ref().map_or(Term(0), |owner| owner.term);
     let last_vote = found.tower.as_ref().and_then(StoredTower::last_slot);
@@ -302,8 +302,8 @@ fn live(disk: &ModelDisk, life: u8, given: &mut Given) -> Result<(), String> {
     given.term = claim.term;
     for _ in 0..2 {
         let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
-        if let Ok(promised) = store.record(vote(&tower, tower.last_slot().unwrap_or(0) + 1, life), &signer) {
-            given.vote = Some(promised.decision().slot);
+        if let Ok(recorded) = store.record(vote(&tower, tower.last_slot().unwrap_or(0) + 1, life), &signer) {
+            given.vote = Some(recorded.decision().slot);
         }
         if let Ok(claim) = store.claim_leader_slot(store.watermark().unwrap_or(0) + 1) {
             given.leader_slot = claim.slot();
@@ -314,9 +314,9 @@ fn live(disk: &ModelDisk, life: u8, given: &mut Given) -> Result<(), String> {
 }
 
 /// Runs `lives` processes in a row, each from every state that the last may leave. Returns the run count and errors.
-fn explore(disks: Disks, lives: u8, with_errors: bool) -> (usize, HashSet<String>) {
+fn explore(disks: SyncMode, lives: u8, with_errors: bool) -> (usize, HashSet<String>) {
     let (mut played, mut wrong) = (0, HashSet::new());
-    let mut begin = HashSet::from([(Platter::default(), Given::default())]);
+    let mut begin = HashSet::from([(DiskState::default(), ConfirmedState::default())]);
     for life in 1..=lives {
         let mut next = HashSet::new();
         for (platter, given) in begin {
@@ -346,7 +346,7 @@ fn explore(disks: Disks, lives: u8, with_errors: bool) -> (usize, HashSet<String
     (played, wrong)
 }
 
-fn explored(disks: Disks, lives: u8, with_errors: bool) -> HashSet<String> {
+fn explored(disks: SyncMode, lives: u8, with_errors: bool) -> HashSet<String> {
     let began = Instant::now();
     let (played, wrong) = explore(disks, lives, with_errors);
     println!("{played} lives in {:.1} s", began.elapsed().as_secs_f32());
@@ -354,27 +354,27 @@ fn explored(disks: Disks, lives: u8, with_errors: bool) -> HashSet<String> {
 }
 
 #[test]
-fn no_power_cut_takes_a_promise_back() {
-    assert_eq!(explored(Disks::Honest, 3, false), HashSet::new());
+fn no_power_cut_loses_a_recorded_vote() {
+    assert_eq!(explored(SyncMode::Honest, 3, false), HashSet::new());
 }
 
 #[test]
 fn no_failed_step_before_a_power_cut_does_either() {
-    assert_eq!(explored(Disks::Honest, 2, true), HashSet::new());
+    assert_eq!(explored(SyncMode::Honest, 2, true), HashSet::new());
 }
 
 #[test]
 fn a_disk_that_ignores_syncs_is_noticed() {
-    let wrong = explored(Disks::IgnoresSyncOfFolders, 2, false);
+    let wrong = explored(SyncMode::IgnoresSyncOfFolders, 2, false);
     assert!(!wrong.is_empty() && wrong.iter().all(|wrong| wrong.starts_with("forgot")), "{wrong:?}");
     // A partly written file is detected, and the operator is told to recover.
-    let wrong = explored(Disks::IgnoresSyncOfFiles, 2, false);
+    let wrong = explored(SyncMode::IgnoresSyncOfFiles, 2, false);
     assert!(wrong.iter().any(|wrong| wrong.starts_with("refused") && wrong.contains("failover recover")), "{wrong:?}");
 }
 
-struct Counted(u64);
+struct CountingClock(u64);
 
-impl Pace for Counted {
+impl RetryClock for CountingClock {
     fn now(&mut self) -> Duration {
         Duration::from_millis(self.0 & 0xffff)
     }

@@ -6,8 +6,8 @@ use {
         check::Violation,
         decision::{Tower, TowerVoteDecision},
         file::FileKv,
-        pace::SystemPace,
-        testing::{FakePace, Network, SharedKv, TestSigner, network, request, vote, vote_account},
+        pace::SystemRetryClock,
+        testing::{FakeClock, Network, SharedKv, TestSigner, network, request, vote, vote_account},
         tower::TowerSigner,
     },
     proptest::prelude::*,
@@ -24,8 +24,8 @@ fn key(letter: u8) -> TestSigner {
     TestSigner(Keypair::new_from_array([letter; 32]))
 }
 
-fn opening(node: u8, letter: u8, vote_account: Pubkey) -> Opening {
-    Opening {
+fn opening(node: u8, letter: u8, vote_account: Pubkey) -> VoteStoreConfig {
+    VoteStoreConfig {
         genesis_hash: Hash::default(),
         identity: key(letter).identity(),
         vote_account: Some(vote_account).filter(|account| *account != Pubkey::default()),
@@ -34,35 +34,35 @@ fn opening(node: u8, letter: u8, vote_account: Pubkey) -> Opening {
     }
 }
 
-fn open(kv: &SharedKv, node: u8, letter: u8) -> PromiseStore {
+fn open(kv: &SharedKv, node: u8, letter: u8) -> VoteStore {
     open_for(kv, node, letter, vote_account())
 }
 
-fn open_for(kv: &SharedKv, node: u8, letter: u8, vote_account: Pubkey) -> PromiseStore {
-    PromiseStore::open(Box::new(kv.clone()), Box::new(FakePace::default()), opening(node, letter, vote_account))
+fn open_for(kv: &SharedKv, node: u8, letter: u8, vote_account: Pubkey) -> VoteStore {
+    VoteStore::open(Box::new(kv.clone()), Box::new(FakeClock::default()), opening(node, letter, vote_account))
 }
 
 /// Opens a store that acts like the first version, whose transactions lack the vote account's key.
-fn first_version(kv: &SharedKv, node: u8, letter: u8) -> PromiseStore {
+fn first_version(kv: &SharedKv, node: u8, letter: u8) -> VoteStore {
     open_for(kv, node, letter, Pubkey::default())
 }
 
-fn take(store: &mut PromiseStore) -> Claim {
+fn take(store: &mut VoteStore) -> Claim {
     store.read().map(|snapshot| store.claim(request(&snapshot))).unwrap().unwrap()
 }
 
-fn decision(store: &PromiseStore, slot: Slot, letter: u8) -> TowerVoteDecision {
+fn decision(store: &VoteStore, slot: Slot, letter: u8) -> TowerVoteDecision {
     let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
     let (identity, vote_account) = (key(letter).identity(), store.vote_account);
     TowerVoteDecision { identity, vote_account, ..vote(&tower, slot, letter) }
 }
 
-fn record(store: &mut PromiseStore, slot: Slot, letter: u8) -> Result<PromisedTowerVote, RecordError> {
+fn record(store: &mut VoteStore, slot: Slot, letter: u8) -> Result<RecordedTowerVote, RecordError> {
     let decision = decision(store, slot, letter);
     store.record(decision, &key(letter))
 }
 
-fn owner(kv: &SharedKv, node: u8, letter: u8, slots: &[Slot]) -> PromiseStore {
+fn owner(kv: &SharedKv, node: u8, letter: u8, slots: &[Slot]) -> VoteStore {
     let mut store = open(kv, node, letter);
     take(&mut store);
     for slot in slots {
@@ -80,14 +80,14 @@ const B: u8 = 2;
 const C: u8 = 3;
 
 #[test]
-fn a_new_identity_takes_the_tower_over_and_the_old_one_promises_nothing_more() {
+fn a_new_identity_takes_the_tower_over_and_the_old_one_records_nothing_more() {
     let kv = SharedKv::new();
     let mut old = owner(&kv, 1, A, &[1, 2, 3]);
     let mut new = open(&kv, 2, B);
     let seen = new.read().unwrap();
     let asked = seen.owner.clone().expect("whoever speaks for the account is asked");
     assert_eq!((asked.term, asked.instance, asked.released), (Term(1), InstanceId([1; 16]), false));
-    assert_eq!((seen.speaker, seen.facts().last_vote), (Some(key(A).identity()), Some(3)));
+    assert_eq!((seen.predecessor, seen.facts().last_vote), (Some(key(A).identity()), Some(3)));
     let claimed = new.claim(request(&seen)).unwrap();
     assert_eq!((claimed.term, last(&claimed), claimed.facts().watermark), (Term(2), Some(3), None));
 
@@ -101,17 +101,17 @@ fn a_new_identity_takes_the_tower_over_and_the_old_one_promises_nothing_more() {
     let mut other_fork = decision(&new, 4, B);
     other_fork.tower = Tower { votes: vec![(4, 1)], root: None };
     assert!(matches!(new.record(other_fork, &key(B)), Err(RecordError::Violation(Violation::LockedOut { .. }))));
-    let promised = record(&mut new, 4, B).unwrap();
-    assert_eq!((promised.term(), promised.decision().tower.votes.len()), (Term(2), 4));
+    let recorded = record(&mut new, 4, B).unwrap();
+    assert_eq!((recorded.term(), recorded.decision().tower.votes.len()), (Term(2), 4));
 
     // From its first vote on the tower is the new identity's own.
     let read = open(&kv, 3, B).read().unwrap();
-    assert_eq!((read.speaker, read.tower.unwrap().last_slot()), (None, Some(4)));
+    assert_eq!((read.predecessor, read.tower.unwrap().last_slot()), (None, Some(4)));
     // The old identity's machines see which identity has the account now.
     let seen = open(&kv, 4, A).read().unwrap();
     let text = protocol::describe_owner(seen.owner.as_ref());
     assert!(text.contains(&key(B).identity().to_string()) && text.contains("term 2"), "{text}");
-    assert_eq!((seen.speaker, seen.facts().last_vote), (Some(key(B).identity()), Some(4)));
+    assert_eq!((seen.predecessor, seen.facts().last_vote), (Some(key(B).identity()), Some(4)));
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn a_claim_of_another_identity_is_resolved_like_any_other() {
 }
 
 #[test]
-fn the_wish_goes_to_whoever_speaks_for_the_account() {
+fn the_intent_goes_to_the_accounts_current_owner() {
     let kv = SharedKv::new();
     let mut old = owner(&kv, 1, A, &[1]);
     let mut new = open(&kv, 2, B);
@@ -195,9 +195,9 @@ fn the_wish_goes_to_whoever_speaks_for_the_account() {
         term_seen: owner.term,
     };
     assert_eq!(new.write_intent(seen.owner_revision, intent.clone()), Ok(None));
-    let wish = old.read().unwrap().intent.expect("its own watch shows it");
-    assert_eq!((wish.term_seen, wish.instance), (Term(1), InstanceId([2; 16])));
-    assert!(wish.reason.contains(&key(B).identity().to_string()), "{wish:?}");
+    let requested = old.read().unwrap().intent.expect("its own watch shows it");
+    assert_eq!((requested.term_seen, requested.instance), (Term(1), InstanceId([2; 16])));
+    assert!(requested.reason.contains(&key(B).identity().to_string()), "{requested:?}");
     let _ = record(&mut old, 2, A).unwrap();
     old.release(UnixMillis(9)).unwrap();
     // The claimant sees the release, and then inherits the latest tower.
@@ -207,7 +207,7 @@ fn the_wish_goes_to_whoever_speaks_for_the_account() {
 }
 
 #[test]
-fn a_claim_on_an_old_look_does_not_pass_by_a_speaker_it_has_not_seen() {
+fn a_claim_on_an_old_read_does_not_bypass_an_owner_it_has_not_seen() {
     let kv = SharedKv::new();
     let mut old = owner(&kv, 1, A, &[1]);
     let mut new = open(&kv, 2, B);
@@ -237,7 +237,7 @@ fn a_store_of_the_first_version_gets_the_accounts_key_with_the_next_claim() {
 
     let stranger = open(&kv, 9, B).read().unwrap();
     assert_eq!(
-        (stranger.owner, stranger.tower, stranger.speaker),
+        (stranger.owner, stranger.tower, stranger.predecessor),
         (None, None, None),
         "nothing says whose votes they are"
     );
@@ -325,7 +325,7 @@ fn an_identity_that_left_for_another_account_is_not_fenced() {
 }
 
 #[test]
-fn promises_for_another_account_are_not_written_over() {
+fn votes_for_another_account_are_not_written_over() {
     let kv = SharedKv::new();
     let other = Pubkey::new_from_array([6; 32]);
     owner(&kv, 1, A, &[1, 2]).release(UnixMillis(1)).unwrap();
@@ -349,7 +349,7 @@ fn one_folder_two_identities_one_account() {
     let folder = tempfile::tempdir().unwrap();
     let open = |node, letter| {
         let kv = Box::new(FileKv::open(folder.path()).unwrap());
-        PromiseStore::open(kv, Box::new(SystemPace::start()), opening(node, letter, vote_account()))
+        VoteStore::open(kv, Box::new(SystemRetryClock::start()), opening(node, letter, vote_account()))
     };
     let mut store = open(1, A);
     take(&mut store);
@@ -385,10 +385,10 @@ fn a_tool_that_is_not_told_the_account_finds_it() {
     let tool = |letter| first_version(&kv, 9, letter).find_account().read().unwrap();
     let signer = Some(key(A).identity());
     let taken = tool(B);
-    assert_eq!((taken.facts().last_vote, taken.speaker, taken.signed_by), (Some(2), None, signer));
+    assert_eq!((taken.facts().last_vote, taken.predecessor, taken.signed_by), (Some(2), None, signer));
     let moved = tool(A);
-    let speaker = Some(key(B).identity());
-    assert_eq!((moved.facts().last_vote, moved.speaker, moved.signed_by), (Some(2), speaker, signer));
+    let predecessor = Some(key(B).identity());
+    assert_eq!((moved.facts().last_vote, moved.predecessor, moved.signed_by), (Some(2), predecessor, signer));
     assert_eq!(tool(C).facts().last_vote, None, "it never claimed");
 }
 
@@ -482,8 +482,8 @@ proptest! {
                 Act::ClaimOnOldLook => looks[who].take().and_then(|snapshot| node.claim(request(&snapshot)).ok()),
                 Act::Vote { gap } => {
                     let slot = node.tower().and_then(StoredTower::last_slot).unwrap_or(0) + gap;
-                    if let Ok(promised) = record(node, slot, letters[who]) {
-                        let new = promised.decision();
+                    if let Ok(recorded) = record(node, slot, letters[who]) {
+                        let new = recorded.decision();
                         if let Some(why) = votes.iter().find_map(|old| contradiction(old, new)) {
                             return Err(TestCaseError::fail(why));
                         }

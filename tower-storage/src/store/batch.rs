@@ -2,7 +2,7 @@
 //! shares the next one, so the number of writes does not depend on the store's latency.
 
 use {
-    super::{LeaderSlotClaim, PromiseStore, PromisedVotes},
+    super::{LeaderSlotClaim, RecordedVotes, VoteStore},
     crate::{error::RecordError, votes::VoteDecision},
     tandem_fence::protocol::ClaimLeaderSlot,
     tandem_types::Slot,
@@ -26,21 +26,22 @@ pub struct RecordedBatch {
     /// Holds a claim for each requested slot that was still free, in ascending order.
     pub claims: Vec<LeaderSlotClaim>,
     /// Holds the result of each decision. A decision that fails the check does not hold back the others.
-    pub votes: Vec<Result<PromisedVotes, RecordError>>,
+    pub votes: Vec<Result<RecordedVotes, RecordError>>,
 }
 
-impl PromiseStore {
+impl VoteStore {
     /// Checks the batch, writes it under our term, and only then returns the values that allow signatures. After an
     /// error nothing of the batch may be signed.
     pub fn record_batch(&mut self, batch: Batch) -> Result<RecordedBatch, RecordError> {
         let Batch { mut leader_slots, decisions } = batch;
         assert!(decisions.len() <= BATCH_DECISIONS_MAX, "a batch fits into one transaction");
-        let tenure = self.tenure()?;
-        let (held, highest) = (tenure.held, tenure.leader_slots.highest());
+        let owned_term = self.owned_term()?;
+        let (held, highest) = (owned_term.held, owned_term.leader_slots.highest());
         leader_slots.retain(|slot| Some(*slot) > highest);
         leader_slots.sort_unstable();
         leader_slots.dedup();
-        let claim = leader_slots.last().map(|slot| ClaimLeaderSlot::new(&self.keys, &held, *slot, self.pace.nonce()));
+        let claim =
+            leader_slots.last().map(|slot| ClaimLeaderSlot::new(&self.keys, &held, *slot, self.retry_clock.nonce()));
         let watermark = claim.as_ref().map(ClaimLeaderSlot::watermark);
         let (update, checked) = self.check_decisions(decisions);
         let revision = match (update, claim) {
@@ -52,19 +53,19 @@ impl PromiseStore {
             }
         };
         if watermark.is_some() {
-            let tenure = self.tenure_mut()?;
-            tenure.held.window_revision = revision;
-            tenure.held.watermark = watermark;
+            let owned_term = self.owned_term_mut()?;
+            owned_term.held.window_revision = revision;
+            owned_term.held.watermark = watermark;
             self.highest_watermark = self.highest_watermark.max(watermark);
         }
         let at = self.place(held.fence.term, revision);
         let claims = leader_slots.into_iter().map(|slot| self.issue_claim(slot, at)).collect::<Result<_, _>>()?;
-        let votes = checked.into_iter().map(|votes| self.promise_votes(votes?, at)).collect();
+        let votes = checked.into_iter().map(|votes| self.issue_recorded_votes(votes?, at)).collect();
         Ok(RecordedBatch { claims, votes })
     }
 
     /// Records one decision in a transaction of its own.
-    pub fn record_votes(&mut self, decision: VoteDecision) -> Result<PromisedVotes, RecordError> {
+    pub fn record_votes(&mut self, decision: VoteDecision) -> Result<RecordedVotes, RecordError> {
         let mut recorded = self.record_batch(Batch { decisions: vec![decision], ..Batch::default() })?;
         recorded.votes.pop().expect("invariant: each decision has a result")
     }

@@ -8,13 +8,13 @@ use {
     },
     crate::{
         testing::{Network, SharedKv, open},
-        votes::Contradicts,
+        votes::VoteViolation,
     },
     tandem_bls::Vote::{Finalize, Notarize, Skip},
     tandem_fence::records::Record as _,
 };
 
-fn claim_slots(store: &mut PromiseStore, slots: impl IntoIterator<Item = Slot>) -> Vec<LeaderSlotClaim> {
+fn claim_slots(store: &mut VoteStore, slots: impl IntoIterator<Item = Slot>) -> Vec<LeaderSlotClaim> {
     store.record_batch(Batch { leader_slots: slots.into_iter().collect(), ..Batch::default() }).unwrap().claims
 }
 
@@ -22,7 +22,7 @@ fn slots_of(claims: &[LeaderSlotClaim]) -> Vec<Slot> {
     claims.iter().map(LeaderSlotClaim::slot).collect()
 }
 
-fn next_validator(kv: &SharedKv, node: u8) -> PromiseStore {
+fn next_validator(kv: &SharedKv, node: u8) -> VoteStore {
     let mut store = open(kv, node);
     claim(&mut store);
     store.reopen_given_back_slots();
@@ -66,7 +66,7 @@ fn a_decision_is_checked_against_those_before_it_in_the_batch() {
     let votes = [&[Notarize { slot: 4, block: A }][..], &[Skip { slot: 8 }, Skip { slot: 4 }], &[Skip { slot: 5 }]];
     let decisions = votes.map(|votes| decision(votes, 3)).to_vec();
     let recorded = store.record_batch(Batch { decisions, ..Batch::default() }).unwrap();
-    assert!(matches!(recorded.votes[..], [Ok(_), Err(RecordError::Contradicts(Contradicts::Said { .. })), Ok(_)]));
+    assert!(matches!(recorded.votes[..], [Ok(_), Err(RecordError::Contradicts(VoteViolation::Said { .. })), Ok(_)]));
     let stored = store.inspect_history().unwrap().unwrap().votes;
     assert_eq!(stored, [Notarize { slot: 4, block: A }, Skip { slot: 5 }], "nothing of the refused decision");
 }

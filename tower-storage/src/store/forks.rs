@@ -12,9 +12,9 @@ mod stored_data_tests;
 mod tests;
 
 use {
-    super::{Comparison, PromiseStore},
+    super::{Comparison, VoteStore},
     crate::error::StoreError,
-    resolve::{Resolved, listed, resolve},
+    resolve::{ResolvedChain, listed, resolve},
     serde::{Deserialize, Serialize},
     tandem_bls::VoteHistory,
     tandem_fence::{
@@ -49,7 +49,7 @@ pub struct StoredChain {
     pub fork: Option<Slot>,
     pub shred_version: Option<u16>,
     pub last_vote: Option<Slot>,
-    /// This `PromiseStore` reads and writes it.
+    /// This `VoteStore` reads and writes it.
     pub is_selected: bool,
     /// The identity was last used in it.
     pub is_current: bool,
@@ -76,7 +76,7 @@ pub(super) struct Selection {
     heads: Vec<Option<HistoryHead>>,
     /// `heads` was read for the view that is examined next.
     has_fresh_heads: bool,
-    resolved: Resolved,
+    resolved: ResolvedChain,
 }
 
 impl Selection {
@@ -106,7 +106,7 @@ impl Selection {
 
     /// Returns the histories that were read, except the selected one.
     fn other_histories(&self) -> impl Iterator<Item = (&ChainRecord, &HistoryHead)> {
-        let Resolved { chains, index, .. } = &self.resolved;
+        let ResolvedChain { chains, index, .. } = &self.resolved;
         let all = chains.iter().zip(&self.heads).enumerate();
         all.filter(move |(at, _)| at != index).filter_map(|(_, (chain, head))| Some((chain, head.as_ref()?)))
     }
@@ -136,7 +136,7 @@ pub fn chain_flags(fork: Option<Slot>, shred_version: Option<u16>) -> String {
     }
 }
 
-impl PromiseStore {
+impl VoteStore {
     /// Selects the chain of a validator, or of a view that must see just what it sees. Call it before the first read.
     pub fn in_chain(mut self, chain: ChainFork) -> Self {
         self.chain.user = User::Validator(chain);
@@ -159,8 +159,8 @@ impl PromiseStore {
 
     /// Lists the chains that the store names, and the selected one.
     pub fn chains(&mut self) -> Result<Vec<StoredChain>, StoreError> {
-        let view = self.look_at_all()?;
-        let Resolved { chains, index, .. } = self.chain.resolved.clone();
+        let view = self.read_all()?;
+        let ResolvedChain { chains, index, .. } = self.chain.resolved.clone();
         let heads = self.read_heads(&chains)?;
         let stored = listed(&view);
         let current = (!stored.is_empty()).then(|| resolve::current(&stored, &heads));
@@ -176,7 +176,7 @@ impl PromiseStore {
 
     /// Returns whether `history` is the export of another chain's votes, as a stop before a hard fork leaves it.
     pub fn is_export_of_other_chain(&mut self, history: &VoteHistory) -> Result<bool, StoreError> {
-        let Resolved { chains, index, .. } = self.chain.resolved.clone();
+        let ResolvedChain { chains, index, .. } = self.chain.resolved.clone();
         for other in (0..chains.len()).filter(|other| *other != index) {
             let keys = self.keys.clone().of_chain(ChainKey::of(&chains, other));
             let recorded = self.inspect_history_at(&keys)?.filter(|recorded| recorded.closed == history.root);
@@ -189,7 +189,7 @@ impl PromiseStore {
 
     /// Returns the list of chains that a claim writes, and warns if the history may be that of another restart.
     pub(super) fn chains_to_claim(&self) -> Vec<ChainRecord> {
-        let Resolved { chains, index, .. } = &self.chain.resolved;
+        let ResolvedChain { chains, index, .. } = &self.chain.resolved;
         if let User::Validator(ChainFork { last: Some(fork), is_new: true, .. }) = self.chain.user
             && chains.get(*index).is_some_and(|chain| chain.shred_version.is_none())
         {
@@ -231,7 +231,7 @@ impl PromiseStore {
     /// Points the keys at this validator's chain again after everything that was known has been dropped.
     pub(super) fn select_chain(&mut self) -> Result<(), StoreError> {
         match self.chain.user {
-            User::Validator(ChainFork { last: Some(_), .. }) => self.look_at_all().map(drop),
+            User::Validator(ChainFork { last: Some(_), .. }) => self.read_all().map(drop),
             _ => Ok(()),
         }
     }

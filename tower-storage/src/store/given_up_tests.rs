@@ -7,9 +7,9 @@ use {
         *,
     },
     crate::{
-        error::NotForgotten,
+        error::RecoverError,
         testing::{SharedKv, open},
-        votes::Contradicts,
+        votes::VoteViolation,
     },
     tandem_bls::Vote::{Finalize, Notarize, Skip},
     tandem_fence::{hints::NoteRecord, records::Nonce},
@@ -25,12 +25,12 @@ fn slots_that_were_given_up_beside_an_owner_at_work_are_closed_for_the_next_one(
     let _ = active.record_votes(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
 
     let mut other = open(&kv, 2);
-    other.pace = beating(&kv, claimed.beater);
+    other.retry_clock = beating(&kv, claimed.heartbeat_writer);
     let note = NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() };
     assert_eq!(other.forget_tower(20, None, &note), Ok(true));
     let _ = active.record_votes(decision(&[Notarize { slot: 9, block: A }], 0)).expect("it goes on");
     claim(&mut other);
-    assert_eq!(other.open_history(0), Ok(Recorded { closed: 20, newest: Some(20), votes: vec![] }));
+    assert_eq!(other.open_history(0), Ok(StoredHistory { closed: 20, newest: Some(20), votes: vec![] }));
     refused(&mut other, &[Skip { slot: 20 }]);
     let _ = other.record_votes(decision(&[Skip { slot: 21 }], 0)).unwrap();
     assert_eq!(other.known().accepted, None, "the store has it now");
@@ -48,7 +48,7 @@ fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     let facts = one.read().unwrap().facts();
     assert_eq!((facts.has_record, facts.last_vote, facts.accepted), (true, Some(23), false));
     claim(&mut one);
-    assert_eq!(one.open_history(90), Ok(Recorded { closed: 20, newest: Some(23), votes: vec![] }));
+    assert_eq!(one.open_history(90), Ok(StoredHistory { closed: 20, newest: Some(23), votes: vec![] }));
     // A leader produces its blocks before it votes for them.
     assert!(matches!(one.claim_leader_slot(23), Err(RecordError::SlotNotAboveWatermark { watermark: 23, .. })));
     let _ = one.claim_leader_slot(24).unwrap();
@@ -64,8 +64,8 @@ fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     claim(&mut other);
     assert_eq!(other.open_history(0).unwrap().closed, 25);
 
-    other.pace = beating(&kv, claim(&mut open(&kv, 3)).beater);
-    assert_eq!(other.begin_after(40, &note), Err(NotForgotten::Owned));
+    other.retry_clock = beating(&kv, claim(&mut open(&kv, 3)).heartbeat_writer);
+    assert_eq!(other.begin_after(40, &note), Err(RecoverError::Owned));
 }
 
 /// The cluster may be stalled in a closed slot until that vote is sent again.
@@ -86,9 +86,9 @@ fn what_is_on_record_may_be_said_again_in_a_closed_slot() {
 }
 
 /// A test clock that runs a closure whenever the store pauses.
-struct Meanwhile<F>(F);
+struct PauseHook<F>(F);
 
-impl<F: FnMut() + Send> Pace for Meanwhile<F> {
+impl<F: FnMut() + Send> RetryClock for PauseHook<F> {
     fn now(&mut self) -> Duration {
         Duration::ZERO
     }
@@ -103,17 +103,17 @@ impl<F: FnMut() + Send> Pace for Meanwhile<F> {
 }
 
 /// Returns a clock that writes an owner's heartbeat whenever the store pauses.
-pub(super) fn beating(kv: &SharedKv, beater: Beater) -> Box<dyn Pace> {
-    let (mut kv, sign) = (kv.clone(), SignOfLife { beat: 1, tip: 8, may_vote: true, finalizes: true });
-    Box::new(Meanwhile(move || beater.beat(&mut kv, Duration::from_secs(1), sign, UnixMillis(9)).unwrap()))
+pub(super) fn beating(kv: &SharedKv, heartbeat_writer: HeartbeatWriter) -> Box<dyn RetryClock> {
+    let (mut kv, sign) = (kv.clone(), HeartbeatStatus { beat: 1, tip: 8, may_vote: true, finalizes: true });
+    Box::new(PauseHook(move || heartbeat_writer.beat(&mut kv, Duration::from_secs(1), sign, UnixMillis(9)).unwrap()))
 }
 
 /// If a restored heartbeat passed for an active owner, the slots would stay open to machines that were not recovered.
 #[test]
-fn a_sign_of_life_that_a_backup_has_brought_back_is_none() {
+fn a_heartbeat_that_a_backup_has_brought_back_does_not_count() {
     let kv = SharedKv::new();
     let mut dead = open(&kv, 1);
-    beating(&kv, claim(&mut dead).beater).pause(Duration::ZERO);
+    beating(&kv, claim(&mut dead).heartbeat_writer).pause(Duration::ZERO);
     dead.open_history(7).unwrap();
     let backup = kv.memory();
     let _ = dead.record_votes(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
@@ -133,11 +133,11 @@ fn an_owner_that_has_just_claimed_is_at_work() {
     let kv = SharedKv::new();
     let note = NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() };
     let mut owner = open(&kv, 1);
-    let beater = claim(&mut owner).beater;
+    let heartbeat_writer = claim(&mut owner).heartbeat_writer;
     let mut other = open(&kv, 2);
-    other.pace = beating(&kv, beater);
-    assert_eq!(other.begin_after(20, &note), Err(NotForgotten::Owned));
-    assert_eq!(owner.open_history(0), Ok(Recorded { closed: 0, newest: None, votes: vec![] }));
+    other.retry_clock = beating(&kv, heartbeat_writer);
+    assert_eq!(other.begin_after(20, &note), Err(RecoverError::Owned));
+    assert_eq!(owner.open_history(0), Ok(StoredHistory { closed: 0, newest: None, votes: vec![] }));
 }
 
 /// After a restore, an operator closes the slots up to 40, whether or not the store still has votes for them.
@@ -155,8 +155,8 @@ fn what_a_person_gives_up_is_never_voted_on_again() {
     let mut next = open(&kv, 2);
     assert_eq!(next.read().unwrap().facts().last_vote, Some(40), "the chain does not know better");
     claim(&mut next);
-    assert_eq!(next.open_history(0), Ok(Recorded { closed: 40, newest: Some(40), votes: vec![] }));
-    assert!(matches!(refused(&mut next, &[Skip { slot: 9 }]), Contradicts::Closed { .. }));
+    assert_eq!(next.open_history(0), Ok(StoredHistory { closed: 40, newest: Some(40), votes: vec![] }));
+    assert!(matches!(refused(&mut next, &[Skip { slot: 9 }]), VoteViolation::Closed { .. }));
     assert!(next.record_votes(decision(&[Skip { slot: 41 }], 0)).is_ok());
     // The operator repeats the recovery on each machine.
     open(&kv, 3).forget_tower(40, None, &note).unwrap();

@@ -1,16 +1,16 @@
 //! Reads and writes heartbeats, presence records and holds, and cleans up rehearsals. None of it decides who may sign.
 
 use {
-    super::{Ended, PromiseStore, Tenure},
+    super::{OperationError, OwnedTerm, VoteStore},
     crate::error::StoreError,
     std::{iter, time::Duration},
     tandem_fence::{
-        hints::{BeatRecord, HoldRecord, NoteRecord, PresenceRecord},
+        hints::{HeartbeatRecord, HoldRecord, NoteRecord, PresenceRecord},
         keys::Keys,
         kv::{Kv, Revision},
         protocol::{
-            Announce, Beat, DropTower, Fault, Fence, Forget, InFlight, Knowledge, Operation, Pulse, ReadNotes,
-            ReadPulse, SetHold, Step, describe_owner,
+            DeleteRehearsal, DropTower, Fault, Fence, Operation, PairActivity, PendingOperation, ReadActivity,
+            ReadNotes, SeenRevision, SetHold, Step, WriteHeartbeat, WritePresence, describe_owner,
         },
         records::OwnerRecord,
     },
@@ -22,14 +22,14 @@ const BEAT_WITHIN: Duration = Duration::from_secs(1);
 
 /// The writer of one term's heartbeats. It works on any thread, so that no vote waits for a heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Beater {
+pub struct HeartbeatWriter {
     keys: Keys,
     fence: Fence,
 }
 
 /// The status that an owner reports in each heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SignOfLife {
+pub struct HeartbeatStatus {
     /// The heartbeat's sequence number. It changes each time, so that a watch sees it.
     pub beat: u64,
     pub tip: Slot,
@@ -40,16 +40,16 @@ pub struct SignOfLife {
 
 /// The reason why a heartbeat was not written.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Skipped {
+pub enum HeartbeatError {
     /// Another process owns the identity. `successor` is its record if its claim was a planned handover.
     Fenced { by: String, successor: Option<Box<OwnerRecord>> },
     /// The store gave no usable answer. There is no retry, because the next heartbeat comes soon.
     NoAnswer { reason: String },
 }
 
-impl Beater {
-    pub(super) fn of(keys: &Keys, tenure: &Tenure) -> Self {
-        Self { keys: keys.clone(), fence: tenure.held.fence }
+impl HeartbeatWriter {
+    pub(super) fn of(keys: &Keys, owned_term: &OwnedTerm) -> Self {
+        Self { keys: keys.clone(), fence: owned_term.held.fence }
     }
 
     /// Returns the term that the heartbeats belong to.
@@ -58,16 +58,24 @@ impl Beater {
     }
 
     /// Writes one heartbeat, without retries.
-    pub fn beat(&self, kv: &mut dyn Kv, deadline: Duration, sign: SignOfLife, at: UnixMillis) -> Result<(), Skipped> {
-        let SignOfLife { beat, tip, may_vote, finalizes } = sign;
-        let record = BeatRecord { term: self.fence.term, beat, tip, may_vote, finalizes, at };
-        once(kv, Beat::new(&self.keys, self.fence, &record), deadline).map_err(|skipped| match skipped {
-            Once::Fault(Fault::Fenced { owner }) => Skipped::Fenced {
+    pub fn beat(
+        &self,
+        kv: &mut dyn Kv,
+        deadline: Duration,
+        sign: HeartbeatStatus,
+        at: UnixMillis,
+    ) -> Result<(), HeartbeatError> {
+        let HeartbeatStatus { beat, tip, may_vote, finalizes } = sign;
+        let record = HeartbeatRecord { term: self.fence.term, beat, tip, may_vote, finalizes, at };
+        once(kv, WriteHeartbeat::new(&self.keys, self.fence, &record), deadline).map_err(|skipped| match skipped {
+            AttemptError::Fault(Fault::Fenced { owner }) => HeartbeatError::Fenced {
                 by: describe_owner(owner.as_deref()),
                 successor: owner.filter(|owner| owner.handover.is_some()),
             },
-            Once::Fault(fault @ Fault::Quarantined(_)) => Skipped::NoAnswer { reason: fault.to_string() },
-            Once::NoAnswer(reason) => Skipped::NoAnswer { reason },
+            AttemptError::Fault(fault @ Fault::Quarantined(_)) => {
+                HeartbeatError::NoAnswer { reason: fault.to_string() }
+            }
+            AttemptError::NoAnswer(reason) => HeartbeatError::NoAnswer { reason },
         })
     }
 }
@@ -80,26 +88,26 @@ pub fn announce(
     presence: &PresenceRecord,
     deadline: Duration,
 ) -> bool {
-    once(kv, Announce::new(keys, instance, presence), deadline).is_ok()
+    once(kv, WritePresence::new(keys, instance, presence), deadline).is_ok()
 }
 
 /// Polls the owner's activity for a standby, without retries. It does not detect a restored store, but a claim does.
-pub fn look(kv: &mut dyn Kv, keys: &Keys, deadline: Duration) -> Option<Pulse> {
-    once(kv, ReadPulse::new(keys), deadline).ok()
+pub fn read_activity(kv: &mut dyn Kv, keys: &Keys, deadline: Duration) -> Option<PairActivity> {
+    once(kv, ReadActivity::new(keys), deadline).ok()
 }
 
-enum Once {
+enum AttemptError {
     Fault(Fault),
     NoAnswer(String),
 }
 
-fn once<O: Operation>(kv: &mut dyn Kv, operation: O, deadline: Duration) -> Result<O::Output, Once> {
-    let mut flight = InFlight::new(operation);
+fn once<O: Operation>(kv: &mut dyn Kv, operation: O, deadline: Duration) -> Result<O::Output, AttemptError> {
+    let mut flight = PendingOperation::new(operation);
     let answer = kv.txn(flight.txn(), deadline);
-    match flight.handle(&mut Knowledge::default(), answer) {
+    match flight.handle(&mut SeenRevision::default(), answer) {
         Ok(Step::Done(output)) => Ok(output),
-        Ok(Step::Again(source)) => Err(Once::NoAnswer(source.to_string())),
-        Err(fault) => Err(Once::Fault(fault)),
+        Ok(Step::Again(source)) => Err(AttemptError::NoAnswer(source.to_string())),
+        Err(fault) => Err(AttemptError::Fault(fault)),
     }
 }
 
@@ -110,7 +118,7 @@ pub(super) struct IdleOwner {
     tower_revision: Revision,
 }
 
-impl PromiseStore {
+impl VoteStore {
     /// Switches to separate keys and the identity `shadow`, for `failover rehearse`. Call it before the first read.
     pub fn rehearsal(mut self, shadow: Pubkey) -> Self {
         self.keys = self.keys.rehearsal_of(&shadow);
@@ -120,13 +128,13 @@ impl PromiseStore {
 
     /// Deletes the records that `failover rehearse` has written.
     pub fn forget_rehearsal(&mut self, last_term: Term) -> Result<(), StoreError> {
-        let forget = Forget::new(&self.keys, self.instance, last_term);
+        let forget = DeleteRehearsal::new(&self.keys, self.instance, last_term);
         self.answered(forget)
     }
 
     /// Reads the owner, its heartbeat, the hold and all presence records.
-    pub fn pulse(&mut self) -> Result<Pulse, StoreError> {
-        let read = ReadPulse::new(&self.keys);
+    pub fn pulse(&mut self) -> Result<PairActivity, StoreError> {
+        let read = ReadActivity::new(&self.keys);
         self.answered(read)
     }
 
@@ -137,11 +145,11 @@ impl PromiseStore {
     }
 
     /// Forbids automatic failover or allows it again, and returns the stored record.
-    pub fn set_hold(&mut self, wish: HoldRecord) -> Result<HoldRecord, StoreError> {
+    pub fn set_hold(&mut self, requested: HoldRecord) -> Result<HoldRecord, StoreError> {
         loop {
             let before = self.pulse()?.hold;
             let count = before.as_ref().map_or(0, |hold| hold.value.count) + 1;
-            let hold = HoldRecord { count, ..wish.clone() };
+            let hold = HoldRecord { count, ..requested.clone() };
             let set = SetHold::new(&self.keys, before.map_or(0, |hold| hold.mod_revision), &hold);
             if self.answered(set)? {
                 return Ok(hold);
@@ -165,7 +173,7 @@ impl PromiseStore {
         for keys in iter::once(self.keys.clone()).chain(before) {
             let mut last_look = None;
             let (owner, tower_revision) = loop {
-                let Pulse { owner, beat, tower_revision, .. } = self.answered(ReadPulse::new(&keys))?;
+                let PairActivity { owner, beat, tower_revision, .. } = self.answered(ReadActivity::new(&keys))?;
                 let is_anothers = |owner: &OwnerRecord| {
                     !owner.released && owner.moved_to.is_none() && owner.instance != self.instance
                 };
@@ -176,7 +184,7 @@ impl PromiseStore {
                 match last_look.replace((other.mod_revision, beat)) {
                     Some((_, last_beat)) if beat > last_beat => return Ok(None),
                     Some((last_owner, _)) if last_owner == other.mod_revision => break (owner, tower_revision),
-                    Some(_) | None => self.pace.pause(BEAT_WITHIN),
+                    Some(_) | None => self.retry_clock.pause(BEAT_WITHIN),
                 }
             };
             found.push(IdleOwner { keys, revision: owner.map_or(0, |owner| owner.mod_revision), tower_revision });
@@ -185,6 +193,6 @@ impl PromiseStore {
     }
 
     pub(super) fn answered<O: Operation>(&mut self, operation: O) -> Result<O::Output, StoreError> {
-        self.drive(operation).map_err(|ended: Ended| self.store_error(ended))
+        self.drive(operation).map_err(|ended: OperationError| self.store_error(ended))
     }
 }

@@ -7,17 +7,17 @@ use {
         *,
     },
     crate::testing::{SharedKv, open},
-    tandem_fence::{hints::NoteRecord, memory::Memory},
+    tandem_fence::{hints::NoteRecord, memory::MemoryKv},
 };
 
 /// Returns the store of a restarted process, which loads the serialized last-seen state of `before`.
-fn restarted(kv: &SharedKv, before: &PromiseStore) -> PromiseStore {
+fn restarted(kv: &SharedKv, before: &VoteStore) -> VoteStore {
     let mut store = open(kv, 9);
-    store.remember(&Known::decode(&before.known().encode()).unwrap());
+    store.remember(&LastSeen::decode(&before.known().encode()).unwrap());
     store
 }
 
-fn is_quarantined(store: &mut PromiseStore) -> String {
+fn is_quarantined(store: &mut VoteStore) -> String {
     match store.read() {
         Err(StoreError::Quarantined { reason, .. }) => reason,
         other => panic!("it must not be believed: {other:?}"),
@@ -75,7 +75,7 @@ fn a_restart_does_not_believe_a_store_that_was_wiped_moved_or_restored() {
         let reason = is_quarantined(&mut restarted(&kv, &store));
         assert!(reason.contains(why), "{key}: {reason}");
     }
-    kv.restore(Memory::new(5));
+    kv.restore(MemoryKv::new(5));
     assert!(is_quarantined(&mut restarted(&kv, &store)).contains("another store answers"));
     kv.restore(truth);
     moved(&kv);
@@ -169,7 +169,7 @@ fn a_lost_tower_is_forgotten_by_a_persons_word_and_the_word_outlives_a_restart()
     let vote = crate::testing::vote(&base, 700, 0);
     let _ = next.record(vote, &crate::testing::TestSigner::new()).unwrap();
     assert_eq!(next.known().accepted, None);
-    kv.restore(Memory::new(77));
+    kv.restore(MemoryKv::new(77));
     is_quarantined(&mut restarted(&kv, &next));
 }
 
@@ -182,8 +182,8 @@ fn the_tower_of_an_owner_at_work_is_not_forgotten() {
     let _ = record(&mut active, 1).unwrap();
     // This machine has seen newer votes in another store.
     let mut other = open(&kv, 2);
-    other.pace = beating(&kv, claimed.beater);
-    other.remember(&Known { store_id: Some(1), term: Term(8), newest_vote: Some(90), ..Known::default() });
+    other.retry_clock = beating(&kv, claimed.heartbeat_writer);
+    other.remember(&LastSeen { store_id: Some(1), term: Term(8), newest_vote: Some(90), ..LastSeen::default() });
     is_quarantined(&mut other);
     assert!(other.trust().is_err());
     assert_eq!(other.forget_tower(600, None, &note()), Ok(true));

@@ -7,12 +7,12 @@
 mod tests;
 
 use {
-    super::{ClaimRequest, PromiseStore, Record, Recorded, StoreSnapshot},
+    super::{ClaimRequest, Record, StoreSnapshot, StoredHistory, VoteStore},
     crate::{
-        descent::{Relation, relation},
+        descent::{TowerRelation, relation},
         error::{RecordError, StoreError},
         tower::StoredTower,
-        votes::Book,
+        votes::HistoryWindows,
     },
     tandem_bls::{Vote, VoteHistory},
     tandem_fence::records::Preference,
@@ -49,12 +49,12 @@ impl VoteFile {
     }
 }
 
-impl Recorded {
+impl StoredHistory {
     /// Compares a vote history file with these votes.
     pub fn compare(&self, history: &VoteHistory) -> Comparison {
-        let mut book = Book::default();
+        let mut merged = HistoryWindows::default();
         let file: Vec<Vote> = history.votes.values().flatten().copied().collect();
-        match book.take_in(self.closed, &self.votes).and_then(|_| book.take_in(history.root, &file)) {
+        match merged.add_imported(self.closed, &self.votes).and_then(|_| merged.add_imported(history.root, &file)) {
             Err(contradiction) => Comparison::Contradicts(contradiction.to_string()),
             Ok(changed) if !changed.is_empty() => Comparison::Adds,
             Ok(_) => {
@@ -90,7 +90,7 @@ impl ClaimRequest {
     }
 }
 
-impl PromiseStore {
+impl VoteStore {
     /// Returns the identity whose votes this store records.
     pub fn identity(&self) -> Pubkey {
         self.identity
@@ -102,11 +102,11 @@ impl PromiseStore {
             (VoteFile::History(history), _) => self.inspect_history()?.unwrap_or_default().compare(history),
             (VoteFile::Tower(_), None) => Comparison::Adds,
             (VoteFile::Tower(tower), Some(stored)) => match relation(stored.tower(), tower.tower()) {
-                Relation::Newer if tower.last_slot() > stored.last_slot() => Comparison::Adds,
+                TowerRelation::Newer if tower.last_slot() > stored.last_slot() => Comparison::Adds,
                 // Agave raises the root of a tower that it loads, without voting.
-                Relation::Newer | Relation::Same => Comparison::Same,
-                Relation::Older => Comparison::Older,
-                Relation::Contradiction(why) => Comparison::Contradicts(why.to_string()),
+                TowerRelation::Newer | TowerRelation::Same => Comparison::Same,
+                TowerRelation::Older => Comparison::Older,
+                TowerRelation::Contradiction(why) => Comparison::Contradicts(why.to_string()),
             },
         })
     }
@@ -136,7 +136,7 @@ impl PromiseStore {
             Some(Record::Tower(_)) if snapshot.signed_by != Some(self.identity) => None,
             Some(Record::Tower(tower)) => Some(VoteFile::Tower(Box::new(tower.clone()))),
             Some(Record::Votes(_)) => {
-                let Recorded { closed: root, votes, .. } = self.inspect_history()?.unwrap_or_default();
+                let StoredHistory { closed: root, votes, .. } = self.inspect_history()?.unwrap_or_default();
                 let mut history = VoteHistory { node: self.identity, root, ..VoteHistory::default() };
                 for vote in votes {
                     history.votes.entry(vote.slot()).or_default().push(vote);

@@ -68,19 +68,19 @@ impl Agave {
     }
 }
 
-fn mirrored(kv: &SharedKv, node: u8) -> PromiseStore {
+fn mirrored(kv: &SharedKv, node: u8) -> VoteStore {
     open(kv, node).mirror_agave()
 }
 
-fn take(store: &mut PromiseStore) -> Claim {
+fn take(store: &mut VoteStore) -> Claim {
     let snapshot = store.read().expect("readable");
     store.claim(request(&snapshot)).expect("claimed")
 }
 
-fn cast(store: &mut PromiseStore, gap: u64) -> Result<crate::TowerVoteDecision, RecordError> {
+fn cast(store: &mut VoteStore, gap: u64) -> Result<crate::TowerVoteDecision, RecordError> {
     let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
     let decision = vote(&tower, tower.last_slot().unwrap_or(0) + gap, 1);
-    store.record(decision.clone(), &TestSigner::new()).map(|_promised| decision)
+    store.record(decision.clone(), &TestSigner::new()).map(|_recorded| decision)
 }
 
 #[test]
@@ -135,13 +135,13 @@ fn leader_slots_and_beats_are_fenced_by_agave_too() {
     let mut ours = mirrored(&kv, 1);
     let claim = take(&mut ours);
     let beat = |number| {
-        let sign = SignOfLife { beat: number, tip: 7, may_vote: true, finalizes: true };
-        claim.beater.beat(&mut kv.clone(), Duration::from_millis(500), sign, UnixMillis(9))
+        let sign = HeartbeatStatus { beat: number, tip: 7, may_vote: true, finalizes: true };
+        claim.heartbeat_writer.beat(&mut kv.clone(), Duration::from_millis(500), sign, UnixMillis(9))
     };
     ours.claim_leader_slot(4).map(drop).expect("ours");
     beat(1).expect("alive");
     Agave::started(7).acquire(&kv);
-    assert!(matches!(beat(2), Err(Skipped::Fenced { .. })));
+    assert!(matches!(beat(2), Err(HeartbeatError::Fenced { .. })));
     let mut ours = mirrored(&kv, 1);
     take(&mut ours);
     Agave::started(8).acquire(&kv);

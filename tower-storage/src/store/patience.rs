@@ -4,13 +4,13 @@ use {super::Limits, std::time::Duration};
 
 /// The time left of `Limits::write_timeout`. A pause of the process or its virtual machine does not count, so that an
 /// owner that resumes after a takeover learns that it is fenced, instead of reporting etcd as lost.
-pub(super) struct Patience {
+pub(super) struct RetryBudget {
     until: Duration,
     call_deadline: Duration,
     was_stopped: bool,
 }
 
-impl Patience {
+impl RetryBudget {
     /// Starts an operation's budget. If the previous one has just timed out, at `gave_up_at`, this one has waited
     /// behind it and gets only one call. Otherwise each read queued before a vote would add a whole write timeout.
     pub fn from(now: Duration, limits: Limits, gave_up_at: Option<Duration>) -> Self {

@@ -41,13 +41,13 @@ fn act() -> impl Strategy<Value = Act> {
 
 /// A checker of all confirmed votes, slots and terms, which is independent of the code under test.
 #[derive(Default)]
-struct Judge {
+struct Oracle {
     votes: Vec<TowerVoteDecision>,
     slots: BTreeSet<Slot>,
     terms: BTreeSet<(u64, usize)>,
 }
 
-impl Judge {
+impl Oracle {
     fn vote(&mut self, new: &TowerVoteDecision) -> Result<(), String> {
         for old in &self.votes {
             if old.slot == new.slot && old.hash != new.hash {
@@ -78,7 +78,7 @@ proptest! {
         let kv = SharedKv::new();
         let mut nodes = [open(&kv, 1), open(&kv, 2)];
         let mut looks: [Option<StoreSnapshot>; 2] = [None, None];
-        let mut judge = Judge::default();
+        let mut judge = Oracle::default();
         let mut watermark = 0;
         for (who, act, network) in acts {
             kv.plan(&network);
@@ -106,8 +106,8 @@ proptest! {
                     let tower = node.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
                     let slot = tower.last_slot().unwrap_or(0) + gap;
                     // Each node is on its own fork: votes for one slot contradict each other.
-                    if let Ok(promised) = node.record(vote(&tower, slot, who as u8 + 1), &TestSigner::new()) {
-                        judge.vote(promised.decision()).map_err(TestCaseError::fail)?;
+                    if let Ok(recorded) = node.record(vote(&tower, slot, who as u8 + 1), &TestSigner::new()) {
+                        judge.vote(recorded.decision()).map_err(TestCaseError::fail)?;
                     }
                 }
                 Act::Lead { gap } => {

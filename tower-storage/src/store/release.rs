@@ -1,7 +1,7 @@
 //! Ends this process's term: releases the identity, or completes the audit entry after a planned handover.
 
 use {
-    super::{Ended, PromiseStore},
+    super::{OperationError, VoteStore},
     crate::error::StoreError,
     tandem_fence::{
         protocol::{CompleteLog, Fault, Release},
@@ -10,28 +10,28 @@ use {
     tandem_types::UnixMillis,
 };
 
-impl PromiseStore {
+impl VoteStore {
     /// Releases the identity. The keys must be locked first. Whatever the result, this process records nothing more.
     pub fn release(&mut self, at: UnixMillis) -> Result<(), StoreError> {
         let is_handed_over = self.handed_over.is_some();
-        let tenure = match std::mem::replace(&mut self.tenure, Err("it was given back".to_owned())) {
-            Ok(tenure) => tenure,
+        let owned_term = match std::mem::replace(&mut self.owned_term, Err("it was given back".to_owned())) {
+            Ok(owned_term) => owned_term,
             Err(why) => {
-                self.tenure = Err(why);
+                self.owned_term = Err(why);
                 self.handed_over.take().ok_or(StoreError::NotOwner)?
             }
         };
         let log = LogRecord {
             released_at: Some(at),
-            last_vote_slot: tenure.last_vote(),
-            watermark: tenure.held.watermark.max(tenure.leader_slots.highest()),
-            ..tenure.log
+            last_vote_slot: owned_term.last_vote(),
+            watermark: owned_term.held.watermark.max(owned_term.leader_slots.highest()),
+            ..owned_term.log
         };
-        let (fence, highest_used) = (tenure.held.fence, tenure.leader_slots.highest().unwrap_or(0));
-        let release = Release::new(&self.keys, fence, &tenure.owner, &log);
-        let release = release.giving_back(&self.keys, &tenure.held, highest_used, self.pace.nonce());
+        let (fence, highest_used) = (owned_term.held.fence, owned_term.leader_slots.highest().unwrap_or(0));
+        let release = Release::new(&self.keys, fence, &owned_term.owner, &log);
+        let release = release.giving_back(&self.keys, &owned_term.held, highest_used, self.retry_clock.nonce());
         match (!is_handed_over).then(|| self.drive(release)) {
-            Some(Err(Ended::Fault(Fault::Fenced { owner: Some(owner) }))) if owner.handover.is_some() => {}
+            Some(Err(OperationError::Fault(Fault::Fenced { owner: Some(owner) }))) if owner.handover.is_some() => {}
             Some(released) => return released.map_err(|ended| self.store_error(ended)),
             None => {}
         }
@@ -40,8 +40,8 @@ impl PromiseStore {
 
     /// Sets the reason that the next release writes into the term's audit entry.
     pub fn explain(&mut self, reason: String) {
-        if let Some(tenure) = self.tenure.as_mut().ok().or(self.handed_over.as_mut()) {
-            tenure.log.ended = Some(reason);
+        if let Some(owned_term) = self.owned_term.as_mut().ok().or(self.handed_over.as_mut()) {
+            owned_term.log.ended = Some(reason);
         }
     }
 }
@@ -50,7 +50,7 @@ impl PromiseStore {
 mod tests {
     use {
         super::super::{
-            ClaimRequest, SignOfLife,
+            ClaimRequest, HeartbeatStatus,
             tests::{claim, owner, record},
         },
         crate::{
@@ -86,12 +86,12 @@ mod tests {
     #[test]
     fn a_claim_that_compares_the_heartbeat_fails_against_a_living_owner() {
         let kv = SharedKv::new();
-        let (beater, mut standby) = (claim(&mut open(&kv, 1)).beater, open(&kv, 2));
+        let (heartbeat_writer, mut standby) = (claim(&mut open(&kv, 1)).heartbeat_writer, open(&kv, 2));
         for is_alive in [true, false] {
             let snapshot = standby.read().unwrap();
             if is_alive {
-                let sign = SignOfLife { beat: 1, tip: 0, may_vote: true, finalizes: true };
-                beater.beat(&mut kv.clone(), Duration::from_secs(1), sign, UnixMillis(0)).unwrap();
+                let sign = HeartbeatStatus { beat: 1, tip: 0, may_vote: true, finalizes: true };
+                heartbeat_writer.beat(&mut kv.clone(), Duration::from_secs(1), sign, UnixMillis(0)).unwrap();
             }
             let options = ClaimOptions { last_heartbeat: Some(snapshot.beat), ..ClaimOptions::default() };
             let claimed = standby.claim(ClaimRequest { options, ..request(&snapshot) });

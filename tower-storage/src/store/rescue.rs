@@ -4,8 +4,8 @@
 //! every vote and block up to a slot that the lost owner cannot have passed. No validator may connect before that.
 
 use {
-    super::{ClaimRequest, PromiseStore},
-    crate::error::{ClaimError, NotForgotten, RecordError, StoreError},
+    super::{ClaimRequest, VoteStore},
+    crate::error::{ClaimError, RecordError, RecoverError, StoreError},
     std::collections::BTreeMap,
     tandem_fence::{
         hints::{NoteRecord, ReleaseCause},
@@ -23,7 +23,7 @@ pub enum RescueError {
     #[error(transparent)]
     Record(#[from] RecordError),
     #[error(transparent)]
-    Tower(#[from] NotForgotten),
+    Tower(#[from] RecoverError),
 }
 
 /// Returns the transactions that put the old store's keys into an empty one. Keys that were written together stay
@@ -38,7 +38,7 @@ pub fn copy_for_rescue(entries: Vec<KeyValue>) -> Vec<Txn> {
     by_revision.into_values().collect()
 }
 
-impl PromiseStore {
+impl VoteStore {
     /// Forbids votes and blocks up to shortly after `tip`, and returns the last forbidden slot. `tip` is the cluster's
     /// tip at a moment after the lost owner's death. Under Tower BFT the tower is dropped instead of the votes, so the
     /// next owner waits for its lockouts.

@@ -5,7 +5,7 @@ use {
         tests::{claim, owner, record},
         *,
     },
-    crate::testing::{FakePace, Network, SharedKv, open},
+    crate::testing::{FakeClock, Network, SharedKv, open},
     std::sync::{Arc, Mutex},
     tandem_fence::{
         kv::{Txn, TxnReply},
@@ -18,8 +18,8 @@ fn the_write_that_crosses_the_quota_is_found_done_though_nothing_can_be_written_
     let kv = SharedKv::new();
     let mut store = owner(&kv, 1, &[1]);
     kv.plan(&[Network::NoSpace]);
-    let promised = record(&mut store, 2).expect("it is in the store, and a look shows it");
-    assert_eq!(promised.decision().slot, 2);
+    let recorded = record(&mut store, 2).expect("it is in the store, and a look shows it");
+    assert_eq!(recorded.decision().slot, 2);
     // The next vote does not fit into the store.
     let lost = record(&mut store, 3);
     assert!(matches!(lost, Err(RecordError::StoreLost { .. })), "{lost:?}");
@@ -51,15 +51,15 @@ fn what_a_clone_of_this_process_wrote_is_not_ours() {
     let kv = SharedKv::new();
     let mut store = owner(&kv, 1, &[1]);
     let mut clone = open(&kv, 1);
-    clone.recall(&store.known());
-    let Ok(tenure) = &store.tenure else { panic!("an owner") };
-    clone.tenure = Ok(Tenure {
+    clone.set_last_seen(&store.known());
+    let Ok(owned_term) = &store.owned_term else { panic!("an owner") };
+    clone.owned_term = Ok(OwnedTerm {
         history_at_claim: None,
-        leader_slots: tenure.leader_slots.clone(),
-        held: tenure.held,
-        owner: tenure.owner.clone(),
-        log: tenure.log.clone(),
-        tower: tenure.tower.clone(),
+        leader_slots: owned_term.leader_slots.clone(),
+        held: owned_term.held,
+        owner: owned_term.owner.clone(),
+        log: owned_term.log.clone(),
+        tower: owned_term.tower.clone(),
         base: Tower::default(),
         votes: None,
     });
@@ -70,9 +70,9 @@ fn what_a_clone_of_this_process_wrote_is_not_ours() {
 
 /// A shared clock that the test advances to simulate a paused process.
 #[derive(Clone, Default)]
-struct Clock(Arc<Mutex<FakePace>>);
+struct Clock(Arc<Mutex<FakeClock>>);
 
-impl Pace for Clock {
+impl RetryClock for Clock {
     fn now(&mut self) -> Duration {
         self.0.lock().unwrap().now()
     }
@@ -87,13 +87,13 @@ impl Pace for Clock {
 }
 
 /// A store that loses the replies to the next calls, each after the time given in `spans`.
-struct Stopped {
+struct PausedKv {
     kv: SharedKv,
     clock: Clock,
     spans: Arc<Mutex<Vec<Duration>>>,
 }
 
-impl Kv for Stopped {
+impl Kv for PausedKv {
     fn txn(&mut self, txn: &Txn, deadline: Duration) -> Result<TxnReply, KvError> {
         let Some(span) = self.spans.lock().unwrap().pop() else { return self.kv.txn(txn, deadline) };
         self.clock.pause(span);
@@ -106,11 +106,11 @@ impl Kv for Stopped {
 }
 
 /// Returns an owner of term 1 whose next calls take these times, and an undelayed handle to its store.
-fn owner_whose_calls_take(seconds: &[u64]) -> (PromiseStore, SharedKv) {
+fn owner_whose_calls_take(seconds: &[u64]) -> (VoteStore, SharedKv) {
     let (kv, clock, spans) = (SharedKv::new(), Clock::default(), Arc::new(Mutex::new(Vec::new())));
-    let stopped = Stopped { kv: kv.clone(), clock: clock.clone(), spans: spans.clone() };
+    let stopped = PausedKv { kv: kv.clone(), clock: clock.clone(), spans: spans.clone() };
     let mut store = open(&kv, 1);
-    (store.kv, store.pace) = (Box::new(stopped), Box::new(clock));
+    (store.kv, store.retry_clock) = (Box::new(stopped), Box::new(clock));
     claim(&mut store);
     *spans.lock().unwrap() = seconds.iter().rev().map(|seconds| Duration::from_secs(*seconds)).collect();
     (store, kv)
@@ -141,9 +141,9 @@ fn reads_ahead_of_a_vote_do_not_make_an_owner_outstay_the_write_timeout() {
     let kv = SharedKv::new();
     let mut store = owner(&kv, 1, &[1]);
     kv.always(Some(Network::Unavailable));
-    let began = store.pace.now();
+    let began = store.retry_clock.now();
     assert!((0..3).all(|_| store.read().is_err()));
     assert!(matches!(record(&mut store, 2), Err(RecordError::StoreLost { .. })));
-    let took = store.pace.now() - began;
+    let took = store.retry_clock.now() - began;
     assert!((4..7).contains(&took.as_secs()), "{took:?}");
 }

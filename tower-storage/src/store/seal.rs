@@ -4,7 +4,7 @@
 //! fences any owner and reads the votes, so the votes cannot change afterwards.
 
 use {
-    super::{Claim, ClaimRequest, PromiseStore, StoreSnapshot},
+    super::{Claim, ClaimRequest, StoreSnapshot, VoteStore},
     crate::error::ClaimError,
     tandem_types::UnixMillis,
 };
@@ -18,7 +18,7 @@ pub(super) enum Purpose {
     Unseal,
 }
 
-impl PromiseStore {
+impl VoteStore {
     /// Seals the store, unless its owner has changed since `snapshot`. The vote account must be known.
     pub fn seal(&mut self, snapshot: &StoreSnapshot, at: UnixMillis) -> Result<Claim, ClaimError> {
         self.claim_and_release(snapshot, Purpose::Seal, "validator vote-history export --seal", at)

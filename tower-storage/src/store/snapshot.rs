@@ -32,7 +32,7 @@ pub struct StoreSnapshot {
     /// The tower's signer. It is another identity if the tower was just inherited, or if the account has moved.
     pub signed_by: Option<Pubkey>,
     /// The identity that last claimed the vote account, if that is not this one.
-    pub speaker: Option<Pubkey>,
+    pub predecessor: Option<Pubkey>,
     pub window: Option<WindowRecord>,
     /// The head of the vote account's Alpenglow vote history, if it has one.
     pub votes: Option<HistoryHead>,

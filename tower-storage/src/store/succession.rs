@@ -1,12 +1,12 @@
 //! Finds the vote account's latest tower and owner under any identity, so that a claim can take over from them.
 
 use {
-    super::{ClaimRequest, PromiseStore, StoreError, StoreView, claim_error, seal::Purpose},
+    super::{ClaimRequest, StoreError, StoreView, VoteStore, claim_error, seal::Purpose},
     crate::{error::ClaimError, tower::StoredTower},
     tandem_fence::{
         keys::Keys,
         kv::Revision,
-        protocol::{self, Before, ReadAll, Succession, Versioned, WriteIntent},
+        protocol::{self, Predecessor, ReadAll, Succession, Versioned, WriteIntent},
         records::{IntentRecord, OwnerRecord, SEALED_ACCOUNT_SHAPE},
     },
     tandem_types::{InstanceId, Pubkey, Term},
@@ -14,12 +14,12 @@ use {
 
 /// One read of the store, with the owner and the tower that a claim would take over.
 #[derive(Clone)]
-pub(super) struct Seen {
+pub(super) struct ClaimBasis {
     view: StoreView,
     /// The owner that a claim replaces.
     pub owner: Option<OwnerRecord>,
     /// Whether `owner` belongs to the vote account's previous identity.
-    asks_speaker: bool,
+    asks_predecessor: bool,
     /// The vote account's latest tower, under any identity.
     pub tower: Option<StoredTower>,
     pub signed_by: Option<Pubkey>,
@@ -27,9 +27,9 @@ pub(super) struct Seen {
     is_inherited: bool,
 }
 
-impl Seen {
+impl ClaimBasis {
     /// Returns the identity that last claimed the vote account, if that is not ours.
-    pub fn speaker(&self) -> Option<Pubkey> {
+    pub fn predecessor(&self) -> Option<Pubkey> {
         self.view.before.as_ref().map(|before| before.identity)
     }
 
@@ -66,25 +66,25 @@ impl Seen {
         let Some((tower, signed_by)) = self.tower.as_ref().zip(self.signed_by).filter(|_| self.is_inherited) else {
             return Ok(Some(Succession::own(view, identity, self.signed_by)));
         };
-        let promised = view.owner.as_ref().filter(|owner| view.tower.is_some() && owner.value.moved_to.is_none());
-        if let Some(other) = promised.and_then(|owner| owner.value.vote_account).filter(|other| other != account) {
+        let recorded = view.owner.as_ref().filter(|owner| view.tower.is_some() && owner.value.moved_to.is_none());
+        if let Some(other) = recorded.and_then(|owner| owner.value.vote_account).filter(|other| other != account) {
             return Err(format!(
                 "the tower of {identity} holds the votes of vote account {other}, and those of {account}, made by identity {}, would \
                  take its place; give {account} an identity of its own, or move {other} to another one first",
-                self.speaker().unwrap_or_default()
+                self.predecessor().unwrap_or_default()
             ));
         }
         Ok(Some(Succession::inherits(view, identity, tower.bytes().to_vec(), signed_by)))
     }
 }
 
-fn owner_revision(before: &Before) -> Revision {
+fn owner_revision(before: &Predecessor) -> Revision {
     before.owner.as_ref().map_or(0, |owner| owner.mod_revision)
 }
 
-impl PromiseStore {
+impl VoteStore {
     /// Reads all records, including those of the identity that last claimed the vote account.
-    pub(super) fn look_at_all(&mut self) -> Result<StoreView, StoreError> {
+    pub(super) fn read_all(&mut self) -> Result<StoreView, StoreError> {
         loop {
             let view = self.drive(ReadAll::new(&self.keys)).map_err(|ended| self.store_error(ended))?;
             let account = view.owner.as_ref().and_then(|owner| owner.value.vote_account);
@@ -111,20 +111,20 @@ impl PromiseStore {
     }
 
     /// Returns the read that a claim is based on, or `None` if another identity has claimed since the request's term.
-    pub(super) fn seen_by(&mut self, request: &ClaimRequest) -> Result<Option<Seen>, ClaimError> {
+    pub(super) fn basis_for(&mut self, request: &ClaimRequest) -> Result<Option<ClaimBasis>, ClaimError> {
         if self.seen.is_none() {
             self.read().map_err(claim_error)?;
         }
-        let term = |seen: &Seen| seen.owner.as_ref().map_or(Term(0), |owner| owner.term);
+        let term = |seen: &ClaimBasis| seen.owner.as_ref().map_or(Term(0), |owner| owner.term);
         // The transaction itself detects a new owner of our own identity.
-        Ok(self.seen.clone().filter(|seen| seen.speaker().is_none() || term(seen) == request.term_seen))
+        Ok(self.seen.clone().filter(|seen| seen.predecessor().is_none() || term(seen) == request.term_seen))
     }
 
     /// Builds the claim's transaction from the read that it compares.
     pub(super) fn protocol_request(
         &mut self,
         request: &ClaimRequest,
-        seen: &Seen,
+        seen: &ClaimBasis,
         purpose: Purpose,
     ) -> Result<protocol::ClaimRequest, ClaimError> {
         // The claim compares the account's record, so a seal that comes after this read makes it fail too.
@@ -134,7 +134,7 @@ impl PromiseStore {
         let quarantined = |reason| ClaimError::Quarantined { store: self.kv.describe(), reason };
         let succession = seen.succession(&self.keys, self.identity).map_err(quarantined)?;
         let succession = succession.map(|taken| match purpose {
-            Purpose::Use => taken.among(self.chains_to_claim()),
+            Purpose::Use => taken.with_chains(self.chains_to_claim()),
             Purpose::Seal => taken.sealing(),
             Purpose::Unseal => taken,
         });
@@ -153,26 +153,27 @@ impl PromiseStore {
             reason,
             claimed_at: request.claimed_at,
             lease: None,
-            nonce: self.pace.nonce(),
+            nonce: self.retry_clock.nonce(),
             succession,
             options,
         })
     }
 
-    pub(super) fn wish(&self, owner_revision: Revision, intent: IntentRecord) -> WriteIntent {
-        let speaker = self.seen.as_ref().filter(|seen| seen.asks_speaker).and_then(|seen| seen.view.before.as_ref());
-        match speaker {
+    pub(super) fn requested(&self, owner_revision: Revision, intent: IntentRecord) -> WriteIntent {
+        let predecessor =
+            self.seen.as_ref().filter(|seen| seen.asks_predecessor).and_then(|seen| seen.view.before.as_ref());
+        match predecessor {
             Some(before) => {
                 let reason = format!("{}, as {}, which the vote account names now", intent.reason, self.identity);
                 let intent = IntentRecord { reason, ..intent };
-                WriteIntent::to_speaker(&self.keys, owner_revision, self::owner_revision(before), intent)
+                WriteIntent::to_predecessor(&self.keys, owner_revision, self::owner_revision(before), intent)
             }
             None => WriteIntent::new(&self.keys, owner_revision, intent),
         }
     }
 
     /// Finds the owner to replace and the binding tower in `view`.
-    pub(super) fn seen_in(&self, view: &StoreView) -> Result<Seen, String> {
+    pub(super) fn basis_from(&self, view: &StoreView) -> Result<ClaimBasis, String> {
         let account = view.account.as_ref().map(|account| &account.value);
         let signers = |identity: Pubkey| {
             let inherited = account.filter(|account| account.identity == identity).and_then(|account| account.tower_of);
@@ -188,17 +189,19 @@ impl PromiseStore {
             bound = newest(view.tower.as_ref(), agave, signers(self.identity))?;
         }
         let (tower, signed_by) = bound.unzip();
-        let (owner, asks_speaker) = asked(view);
-        Ok(Seen { view: view.clone(), owner, asks_speaker, tower, signed_by, is_inherited })
+        let (owner, asks_predecessor) = asked(view);
+        Ok(ClaimBasis { view: view.clone(), owner, asks_predecessor, tower, signed_by, is_inherited })
     }
 }
 
 /// Returns the owner that must release, and whether it is another identity's. Our own identity's owner comes first.
 fn asked(view: &StoreView) -> (Option<OwnerRecord>, bool) {
     let own = view.owner.as_ref().map(|owner| &owner.value);
-    let speaker = view.before.as_ref().and_then(|before| Some((before.identity, before.speaker()?)));
-    match (own.filter(|own| !own.released), speaker) {
-        (None, Some((identity, speaker))) => (Some(OwnerRecord { moved_to: Some(identity), ..speaker.clone() }), true),
+    let predecessor = view.before.as_ref().and_then(|before| Some((before.identity, before.predecessor()?)));
+    match (own.filter(|own| !own.released), predecessor) {
+        (None, Some((identity, predecessor))) => {
+            (Some(OwnerRecord { moved_to: Some(identity), ..predecessor.clone() }), true)
+        }
         (Some(_), _) | (None, None) => (own.cloned(), false),
     }
 }

@@ -6,7 +6,7 @@ use {
         check::{Violation, after_vote},
         decision::{TowerVoteDecision, TowerVoteKind},
         file::FileKv,
-        pace::SystemPace,
+        pace::SystemRetryClock,
         testing::{Network, SharedKv, TestSigner, open, open_with, request, vote},
         tower::TowerSigner,
     },
@@ -17,13 +17,13 @@ use {
     },
 };
 
-pub(super) fn claim(store: &mut PromiseStore) -> Claim {
+pub(super) fn claim(store: &mut VoteStore) -> Claim {
     let snapshot = store.read().unwrap();
     store.claim(request(&snapshot)).unwrap()
 }
 
 /// Claims the identity and records votes for these slots.
-pub(super) fn owner(kv: &SharedKv, node: u8, slots: &[Slot]) -> PromiseStore {
+pub(super) fn owner(kv: &SharedKv, node: u8, slots: &[Slot]) -> VoteStore {
     let mut store = open(kv, node);
     claim(&mut store);
     for slot in slots {
@@ -32,13 +32,13 @@ pub(super) fn owner(kv: &SharedKv, node: u8, slots: &[Slot]) -> PromiseStore {
     store
 }
 
-pub(super) fn record(store: &mut PromiseStore, slot: Slot) -> Result<PromisedTowerVote, RecordError> {
+pub(super) fn record(store: &mut VoteStore, slot: Slot) -> Result<RecordedTowerVote, RecordError> {
     let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
     store.record(vote(&tower, slot, 0), &TestSigner::new())
 }
 
 #[test]
-fn a_vote_is_promised_after_it_is_in_the_store() {
+fn a_vote_may_be_signed_after_it_is_in_the_store() {
     let kv = SharedKv::new();
     let mut store = open(&kv, 1);
     let empty = store.read().unwrap();
@@ -48,11 +48,11 @@ fn a_vote_is_promised_after_it_is_in_the_store() {
     let claimed = store.claim(request(&empty)).unwrap();
     assert_eq!((claimed.term, claimed.facts().watermark), (Term(1), None));
 
-    let promised = record(&mut store, 1).unwrap();
-    assert_eq!((promised.term(), promised.decision().slot), (Term(1), 1));
+    let recorded = record(&mut store, 1).unwrap();
+    assert_eq!((recorded.term(), recorded.decision().slot), (Term(1), 1));
     let snapshot = open(&kv, 2).read().unwrap();
     let tower = snapshot.tower.unwrap();
-    assert_eq!((tower.last_slot(), tower.last_vote().unwrap().hash), (Some(1), promised.decision().hash));
+    assert_eq!((tower.last_slot(), tower.last_vote().unwrap().hash), (Some(1), recorded.decision().hash));
     assert_eq!(tower.last_timestamp(), Some((1, 1_700_000_001)));
 
     let slot = store.claim_leader_slot(40).unwrap();
@@ -100,8 +100,8 @@ fn a_refresh_is_the_same_vote_again() {
         timestamp: Some(1_700_000_099),
         ..vote(&after_vote(&Tower::default(), 1), 2, 0)
     };
-    let promised = store.record(refresh.clone(), &TestSigner::new()).unwrap();
-    assert_eq!(promised.decision().kind, TowerVoteKind::Refresh);
+    let recorded = store.record(refresh.clone(), &TestSigner::new()).unwrap();
+    assert_eq!(recorded.decision().kind, TowerVoteKind::Refresh);
     // An identical refresh is still written, because the write checks the fence.
     assert!(store.record(refresh.clone(), &TestSigner::new()).is_ok());
     let other = TowerVoteDecision { hash: Hash::new_from_array([1; 32]), ..refresh };
@@ -176,7 +176,7 @@ fn a_late_vote_that_arrives_before_the_next_claim_is_found_by_it() {
 }
 
 #[test]
-fn a_paused_owner_wakes_up_and_can_promise_nothing() {
+fn a_paused_owner_wakes_up_and_can_record_nothing() {
     let kv = SharedKv::new();
     let mut old = owner(&kv, 1, &[1]);
     let mut new = owner(&kv, 2, &[2]);
@@ -310,7 +310,7 @@ fn somebody_elses_tower_is_not_believed() {
 }
 
 #[test]
-fn a_wish_that_cannot_be_read_is_no_wish_and_no_reason_for_distrust() {
+fn an_unreadable_intent_is_ignored_and_no_reason_for_distrust() {
     let kv = SharedKv::new();
     let mut store = owner(&kv, 1, &[1]);
     let key = Keys::new(&Hash::default(), &TestSigner::new().identity()).intent();
@@ -408,7 +408,7 @@ fn old_audit_entries_do_not_pile_up() {
 fn on_disk_and_back_and_out_to_agave() {
     let folder = tempfile::tempdir().unwrap();
     let identity = TestSigner::new().identity();
-    let opening = |node: u8| Opening {
+    let opening = |node: u8| VoteStoreConfig {
         genesis_hash: Hash::default(),
         identity,
         vote_account: Some(crate::testing::vote_account()),
@@ -417,7 +417,7 @@ fn on_disk_and_back_and_out_to_agave() {
     };
     let open_file = |node| {
         let kv = FileKv::open(folder.path().join("tower-store")).unwrap();
-        PromiseStore::open(Box::new(kv), Box::new(SystemPace::start()), opening(node))
+        VoteStore::open(Box::new(kv), Box::new(SystemRetryClock::start()), opening(node))
     };
     let mut store = open_file(1);
     claim(&mut store);
@@ -449,23 +449,23 @@ fn on_disk_and_back_and_out_to_agave() {
 
 const DEADLINE: Duration = Duration::from_millis(500);
 
-fn beat(claim: &Claim, kv: &SharedKv, number: u64) -> Result<(), Skipped> {
-    let sign = SignOfLife { beat: number, tip: 7, may_vote: true, finalizes: true };
-    claim.beater.beat(&mut kv.clone(), DEADLINE, sign, UnixMillis(9))
+fn beat(claim: &Claim, kv: &SharedKv, number: u64) -> Result<(), HeartbeatError> {
+    let sign = HeartbeatStatus { beat: number, tip: 7, may_vote: true, finalizes: true };
+    claim.heartbeat_writer.beat(&mut kv.clone(), DEADLINE, sign, UnixMillis(9))
 }
 
 #[test]
-fn the_beat_of_an_owner_that_cannot_vote_is_no_sign_of_life() {
+fn the_heartbeat_of_an_owner_that_cannot_vote_does_not_count() {
     let kv = SharedKv::new();
     let mut store = open(&kv, 1);
     let claimed = claim(&mut store);
     let before = open(&kv, 2).pulse().unwrap();
-    let sign = SignOfLife { beat: 1, tip: 7, may_vote: false, finalizes: false };
-    claimed.beater.beat(&mut kv.clone(), DEADLINE, sign, UnixMillis(9)).unwrap();
+    let sign = HeartbeatStatus { beat: 1, tip: 7, may_vote: false, finalizes: false };
+    claimed.heartbeat_writer.beat(&mut kv.clone(), DEADLINE, sign, UnixMillis(9)).unwrap();
     let mute = open(&kv, 2).pulse().unwrap();
-    assert!(mute.newest_sign == before.newest_sign && mute.beat.is_some_and(|beat| !beat.value.may_vote));
+    assert!(mute.newest_owner_write == before.newest_owner_write && mute.beat.is_some_and(|beat| !beat.value.may_vote));
     beat(&claimed, &kv, 2).unwrap();
-    assert!(open(&kv, 2).pulse().unwrap().newest_sign > before.newest_sign);
+    assert!(open(&kv, 2).pulse().unwrap().newest_owner_write > before.newest_owner_write);
 }
 
 #[test]
@@ -481,15 +481,16 @@ fn a_beat_is_seen_and_a_fenced_owner_learns_of_it() {
         Some((Term(1), 1, 7))
     );
     assert!(
-        pulse.newest_sign > before.newest_sign && pulse.beat.is_some_and(|beat| beat.mod_revision == pulse.newest_sign)
+        pulse.newest_owner_write > before.newest_owner_write
+            && pulse.beat.is_some_and(|beat| beat.mod_revision == pulse.newest_owner_write)
     );
     kv.plan(&[Network::Unavailable]);
-    assert!(matches!(beat(&claimed, &kv, 2), Err(Skipped::NoAnswer { .. })));
+    assert!(matches!(beat(&claimed, &kv, 2), Err(HeartbeatError::NoAnswer { .. })));
     assert!(record(&mut active, 2).is_ok(), "a lost beat is no loss");
     let voted = active.pulse().unwrap();
-    assert!(voted.newest_sign > pulse.newest_sign, "a vote counts as activity too");
+    assert!(voted.newest_owner_write > pulse.newest_owner_write, "a vote counts as activity too");
     let _new = owner(&kv, 2, &[]);
-    assert!(matches!(beat(&claimed, &kv, 3), Err(Skipped::Fenced { .. })));
+    assert!(matches!(beat(&claimed, &kv, 3), Err(HeartbeatError::Fenced { .. })));
     assert!(matches!(record(&mut active, 3), Err(RecordError::Fenced { .. })));
 }
 
@@ -498,7 +499,7 @@ fn an_owner_whose_store_was_wiped_is_told_by_its_beat_what_to_do() {
     let kv = SharedKv::new();
     let claimed = claim(&mut open(&kv, 1));
     kv.restore(SharedKv::new().memory());
-    let Err(Skipped::Fenced { by, .. }) = beat(&claimed, &kv, 1) else { panic!("nobody owns it any more") };
+    let Err(HeartbeatError::Fenced { by, .. }) = beat(&claimed, &kv, 1) else { panic!("nobody owns it any more") };
     assert!(by.contains("failover recover"), "{by}");
 }
 
@@ -560,9 +561,9 @@ fn machines_say_that_they_are_there() {
     };
     assert!(announce(&mut kv.clone(), &keys, InstanceId([2; 16]), &presence, DEADLINE));
     assert_eq!(open(&kv, 1).pulse().unwrap().machines, [presence]);
-    assert_eq!(look(&mut kv.clone(), &keys, DEADLINE).unwrap().machines.len(), 1);
+    assert_eq!(read_activity(&mut kv.clone(), &keys, DEADLINE).unwrap().machines.len(), 1);
     kv.plan(&[Network::Unavailable]);
-    assert_eq!(look(&mut kv.clone(), &keys, DEADLINE), None);
+    assert_eq!(read_activity(&mut kv.clone(), &keys, DEADLINE), None);
 }
 
 #[test]

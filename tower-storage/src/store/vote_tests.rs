@@ -1,11 +1,11 @@
 //! Tests that the Alpenglow votes of successive owners never contradict each other, despite lost or late messages.
 
 use {
-    super::{tests::claim, votes::PromisedVotes, *},
+    super::{tests::claim, votes::RecordedVotes, *},
     crate::{
         testing::{Network, SharedKv, TestSigner, network, open, request, vote_account},
         tower::TowerSigner,
-        votes::{Cast, Contradicts, VoteDecision},
+        votes::{ProposedVote, VoteDecision, VoteViolation},
     },
     proptest::prelude::*,
     tandem_bls::Vote::{self, Finalize, Notarize, NotarizeFallback, Skip, SkipFallback},
@@ -17,20 +17,20 @@ const B: BlockId = BlockId(Hash::new_from_array([2; 32]));
 
 pub(super) fn decision(votes: &[Vote], root: Slot) -> VoteDecision {
     // Each block's parent is block A of the previous slot.
-    let cast = |vote: &Vote| Cast { vote: *vote, parent: Some((vote.slot().saturating_sub(1), A)) };
+    let cast = |vote: &Vote| ProposedVote { vote: *vote, parent: Some((vote.slot().saturating_sub(1), A)) };
     let votes = votes.iter().map(cast).collect();
     VoteDecision { identity: TestSigner::new().identity(), vote_account: vote_account(), votes, root }
 }
 
 /// Returns an owner with an empty vote history.
-pub(super) fn beginner(kv: &SharedKv, node: u8, closed: Slot) -> PromiseStore {
+pub(super) fn beginner(kv: &SharedKv, node: u8, closed: Slot) -> VoteStore {
     let mut store = open(kv, node);
     claim(&mut store);
-    assert_eq!(store.open_history(closed), Ok(Recorded { closed, newest: None, votes: vec![] }));
+    assert_eq!(store.open_history(closed), Ok(StoredHistory { closed, newest: None, votes: vec![] }));
     store
 }
 
-pub(super) fn refused(store: &mut PromiseStore, votes: &[Vote]) -> Contradicts {
+pub(super) fn refused(store: &mut VoteStore, votes: &[Vote]) -> VoteViolation {
     match store.record_votes(decision(votes, 0)) {
         Err(RecordError::Contradicts(why)) => why,
         other => panic!("{votes:?}: {other:?}"),
@@ -38,7 +38,7 @@ pub(super) fn refused(store: &mut PromiseStore, votes: &[Vote]) -> Contradicts {
 }
 
 #[test]
-fn a_vote_is_promised_after_it_is_in_the_store_and_binds_the_next_owner() {
+fn a_vote_may_be_signed_after_it_is_in_the_store_and_binds_the_next_owner() {
     let kv = SharedKv::new();
     let mut first = open(&kv, 1);
     let votes = [Notarize { slot: 8, block: A }, Finalize { slot: 8 }];
@@ -47,8 +47,8 @@ fn a_vote_is_promised_after_it_is_in_the_store_and_binds_the_next_owner() {
     claim(&mut first);
     assert_eq!(first.record_votes(decision(&votes, 0)), Err(RecordError::HistoryNotOpen));
     first.open_history(7).unwrap();
-    let promised = first.record_votes(decision(&votes, 0)).unwrap();
-    assert_eq!((promised.votes(), promised.term()), (&votes[..], Term(1)));
+    let proof = first.record_votes(decision(&votes, 0)).unwrap();
+    assert_eq!((proof.votes(), proof.term()), (&votes[..], Term(1)));
 
     let mut second = open(&kv, 2);
     claim(&mut second);
@@ -74,7 +74,7 @@ fn what_other_software_has_said_binds_and_comes_whole_or_not_at_all() {
     assert_eq!(tool.import_votes(7, &said), Ok(()));
     let mut owner = open(&kv, 2);
     claim(&mut owner);
-    assert_eq!(owner.open_history(90), Ok(Recorded { closed: 7, newest: Some(9), votes: said.to_vec() }));
+    assert_eq!(owner.open_history(90), Ok(StoredHistory { closed: 7, newest: Some(9), votes: said.to_vec() }));
     refused(&mut owner, &[Notarize { slot: 9, block: A }]);
     // The identity comes back with the votes that it has cast since.
     let _ = owner.record_votes(decision(&[Skip { slot: 10 }], 0)).unwrap();
@@ -137,7 +137,7 @@ fn no_two_votes_of_a_slot_contradict_each_other() {
     ] {
         let mut store = beginner(&SharedKv::new(), 1, 7);
         let _ = store.record_votes(decision(&said, 0)).unwrap();
-        assert!(matches!(refused(&mut store, &[new]), Contradicts::Said { .. }), "{said:?}, then {new:?}");
+        assert!(matches!(refused(&mut store, &[new]), VoteViolation::Said { .. }), "{said:?}, then {new:?}");
     }
 }
 
@@ -145,16 +145,16 @@ fn no_two_votes_of_a_slot_contradict_each_other() {
 fn what_else_a_store_can_see() {
     let kv = SharedKv::new();
     let mut store = beginner(&kv, 1, 7);
-    assert_eq!(refused(&mut store, &[Skip { slot: 7 }]), Contradicts::Closed { slot: 7, closed: 7 });
-    assert_eq!(refused(&mut store, &[Notarize { slot: 9, block: A }]), Contradicts::Parent(9), "8 was not voted on");
+    assert_eq!(refused(&mut store, &[Skip { slot: 7 }]), VoteViolation::Closed { slot: 7, closed: 7 });
+    assert_eq!(refused(&mut store, &[Notarize { slot: 9, block: A }]), VoteViolation::Parent(9), "8 was not voted on");
     let _ = store.record_votes(decision(&[Notarize { slot: 8, block: B }], 0)).unwrap();
-    assert_eq!(refused(&mut store, &[Notarize { slot: 9, block: B }]), Contradicts::Parent(9), "it is built on A");
+    assert_eq!(refused(&mut store, &[Notarize { slot: 9, block: B }]), VoteViolation::Parent(9), "it is built on A");
     let _ = store.record_votes(decision(&[Skip { slot: 9 }, Skip { slot: 10 }, Skip { slot: 11 }], 0)).unwrap();
     for byte in 3..6 {
         let block = BlockId(Hash::new_from_array([byte; 32]));
         let _ = store.record_votes(decision(&[NotarizeFallback { slot: 9, block }], 0)).unwrap();
     }
-    assert_eq!(refused(&mut store, &[NotarizeFallback { slot: 9, block: A }]), Contradicts::Fallbacks(9));
+    assert_eq!(refused(&mut store, &[NotarizeFallback { slot: 9, block: A }]), VoteViolation::Fallbacks(9));
 
     let before = kv.memory();
     let mixed = [Notarize { slot: 12, block: A }, Notarize { slot: 8, block: A }];
@@ -182,7 +182,7 @@ fn what_is_rooted_is_closed_and_soon_forgotten() {
     }
     assert_eq!(windows(), 1);
     let _ = store.record_votes(decision(&[], 5)).unwrap();
-    assert_eq!(refused(&mut store, &[Skip { slot: 97 }]), Contradicts::Closed { slot: 97, closed: 97 }, "for ever");
+    assert_eq!(refused(&mut store, &[Skip { slot: 97 }]), VoteViolation::Closed { slot: 97, closed: 97 }, "for ever");
 
     let mut next = open(&kv, 2);
     claim(&mut next);
@@ -197,8 +197,8 @@ fn lost_replies_are_resolved() {
         let kv = SharedKv::new();
         let mut store = beginner(&kv, 1, 7);
         kv.plan(&plan);
-        let promised = store.record_votes(decision(&[Notarize { slot: 8, block: A }], 0));
-        assert!(promised.is_ok(), "{plan:?}: {promised:?}");
+        let proof = store.record_votes(decision(&[Notarize { slot: 8, block: A }], 0));
+        assert!(proof.is_ok(), "{plan:?}: {proof:?}");
         if plan != [NoSpace] {
             assert!(store.record_votes(decision(&[Notarize { slot: 9, block: A }], 0)).is_ok(), "{plan:?}");
         }
@@ -266,8 +266,8 @@ proptest! {
         drop(beginner(&kv, 9, 7));
         let mut nodes = [open(&kv, 1), open(&kv, 2)];
         let mut released: Vec<Vote> = Vec::new();
-        let mut release = |promised: Result<PromisedVotes, RecordError>| {
-            released.extend(promised.iter().flat_map(|promised| promised.votes().iter().copied()));
+        let mut release = |proof: Result<RecordedVotes, RecordError>| {
+            released.extend(proof.iter().flat_map(|proof| proof.votes().iter().copied()));
             judge(&released)
         };
         for (who, act, network) in acts {

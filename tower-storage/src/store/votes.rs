@@ -1,11 +1,11 @@
 //! Reads the Alpenglow vote history after a claim, and checks and records new votes before they may be signed.
 
 use {
-    super::{PromiseStore, PromisedAt, Tenure, hints::IdleOwner},
+    super::{OwnedTerm, RecordPosition, VoteStore, hints::IdleOwner},
     crate::{
         error::{RecordError, StoreError},
         tower::StoredTower,
-        votes::{Book, VoteDecision},
+        votes::{HistoryWindows, VoteDecision},
     },
     std::collections::BTreeSet,
     tandem_bls::Vote,
@@ -13,8 +13,8 @@ use {
         keys::Keys,
         kv::Revision,
         protocol::{
-            ClaimLeaderSlot, CloseSlots, Held, HistoryView, InspectHistory, ReadHistory, ReadHistoryHead, RecordVotes,
-            Versioned, WINDOWS_MAX,
+            ClaimLeaderSlot, CloseSlots, HistoryView, InspectHistory, Ownership, ReadHistory, ReadHistoryHead,
+            RecordVotes, Versioned, WINDOWS_MAX,
         },
         votes::{HistoryHead, VOTES_SHAPE, window_of},
     },
@@ -24,13 +24,13 @@ use {
 /// Proof that votes contradict no earlier vote, are durable, and were recorded while the term was ours.
 #[derive(PartialEq, Eq, Debug)]
 #[must_use = "a recorded vote that is not sent is a vote lost"]
-pub struct PromisedVotes {
+pub struct RecordedVotes {
     identity: Pubkey,
     votes: Vec<Vote>,
-    at: PromisedAt,
+    at: RecordPosition,
 }
 
-impl PromisedVotes {
+impl RecordedVotes {
     /// Returns the identity that sends the votes.
     pub fn identity(&self) -> &Pubkey {
         &self.identity
@@ -47,14 +47,14 @@ impl PromisedVotes {
     }
 
     /// Returns the position of the votes' record in the store.
-    pub fn at(&self) -> PromisedAt {
+    pub fn at(&self) -> RecordPosition {
         self.at
     }
 }
 
 /// The part of the stored vote history that binds a new owner.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Recorded {
+pub struct StoredHistory {
     /// No vote may be cast up to this slot.
     pub closed: Slot,
     /// The highest slot that was ever voted in.
@@ -66,7 +66,7 @@ pub struct Recorded {
 /// The owner's in-memory copy of the vote history.
 #[derive(Clone, Debug)]
 pub(super) struct Votes {
-    book: Book,
+    history: HistoryWindows,
     /// The revision of the history's head, which the next write compares.
     revision: Revision,
 }
@@ -80,27 +80,27 @@ pub(super) struct HistoryUpdate {
     /// The revision of the head that the write compares.
     before: Revision,
     /// The history after the write.
-    book: Book,
+    history: HistoryWindows,
     /// The numbers of the leader windows to write, and of those to delete.
     changed: BTreeSet<u64>,
     deleted: Vec<u64>,
 }
 
 impl HistoryUpdate {
-    fn new(before: Revision, book: Book) -> Self {
-        Self { before, book, changed: BTreeSet::new(), deleted: Vec::new() }
+    fn new(before: Revision, history: HistoryWindows) -> Self {
+        Self { before, history, changed: BTreeSet::new(), deleted: Vec::new() }
     }
 }
 
-impl Tenure {
+impl OwnedTerm {
     /// Returns the highest slot voted in, under Tower BFT or Alpenglow.
     pub(super) fn last_vote(&self) -> Option<Slot> {
         let tower = self.tower.as_ref().and_then(StoredTower::last_slot);
-        tower.max(self.votes.as_ref().and_then(|votes| votes.book.newest))
+        tower.max(self.votes.as_ref().and_then(|votes| votes.history.newest))
     }
 }
 
-impl PromiseStore {
+impl VoteStore {
     /// Returns the vote account whose votes are recorded, if it is known.
     pub fn vote_account(&self) -> Option<&Pubkey> {
         self.keys.account().map(|(account, _)| account)
@@ -108,26 +108,30 @@ impl PromiseStore {
 
     /// Loads the vote history after a claim. If there is none, earlier votes are unknown, so it starts one that forbids
     /// all votes up to `floor`.
-    pub fn open_history(&mut self, floor: Slot) -> Result<Recorded, RecordError> {
-        let held = self.tenure()?.held;
+    pub fn open_history(&mut self, floor: Slot) -> Result<StoredHistory, RecordError> {
+        let held = self.owned_term()?.held;
         let votes = match self.read_history(&held)? {
             Some(votes) => votes,
             None => {
                 let closed = floor.max(self.accepted.unwrap_or(0));
-                self.write_history(&held, HistoryUpdate::new(0, Book { closed, ..Book::default() }), None)?
+                self.write_history(
+                    &held,
+                    HistoryUpdate::new(0, HistoryWindows { closed, ..HistoryWindows::default() }),
+                    None,
+                )?
             }
         };
-        let Book { closed, newest, .. } = votes.book;
+        let HistoryWindows { closed, newest, .. } = votes.history;
         // Those slots get no block either, because the watermark is lost together with a history.
-        self.tenure_mut()?.leader_slots.close_through(Some(closed).filter(|closed| *closed > 0).max(newest));
-        let recorded = Recorded { closed, newest, votes: votes.book.open().collect() };
-        self.tenure_mut()?.votes = Some(votes);
+        self.owned_term_mut()?.leader_slots.close_through(Some(closed).filter(|closed| *closed > 0).max(newest));
+        let recorded = StoredHistory { closed, newest, votes: votes.history.open().collect() };
+        self.owned_term_mut()?.votes = Some(votes);
         Ok(recorded)
     }
 
-    fn read_history(&mut self, held: &Held) -> Result<Option<Votes>, RecordError> {
+    fn read_history(&mut self, held: &Ownership) -> Result<Option<Votes>, RecordError> {
         // Only the first read may use what the claim has read: this owner may have written since.
-        let view = match self.tenure_mut()?.history_at_claim.take() {
+        let view = match self.owned_term_mut()?.history_at_claim.take() {
             Some(view) => view,
             None => self.write(ReadHistory::new(&self.keys, &held.fence))?,
         };
@@ -135,7 +139,7 @@ impl PromiseStore {
         // A recovery beside an active owner closed slots on this machine only. The first write stores them.
         Ok(head.map(|Versioned { value: HistoryHead { closed, newest, .. }, mod_revision }| {
             let (closed, newest) = (closed.max(self.accepted.unwrap_or(0)), newest.max(self.accepted));
-            Votes { book: Book { closed, newest, windows }, revision: mod_revision }
+            Votes { history: HistoryWindows { closed, newest, windows }, revision: mod_revision }
         }))
     }
 
@@ -155,7 +159,7 @@ impl PromiseStore {
         }
         if let Some(update) = &mut update {
             // A later decision's root may pass the votes of an earlier one. Those are written all the same.
-            update.deleted = update.book.close(root, &update.changed);
+            update.deleted = update.history.close(root, &update.changed);
         }
         (update, checked)
     }
@@ -171,13 +175,16 @@ impl PromiseStore {
         if decision.vote_account != self.vote_account {
             return Err(RecordError::WrongVoteAccount { expected: self.vote_account, found: decision.vote_account });
         }
-        let Some(Votes { book, revision }) = &self.tenure()?.votes else { return Err(RecordError::HistoryNotOpen) };
-        let mut update = before.cloned().unwrap_or_else(|| HistoryUpdate::new(*revision, book.clone()));
-        update.changed.extend(update.book.cast(&decision.votes)?);
+        let Some(Votes { history, revision }) = &self.owned_term()?.votes else {
+            return Err(RecordError::HistoryNotOpen);
+        };
+        let mut update = before.cloned().unwrap_or_else(|| HistoryUpdate::new(*revision, history.clone()));
+        update.changed.extend(update.history.cast(&decision.votes)?);
         // The write deletes a window that the root has passed, which makes room for one more.
-        let is_freeing = book.windows.range(..window_of(decision.root)).any(|(old, _)| !update.changed.contains(old));
-        if update.book.windows.len() > WINDOWS_MAX + usize::from(is_freeing) {
-            return Err(RecordError::TooManyOpenSlots { closed: book.closed });
+        let is_freeing =
+            history.windows.range(..window_of(decision.root)).any(|(old, _)| !update.changed.contains(old));
+        if update.history.windows.len() > WINDOWS_MAX + usize::from(is_freeing) {
+            return Err(RecordError::TooManyOpenSlots { closed: history.closed });
         }
         Ok(update)
     }
@@ -185,56 +192,60 @@ impl PromiseStore {
     /// Writes checked votes, together with a leader slot claim if one is given. Returns the revision of the write.
     pub(super) fn write_votes(
         &mut self,
-        held: &Held,
+        held: &Ownership,
         update: HistoryUpdate,
         claim: Option<&ClaimLeaderSlot>,
     ) -> Result<Revision, RecordError> {
         let votes = self.write_history(held, update, claim)?;
         let revision = votes.revision;
-        self.tenure_mut()?.votes = Some(votes);
+        self.owned_term_mut()?.votes = Some(votes);
         self.accepted = None;
         Ok(revision)
     }
 
     /// Creates the proof for votes that the write at `at` has made durable.
-    pub(super) fn promise_votes(&self, votes: Vec<Vote>, at: PromisedAt) -> Result<PromisedVotes, RecordError> {
-        self.tenure().map(|_| PromisedVotes { identity: self.identity, votes, at })
+    pub(super) fn issue_recorded_votes(
+        &self,
+        votes: Vec<Vote>,
+        at: RecordPosition,
+    ) -> Result<RecordedVotes, RecordError> {
+        self.owned_term().map(|_| RecordedVotes { identity: self.identity, votes, at })
     }
 
     /// Reads the open vote history without owning the identity. Returns `None` if the store has none.
-    pub fn inspect_history(&mut self) -> Result<Option<Recorded>, StoreError> {
+    pub fn inspect_history(&mut self) -> Result<Option<StoredHistory>, StoreError> {
         self.inspect_history_at(&self.keys.clone())
     }
 
-    pub(super) fn inspect_history_at(&mut self, keys: &Keys) -> Result<Option<Recorded>, StoreError> {
+    pub(super) fn inspect_history_at(&mut self, keys: &Keys) -> Result<Option<StoredHistory>, StoreError> {
         let HistoryView { head, windows } = self.answered(InspectHistory::new(keys))?;
         Ok(head.map(|Versioned { value: HistoryHead { closed, newest, .. }, .. }| {
-            let book = Book { closed, newest, windows };
-            Recorded { closed, newest, votes: book.open().collect() }
+            let history = HistoryWindows { closed, newest, windows };
+            StoredHistory { closed, newest, votes: history.open().collect() }
         }))
     }
 
     /// Adds votes that other software has cast, and closes the slots up to `root`. It uses a single write, because a
     /// history that lacked some of these votes would allow contradicting them.
     pub fn import_votes(&mut self, root: Slot, said: &[Vote]) -> Result<(), RecordError> {
-        let held = self.tenure()?.held;
+        let held = self.owned_term()?.held;
         let found = self.read_history(&held)?;
-        let none = Book { closed: self.accepted.unwrap_or(0), ..Book::default() };
-        let (mut book, revision) = found.map_or((none, 0), |votes| (votes.book, votes.revision));
-        let changed = book.take_in(root, said)?;
-        if changed.len() > IMPORTED_MAX || book.windows.len() > WINDOWS_MAX {
-            return Err(RecordError::TooManyOpenSlots { closed: book.closed });
+        let none = HistoryWindows { closed: self.accepted.unwrap_or(0), ..HistoryWindows::default() };
+        let (mut history, revision) = found.map_or((none, 0), |votes| (votes.history, votes.revision));
+        let changed = history.add_imported(root, said)?;
+        if changed.len() > IMPORTED_MAX || history.windows.len() > WINDOWS_MAX {
+            return Err(RecordError::TooManyOpenSlots { closed: history.closed });
         }
-        self.write_history(&held, HistoryUpdate { changed, ..HistoryUpdate::new(revision, book) }, None).map(drop)
+        self.write_history(&held, HistoryUpdate { changed, ..HistoryUpdate::new(revision, history) }, None).map(drop)
     }
 
     /// Forbids every vote up to `slot`, as the owner. The history then counts as being that new.
     pub(super) fn close_history(&mut self, slot: Slot) -> Result<(), RecordError> {
-        let held = self.tenure()?.held;
-        let (mut book, revision) =
-            self.read_history(&held)?.map(|votes| (votes.book, votes.revision)).unwrap_or_default();
-        (book.closed, book.newest) = (book.closed.max(slot), book.newest.max(Some(slot)));
-        self.write_history(&held, HistoryUpdate::new(revision, book), None).map(drop)
+        let held = self.owned_term()?.held;
+        let (mut history, revision) =
+            self.read_history(&held)?.map(|votes| (votes.history, votes.revision)).unwrap_or_default();
+        (history.closed, history.newest) = (history.closed.max(slot), history.newest.max(Some(slot)));
+        self.write_history(&held, HistoryUpdate::new(revision, history), None).map(drop)
     }
 
     /// Forbids new votes up to `slot`, so that no lost vote is contradicted. A missing history is left for the next
@@ -246,7 +257,8 @@ impl PromiseStore {
 
     /// Forbids new votes up to `slot` like `close_votes`, but starts a history if there is none.
     pub(super) fn begin_votes(&mut self, owners: &[IdleOwner], slot: Slot) -> Result<bool, StoreError> {
-        let none = HistoryHead { shape: VOTES_SHAPE, term: Term(0), nonce: self.pace.nonce(), closed: 0, newest: None };
+        let none =
+            HistoryHead { shape: VOTES_SHAPE, term: Term(0), nonce: self.retry_clock.nonce(), closed: 0, newest: None };
         let found = self.answered(ReadHistoryHead::new(&self.keys))?;
         let (before, revision) = found.map_or((none, 0), |found| (found.value, found.mod_revision));
         // The lost owner may have produced the blocks of its leader window before it voted for them.
@@ -265,26 +277,26 @@ impl PromiseStore {
             return Ok(true);
         }
         let (closed, newest) = (before.closed.max(slot), before.newest.max(newest));
-        let head = HistoryHead { closed, newest, nonce: self.pace.nonce(), ..before };
+        let head = HistoryHead { closed, newest, nonce: self.retry_clock.nonce(), ..before };
         let owners = owners.iter().map(|owner| (owner.keys.owner(), owner.revision));
         self.answered(CloseSlots::new(&self.keys, owners, revision, head))
     }
 
     fn write_history(
         &mut self,
-        held: &Held,
+        held: &Ownership,
         update: HistoryUpdate,
         claim: Option<&ClaimLeaderSlot>,
     ) -> Result<Votes, RecordError> {
-        let HistoryUpdate { before, book, changed, deleted } = update;
-        let nonce = self.pace.nonce();
-        let (closed, newest) = (book.closed, book.newest);
+        let HistoryUpdate { before, history, changed, deleted } = update;
+        let nonce = self.retry_clock.nonce();
+        let (closed, newest) = (history.closed, history.newest);
         let head = HistoryHead { shape: VOTES_SHAPE, term: held.fence.term, nonce, closed, newest };
-        let changed = changed.iter().map(|number| (*number, &book.windows[number]));
+        let changed = changed.iter().map(|number| (*number, &history.windows[number]));
         let write = RecordVotes::new(&self.keys, held.fence, before, head, changed, deleted.into_iter());
         let revision = self.write(claim.into_iter().fold(write, RecordVotes::with_claim))?;
         self.newest_vote = self.newest_vote.max(newest);
-        Ok(Votes { book, revision })
+        Ok(Votes { history, revision })
     }
 }
 

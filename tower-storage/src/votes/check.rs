@@ -5,7 +5,7 @@
 //! those that need certificates: only the voter knows whether a parent is ready or a fallback is safe.
 
 use {
-    super::{Book, Cast},
+    super::{HistoryWindows, ProposedVote},
     tandem_bls::Vote::{self, Finalize, Notarize, NotarizeFallback, Skip, SkipFallback},
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
     thiserror::Error,
@@ -13,7 +13,7 @@ use {
 
 /// The reason why an Alpenglow vote is not recorded or signed. Each one means a bug in this check or in the voter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-pub enum Contradicts {
+pub enum VoteViolation {
     #[error("slot {slot} is closed: no vote is cast up to slot {closed}")]
     Closed { slot: Slot, closed: Slot },
     #[error("{new:?} contradicts {before:?}")]
@@ -29,14 +29,14 @@ pub enum Contradicts {
 }
 
 /// Checks that a vote is legal. Returns false if it is already recorded.
-pub(super) fn admissible(book: &Book, cast: &Cast) -> Result<bool, Contradicts> {
+pub(super) fn admissible(history: &HistoryWindows, cast: &ProposedVote) -> Result<bool, VoteViolation> {
     let (new, slot) = (cast.vote, cast.vote.slot());
-    let said = book.said(slot);
+    let said = history.said(slot);
     // A recorded vote may be repeated, because the cluster may be stalled in a slot that an operator has closed.
-    if slot <= book.closed && !said.contains(&new) {
-        return Err(Contradicts::Closed { slot, closed: book.closed });
+    if slot <= history.closed && !said.contains(&new) {
+        return Err(VoteViolation::Closed { slot, closed: history.closed });
     }
-    if !stands_with(said, new)? {
+    if !check_conflicts(said, new)? {
         return Ok(false);
     }
     let notarized = said.iter().any(|vote| matches!(vote, Notarize { .. }));
@@ -44,29 +44,30 @@ pub(super) fn admissible(book: &Book, cast: &Cast) -> Result<bool, Contradicts> 
     match new {
         Skip { .. } => Ok(true),
         Finalize { .. } | SkipFallback { .. } if notarized => Ok(true),
-        Finalize { .. } | SkipFallback { .. } => Err(Contradicts::First(new)),
-        NotarizeFallback { .. } if !notarized && !skipped => Err(Contradicts::First(new)),
+        Finalize { .. } | SkipFallback { .. } => Err(VoteViolation::First(new)),
+        NotarizeFallback { .. } if !notarized && !skipped => Err(VoteViolation::First(new)),
         NotarizeFallback { .. } => {
             let fallbacks = said.iter().filter(|vote| matches!(vote, NotarizeFallback { .. })).count();
-            if fallbacks < FALLBACKS_MAX { Ok(true) } else { Err(Contradicts::Fallbacks(slot)) }
+            if fallbacks < FALLBACKS_MAX { Ok(true) } else { Err(VoteViolation::Fallbacks(slot)) }
         }
         // Certificates determine the parent of a window's first block, and slot 1 builds on the genesis.
         Notarize { .. } if slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) || slot == 1 => Ok(true),
         Notarize { .. } => {
             let parent = cast.parent.map(|(slot, block)| (slot, Notarize { slot, block }));
-            let is_own = parent.is_some_and(|(parent, vote)| parent + 1 == slot && book.said(parent).contains(&vote));
-            if is_own { Ok(true) } else { Err(Contradicts::Parent(slot)) }
+            let is_own =
+                parent.is_some_and(|(parent, vote)| parent + 1 == slot && history.said(parent).contains(&vote));
+            if is_own { Ok(true) } else { Err(VoteViolation::Parent(slot)) }
         }
     }
 }
 
 /// Returns whether `new` is not yet among its slot's votes. Fails if it contradicts one of them.
-pub(super) fn stands_with(said: &[Vote], new: Vote) -> Result<bool, Contradicts> {
+pub(super) fn check_conflicts(said: &[Vote], new: Vote) -> Result<bool, VoteViolation> {
     if said.contains(&new) {
         return Ok(false);
     }
     let before = said.iter().find(|before| contradict(**before, new));
-    before.map_or(Ok(true), |before| Err(Contradicts::Said { before: *before, new }))
+    before.map_or(Ok(true), |before| Err(VoteViolation::Said { before: *before, new }))
 }
 
 /// Returns whether two different votes of one slot conflict. docs/failover.md gives the reason for each pair.

@@ -7,13 +7,13 @@ use {
     std::path::Path,
     tandem_env::exit::Failure,
     tandem_types::{Pubkey, Signer},
-    tandem_witness::{Input, Judge, Verdict},
+    tandem_witness::{Auditor, Input, Verdict},
 };
 
 /// Audits the input files. Fails on a conflict, on unreadable records, or if there is nothing to check.
 pub fn audit(args: &AuditArgs) -> Result<(), Failure> {
     let identities = args.identity.iter().map(|text| identity_of(text).map(|identity| identity.to_bytes()));
-    let mut judge = Judge::of_identities(identities.collect::<Result<_, _>>()?).for_several_validators();
+    let mut judge = Auditor::of_identities(identities.collect::<Result<_, _>>()?).for_several_validators();
     let mut inputs = Vec::new();
     for path in &args.inputs {
         if !args.format.json() {

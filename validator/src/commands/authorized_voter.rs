@@ -42,11 +42,11 @@ fn what_follows(status: &NodeStatus) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use {super::*, tandem_identity::Vault, tandem_types::Keypair};
+    use {super::*, tandem_identity::Keyring, tandem_types::Keypair};
 
     #[test]
     fn an_owner_is_told_what_follows_and_a_standby_is_not() {
-        let standby = NodeStatus::starting(&Vault::new(Keypair::new()));
+        let standby = NodeStatus::starting(&Keyring::new(Keypair::new()));
         assert_eq!(what_follows(&standby), None);
         let owner = NodeStatus { term: Some(4), ..standby };
         let text = what_follows(&owner).expect("it is told");

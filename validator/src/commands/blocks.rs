@@ -4,7 +4,7 @@ use {
     crate::args::BlocksArgs,
     serde_json::json,
     std::{io, path::Path},
-    tandem_admin::earnings::{BlockDetail, BlockEarnings, EarningsTotal, EpochBlocks, Records, Source, sol},
+    tandem_admin::earnings::{BlockDetail, BlockEarnings, EarningsFolder, EarningsTotal, EpochBlocks, Source, sol},
     tandem_env::exit::Failure,
     tandem_types::Slot,
 };
@@ -18,9 +18,9 @@ pub fn blocks(ledger: &Path, args: &BlocksArgs) -> Result<(), Failure> {
     let unreadable =
         |error: io::Error| Failure::failed(format!("reading the earnings in {}: {error}", ledger.display()));
     if let Some(slot) = args.slot {
-        return explain(slot, Records::find(ledger, slot).map_err(unreadable)?, args.format.json());
+        return explain(slot, EarningsFolder::find(ledger, slot).map_err(unreadable)?, args.format.json());
     }
-    let epoch = args.epoch.or(Records::newest_epoch(ledger).map_err(unreadable)?);
+    let epoch = args.epoch.or(EarningsFolder::newest_epoch(ledger).map_err(unreadable)?);
     let read = epoch.map(|epoch| EpochBlocks::read(ledger, epoch)).transpose().map_err(unreadable)?.unwrap_or_default();
     if read.unreadable_lines > 0 {
         eprintln!("warning: {} lines of that epoch's file cannot be read, and are left out", read.unreadable_lines);

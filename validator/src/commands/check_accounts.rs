@@ -21,7 +21,7 @@ pub fn check_accounts(ledger: &Path, args: &CheckAccountsArgs) -> Result<(), Fai
         }
         if said.elapsed() >= PROGRESS_EVERY {
             said = Instant::now();
-            eprintln!("{}", progress.told(since.elapsed()));
+            eprintln!("{}", progress.describe(since.elapsed()));
         }
     });
     let seconds = started.elapsed().as_secs_f64();

@@ -23,11 +23,12 @@ pub fn check_snapshot(ledger: &Path, args: &CheckSnapshotArgs) -> Result<(), Fai
     let genesis = Genesis { features: crate::config::features(&args.features)?, ..genesis };
     let started = Instant::now();
     let accounts = scratch_accounts(Some(&source), args.scratch.folder.as_deref())?;
-    let loaded = load_to_read(&source, &genesis, accounts, say_now_and_then())
+    let loaded = load_to_read(&source, &genesis, accounts, progress_printer())
         .map_err(|error| scratch_failure(&error).unwrap_or_else(|| Failure::caused(Status::Failed, &error)))?;
     let (bank, seconds) = (&loaded.bank, started.elapsed().as_secs_f64());
     let checksum = bank.lt_hash_checksum().map(|checksum| checksum.to_string()).unwrap_or_default();
-    let refusal = bank.beyond_us().map(|beyond| Failure::caused(Status::Failed, &RestoreError::BeyondUs(beyond)));
+    let refusal =
+        bank.unsupported_chain().map(|beyond| Failure::caused(Status::Failed, &RestoreError::UnsupportedChain(beyond)));
     if args.format.json() {
         println!(
             "{}",
@@ -54,13 +55,13 @@ pub fn check_snapshot(ledger: &Path, args: &CheckSnapshotArgs) -> Result<(), Fai
 }
 
 /// Returns a callback that prints the loading progress to standard error every two seconds.
-pub fn say_now_and_then() -> impl FnMut(Progress) {
+pub fn progress_printer() -> impl FnMut(Progress) {
     let started = Instant::now();
     let mut said = started;
     move |progress| {
         if said.elapsed() >= PROGRESS_EVERY {
             said = Instant::now();
-            eprintln!("{}", progress.told(started.elapsed()));
+            eprintln!("{}", progress.describe(started.elapsed()));
         }
     }
 }

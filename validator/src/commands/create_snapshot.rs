@@ -9,7 +9,7 @@ use {
     },
     tandem_bank::RestartChanges,
     tandem_env::exit::Failure,
-    tandem_state::{Made, Order, Step},
+    tandem_state::{CreatedSnapshot, SnapshotOptions, Step},
     tandem_types::Slot,
 };
 
@@ -24,7 +24,7 @@ pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), F
     };
     let (slot, hard_forks) = slot_and_forks(args, !changes.is_empty())?;
     let for_increment = args.incremental_snapshot_archive_path.as_deref().filter(|_| args.incremental);
-    let order = Order {
+    let order = SnapshotOptions {
         ledger: ledger.to_owned(),
         accounts: args.accounts.clone().unwrap_or_else(|| ledger.join("accounts")),
         snapshots: snapshots.to_owned(),
@@ -44,7 +44,7 @@ pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), F
     };
     let started = Instant::now();
     let mut said = started;
-    let Made { bank, shred_version, archive, base, from, blocks } =
+    let CreatedSnapshot { bank, shred_version, archive, base, from, blocks } =
         tandem_state::create_snapshot(&order, &mut |step| {
             if said.elapsed() < PROGRESS_EVERY {
                 return;

@@ -23,7 +23,7 @@ use {
 };
 
 /// The ledger folder, flags and RPC node that `doctor` checks.
-struct Patient<'a> {
+struct DoctorTarget<'a> {
     ledger: PathBuf,
     run: RunArgs,
     url: Option<&'a str>,
@@ -57,7 +57,7 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
         .map_err(|error| Failure::usage(format!("--ledger {}: {error}", ledger.display())))?;
     let mut findings = Vec::new();
     let starting = starting::process(&ledger);
-    let node = if starting.is_some() { None } else { running::look(&ledger, &mut findings) };
+    let node = if starting.is_some() { None } else { running::inspect(&ledger, &mut findings) };
     let (pending, unsaved_voters) = node.as_ref().map(|_| running::pending(&ledger)).unwrap_or_default();
     let identity = args.run.identity.clone().filter(|_| !args.prefer_running_flags);
     let given = RunArgs { identity, ..args.run.clone() };
@@ -72,26 +72,26 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
     };
     findings.extend(pending);
     findings.push(machine::open_files(starting.or(node.as_ref().map(|node| node.pid))));
-    let patient = Patient { ledger, run, url: args.url.as_deref() };
+    let target = DoctorTarget { ledger, run, url: args.url.as_deref() };
     if let Some(pid) = starting {
-        findings.insert(0, starting::finding(&patient.ledger, &patient.run, pid));
+        findings.insert(0, starting::finding(&target.ledger, &target.run, pid));
         // Probing a port binds it, which could take it from the validator at the moment it needs it.
-        let run = RunArgs { gossip_port: None, rpc_port: None, ..patient.run.clone() };
-        machine::look(&Patient { ledger: patient.ledger.clone(), run, url: patient.url }, true, &mut findings);
+        let run = RunArgs { gossip_port: None, rpc_port: None, ..target.run.clone() };
+        machine::inspect(&DoctorTarget { ledger: target.ledger.clone(), run, url: target.url }, true, &mut findings);
     } else {
-        machine::look(&patient, node.is_some(), &mut findings);
+        machine::inspect(&target, node.is_some(), &mut findings);
     }
-    disks::look(&patient, node.as_ref().map_or(&[], |node| &node.status.disks), &mut findings);
-    findings.extend(memory::look(&patient));
-    let mut keys = files::look(&patient, &mut findings);
+    disks::inspect(&target, node.as_ref().map_or(&[], |node| &node.status.disks), &mut findings);
+    findings.extend(memory::inspect(&target));
+    let mut keys = files::inspect(&target, &mut findings);
     // These keys exist only in the validator, so their BLS keys cannot be compared here. Its own verdict does that.
     keys.has_unread_key |= !unsaved_voters.is_empty();
-    etcd::look(&patient, &mut findings);
+    etcd::inspect(&target, &mut findings);
     // The vote account is read before the vote history, because the validator may go on voting during this command.
-    let vote_account = chain::read_vote_account(&patient, &keys);
+    let vote_account = chain::read_vote_account(&target, &keys);
     let on_chain = vote_account.as_ref().and_then(|read| read.as_ref().ok());
-    let identity = chain::pair_identity(&patient, node.as_ref(), &keys, on_chain, &mut findings);
-    let promised = if awaits_genesis(&patient) {
+    let identity = chain::pair_identity(&target, node.as_ref(), &keys, on_chain, &mut findings);
+    let recorded = if awaits_genesis(&target) {
         findings.push(Finding::warn(
             "vote history",
             "not checked",
@@ -100,16 +100,16 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
         ));
         None
     } else {
-        identity.and_then(|identity| promises::look(&patient, identity, &mut findings))
+        identity.and_then(|identity| promises::inspect(&target, identity, &mut findings))
     };
-    chain::look(&patient, &keys, identity, vote_account, promised.as_ref(), &mut findings);
+    chain::inspect(&target, &keys, identity, vote_account, recorded.as_ref(), &mut findings);
     Ok(findings)
 }
 
 /// Returns whether the genesis hash will be known only once a start has fetched the genesis.
-fn awaits_genesis(patient: &Patient<'_>) -> bool {
-    let run = patient.run.with_cluster_defaults();
+fn awaits_genesis(target: &DoctorTarget<'_>) -> bool {
+    let run = target.run.with_cluster_defaults();
     let will_fetch = !run.entrypoint.is_empty() && !run.fetch.no_genesis_fetch;
-    let has_genesis = [GENESIS_FILE, ARCHIVE_FILE].iter().any(|name| patient.ledger.join(name).exists());
+    let has_genesis = [GENESIS_FILE, ARCHIVE_FILE].iter().any(|name| target.ledger.join(name).exists());
     will_fetch && run.expected_genesis_hash.is_none() && !has_genesis
 }

@@ -14,7 +14,7 @@ use {
     arc_swap::ArcSwapOption,
     serde::Serialize,
     std::{io::ErrorKind, path::Path, sync::Arc},
-    tandem_admin::{client::AdminClient, desk::Desk, startup::StartupReport},
+    tandem_admin::{client::AdminClient, desk::StoreInspector, startup::StartupReport},
     tandem_env::exit::{Failure, Status},
     tandem_etcd::{EtcdKv, EtcdOptions},
     tandem_genesis::Genesis,
@@ -37,7 +37,7 @@ pub fn failover(ledger: &Path, command: &FailoverCommand) -> Result<(), Failure>
 /// The source of a failover command's data: the running validator, or etcd directly.
 enum Source {
     Node(AdminClient),
-    Store(Desk),
+    Store(StoreInspector),
 }
 
 /// Connects to the running validator, or to etcd if none is running.
@@ -76,8 +76,15 @@ fn source(ledger: &Path, target: &FailoverTarget) -> Result<Source, Failure> {
     let kv = EtcdKv::open(options).map_err(|error| Failure::caused(Status::Usage, &error))?;
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let host = format!("{}:command line", machine.trim());
-    let whose = Arc::new(ArcSwapOption::from_pointee(address_of(identity)?));
-    Ok(Source::Store(Desk { kv, genesis_hash: genesis.hash, chain: None, whose, vote_account: None, host }))
+    let pair_identity = Arc::new(ArcSwapOption::from_pointee(address_of(identity)?));
+    Ok(Source::Store(StoreInspector {
+        kv,
+        genesis_hash: genesis.hash,
+        chain: None,
+        pair_identity,
+        vote_account: None,
+        host,
+    }))
 }
 
 /// Parses an address, or reads the public key of a keypair file.

@@ -69,7 +69,7 @@ fn line(gates: &Gates, account: &GateAccount) -> String {
         None => format!("waiting for epoch {}", gates.next_epoch()),
     };
     let gap = account.gate.and_then(|gate| gate.gap()).map(|gap| format!("; lacks {gap}")).unwrap_or_default();
-    format!("{:<9}  {when:<42}  {account}{gap}", who(account))
+    format!("{:<9}  {when:<42}  {account}{gap}", support_label(account))
 }
 
 fn to_json(gates: &Gates, failure: Option<&Failure>) -> Value {
@@ -77,7 +77,7 @@ fn to_json(gates: &Gates, failure: Option<&Failure>) -> Value {
         let gate = account.gate;
         json!({
             "id": account.id.to_string(),
-            "rules": who(account),
+            "rules": support_label(account),
             "name": gate.map(|gate| gate.name),
             "simd": gate.and_then(|gate| gate.simd),
             "release": gate.map(|gate| gate.release),
@@ -97,7 +97,7 @@ fn to_json(gates: &Gates, failure: Option<&Failure>) -> Value {
 }
 
 /// Returns the label that says whether and where this version implements the gate.
-fn who(account: &GateAccount) -> &'static str {
+fn support_label(account: &GateAccount) -> &'static str {
     match account.gate.map(|gate| gate.rules) {
         Some(Rules::Engine) => "known",
         Some(Rules::Ours) => "ours",
@@ -135,7 +135,7 @@ mod tests {
             let all = gates(&AgaveRelease::default().gates().into_iter().map(state).collect::<Vec<_>>());
             assert_eq!(all.accounts.len(), 302);
             for account in &all.accounts {
-                assert!(["known", "ours"].contains(&who(account)), "{}", line(&all, account));
+                assert!(["known", "ours"].contains(&support_label(account)), "{}", line(&all, account));
             }
             assert!(judge(&all).is_ok() && all.end().is_none(), "activated at {activated_at:?}");
         }

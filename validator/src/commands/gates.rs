@@ -42,7 +42,7 @@ impl Gates {
 
     /// Returns the next epoch's first slot and the pending gates that will stop this version there, if any.
     pub fn end(&self) -> Option<(Slot, Vec<&GateAccount>)> {
-        let gates: Vec<&GateAccount> = self.accounts.iter().filter(|gate| gate.ends_us()).collect();
+        let gates: Vec<&GateAccount> = self.accounts.iter().filter(|gate| gate.forces_exit()).collect();
         (!gates.is_empty()).then(|| (self.schedule.get_first_slot_in_epoch(self.next_epoch()), gates))
     }
 

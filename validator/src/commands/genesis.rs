@@ -11,7 +11,7 @@ use {
     tandem_env::exit::{Failure, Status},
     tandem_genesis::{
         ALPENGLOW, DevelopmentError, DevelopmentGenesis, FEATURES_ALWAYS_OBEYED, GENESIS_FILE, Genesis, ValidatorSpec,
-        bls_pubkey, features_for_steady_slots, say_begins, standard_programs,
+        bls_pubkey, features_for_steady_slots, mark_new_cluster, standard_programs,
     },
     tandem_types::{Keypair, Pubkey, Signer},
 };
@@ -29,7 +29,7 @@ pub fn genesis(ledger: &Path, args: &GenesisArgs) -> Result<(), Failure> {
     let mut keys = KeyFiles::default();
     let plan = describe(ledger, args, &mut keys)?;
     let genesis = plan.build().map_err(|error| refusal(&error))?;
-    let written = genesis.write(ledger).and_then(|()| say_begins(ledger));
+    let written = genesis.write(ledger).and_then(|()| mark_new_cluster(ledger));
     written.map_err(|error| Failure::caused(Status::Failed, &error))?;
     for feature in plan.deactivated_features.iter().filter(|feature| FEATURES_ALWAYS_OBEYED.contains(feature)) {
         eprintln!(

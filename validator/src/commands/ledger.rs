@@ -11,7 +11,7 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::Verify,
-    tandem_capture::{Capture, Difference, How},
+    tandem_capture::{Capture, Difference, ReplayOptions},
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
 };
@@ -50,7 +50,12 @@ fn verify(args: &VerifyArgs) -> Result<(), Failure> {
     let failed = |error| Failure::caused(Status::Failed, &error);
     let capture = Capture::read(&args.capture, &mut |shreds| say(format!("{shreds} shreds in our ledger")));
     let capture = capture.map_err(failed)?;
-    let how = How { root_lag: ROOT_LAG_SLOTS, verify: Verify::Signatures, in_parallel: true, stop_at_difference: true };
+    let how = ReplayOptions {
+        root_lag: ROOT_LAG_SLOTS,
+        verify: Verify::Signatures,
+        in_parallel: true,
+        stop_at_difference: true,
+    };
     let report = capture.replay(how, &mut |done, of| say(format!("{done} of {of} slots replayed"))).map_err(failed)?;
     // Replay stops at a difference, so what is to be compared is counted from the capture.
     let (equal, compared) = (report.equal, report.compared);
@@ -78,7 +83,7 @@ fn verify(args: &VerifyArgs) -> Result<(), Failure> {
         None => Err(Failure::failed("the capture has no bank to compare").remedy("check its banks.jsonl")),
         Some(difference) => {
             let what = format!("slot {} differs from agave's", difference.slot);
-            Err(match report.last.as_ref().and_then(|bank| bank.beyond_us()) {
+            Err(match report.last.as_ref().and_then(|bank| bank.unsupported_chain()) {
                 Some(beyond) => Failure::failed(format!("{what}, whose rules this version does not have: {beyond}")),
                 None => Failure::failed(what).remedy("do not run this version; report it with the capture"),
             })

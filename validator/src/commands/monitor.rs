@@ -20,7 +20,7 @@ use {
         health::Health,
         pair::{Level, describe_build},
         startup::StartupReport,
-        status::{NodeStatus, VoteFates},
+        status::{InclusionOutcomes, NodeStatus},
     },
     tandem_env::{exit::Failure, out},
 };
@@ -98,8 +98,8 @@ fn line(status: &NodeStatus) -> String {
     let next = status.standing.as_ref().and_then(|standing| standing.next_identity.as_ref());
     let next =
         next.map_or(String::new(), |next| format!(" | identity {} from epoch {} on", next.identity, next.from_epoch));
-    let fates = status.standing.as_ref().map(|standing| standing.recent).filter(|recent| recent.lost > 0);
-    let fates = fates.map_or(String::new(), |VoteFates { in_certificate, in_reward, lost }| {
+    let outcomes = status.standing.as_ref().map(|standing| standing.recent).filter(|recent| recent.lost > 0);
+    let outcomes = outcomes.map_or(String::new(), |InclusionOutcomes { in_certificate, in_reward, lost }| {
         format!(" | votes of {lost} of the last {} slots were lost", in_certificate + in_reward + lost)
     });
     let twin = status.twin.as_ref().map_or("", |_| " | TWIN: a duplicate instance uses these keys; see the log");
@@ -108,7 +108,7 @@ fn line(status: &NodeStatus) -> String {
     let (build, health) =
         (describe_build(status.version.as_deref(), status.commit.as_deref()), verdict(&status.health));
     format!(
-        "{} {} | term {} | tip {} ({behind}) | confirmed {} | root {} | last vote {} | next leader slot {} | peers {} | {}{awaited}{fates}{quarantine}{objection}{uncounted}{next}{twin}{problems} | {build}{health}",
+        "{} {} | term {} | tip {} ({behind}) | confirmed {} | root {} | last vote {} | next leader slot {} | peers {} | {}{awaited}{outcomes}{quarantine}{objection}{uncounted}{next}{twin}{problems} | {build}{health}",
         status.role,
         status.identity,
         or_dash(status.term),

@@ -10,7 +10,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-pub struct OnChain {
+pub struct VoteAccountInfo {
     pub vote_account: Pubkey,
     /// The identity of the vote account.
     pub node: Pubkey,
@@ -25,7 +25,7 @@ pub fn rpc(ledger: &Path, url: Option<&str>) -> Result<RpcClient, Failure> {
         });
     }
     let address: Option<SocketAddr> =
-        AdminClient::connect_within(ledger, ADMIN_PATIENCE)?.call("rpcAddress", json!([]))?;
+        AdminClient::connect_within(ledger, ADMIN_TIMEOUT)?.call("rpcAddress", json!([]))?;
     let Some(address) = address else {
         return Err(Failure::failed("the validator here has no JSON-RPC port")
             .remedy("name another node with --url http://HOST:8899, or start it with --rpc-port"));
@@ -44,7 +44,7 @@ pub fn local_rpc(ledger: &Path, address: SocketAddr) -> RpcClient {
 ///
 /// Read them before the vote history that they are compared with. A vote is recorded before it is sent, so a healthy
 /// history has every vote of an earlier reading of the chain, but not every vote of a later one.
-pub struct VoteAccounts(Vec<OnChain>);
+pub struct VoteAccounts(Vec<VoteAccountInfo>);
 
 impl VoteAccounts {
     /// Asks the node for its current and delinquent vote accounts.
@@ -55,13 +55,13 @@ impl VoteAccounts {
     }
 
     /// Returns the vote account with this address, or an error if it has no stake.
-    pub fn by_address(self, vote_account: Pubkey) -> Result<OnChain, Failure> {
+    pub fn by_address(self, vote_account: Pubkey) -> Result<VoteAccountInfo, Failure> {
         let found = self.0.into_iter().find(|found| found.vote_account == vote_account);
         found.ok_or_else(|| not_staked(&format!("vote account {vote_account}")))
     }
 
     /// Returns the first staked vote account of this identity.
-    pub fn by_identity(self, identity: Pubkey) -> Result<OnChain, Failure> {
+    pub fn by_identity(self, identity: Pubkey) -> Result<VoteAccountInfo, Failure> {
         self.0
             .into_iter()
             .find(|found| found.node == identity)
@@ -75,11 +75,11 @@ fn not_staked(what: &str) -> Failure {
 
 /// Returns the status of the validator in `ledger`, if one answers.
 pub fn running(ledger: &Path) -> Option<NodeStatus> {
-    AdminClient::connect_within(ledger, ADMIN_PATIENCE).ok()?.call("tandemStatus", json!([])).ok()
+    AdminClient::connect_within(ledger, ADMIN_TIMEOUT).ok()?.call("tandemStatus", json!([])).ok()
 }
 
-fn read(account: &Value) -> Option<OnChain> {
-    Some(OnChain {
+fn read(account: &Value) -> Option<VoteAccountInfo> {
+    Some(VoteAccountInfo {
         vote_account: account["votePubkey"].as_str()?.parse().ok()?,
         node: account["nodePubkey"].as_str()?.parse().ok()?,
         // An account that never voted says 0.
@@ -87,7 +87,7 @@ fn read(account: &Value) -> Option<OnChain> {
     })
 }
 
-const ADMIN_PATIENCE: Duration = Duration::from_secs(5);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 pub mod tests {

@@ -2,7 +2,7 @@
 
 use {
     super::read_keypair,
-    crate::{args::TowerPlaceArgs, config::tower_storage},
+    crate::{args::StoreLocationArgs, config::tower_storage},
     std::{path::Path, time::Duration},
     tandem_env::{
         exit::{Failure, Status},
@@ -12,12 +12,12 @@ use {
     tandem_fence::kv::Kv,
     tandem_genesis::{GENESIS_FILE, Genesis},
     tandem_node::config::{Config, TowerStorage},
-    tandem_tower_storage::{FileKv, FileLook, Limits, Opening, PromiseStore, StoreError, SystemPace},
+    tandem_tower_storage::{FileKv, FileKvReader, Limits, StoreError, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, Pubkey, Signer},
 };
 
 /// The location of a vote history: a vote store, a genesis hash and an identity.
-pub struct Place {
+pub struct StoreLocation {
     pub genesis_hash: Hash,
     pub identity: Pubkey,
     storage: TowerStorage,
@@ -26,13 +26,13 @@ pub struct Place {
 /// Says whether the vote store is opened read-only or for writing.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    Look,
+    Read,
     Write,
 }
 
-impl Place {
+impl StoreLocation {
     /// Builds the location from a command's flags. Fails without `--identity`.
-    pub fn new(ledger: &Path, args: &TowerPlaceArgs) -> Result<Self, Failure> {
+    pub fn new(ledger: &Path, args: &StoreLocationArgs) -> Result<Self, Failure> {
         let Some(identity) = args.identity.as_deref() else {
             return Err(Failure::usage("no --identity is given")
                 .remedy("give --identity with the address or the keypair file of the vote account's identity"));
@@ -41,7 +41,7 @@ impl Place {
     }
 
     /// Builds the location from a command's flags, for an identity that the caller already knows.
-    pub fn of(ledger: &Path, args: &TowerPlaceArgs, identity: Pubkey) -> Result<Self, Failure> {
+    pub fn of(ledger: &Path, args: &StoreLocationArgs, identity: Pubkey) -> Result<Self, Failure> {
         let storage = tower_storage(ledger, &args.store)?;
         Ok(Self { genesis_hash: genesis_hash(ledger, args.genesis_hash.as_deref())?, identity, storage })
     }
@@ -53,26 +53,26 @@ impl Place {
     }
 
     /// Opens the vote store. Fails if etcd is unreachable, or if a file store is locked and `access` is `Write`.
-    pub fn open(&self, access: Access, vote_account: Option<Pubkey>) -> Result<PromiseStore, Failure> {
+    pub fn open(&self, access: Access, vote_account: Option<Pubkey>) -> Result<VoteStore, Failure> {
         let (kv, mirror): (Box<dyn Kv>, bool) = match (&self.storage, access) {
-            (TowerStorage::File { dir }, Access::Look) => (Box::new(FileLook::new(dir)), false),
+            (TowerStorage::File { dir }, Access::Read) => (Box::new(FileKvReader::new(dir)), false),
             (TowerStorage::File { dir }, Access::Write) => {
                 (Box::new(FileKv::open(dir).map_err(|error| Failure::caused(Status::Refused, &error))?), false)
             }
-            (TowerStorage::Etcd { options, mirror_agave_keys }, Access::Look | Access::Write) => {
+            (TowerStorage::Etcd { options, mirror_agave_keys }, Access::Read | Access::Write) => {
                 let kv = EtcdKv::open(options.clone()).map_err(|error| Failure::caused(Status::Usage, &error))?;
                 kv.check(CHECK_DEADLINE).map_err(|error| Failure::caused(Status::StoreLost, &error))?;
                 (Box::new(kv), *mirror_agave_keys)
             }
         };
-        let opening = Opening {
+        let opening = VoteStoreConfig {
             genesis_hash: self.genesis_hash,
             identity: self.identity,
             vote_account,
             instance: random_instance_id(),
             limits: Limits { call_deadline: Duration::from_secs(1), write_timeout: Duration::from_secs(5) },
         };
-        let store = PromiseStore::open(kv, Box::new(SystemPace::start()), opening).find_account();
+        let store = VoteStore::open(kv, Box::new(SystemRetryClock::start()), opening).find_account();
         Ok(if mirror { store.mirror_agave() } else { store })
     }
 }

@@ -1,7 +1,7 @@
 //! `validator ledger replay`: recomputes the bank hashes of a node's rooted blocks, or of shreds on top of a snapshot.
 
 use {
-    super::check_snapshot::{say_now_and_then, source},
+    super::check_snapshot::{progress_printer, source},
     crate::args::ReplayArgs,
     serde_json::json,
     std::{
@@ -9,17 +9,17 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::Bank,
-    tandem_capture::Blocks,
+    tandem_capture::TempBlockstore,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::{ARCHIVE_FILE, GENESIS_FILE, Genesis},
     tandem_snapshot::{load, load_part},
-    tandem_state::{Attempt, scratch_accounts, scratch_failure},
+    tandem_state::{ReplayAttempt, scratch_accounts, scratch_failure},
     tandem_types::Hash,
 };
 
 /// Replays the blocks, and prints one line as each completes.
 pub fn replay(ledger: &Path, args: &ReplayArgs) -> Result<(), Failure> {
-    let mut shown = Shown { json: args.format.json(), started: Instant::now(), last: Instant::now(), blocks: 0 };
+    let mut shown = BlockPrinter { json: args.format.json(), started: Instant::now(), last: Instant::now(), blocks: 0 };
     if let Some(shreds) = &args.shreds {
         return replay_shreds(ledger, args, shreds, &mut shown);
     }
@@ -39,19 +39,19 @@ pub fn replay(ledger: &Path, args: &ReplayArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn replay_shreds(ledger: &Path, args: &ReplayArgs, shreds: &Path, shown: &mut Shown) -> Result<(), Failure> {
+fn replay_shreds(ledger: &Path, args: &ReplayArgs, shreds: &Path, shown: &mut BlockPrinter) -> Result<(), Failure> {
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
     let source = source(&args.snapshot)?;
     let beside = [GENESIS_FILE, ARCHIVE_FILE].map(|file| shreds.with_file_name(file));
     let beside = beside.iter().find(|file| file.is_file()).map(PathBuf::as_path);
     let genesis = Genesis::load(args.genesis.as_deref().or(beside).unwrap_or(ledger))
         .map_err(|error| failed(&error).remedy("name the cluster's genesis with --genesis"))?;
-    let blocks = Blocks::read(shreds, &mut |_| ()).map_err(|error| failed(&error))?;
+    let blocks = TempBlockstore::read(shreds, &mut |_| ()).map_err(|error| failed(&error))?;
     let genesis = Genesis { features: crate::config::features(&args.features)?, ..genesis };
     let accounts = scratch_accounts(Some(&source), args.scratch.folder.as_deref())?;
     let loaded = match args.skip_accounts_verification {
-        false => load(&source, &genesis, accounts, say_now_and_then()),
-        true => load_part(&source, &genesis, accounts, say_now_and_then()),
+        false => load(&source, &genesis, accounts, progress_printer()),
+        true => load_part(&source, &genesis, accounts, progress_printer()),
     };
     let root = loaded.map_err(|error| scratch_failure(&error).unwrap_or_else(|| failed(&error)))?.bank;
 
@@ -85,14 +85,14 @@ fn replay_shreds(ledger: &Path, args: &ReplayArgs, shreds: &Path, shown: &mut Sh
 }
 
 /// Prints the replayed blocks, and tracks their count and timing.
-struct Shown {
+struct BlockPrinter {
     json: bool,
     started: Instant,
     last: Instant,
     blocks: u64,
 }
 
-impl Shown {
+impl BlockPrinter {
     /// Prints the bank hash and its inputs (see `hash_internal_state` in agave's bank.rs).
     fn block(&mut self, bank: &Bank, hash_before: Option<Hash>) {
         let ms = self.took().as_secs_f64() * 1e3;
@@ -120,9 +120,9 @@ impl Shown {
         }
     }
 
-    fn invalid(&mut self, attempt: &Attempt, reason: &str) {
+    fn invalid(&mut self, attempt: &ReplayAttempt, reason: &str) {
         let ms = self.took().as_secs_f64() * 1e3;
-        let Attempt { slot, parent, .. } = attempt;
+        let ReplayAttempt { slot, parent, .. } = attempt;
         if self.json {
             println!("{}", json!({ "slot": slot, "parent": parent, "bank_hash": null, "invalid": reason, "ms": ms }));
         } else {

@@ -38,9 +38,9 @@ pub fn wait_for_restart_window(ledger: &Path, args: &WaitArgs) -> Result<(), Fai
     let started = Instant::now();
     let mut told: Option<Instant> = None;
     loop {
-        let verdict = watch.look().unwrap_or_else(|error| Verdict::wait(error.to_string()));
+        let verdict = watch.poll().unwrap_or_else(|error| Verdict::wait(error.to_string()));
         let timed_out = args.timeout.is_some_and(|timeout| started.elapsed() >= Duration::from_secs(timeout));
-        if verdict.ready || timed_out || told.is_none_or(|told| told.elapsed() >= TELL_EVERY) {
+        if verdict.ready || timed_out || told.is_none_or(|told| told.elapsed() >= REPORT_EVERY) {
             told = Some(Instant::now());
             verdict.print(started.elapsed(), args.format.json());
         }
@@ -103,7 +103,7 @@ impl<'a> Watch<'a> {
         Ok(Self { ledger, rpc, identity, args })
     }
 
-    fn look(&self) -> Result<Verdict, RpcError> {
+    fn poll(&self) -> Result<Verdict, RpcError> {
         let epoch_info: Value = self.rpc.call("getEpochInfo", json!([{ "commitment": "processed" }]))?;
         let slot = epoch_info["absoluteSlot"].as_u64().unwrap_or_default();
         if !self.args.skip_health_check
@@ -250,7 +250,7 @@ impl Verdict {
 }
 
 /// The interval of progress lines. An operator should see the reason for the wait at least every five seconds.
-const TELL_EVERY: Duration = Duration::from_secs(3);
+const REPORT_EVERY: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {
@@ -278,16 +278,16 @@ mod tests {
         }
         // At the first request the identity leads in 200 slots, and a minute has 150.
         let Line { args } = clap::Parser::parse_from(["wait", "--min-idle-time", "1"]);
-        let look = |slot_at_the_end: Slot| {
+        let poll = |slot_at_the_end: Slot| {
             let rpc = on_chain::tests::serve(move |method| match method {
                 "getEpochInfo" => json!({ "absoluteSlot": 100, "slotIndex": 100, "slotsInEpoch": 400 }),
                 "getLeaderSchedule" => json!({ "us": [300] }),
                 "getSlot" => json!(slot_at_the_end),
                 _ => Value::Null,
             });
-            Watch { ledger: Path::new("none"), rpc, identity: "us".to_owned(), args: &args }.look().unwrap().ready
+            Watch { ledger: Path::new("none"), rpc, identity: "us".to_owned(), args: &args }.poll().unwrap().ready
         };
-        assert_eq!([150, 151, 800].map(look), [true, false, false]);
+        assert_eq!([150, 151, 800].map(poll), [true, false, false]);
     }
 
     #[test]

@@ -16,11 +16,11 @@ use {
 /// Sends the keypair to the validator, waits for the switch, and prints its timings.
 pub fn set_identity(ledger: &Path, args: &SetIdentityArgs) -> Result<(), Failure> {
     let keypair = keypair_from(args.identity.as_ref())?;
-    let mut client = AdminClient::connect_within(ledger, PATIENCE)?;
+    let mut client = AdminClient::connect_within(ledger, REPLY_TIMEOUT)?;
     if !args.format.json() {
         println!("New validator identity: {}", keypair.pubkey());
         let ledger = ledger.to_owned();
-        thread::spawn(move || tell_how_far(&ledger));
+        thread::spawn(move || report_progress(&ledger));
     }
     let flags = [args.require_tower, !args.do_not_require_vote_history].map(|flag| if flag { "true" } else { "false" });
     let report: HandoverReport = client.call_with_key("tandemSetIdentity", &keypair, &flags)?;
@@ -48,14 +48,14 @@ pub fn set_identity(ledger: &Path, args: &SetIdentityArgs) -> Result<(), Failure
 
 /// The reply timeout, behind the validator's own. Adopting the chain's tower takes 512 slots, or more if older votes
 /// still turn up.
-const PATIENCE: Duration = Duration::from_secs(1800);
-const TELL_EVERY: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1800);
+const REPORT_EVERY: Duration = Duration::from_secs(10);
 
 /// Prints the role every ten seconds until the command exits. Most handovers finish before the first line.
-fn tell_how_far(ledger: &Path) {
+fn report_progress(ledger: &Path) {
     loop {
-        thread::sleep(TELL_EVERY);
-        let status = AdminClient::connect_within(ledger, TELL_EVERY)
+        thread::sleep(REPORT_EVERY);
+        let status = AdminClient::connect_within(ledger, REPORT_EVERY)
             .and_then(|mut client| client.call::<NodeStatus>("tandemStatus", json!([])));
         if let Ok(NodeStatus { role, tip, .. }) = status {
             eprintln!("{role} at slot {tip}; the validator's log says what it waits for");

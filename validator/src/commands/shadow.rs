@@ -39,7 +39,7 @@ use {
 /// Runs the comparison and returns its exit status. An error means that the run could not begin and has no report.
 pub fn shadow(ledger: &Path, args: &ShadowArgs) -> Result<ExitCode, Failure> {
     // Resolving the entrypoints may take a while, and there is nothing to report yet.
-    signals::let_go();
+    signals::unblock();
     let path = std::path::absolute(args.folder()).map_err(|error| Failure::usage(format!("--dir: {error}")))?;
     let preflight = Preflight::new(args, &path)?;
     let config = node_config(args, &path)?;

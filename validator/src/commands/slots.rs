@@ -8,7 +8,7 @@ use {
         time::{Duration, Instant},
     },
     tandem_env::exit::{Failure, Status},
-    tandem_ledger::{Ledger, LedgerError, LedgerReader, Options, ReadOnlyLedger, SlotMeta},
+    tandem_ledger::{Blockstore, BlockstoreError, BlockstoreReader, Options, ReadOnlyBlockstore, SlotMeta},
     tandem_types::Slot,
 };
 
@@ -205,7 +205,7 @@ pub fn stats(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
 /// Removes one slot, or all slots below a bound that is not after the root.
 pub fn purge(ledger: &Path, args: &PurgeArgs) -> Result<(), Failure> {
     ensure_exists(ledger)?;
-    let (mut writer, reader) = Ledger::open(ledger, Options::default()).map_err(failed)?;
+    let (mut writer, reader) = Blockstore::open(ledger, Options::default()).map_err(failed)?;
     let root = reader.root();
     let purged = match (args.below, args.slot) {
         (Some(below), _) if below > root => {
@@ -241,9 +241,9 @@ pub fn purge(ledger: &Path, args: &PurgeArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn open(ledger: &Path) -> Result<(ReadOnlyLedger, LedgerReader), Failure> {
+fn open(ledger: &Path) -> Result<(ReadOnlyBlockstore, BlockstoreReader), Failure> {
     ensure_exists(ledger)?;
-    let read_only = ReadOnlyLedger::open(ledger).map_err(failed)?;
+    let read_only = ReadOnlyBlockstore::open(ledger).map_err(failed)?;
     let reader = read_only.reader();
     Ok((read_only, reader))
 }
@@ -256,7 +256,7 @@ fn ensure_exists(ledger: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-fn meta(reader: &LedgerReader, slot: Slot) -> Result<SlotMeta, Failure> {
+fn meta(reader: &BlockstoreReader, slot: Slot) -> Result<SlotMeta, Failure> {
     reader.slot_meta(slot).ok_or_else(|| unknown(slot))
 }
 
@@ -265,11 +265,11 @@ fn unknown(slot: Slot) -> Failure {
         .remedy("`validator ledger slots` lists what it has")
 }
 
-fn failed(error: LedgerError) -> Failure {
+fn failed(error: BlockstoreError) -> Failure {
     Failure::caused(Status::Failed, &error)
 }
 
-fn state(reader: &LedgerReader, meta: &SlotMeta) -> &'static str {
+fn state(reader: &BlockstoreReader, meta: &SlotMeta) -> &'static str {
     match (reader.is_root(meta.slot), reader.is_dead(meta.slot), meta.is_complete()) {
         (true, _, true) => "rooted",
         (true, _, false) => "damaged",

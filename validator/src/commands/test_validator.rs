@@ -24,7 +24,7 @@ use {
     tandem_admin::rpc_client::RpcClient,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::{
-        AgaveRelease, DevelopmentGenesis, GENESIS_FILE, Genesis, Program, ValidatorSpec, bls_pubkey, say_begins,
+        AgaveRelease, DevelopmentGenesis, GENESIS_FILE, Genesis, Program, ValidatorSpec, bls_pubkey, mark_new_cluster,
     },
     tandem_node::config::Config,
     tandem_types::{Keypair, Signer, Slot},
@@ -75,7 +75,9 @@ fn create(ledger: &Path, args: &TestValidatorArgs) -> Result<(), Failure> {
     config.accounts.entry(vote).and_modify(|account| account.lamports = 1_000_000 * SOL);
     let genesis = Genesis::new(config).map_err(|error| Failure::caused(Status::Usage, &error))?;
     folder::renew(ledger, &keys)?;
-    say_begins(ledger).and_then(|()| genesis.write(ledger)).map_err(|error| Failure::caused(Status::Failed, &error))
+    mark_new_cluster(ledger)
+        .and_then(|()| genesis.write(ledger))
+        .map_err(|error| Failure::caused(Status::Failed, &error))
 }
 
 fn node_flags(ledger: &Path, args: &TestValidatorArgs) -> Vec<OsString> {

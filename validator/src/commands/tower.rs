@@ -19,8 +19,8 @@ pub use {
 };
 
 use {
-    super::place::{Access, Place, store_failure},
-    crate::args::{TowerCommand, TowerPlaceArgs},
+    super::place::{Access, StoreLocation, store_failure},
+    crate::args::{StoreLocationArgs, TowerCommand},
     interchange::Interchange,
     std::{fs, path::Path},
     tandem_env::exit::{Failure, Status},
@@ -124,11 +124,11 @@ fn slot_or_none(slot: Option<Slot>) -> String {
 }
 
 fn read_store(source: &Source) -> Result<StoreSnapshot, Failure> {
-    source.open(Access::Look, None)?.read().map_err(|error| store_failure(&error))
+    source.open(Access::Read, None)?.read().map_err(|error| store_failure(&error))
 }
 
 /// Returns the stored tower, or an error if there is none or the identity votes under Alpenglow.
-fn tower_of(place: &Place, snapshot: StoreSnapshot) -> Result<StoredTower, Failure> {
+fn tower_of(place: &StoreLocation, snapshot: StoreSnapshot) -> Result<StoredTower, Failure> {
     if let Some(Record::Votes(votes)) = snapshot.record() {
         return Err(Failure::new(
             Status::TowerMissing,
@@ -143,13 +143,13 @@ fn tower_of(place: &Place, snapshot: StoreSnapshot) -> Result<StoredTower, Failu
     snapshot.tower.ok_or_else(|| no_tower(place))
 }
 
-fn no_tower(place: &Place) -> Failure {
+fn no_tower(place: &StoreLocation) -> Failure {
     Failure::new(Status::TowerMissing, format!("the store has no votes of {}", place.identity))
         .remedy("check --identity, --genesis-hash and the store's flags; an identity that never voted has none")
 }
 
 /// Returns the address of `--identity`, if it is given.
-fn named_identity(place: &TowerPlaceArgs) -> Result<Option<Pubkey>, Failure> {
+fn named_identity(place: &StoreLocationArgs) -> Result<Option<Pubkey>, Failure> {
     place.identity.as_deref().map(|text| super::place::address("--identity", text)).transpose()
 }
 

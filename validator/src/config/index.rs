@@ -1,19 +1,19 @@
 //! The settings of the secondary account indexes.
 
 use {
-    crate::args::{IndexArgs, Indexed},
+    crate::args::{IndexArgs, IndexKind},
     std::collections::BTreeSet,
     tandem_env::exit::Failure,
-    tandem_node::config::{AccountIndex, IndexedBy, OwnerFilter},
+    tandem_node::config::{AccountIndex, IndexName, OwnerFilter},
     tandem_types::Pubkey,
 };
 
 /// Parses the `--account-index` flags. Without included or excluded keys, all keys are indexed.
 pub fn read(args: &IndexArgs) -> Result<AccountIndex, Failure> {
     let by = args.account_index.iter().map(|index| match index {
-        Indexed::ProgramId => IndexedBy::Program,
-        Indexed::SplTokenOwner => IndexedBy::TokenOwner,
-        Indexed::SplTokenMint => IndexedBy::TokenMint,
+        IndexName::ProgramId => IndexKind::Program,
+        IndexName::SplTokenOwner => IndexKind::TokenOwner,
+        IndexName::SplTokenMint => IndexKind::TokenMint,
     });
     let keys = match args.account_index_include_key.as_slice() {
         [] => OwnerFilter::AllBut(keys("--account-index-exclude-key", &args.account_index_exclude_key)?),

@@ -5,11 +5,11 @@ use {
     std::{net::SocketAddr, time::Duration},
     tandem_admin::leading::{SHRED_RECEIVERS_MAX, read_stake_overrides, receiver_names, resolve_receiver},
     tandem_env::exit::Failure,
-    tandem_node::config::{EngineChoice, Leading, TipConfig},
+    tandem_node::config::{EngineChoice, LeaderConfig, TipConfig},
 };
 
 /// Returns the settings, and warnings for the log. A fault in a flag that earlier versions ignored is only a warning.
-pub(super) fn read(args: &LeadingArgs, votes: bool) -> Result<(Leading, Vec<String>), Failure> {
+pub(super) fn read(args: &LeadingArgs, votes: bool) -> Result<(LeaderConfig, Vec<String>), Failure> {
     let mut warnings = Vec::new();
     let mut engine = engine(args)?;
     if !votes && engine.take().is_some() {
@@ -42,7 +42,7 @@ pub(super) fn read(args: &LeadingArgs, votes: bool) -> Result<(Leading, Vec<Stri
         let warn = |cause| warnings.push(format!("--staked-nodes-overrides is ignored: {cause}"));
         read_stake_overrides(path).map_err(warn).ok()
     });
-    let leading = Leading {
+    let leading = LeaderConfig {
         engine,
         bam,
         ignores_multicast_routes: args.disable_multicast_shred_check,
@@ -102,7 +102,7 @@ mod tests {
         --tip-distribution-program-pubkey 4R3gSG8BpU4t19KYj8CfnbtRpnT8gtk4dvTHxVRwc2r7 \
         --merkle-root-upload-authority 8F4jGUmxF36vQ6yabnsxX6AQVXdKBhs8kGSUuRKSg8Xt --commission-bps 800";
 
-    fn read_flags(flags: &str) -> Result<(Leading, Vec<String>), Failure> {
+    fn read_flags(flags: &str) -> Result<(LeaderConfig, Vec<String>), Failure> {
         read(&Cli::try_parse_from(["validator"].into_iter().chain(flags.split_whitespace())).unwrap().run.leading, true)
     }
 

@@ -9,7 +9,7 @@ use {
         time::{Duration, Instant},
     },
     tandem_env::{exit::Failure, machine::total_memory},
-    tandem_node::config::{Network, PortRange, Public, PubsubConfig},
+    tandem_node::config::{Network, PortRange, PublicAddresses, PubsubConfig},
 };
 
 /// The IP addresses that this node binds to.
@@ -57,7 +57,7 @@ pub const OPEN_SCANS_REMEDY: &str = "on a voting node, use --minimal-rpc-api wit
 pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
     let Addresses { sockets: bind, rpc, metrics } = addresses(args)?;
     // After a boot DNS may come up later than this process.
-    let (entrypoints, mut warnings) = patiently(|| entrypoints_once(&args.entrypoint))?;
+    let (entrypoints, mut warnings) = retry_dns(|| entrypoints_once(&args.entrypoint))?;
     if let Some(address) = public_scan_address(args, rpc) {
         warnings.push(format!("JSON-RPC is open at {address}: {OPEN_SCANS}; {OPEN_SCANS_REMEDY}"));
     }
@@ -114,26 +114,26 @@ pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
 }
 
 /// Resolves the entrypoints, with a warning for each unknown one. If none resolves, a retryable error is preferred.
-fn entrypoints_once(texts: &[String]) -> Result<(Vec<SocketAddr>, Vec<String>), Unresolved> {
+fn entrypoints_once(texts: &[String]) -> Result<(Vec<SocketAddr>, Vec<String>), ResolveError> {
     let (mut found, mut lost) = (Vec::new(), Vec::new());
     for text in texts {
         match socket_once("--entrypoint", text) {
             Ok(address) => found.push(address),
-            Err(wrong @ Unresolved::Wrong(_)) => return Err(wrong),
+            Err(wrong @ ResolveError::Wrong(_)) => return Err(wrong),
             Err(unknown) => lost.push(unknown),
         }
     }
     if found.is_empty() && !lost.is_empty() {
-        let late = lost.iter().position(|unknown| matches!(unknown, Unresolved::Late(_)));
+        let late = lost.iter().position(|unknown| matches!(unknown, ResolveError::Late(_)));
         return Err(lost.swap_remove(late.unwrap_or(0)));
     }
-    let warning = |unknown: Unresolved| format!("{}; the other entrypoints are enough", unknown.failure().what);
+    let warning = |unknown: ResolveError| format!("{}; the other entrypoints are enough", unknown.failure().what);
     Ok((found, lost.into_iter().map(warning).collect()))
 }
 
-fn public(args: &PublicArgs) -> Result<Public, Failure> {
+fn public(args: &PublicArgs) -> Result<PublicAddresses, Failure> {
     let read = |flag, text: &Option<String>| text.as_ref().map(|text| socket(flag, text)).transpose();
-    Ok(Public {
+    Ok(PublicAddresses {
         rpc: read("--public-rpc-address", &args.public_rpc_address)?,
         tpu: read("--public-tpu-address", &args.public_tpu_address)?,
         tpu_forwards: read("--public-tpu-forwards-address", &args.public_tpu_forwards_address)?,
@@ -162,7 +162,7 @@ fn port_range(text: &str) -> Result<PortRange, Failure> {
 }
 
 /// The reason why a host could not be resolved.
-enum Unresolved {
+enum ResolveError {
     /// The text is malformed.
     Wrong(Failure),
     /// The host has no IPv4 address.
@@ -171,7 +171,7 @@ enum Unresolved {
     Late(Failure),
 }
 
-impl Unresolved {
+impl ResolveError {
     fn of(flag: &str, text: &str, error: &io::Error, remedy: &str) -> Self {
         let what = format!("{flag} {text}: {error}");
         // These are the C libraries' texts for `EAI_AGAIN`. The standard library exposes no error code.
@@ -191,12 +191,12 @@ impl Unresolved {
 }
 
 /// Retries while DNS does not answer. After `DNS_WAIT` it fails with a status on which the service is restarted.
-fn patiently<T>(ask: impl Fn() -> Result<T, Unresolved>) -> Result<T, Failure> {
+fn retry_dns<T>(ask: impl Fn() -> Result<T, ResolveError>) -> Result<T, Failure> {
     let started = Instant::now();
     loop {
         match ask() {
             Ok(found) => return Ok(found),
-            Err(Unresolved::Late(failure)) if started.elapsed() < DNS_WAIT => {
+            Err(ResolveError::Late(failure)) if started.elapsed() < DNS_WAIT => {
                 if started.elapsed() < DNS_EVERY {
                     eprintln!("waiting for DNS: {}", failure.what);
                 }
@@ -209,20 +209,20 @@ fn patiently<T>(ask: impl Fn() -> Result<T, Unresolved>) -> Result<T, Failure> {
 
 /// Resolves `HOST:PORT` to an IPv4 socket address.
 fn socket(flag: &str, text: &str) -> Result<SocketAddr, Failure> {
-    patiently(|| socket_once(flag, text))
+    retry_dns(|| socket_once(flag, text))
 }
 
-fn socket_once(flag: &str, text: &str) -> Result<SocketAddr, Unresolved> {
+fn socket_once(flag: &str, text: &str) -> Result<SocketAddr, ResolveError> {
     let remedy = "give HOST:PORT, as other nodes reach it";
-    let wrong = |reason: &str| Unresolved::Wrong(Failure::usage(format!("{flag} {text}: {reason}")).remedy(remedy));
+    let wrong = |reason: &str| ResolveError::Wrong(Failure::usage(format!("{flag} {text}: {reason}")).remedy(remedy));
     let (_, port) = text.rsplit_once(':').ok_or_else(|| wrong("it has no port"))?;
     if port.parse::<u16>().ok().is_none_or(|port| port == 0) {
         return Err(wrong("its port is not a number from 1 to 65535"));
     }
-    let mut found = text.to_socket_addrs().map_err(|error| Unresolved::of(flag, text, &error, remedy))?;
+    let mut found = text.to_socket_addrs().map_err(|error| ResolveError::of(flag, text, &error, remedy))?;
     found.find(SocketAddr::is_ipv4).ok_or_else(|| {
         let what = format!("{flag} {text}: it has no IPv4 address, and gossip supports only IPv4");
-        Unresolved::Unknown(Failure::usage(what).remedy(remedy))
+        ResolveError::Unknown(Failure::usage(what).remedy(remedy))
     })
 }
 
@@ -240,11 +240,11 @@ fn host(flag: &str, text: &str) -> Result<IpAddr, Failure> {
         return Ok(address);
     }
     let remedy = "give an address, or a name that has one";
-    patiently(|| {
-        let mut found = (text, 0).to_socket_addrs().map_err(|error| Unresolved::of(flag, text, &error, remedy))?;
+    retry_dns(|| {
+        let mut found = (text, 0).to_socket_addrs().map_err(|error| ResolveError::of(flag, text, &error, remedy))?;
         let found = found.find(SocketAddr::is_ipv4).map(|found| found.ip());
         found.ok_or_else(|| {
-            Unresolved::Wrong(Failure::usage(format!("{flag} {text}: it has no IPv4 address")).remedy(remedy))
+            ResolveError::Wrong(Failure::usage(format!("{flag} {text}: it has no IPv4 address")).remedy(remedy))
         })
     })
 }
@@ -300,18 +300,18 @@ mod tests {
     fn dns_that_does_not_answer_yet_is_asked_again() {
         let said = |words: &str| {
             let error = io::Error::other(format!("failed to lookup address information: {words}"));
-            Unresolved::of("--entrypoint", "e.example:8001", &error, "give HOST:PORT")
+            ResolveError::of("--entrypoint", "e.example:8001", &error, "give HOST:PORT")
         };
         let late = "Temporary failure in name resolution";
         let asked = Cell::new(0);
-        let found = patiently(|| {
+        let found = retry_dns(|| {
             asked.set(asked.get() + 1);
             if asked.get() == 1 { Err(said(late)) } else { Ok(asked.get()) }
         });
         assert_eq!(found.unwrap(), 2);
         // systemd restarts the validator after `Failed`, but not after `Usage`.
         assert_eq!(said(late).failure().status, Status::Failed);
-        let unknown = patiently(|| Err::<(), _>(said("Name or service not known")));
+        let unknown = retry_dns(|| Err::<(), _>(said("Name or service not known")));
         assert_eq!(unknown.unwrap_err().status, Status::Usage);
     }
 }

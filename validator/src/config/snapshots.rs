@@ -3,11 +3,11 @@
 use {
     crate::args::{ArchiveFormat, SnapshotArgs},
     tandem_env::exit::Failure,
-    tandem_node::config::{Compression, Intervals, Retention, WriteSnapshots},
+    tandem_node::config::{Compression, Intervals, Retention, SnapshotConfig},
 };
 
 /// Validates the snapshot flags. Returns `None` if snapshots are turned off.
-pub fn read(args: &SnapshotArgs) -> Result<Option<WriteSnapshots>, Failure> {
+pub fn read(args: &SnapshotArgs) -> Result<Option<SnapshotConfig>, Failure> {
     let full = args.full_snapshot_interval_slots;
     // Start scripts for older versions of agave turn snapshots off with an interval of 0.
     let Some(often) = std::num::NonZero::new(args.snapshot_interval_slots).filter(|_| !args.no_snapshots) else {
@@ -19,7 +19,7 @@ pub fn read(args: &SnapshotArgs) -> Result<Option<WriteSnapshots>, Failure> {
         ))
         .remedy("make one of them larger or smaller, or add --no-incremental-snapshots"));
     }
-    Ok(Some(WriteSnapshots {
+    Ok(Some(SnapshotConfig {
         intervals: match args.no_incremental_snapshots {
             true => Intervals { full: often, incremental: None },
             false => Intervals { full, incremental: Some(often) },

@@ -3,7 +3,7 @@ use {
     crate::args::Cli,
     clap::Parser,
     std::{net::SocketAddr, path::PathBuf},
-    tandem_node::config::{IndexedBy, OwnerFilter, PortRange, TowerStorage},
+    tandem_node::config::{IndexKind, OwnerFilter, PortRange, TowerStorage},
     tempfile::TempDir,
 };
 
@@ -59,7 +59,7 @@ fn accounts_are_indexed_as_the_usual_command_of_public_nodes_has_it() {
     let line = |more: &str| format!("--ledger @ledger --identity @identity.json {more}");
     let several = format!("--account-index program-id spl-token-owner --account-index-exclude-key {token}");
     let index = bench.config(&line(&several)).expect("all is well").account_index;
-    assert_eq!(index.by, [IndexedBy::Program, IndexedBy::TokenOwner].into());
+    assert_eq!(index.by, [IndexKind::Program, IndexKind::TokenOwner].into());
     assert_eq!(index.keys, OwnerFilter::AllBut([token.parse().expect("a key")].into()));
     let none = bench.config(&line("")).expect("all is well").account_index;
     assert!(none.by.is_empty());

@@ -16,7 +16,7 @@ use {
         harness::{Cluster, ClusterSpec, LIMIT, NodeSpec, Slots, Stake, process},
         load::Load,
     },
-    tandem_witness::Judge,
+    tandem_witness::Auditor,
 };
 
 /// The validator that moves, and a Tandem node that has the rest of the stake and hears the votes of both machines.
@@ -49,7 +49,7 @@ pub fn switch_back_and_forth(spec: ClusterSpec, switches: u64) -> Result<(), Fai
     cluster.start_all()?;
     let identity = cluster.pair_identity;
     let file = format!("{}-{identity}.bin", if is_alpenglow { "vote_history" } else { "tower-1_9" });
-    let _keeper =
+    let _copy_guard =
         is_alpenglow.then(|| keep_copies(cluster.node(AGAVE).ledger.join(&file), cluster.evidence_folder(STAKED)));
     cluster.wait_for_counted_vote(AGAVE, Slots(300))?;
 
@@ -105,7 +105,7 @@ pub fn wait_for_a_moment_to_switch(cluster: &mut Cluster, spare: &str) -> Result
 /// Audits Tandem's votes together with agave's, which under Tower BFT are transactions in the voter's ledger.
 fn audit_the_chain(cluster: &mut Cluster) -> Result<(), Failure> {
     [TANDEM, VOTER].into_iter().try_for_each(|node| cluster.stop(node))?;
-    let mut judge = Judge::of_identities(vec![cluster.pair_identity.to_bytes()]);
+    let mut judge = Auditor::of_identities(vec![cluster.pair_identity.to_bytes()]);
     judge.add_path(&cluster.node(TANDEM).release_log).map_err(Failure::failed)?;
     let (of_tandem, _) = judge.checked();
     judge.add_path(&cluster.node(VOTER).ledger).map_err(Failure::failed)?;
@@ -119,7 +119,7 @@ fn audit_the_chain(cluster: &mut Cluster) -> Result<(), Failure> {
 /// the votes above agave's root, so its last version alone would tell the audit little.
 pub fn keep_copies(file: PathBuf, folder: PathBuf) -> Sender<()> {
     fs::create_dir_all(&folder).unwrap();
-    let (keeper, dropped) = channel();
+    let (copy_guard, dropped) = channel();
     thread::spawn(move || {
         let (mut last, mut copies) = (Vec::new(), 0);
         while dropped.recv_timeout(Duration::from_millis(20)) == Err(RecvTimeoutError::Timeout) {
@@ -131,10 +131,10 @@ pub fn keep_copies(file: PathBuf, folder: PathBuf) -> Sender<()> {
             }
         }
     });
-    keeper
+    copy_guard
 }
 
 fn is_whole(bytes: &[u8], scratch: &std::path::Path) -> bool {
-    let read = fs::write(scratch, bytes).ok().and_then(|()| Judge::default().add_path(scratch).ok());
+    let read = fs::write(scratch, bytes).ok().and_then(|()| Auditor::default().add_path(scratch).ok());
     read.is_some_and(|input| input.format == "vote history")
 }

@@ -39,7 +39,7 @@ fn ours(folder: &Path, flags: &str) -> Command {
     command
 }
 
-struct Running {
+struct RunningNode {
     process: Process,
     rpc: RpcClient,
     url: String,
@@ -47,7 +47,7 @@ struct Running {
 }
 
 /// Starts a test validator, and returns when it has confirmed an airdrop to a new account.
-fn start(name: &str, mut command: Command, folder: &Path) -> Result<Running, Failure> {
+fn start(name: &str, mut command: Command, folder: &Path) -> Result<RunningNode, Failure> {
     let ports = Ports::take(1)?;
     let [rpc, faucet, gossip, first, last] = [0, 2, 3, 10, 60].map(|offset| ports.first() + offset);
     let flags = format!("--rpc-port {rpc} --faucet-port {faucet} --gossip-port {gossip}");
@@ -64,7 +64,7 @@ fn start(name: &str, mut command: Command, folder: &Path) -> Result<Running, Fai
     let status = fs::read_to_string(format!("/proc/{}/status", process.pid())).unwrap();
     let memory = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap().trim();
     println!("{name} confirmed its first transaction after {:.2?}, with {memory}", began.elapsed());
-    Ok(Running { process, rpc, url, _ports: ports })
+    Ok(RunningNode { process, rpc, url, _ports: ports })
 }
 
 /// Returns the accounts of a genesis by address. Those of random keys are named by their file, and have no data.

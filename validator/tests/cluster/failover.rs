@@ -10,7 +10,7 @@ use {
         unix_nanos,
     },
     tandem_lab::harness::{Bench, Cluster, ClusterSpec, LIMIT, Signal, Slots, active},
-    tandem_witness::{RecordKind, Vote, read_log, slot_of_ballot},
+    tandem_witness::{RecordKind, Vote, read_log, slot_of_vote},
 };
 
 const REFUSED: i32 = 5;
@@ -141,7 +141,7 @@ fn a_paused_owner_wakes_up_fenced(mut cluster: Cluster) -> Result<(), Failure> {
     let records = read_log(&cluster.node(PRIMARY).release_log).map_err(Failure::failed)?;
     let late = records.iter().filter(|record| record.unix_nanos > woken_at).filter_map(|record| match record.kind {
         RecordKind::Vote => Vote::from_transaction(&record.bytes).map(|vote| vote.slot),
-        RecordKind::Ballot => slot_of_ballot(&record.bytes),
+        RecordKind::AlpenglowVote => slot_of_vote(&record.bytes),
         RecordKind::Shred => None,
     });
     assert_eq!(Vec::from_iter(late.filter(|slot| *slot > adopted)), [0_u64; 0], "votes that were never recorded");

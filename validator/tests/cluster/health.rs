@@ -24,7 +24,7 @@ struct Fault {
     check: &'static str,
     phrase: &'static str,
     /// The machines that keep running.
-    witnesses: &'static [&'static str],
+    survivors: &'static [&'static str],
     apply: fn(&mut Pair),
     repair: fn(&mut Pair),
 }
@@ -34,7 +34,7 @@ const FAULTS: [Fault; 4] = [
         name: "a hold",
         check: "standby",
         phrase: "automatic failover is on hold",
-        witnesses: &BOTH,
+        survivors: &BOTH,
         apply: |pair| assert_eq!(pair.run(PRIMARY, "failover hold on").0, 0),
         repair: |pair| assert_eq!(pair.run(PRIMARY, "failover hold off").0, 0),
     },
@@ -42,7 +42,7 @@ const FAULTS: [Fault; 4] = [
         name: "a closed port",
         check: "standby",
         phrase: "(transactions)",
-        witnesses: &BOTH,
+        survivors: &BOTH,
         apply: |pair| {
             let udp = vec![pair.cluster.node(SECONDARY).ports.gossip + TRANSACTION_PORT];
             pair.cluster
@@ -56,7 +56,7 @@ const FAULTS: [Fault; 4] = [
         name: "dropped votes",
         check: "voting",
         phrase: "votes do not land",
-        witnesses: &BOTH,
+        survivors: &BOTH,
         apply: |pair| {
             let (cluster, port) = (&pair.cluster, pair.cluster.node(VOTER_A).ports.gossip + VOTE_PORT);
             cluster.network().drop_udp_from(cluster.index(PRIMARY), cluster.index(VOTER_A), port).unwrap();
@@ -67,7 +67,7 @@ const FAULTS: [Fault; 4] = [
         name: "a dead standby",
         check: "standby",
         phrase: "no standby since",
-        witnesses: &[PRIMARY],
+        survivors: &[PRIMARY],
         apply: |pair| pair.cluster.kill(SECONDARY),
         repair: |pair| pair.cluster.start(SECONDARY).unwrap(),
     },
@@ -111,11 +111,11 @@ impl Pair {
             let mut checks = status.health.checks.iter();
             checks.any(|it| it.name == fault.check && it.level == Level::Bad && it.text.contains(fault.phrase))
         };
-        for machine in fault.witnesses {
+        for machine in fault.survivors {
             self.cluster.wait_for(*machine, fault.phrase, LIMIT, is_red).unwrap();
         }
         let (verdict_after, slots) = (started.elapsed(), tip(self) - first_slot);
-        self.wait_for_surfaces(fault.witnesses, fault.check, Level::Bad, fault.phrase);
+        self.wait_for_surfaces(fault.survivors, fault.check, Level::Bad, fault.phrase);
         let surfaces_after = started.elapsed();
         (fault.repair)(self);
         let repaired = Instant::now();

@@ -71,7 +71,7 @@ fn a_name_that_is_bound_to_the_wrong_id_leads_to_no_vote_for_the_clusters_blocks
     }
     let (released, valid) =
         (read_log(&cluster.node(PRIMARY).release_log).unwrap(), cluster.node(VOTER_A).bank_hashes());
-    let votes = released.iter().filter(|record| record.kind == RecordKind::Ballot);
+    let votes = released.iter().filter(|record| record.kind == RecordKind::AlpenglowVote);
     let last = votes.filter_map(|record| notarized_slot(&record.bytes)).filter(|slot| valid.contains_key(slot)).max();
     assert!(last.is_some_and(|last| last < BOUNDARY), "{last:?}");
     cluster.finish_below(BOUNDARY)
@@ -108,7 +108,7 @@ fn pair_ends(store: Store, gate: Pubkey, warning: &str) -> Result<(), Failure> {
         assert!(last.contains(&gate.to_string()) && last.contains("run a newer version"), "{last}");
     }
     let released = read_log(&cluster.node(PRIMARY).release_log).map_err(Failure::failed)?;
-    let votes = released.iter().filter(|record| record.kind == RecordKind::Ballot);
+    let votes = released.iter().filter(|record| record.kind == RecordKind::AlpenglowVote);
     let last = votes.filter_map(|record| notarized_slot(&record.bytes)).max();
     assert!(last.is_some_and(|last| last < BOUNDARY), "it voted, but for no block of the next epoch: {last:?}");
 

@@ -12,7 +12,7 @@ use {
     tandem_admin::{health::Check, pair::Level, status::NodeStatus},
     tandem_env::exit::Failure,
     tandem_lab::harness::{
-        Cluster, Hosts, LIMIT, Received, Slots, StandIn, authorize_voter, network::Firewall, standing_by, until,
+        Cluster, Hosts, LIMIT, ReceivedRequest, Slots, StandIn, authorize_voter, network::Firewall, standing_by, until,
     },
     tandem_types::{Keypair, Signer},
 };
@@ -25,7 +25,7 @@ struct Pair {
     cluster: Cluster,
     service: StandIn,
     /// The webhook's messages since the pair was first healthy.
-    messages: Vec<Received>,
+    messages: Vec<ReceivedRequest>,
     pings: Vec<IpAddr>,
     /// The longest time from a fault to its message.
     slowest: Duration,
@@ -146,7 +146,7 @@ impl Pair {
         self.cluster.take_over(SECONDARY)?;
         until("the change of owner is told", LIMIT, &mut [], || {
             self.collect();
-            let is_it = |it: &Received| it.json["owner_change"]["host"] == "secondary";
+            let is_it = |it: &ReceivedRequest| it.json["owner_change"]["host"] == "secondary";
             self.messages.iter().any(is_it).then_some(()).ok_or_else(String::new)
         })
     }
@@ -180,7 +180,9 @@ impl Pair {
     }
 
     fn changes(&self, check: &str) -> Vec<(Instant, Value)> {
-        let of = |it: &Received| it.json["changes"].as_array()?.iter().find(|change| change["check"] == check).cloned();
+        let of = |it: &ReceivedRequest| {
+            it.json["changes"].as_array()?.iter().find(|change| change["check"] == check).cloned()
+        };
         self.messages.iter().filter_map(|message| Some((message.at, of(message)?))).collect()
     }
 

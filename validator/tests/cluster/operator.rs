@@ -4,7 +4,7 @@ use {
     crate::{BOTH, PRIMARY, SECONDARY, two_voters_and_pair},
     serde_json::{Value, json},
     std::{thread, time::Duration},
-    tandem_admin::{client::AdminClient, status::VoteFates},
+    tandem_admin::{client::AdminClient, status::InclusionOutcomes},
     tandem_env::exit::{Failure, Status},
     tandem_lab::harness::{Cluster, LIMIT, Signal, active},
 };
@@ -62,7 +62,7 @@ fn a_hold_shows_without_automatic_failover(cluster: &mut Cluster) -> Result<(), 
 
 /// The chain shows votes that came too late for the certificate, and none at all after the owner has stopped.
 fn the_standby_sees_late_and_missing_votes(cluster: &mut Cluster) -> Result<(), Failure> {
-    let fates = |cluster: &Cluster| -> Result<VoteFates, Failure> {
+    let outcomes = |cluster: &Cluster| -> Result<InclusionOutcomes, Failure> {
         Ok(cluster.status(SECONDARY)?.standing.map(|standing| standing.recent).unwrap_or_default())
     };
     cluster.until("late votes are reported", |cluster| {
@@ -70,11 +70,11 @@ fn the_standby_sees_late_and_missing_votes(cluster: &mut Cluster) -> Result<(), 
             cluster.signal(PRIMARY, signal);
             thread::sleep(Duration::from_millis(ms));
         }
-        Ok((fates(cluster)?.in_reward > 0).then_some(()))
+        Ok((outcomes(cluster)?.in_reward > 0).then_some(()))
     })?;
-    let before = fates(cluster)?.lost;
+    let before = outcomes(cluster)?.lost;
     cluster.stop(PRIMARY)?;
-    cluster.until("missing votes are reported", |cluster| Ok((fates(cluster)?.lost > before + 4).then_some(())))
+    cluster.until("missing votes are reported", |cluster| Ok((outcomes(cluster)?.lost > before + 4).then_some(())))
 }
 
 fn has_finding(report: &Value, subject: &str, verdict: &str) -> bool {

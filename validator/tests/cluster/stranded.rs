@@ -6,7 +6,7 @@ use {
     tandem_admin::{pair::Level, problem::ProblemKind},
     tandem_env::exit::Failure,
     tandem_lab::harness::{ClusterSpec, NodeSpec, Signal, Slots, Stake, standing_by},
-    tandem_ledger::{Ledger, Options},
+    tandem_ledger::{Blockstore, Options},
 };
 
 const FOLLOWER: &str = "follower";
@@ -69,7 +69,7 @@ fn a_tower_node_that_has_marked_a_block_dead_still_catches_up() -> Result<(), Fa
     let mut cluster = spec.node(NodeSpec::follower(FOLLOWER)).start()?;
     let dead = cluster.wait(FOLLOWER, "some blocks", |status| status.tip > 8)?.tip - 2;
     cluster.stop(FOLLOWER)?;
-    let (mut ledger, reader) = Ledger::open(&cluster.node(FOLLOWER).ledger, Options::default()).unwrap();
+    let (mut ledger, reader) = Blockstore::open(&cluster.node(FOLLOWER).ledger, Options::default()).unwrap();
     let dead = reader.slots_from(dead - 1).next().unwrap();
     ledger.mark_dead(dead).and_then(|()| ledger.sync()).unwrap();
     drop((ledger, reader));

@@ -10,7 +10,7 @@ use {
     tandem_etcd::{EtcdOptions, PairTls},
     tandem_lab::harness::{
         ClusterSpec, Node, NodeSpec, Stake,
-        pki::{Pair, Pki},
+        pki::{CertFiles, Pki},
     },
     tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
@@ -55,7 +55,7 @@ fn an_empty_secondary_joins_through_the_primary_alone() -> Result<(), Failure> {
     // A client with a certificate of another authority gets nothing, whichever authority it trusts.
     let ours = cluster.etcd().options();
     let strangers = Pki::create(&cluster.dir.join("strangers")).unwrap();
-    let Pair { cert, key } = strangers.client;
+    let CertFiles { cert, key } = strangers.client;
     let stranger = EtcdOptions { cert_file: Some(cert), key_file: Some(key), ..ours.clone() };
     let careful = EtcdOptions { cacert_file: Some(strangers.ca), ..ours.clone() };
     assert!(ask(files, Some(&ours)).unwrap().starts_with("HTTP/1.1 303"));

@@ -15,7 +15,7 @@ use {
     tandem_env::exit::Failure,
     tandem_lab::harness::{Bench, ClusterSpec, LIMIT, NodeSpec, Process, Signal, Stake},
     tandem_types::{Hash, Keypair, Pubkey, Signer, VersionedTransaction},
-    tandem_witness::{Judge, RecordKind, read_log},
+    tandem_witness::{Auditor, RecordKind, read_log},
 };
 
 const KILLS: u32 = 20;
@@ -36,7 +36,7 @@ fn twenty_kills_lose_nothing() {
     // This maps each pending transfer's signature to its amount. The amounts count up, so all are distinct.
     let mut pending: BTreeMap<String, u64> = BTreeMap::new();
     let (mut finalized_total, mut number) = (0u64, 0u64);
-    let mut random = Seeded(0x5eed ^ u64::from(std::process::id()));
+    let mut random = SeededRng(0x5eed ^ u64::from(std::process::id()));
     println!("seed {:#x}", random.0);
     for kill in 1..=KILLS {
         let votes_before = node.votes();
@@ -61,7 +61,7 @@ fn twenty_kills_lose_nothing() {
     }
     assert!(finalized_total > 0, "no transfer was ever finalized: the test tested nothing");
     node.survives_a_kill(&mut process, node.votes(), &recipient, base, finalized_total);
-    let mut judge = Judge::default();
+    let mut judge = Auditor::default();
     judge.add_machine(read_log(&node.bench.path("released")).expect("a release log"));
     let verdict = judge.verdict();
     assert!(verdict.clean(), "{verdict:?}");
@@ -187,14 +187,14 @@ impl Node {
     /// Returns the number of votes that all runs have sent.
     fn votes(&self) -> usize {
         let records = read_log(&self.bench.path("released")).unwrap_or_default();
-        records.iter().filter(|record| record.kind == RecordKind::Ballot).count()
+        records.iter().filter(|record| record.kind == RecordKind::AlpenglowVote).count()
     }
 }
 
 /// A small random number generator that derives the kill times from the printed seed.
-struct Seeded(u64);
+struct SeededRng(u64);
 
-impl Seeded {
+impl SeededRng {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % bound

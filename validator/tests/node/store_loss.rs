@@ -7,7 +7,7 @@ use {
         time::{Duration, Instant},
     },
     tandem_lab::harness::{Bench, LIMIT, etcd::Etcd},
-    tandem_witness::{Judge, RecordKind, read_log},
+    tandem_witness::{Auditor, RecordKind, read_log},
 };
 
 const WRITE_TIMEOUT: Duration = Duration::from_millis(1_000);
@@ -24,7 +24,7 @@ fn a_lost_quorum_makes_a_standby_that_goes_on_when_the_store_is_back() {
     let role = || bench.status().map(|status| status.role).unwrap_or_default();
     let votes = || {
         let records = read_log(&bench.path("released")).unwrap_or_default();
-        records.iter().filter(|record| record.kind == RecordKind::Ballot).count()
+        records.iter().filter(|record| record.kind == RecordKind::AlpenglowVote).count()
     };
     node.wait_until("it votes", || {
         bench.status().is_some_and(|status| status.role == "ACTIVE" && status.last_vote > Some(4))
@@ -68,7 +68,7 @@ fn a_lost_quorum_makes_a_standby_that_goes_on_when_the_store_is_back() {
     etcd.start_members().expect("etcd starts again");
     node.wait_until("it votes when etcd is back", || role() == "ACTIVE" && votes() > before + 8);
 
-    let mut judge = Judge::default();
+    let mut judge = Auditor::default();
     judge.add_machine(read_log(&bench.path("released")).expect("a release log"));
     let verdict = judge.verdict();
     assert!(verdict.clean() && verdict.votes_checked > 10, "{verdict:?}");

@@ -2,18 +2,18 @@
 //!
 //! Each worker takes whole chunks, adds their accounts to its lattice hash, and writes them to a segment of its own. It
 //! looks nothing up. Afterwards each shard of the index sorts its new entries and reads only the keys that occur twice.
-//! The new segments do not continue the log, so nothing of a load counts until `take_place` writes a checkpoint.
+//! The new segments do not continue the log, so nothing of a load counts until `install` writes a checkpoint.
 
 use {
     super::{
         DiskStore, NO_PANIC, StoreError, Usage,
-        index::{Entry, Hashed, SHARDS},
-        record::{HEAD_BYTES, Head, Kind, Place},
+        index::{Entry, KeyHash, SHARDS},
+        record::{HEAD_BYTES, Header, Kind, Location},
         recovery::NO_PREDECESSOR,
         secondary::{RunBuilder, Tags},
         segment::{FIRST_READ_BYTES, Segment},
     },
-    crate::{AccountChunk, Chunks, Filled, LtHash, RootedStore, Totals, totals::TotalsChange},
+    crate::{AccountChunk, Chunks, LoadSummary, LtHash, RootedStore, Totals, totals::TotalsChange},
     rayon::prelude::*,
     std::{
         collections::{BTreeMap, HashMap},
@@ -25,7 +25,7 @@ use {
 };
 
 /// Describes the state that an incremental snapshot is applied to.
-pub(super) struct Increment {
+pub(super) struct IncrementBase {
     base: Slot,
     lattice: LtHash,
     lamports: u64,
@@ -38,37 +38,37 @@ struct Worker {
     /// The new entries of each shard. A deletion is listed twice, so that it is read like a key that occurs twice.
     entries: Vec<Vec<Entry>>,
     /// The place of each chunk's first record, and the chunk's number in the snapshot.
-    chunks: Vec<(Place, usize)>,
+    chunks: Vec<(Location, usize)>,
     /// The segment that the worker writes to, and its length.
     segment: Option<(Arc<Segment>, u64)>,
     buffer: Vec<u8>,
     secondary: RunBuilder,
 }
 
-struct Contender {
-    place: Place,
-    head: Head,
+struct KeyVersion {
+    location: Location,
+    header: Header,
     data: Vec<u8>,
     /// The highest rank wins. A record of the old state has none.
-    rank: Option<(Slot, usize, Place)>,
+    rank: Option<(Slot, usize, Location)>,
 }
 
 impl DiskStore {
     /// Prepares `fill` to apply an incremental snapshot whose base slot is not later than this store's root. The
-    /// sums are those of the root's accounts. Until `take_place`, the next `open` still finds the old state.
+    /// sums are those of the root's accounts. Until `install`, the next `open` still finds the old state.
     pub fn begin_increment(mut self, base: Slot, lattice: LtHash, lamports: u64) -> Result<Self, StoreError> {
         self.sync_log()?;
         self.commit_file.take();
         let first_segment = self.start_detached_tail()?;
-        self.increment = Some(Increment { base, lattice, lamports, first_segment });
+        self.increment = Some(IncrementBase { base, lattice, lamports, first_segment });
         Ok(self)
     }
 
-    pub(super) fn load_chunks(&self, chunks: &mut Chunks<'_>) -> Result<Filled, StoreError> {
+    pub(super) fn load_chunks(&self, chunks: &mut Chunks<'_>) -> Result<LoadSummary, StoreError> {
         self.ensure_writable()?;
         assert!(self.increment.is_some() || self.index.len() == 0, "a full snapshot is loaded into an empty store");
         let mut totals =
-            self.increment.as_ref().map_or_else(Totals::none, |Increment { lattice, lamports, .. }| Totals {
+            self.increment.as_ref().map_or_else(Totals::none, |IncrementBase { lattice, lamports, .. }| Totals {
                 lattice: lattice.clone(),
                 lamports: *lamports,
                 accounts: self.len() as u64,
@@ -95,7 +95,7 @@ impl DiskStore {
         }
         self.flush_secondary()?;
         self.start_detached_tail()?;
-        Ok(Filled { deleted, totals })
+        Ok(LoadSummary { deleted, totals })
     }
 
     fn write_chunks(&self, chunks: &mut Chunks<'_>) -> Result<Vec<Worker>, StoreError> {
@@ -134,23 +134,23 @@ impl DiskStore {
         let Worker { totals, entries, buffer, secondary, .. } = worker;
         buffer.clear();
         chunk.for_each(&mut |key, account| {
-            let (Hashed { shard, tag }, at) = (self.index.hashed(key), begin + buffer.len() as u64);
-            let entry = Entry { tag, place: Place::new(segment.number, at) };
+            let (KeyHash { shard, tag }, at) = (self.index.hashed(key), begin + buffer.len() as u64);
+            let entry = Entry { tag, location: Location::new(segment.number, at) };
             entries[shard].push(entry);
-            let head = Head::account(*key, account, slot);
-            if head.kind == Kind::Deletion {
-                head.write(&[], buffer);
+            let header = Header::account(*key, account, slot);
+            if header.kind == Kind::Deletion {
+                header.write(&[], buffer);
                 entries[shard].push(entry);
             } else {
-                live += head.write(account.data, buffer).record_bytes();
+                live += header.write(account.data, buffer).record_bytes();
                 totals.add(key, account);
-                self.owners.moved(key, None, Some(head.owner));
-                secondary.add(Hashed { shard, tag }, self.secondary.tags(account));
+                self.owners.moved(key, None, Some(header.owner));
+                secondary.add(KeyHash { shard, tag }, self.secondary.tags(account));
             }
         });
         secondary.spill(self.folders.main())?;
         let end = begin + buffer.len() as u64;
-        segment.reaches(slot);
+        segment.raise_newest_slot(slot);
         segment.write(buffer, begin)?;
         let [from, to] = [begin, end].map(|at| at - at % WRITEBACK_BYTES);
         if from < to && self.is_durable() {
@@ -160,7 +160,7 @@ impl DiskStore {
         let mut writer = self.writer();
         let usage = writer.usage.entry(segment.number).or_default();
         *usage = Usage { live: usage.live + live, total: end };
-        worker.chunks.push((Place::new(segment.number, begin), number));
+        worker.chunks.push((Location::new(segment.number, begin), number));
         worker.segment = Some((segment, end));
         Ok(())
     }
@@ -171,15 +171,15 @@ impl DiskStore {
         &self,
         shard: usize,
         mut entries: Vec<Entry>,
-        order: &BTreeMap<Place, usize>,
-    ) -> Result<Filled, StoreError> {
+        order: &BTreeMap<Location, usize>,
+    ) -> Result<LoadSummary, StoreError> {
         entries.sort_unstable();
         let has_old = self.index.shard_len(shard) > 0;
         if has_old {
             // The old versions lie all over the log, and most of them are not in the page cache.
             for Entry { tag, .. } in &entries {
-                for place in self.index.candidates(Hashed { shard, tag: *tag })?.iter() {
-                    self.prefetch(place.segment, place.at_bytes()..place.at_bytes() + FIRST_READ_BYTES as u64);
+                for location in self.index.candidates(KeyHash { shard, tag: *tag })?.iter() {
+                    self.prefetch(location.segment, location.at_bytes()..location.at_bytes() + FIRST_READ_BYTES as u64);
                 }
             }
         }
@@ -187,39 +187,41 @@ impl DiskStore {
         let (mut removed, mut added, mut garbage) = (Vec::new(), Vec::with_capacity(entries.len()), Vec::new());
         for same_tag in entries.chunk_by(|first, second| first.tag == second.tag) {
             let tag = same_tag[0].tag;
-            let old = if has_old { self.index.candidates(Hashed { shard, tag })? } else { Default::default() };
+            let old = if has_old { self.index.candidates(KeyHash { shard, tag })? } else { Default::default() };
             if same_tag.len() == 1 && old.iter().next().is_none() {
                 added.push(same_tag[0]);
                 continue;
             }
-            let new = same_tag.chunk_by(|first, second| first == second).map(|same| same[0].place);
-            let mut newest: HashMap<Pubkey, Contender> = HashMap::new();
-            for (place, is_new) in old.iter().map(|place| (place, false)).chain(new.map(|place| (place, true))) {
-                let Some(mut version) = self.read_contender(place, is_new.then_some(order))? else { continue };
-                let Some(best) = newest.get_mut(&version.head.key) else {
-                    newest.insert(version.head.key, version);
+            let new = same_tag.chunk_by(|first, second| first == second).map(|same| same[0].location);
+            let mut newest: HashMap<Pubkey, KeyVersion> = HashMap::new();
+            for (location, is_new) in
+                old.iter().map(|location| (location, false)).chain(new.map(|location| (location, true)))
+            {
+                let Some(mut version) = self.read_contender(location, is_new.then_some(order))? else { continue };
+                let Some(best) = newest.get_mut(&version.header.key) else {
+                    newest.insert(version.header.key, version);
                     continue;
                 };
                 if version.rank > best.rank {
                     mem::swap(best, &mut version);
                 }
-                let Contender { place, head, data, rank } = version;
+                let KeyVersion { location, header, data, rank } = version;
                 if rank.is_none() {
-                    removed.push(Entry { tag, place });
-                    self.cache.remove(&head.key);
+                    removed.push(Entry { tag, location });
+                    self.cache.remove(&header.key);
                 }
-                if head.kind != Kind::Deletion {
-                    totals.subtract(&head.key, &head.account_ref(&data));
-                    self.unlist(&head, &data);
-                    garbage.push((place, head.record_bytes()));
+                if header.kind != Kind::Deletion {
+                    totals.subtract(&header.key, &header.account_ref(&data));
+                    self.unlist(&header, &data);
+                    garbage.push((location, header.record_bytes()));
                 }
             }
-            for Contender { place, head, .. } in newest.into_values().filter(|winner| winner.rank.is_some()) {
-                if head.kind == Kind::Deletion {
-                    deleted.insert(head.key, head.slot);
+            for KeyVersion { location, header, .. } in newest.into_values().filter(|winner| winner.rank.is_some()) {
+                if header.kind == Kind::Deletion {
+                    deleted.insert(header.key, header.slot);
                 } else {
-                    self.owners.moved(&head.key, None, Some(head.owner));
-                    added.push(Entry { tag, place });
+                    self.owners.moved(&header.key, None, Some(header.owner));
+                    added.push(Entry { tag, location });
                 }
             }
         }
@@ -227,41 +229,41 @@ impl DiskStore {
         self.index.replace_many(shard, &removed, &added);
         {
             let mut writer = self.writer();
-            garbage.into_iter().for_each(|(place, bytes)| writer.forget(place, bytes));
+            garbage.into_iter().for_each(|(location, bytes)| writer.forget(location, bytes));
         }
         if self.is_merge_due(shard) {
             self.merge(shard)?;
         }
-        Ok(Filled { deleted, totals: totals.finish() })
+        Ok(LoadSummary { deleted, totals: totals.finish() })
     }
 
     /// Takes a version of an account out of the indexes by program, wallet and mint.
-    fn unlist(&self, head: &Head, data: &[u8]) {
-        self.owners.moved(&head.key, Some(head.owner), None);
-        let tags = self.secondary.tags(&head.account_ref(data));
-        self.secondary.moved(self.index.hashed(&head.key), tags, Tags::default());
+    fn unlist(&self, header: &Header, data: &[u8]) {
+        self.owners.moved(&header.key, Some(header.owner), None);
+        let tags = self.secondary.tags(&header.account_ref(data));
+        self.secondary.moved(self.index.hashed(&header.key), tags, Tags::default());
     }
 
     /// Reads a version of an account. `order` is given for a new record. Returns `None` if the record is a note.
     fn read_contender(
         &self,
-        place: Place,
-        order: Option<&BTreeMap<Place, usize>>,
-    ) -> Result<Option<Contender>, StoreError> {
-        let segment = self.segment(place).ok_or_else(|| self.folders.missing_segment(place.segment))?;
-        let chunk = order.and_then(|order| order.range(..=place).next_back());
-        let contender = |(head, data): (Head, Vec<u8>)| Contender {
-            place,
-            head,
+        location: Location,
+        order: Option<&BTreeMap<Location, usize>>,
+    ) -> Result<Option<KeyVersion>, StoreError> {
+        let segment = self.segment(location).ok_or_else(|| self.folders.missing_segment(location.segment))?;
+        let chunk = order.and_then(|order| order.range(..=location).next_back());
+        let contender = |(header, data): (Header, Vec<u8>)| KeyVersion {
+            location,
+            header,
             data,
-            rank: chunk.map(|(_, number)| (head.slot, *number, place)),
+            rank: chunk.map(|(_, number)| (header.slot, *number, location)),
         };
-        Ok(segment.read(place, |head| !head.is_note())?.map(contender))
+        Ok(segment.read(location, |header| !header.is_note())?.map(contender))
     }
 
     /// Deletes the accounts that were written after the base slot and that the increment does not name. They were
     /// created and closed between the two snapshots. Returns the correction of the totals.
-    fn remove_unnamed(&self, Increment { base, first_segment, .. }: &Increment) -> Result<Totals, StoreError> {
+    fn remove_unnamed(&self, IncrementBase { base, first_segment, .. }: &IncrementBase) -> Result<Totals, StoreError> {
         let lengths: Vec<(u32, u64)> =
             self.writer().usage.range(..first_segment).map(|(number, usage)| (*number, usage.total)).collect();
         let segments = self.segments.read().expect(NO_PANIC).clone();
@@ -270,13 +272,13 @@ impl DiskStore {
             if segment.newest_slot() <= *base {
                 return Ok(Totals::none());
             }
-            let walked = segment.walk(0, length, |place, head, data| {
-                let key = self.index.hashed(&head.key);
-                if head.is_account() && head.slot > *base && self.index.holds(key, place)? {
-                    totals.subtract(&head.key, &head.account_ref(data));
-                    self.writer().forget(place, head.record_bytes());
-                    self.index.replace(key, Some(place), None, || self.cache.remove(&head.key));
-                    self.unlist(head, data);
+            let walked = segment.walk(0, length, |location, header, data| {
+                let key = self.index.hashed(&header.key);
+                if header.is_account() && header.slot > *base && self.index.holds(key, location)? {
+                    totals.subtract(&header.key, &header.account_ref(data));
+                    self.writer().forget(location, header.record_bytes());
+                    self.index.replace(key, Some(location), None, || self.cache.remove(&header.key));
+                    self.unlist(header, data);
                 }
                 Ok(())
             })?;

@@ -20,8 +20,8 @@ use {
     super::{
         DiskStore, NO_PANIC, SYNC_FAILED, StoreError, Usage, Writer,
         index::{SHARDS, ShardState},
-        record::Place,
-        secondary::Saved,
+        record::Location,
+        secondary::IndexSection,
     },
     crate::OwnerFilter,
     std::{
@@ -93,12 +93,13 @@ impl DiskStore {
         position: LogEnd,
         segments: &[SegmentState],
         shards: &[ShardState],
-        secondary: &Saved,
+        secondary: &IndexSection,
     ) -> Result<u64, StoreError> {
         let unfinished = self.folders.main().join(NAME_UNFINISHED);
         let writing = |source| StoreError::io("writing", &unfinished)(source);
         let file = File::create(&unfinished).map_err(writing)?;
-        let mut out = BufWriter::with_capacity(BUFFER_BYTES, Summed { file, sum: crc32fast::Hasher::new(), bytes: 0 });
+        let mut out =
+            BufWriter::with_capacity(BUFFER_BYTES, ChecksumWriter { file, sum: crc32fast::Hasher::new(), bytes: 0 });
         self.write_index(&mut out, position, segments, shards).map_err(writing)?;
         self.write_owners(&mut out).map_err(writing)?;
         // Everything that the checkpoint names must survive a power cut before the checkpoint does.
@@ -107,7 +108,7 @@ impl DiskStore {
         secondary.keep()?;
         self.folders.sync()?;
         write_position(&mut out, required_end).map_err(writing)?;
-        let Summed { mut file, sum, bytes } = out.into_inner().map_err(|error| writing(error.into_error()))?;
+        let ChecksumWriter { mut file, sum, bytes } = out.into_inner().map_err(|error| writing(error.into_error()))?;
         let end = [&sum.finalize().to_le_bytes()[..], &secondary.section].concat();
         file.write_all(&end).and_then(|()| file.sync_all()).map_err(writing)?;
         fs::rename(&unfinished, self.folders.main().join(NAME)).map_err(writing)?;
@@ -134,11 +135,13 @@ impl DiskStore {
             out.write_all(&file.as_ref().map_or(0, |file| file.number).to_le_bytes())?;
             write_count(out, added.len())?;
             for entry in added {
-                let [segment, offset] = entry.place.to_raw();
+                let [segment, offset] = entry.location.to_raw();
                 out.write_all([entry.tag, segment, offset].map(u32::to_le_bytes).as_flattened())?;
             }
             write_count(out, removed.len())?;
-            removed.iter().try_for_each(|place| out.write_all(place.to_raw().map(u32::to_le_bytes).as_flattened()))?;
+            removed
+                .iter()
+                .try_for_each(|location| out.write_all(location.to_raw().map(u32::to_le_bytes).as_flattened()))?;
         }
         Ok(())
     }
@@ -193,7 +196,7 @@ impl DiskStore {
     fn drop_unsynced(&self, synced: LogEnd) {
         let _the_first_counts = self.broken.set(StoreError::Unusable(SYNC_FAILED));
         let _no_write_meanwhile = self.writer();
-        let Some((file, segment)) = self.commit_file.get().zip(self.segment(Place::new(synced.segment, 0))) else {
+        let Some((file, segment)) = self.commit_file.get().zip(self.segment(Location::new(synced.segment, 0))) else {
             return;
         };
         let cut = || {
@@ -213,13 +216,13 @@ impl Writer {
     }
 }
 
-struct Summed {
+struct ChecksumWriter {
     file: File,
     sum: crc32fast::Hasher,
     bytes: u64,
 }
 
-impl Write for Summed {
+impl Write for ChecksumWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.file.write(bytes)?;
         self.sum.update(&bytes[..count]);

@@ -9,15 +9,15 @@ use {
     super::{
         DiskStore, NO_PANIC, StoreError, Usage, Writer,
         index::SHARDS,
-        record::{Head, Kind, Place},
+        record::{Header, Kind, Location},
         segment::Segment,
     },
     std::{cmp::Reverse, sync::Arc},
 };
 
 struct LiveRecord {
-    head: Head,
-    place: Place,
+    header: Header,
+    location: Location,
     data: Vec<u8>,
 }
 
@@ -82,11 +82,11 @@ impl DiskStore {
     pub(super) fn compact(&self, segment: &Segment) -> Result<(), StoreError> {
         let total = self.writer().usage.get(&segment.number).map_or(0, |usage| usage.total);
         let (mut piece, mut piece_bytes) = (Vec::new(), 0);
-        let walked = segment.walk(0, total, |place, head, data| {
-            let is_kept = !matches!(head.kind, Kind::Commit | Kind::Deletion | Kind::NoteDeletion);
-            if is_kept && self.index.holds(self.index.hashed(&head.key), place)? {
-                piece.push(LiveRecord { head: *head, place, data: data.to_vec() });
-                piece_bytes += head.record_bytes();
+        let walked = segment.walk(0, total, |location, header, data| {
+            let is_kept = !matches!(header.kind, Kind::Commit | Kind::Deletion | Kind::NoteDeletion);
+            if is_kept && self.index.holds(self.index.hashed(&header.key), location)? {
+                piece.push(LiveRecord { header: *header, location, data: data.to_vec() });
+                piece_bytes += header.record_bytes();
             }
             if piece_bytes >= PIECE_BYTES {
                 piece_bytes = 0;
@@ -111,12 +111,12 @@ impl DiskStore {
         let cold = self.cold_segment()?;
         let mut writer = self.writer();
         let (begin, mut buffer, mut moved) = (writer.usage[&cold.number].total, Vec::new(), Vec::new());
-        for LiveRecord { head, place, data } in piece {
+        for LiveRecord { header, location, data } in piece {
             // A commit may have replaced the record since it was read.
-            if self.index.holds(self.index.hashed(&head.key), place)? {
-                let to = Place::new(cold.number, begin + buffer.len() as u64);
-                moved.push((head.write(&data, &mut buffer), place, to));
-                cold.reaches(head.slot);
+            if self.index.holds(self.index.hashed(&header.key), location)? {
+                let to = Location::new(cold.number, begin + buffer.len() as u64);
+                moved.push((header.write(&data, &mut buffer), location, to));
+                cold.raise_newest_slot(header.slot);
             }
         }
         let bytes = buffer.len() as u64;
@@ -125,11 +125,11 @@ impl DiskStore {
         let usage = writer.usage.entry(cold.number).or_default();
         *usage = Usage { live: usage.live + bytes, total: begin + bytes };
         self.stats().compaction_bytes += bytes;
-        for (head, from, to) in moved {
-            writer.forget(from, head.record_bytes());
-            self.index.replace(self.index.hashed(&head.key), Some(from), Some(to), || {
-                if !head.is_note() {
-                    self.cache.moved(head.key, to);
+        for (header, from, to) in moved {
+            writer.forget(from, header.record_bytes());
+            self.index.replace(self.index.hashed(&header.key), Some(from), Some(to), || {
+                if !header.is_note() {
+                    self.cache.moved(header.key, to);
                 }
             });
         }

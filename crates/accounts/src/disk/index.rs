@@ -9,7 +9,7 @@ mod shard_file;
 pub(super) use shard_file::{ShardFile, ShardId};
 
 use {
-    super::{NO_PANIC, StoreError, record::Place},
+    super::{NO_PANIC, StoreError, record::Location},
     ahash::RandomState,
     hashbrown::HashTable,
     siphasher::sip::SipHasher13,
@@ -21,6 +21,7 @@ use {
     tandem_types::Pubkey,
 };
 
+#[doc(alias = "AccountsIndex")]
 pub(super) struct Index {
     shards: Box<[RwLock<Shard>]>,
     /// The seed is secret, so that nobody can make accounts whose hashes collide.
@@ -34,7 +35,7 @@ struct Shard {
     file: Option<Arc<ShardFile>>,
     added: HashTable<Entry>,
     /// The locations in `file` whose records have since been replaced or deleted.
-    removed: HashSet<Place, RandomState>,
+    removed: HashSet<Location, RandomState>,
 }
 
 /// Holds a copy of a shard at one moment.
@@ -42,23 +43,23 @@ struct Shard {
 pub(super) struct ShardState {
     pub(super) file: Option<Arc<ShardFile>>,
     pub(super) added: Vec<Entry>,
-    pub(super) removed: Vec<Place>,
+    pub(super) removed: Vec<Location>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Entry {
     pub(super) tag: u32,
-    pub(super) place: Place,
+    pub(super) location: Location,
 }
 
 /// Holds the 42 bits of a key's hash that the index uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Hashed {
+pub(super) struct KeyHash {
     pub(super) shard: usize,
     pub(super) tag: u32,
 }
 
-impl Hashed {
+impl KeyHash {
     pub(super) fn to_bits(self) -> u64 {
         (self.shard as u64) << u32::BITS | u64::from(self.tag)
     }
@@ -77,45 +78,47 @@ impl Index {
         self.seed
     }
 
-    pub(super) fn hashed(&self, key: &Pubkey) -> Hashed {
+    pub(super) fn hashed(&self, key: &Pubkey) -> KeyHash {
         let mut hasher = SipHasher13::new_with_keys(self.seed[0], self.seed[1]);
         hasher.write(key.as_ref());
-        Hashed::from_bits(hasher.finish())
+        KeyHash::from_bits(hasher.finish())
     }
 
-    pub(super) fn candidates(&self, key: Hashed) -> Result<Candidates, StoreError> {
+    pub(super) fn candidates(&self, key: KeyHash) -> Result<Candidates, StoreError> {
         let shard = self.read(key.shard);
         let mut found = Candidates::default();
         let added = shard.added.iter_hash(spread(key.tag)).filter(|entry| entry.tag == key.tag);
-        added.for_each(|entry| found.push(entry.place));
+        added.for_each(|entry| found.push(entry.location));
         if let Some(file) = &shard.file {
-            file.find(key.tag)?.filter(|place| !shard.removed.contains(place)).for_each(|place| found.push(place));
+            file.find(key.tag)?
+                .filter(|location| !shard.removed.contains(location))
+                .for_each(|location| found.push(location));
         }
         Ok(found)
     }
 
     /// Returns whether the record at `place` is the newest one of its key.
-    pub(super) fn holds(&self, key: Hashed, place: Place) -> Result<bool, StoreError> {
-        self.read(key.shard).holds(Entry { tag: key.tag, place })
+    pub(super) fn holds(&self, key: KeyHash, location: Location) -> Result<bool, StoreError> {
+        self.read(key.shard).holds(Entry { tag: key.tag, location })
     }
 
     /// Runs `then` if the record at `place` is the newest one of its key, and keeps that so until `then` returns.
-    pub(super) fn if_holds(&self, key: Hashed, place: Place, then: impl FnOnce()) -> Result<(), StoreError> {
+    pub(super) fn if_holds(&self, key: KeyHash, location: Location, then: impl FnOnce()) -> Result<(), StoreError> {
         let shard = self.read(key.shard);
-        if shard.holds(Entry { tag: key.tag, place })? {
+        if shard.holds(Entry { tag: key.tag, location })? {
             then();
         }
         Ok(())
     }
 
     /// Replaces `old`, which the index must hold, by `new`. `then` runs before another thread can see the change.
-    pub(super) fn replace(&self, key: Hashed, old: Option<Place>, new: Option<Place>, then: impl FnOnce()) {
+    pub(super) fn replace(&self, key: KeyHash, old: Option<Location>, new: Option<Location>, then: impl FnOnce()) {
         let mut shard = self.write(key.shard);
-        if let Some(place) = old {
-            shard.remove(Entry { tag: key.tag, place });
+        if let Some(location) = old {
+            shard.remove(Entry { tag: key.tag, location });
         }
-        if let Some(place) = new {
-            shard.add(Entry { tag: key.tag, place });
+        if let Some(location) = new {
+            shard.add(Entry { tag: key.tag, location });
         }
         then();
     }
@@ -167,9 +170,9 @@ impl Index {
     ) -> Result<(), StoreError> {
         let ShardState { file, mut added, removed } = self.copy_shard(number);
         added.sort_unstable();
-        let removed: HashSet<Place, RandomState> = removed.into_iter().collect();
+        let removed: HashSet<Location, RandomState> = removed.into_iter().collect();
         let mut entries = file.map_or(Ok(Vec::new()), |file| file.entries())?;
-        entries.retain(|entry| !removed.contains(&entry.place));
+        entries.retain(|entry| !removed.contains(&entry.location));
         entries.extend(&added);
         // The stable sort merges two sorted runs in one pass.
         entries.sort();
@@ -178,7 +181,7 @@ impl Index {
         // A place is never used twice, so the changes since the copy are the difference between the tables.
         let mut shard = self.write(number);
         shard.file = Some(file);
-        shard.removed.retain(|place| !removed.contains(place));
+        shard.removed.retain(|location| !removed.contains(location));
         added.iter().for_each(|entry| shard.remove(*entry));
         shard.added.shrink_to_fit(|entry| spread(entry.tag));
         shard.removed.shrink_to_fit();
@@ -199,8 +202,8 @@ impl Shard {
         if self.added.find(spread(entry.tag), |other| *other == entry).is_some() {
             return Ok(true);
         }
-        match self.file.as_ref().filter(|_| !self.removed.contains(&entry.place)) {
-            Some(file) => Ok(file.find(entry.tag)?.any(|place| place == entry.place)),
+        match self.file.as_ref().filter(|_| !self.removed.contains(&entry.location)) {
+            Some(file) => Ok(file.find(entry.tag)?.any(|location| location == entry.location)),
             None => Ok(false),
         }
     }
@@ -214,7 +217,7 @@ impl Shard {
         if let Ok(found) = self.added.find_entry(spread(entry.tag), |other| *other == entry) {
             found.remove();
         } else {
-            let is_new = self.removed.insert(entry.place);
+            let is_new = self.removed.insert(entry.location);
             assert!(is_new && self.file.is_some(), "only an entry that the index holds is removed");
         }
     }
@@ -223,23 +226,23 @@ impl Shard {
 /// The log locations that may hold a key's record. The first one needs no allocation.
 #[derive(Default)]
 pub(super) struct Candidates {
-    first: Option<Place>,
-    others: Vec<Place>,
+    first: Option<Location>,
+    others: Vec<Location>,
 }
 
 impl Candidates {
-    pub(super) fn iter(&self) -> impl Iterator<Item = Place> + '_ {
+    pub(super) fn iter(&self) -> impl Iterator<Item = Location> + '_ {
         self.first.into_iter().chain(self.others.iter().copied())
     }
 
-    pub(super) fn only(&self) -> Option<Place> {
+    pub(super) fn only(&self) -> Option<Location> {
         self.first.filter(|_| self.others.is_empty())
     }
 
-    fn push(&mut self, place: Place) {
+    fn push(&mut self, location: Location) {
         match self.first {
-            None => self.first = Some(place),
-            Some(_) => self.others.push(place),
+            None => self.first = Some(location),
+            Some(_) => self.others.push(location),
         }
     }
 }

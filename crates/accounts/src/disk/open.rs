@@ -9,7 +9,7 @@ use {
         read_cache::ReadCache,
         record::HEAD_BYTES,
         recovery::NO_PREDECESSOR,
-        secondary::Secondary,
+        secondary::SecondaryIndex,
         segment::Segment,
     },
     crate::{FrozenAccounts, owners::Owners},
@@ -32,7 +32,7 @@ impl DiskStore {
             folders.remove_segments_unless(|_| false)?;
             folders.write_list()?;
             let store = Self::create(folders, 0, options)?;
-            store.take_place()?;
+            store.install()?;
             return Ok(store);
         };
         let is_first_format = checkpoint.is_first_format;
@@ -68,15 +68,15 @@ impl DiskStore {
         self.uncommitted_bytes
     }
 
-    /// Returns an empty store in the same folders. Until `take_place`, the next `open` still finds the old one.
-    pub fn begin_beside(self, options: &StoreOptions) -> Result<Self, StoreError> {
+    /// Returns an empty store in the same folders. Until `install`, the next `open` still finds the old one.
+    pub fn begin_replacement(self, options: &StoreOptions) -> Result<Self, StoreError> {
         self.ensure_writable()?;
         let first = self.writer().tail.number + 1;
         Self::create(self.folders, first, options)
     }
 
     /// Makes this store the one that the folders hold, durably and in one step, and removes the files of the old one.
-    pub fn take_place(&self) -> Result<(), StoreError> {
+    pub fn install(&self) -> Result<(), StoreError> {
         self.write_checkpoint()?;
         self.create_commit_file()?;
         self.secondary.remove_unused_runs(self.folders.main())?;
@@ -93,7 +93,7 @@ impl DiskStore {
         let writer = Writer { end, ..Writer::new(tail, BTreeMap::from([(first, Usage { live: 0, total: end })])) };
         let owners = Owners::of(options.owners.clone().unwrap_or_default());
         let index = Index::new([half(0), half(8)]);
-        let secondary = Secondary::new(options.secondary.clone().unwrap_or_default(), index.seed(), true);
+        let secondary = SecondaryIndex::new(options.secondary.clone().unwrap_or_default(), index.seed(), true);
         Ok(Self::over(folders, index, (owners, secondary), segments, writer, options))
     }
 
@@ -125,7 +125,7 @@ impl DiskStore {
         }
         let tail = segments.get(&position.segment).cloned().ok_or_else(|| folders.missing_segment(position.segment))?;
         let needs_owners = options.owners.as_ref().is_some_and(|wanted| !owners.change_to(wanted));
-        let secondary = Secondary::open(folders.main(), index.seed(), &secondary, options.secondary.as_ref());
+        let secondary = SecondaryIndex::open(folders.main(), index.seed(), &secondary, options.secondary.as_ref());
         let writer = Writer { checkpoint_bytes: bytes, ..Writer::new(tail, usage) };
         let mut store = Self::over(folders, index, (owners, secondary), segments, writer, options);
         let remainder = store.replay_log(position, progress)?;
@@ -187,7 +187,7 @@ impl DiskStore {
     fn over(
         folders: Folders,
         index: Index,
-        (owners, secondary): (Owners, Secondary),
+        (owners, secondary): (Owners, SecondaryIndex),
         segments: BTreeMap<u32, Arc<Segment>>,
         writer: Writer,
         options: &StoreOptions,

@@ -12,7 +12,7 @@ pub struct Progress {
 
 impl Progress {
     /// Formats the percentage done, the rate and the estimated time left for an operator.
-    pub fn told(&self, elapsed: Duration) -> String {
+    pub fn describe(&self, elapsed: Duration) -> String {
         let Self { doing, done, of, unit } = *self;
         let percent = done.saturating_mul(100).checked_div(of).unwrap_or(100);
         let rate = done as f64 / elapsed.as_secs_f64().max(0.001);

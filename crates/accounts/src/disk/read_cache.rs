@@ -1,7 +1,7 @@
 //! The read cache, which keeps recently used rooted accounts in memory.
 
 use {
-    super::record::Place,
+    super::record::Location,
     quick_cache::{
         DefaultHashBuilder, OptionsBuilder, Weighter,
         sync::{Cache, DefaultLifecycle},
@@ -42,14 +42,15 @@ pub struct ReadCacheStats {
 }
 
 #[derive(Clone)]
-pub(super) struct Cached {
+pub(super) struct CacheEntry {
     pub account: AccountSharedData,
     pub slot: Slot,
-    pub place: Place,
+    pub location: Location,
 }
 
+#[doc(alias = "ReadOnlyAccountsCache")]
 pub(super) struct ReadCache {
-    accounts: Cache<Pubkey, Cached, DataBytes>,
+    accounts: Cache<Pubkey, CacheEntry, DataBytes>,
     misses: AtomicU64,
     missed_bytes: AtomicU64,
 }
@@ -72,12 +73,12 @@ impl ReadCache {
     }
 
     /// Returns the account, and counts that as a use unless this thread bypasses the cache.
-    pub fn get(&self, key: &Pubkey) -> Option<Cached> {
+    pub fn get(&self, key: &Pubkey) -> Option<CacheEntry> {
         if IS_BYPASSED.get() { self.peek(key) } else { self.accounts.get(key) }
     }
 
     /// Returns the account without counting that as a use.
-    pub fn peek(&self, key: &Pubkey) -> Option<Cached> {
+    pub fn peek(&self, key: &Pubkey) -> Option<CacheEntry> {
         self.accounts.peek(key)
     }
 
@@ -92,14 +93,14 @@ impl ReadCache {
     }
 
     /// Adds or replaces an account, and evicts others if the cache is full.
-    pub fn insert(&self, key: Pubkey, cached: Cached) {
+    pub fn insert(&self, key: Pubkey, cached: CacheEntry) {
         self.accounts.insert(key, cached);
     }
 
     /// Notes the new place of an account that compaction has moved, without counting that as a use.
-    pub fn moved(&self, key: Pubkey, place: Place) {
+    pub fn moved(&self, key: Pubkey, location: Location) {
         if let Some(cached) = self.peek(&key) {
-            let _evicted_meanwhile = self.accounts.replace(key, Cached { place, ..cached }, true);
+            let _evicted_meanwhile = self.accounts.replace(key, CacheEntry { location, ..cached }, true);
         }
     }
 
@@ -137,8 +138,8 @@ impl ReadCache {
 #[derive(Clone)]
 struct DataBytes;
 
-impl Weighter<Pubkey, Cached> for DataBytes {
-    fn weight(&self, _key: &Pubkey, cached: &Cached) -> u64 {
+impl Weighter<Pubkey, CacheEntry> for DataBytes {
+    fn weight(&self, _key: &Pubkey, cached: &CacheEntry) -> u64 {
         cached.account.capacity() as u64 + ENTRY_OVERHEAD_BYTES
     }
 }
@@ -165,7 +166,7 @@ mod tests {
             let cache = ReadCache::new(default_read_cache_bytes(memory_gib << 30));
             let keys: Vec<Pubkey> = (0..180).map(|n| Pubkey::new_from_array([n; 32])).collect();
             for (key, account) in keys.iter().zip(sizes.iter().cycle()) {
-                cache.insert(*key, Cached { account: account.clone(), slot: 1, place: Place::new(0, 0) });
+                cache.insert(*key, CacheEntry { account: account.clone(), slot: 1, location: Location::new(0, 0) });
             }
             assert_eq!(keys.iter().filter_map(|key| cache.get(key)).count(), 180, "{memory_gib} GiB");
             assert_eq!(cache.stats().bytes_max, memory_gib << 26);

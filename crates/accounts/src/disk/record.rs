@@ -27,7 +27,7 @@ pub(super) enum Kind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct Header {
     pub(super) key: Pubkey,
     pub(super) owner: Pubkey,
     pub(super) lamports: u64,
@@ -40,7 +40,7 @@ pub(super) struct Head {
 
 /// The position in the log at which a record begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub(super) segment: u32,
     /// The offset counts in units of 8 bytes.
     offset: u32,
@@ -52,7 +52,7 @@ const ALIGNMENT: u64 = 8;
 const DATA_BYTES_BITS: u32 = 28;
 pub(super) const DATA_BYTES_MAX: u32 = (1 << DATA_BYTES_BITS) - 1;
 
-impl Place {
+impl Location {
     pub(super) fn new(segment: u32, at_bytes: u64) -> Self {
         let offset = u32::try_from(at_bytes / ALIGNMENT)
             .expect("invariant: a segment and the batch that goes beyond its end have less than 32 GiB");
@@ -76,7 +76,7 @@ pub(super) fn record_bytes(data_bytes: u32) -> u64 {
     (HEAD_BYTES as u64 + u64::from(data_bytes)).next_multiple_of(ALIGNMENT)
 }
 
-impl Head {
+impl Header {
     pub(super) fn account(key: Pubkey, account: &impl ReadableAccount, slot: Slot) -> Self {
         let kind = match (account.lamports(), account.executable()) {
             (0, _) => return Self { key, slot, ..Self::bare(Kind::Deletion) },
@@ -176,8 +176,8 @@ impl Head {
         })
     }
 
-    pub(super) fn check(&self, head: &[u8; HEAD_BYTES], data: &[u8]) -> Result<(), Damage> {
-        if checksum(&head[..CHECKED_BYTES], data) == self.checksum { Ok(()) } else { Err(Damage::Checksum) }
+    pub(super) fn check(&self, header: &[u8; HEAD_BYTES], data: &[u8]) -> Result<(), Damage> {
+        if checksum(&header[..CHECKED_BYTES], data) == self.checksum { Ok(()) } else { Err(Damage::Checksum) }
     }
 
     pub(super) fn into_account(self, data: Vec<u8>) -> AccountSharedData {
@@ -192,9 +192,9 @@ impl Head {
     }
 }
 
-fn checksum(head: &[u8], data: &[u8]) -> u32 {
+fn checksum(header: &[u8], data: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(head);
+    hasher.update(header);
     hasher.update(data);
     hasher.finalize()
 }

@@ -5,10 +5,10 @@
 
 use {
     super::{
-        Damage, DiskStore, NO_PANIC, Progress, StoreError, Writer, Written,
+        Damage, DiskStore, NO_PANIC, NewRecord, Progress, StoreError, Writer,
         folders::Folders,
-        record::{HEAD_BYTES, Head, Kind, Place},
-        segment::{Segment, Walked},
+        record::{HEAD_BYTES, Header, Kind, Location},
+        segment::{Segment, WalkEnd},
     },
     std::{ops::Range, sync::Arc},
     tandem_env::LogEnd,
@@ -21,7 +21,7 @@ pub(super) struct Remainder {
     /// The end of the last complete batch in `tail`.
     end: u64,
     /// How far the records of `tail` are valid.
-    walked: Walked,
+    walked: WalkEnd,
     /// The segments after `tail`, which do not continue the log.
     pub(super) later: Vec<Arc<Segment>>,
 }
@@ -35,7 +35,7 @@ impl DiskStore {
         let of = total.saturating_sub(from.at);
         let mut writer = self.writer();
         let (mut bytes_before, mut replayed) = (0, 0);
-        let mut walked = Walked { end: from.at, damage: None };
+        let mut walked = WalkEnd { end: from.at, damage: None };
         for segment in &segments {
             let is_first = segment.number == from.segment;
             if !is_first && !continues(segment, writer.log_end())? {
@@ -66,21 +66,21 @@ impl DiskStore {
         segment: &Segment,
         range: Range<u64>,
         reached: &mut dyn FnMut(u64),
-    ) -> Result<(u64, Walked), StoreError> {
+    ) -> Result<(u64, WalkEnd), StoreError> {
         let mut committed = range.start;
-        let mut batch: Vec<Written<'_>> = Vec::new();
-        let walked = segment.walk(range.start, range.end, |place, head, data| {
-            if head.kind != Kind::Commit {
-                let tags = self.secondary.tags(&head.account_ref(data));
-                batch.push(Written { head: *head, place, tags, account: None });
+        let mut batch: Vec<NewRecord<'_>> = Vec::new();
+        let walked = segment.walk(range.start, range.end, |location, header, data| {
+            if header.kind != Kind::Commit {
+                let tags = self.secondary.tags(&header.account_ref(data));
+                batch.push(NewRecord { header: *header, location, tags, account: None });
                 return Ok(());
             }
-            if head.lamports != batch.len() as u64 {
-                return Err(segment.damaged(place.at_bytes(), Damage::Uncommitted));
+            if header.lamports != batch.len() as u64 {
+                return Err(segment.damaged(location.at_bytes(), Damage::Uncommitted));
             }
             batch.drain(..).try_for_each(|written| self.apply(writer, written))?;
-            committed = place.at_bytes() + head.record_bytes();
-            segment.reaches(head.slot);
+            committed = location.at_bytes() + header.record_bytes();
+            segment.raise_newest_slot(header.slot);
             reached(committed);
             Ok(())
         })?;
@@ -129,7 +129,7 @@ impl Remainder {
     fn is_interrupted_write(&self) -> Result<bool, StoreError> {
         if let Some(next) = self.later.first() {
             let is_unwritten = next.bytes()? < HEAD_BYTES as u64 && self.later.len() == 1;
-            if !is_unwritten && !first_record(next)?.is_ok_and(|head| head.begins_after(NO_PREDECESSOR)) {
+            if !is_unwritten && !first_record(next)?.is_ok_and(|header| header.begins_after(NO_PREDECESSOR)) {
                 return Ok(false);
             }
         }
@@ -138,7 +138,8 @@ impl Remainder {
         if bytes - at < HEAD_BYTES as u64 {
             return Ok(true);
         }
-        let is_commit = self.tail.head(Place::new(self.tail.number, at)).is_ok_and(|head| head.kind == Kind::Commit);
+        let is_commit =
+            self.tail.header(Location::new(self.tail.number, at)).is_ok_and(|header| header.kind == Kind::Commit);
         // Some file systems extend a file before they write its data. A commit record is never all zeros.
         let ends_in_zeros = self.tail.bytes_of(bytes - HEAD_BYTES as u64..bytes)?.iter().all(|byte| *byte == 0);
         let is_unfinished = ends_in_zeros || (damage == Damage::Short && !is_commit);
@@ -148,14 +149,14 @@ impl Remainder {
 
 /// Returns whether the segment was created when the log ended at `end`.
 fn continues(segment: &Segment, end: LogEnd) -> Result<bool, StoreError> {
-    Ok(segment.number == end.segment + 1 && first_record(segment)?.is_ok_and(|head| head.begins_after(end.at)))
+    Ok(segment.number == end.segment + 1 && first_record(segment)?.is_ok_and(|header| header.begins_after(end.at)))
 }
 
 /// Reads the record at the start of a segment, which holds the length of the previous segment.
-fn first_record(segment: &Segment) -> Result<Result<Head, Damage>, StoreError> {
+fn first_record(segment: &Segment) -> Result<Result<Header, Damage>, StoreError> {
     let mut first = None;
-    let walked = segment.walk(0, segment.bytes()?.min(HEAD_BYTES as u64), |_, head, _| {
-        first = Some(*head);
+    let walked = segment.walk(0, segment.bytes()?.min(HEAD_BYTES as u64), |_, header, _| {
+        first = Some(*header);
         Ok(())
     })?;
     Ok(first.ok_or(walked.damage.unwrap_or(Damage::Short)))
@@ -164,7 +165,7 @@ fn first_record(segment: &Segment) -> Result<Result<Head, Damage>, StoreError> {
 /// Returns whether a valid commit record begins at any multiple of 8 in the range.
 fn has_commit_record(segment: &Segment, range: Range<u64>) -> Result<bool, StoreError> {
     let is_commit = |bytes: &[u8; HEAD_BYTES]| {
-        Head::parse(bytes).is_ok_and(|head| head.kind == Kind::Commit && head.check(bytes, &[]).is_ok())
+        Header::parse(bytes).is_ok_and(|header| header.kind == Kind::Commit && header.check(bytes, &[]).is_ok())
     };
     for begin in range.clone().step_by(SCAN_BYTES) {
         let bytes = segment.bytes_of(begin..range.end.min(begin + (SCAN_BYTES + HEAD_BYTES) as u64))?;

@@ -13,11 +13,11 @@ mod upkeep;
 
 pub(super) use {
     run::{Run, RunBuilder},
-    saved::Saved,
+    saved::IndexSection,
 };
 
 use {
-    super::{DiskStore, NO_PANIC, StoreError, index::Hashed, index::Seed},
+    super::{DiskStore, NO_PANIC, StoreError, index::KeyHash, index::Seed},
     crate::{AccountIndex, IndexKey, Keys, Selection},
     run::Entry,
     siphasher::sip::SipHasher13,
@@ -30,7 +30,7 @@ use {
     tandem_types::Pubkey,
 };
 
-pub(super) struct Secondary {
+pub(super) struct SecondaryIndex {
     pub(super) wanted: AccountIndex,
     seed: Seed,
     state: RwLock<State>,
@@ -53,7 +53,7 @@ struct State {
 /// Holds the hashes of the keys under which an account is listed.
 pub(super) type Tags = [Option<u64>; 3];
 
-impl Secondary {
+impl SecondaryIndex {
     /// Creates empty indexes, which are complete only for a store without accounts.
     pub(super) fn new(wanted: AccountIndex, seed: Seed, is_store_empty: bool) -> Self {
         let state = State { is_complete: is_store_empty || wanted.by.is_empty(), ..State::default() };
@@ -67,7 +67,7 @@ impl Secondary {
     }
 
     /// Notes that an account was created or closed, or has another program, wallet or mint.
-    pub(super) fn moved(&self, address: Hashed, from: Tags, to: Tags) {
+    pub(super) fn moved(&self, address: KeyHash, from: Tags, to: Tags) {
         if from != to {
             let mut state = self.write();
             entries(address, from, -1).chain(entries(address, to, 1)).for_each(|entry| state.add(entry));
@@ -87,9 +87,9 @@ impl Secondary {
     }
 
     /// Returns the hashes of the addresses that may match, or `None` if no index narrows them to `count_max`.
-    fn find(&self, selection: &Selection, count_max: usize) -> Option<impl Iterator<Item = Hashed> + use<>> {
+    fn find(&self, selection: &Selection, count_max: usize) -> Option<impl Iterator<Item = KeyHash> + use<>> {
         let tags = selection.keys().filter(|key| self.wanted.covers(key)).map(|key| self.tag(&key));
-        let mut fewest: Option<(usize, run::Merged)> = None;
+        let mut fewest: Option<(usize, run::MergeIter)> = None;
         for tag in tags {
             let count_max = fewest.as_ref().map_or(count_max, |(count, _)| *count);
             let (runs, changes) = {
@@ -108,7 +108,7 @@ impl Secondary {
                 break;
             }
         }
-        Some(fewest?.1.filter(|entry| entry.count > 0).map(|entry| Hashed::from_bits(entry.address)))
+        Some(fewest?.1.filter(|entry| entry.count > 0).map(|entry| KeyHash::from_bits(entry.address)))
     }
 
     /// Asks for a new build, unless `runs` have been replaced by one already.
@@ -146,7 +146,7 @@ impl State {
     }
 }
 
-fn entries(address: Hashed, tags: Tags, count: i32) -> impl Iterator<Item = Entry> {
+fn entries(address: KeyHash, tags: Tags, count: i32) -> impl Iterator<Item = Entry> {
     tags.into_iter().flatten().map(move |tag| Entry { tag, address: address.to_bits(), count })
 }
 
@@ -163,19 +163,21 @@ impl DiskStore {
     }
 
     /// Returns the addresses of the accounts with this hash, of which there is nearly always one.
-    fn addresses_of(&self, hash: Hashed) -> Result<Vec<Pubkey>, StoreError> {
+    fn addresses_of(&self, hash: KeyHash) -> Result<Vec<Pubkey>, StoreError> {
         'lookup: loop {
             let mut addresses = Vec::new();
-            for place in self.index.candidates(hash)?.iter() {
-                match self.segment(place) {
+            for location in self.index.candidates(hash)?.iter() {
+                match self.segment(location) {
                     Some(segment) => {
-                        let head = segment.head(place)?;
-                        if self.index.hashed(&head.key) != hash {
-                            return Err(segment.damaged(place.at_bytes(), super::Damage::Checksum));
+                        let header = segment.header(location)?;
+                        if self.index.hashed(&header.key) != hash {
+                            return Err(segment.damaged(location.at_bytes(), super::Damage::Checksum));
                         }
-                        addresses.extend(head.is_account().then_some(head.key));
+                        addresses.extend(header.is_account().then_some(header.key));
                     }
-                    None if self.index.holds(hash, place)? => return Err(self.folders.missing_segment(place.segment)),
+                    None if self.index.holds(hash, location)? => {
+                        return Err(self.folders.missing_segment(location.segment));
+                    }
                     // Compaction has moved the record since the lookup.
                     None => continue 'lookup,
                 }

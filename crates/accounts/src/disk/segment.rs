@@ -4,7 +4,7 @@ use {
     super::{
         Access, Damage, StoreError,
         folders::numbered_files,
-        record::{HEAD_BYTES, Head, Place, record_bytes},
+        record::{HEAD_BYTES, Header, Location, record_bytes},
     },
     rustix::fs::{Advice, fadvise},
     std::{
@@ -20,6 +20,7 @@ use {
 };
 
 #[derive(Debug)]
+#[doc(alias("AppendVec", "AccountStorageEntry"))]
 pub(super) struct Segment {
     pub(super) number: u32,
     path: PathBuf,
@@ -48,7 +49,7 @@ impl Segment {
     /// Writes the first record of a new segment, which holds the length of the segment before it.
     pub(super) fn begin(self, predecessor_bytes: u64) -> Result<Self, StoreError> {
         let mut first = Vec::new();
-        Head::begin(predecessor_bytes).write(&[], &mut first);
+        Header::begin(predecessor_bytes).write(&[], &mut first);
         self.write(&first, 0).map(|()| self)
     }
 
@@ -109,7 +110,7 @@ impl Segment {
     }
 
     /// Raises the segment's newest slot to `slot`. Call this before appending records of that slot.
-    pub(super) fn reaches(&self, slot: Slot) {
+    pub(super) fn raise_newest_slot(&self, slot: Slot) {
         self.newest_slot.fetch_max(slot, Relaxed);
     }
 
@@ -124,39 +125,39 @@ impl Segment {
     }
 
     /// Reads a record's header without verifying the checksum, to learn which account the record belongs to.
-    pub(super) fn head(&self, place: Place) -> Result<Head, StoreError> {
+    pub(super) fn header(&self, location: Location) -> Result<Header, StoreError> {
         let mut bytes = [0; HEAD_BYTES];
-        self.file.read_exact_at(&mut bytes, place.at_bytes()).map_err(StoreError::io("reading", &self.path))?;
-        Head::parse(&bytes).map_err(|damage| self.damaged(place.at_bytes(), damage))
+        self.file.read_exact_at(&mut bytes, location.at_bytes()).map_err(StoreError::io("reading", &self.path))?;
+        Header::parse(&bytes).map_err(|damage| self.damaged(location.at_bytes(), damage))
     }
 
     /// Reads and verifies a record. Returns `None` if `wanted` rejects its header.
     pub(super) fn read(
         &self,
-        place: Place,
-        wanted: impl FnOnce(&Head) -> bool,
-    ) -> Result<Option<(Head, Vec<u8>)>, StoreError> {
-        let damaged = |damage| self.damaged(place.at_bytes(), damage);
+        location: Location,
+        wanted: impl FnOnce(&Header) -> bool,
+    ) -> Result<Option<(Header, Vec<u8>)>, StoreError> {
+        let damaged = |damage| self.damaged(location.at_bytes(), damage);
         // The index does not know a record's length, so the first read takes enough for most accounts.
         let mut buffer = [0; FIRST_READ_BYTES];
-        let filled = self.read_up_to(&mut buffer, place.at_bytes())?;
+        let filled = self.read_up_to(&mut buffer, location.at_bytes())?;
         let (head_bytes, rest) = buffer[..filled].split_first_chunk().ok_or_else(|| damaged(Damage::Short))?;
-        let head = Head::parse(head_bytes).map_err(damaged)?;
-        let data = match rest.get(..head.data_bytes as usize) {
+        let header = Header::parse(head_bytes).map_err(damaged)?;
+        let data = match rest.get(..header.data_bytes as usize) {
             Some(data) => data.to_vec(),
             None => {
-                let mut data = vec![0; head.data_bytes as usize];
+                let mut data = vec![0; header.data_bytes as usize];
                 let (known, unknown) = data.split_at_mut(rest.len());
                 known.copy_from_slice(rest);
-                if self.read_up_to(unknown, place.at_bytes() + filled as u64)? < unknown.len() {
+                if self.read_up_to(unknown, location.at_bytes() + filled as u64)? < unknown.len() {
                     return Err(damaged(Damage::Short));
                 }
                 data
             }
         };
         // The checksum comes first: a damaged key would otherwise look like another account's record.
-        head.check(head_bytes, &data).map_err(damaged)?;
-        Ok(wanted(&head).then_some((head, data)))
+        header.check(head_bytes, &data).map_err(damaged)?;
+        Ok(wanted(&header).then_some((header, data)))
     }
 
     /// Fills `buffer` as far as the file reaches, and returns how far that is.
@@ -179,47 +180,49 @@ impl Segment {
         &self,
         from: u64,
         until: u64,
-        mut visit: impl FnMut(Place, &Head, &[u8]) -> Result<(), StoreError>,
-    ) -> Result<Walked, StoreError> {
-        self.walk_until_break(from, until, |place, head, data| visit(place, head, data).map(ControlFlow::Continue))
+        mut visit: impl FnMut(Location, &Header, &[u8]) -> Result<(), StoreError>,
+    ) -> Result<WalkEnd, StoreError> {
+        self.walk_until_break(from, until, |location, header, data| {
+            visit(location, header, data).map(ControlFlow::Continue)
+        })
     }
 
     pub(super) fn walk_until_break(
         &self,
         from: u64,
         until: u64,
-        mut visit: impl FnMut(Place, &Head, &[u8]) -> Result<ControlFlow<()>, StoreError>,
-    ) -> Result<Walked, StoreError> {
+        mut visit: impl FnMut(Location, &Header, &[u8]) -> Result<ControlFlow<()>, StoreError>,
+    ) -> Result<WalkEnd, StoreError> {
         let reading = |source| StoreError::io("reading", &self.path)(source);
-        let source = ReadFrom { file: &self.file, at: from, is_uncached: until - from >= UNCACHED_BYTES_MIN };
+        let source = OffsetReader { file: &self.file, at: from, is_uncached: until - from >= UNCACHED_BYTES_MIN };
         let mut reader = BufReader::with_capacity(WALK_BUFFER_BYTES, source);
         let (mut at, mut head_bytes, mut data) = (from, [0; HEAD_BYTES], Vec::new());
         while at < until {
-            let cut_off = |damage| Ok(Walked { end: at, damage: Some(damage) });
+            let cut_off = |damage| Ok(WalkEnd { end: at, damage: Some(damage) });
             if until - at < HEAD_BYTES as u64 {
                 return cut_off(Damage::Short);
             }
             reader.read_exact(&mut head_bytes).map_err(reading)?;
-            let head = match Head::parse(&head_bytes) {
-                Ok(head) => head,
+            let header = match Header::parse(&head_bytes) {
+                Ok(header) => header,
                 Err(damage) => return cut_off(damage),
             };
-            let bytes = record_bytes(head.data_bytes);
+            let bytes = record_bytes(header.data_bytes);
             if until - at < bytes {
                 return cut_off(Damage::Short);
             }
             data.resize(bytes as usize - HEAD_BYTES, 0);
             reader.read_exact(&mut data).map_err(reading)?;
-            let data = &data[..head.data_bytes as usize];
-            if let Err(damage) = head.check(&head_bytes, data) {
+            let data = &data[..header.data_bytes as usize];
+            if let Err(damage) = header.check(&head_bytes, data) {
                 return cut_off(damage);
             }
-            if visit(Place::new(self.number, at), &head, data)?.is_break() {
+            if visit(Location::new(self.number, at), &header, data)?.is_break() {
                 break;
             }
             at += bytes;
         }
-        Ok(Walked { end: at, damage: None })
+        Ok(WalkEnd { end: at, damage: None })
     }
 
     pub(super) fn damaged(&self, at: u64, damage: Damage) -> StoreError {
@@ -229,20 +232,20 @@ impl Segment {
 
 /// The offset at which a scan of a segment stopped, and why.
 #[derive(Debug)]
-pub(super) struct Walked {
+pub(super) struct WalkEnd {
     pub(super) end: u64,
     pub(super) damage: Option<Damage>,
 }
 
 /// A file reader with its own offset, so that several scans can read one segment at once.
-struct ReadFrom<'a> {
+struct OffsetReader<'a> {
     file: &'a File,
     at: u64,
     /// The reader drops the segment's pages from the page cache, so that a long read does not evict the accounts index.
     is_uncached: bool,
 }
 
-impl Read for ReadFrom<'_> {
+impl Read for OffsetReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.file.read_at(buffer, self.at)?;
         if let Some(bytes) = NonZeroU64::new(count as u64).filter(|_| self.is_uncached) {

@@ -128,7 +128,7 @@ fn a_store_is_what_was_committed_through_restarts_and_compactions() {
             model.commit(&batch).unwrap();
             last = notes;
             match rng.random_range(0..20) {
-                0 => store.tend().unwrap(),
+                0 => store.maintain().unwrap(),
                 1 => store.write_checkpoint().unwrap(),
                 2 => {
                     drop(store);
@@ -138,7 +138,7 @@ fn a_store_is_what_was_committed_through_restarts_and_compactions() {
                 _ => {}
             }
         }
-        store.tend().unwrap();
+        store.maintain().unwrap();
         store.write_checkpoint().unwrap();
         assert_eq!(content(&store), expected(&model, &last));
         let usage = store.writer().usage.clone();
@@ -165,7 +165,7 @@ fn a_log_cut_off_anywhere_ends_with_a_whole_batch() {
             store.commit(&batch).unwrap();
             model.commit(&batch).unwrap();
             if rng.random_ratio(1, 20) {
-                store.tend().unwrap();
+                store.maintain().unwrap();
                 store.write_checkpoint().unwrap();
                 synced = store.writer().log_end();
             }
@@ -246,7 +246,7 @@ fn a_walk_sees_one_moment_while_the_root_moves_on() {
                 slot += 1;
                 let (accounts, notes) = random_batch(&mut rng, slot);
                 store.commit(&Batch { slot, accounts: &accounts, notes: &notes }).unwrap();
-                store.tend().unwrap();
+                store.maintain().unwrap();
                 store.write_checkpoint().unwrap();
                 ControlFlow::Continue(())
             });
@@ -269,7 +269,7 @@ fn a_walk_that_waits_remembers_each_account_once() {
     write(1);
     let frozen = store.freeze();
     (2..500).for_each(write);
-    store.tend().unwrap();
+    store.maintain().unwrap();
     assert_eq!(frozen.remembered(), 10);
     let mut seen = 0;
     let one = &mut |_: &Pubkey, account: &AccountSharedData, slot| {
@@ -293,7 +293,7 @@ fn what_is_tended_meanwhile_is_the_same_after_a_restart() {
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 while !is_done.load(std::sync::atomic::Ordering::Relaxed) {
-                    store.tend().unwrap();
+                    store.maintain().unwrap();
                     store.write_checkpoint().unwrap();
                 }
             });
@@ -321,7 +321,7 @@ fn garbage_is_given_back() {
         let accounts = [Version { key: key((slot % 20) as u16), account: account.clone(), slot }];
         store.commit(&Batch { slot, accounts: &accounts, notes: &[] }).unwrap();
         if slot % 50 == 0 {
-            store.tend().unwrap();
+            store.maintain().unwrap();
         }
     }
     fs::remove_file(folder.path().join(super::full_disk::RESERVE_FILE)).unwrap();
@@ -347,7 +347,7 @@ fn what_is_loaded_beside_a_store_counts_once_it_takes_its_place() {
         let before = write(&store, &mut rng);
         let ours = Segment::list(folder.path()).unwrap();
 
-        let beside = store.begin_beside(&options()).unwrap();
+        let beside = store.begin_replacement(&options()).unwrap();
         write(&beside, &mut rng);
         drop(beside);
         // Any part of the unsynced data may be lost.
@@ -364,9 +364,9 @@ fn what_is_loaded_beside_a_store_counts_once_it_takes_its_place() {
         assert_eq!(Segment::list(folder.path()).unwrap(), ours, "nothing is left of it");
 
         let old = fs::read(folder.path().join("00000000.log")).unwrap();
-        let beside = store.begin_beside(&options()).unwrap();
+        let beside = store.begin_replacement(&options()).unwrap();
         let after = write(&beside, &mut rng);
-        beside.take_place().unwrap();
+        beside.install().unwrap();
         let now = Segment::list(folder.path()).unwrap();
         assert!(now.iter().all(|number| !ours.contains(number)));
         drop(beside);

@@ -7,10 +7,10 @@ use {
     super::{
         DiskStore, NO_PANIC, StoreError, Writer,
         index::Index,
-        record::{Head, Place},
+        record::{Header, Location},
         segment::Segment,
     },
-    crate::rooted::{FrozenAccounts, Visit, VisitRef},
+    crate::rooted::{FrozenAccounts, RefVisitor, Visitor},
     std::{
         collections::{BTreeMap, HashSet},
         ops::ControlFlow,
@@ -21,59 +21,59 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-pub(super) struct Frozen {
+pub(super) struct LogView {
     index: Arc<Index>,
     /// The log's segments, each with its length when the view was taken.
     segments: Vec<(Arc<Segment>, u64)>,
-    replaced: Arc<Replaced>,
+    replaced: Arc<ReplacedRecords>,
     len: usize,
 }
 
 /// The records that were replaced after a scan's view was taken, and that the scan must still visit.
-pub(super) struct Replaced {
+pub(super) struct ReplacedRecords {
     /// The segment and offset at which the log ended when the view was taken. The scan ignores later records.
     end: (u32, u64),
-    ahead: Mutex<Ahead>,
+    ahead: Mutex<WalkState>,
 }
 
 #[derive(Default)]
-struct Ahead {
+struct WalkState {
     /// The walk has finished these segments.
     passed: HashSet<u32>,
-    places: BTreeMap<u32, HashSet<Place>>,
+    locations: BTreeMap<u32, HashSet<Location>>,
 }
 
-impl Replaced {
+impl ReplacedRecords {
     /// Remembers a place before the index drops it, so that a walk always finds it in one of the two.
-    pub(super) fn keep(&self, place: Place) {
+    pub(super) fn keep(&self, location: Location) {
         let mut ahead = self.ahead();
-        if !ahead.passed.contains(&place.segment) && (place.segment, place.at_bytes()) < self.end {
-            ahead.places.entry(place.segment).or_default().insert(place);
+        if !ahead.passed.contains(&location.segment) && (location.segment, location.at_bytes()) < self.end {
+            ahead.locations.entry(location.segment).or_default().insert(location);
         }
     }
 
-    fn contains(&self, place: Place) -> bool {
-        self.ahead().places.get(&place.segment).is_some_and(|places| places.contains(&place))
+    fn contains(&self, location: Location) -> bool {
+        self.ahead().locations.get(&location.segment).is_some_and(|locations| locations.contains(&location))
     }
 
     fn passed(&self, segment: u32) {
         let mut ahead = self.ahead();
         ahead.passed.insert(segment);
-        ahead.places.remove(&segment);
+        ahead.locations.remove(&segment);
     }
 
-    fn ahead(&self) -> MutexGuard<'_, Ahead> {
+    fn ahead(&self) -> MutexGuard<'_, WalkState> {
         self.ahead.lock().expect(NO_PANIC)
     }
 }
 
 impl DiskStore {
-    pub(super) fn freeze(&self) -> Frozen {
+    pub(super) fn freeze(&self) -> LogView {
         self.freeze_with(&mut self.writer())
     }
 
-    pub(super) fn freeze_with(&self, writer: &mut Writer) -> Frozen {
-        let replaced = Arc::new(Replaced { end: (writer.tail.number, writer.end), ahead: Mutex::default() });
+    pub(super) fn freeze_with(&self, writer: &mut Writer) -> LogView {
+        let replaced = Arc::new(ReplacedRecords { end: (writer.tail.number, writer.end), ahead: Mutex::default() });
         writer.walks.push(Arc::downgrade(&replaced));
         let segments = self.segments.read().expect(NO_PANIC);
         let segments = writer
@@ -81,28 +81,30 @@ impl DiskStore {
             .iter()
             .filter_map(|(number, usage)| Some((segments.get(number)?.clone(), usage.total)))
             .collect();
-        Frozen { index: self.index.clone(), segments, replaced, len: self.index.len() }
+        LogView { index: self.index.clone(), segments, replaced, len: self.index.len() }
     }
 }
 
-impl Frozen {
+impl LogView {
     /// Visits the accounts of one segment that were written after the slot `after`. Breaks when `visit` does.
     fn walk(
         &self,
         (segment, until): &(Arc<Segment>, u64),
         after: Option<Slot>,
-        mut visit: impl FnMut(&Head, &[u8]) -> ControlFlow<()>,
+        mut visit: impl FnMut(&Header, &[u8]) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, StoreError> {
         if Some(segment.newest_slot()) <= after {
             self.replaced.passed(segment.number);
             return Ok(ControlFlow::Continue(()));
         }
         let (mut newest, mut flow) = (0, ControlFlow::Continue(()));
-        let walked = segment.walk_until_break(0, *until, |place, head, data| {
-            newest = newest.max(head.slot);
-            let is_wanted = head.is_account() && Some(head.slot) > after;
-            if is_wanted && (self.index.holds(self.index.hashed(&head.key), place)? || self.replaced.contains(place)) {
-                flow = visit(head, data);
+        let walked = segment.walk_until_break(0, *until, |location, header, data| {
+            newest = newest.max(header.slot);
+            let is_wanted = header.is_account() && Some(header.slot) > after;
+            if is_wanted
+                && (self.index.holds(self.index.hashed(&header.key), location)? || self.replaced.contains(location))
+            {
+                flow = visit(header, data);
             }
             Ok(flow)
         })?;
@@ -124,23 +126,24 @@ impl Frozen {
 
     /// Returns the address in a damaged record, if its header is readable and the index confirms it.
     fn account_at(&self, segment: &Segment, at: u64) -> Option<Pubkey> {
-        let place = Place::new(segment.number, at);
-        let head = segment.head(place).ok()?;
-        self.index.holds(self.index.hashed(&head.key), place).ok()?.then_some(head.key)
+        let location = Location::new(segment.number, at);
+        let header = segment.header(location).ok()?;
+        self.index.holds(self.index.hashed(&header.key), location).ok()?.then_some(header.key)
     }
 }
 
 #[cfg(test)]
-impl Frozen {
+impl LogView {
     pub(super) fn remembered(&self) -> usize {
-        self.replaced.ahead().places.values().map(HashSet::len).sum()
+        self.replaced.ahead().locations.values().map(HashSet::len).sum()
     }
 }
 
-impl FrozenAccounts for Frozen {
-    fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+impl FrozenAccounts for LogView {
+    fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visitor<'_>) -> Result<(), StoreError> {
         for segment in &self.segments {
-            let visit = |head: &Head, data: &[u8]| visit(&head.key, &head.into_account(data.to_vec()), head.slot);
+            let visit =
+                |header: &Header, data: &[u8]| visit(&header.key, &header.into_account(data.to_vec()), header.slot);
             if self.walk(segment, slot, visit)?.is_break() {
                 break;
             }
@@ -148,12 +151,12 @@ impl FrozenAccounts for Frozen {
         Ok(())
     }
 
-    fn par_for_each_after(&self, slot: Option<Slot>, visitors: &mut [&mut VisitRef<'_>]) -> Result<(), StoreError> {
+    fn par_for_each_after(&self, slot: Option<Slot>, visitors: &mut [&mut RefVisitor<'_>]) -> Result<(), StoreError> {
         let queue = Mutex::new(self.segments.iter());
         let next = || queue.lock().expect(NO_PANIC).next();
-        let work = |visit: &mut VisitRef<'_>| {
+        let work = |visit: &mut RefVisitor<'_>| {
             while let Some(segment) = next() {
-                let flow = self.walk(segment, slot, |head, data| visit(&head.key, &head.account_ref(data)));
+                let flow = self.walk(segment, slot, |header, data| visit(&header.key, &header.account_ref(data)));
                 if !matches!(flow, Ok(ControlFlow::Continue(()))) {
                     *queue.lock().expect(NO_PANIC) = [].iter();
                     return flow.map(drop);

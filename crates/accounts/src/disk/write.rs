@@ -3,9 +3,9 @@
 use {
     super::{
         DiskStore, NO_PANIC, StoreError, Usage, Writer, note_key,
-        read_cache::Cached,
-        record::{self, HEAD_BYTES, Head, Kind, Place, record_bytes},
-        secondary::{Secondary, Tags},
+        read_cache::CacheEntry,
+        record::{self, HEAD_BYTES, Header, Kind, Location, record_bytes},
+        secondary::{SecondaryIndex, Tags},
         segment::Segment,
     },
     crate::{Batch, Version},
@@ -16,17 +16,17 @@ use {
 
 /// Describes the record that a new one replaces.
 #[derive(Clone, Copy)]
-struct Previous {
-    place: Place,
+struct OldRecord {
+    location: Location,
     owner: Pubkey,
     bytes: u64,
     tags: Tags,
 }
 
 /// Describes a record that is in the log and not yet in the index.
-pub(super) struct Written<'a> {
-    pub(super) head: Head,
-    pub(super) place: Place,
+pub(super) struct NewRecord<'a> {
+    pub(super) header: Header,
+    pub(super) location: Location,
     pub(super) tags: Tags,
     /// An account that is given here is also put into the read cache.
     pub(super) account: Option<&'a AccountSharedData>,
@@ -37,16 +37,16 @@ pub(super) fn batch_bytes(batch: &Batch<'_>) -> u64 {
     records(batch).map(bytes).sum::<u64>() + HEAD_BYTES as u64
 }
 
-type Record<'a> = (Head, &'a [u8], Option<&'a AccountSharedData>);
+type Record<'a> = (Header, &'a [u8], Option<&'a AccountSharedData>);
 
 fn records<'a>(batch: &Batch<'a>) -> impl Iterator<Item = Record<'a>> + use<'a> {
     let accounts = batch.accounts.iter().map(|Version { key, account, slot }| {
-        let head = Head::account(*key, account, *slot);
-        (head, if head.kind == Kind::Deletion { &[][..] } else { account.data() }, Some(account))
+        let header = Header::account(*key, account, *slot);
+        (header, if header.kind == Kind::Deletion { &[][..] } else { account.data() }, Some(account))
     });
     let slot = batch.slot;
     accounts.chain(batch.notes.iter().map(move |(name, note)| {
-        (Head::note(note_key(name), slot, note.is_some()), note.as_deref().unwrap_or_default(), None)
+        (Header::note(note_key(name), slot, note.is_some()), note.as_deref().unwrap_or_default(), None)
     }))
 }
 
@@ -62,7 +62,7 @@ impl DiskStore {
         if writer.end > HEAD_BYTES as u64 && writer.end + bytes > self.segment_bytes(&writer.usage) {
             self.begin_segment(&mut writer)?;
         }
-        writer.tail.reaches(batch.slot);
+        writer.tail.raise_newest_slot(batch.slot);
         let written = append(&writer.tail, writer.end, batch, &self.secondary).inspect_err(|_| {
             let _the_next_start_cuts_it_otherwise = writer.tail.cut(writer.end);
         })?;
@@ -87,55 +87,56 @@ impl DiskStore {
     }
 
     /// Points the index at a newly written record, and counts the record that it replaces as garbage.
-    pub(super) fn apply(&self, writer: &mut Writer, written: Written<'_>) -> Result<(), StoreError> {
-        let Written { head, place, tags, account } = written;
-        let (hashed, old) = (self.index.hashed(&head.key), self.newest(&head)?);
-        let new = matches!(head.kind, Kind::Account | Kind::Program | Kind::Note).then_some(place);
+    pub(super) fn apply(&self, writer: &mut Writer, written: NewRecord<'_>) -> Result<(), StoreError> {
+        let NewRecord { header, location, tags, account } = written;
+        let (hashed, old) = (self.index.hashed(&header.key), self.newest(&header)?);
+        let new = matches!(header.kind, Kind::Account | Kind::Program | Kind::Note).then_some(location);
         if let Some(old) = old {
-            writer.forget(old.place, old.bytes);
+            writer.forget(old.location, old.bytes);
         }
         if let Some(new) = new {
-            writer.usage.entry(new.segment).or_default().live += head.record_bytes();
+            writer.usage.entry(new.segment).or_default().live += header.record_bytes();
         }
-        self.index.replace(hashed, old.map(|old| old.place), new, || {
+        self.index.replace(hashed, old.map(|old| old.location), new, || {
             match account.filter(|account| account.lamports() > 0) {
                 Some(account) => {
-                    self.cache.insert(head.key, Cached { account: account.clone(), slot: head.slot, place });
+                    self.cache.insert(header.key, CacheEntry { account: account.clone(), slot: header.slot, location });
                 }
-                None if !head.is_note() => {
-                    self.cache.remove(&head.key);
+                None if !header.is_note() => {
+                    self.cache.remove(&header.key);
                 }
                 None => {}
             }
         });
-        if !head.is_note() {
-            self.owners.moved(&head.key, old.map(|old| old.owner), new.map(|_| head.owner));
+        if !header.is_note() {
+            self.owners.moved(&header.key, old.map(|old| old.owner), new.map(|_| header.owner));
             self.secondary.moved(hashed, old.map(|old| old.tags).unwrap_or_default(), tags);
         }
         Ok(())
     }
 
     /// Finds the record that `head` replaces.
-    fn newest(&self, head: &Head) -> Result<Option<Previous>, StoreError> {
-        if !head.is_note()
-            && let Some(cached) = self.cache.peek(&head.key)
+    fn newest(&self, header: &Header) -> Result<Option<OldRecord>, StoreError> {
+        if !header.is_note()
+            && let Some(cached) = self.cache.peek(&header.key)
         {
             let bytes = record_bytes(cached.account.data().len() as u32);
             let (owner, tags) = (*cached.account.owner(), self.secondary.tags(&cached.account));
-            return Ok(Some(Previous { place: cached.place, owner, bytes, tags }));
+            return Ok(Some(OldRecord { location: cached.location, owner, bytes, tags }));
         }
-        for place in self.index.candidates(self.index.hashed(&head.key))?.iter() {
-            let segment = self.segment(place).ok_or_else(|| self.folders.missing_segment(place.segment))?;
-            let is_same = |found: &Head| found.key == head.key && found.is_note() == head.is_note();
+        for location in self.index.candidates(self.index.hashed(&header.key))?.iter() {
+            let segment = self.segment(location).ok_or_else(|| self.folders.missing_segment(location.segment))?;
+            let is_same = |found: &Header| found.key == header.key && found.is_note() == header.is_note();
             // The header alone has no checksum. If it differs from the new one, the whole record is read and verified.
-            let alone = (!self.secondary.wanted.reads_data_of(&head.owner)).then(|| segment.head(place)).transpose()?;
+            let alone =
+                (!self.secondary.wanted.reads_data_of(&header.owner)).then(|| segment.header(location)).transpose()?;
             let found = match alone {
-                Some(found) if is_same(&found) && found.owner == head.owner => Some((found, Vec::new())),
-                _ => segment.read(place, is_same)?,
+                Some(found) if is_same(&found) && found.owner == header.owner => Some((found, Vec::new())),
+                _ => segment.read(location, is_same)?,
             };
             if let Some((found, data)) = found {
                 let tags = self.secondary.tags(&found.account_ref(&data));
-                return Ok(Some(Previous { place, owner: found.owner, bytes: found.record_bytes(), tags }));
+                return Ok(Some(OldRecord { location, owner: found.owner, bytes: found.record_bytes(), tags }));
             }
         }
         Ok(None)
@@ -147,13 +148,13 @@ fn append<'a>(
     segment: &Segment,
     mut at: u64,
     batch: &Batch<'a>,
-    secondary: &Secondary,
-) -> Result<Vec<Written<'a>>, StoreError> {
+    secondary: &SecondaryIndex,
+) -> Result<Vec<NewRecord<'a>>, StoreError> {
     let (mut buffer, mut written) = (Vec::new(), Vec::with_capacity(batch.accounts.len() + batch.notes.len()));
-    for (head, data, account) in records(batch) {
-        let place = Place::new(segment.number, at + buffer.len() as u64);
-        let tags = secondary.tags(&head.account_ref(data));
-        written.push(Written { head: head.write(data, &mut buffer), place, tags, account });
+    for (header, data, account) in records(batch) {
+        let location = Location::new(segment.number, at + buffer.len() as u64);
+        let tags = secondary.tags(&header.account_ref(data));
+        written.push(NewRecord { header: header.write(data, &mut buffer), location, tags, account });
         if buffer.len() >= PIECE_BYTES {
             let end = at + buffer.len() as u64;
             segment.write(&buffer, at)?;
@@ -163,7 +164,7 @@ fn append<'a>(
             buffer.clear();
         }
     }
-    Head::commit(batch.slot, written.len()).write(&[], &mut buffer);
+    Header::commit(batch.slot, written.len()).write(&[], &mut buffer);
     segment.write(&buffer, at).map(|()| written)
 }
 
@@ -171,7 +172,7 @@ const PIECE_BYTES: usize = 4 << 20;
 
 impl Writer {
     /// Counts a record of `bytes` as garbage. This must come before the index drops it.
-    pub(super) fn forget(&mut self, old: Place, bytes: u64) {
+    pub(super) fn forget(&mut self, old: Location, bytes: u64) {
         if let Some(usage) = self.usage.get_mut(&old.segment) {
             usage.live = usage.live.saturating_sub(bytes);
         }

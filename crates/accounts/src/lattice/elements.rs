@@ -14,7 +14,7 @@ use {
 };
 
 /// Holds the hash of the newest version of each account that was hashed here.
-pub struct ElementCache(Cache<Pubkey, Arc<Hashed>, HeldBytes>);
+pub struct ElementCache(Cache<Pubkey, Arc<CachedHash>, HeldBytes>);
 
 /// Says whether other threads may help with a large account.
 #[derive(Clone, Copy)]
@@ -23,7 +23,7 @@ pub(super) enum Threads {
     All,
 }
 
-struct Hashed {
+struct CachedHash {
     data: Weak<Vec<u8>>,
     lamports: u64,
     tail: [u8; 65],
@@ -44,9 +44,10 @@ impl ElementCache {
     ) {
         let before = before.filter(|before| before.lamports() > 0).map(|before| {
             let known = is_cached(before).then(|| self.0.get(key)).flatten().filter(|known| known.is_of(key, before));
-            (before, known.unwrap_or_else(|| Arc::new(Hashed::new(key, before, None, threads))))
+            (before, known.unwrap_or_else(|| Arc::new(CachedHash::new(key, before, None, threads))))
         });
-        let hashed = Hashed::new(key, after, before.as_ref().map(|(account, hashed)| (*account, &**hashed)), threads);
+        let hashed =
+            CachedHash::new(key, after, before.as_ref().map(|(account, hashed)| (*account, &**hashed)), threads);
         before.iter().for_each(|(_, before)| sum.mix_out(&before.element));
         sum.mix_in(&hashed.element);
         if is_cached(after) {
@@ -66,7 +67,7 @@ pub(super) fn is_cached(account: &AccountSharedData) -> bool {
     account.data().len() >= CACHED_DATA_BYTES_MIN
 }
 
-impl Hashed {
+impl CachedHash {
     fn new(
         key: &Pubkey,
         account: &AccountSharedData,
@@ -133,9 +134,9 @@ fn split(pieces: &[ChainingValue]) -> (&[ChainingValue], &[ChainingValue]) {
 #[derive(Clone)]
 struct HeldBytes;
 
-impl Weighter<Pubkey, Arc<Hashed>> for HeldBytes {
-    fn weight(&self, _key: &Pubkey, hashed: &Arc<Hashed>) -> u64 {
-        (size_of::<Hashed>() + size_of_val(hashed.pieces.as_slice())) as u64
+impl Weighter<Pubkey, Arc<CachedHash>> for HeldBytes {
+    fn weight(&self, _key: &Pubkey, hashed: &Arc<CachedHash>) -> u64 {
+        (size_of::<CachedHash>() + size_of_val(hashed.pieces.as_slice())) as u64
     }
 }
 

@@ -17,18 +17,18 @@ use {
 
 /// Holds the sum of one slot. Threads may report writes at the same time, but not of the same account.
 #[derive(Default)]
-pub struct RunningSum(Mutex<SoFar>);
+pub struct RunningSum(Mutex<SumState>);
 
 #[derive(Default)]
-struct SoFar {
+struct SumState {
     /// The sum so far. It is `None` before the first write and after the freeze, to keep frozen banks small.
     sum: Option<Box<LtHash>>,
-    deferred: AHashMap<Pubkey, Deferred>,
+    deferred: AHashMap<Pubkey, DeferredAccount>,
     /// Lists the deferred accounts that were written since they were last hashed.
     stale: Vec<Pubkey>,
 }
 
-struct Deferred {
+struct DeferredAccount {
     /// The version of the account that the lattice sum currently includes.
     summed: Option<AccountSharedData>,
     is_stale: bool,
@@ -59,7 +59,7 @@ impl RunningSum {
         so_far.add(&sum);
         // An account without an entry is in the sum with the version before this write.
         for (key, summed) in deferred {
-            let entry = Deferred { summed, is_stale: false, is_being_hashed: false };
+            let entry = DeferredAccount { summed, is_stale: false, is_being_hashed: false };
             if !std::mem::replace(&mut so_far.deferred.entry(key).or_insert(entry).is_stale, true) {
                 so_far.stale.push(key);
             }
@@ -68,7 +68,7 @@ impl RunningSum {
 
     /// Takes one marked account for which `is_final` holds. The caller must pass it to `catch_up`.
     pub fn take_stale(&self, is_final: impl Fn(&Pubkey) -> bool) -> Option<Pubkey> {
-        let SoFar { deferred, stale, .. } = &mut *self.so_far();
+        let SumState { deferred, stale, .. } = &mut *self.so_far();
         let mut newest = stale.iter().enumerate().rev().take(CANDIDATES_MAX);
         let (at, _) = newest.find(|(_, key)| !deferred[*key].is_being_hashed && is_final(key))?;
         let key = stale.swap_remove(at);
@@ -90,12 +90,12 @@ impl RunningSum {
 
     /// Returns the slot's sum after its last write. `newest` reads what the slot wrote last.
     pub fn end(&self, newest: impl Fn(&Pubkey) -> Option<AccountSharedData> + Sync, cache: &ElementCache) -> LtHash {
-        let SoFar { sum, deferred, .. } = std::mem::take(&mut *self.so_far());
+        let SumState { sum, deferred, .. } = std::mem::take(&mut *self.so_far());
         let rest = Vec::from_iter(deferred.into_iter().filter(|(_, entry)| entry.is_stale || entry.is_being_hashed));
-        let bytes = |(_, entry): &(Pubkey, Deferred)| entry.summed.as_ref().map_or(0, |it| it.data().len());
+        let bytes = |(_, entry): &(Pubkey, DeferredAccount)| entry.summed.as_ref().map_or(0, |it| it.data().len());
         let is_small =
             rest.iter().map(|entry| bytes(entry) + ELEMENT_BYTES_ESTIMATE).sum::<usize>() < PARALLEL_BYTES_MIN;
-        let add = |mut sum: LtHash, (key, entry): (Pubkey, Deferred)| {
+        let add = |mut sum: LtHash, (key, entry): (Pubkey, DeferredAccount)| {
             if let Some(after) = newest(&key) {
                 cache.replace(&mut sum, &key, entry.summed.as_ref(), &after, Threads::All);
             }
@@ -112,12 +112,12 @@ impl RunningSum {
         sum.into_iter().fold(rest, |sum, more| merge(sum, *more))
     }
 
-    fn so_far(&self) -> MutexGuard<'_, SoFar> {
+    fn so_far(&self) -> MutexGuard<'_, SumState> {
         self.0.lock().expect("invariant: no panic while the sum is held")
     }
 }
 
-impl SoFar {
+impl SumState {
     fn add(&mut self, more: &LtHash) {
         self.sum.get_or_insert_with(|| Box::new(LtHash::identity())).mix_in(more);
     }

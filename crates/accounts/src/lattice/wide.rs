@@ -38,18 +38,18 @@ macro_rules! mix {
             $state[a[at]] = _mm256_add_epi32(_mm256_add_epi32($state[a[at]], $state[b[at]]), word);
         }
         for at in 0..4 {
-            $state[d[at]] = turn!(_mm256_xor_si256($state[d[at]], $state[a[at]]), $turn_d);
+            $state[d[at]] = rotate_right!(_mm256_xor_si256($state[d[at]], $state[a[at]]), $turn_d);
         }
         for at in 0..4 {
             $state[c[at]] = _mm256_add_epi32($state[c[at]], $state[d[at]]);
         }
         for at in 0..4 {
-            $state[b[at]] = turn!(_mm256_xor_si256($state[b[at]], $state[c[at]]), $turn_b);
+            $state[b[at]] = rotate_right!(_mm256_xor_si256($state[b[at]], $state[c[at]]), $turn_b);
         }
     };
 }
 
-macro_rules! turn {
+macro_rules! rotate_right {
     ($words:expr, $bits:literal) => {{
         let words = $words;
         _mm256_or_si256(_mm256_srli_epi32::<$bits>(words), _mm256_slli_epi32::<{ 32 - $bits }>(words))
@@ -71,7 +71,7 @@ fn is_faster() -> bool {
 fn hash_eight_wide(parts: [&[u8]; 3]) -> LtHash {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     if length > CHUNK_LEN {
-        return output(&IV.map(|word| same(word)), &words(&root_block(parts, length)), BLOCK_BYTES, PARENT);
+        return output(&IV.map(|word| splat(word)), &words(&root_block(parts, length)), BLOCK_BYTES, PARENT);
     }
     let mut chunk = [0; CHUNK_LEN];
     let mut free = &mut chunk[..];
@@ -83,11 +83,11 @@ fn hash_eight_wide(parts: [&[u8]; 3]) -> LtHash {
     // The last block is empty only if the whole message is.
     let last = length.saturating_sub(1) / BLOCK_BYTES;
     let blocks = chunk.as_chunks::<BLOCK_BYTES>().0;
-    let mut chained = IV.map(|word| same(word));
+    let mut chained = IV.map(|word| splat(word));
     let mut flags = CHUNK_START;
     for block in &blocks[..last] {
         let words = words(block);
-        let state = compress(&chained, |at| same(words[at]), same(0), same(BLOCK_BYTES as u32), flags);
+        let state = compress(&chained, |at| splat(words[at]), splat(0), splat(BLOCK_BYTES as u32), flags);
         chained.copy_from_slice(&state[..8]);
         flags = 0;
     }
@@ -120,13 +120,13 @@ fn output(chained: &[__m256i; 8], block: &[u32; 16], block_bytes: usize, flags: 
     let mut hash = LtHash::identity();
     let mut counters = _mm256_setr_epi32(0, 1, 2, 3, 4, 5, 6, 7);
     for eight_blocks in hash.0.as_chunks_mut::<{ 8 * 32 }>().0 {
-        let state = compress(chained, |at| same(block[at]), counters, same(block_bytes as u32), flags | ROOT);
+        let state = compress(chained, |at| splat(block[at]), counters, splat(block_bytes as u32), flags | ROOT);
         for (half, lanes) in state.as_chunks::<8>().0.iter().enumerate() {
             for (row, block) in transpose(*lanes).into_iter().zip(eight_blocks.as_chunks_mut::<32>().0) {
                 store(row, &mut block.as_chunks_mut::<16>().0[half]);
             }
         }
-        counters = _mm256_add_epi32(counters, same(8));
+        counters = _mm256_add_epi32(counters, splat(8));
     }
     hash
 }
@@ -141,14 +141,14 @@ fn compress(
     block_bytes: __m256i,
     flags: u32,
 ) -> [__m256i; 16] {
-    let mut state = [same(0); 16];
+    let mut state = [splat(0); 16];
     state[..8].copy_from_slice(chained);
     for (word, iv) in state[8..12].iter_mut().zip(IV) {
-        *word = same(iv);
+        *word = splat(iv);
     }
     state[12] = counters;
     state[14] = block_bytes;
-    state[15] = same(flags);
+    state[15] = splat(flags);
     // Macros unroll the rounds. With loops or calls the state leaves the registers, which is three times slower.
     round!(state, block, &ORDER[0]);
     round!(state, block, &ORDER[1]);
@@ -188,7 +188,7 @@ fn transpose(from: [__m256i; 8]) -> [__m256i; 8] {
 
 #[target_feature(enable = "avx2")]
 #[inline]
-fn same(word: u32) -> __m256i {
+fn splat(word: u32) -> __m256i {
     _mm256_set1_epi32(word.cast_signed())
 }
 

@@ -3,7 +3,7 @@
 
 use {
     super::{
-        Desk, LIMITS, failure,
+        LIMITS, StoreInspector, failure,
         report::{Percentiles, RehearsalReport},
     },
     std::{
@@ -16,48 +16,48 @@ use {
     },
     tandem_fence::records::{IntentRecord, Preference},
     tandem_tower_storage::{
-        ClaimError, ClaimRequest, Opening, PromiseStore, RecordError, SystemPace, Tower, TowerSigner,
-        TowerVoteDecision, TowerVoteKind,
+        ClaimError, ClaimRequest, RecordError, SystemRetryClock, Tower, TowerSigner, TowerVoteDecision, TowerVoteKind,
+        VoteStore, VoteStoreConfig,
     },
     tandem_types::{Hash, Keypair, Pubkey, Signature, Signer, Slot, Term},
     tandem_wire::tower_file::SavedTower,
 };
 
 /// Runs `rounds` rounds, and reports each phase's latency and whether fencing always worked.
-pub fn rehearse(desk: &Desk, rounds: u32) -> Result<RehearsalReport, Failure> {
-    let mut clock = Laps::default();
+pub fn rehearse(inspector: &StoreInspector, rounds: u32) -> Result<RehearsalReport, Failure> {
+    let mut clock = PhaseTimings::default();
     let mut fenced_every_time = true;
     for _ in 0..rounds {
         // Each round has a new key, so the leftovers of an interrupted rehearsal do not interfere.
-        let shadow = Shadow(Keypair::new());
-        let mut ours = open(desk, &shadow)?;
-        let fenced = round(&shadow, &mut ours, open(desk, &shadow)?, &mut clock);
+        let shadow = DummyIdentity(Keypair::new());
+        let mut ours = open(inspector, &shadow)?;
+        let fenced = round(&shadow, &mut ours, open(inspector, &shadow)?, &mut clock);
         let forgotten = ours.forget_rehearsal(LAST_TERM).map_err(failure);
         fenced_every_time &= fenced?;
         forgotten?;
     }
-    let peers = desk.view()?.machines.into_iter().filter(|machine| machine.host != desk.host).collect();
+    let peers = inspector.view()?.machines.into_iter().filter(|machine| machine.host != inspector.host).collect();
     Ok(RehearsalReport { rounds, fenced_every_time, phases_ms: clock.percentiles(), peers })
 }
 
-fn open(desk: &Desk, shadow: &Shadow) -> Result<PromiseStore, Failure> {
-    let opening = Opening {
-        genesis_hash: desk.genesis_hash,
-        identity: desk.identity()?,
+fn open(inspector: &StoreInspector, shadow: &DummyIdentity) -> Result<VoteStore, Failure> {
+    let opening = VoteStoreConfig {
+        genesis_hash: inspector.genesis_hash,
+        identity: inspector.identity()?,
         vote_account: None,
         instance: random_instance_id(),
         limits: LIMITS,
     };
-    let store = PromiseStore::open(Box::new(desk.kv.clone()), Box::new(SystemPace::start()), opening);
+    let store = VoteStore::open(Box::new(inspector.kv.clone()), Box::new(SystemRetryClock::start()), opening);
     Ok(store.rehearsal(shadow.0.pubkey()))
 }
 
 /// Runs one round, and returns whether the former owner's write was fenced.
 fn round(
-    shadow: &Shadow,
-    ours: &mut PromiseStore,
-    mut theirs: PromiseStore,
-    clock: &mut Laps,
+    shadow: &DummyIdentity,
+    ours: &mut VoteStore,
+    mut theirs: VoteStore,
+    clock: &mut PhaseTimings,
 ) -> Result<bool, Failure> {
     claim(ours, "first", clock)?;
     let _nobody_to_send_it_to =
@@ -82,7 +82,7 @@ fn round(
     Ok(matches!(deposed, Err(RecordError::Fenced { .. })))
 }
 
-fn claim(store: &mut PromiseStore, host: &str, clock: &mut Laps) -> Result<(), Failure> {
+fn claim(store: &mut VoteStore, host: &str, clock: &mut PhaseTimings) -> Result<(), Failure> {
     let seen = clock.lap("read", || store.read()).map_err(failure)?;
     let request = ClaimRequest {
         owner_revision: seen.owner_revision,
@@ -113,9 +113,9 @@ fn recorded(error: RecordError) -> Failure {
 }
 
 /// An identity that exists for one rehearsal only.
-struct Shadow(Keypair);
+struct DummyIdentity(Keypair);
 
-impl Shadow {
+impl DummyIdentity {
     fn vote(&self, votes: &[(Slot, u32)]) -> TowerVoteDecision {
         TowerVoteDecision {
             identity: self.0.pubkey(),
@@ -132,7 +132,7 @@ impl Shadow {
     }
 }
 
-impl TowerSigner for Shadow {
+impl TowerSigner for DummyIdentity {
     fn identity(&self) -> Pubkey {
         self.0.pubkey()
     }
@@ -143,9 +143,9 @@ impl TowerSigner for Shadow {
 }
 
 #[derive(Default)]
-struct Laps(BTreeMap<String, Vec<Duration>>);
+struct PhaseTimings(BTreeMap<String, Vec<Duration>>);
 
-impl Laps {
+impl PhaseTimings {
     fn lap<T>(&mut self, phase: &str, call: impl FnOnce() -> T) -> T {
         let started = Instant::now();
         let answer = call();

@@ -7,7 +7,7 @@ use {
     std::{collections::BTreeMap, iter},
     tandem_fence::{
         hints::{HoldRecord, NoteRecord, PresenceRecord},
-        protocol::Pulse,
+        protocol::PairActivity,
         records::{LogRecord, OwnerRecord},
     },
     tandem_role::machine::{Plan, Recovery},
@@ -38,7 +38,13 @@ pub struct StoreReport {
 
 impl StoreReport {
     /// Builds the report, without heartbeats and intents from terms that have ended.
-    pub fn of(store: String, identity: Pubkey, snapshot: &StoreSnapshot, pulse: &Pulse, now: UnixMillis) -> Self {
+    pub fn of(
+        store: String,
+        identity: Pubkey,
+        snapshot: &StoreSnapshot,
+        pulse: &PairActivity,
+        now: UnixMillis,
+    ) -> Self {
         let owner = snapshot.owner.as_ref();
         let current = |term| owner.is_some_and(|owner| owner.term == term && !owner.released);
         let beat = pulse.beat.as_ref().filter(|beat| current(beat.value.term));

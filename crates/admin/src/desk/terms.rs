@@ -2,7 +2,7 @@
 //! These records are hints. They never decide who may sign, and one that cannot be read is ignored.
 
 use {
-    super::{Desk, report::HistoryEntry},
+    super::{StoreInspector, report::HistoryEntry},
     serde::{Deserialize, Serialize},
     std::{fmt, time::Duration},
     tandem_env::exit::{Failure, Status},
@@ -38,7 +38,7 @@ impl fmt::Display for SlotCounts {
     }
 }
 
-impl Desk {
+impl StoreInspector {
     /// Stores the cost of the change of owner with which `term` began.
     pub fn store_cost(&self, term: u64, cost: &SlotCounts) -> Result<(), Failure> {
         self.store_term_report(term, COST, serde_json::json!(cost))

@@ -6,7 +6,7 @@
 use {
     super::DiskUsage,
     std::{collections::VecDeque, time::Duration},
-    tandem_env::machine::Space,
+    tandem_env::machine::DiskSpace,
 };
 
 /// There is no forecast before a disk has been watched for this long.
@@ -25,8 +25,8 @@ pub struct Trend {
 
 impl Trend {
     /// Adds a sample and returns the usage with its forecast. `now` is the time on a monotonic clock.
-    pub fn record(&mut self, now: Duration, name: &str, location: String, space: Space) -> DiskUsage {
-        let Space { size_bytes, free_bytes } = space;
+    pub fn record(&mut self, now: Duration, name: &str, location: String, space: DiskSpace) -> DiskUsage {
+        let DiskSpace { size_bytes, free_bytes } = space;
         self.samples.push_back((now, size_bytes.saturating_sub(free_bytes)));
         self.samples.retain(|(at, _)| now.saturating_sub(*at) <= WINDOW);
         let watched = self.samples.front().map_or(Duration::ZERO, |(at, _)| now.saturating_sub(*at));
@@ -65,7 +65,7 @@ mod tests {
     fn watch(size_bytes: u64, hours: u64, used: impl Fn(u64) -> u64) -> DiskUsage {
         let mut trend = Trend::default();
         let mut sample = |second| {
-            let space = Space { size_bytes, free_bytes: size_bytes - used(second) };
+            let space = DiskSpace { size_bytes, free_bytes: size_bytes - used(second) };
             trend.record(Duration::from_secs(second), "etcd", String::new(), space)
         };
         let mut usage = sample(0);

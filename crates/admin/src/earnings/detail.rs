@@ -14,7 +14,7 @@ pub const PERIODS: usize = 50;
 #[serde(default)]
 pub struct BlockDetail {
     pub earnings: BlockEarnings,
-    pub flow: Flow,
+    pub flow: TransactionFlow,
     pub duration_us: u64,
     pub period_us: u64,
     /// Has for each worker and period the percent of the time in which it executed. The last period has all the rest.
@@ -27,7 +27,7 @@ pub struct BlockDetail {
 /// Counts transactions since our previous block, or since the leader window before ours. All that were waiting or
 /// have arrived are lost, still waiting or in the block.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Flow {
+pub struct TransactionFlow {
     pub waiting_before: u64,
     /// Counts the arrivals by their origin.
     pub received: BTreeMap<String, u64>,
@@ -75,7 +75,7 @@ impl BlockDetail {
             steps.sort_by_key(|step| Reverse(step.change.abs()));
             steps
         };
-        let Flow { waiting_before, received, lost, waiting_after, .. } = &self.flow;
+        let TransactionFlow { waiting_before, received, lost, waiting_after, .. } = &self.flow;
         let (first, last) = (step("waiting_before", *waiting_before, 1), step("waiting_after", *waiting_after, -1));
         let steps = [vec![first], sorted(received, 1), sorted(lost, -1), vec![last]].concat();
         steps.into_iter().filter(|step| step.change != 0).collect()
@@ -159,7 +159,7 @@ mod tests {
     fn the_explanation_names_the_limit_that_was_met() {
         let explain = |change: fn(&mut BlockDetail)| {
             let earnings = BlockEarnings { is_finalized: true, compute_units_limit: 100, ..BlockEarnings::default() };
-            let flow = Flow { landed: 10, waiting_after: 50, ..Flow::default() };
+            let flow = TransactionFlow { landed: 10, waiting_after: 50, ..TransactionFlow::default() };
             let mut block = BlockDetail {
                 earnings,
                 flow,

@@ -17,7 +17,7 @@ use {
 };
 
 /// Names the folder with one machine's records.
-pub struct Records(PathBuf);
+pub struct EarningsFolder(PathBuf);
 
 /// Holds the blocks of both machines in one epoch, each in the order of their slots.
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub struct EpochBlocks {
 impl EpochBlocks {
     /// Reads an epoch, which may have no file.
     pub fn read(ledger: &Path, epoch: Epoch) -> io::Result<Self> {
-        let [own, other] = Records::both(ledger).map(|records| records.read(epoch));
+        let [own, other] = EarningsFolder::both(ledger).map(|records| records.read(epoch));
         let ((own, bad_own), (mut other, bad_other)) = (own?, other?);
         // A ledger folder may have been copied from one machine to the other.
         other.retain(|slot, _| !own.contains_key(slot));
@@ -44,7 +44,7 @@ impl EpochBlocks {
     }
 }
 
-impl Records {
+impl EarningsFolder {
     /// Returns this machine's records, and its copy of the other machine's.
     pub fn both(ledger: &Path) -> [Self; 2] {
         ["earnings", "earnings/other"].map(|folder| Self(ledger.join(folder)))
@@ -180,8 +180,8 @@ mod tests {
     #[test]
     fn a_line_that_was_cut_off_costs_only_itself_and_one_of_version_0_2_0_counts_with_its_fees() {
         let ledger = tempfile::TempDir::new().unwrap();
-        let [own, other] = Records::both(ledger.path());
-        assert_eq!(Records::newest_epoch(ledger.path()).unwrap(), None);
+        let [own, other] = EarningsFolder::both(ledger.path());
+        assert_eq!(EarningsFolder::newest_epoch(ledger.path()).unwrap(), None);
         let old = r#"{"slot":1,"epoch":0,"is_finalized":true,"transactions":1,"signature_fees":2500,"priority_fees":7,"#
             .to_owned()
             + r#""tips":9,"builder_share":0,"compute_units":1,"compute_units_limit":2,"bundles":{"landed":0,"failed":0,"expired":0}}"#;
@@ -197,14 +197,14 @@ mod tests {
     #[test]
     fn details_are_found_by_slot_and_kept_for_four_epochs() {
         let ledger = tempfile::TempDir::new().unwrap();
-        let [_, other] = Records::both(ledger.path());
+        let [_, other] = EarningsFolder::both(ledger.path());
         (0..5_000).step_by(4).for_each(|slot| other.append(&block(slot)).unwrap());
         for first in (0..5_010).step_by(37) {
             let expected = (1_000..5_000).step_by(4).filter(|slot| *slot >= first).take(20).map(block);
             assert_eq!(other.details_from(first, 20).unwrap(), Vec::from_iter(expected), "{first}");
         }
         assert_eq!(
-            [2_000, 2_001].map(|slot| Records::find(ledger.path(), slot).unwrap()),
+            [2_000, 2_001].map(|slot| EarningsFolder::find(ledger.path(), slot).unwrap()),
             [Some((block(2_000), false)), None]
         );
         assert_eq!(

@@ -4,7 +4,7 @@ use {
     super::{Check, etcd::EtcdReport},
     crate::{
         problem::{Problem, ProblemKind},
-        status::StandingReport,
+        status::AdmissionReport,
     },
     std::time::Duration,
     tandem_role::vote_log::Votes,
@@ -22,7 +22,7 @@ pub struct Evidence {
     pub(super) votes: Votes,
     pub(super) has_stake: bool,
     /// Says whether the vote account is admitted to this epoch and the next ones, under Alpenglow.
-    pub(super) admission: Option<StandingReport>,
+    pub(super) admission: Option<AdmissionReport>,
     /// The identity's latest finalized leader slots, oldest first, without those that an earlier owner skipped.
     pub(super) leader_slots: Vec<LeaderSlot>,
     pub(super) next_leader_slot: Option<Slot>,
@@ -91,13 +91,13 @@ pub(super) enum Standby {
     StoreSilent(Duration),
     /// No second machine has been seen since this process started.
     NeverSeen {
-        since: Since,
+        since: PastTime,
         is_expected: bool,
     },
     /// `has_handed_over` is true if it exited as an owner that gave up the identity in order.
     Gone {
         host: String,
-        since: Since,
+        since: PastTime,
         has_handed_over: bool,
     },
     Running(Candidate),
@@ -128,7 +128,7 @@ pub(super) enum Obstacle {
 
 /// A moment in the past.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Since {
+pub(super) struct PastTime {
     pub at: UnixMillis,
     pub elapsed: Duration,
 }
@@ -172,7 +172,7 @@ impl Owner {
     }
 }
 
-impl std::fmt::Display for Since {
+impl std::fmt::Display for PastTime {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let minutes = self.at.0 / 60_000;
         write!(out, "{:02}:{:02} UTC", minutes / 60 % 24, minutes % 60)?;

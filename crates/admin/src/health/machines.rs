@@ -3,14 +3,14 @@
 
 use {
     super::{
-        evidence::{Candidate, Obstacle, Since, Standby},
+        evidence::{Candidate, Obstacle, PastTime, Standby},
         own::MachineReport,
     },
     crate::problem::{Problem, ProblemKind},
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, time::Duration},
-    tandem_fence::{hints::PresenceRecord, protocol::Pulse},
-    tandem_types::{Tick, UnixMillis},
+    tandem_fence::{hints::PresenceRecord, protocol::PairActivity},
+    tandem_types::{MonoTime, UnixMillis},
 };
 
 /// A machine of the pair that has stopped writing to etcd.
@@ -32,13 +32,13 @@ pub(super) struct Machine {
     /// Is `None` for a version that does not publish its own checks.
     pub report: Option<MachineReport>,
     /// The time at which the machine's presence record last changed, by our monotonic and wall clocks.
-    pub heard_at: (Tick, UnixMillis),
+    pub heard_at: (MonoTime, UnixMillis),
     /// The time of the first read of etcd that lacked its record.
-    missing_since: Option<Tick>,
+    missing_since: Option<MonoTime>,
     pub is_down: bool,
     was_ready: bool,
     /// The time at which the machine was last the active owner or a ready standby, or else was first seen.
-    ready_at: Tick,
+    ready_at: MonoTime,
 }
 
 /// The name of a machine that has the same host name and ledger path as this one.
@@ -46,7 +46,7 @@ pub(super) const NAMESAKE: &str = "the other machine";
 
 impl Machines {
     /// Notes a record. `wall` is this machine's wall clock.
-    pub fn note(&mut self, name: &str, record: &PresenceRecord, now: Tick, wall: UnixMillis) {
+    pub fn note(&mut self, name: &str, record: &PresenceRecord, now: MonoTime, wall: UnixMillis) {
         let known = self.0.get(name).filter(|known| known.record.started_at == record.started_at && !known.is_down);
         let is_ready = record.role == "ACTIVE" || obstacle(record).is_none();
         let machine = Machine {
@@ -62,7 +62,7 @@ impl Machines {
     }
 
     /// Notes the other machines in a read of etcd that was sent at `read_at`.
-    pub fn note_others(&mut self, here: &PresenceRecord, pulse: &Pulse, read_at: Tick, now: Tick) {
+    pub fn note_others(&mut self, here: &PresenceRecord, pulse: &PairActivity, read_at: MonoTime, now: MonoTime) {
         let mut records: Vec<&PresenceRecord> = pulse.machines.iter().collect();
         // The record of a process outlives it by seconds, so a restarted machine has two.
         records.sort_by_key(|record| record.at);
@@ -105,7 +105,7 @@ impl Machines {
     }
 
     /// Returns the best machine besides the owner, or `None` if no other has ever been seen.
-    pub fn standby(&self, owner: Option<&str>, now: Tick) -> Option<Standby> {
+    pub fn standby(&self, owner: Option<&str>, now: MonoTime) -> Option<Standby> {
         let others = self.0.iter().filter(|(name, _)| Some(name.as_str()) != owner);
         let running = others.clone().filter(|(_, machine)| !machine.is_down);
         let candidates = running.map(|(name, machine)| machine.candidate(name, now));
@@ -115,7 +115,7 @@ impl Machines {
         let (name, machine) = others.max_by_key(|(_, machine)| machine.heard_at)?;
         Some(Standby::Gone {
             host: name.clone(),
-            since: Since { at: machine.heard_at.1, elapsed: now.since(machine.heard_at.0) },
+            since: PastTime { at: machine.heard_at.1, elapsed: now.since(machine.heard_at.0) },
             has_handed_over: is_stepping_down(&machine.record.role),
         })
     }
@@ -141,7 +141,7 @@ impl Machine {
         self.record.problems.iter().zip(kinds).map(|(text, kind)| parse_problem(text, kind)).collect()
     }
 
-    fn candidate(&self, name: &str, now: Tick) -> Candidate {
+    fn candidate(&self, name: &str, now: MonoTime) -> Candidate {
         // A problem without a kind is the record's own explanation of why the machine is unfit.
         let unfit = || {
             let found = self.problems().into_iter().find(|problem| problem.prevents_duty || problem.kind.is_empty());

@@ -94,12 +94,12 @@ fn check_candidate(candidate: &Candidate) -> Check {
             warn(format!("{host} could not take over: {}", refusal.what), format!("on {host}: {}", refusal.remedy))
         }
     };
-    let patience = match candidate.obstacle {
+    let grace_period = match candidate.obstacle {
         Some(Obstacle::ChangingRole(_)) => RESTART_MAX,
         Some(Obstacle::NotCaughtUp { .. }) if !candidate.was_ready => START_MAX,
         Some(Obstacle::NotCaughtUp { .. } | Obstacle::Refusal(_)) | None => HICCUP_MAX,
     };
-    escalate(check, candidate.not_ready_for >= patience)
+    escalate(check, candidate.not_ready_for >= grace_period)
 }
 
 fn escalate(check: Check, is_bad: bool) -> Check {

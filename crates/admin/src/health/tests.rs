@@ -5,13 +5,13 @@ mod pair;
 
 use {
     super::{
-        evidence::{Candidate, Chain, Obstacle, Owner, Since, Standby},
+        evidence::{Candidate, Chain, Obstacle, Owner, PastTime, Standby},
         *,
     },
     crate::{
         pair::Level::{Bad, Fine, Warn},
         problem::{Problem, ProblemKind},
-        status::StandingReport,
+        status::AdmissionReport,
     },
     std::time::Duration,
     tandem_role::vote_log::Votes,
@@ -44,8 +44,8 @@ fn leader_slots(pattern: &str) -> Vec<LeaderSlot> {
     (400..).zip(pattern.chars()).map(|(slot, sign)| LeaderSlot { slot, has_block: sign == '#' }).collect()
 }
 
-fn since(seconds: u64) -> Since {
-    Since { at: UnixMillis((16 * 60 + 10) * 60_000), elapsed: Duration::from_secs(seconds) }
+fn since(seconds: u64) -> PastTime {
+    PastTime { at: UnixMillis((16 * 60 + 10) * 60_000), elapsed: Duration::from_secs(seconds) }
 }
 
 fn gone(seconds: u64, has_handed_over: bool) -> Standby {
@@ -62,9 +62,9 @@ fn preparing(seconds: u64) -> Owner {
     Owner::Preparing { host: "a".into(), role: "RECOVERED".into(), elapsed: Duration::from_secs(seconds) }
 }
 
-fn admission(counts: bool) -> Option<StandingReport> {
+fn admission(counts: bool) -> Option<AdmissionReport> {
     let (reason, remedy) = (Some("no BLS key".into()), Some("add one".into()));
-    Some(StandingReport { counts, uncounted_from: Some(9), reason, remedy, ..StandingReport::default() })
+    Some(AdmissionReport { counts, uncounted_from: Some(9), reason, remedy, ..AdmissionReport::default() })
 }
 
 /// A change to a healthy pair, the levels of voting, blocks and standby, and a part of the headline.

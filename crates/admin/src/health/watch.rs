@@ -3,7 +3,7 @@
 use {
     super::{
         AbsentMachine, Check, Delivery, Health, OtherDeliveries, OwnerReport, ShortNames,
-        evidence::{Chain, Evidence, LeaderSlot, Obstacle, Owner, Since, Standby},
+        evidence::{Chain, Evidence, LeaderSlot, Obstacle, Owner, PastTime, Standby},
         judge,
         machines::{Machines, NAMESAKE, is_stepping_down},
         own::{self, MachineReport, VoterKeys},
@@ -16,16 +16,16 @@ use {
     std::{collections::VecDeque, time::Duration},
     tandem_fence::{
         hints::{PresenceRecord, SharedHealth},
-        protocol::Pulse,
+        protocol::PairActivity,
         records::OwnerRecord,
     },
     tandem_role::vote_log::VoteLog,
-    tandem_types::{Slot, Tick},
+    tandem_types::{MonoTime, Slot},
 };
 
 /// Holds the node's current state, from which the health verdict is computed.
 pub struct Observation<'a> {
-    pub now: Tick,
+    pub now: MonoTime,
     pub node: &'a NodeStatus,
     /// The presence record that this machine would write now.
     pub here: PresenceRecord,
@@ -41,25 +41,25 @@ pub enum StoreView<'a> {
     /// No other machine shares the vote store.
     File,
     /// Holds the latest read of etcd and the time at which it was sent.
-    Etcd(Option<(Tick, &'a Pulse)>),
+    Etcd(Option<(MonoTime, &'a PairActivity)>),
 }
 
 #[derive(Default)]
 pub struct HealthWatch {
     machines: Machines,
     leader_slots: VecDeque<LeaderSlot>,
-    started_at: Option<Tick>,
-    caught_up_at: Option<Tick>,
+    started_at: Option<MonoTime>,
+    caught_up_at: Option<MonoTime>,
     has_seen_voting: bool,
     /// The time of the last confirmed block, or the time at which the wait for the next one was restarted.
-    progress_at: Option<Tick>,
+    progress_at: Option<MonoTime>,
     term: Option<u64>,
     /// The current owner answers only for the slots after this one.
     owner_since: Slot,
     /// The last active owner, and when it was last seen active.
-    last_active: Option<(Owner, Tick)>,
-    preparing_since: Option<Tick>,
-    link_missing_since: Option<Tick>,
+    last_active: Option<(Owner, MonoTime)>,
+    preparing_since: Option<MonoTime>,
+    link_missing_since: Option<MonoTime>,
     report: MachineReport,
     owner: Option<OwnerReport>,
     other_deliveries: Option<OtherDeliveries>,
@@ -71,7 +71,7 @@ pub const LEADER_SLOTS_KEPT: usize = 32;
 
 impl HealthWatch {
     /// Notes that a block was confirmed.
-    pub fn note_progress(&mut self, now: Tick) {
+    pub fn note_progress(&mut self, now: MonoTime) {
         self.progress_at = Some(now);
     }
 
@@ -271,7 +271,7 @@ impl HealthWatch {
     }
 
     /// Keeps naming the last owner for the moment of a handover, when neither machine is known to be active.
-    fn bridge_handover(&mut self, owner: Owner, now: Tick) -> Owner {
+    fn bridge_handover(&mut self, owner: Owner, now: MonoTime) -> Owner {
         match (&owner, &self.last_active) {
             (Owner::Active { .. }, _) => self.last_active = Some((owner.clone(), now)),
             (Owner::Vacant | Owner::Preparing { .. }, Some((last, at))) if now.since(*at) < HANDOVER_MAX => {
@@ -307,7 +307,7 @@ impl HealthWatch {
                 Standby::StoreSilent(seen.now.since(read_at))
             }
             StoreView::Etcd(Some(_)) => self.machines.standby(owner, seen.now).unwrap_or(Standby::NeverSeen {
-                since: Since { at: seen.here.started_at, elapsed: uptime },
+                since: PastTime { at: seen.here.started_at, elapsed: uptime },
                 is_expected: seen.here.auto.is_some(),
             }),
         }

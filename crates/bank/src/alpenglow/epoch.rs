@@ -6,13 +6,13 @@ use {
     solana_account::{ReadableAccount, WritableAccount},
     solana_sdk_ids::incinerator,
     std::collections::{BTreeMap, HashMap},
-    tandem_epoch::{EarnedUnder, EpochStakes, MAX_ADMITTED_VOTE_ACCOUNTS, RewardInfo, RewardType, VoteAccounts},
+    tandem_epoch::{EpochStakes, MAX_ADMITTED_VOTE_ACCOUNTS, RewardInfo, RewardMode, RewardType, VoteAccounts},
     tandem_types::{Epoch, Pubkey},
 };
 
 /// The total rewards that an epoch's votes can earn, which are fixed when the epoch begins.
 #[derive(Clone, Copy)]
-pub(crate) struct Inflation {
+pub(crate) struct EpochInflation {
     pub(crate) lamports: u64,
     pub(crate) slots: u64,
     epoch: Epoch,
@@ -24,21 +24,21 @@ impl Bank {
         self.tower_until.is_some_and(|slot| self.chain.epoch_schedule.get_epoch(slot) <= epoch)
     }
 
-    pub(crate) fn earned_under<'a>(&self, epoch: Epoch, closing_stakes: &'a HashMap<Pubkey, u64>) -> EarnedUnder<'a> {
+    pub(crate) fn reward_mode<'a>(&self, epoch: Epoch, closing_stakes: &'a HashMap<Pubkey, u64>) -> RewardMode<'a> {
         let Some(tower_until) = self.tower_until.filter(|_| self.ended_under_alpenglow(epoch)) else {
-            return EarnedUnder::Tower;
+            return RewardMode::Tower;
         };
         let schedule = &self.chain.epoch_schedule;
         let first = schedule.get_first_slot_in_epoch(epoch);
         let tower_slots = (tower_until + 1).saturating_sub(first);
-        EarnedUnder::Alpenglow { closing_stakes, tower_slots, slots: schedule.get_slots_in_epoch(epoch) }
+        RewardMode::Alpenglow { closing_stakes, tower_slots, slots: schedule.get_slots_in_epoch(epoch) }
     }
 
     /// Returns the reward budget of `epoch`, which is stored only for the current and the previous epoch.
-    pub(crate) fn inflation_of(&self, epoch: Epoch) -> Option<Inflation> {
+    pub(crate) fn inflation_of(&self, epoch: Epoch) -> Option<EpochInflation> {
         let (account, _) = self.load(&INFLATION)?;
-        let (current, rest) = Inflation::read(account.data())?;
-        let previous = rest.strip_prefix(&[1]).and_then(Inflation::read).map(|(previous, _)| previous);
+        let (current, rest) = EpochInflation::read(account.data())?;
+        let previous = rest.strip_prefix(&[1]).and_then(EpochInflation::read).map(|(previous, _)| previous);
         [Some(current), previous].into_iter().flatten().find(|inflation| inflation.epoch == epoch)
     }
 
@@ -46,13 +46,13 @@ impl Bank {
     /// early vote earns as much as a late one.
     pub(crate) fn write_inflation(&self, capitalization: u64) {
         let lamports = self.inflation_inputs().epoch_lamports(capitalization, self.epoch);
-        let current = Inflation { lamports, slots: self.chain.epoch_schedule.slots_per_epoch, epoch: self.epoch };
+        let current = EpochInflation { lamports, slots: self.chain.epoch_schedule.slots_per_epoch, epoch: self.epoch };
         let before =
-            self.load(&INFLATION).and_then(|(account, _)| Inflation::read(account.data()).map(|(last, _)| last));
+            self.load(&INFLATION).and_then(|(account, _)| EpochInflation::read(account.data()).map(|(last, _)| last));
         let mut data = current.bytes().to_vec();
         data.push(before.is_some().into());
-        data.extend(before.iter().flat_map(Inflation::bytes));
-        self.write_own(&INFLATION, self.minimum_balance(data.len()), data);
+        data.extend(before.iter().flat_map(EpochInflation::bytes));
+        self.write_off_curve(&INFLATION, self.minimum_balance(data.len()), data);
     }
 
     /// Stores and returns the end-of-epoch stakes of the admitted vote accounts. A node that starts during the reward
@@ -72,7 +72,7 @@ impl Bank {
             data.extend(stake.to_le_bytes());
         }
         let bytes_max = 16 + MAX_ADMITTED_VOTE_ACCOUNTS * 40;
-        self.write_own(&CLOSING_STAKES, self.minimum_balance(bytes_max), data);
+        self.write_off_curve(&CLOSING_STAKES, self.minimum_balance(bytes_max), data);
         kept.into_iter().collect()
     }
 
@@ -116,7 +116,7 @@ impl Bank {
     }
 }
 
-impl Inflation {
+impl EpochInflation {
     fn read(data: &[u8]) -> Option<(Self, &[u8])> {
         let (lamports, rest) = data.split_first_chunk()?;
         let (slots, rest) = rest.split_first_chunk()?;

@@ -6,7 +6,7 @@ use {
         collections::VecDeque,
         sync::{Mutex, MutexGuard},
     },
-    tandem_bls::{Certified, Vote},
+    tandem_bls::{CertificateType, Vote},
     tandem_entry::Aggregate,
     tandem_epoch::{CertificateError, Ranks},
     tandem_types::{Pubkey, Slot},
@@ -14,13 +14,13 @@ use {
 
 /// The statement that an aggregate signature is meant to prove.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Shows {
+pub(super) enum Statement {
     /// The signers cast this vote. No stake threshold applies.
     Cast(Vote),
-    Certified(Certified),
+    Certified(CertificateType),
 }
 
-impl Shows {
+impl Statement {
     /// Returns the slot that the votes are for.
     pub fn slot(self) -> Slot {
         self.votes().0.slot()
@@ -36,24 +36,24 @@ impl Shows {
 
 /// The recently verified aggregates of one epoch, each with its statement and shred version.
 #[derive(Debug, Default)]
-pub(crate) struct Proven(Mutex<VecDeque<(Shows, u16, Aggregate)>>);
+pub(crate) struct AggregateCache(Mutex<VecDeque<(Statement, u16, Aggregate)>>);
 
-impl Proven {
+impl AggregateCache {
     /// Verifies an aggregate unless it is cached. `ranks` must be the same in every call.
     pub(super) fn check(
         &self,
         ranks: &Ranks,
-        shows: Shows,
+        statement: Statement,
         votes: &Aggregate,
         shred_version: u16,
     ) -> Result<(), CertificateError> {
-        let claim = (shows, shred_version, votes.clone());
+        let claim = (statement, shred_version, votes.clone());
         if self.known().contains(&claim) {
             return Ok(());
         }
-        match shows {
-            Shows::Cast(vote) => ranks.casters(vote, read(votes), shred_version)?,
-            Shows::Certified(proves) => ranks.certifiers(proves, read(votes), shred_version)?,
+        match statement {
+            Statement::Cast(vote) => ranks.verify_votes(vote, read(votes), shred_version)?,
+            Statement::Certified(proves) => ranks.verify_certificate(proves, read(votes), shred_version)?,
         };
         let mut known = self.known();
         known.push_front(claim);
@@ -61,14 +61,18 @@ impl Proven {
         Ok(())
     }
 
-    fn known(&self) -> MutexGuard<'_, VecDeque<(Shows, u16, Aggregate)>> {
+    fn known(&self) -> MutexGuard<'_, VecDeque<(Statement, u16, Aggregate)>> {
         self.0.lock().expect("invariant: no panic while the list is held")
     }
 }
 
 /// Returns the vote accounts in an aggregate's signer bitmap, without verifying the signature.
-pub(super) fn named(ranks: &Ranks, shows: Shows, votes: &Aggregate) -> Result<Vec<Pubkey>, CertificateError> {
-    let signers = read(votes).signers(shows.votes(), ranks.voters().len())?;
+pub(super) fn signer_accounts(
+    ranks: &Ranks,
+    statement: Statement,
+    votes: &Aggregate,
+) -> Result<Vec<Pubkey>, CertificateError> {
+    let signers = read(votes).signers(statement.votes(), ranks.voters().len())?;
     Ok(signers.into_iter().map(|(rank, _)| ranks.voters()[rank].vote).collect())
 }
 

@@ -2,16 +2,16 @@
 
 use {
     crate::Bank,
-    tandem_epoch::{Uncounted, admission_balance_min},
+    tandem_epoch::{ExclusionReason, admission_balance_min},
     tandem_types::{Epoch, Pubkey, Slot},
 };
 
 /// The admission status of a vote account in one epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Standing {
+pub struct EpochAdmission {
     pub epoch: Epoch,
     /// The reason why the account's votes do not count, or `None` if they do.
-    pub obstacle: Option<Uncounted>,
+    pub exclusion: Option<ExclusionReason>,
 }
 
 impl Bank {
@@ -28,11 +28,11 @@ impl Bank {
         let now = self.identity_of(vote).filter(|_| self.is_alpenglow())?;
         let settled = self.epoch_stakes.range(self.epoch + 1..);
         let settled = settled.filter_map(|(epoch, entry)| Some((*epoch, *entry.stakes.node_of(vote)?)));
-        let named = self.vote_accounts().get(vote).map(|account| (self.next_taking(), *account.node()));
+        let named = self.vote_accounts().get(vote).map(|account| (self.next_unfixed_epoch(), *account.node()));
         settled.chain(named).find(|(_, node)| *node != now)
     }
 
-    fn next_taking(&self) -> Epoch {
+    fn next_unfixed_epoch(&self) -> Epoch {
         self.chain.epoch_schedule.get_leader_schedule_epoch(self.slot).saturating_add(1)
     }
 
@@ -44,17 +44,17 @@ impl Bank {
     }
 
     /// Returns the vote account's admission status from this epoch on. The last entry is a forecast from current state.
-    pub fn standing(&self, vote: &Pubkey) -> Vec<Standing> {
+    pub fn standing(&self, vote: &Pubkey) -> Vec<EpochAdmission> {
         let settled = self.epoch_stakes.range(self.epoch..).map(|(epoch, entry)| {
             // Epoch stakes omit an account that was not admitted, so the original reason is no longer known.
-            let obstacle = entry.stakes.vote_accounts().obstacle(vote, |_| 0, false);
-            Standing { epoch: *epoch, obstacle }
+            let exclusion = entry.stakes.vote_accounts().exclusion(vote, |_| 0, false);
+            EpochAdmission { epoch: *epoch, exclusion }
         });
-        let mut all: Vec<Standing> = settled.collect();
+        let mut all: Vec<EpochAdmission> = settled.collect();
         let params = self.slot_params.at(self.slot);
         let balance_min = |bytes| admission_balance_min(&self.rent, &self.epoch_features, params, bytes);
-        let obstacle = self.vote_accounts().obstacle(vote, balance_min, self.epoch_features.block_revenue_sharing);
-        all.push(Standing { epoch: self.next_taking(), obstacle });
+        let exclusion = self.vote_accounts().exclusion(vote, balance_min, self.epoch_features.block_revenue_sharing);
+        all.push(EpochAdmission { epoch: self.next_unfixed_epoch(), exclusion });
         all
     }
 }

@@ -3,14 +3,14 @@
 use {
     super::{
         FooterError,
-        proven::{Shows, named},
+        proven::{Statement, signer_accounts},
     },
     crate::{Bank, Verify, bank::EpochEntry},
     rayon::prelude::*,
     std::collections::BTreeSet,
-    tandem_bls::{Certified, Vote},
-    tandem_entry::{Aggregate, Finalized, Footer},
-    tandem_epoch::{Ranks, VoteAccount, VoteRecord},
+    tandem_bls::{CertificateType, Vote},
+    tandem_entry::{Aggregate, FinalCertificate, Footer},
+    tandem_epoch::{Ranks, VoteAccount, VoteUpdate},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -46,14 +46,15 @@ impl Bank {
         verify: Verify,
     ) -> Result<(), FooterError> {
         let [paid, finalized] = certificates(footer);
-        for slot in paid.iter().map(|(shows, _)| shows.slot()) {
-            let is_paid_here = slot.checked_add(PAID_AFTER) == Some(self.slot) && Some(slot) > self.tower_until;
+        for slot in paid.iter().map(|(statement, _)| statement.slot()) {
+            let is_paid_here =
+                slot.checked_add(NUM_SLOTS_FOR_REWARD) == Some(self.slot) && Some(slot) > self.tower_until;
             if !is_paid_here {
                 return Err(FooterError::NotPaidHere(slot));
             }
         }
         if verify == Verify::Signatures {
-            self.check_sums(&[&paid[..], &finalized].concat(), shred_version)?;
+            self.verify_aggregates(&[&paid[..], &finalized].concat(), shred_version)?;
         }
         Ok(())
     }
@@ -61,28 +62,32 @@ impl Bank {
     /// Returns the voters that a footer names. No transaction of the block changes the result.
     pub fn votes_of(&self, footer: &Footer) -> Result<FooterVotes, FooterError> {
         let [paid, finalized] = certificates(footer);
-        let of_slot = |sums: &[Sum<'_>]| {
+        let of_slot = |sums: &[SignedStatement<'_>]| {
             sums.first()
-                .map(|(shows, _)| Ok(SlotVoters { slot: shows.slot(), voters: self.named_in(sums)? }))
+                .map(|(statement, _)| Ok(SlotVoters { slot: statement.slot(), voters: self.signers_of(sums)? }))
                 .transpose()
         };
         Ok(FooterVotes { paid: of_slot(&paid)?, finalized: of_slot(&finalized)? })
     }
 
     /// Verifies a finalization certificate and returns its vote accounts. Any bank with that epoch's stakes can do so.
-    pub fn finalizers_of(&self, said: &Finalized, shred_version: u16) -> Result<BTreeSet<Pubkey>, FooterError> {
-        let sums = proofs(said);
-        self.check_sums(&sums, shred_version)?;
-        self.named_in(&sums)
+    pub fn finalizers_of(
+        &self,
+        certificate: &FinalCertificate,
+        shred_version: u16,
+    ) -> Result<BTreeSet<Pubkey>, FooterError> {
+        let sums = proofs(certificate);
+        self.verify_aggregates(&sums, shred_version)?;
+        self.signers_of(&sums)
     }
 
     /// Verifies aggregate signatures. Our vote waits for this, so it runs in parallel if there are enough cores.
-    fn check_sums(&self, sums: &[Sum<'_>], shred_version: u16) -> Result<(), FooterError> {
-        let check = |(shows, votes): &Sum<'_>| {
-            let (slot, entry) = (shows.slot(), self.entry_of(shows.slot())?);
+    fn verify_aggregates(&self, sums: &[SignedStatement<'_>], shred_version: u16) -> Result<(), FooterError> {
+        let check = |(statement, votes): &SignedStatement<'_>| {
+            let (slot, entry) = (statement.slot(), self.entry_of(statement.slot())?);
             entry
                 .proven
-                .check(entry.ranks(), *shows, votes, shred_version)
+                .check(entry.ranks(), *statement, votes, shred_version)
                 .map_err(|error| FooterError::Votes { slot, error })
         };
         if rayon::current_num_threads() < SPARE_FROM_THREADS {
@@ -91,11 +96,14 @@ impl Bank {
         sums.par_iter().find_map_first(|sum| check(sum).err()).map_or(Ok(()), Err)
     }
 
-    fn named_in(&self, sums: &[Sum<'_>]) -> Result<BTreeSet<Pubkey>, FooterError> {
+    fn signers_of(&self, sums: &[SignedStatement<'_>]) -> Result<BTreeSet<Pubkey>, FooterError> {
         let mut voters = BTreeSet::new();
-        for (shows, votes) in sums {
-            let slot = shows.slot();
-            voters.extend(named(self.ranks(slot)?, *shows, votes).map_err(|error| FooterError::Votes { slot, error })?);
+        for (statement, votes) in sums {
+            let slot = statement.slot();
+            voters.extend(
+                signer_accounts(self.ranks(slot)?, *statement, votes)
+                    .map_err(|error| FooterError::Votes { slot, error })?,
+            );
         }
         Ok(voters)
     }
@@ -120,15 +128,14 @@ impl Bank {
             (*slot, voters, time_ns.saturating_sub(i64::try_from(since).unwrap_or(i64::MAX)))
         };
         let (paid, finalized) = (votes.paid.as_ref().map(with_time), votes.finalized.as_ref().map(with_time));
-        let prize = paid.map(|(slot, ..)| Ok((self.prize_of(slot)?, &self.entry_of(slot)?.stakes))).transpose()?;
+        let rate = paid.map(|(slot, ..)| Ok((self.reward_rate(slot)?, &self.entry_of(slot)?.stakes))).transpose()?;
         let accounts = self.stakes.read().expect(STAKES_ARE_WHOLE).vote_accounts().clone();
         // This returns the account with its votes, and the leader's share of what they earn.
         let with_votes = |vote: &Pubkey| {
-            let (mut record, mut lamports) = (VoteRecord::read(vote, accounts.get(vote)?.account())?, 0);
-            if let Some(((slot, _, time), (prize, stakes))) = paid.filter(|it| it.1.contains(vote)).zip(prize.as_ref())
-            {
+            let (mut record, mut lamports) = (VoteUpdate::read(vote, accounts.get(vote)?.account())?, 0);
+            if let Some(((slot, _, time), (rate, stakes))) = paid.filter(|it| it.1.contains(vote)).zip(rate.as_ref()) {
                 record.voted(slot, time);
-                lamports = prize.of(stakes.vote_account_stake(vote));
+                lamports = rate.of(stakes.vote_account_stake(vote));
                 if lamports / 2 > 0 {
                     record.earned(lamports / 2, self.epoch, changed_in);
                 }
@@ -170,44 +177,44 @@ impl Bank {
         Ok(())
     }
 
-    fn prize_of(&self, slot: Slot) -> Result<Prize, FooterError> {
+    fn reward_rate(&self, slot: Slot) -> Result<RewardRate, FooterError> {
         let inflation = self.inflation_of(self.epoch).ok_or(FooterError::Inflation)?;
         let shares = u128::from(inflation.slots) * u128::from(self.entry_of(slot)?.stakes.total_stake());
-        Ok(Prize { lamports: inflation.lamports, shares })
+        Ok(RewardRate { lamports: inflation.lamports, shares })
     }
 }
 
 /// The reward for one vote: each staked lamport earns `lamports / shares`.
-struct Prize {
+struct RewardRate {
     lamports: u64,
     shares: u128,
 }
 
-impl Prize {
+impl RewardRate {
     fn of(&self, stake: u64) -> u64 {
         let lamports = (u128::from(self.lamports) * u128::from(stake)).checked_div(self.shares).unwrap_or(0);
         u64::try_from(lamports).expect("invariant: it is a part of the epoch's inflation")
     }
 }
 
-type Sum<'a> = (Shows, &'a Aggregate);
+type SignedStatement<'a> = (Statement, &'a Aggregate);
 
 /// Returns a footer's reward certificates and its finalization certificates.
-fn certificates(footer: &Footer) -> [Vec<Sum<'_>>; 2] {
+fn certificates(footer: &Footer) -> [Vec<SignedStatement<'_>>; 2] {
     let skipped = footer.skipped.iter().map(|votes| (Vote::Skip { slot: votes.slot }, votes));
     let notarized =
         footer.notarized.iter().map(|(block, votes)| (Vote::Notarize { slot: votes.slot, block: *block }, votes));
-    let paid = skipped.chain(notarized).map(|(vote, votes)| (Shows::Cast(vote), &votes.votes)).collect();
+    let paid = skipped.chain(notarized).map(|(vote, votes)| (Statement::Cast(vote), &votes.votes)).collect();
     [paid, footer.finalized.as_ref().map(proofs).unwrap_or_default()]
 }
 
-fn proofs(said: &Finalized) -> Vec<Sum<'_>> {
-    let Finalized { slot, block, ref votes, ref notarized } = *said;
+fn proofs(certificate: &FinalCertificate) -> Vec<SignedStatement<'_>> {
+    let FinalCertificate { slot, block, ref votes, ref notarized } = *certificate;
     match notarized {
-        None => vec![(Shows::Certified(Certified::FinalizedFast { slot, block }), votes)],
+        None => vec![(Statement::Certified(CertificateType::FinalizedFast { slot, block }), votes)],
         Some(notarized) => vec![
-            (Shows::Certified(Certified::Notarized { slot, block }), notarized),
-            (Shows::Certified(Certified::Finalized { slot }), votes),
+            (Statement::Certified(CertificateType::Notarized { slot, block }), notarized),
+            (Statement::Certified(CertificateType::Finalized { slot }), votes),
         ],
     }
 }
@@ -217,7 +224,7 @@ const VOTERS_A_PART: usize = 64;
 const STAKES_ARE_WHOLE: &str = "invariant: no panic while the stakes are held";
 const SPARE_FROM_THREADS: usize = 4;
 /// The distance in slots from a vote to the block that rewards it (agave's reward_certificate.rs).
-const PAID_AFTER: u64 = 8;
+const NUM_SLOTS_FOR_REWARD: u64 = 8;
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use {
     super::*,
-    crate::tests::{SLOTS_PER_EPOCH, World, assert_sum, buffer, finish, world_with},
+    crate::tests::{SLOTS_PER_EPOCH, World, assert_capitalization, buffer, finish, world_with},
     agave_feature_set::relax_programdata_account_check_migration as relaxed,
     solana_feature_gate_interface::{self as feature, Feature},
     solana_rent::Rent,
@@ -30,7 +30,7 @@ fn after_the_boundary(gates: &[Pubkey], buffer: AccountSharedData) -> Arc<Bank> 
         (ATA.buffer, buffer),
     ]);
     let World { start, .. } = world_with(accounts);
-    assert_sum(&start);
+    assert_capitalization(&start);
     let first = Bank::child(&start, SLOTS_PER_EPOCH);
     assert!(gates.iter().all(|gate| first.feature_set().activated_slot(gate) == Some(SLOTS_PER_EPOCH)));
     first
@@ -51,7 +51,7 @@ fn is_moved(bank: &Bank, code: &[u8]) {
     assert_eq!(data.lamports(), bank.rent().minimum_balance(metadata_bytes + code.len()));
     assert_eq!(bank.account(&ATA.buffer), None);
     finish(bank);
-    assert_sum(bank);
+    assert_capitalization(bank);
 }
 
 #[track_caller]
@@ -60,7 +60,7 @@ fn is_as_before(bank: &Bank) {
     assert_eq!(bank.account(&get_program_data_address(&ATA.program)).unwrap().lamports(), LYING_THERE);
     assert!(bank.account(&ATA.buffer).is_some());
     finish(bank);
-    assert_sum(bank);
+    assert_capitalization(bank);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use {
     crate::{
         Bank, SavedBank,
         alpenglow::{CERTIFICATE, INFLATION},
-        tests::{GENESIS_HASH, SLOTS_PER_EPOCH, assert_sum, finish, genesis_with},
+        tests::{GENESIS_HASH, SLOTS_PER_EPOCH, assert_capitalization, finish, genesis_with},
     },
     agave_feature_set::alpenglow,
     solana_account::{AccountSharedData, ReadableAccount, WritableAccount},
@@ -111,7 +111,7 @@ fn tower_pays_integer_rewards_from_the_bank_that_activates_the_gate() {
     let second = next_epoch(&first);
     assert_eq!(closing_capitalization(&second), first.capitalization() + total_rewards(&first));
     assert_eq!(total_rewards(&second), epoch_lamports(closing_capitalization(&second), DOUBLED_RATE_2, 200));
-    assert_sum(&second);
+    assert_capitalization(&second);
 }
 
 #[test]

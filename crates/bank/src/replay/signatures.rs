@@ -6,20 +6,20 @@
 use {
     super::workers::VerifyBatch,
     crate::DeadBlock,
-    tandem_entry::Signed,
+    tandem_entry::SignedMessage,
     tandem_types::{Slot, TransactionError},
 };
 
 /// Fails with the first transaction that both `verify_batch` and ed25519-dalek reject.
-pub(super) fn verify(slot: Slot, batch: &[Signed], verify_batch: VerifyBatch) -> Result<(), DeadBlock> {
+pub(super) fn verify(slot: Slot, batch: &[SignedMessage], verify_batch: VerifyBatch) -> Result<(), DeadBlock> {
     let mut rejected = batch.iter().zip(verify_batch(batch)).filter(|(_, is_valid)| !is_valid).map(|(tx, _)| tx);
-    match rejected.find(|tx| is_confirmed_invalid(slot, tx)).map(Signed::signature) {
+    match rejected.find(|tx| is_confirmed_invalid(slot, tx)).map(SignedMessage::signature) {
         Some(signature) => Err(DeadBlock::Transaction { signature, error: TransactionError::SignatureFailure }),
         None => Ok(()),
     }
 }
 
-fn is_confirmed_invalid(slot: Slot, rejected: &Signed) -> bool {
+fn is_confirmed_invalid(slot: Slot, rejected: &SignedMessage) -> bool {
     let is_valid = rejected.verify_with_dalek();
     if is_valid {
         tracing::error!(

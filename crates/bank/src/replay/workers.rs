@@ -16,7 +16,7 @@ use {
         sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError},
         time::{Duration, Instant},
     },
-    tandem_entry::{DependencyGraph, Signed, TOGETHER},
+    tandem_entry::{DependencyGraph, SignedMessage, VERIFY_BATCH_SIZE},
     tandem_types::Pubkey,
 };
 
@@ -24,12 +24,12 @@ use {
 pub type ReplayedTx = (PreparedTx, CommitInfo);
 
 /// Returns for each transaction whether all of its signatures are valid.
-pub(super) type VerifyBatch = fn(&[Signed]) -> Vec<bool>;
+pub(super) type VerifyBatch = fn(&[SignedMessage]) -> Vec<bool>;
 
 pub(super) struct Workers(Arc<Shared>);
 
 struct Shared {
-    board: Mutex<Board>,
+    queue: Mutex<WorkQueue>,
     /// Wakes the caller when the last worker has left.
     has_left: Condvar,
     threads: usize,
@@ -38,16 +38,16 @@ struct Shared {
 }
 
 #[derive(Default)]
-struct Board {
+struct WorkQueue {
     /// This is taken away at the end, so that a worker that starts late holds no bank.
     bank: Option<Arc<Bank>>,
     graph: DependencyGraph,
     /// The state of each node of the dependency graph.
-    places: Vec<Place>,
+    places: Vec<TxState>,
     /// The number of leading graph nodes whose results were returned to the caller.
     returned: usize,
     /// The signature batches that await verification, each with the index of its first transaction.
-    unverified: VecDeque<(usize, Vec<Signed>)>,
+    unverified: VecDeque<(usize, Vec<SignedMessage>)>,
     /// Has the first transaction of each batch that waits for verification or is being verified.
     unproven: BTreeSet<usize>,
     bad_signature: Option<(usize, DeadBlock)>,
@@ -66,7 +66,7 @@ struct Board {
     unattended_since: Option<Instant>,
 }
 
-enum Place {
+enum TxState {
     Waiting(Box<PreparedTx>),
     Running,
     Finished(Box<Result<ReplayedTx, DeadBlock>>),
@@ -76,7 +76,7 @@ enum Place {
 
 enum Task {
     Execute(Vec<usize>, Vec<PreparedTx>),
-    Verify(usize, Vec<Signed>),
+    Verify(usize, Vec<SignedMessage>),
     Compile(usize, Pubkey),
     Hash(Pubkey),
 }
@@ -91,9 +91,9 @@ enum Outcome {
 impl Workers {
     /// Creates the shared state of a bank's replay workers, without starting any.
     pub fn new(bank: &Arc<Bank>, verify_batch: VerifyBatch) -> Self {
-        let board = Mutex::new(Board { bank: Some(bank.clone()), ..Board::default() });
+        let queue = Mutex::new(WorkQueue { bank: Some(bank.clone()), ..WorkQueue::default() });
         let (threads, cost_waiver) = (rayon::current_num_threads(), OnceLock::new());
-        Self(Arc::new(Shared { board, has_left: Condvar::new(), threads, verify_batch, cost_waiver }))
+        Self(Arc::new(Shared { queue, has_left: Condvar::new(), threads, verify_batch, cost_waiver }))
     }
 
     /// Returns the cell that holds the waiver of the cost limits, if the block has one.
@@ -102,139 +102,139 @@ impl Workers {
     }
 
     /// Adds transactions, and their signatures if those are to be verified.
-    pub fn add(&self, txs: Vec<PreparedTx>, signed: Vec<Signed>) {
+    pub fn add(&self, txs: Vec<PreparedTx>, signed: Vec<SignedMessage>) {
         let (mut txs, mut signed) = (txs.into_iter(), signed.into_iter());
         // The workers need the lock too, and they can begin with the first part.
         while txs.len() > 0 {
-            let mut board = self.0.board();
-            board.is_awaited = false;
+            let mut queue = self.0.queue();
+            queue.is_awaited = false;
             for _ in 0..BATCHES_ADDED_AT_ONCE {
-                let (first, batch) = (board.places.len(), Vec::from_iter(signed.by_ref().take(TOGETHER)));
-                board.unproven.extend((!batch.is_empty()).then_some(first));
-                board.unverified.extend((!batch.is_empty()).then_some((first, batch)));
-                txs.by_ref().take(TOGETHER).for_each(|tx| board.add(tx));
+                let (first, batch) = (queue.places.len(), Vec::from_iter(signed.by_ref().take(VERIFY_BATCH_SIZE)));
+                queue.unproven.extend((!batch.is_empty()).then_some(first));
+                queue.unverified.extend((!batch.is_empty()).then_some((first, batch)));
+                txs.by_ref().take(VERIFY_BATCH_SIZE).for_each(|tx| queue.add(tx));
             }
-            board.time_unattended();
-            self.0.call_workers(board);
+            queue.time_unattended();
+            self.0.call_workers(queue);
         }
     }
 
     /// Returns the next finished transactions whose signatures are valid. After a failure it works like `wait`.
     pub fn finished(&self) -> Result<Vec<ReplayedTx>, DeadBlock> {
-        let mut board = self.0.board();
-        if !board.graph.has_failed() {
-            return board.take_finished();
+        let mut queue = self.0.queue();
+        if !queue.graph.has_failed() {
+            return queue.take_finished();
         }
-        drop(board);
+        drop(queue);
         self.wait()
     }
 
     /// Works until everything is done, and returns the rest of the transactions or the first fault.
     pub fn wait(&self) -> Result<Vec<ReplayedTx>, DeadBlock> {
-        let mut board = self.0.board();
-        board.is_awaited = true;
-        board.time_unattended();
+        let mut queue = self.0.queue();
+        queue.is_awaited = true;
+        queue.time_unattended();
         // The caller may be the pool's only thread, so it must be able to do the work itself.
         loop {
-            board = self.0.work(board);
-            if board.running == 0 {
+            queue = self.0.work(queue);
+            if queue.running == 0 {
                 break;
             }
-            board = self.0.has_left.wait(board).unwrap_or_else(PoisonError::into_inner);
+            queue = self.0.has_left.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
-        if let Some(panic) = board.panic.take() {
-            drop(board);
+        if let Some(panic) = queue.panic.take() {
+            drop(queue);
             resume_unwind(panic);
         }
-        board.bad_signature.clone().map_or_else(|| board.take_finished(), |(_, dead)| Err(dead))
+        queue.bad_signature.clone().map_or_else(|| queue.take_finished(), |(_, dead)| Err(dead))
     }
 
     /// Returns where the time of the finished transactions went.
     pub fn timings(&self) -> ReplayTimings {
-        let board = self.0.board();
-        ReplayTimings { critical_path: board.graph.critical_path(), ..board.timings }
+        let queue = self.0.queue();
+        ReplayTimings { critical_path: queue.graph.critical_path(), ..queue.timings }
     }
 }
 
 impl Drop for Workers {
     fn drop(&mut self) {
-        let mut board = self.0.board();
-        let _dropped_without_the_lock = board.bank.take();
-        drop(self.0.has_left.wait_while(board, |board| board.running > 0));
+        let mut queue = self.0.queue();
+        let _dropped_without_the_lock = queue.bank.take();
+        drop(self.0.has_left.wait_while(queue, |queue| queue.running > 0));
     }
 }
 
 impl Shared {
     /// Takes tasks as long as there are any, unless enough workers run already.
-    fn work<'a>(self: &'a Arc<Self>, mut board: MutexGuard<'a, Board>) -> MutexGuard<'a, Board> {
-        if board.running >= self.threads {
-            return board;
+    fn work<'a>(self: &'a Arc<Self>, mut queue: MutexGuard<'a, WorkQueue>) -> MutexGuard<'a, WorkQueue> {
+        if queue.running >= self.threads {
+            return queue;
         }
-        board.running += 1;
-        while let Some((bank, task)) = board.next_task(self.threads) {
-            board.time_unattended();
-            self.call_workers(board);
+        queue.running += 1;
+        while let Some((bank, task)) = queue.next_task(self.threads) {
+            queue.time_unattended();
+            self.call_workers(queue);
             let began = Instant::now();
             let outcome = catch_unwind(AssertUnwindSafe(|| task.run(&bank, self)));
             let took = began.elapsed();
             drop(bank);
-            board = self.board();
+            queue = self.queue();
             match outcome {
-                Ok(outcome) => board.note(outcome, took),
+                Ok(outcome) => queue.note(outcome, took),
                 Err(panic) => {
-                    board.graph.failed(0);
-                    board.panic = Some(panic);
+                    queue.graph.failed(0);
+                    queue.panic = Some(panic);
                 }
             }
         }
-        board.running -= 1;
-        board.time_unattended();
-        if board.running == 0 {
+        queue.running -= 1;
+        queue.time_unattended();
+        if queue.running == 0 {
             self.has_left.notify_all();
         }
-        board
+        queue
     }
 
     /// Calls as many workers as there are tasks for, and releases the lock.
-    fn call_workers(self: &Arc<Self>, mut board: MutexGuard<'_, Board>) {
-        let optional = usize::from(!board.is_awaited && !board.uncompiled.is_empty());
-        let tasks = board.graph.ready().div_ceil(board.batch_max()) + board.unverified.len().max(optional);
-        let count = tasks.min(self.threads.saturating_sub(board.running)).saturating_sub(board.called);
-        board.called += count;
-        drop(board);
+    fn call_workers(self: &Arc<Self>, mut queue: MutexGuard<'_, WorkQueue>) {
+        let optional = usize::from(!queue.is_awaited && !queue.uncompiled.is_empty());
+        let tasks = queue.graph.ready().div_ceil(queue.batch_max()) + queue.unverified.len().max(optional);
+        let count = tasks.min(self.threads.saturating_sub(queue.running)).saturating_sub(queue.called);
+        queue.called += count;
+        drop(queue);
         for _ in 0..count {
             let shared = self.clone();
             rayon::spawn(move || {
-                let mut board = shared.board();
-                board.called -= 1;
-                drop(shared.work(board));
+                let mut queue = shared.queue();
+                queue.called -= 1;
+                drop(shared.work(queue));
             });
         }
     }
 
     /// Locks the work queue. Tasks panic outside the lock, so the queue is consistent even if the lock is poisoned.
-    fn board(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queue(&self) -> MutexGuard<'_, WorkQueue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Board {
+impl WorkQueue {
     fn add(&mut self, tx: PreparedTx) {
         let accounts = || tx.account_keys().iter().enumerate().map(|(at, key)| (key, tx.is_writable(at)));
         if self.graph.add(accounts()) {
             let read_only = accounts().filter(|(_, is_written)| !is_written).map(|(key, _)| *key);
             self.uncompiled.extend(read_only.filter(|key| self.named.insert(*key)));
         }
-        self.places.push(Place::Waiting(Box::new(tx)));
+        self.places.push(TxState::Waiting(Box::new(tx)));
     }
 
     fn next_task(&mut self, threads: usize) -> Option<(Arc<Bank>, Task)> {
         let bank = self.bank.clone()?;
         let task = if self.graph.ready() > 0 {
             let numbers = self.graph.take(threads, self.batch_max());
-            let take = |number: &usize| match std::mem::replace(&mut self.places[*number], Place::Running) {
-                Place::Waiting(tx) => *tx,
-                Place::Running | Place::Finished(_) | Place::Empty => unreachable!("a transaction is taken once"),
+            let take = |number: &usize| match std::mem::replace(&mut self.places[*number], TxState::Running) {
+                TxState::Waiting(tx) => *tx,
+                TxState::Running | TxState::Finished(_) | TxState::Empty => unreachable!("a transaction is taken once"),
             };
             let txs = numbers.iter().map(take).collect();
             Task::Execute(numbers, txs)
@@ -254,7 +254,7 @@ impl Board {
     fn next_program(&mut self) -> Option<Task> {
         let mut keys = std::iter::from_fn(|| self.uncompiled.pop_front());
         let task = keys.find_map(|key| Some(Task::Compile(self.graph.begin_read(&key)?, key)))?;
-        self.places.push(Place::Empty);
+        self.places.push(TxState::Empty);
         Some(task)
     }
 
@@ -269,7 +269,7 @@ impl Board {
                         Ok(_) => self.graph.done(number, each),
                         Err(_) => self.graph.failed(number),
                     }
-                    self.places[number] = Place::Finished(Box::new(result));
+                    self.places[number] = TxState::Finished(Box::new(result));
                 }
             }
             Outcome::Verified(first, result) => {
@@ -293,13 +293,13 @@ impl Board {
     fn take_finished(&mut self) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let mut finished = Vec::new();
         let proven = self.unproven.first().copied().unwrap_or(self.places.len());
-        while let Some(place @ (Place::Finished(_) | Place::Empty)) = self.places[..proven].get_mut(self.returned) {
-            if let Place::Finished(result) = &*place
+        while let Some(place @ (TxState::Finished(_) | TxState::Empty)) = self.places[..proven].get_mut(self.returned) {
+            if let TxState::Finished(result) = &*place
                 && let Err(dead) = &**result
             {
                 return Err(dead.clone());
             }
-            if let Place::Finished(result) = std::mem::replace(place, Place::Empty) {
+            if let TxState::Finished(result) = std::mem::replace(place, TxState::Empty) {
                 finished.extend(*result);
             }
             self.returned += 1;

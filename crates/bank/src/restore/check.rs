@@ -1,7 +1,7 @@
 //! Verifies a snapshot's bank fields against its accounts.
 
 use {
-    super::{RestoreError, RestoredBank, RestoredStakes, Said, differs},
+    super::{RestoreError, RestoredBank, RestoredStakes, StatedValues, differs},
     crate::{Bank, SnapshotStatuses},
     rayon::slice::ParallelSliceMut,
     solana_account::{AccountSharedData, ReadableAccount},
@@ -22,23 +22,23 @@ impl Bank {
         restored: RestoredBank,
         accounts: Accounts,
     ) -> Result<Arc<Bank>, RestoreError> {
-        Self::assemble(genesis, restored, accounts, |bank, said| bank.check_statuses(&said.statuses))
+        Self::assemble(genesis, restored, accounts, |bank, stated| bank.check_statuses(&stated.statuses))
     }
 
-    pub(super) fn check_all(&self, said: &Said, totals: &Totals) -> Result<(), RestoreError> {
-        self.check_statuses(&said.statuses)?;
-        self.check_accounts(&said.lt_hash, totals)
+    pub(super) fn check_all(&self, stated: &StatedValues, totals: &Totals) -> Result<(), RestoreError> {
+        self.check_statuses(&stated.statuses)?;
+        self.check_accounts(&stated.lt_hash, totals)
     }
 
     /// Reads the stake history from its sysvar, which the bank hash covers, and checks its form.
-    pub(super) fn restored_stake_history(&self, said: &RestoredStakes) -> Result<StakeHistory, RestoreError> {
+    pub(super) fn restored_stake_history(&self, stated: &RestoredStakes) -> Result<StakeHistory, RestoreError> {
         let id = sysvar::stake_history::id();
         let history: StakeHistory = match self.load(&id) {
             Some((account, _)) => {
                 bincode::deserialize(account.data()).map_err(|_| RestoreError::StakeHistory("cannot be decoded"))?
             }
             // A partial archive (`restore_part`) may leave the sysvar out. A whole one then fails its lattice hash.
-            None if self.epoch == 0 || !said.history.is_empty() => said.history.clone(),
+            None if self.epoch == 0 || !stated.history.is_empty() => stated.history.clone(),
             None => return Err(RestoreError::NoAccount(id)),
         };
         if history.len() > MAX_ENTRIES {
@@ -77,30 +77,30 @@ impl Bank {
 
     /// Logs a warning if the manifest's stakes differ from the accounts. Only the accounts count, but a difference can
     /// explain why another node computes other rewards at the end of the epoch.
-    pub(super) fn compare_stakes(&self, said: &RestoredStakes) {
-        if let Some((what, key)) = self.first_difference(said) {
+    pub(super) fn compare_stakes(&self, stated: &RestoredStakes) {
+        if let Some((what, key)) = self.first_difference(stated) {
             tracing::warn!(what, %key, "the snapshot's list of stakes differs from its accounts, which are used");
         }
     }
 
     /// Returns the first account that the manifest describes wrongly. An empty history or list is no difference, and
     /// neither is an inert delegation that the cache has dropped.
-    fn first_difference(&self, said: &RestoredStakes) -> Option<(&'static str, Pubkey)> {
+    fn first_difference(&self, stated: &RestoredStakes) -> Option<(&'static str, Pubkey)> {
         let cache = self.stakes.read().expect("invariant: no panic while the stakes are held");
-        if !said.history.is_empty() && said.history != *cache.history() {
+        if !stated.history.is_empty() && stated.history != *cache.history() {
             return Some(("stake history", sysvar::stake_history::id()));
         }
-        if said.vote_stakes.is_empty() && said.delegations.is_empty() {
+        if stated.vote_stakes.is_empty() && stated.delegations.is_empty() {
             return None;
         }
         let votes = cache.vote_accounts();
-        let is_said = |key: &Pubkey, stake: u64, account: &AccountSharedData| {
-            said.vote_stakes.get(key).is_some_and(|said| said.0 == stake && said.1 == *account)
+        let is_stated = |key: &Pubkey, stake: u64, account: &AccountSharedData| {
+            stated.vote_stakes.get(key).is_some_and(|stated| stated.0 == stake && stated.1 == *account)
         };
-        let mut differing = votes.iter().filter(|(key, stake, account)| !is_said(key, *stake, account.account()));
+        let mut differing = votes.iter().filter(|(key, stake, account)| !is_stated(key, *stake, account.account()));
         let vote = differing.next().map(|(key, ..)| *key);
-        let vote = vote.or_else(|| said.vote_stakes.keys().find(|key| votes.get(key).is_none()).copied());
-        let mut listed: Vec<&(Pubkey, Delegation)> = said.delegations.iter().collect();
+        let vote = vote.or_else(|| stated.vote_stakes.keys().find(|key| votes.get(key).is_none()).copied());
+        let mut listed: Vec<&(Pubkey, Delegation)> = stated.delegations.iter().collect();
         listed.par_sort_unstable_by_key(|(key, _)| key);
         // Both lists are in the order of their keys, so one pass compares them.
         let (rules, mut cached) = (self.restored_cache_rules(), cache.delegations().peekable());
@@ -127,14 +127,14 @@ impl Bank {
     }
 
     /// Sets the slot's leader and compares it with the snapshot's. For slot 0 it is the node with the most stake.
-    pub(super) fn check_leader(&mut self, said: Pubkey) -> Result<(), RestoreError> {
+    pub(super) fn check_leader(&mut self, stated: Pubkey) -> Result<(), RestoreError> {
         let leader = if self.slot == 0 {
             self.stakes.get_mut().expect("invariant: no panic while the stakes are held").highest_staked_node()
         } else {
             self.leader_at(self.slot)
         };
         self.leader = leader.ok_or(RestoreError::EpochStakes(self.epoch))?;
-        differs("leader", said, self.leader.identity)
+        differs("leader", stated, self.leader.identity)
     }
 
     /// Checks that the status cache has exactly the newest slots of the SlotHistory sysvar. A missing slot would let
@@ -150,8 +150,8 @@ impl Bank {
         }
     }
 
-    pub(super) fn check_accounts(&self, said: &LtHash, totals: &Totals) -> Result<(), RestoreError> {
-        differs("lattice hash", said.checksum(), totals.lattice.checksum())?;
+    pub(super) fn check_accounts(&self, stated: &LtHash, totals: &Totals) -> Result<(), RestoreError> {
+        differs("lattice hash", stated.checksum(), totals.lattice.checksum())?;
         differs("capitalization", self.capitalization.load(Relaxed), totals.lamports)
     }
 
@@ -170,14 +170,14 @@ mod tests {
     #[test]
     fn empty_manifest_stakes_cause_no_warning_and_wrong_ones_do() {
         let bank = world().start;
-        let mut said = RestoredStakes::default();
-        assert_eq!(bank.first_difference(&said), None);
-        said.delegations.push((new_key(7), Delegation::default()));
-        assert_eq!(bank.first_difference(&said), Some(("vote account", bank.leader.vote)));
+        let mut stated = RestoredStakes::default();
+        assert_eq!(bank.first_difference(&stated), None);
+        stated.delegations.push((new_key(7), Delegation::default()));
+        assert_eq!(bank.first_difference(&stated), Some(("vote account", bank.leader.vote)));
 
         let stakes = bank.stakes();
         let votes = stakes.vote_accounts().iter();
-        said.vote_stakes = votes.map(|(key, stake, account)| (*key, (stake, account.account().clone()))).collect();
+        stated.vote_stakes = votes.map(|(key, stake, account)| (*key, (stake, account.account().clone()))).collect();
         let right: Vec<_> = stakes.delegations().map(|(key, account)| (*key, *account.delegation())).collect();
         let (key, delegation) = right[0];
         let surplus = [0, 255].map(|byte| (Pubkey::new_from_array([byte; 32]), delegation));
@@ -188,10 +188,10 @@ mod tests {
             ([&right, &surplus[..1]].concat(), Some(surplus[0].0)),
             ([&right, &surplus[1..]].concat(), Some(surplus[1].0)),
         ] {
-            said.delegations = delegations;
-            assert_eq!(bank.first_difference(&said), differing.map(|key| ("stake account", key)));
+            stated.delegations = delegations;
+            assert_eq!(bank.first_difference(&stated), differing.map(|key| ("stake account", key)));
         }
-        said.history.add(0, Default::default());
-        assert_eq!(bank.first_difference(&said), Some(("stake history", sysvar::stake_history::id())));
+        stated.history.add(0, Default::default());
+        assert_eq!(bank.first_difference(&stated), Some(("stake history", sysvar::stake_history::id())));
     }
 }

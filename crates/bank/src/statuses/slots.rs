@@ -2,7 +2,7 @@
 //! once, and a successful transaction takes about 160 bytes and no allocation of its own.
 
 use {
-    super::{Ended, Processed},
+    super::{StatusEntry, StatusKeys},
     ahash::RandomState,
     hashbrown::HashTable,
     solana_signature::Signature,
@@ -14,14 +14,14 @@ use {
 #[derive(Debug, Default)]
 pub(super) struct Slots {
     /// The entries of each slot. Those of a rooted slot never change, so the snapshot writer shares them.
-    by_slot: BTreeMap<Slot, Arc<OfSlot>>,
+    by_slot: BTreeMap<Slot, Arc<SlotStatuses>>,
     messages: Index,
     signatures: Index,
 }
 
 /// The transactions of one slot, in commit order.
 #[derive(Clone, Debug, Default)]
-pub(super) struct OfSlot {
+pub(super) struct SlotStatuses {
     rows: Vec<Row>,
     blockhashes: Vec<Hash>,
     errors: Vec<TransactionError>,
@@ -41,11 +41,11 @@ struct Row {
 #[derive(Debug, Default)]
 struct Index {
     hasher: RandomState,
-    places: HashTable<Place>,
+    places: HashTable<RowRef>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Place {
+struct RowRef {
     slot: Slot,
     row: u32,
     /// The low 32 bits of the key's hash, which let the table grow without reading the rows.
@@ -53,14 +53,14 @@ struct Place {
 }
 
 impl Slots {
-    pub(super) fn insert(&mut self, slot: Slot, processed: Processed, result: TransactionResult<()>) {
+    pub(super) fn insert(&mut self, slot: Slot, processed: StatusKeys, result: TransactionResult<()>) {
         let row = Arc::make_mut(self.by_slot.entry(slot).or_default()).push(processed, result);
         processed.message.iter().for_each(|message| self.messages.insert(message.as_ref(), slot, row));
         self.signatures.insert(processed.signature.as_ref(), slot, row);
     }
 
     pub(super) fn with_message(&self, message: &Hash) -> impl Iterator<Item = Slot> {
-        let has_it = |place: &Place| self.at(place).1.message == Some(*message);
+        let has_it = |place: &RowRef| self.at(place).1.message == Some(*message);
         self.messages.find(message.as_ref()).filter(has_it).map(|place| place.slot)
     }
 
@@ -72,7 +72,7 @@ impl Slots {
         })
     }
 
-    pub(super) fn of(&self, slot: Slot) -> Option<&Arc<OfSlot>> {
+    pub(super) fn of(&self, slot: Slot) -> Option<&Arc<SlotStatuses>> {
         self.by_slot.get(&slot)
     }
 
@@ -97,22 +97,22 @@ impl Slots {
         }
     }
 
-    fn at(&self, place: &Place) -> (&OfSlot, &Row) {
+    fn at(&self, place: &RowRef) -> (&SlotStatuses, &Row) {
         let of_slot = self.by_slot.get(&place.slot).expect("invariant: a slot's places go with it");
         (of_slot, &of_slot.rows[place.row as usize])
     }
 }
 
-impl OfSlot {
-    pub(super) fn ended(&self) -> impl Iterator<Item = Ended> {
+impl SlotStatuses {
+    pub(super) fn ended(&self) -> impl Iterator<Item = StatusEntry> {
         self.rows.iter().map(|row| {
             let blockhash = self.blockhashes[row.blockhash as usize];
-            (Processed { message: row.message, blockhash, signature: row.signature }, self.result(row))
+            (StatusKeys { message: row.message, blockhash, signature: row.signature }, self.result(row))
         })
     }
 
     /// Appends a transaction and returns its row number.
-    fn push(&mut self, Processed { message, blockhash, signature }: Processed, result: TransactionResult<()>) -> u32 {
+    fn push(&mut self, StatusKeys { message, blockhash, signature }: StatusKeys, result: TransactionResult<()>) -> u32 {
         let mut last = self.blockhashes.iter().enumerate().rev().take(BLOCKHASHES_COMPARED);
         let blockhash = last.find(|(_, known)| **known == blockhash).map(|(at, _)| at).unwrap_or_else(|| {
             self.blockhashes.push(blockhash);
@@ -134,17 +134,17 @@ impl OfSlot {
 impl Index {
     fn insert(&mut self, key: &[u8], slot: Slot, row: u32) {
         let tag = self.tag(key);
-        self.places.insert_unique(spread(tag), Place { slot, row, tag }, |place| spread(place.tag));
+        self.places.insert_unique(spread(tag), RowRef { slot, row, tag }, |place| spread(place.tag));
     }
 
     fn remove(&mut self, key: &[u8], slot: Slot, row: u32) {
         let tag = self.tag(key);
-        let entry = self.places.find_entry(spread(tag), |place| *place == Place { slot, row, tag });
+        let entry = self.places.find_entry(spread(tag), |place| *place == RowRef { slot, row, tag });
         entry.expect("invariant: every row has its place").remove();
     }
 
     /// Returns the rows that may hold `key`. In rare cases they include a row of another key with the same tag.
-    fn find(&self, key: &[u8]) -> impl Iterator<Item = Place> {
+    fn find(&self, key: &[u8]) -> impl Iterator<Item = RowRef> {
         let tag = self.tag(key);
         self.places.iter_hash(spread(tag)).copied().filter(move |place| place.tag == tag)
     }
@@ -170,11 +170,11 @@ const BLOCKHASHES_COMPARED: usize = 32;
 mod tests {
     use super::*;
 
-    fn ended(number: u32) -> Ended {
+    fn ended(number: u32) -> StatusEntry {
         let mut key = [0; 64];
         key[..4].copy_from_slice(&number.to_le_bytes());
         let message = Hash::new_from_array(*key.first_chunk().unwrap());
-        let processed = Processed {
+        let processed = StatusKeys {
             message: (!number.is_multiple_of(7)).then_some(message),
             blockhash: Hash::new_from_array([(number / 3 % 40) as u8; 32]),
             signature: key.into(),
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn all_comes_back_as_it_went_in_and_nothing_stays_of_a_purged_slot() {
         let mut slots = slots(0..1_000);
-        let odd: Vec<Ended> = (1..1_000).step_by(2).map(ended).collect();
+        let odd: Vec<StatusEntry> = (1..1_000).step_by(2).map(ended).collect();
         slots.purge_up_to(0);
         assert_eq!(slots.of(1).unwrap().ended().collect::<Vec<_>>(), odd);
         for (processed, result) in odd {

@@ -10,7 +10,7 @@ use {
     },
     tandem_env::unix_nanos,
     tandem_gossip::{Event, Gossip, Publication},
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_types::{Keypair, Pubkey},
     tandem_wire::contact_info::{ContactInfo, SocketTag, Version},
 };
@@ -67,7 +67,7 @@ fn serve(port: Port, folder: &'static str, archives: Vec<Archive>) -> SocketAddr
 }
 
 fn join(entrypoint: Option<SocketAddr>, port: Port, archives: Vec<Archive>) -> (Listener, SocketAddr, Pubkey) {
-    let (socket, key) = (UdpSocket::bind("127.0.0.1:0").unwrap(), Vault::new(Keypair::new()).node());
+    let (socket, key) = (UdpSocket::bind("127.0.0.1:0").unwrap(), Keyring::new(Keypair::new()).node());
     let (address, identity) = (socket.local_addr().unwrap(), key.pubkey());
     let mut contact = ContactInfo::new(identity, unix_nanos() / 1_000, 7, Version::default());
     contact.set_socket(SocketTag::Gossip, address).unwrap();
@@ -90,7 +90,7 @@ impl Observer for FirstByte {
 }
 
 /// Runs a first start, and checks that exactly the two real archives have come.
-fn start(entrypoint: Option<SocketAddr>, rules: &Fetch) {
+fn start(entrypoint: Option<SocketAddr>, rules: &FetchOptions) {
     let network = Network {
         bind: Ipv4Addr::LOCALHOST.into(),
         announce: Some(Ipv4Addr::LOCALHOST.into()),
@@ -102,9 +102,9 @@ fn start(entrypoint: Option<SocketAddr>, rules: &Fetch) {
         shred_version: Some(7),
     };
     let (folder, runtime, began) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap(), Instant::now());
-    let (listening, observer) = (Listening::default(), FirstByte::default());
+    let (listening, observer) = (GossipSpy::default(), FirstByte::default());
     let mut fetcher = Fetcher::new((&network, &listening), rules, &observer, &runtime);
-    fetcher.fetch_snapshot(folder.path(), Local::default()).unwrap();
+    fetcher.fetch_snapshot(folder.path(), LocalState::default()).unwrap();
     println!("the first byte came after {:?}", observer.0.get().unwrap() - began);
     for [_, name] in [FULL.names(), INCREMENTAL.names()] {
         assert!(fs::read(folder.path().join(&name)).unwrap() == content(&name), "{name}");
@@ -119,11 +119,14 @@ fn a_start_gets_the_known_validators_snapshot_among_peers_that_mostly_fail() {
     let ports = [[Port::Closed; 5], [Port::Silent; 5]].concat().into_iter();
     let ports = ports.chain([Port::HasDeleted, Port::BreaksOff, Port::BreaksOff]);
     let _peers: Vec<_> = ports.map(|port| join(Some(entrypoint), port, vec![FULL, INCREMENTAL])).collect();
-    start(Some(entrypoint), &Fetch { known_validators: vec![identity], local_age_max: 2_500, ..Fetch::default() });
+    start(
+        Some(entrypoint),
+        &FetchOptions { known_validators: vec![identity], local_age_max: 2_500, ..FetchOptions::default() },
+    );
 }
 
 #[test]
 fn a_url_is_enough_and_its_redirects_never_lead_to_another_host() {
     let url = |port| format!("http://{}/token/", serve(port, "/token/", vec![FULL, INCREMENTAL])).parse().unwrap();
-    start(None, &Fetch { urls: vec![url(Port::Closed), url(Port::Honest)], ..Fetch::default() });
+    start(None, &FetchOptions { urls: vec![url(Port::Closed), url(Port::Honest)], ..FetchOptions::default() });
 }

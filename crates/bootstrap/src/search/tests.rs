@@ -2,7 +2,7 @@
 
 use {
     super::*,
-    crate::table::Heard,
+    crate::table::GossipProgress,
     rand::{Rng, SeedableRng, rngs::StdRng},
     std::net::SocketAddr,
     tandem_types::{Hash, Pubkey},
@@ -31,7 +31,7 @@ struct Node {
 
 struct Crowd {
     nodes: Vec<Node>,
-    rules: Fetch,
+    rules: FetchOptions,
     first_slot: Slot,
     now: Duration,
     parts: BTreeMap<Archive, u64>,
@@ -61,8 +61,13 @@ fn real(slot: Slot) -> Snapshot {
 impl Crowd {
     fn new(nodes: Vec<Node>, known: &[usize]) -> Self {
         let known_validators = known.iter().copied().map(identity).collect();
-        let rules =
-            Fetch { known_validators, local_age_max: 2_500, speed_min: 10 << 20, aborts_max: 5, ..Fetch::default() };
+        let rules = FetchOptions {
+            known_validators,
+            local_age_max: 2_500,
+            speed_min: 10 << 20,
+            aborts_max: 5,
+            ..FetchOptions::default()
+        };
         let (parts, downloads) = Default::default();
         Self { nodes, rules, first_slot: 1_050_000, now: Duration::ZERO, parts, downloads, first_byte_at: None }
     }
@@ -119,7 +124,8 @@ impl Crowd {
         let ages = || heard.iter().map(|index| self.now - self.nodes[*index].heard_at);
         let since_last_new_node = ages().min().unwrap_or(self.now);
         // The entrypoint answers at once.
-        let gossip = Some(Heard { since_start: self.now, since_first_node: Some(self.now), since_last_new_node });
+        let gossip =
+            Some(GossipProgress { since_start: self.now, since_first_node: Some(self.now), since_last_new_node });
         Table { peers: heard.iter().map(|index| self.peer(*index)).collect(), gossip }
     }
 
@@ -159,13 +165,13 @@ impl Crowd {
     }
 
     /// Returns the last decision, and the slot from which the node would start.
-    fn run(&mut self, local: Local) -> (Next, Option<Slot>) {
+    fn run(&mut self, local: LocalState) -> (NextStep, Option<Slot>) {
         let rules = self.rules.clone();
         let mut search = Search::new(&rules, local, 7);
         for _ in 0..100_000 {
             match search.next(self.now, &self.table()) {
-                Next::Wait(_) => self.now += seconds(1),
-                Next::Try { offers, speed_min } => {
+                NextStep::Wait(_) => self.now += seconds(1),
+                NextStep::Try { offers, speed_min } => {
                     let chosen = offers.iter().find(|offer| self.answers(offer)).copied();
                     self.now += Duration::from_millis(if chosen.is_some() { 300 } else { 2_000 });
                     let has_failed = |it: &&Offer| chosen.is_none() || self.behaviour(it) != Behaviour::Silent;
@@ -184,17 +190,17 @@ impl Crowd {
     }
 }
 
-fn old_archive() -> Local {
-    Local { slot: Some(900_000), full_archives: vec![real(900_000)], ..Local::default() }
+fn old_archive() -> LocalState {
+    LocalState { slot: Some(900_000), full_archives: vec![real(900_000)], ..LocalState::default() }
 }
 
 #[test]
 fn every_start_in_a_thousand_crowds_ends_with_a_recent_snapshot_of_the_real_chain() {
     for seed in 0..1_000 {
         let mut crowd = Crowd::seeded(seed);
-        let (end, slot) = crowd.run(if seed % 4 < 2 { Local::default() } else { old_archive() });
+        let (end, slot) = crowd.run(if seed % 4 < 2 { LocalState::default() } else { old_archive() });
         let context = format!("seed {seed}, after {:?}: {:?}", crowd.now, crowd.downloads);
-        assert_eq!(end, Next::Start { behind: None }, "{context}");
+        assert_eq!(end, NextStep::Start { behind: None }, "{context}");
         assert!(slot.unwrap() + crowd.rules.local_age_max >= crowd.slot() / 200 * 200, "{slot:?}, {context}");
         assert!(crowd.downloads.iter().all(|it| it.archive.snapshot.1 == Hash::default()), "{context}");
     }
@@ -205,7 +211,7 @@ fn closed_ports_in_front_cost_seconds() {
     let mut crowd =
         Crowd::of(&[(12, Behaviour::Closed, 0), (58, Behaviour::Silent, 0), (30, Behaviour::Honest, 0)], &[]);
     crowd.nodes[70..].iter_mut().for_each(|node| node.lag = 250);
-    assert_eq!(crowd.run(Local::default()).0, Next::Start { behind: None });
+    assert_eq!(crowd.run(LocalState::default()).0, NextStep::Start { behind: None });
     assert!(crowd.first_byte_at.unwrap() < seconds(8), "{:?}", crowd.first_byte_at);
 }
 
@@ -221,33 +227,36 @@ fn an_old_state_waits_for_known_validators_that_are_heard_late() {
 fn without_a_server_a_node_gives_up_only_after_five_minutes() {
     let dead = || Crowd::of(&[(5, Behaviour::Closed, 0)], &[]);
     let mut crowd = dead();
-    assert_eq!(crowd.run(Local::default()).0, Next::GiveUp(NO_SERVER));
-    assert!((PATIENCE..PATIENCE + seconds(5)).contains(&crowd.now));
-    assert!(matches!(dead().run(old_archive()).0, Next::Start { behind: Some(150_000..) }));
+    assert_eq!(crowd.run(LocalState::default()).0, NextStep::GiveUp(NO_SERVER));
+    assert!((SEARCH_TIMEOUT..SEARCH_TIMEOUT + seconds(5)).contains(&crowd.now));
+    assert!(matches!(dead().run(old_archive()).0, NextStep::Start { behind: Some(150_000..) }));
 }
 
 #[test]
 fn only_a_private_cluster_without_snapshots_is_joined_from_its_genesis() {
     let mut crowd = Crowd::of(&[], &[]);
-    assert_eq!((crowd.run(Local::default()), crowd.now), ((Next::Start { behind: None }, None), seconds(8)));
-    assert!(matches!(Crowd::of(&[], &[]).run(Local { is_public: true, ..Local::default() }).0, Next::GiveUp(_)));
+    assert_eq!((crowd.run(LocalState::default()), crowd.now), ((NextStep::Start { behind: None }, None), seconds(8)));
+    assert!(matches!(
+        Crowd::of(&[], &[]).run(LocalState { is_public: true, ..LocalState::default() }).0,
+        NextStep::GiveUp(_)
+    ));
 }
 
 #[test]
 fn only_what_is_missing_is_downloaded() {
-    let at = |slot| Local { slot: Some(slot), root: Some(slot), ..Local::default() };
+    let at = |slot| LocalState { slot: Some(slot), root: Some(slot), ..LocalState::default() };
     for (local, full_and_incremental) in [
         (at(1_049_000), [0, 0]),
         (at(1_010_000), [0, 1]),
-        (Local { root: None, ..at(1_010_000) }, [1, 1]),
-        (Local { slot: Some(1_000_000), full_archives: vec![real(1_000_000)], ..Local::default() }, [0, 1]),
-        (Local { wants_only_increment: true, ..at(990_000) }, [0, 0]),
-        (Local { root: None, ..at(9_999_999) }, [1, 1]),
-        (Local { root: None, restart_slot: Some(1_050_000), ..at(1_050_000) }, [1, 1]),
-        (Local { root: None, restart_slot: Some(1_060_000), ..at(1_050_000) }, [0, 0]),
+        (LocalState { root: None, ..at(1_010_000) }, [1, 1]),
+        (LocalState { slot: Some(1_000_000), full_archives: vec![real(1_000_000)], ..LocalState::default() }, [0, 1]),
+        (LocalState { wants_only_increment: true, ..at(990_000) }, [0, 0]),
+        (LocalState { root: None, ..at(9_999_999) }, [1, 1]),
+        (LocalState { root: None, restart_slot: Some(1_050_000), ..at(1_050_000) }, [1, 1]),
+        (LocalState { root: None, restart_slot: Some(1_060_000), ..at(1_050_000) }, [0, 0]),
     ] {
         let mut crowd = Crowd::of(&[(3, Behaviour::Honest, 0)], &[]);
-        assert!(matches!(crowd.run(local.clone()).0, Next::Start { .. }));
+        assert!(matches!(crowd.run(local.clone()).0, NextStep::Start { .. }));
         let count = |is_full| crowd.downloads.iter().filter(|it| it.archive.base.is_none() == is_full).count();
         assert_eq!([count(true), count(false)], full_and_incremental, "{local:?}");
     }
@@ -255,15 +264,15 @@ fn only_what_is_missing_is_downloaded() {
 
 #[test]
 fn the_pair_comes_first_unless_it_is_far_behind_and_a_url_needs_a_known_validator() {
-    let rules = Fetch { known_validators: vec![identity(1)], local_age_max: 100, ..Fetch::default() };
+    let rules = FetchOptions { known_validators: vec![identity(1)], local_age_max: 100, ..FetchOptions::default() };
     let peer =
         |source, identity, slot| Peer { identity, source: Some(source), full: Some(real(slot)), incremental: None };
     for (pair, url, first) in [(950, 1_000, Source::Pair(0)), (800, 1_000, Source::Url(0)), (800, 1_001, source(1))] {
         let node = peer(source(1), Some(identity(1)), 1_000);
         let peers = vec![node, peer(Source::Url(0), None, url), peer(Source::Pair(0), None, pair)];
-        let next = Search::new(&rules, Local::default(), 0).next(Duration::ZERO, &Table { peers, gossip: None });
+        let next = Search::new(&rules, LocalState::default(), 0).next(Duration::ZERO, &Table { peers, gossip: None });
         assert!(
-            matches!(&next, Next::Try { offers, .. } if offers.len() == 1 && offers[0].source == first),
+            matches!(&next, NextStep::Try { offers, .. } if offers.len() == 1 && offers[0].source == first),
             "{next:?}"
         );
     }

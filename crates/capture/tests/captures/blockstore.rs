@@ -5,7 +5,7 @@ use {
     rand::{SeedableRng, rngs::SmallRng, seq::SliceRandom},
     std::{collections::BTreeMap, fs},
     tandem_capture::test_capture,
-    tandem_ledger::{Ledger, Options, Source},
+    tandem_ledger::{Blockstore, Options, Source},
     tandem_shred::{Shred, ShredKind},
     tandem_types::{Slot, UnixMillis},
 };
@@ -27,18 +27,18 @@ fn check_shuffled_order(names: &[&str]) {
         let shreds = read_shreds(&capture);
         let full = full_slots(&capture);
         let dir = tempfile::tempdir().expect("a temporary folder");
-        let (mut ledger, reader) = Ledger::open(dir.path(), Options::default()).expect("opens");
+        let (mut blockstore, reader) = Blockstore::open(dir.path(), Options::default()).expect("opens");
         let mut order: Vec<Shred> = shreds.into_values().flatten().collect();
         order.shuffle(&mut SmallRng::seed_from_u64(7));
         let total = order.len();
         for part in order.chunks(8192) {
-            let report = ledger.insert(part.to_vec(), Source::Turbine, UnixMillis(1)).expect("inserts");
+            let report = blockstore.insert(part.to_vec(), Source::Turbine, UnixMillis(1)).expect("inserts");
             assert_eq!(report.rejected_count(), 0, "{:?}", report.rejected);
             assert!(report.conflicts.is_empty());
         }
-        drop((ledger, reader));
+        drop((blockstore, reader));
         // Reopening shows that everything is on disk.
-        let (_ledger, reader) = Ledger::open(dir.path(), Options::default()).expect("opens again");
+        let (_blockstore, reader) = Blockstore::open(dir.path(), Options::default()).expect("opens again");
         assert_eq!(reader.corrupt_records(), 0);
         let (mut chained, mut transactions) = (0, 0);
         for slot in &full {
@@ -66,7 +66,7 @@ fn check_shuffled_order(names: &[&str]) {
 fn check_recovery_from_any_half(names: &[&str]) {
     for capture in names.iter().map(|name| test_capture(name)) {
         let dir = tempfile::tempdir().expect("a temporary folder");
-        let (mut ledger, reader) = Ledger::open(dir.path(), Options::default()).expect("opens");
+        let (mut blockstore, reader) = Blockstore::open(dir.path(), Options::default()).expect("opens");
         let mut sets = 0;
         for (slot, mut shreds) in read_shreds(&capture) {
             let code = shreds.iter().filter(|shred| shred.kind() == ShredKind::Code).count();
@@ -84,7 +84,7 @@ fn check_recovery_from_any_half(names: &[&str]) {
                 *count <= 32
             });
             let lost = data.iter().filter(|shred| !shreds.contains(shred)).count();
-            let report = ledger.insert(shreds, Source::Turbine, UnixMillis(1)).expect("inserts");
+            let report = blockstore.insert(shreds, Source::Turbine, UnixMillis(1)).expect("inserts");
             assert_eq!(report.rejected_count(), 0, "{:?}", report.rejected);
             assert!(reader.is_complete(slot), "slot {slot}, {lost} data shreds lost");
             for shred in &data {

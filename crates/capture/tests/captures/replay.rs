@@ -3,7 +3,7 @@
 use {
     crate::{ALPENGLOW, TOWER},
     tandem_bank::Verify,
-    tandem_capture::{Capture, How, test_capture},
+    tandem_capture::{Capture, ReplayOptions, test_capture},
 };
 
 /// The capture crosses five epoch boundaries. It is also replayed with the root right behind the tip and with no root
@@ -23,7 +23,7 @@ fn alpenglow_two_epochs() {
 fn check(name: &str, variants: &[(u64, bool)]) {
     let capture = Capture::read(&test_capture(name), &mut |_| ()).expect("a capture");
     for (root_lag, in_parallel) in variants {
-        let how = How {
+        let how = ReplayOptions {
             root_lag: *root_lag,
             verify: Verify::Signatures,
             in_parallel: *in_parallel,

@@ -9,7 +9,9 @@ use {
         convert::Infallible,
     },
     tandem_capture::test_capture,
-    tandem_entry::{TickVerifier, check_transaction, decode_entries, encode_entries, verify_chain, verify_together},
+    tandem_entry::{
+        TickVerifier, check_transaction, decode_entries, encode_entries, verify_chain, verify_transactions,
+    },
     tandem_genesis::Genesis,
     tandem_shred::{
         Body, Cursor, Deshredder, Policy, SET_DATA_BYTES_LAST, Shred, ShredKind, Shredder, SlotRules, Violation,
@@ -218,7 +220,7 @@ impl Capture {
             hash = entries.last().expect("components are not empty").hash;
 
             assert!(
-                entries.iter().flat_map(|entry| verify_together(&entry.transactions)).all(|hash| hash.is_ok()),
+                entries.iter().flat_map(|entry| verify_transactions(&entry.transactions)).all(|hash| hash.is_ok()),
                 "slot {slot}: signatures"
             );
             for transaction in entries.iter().flat_map(|entry| &entry.transactions) {

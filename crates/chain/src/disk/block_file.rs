@@ -9,7 +9,7 @@ use {
         checksum_of,
         stored::{Head, Part, Transaction},
     },
-    crate::record::{BlockRecord, Found, TransactionRecord},
+    crate::record::{BlockRecord, LocatedTransaction, TransactionRecord},
     std::{
         fs::{self, File},
         io,
@@ -88,14 +88,14 @@ impl BlockFile {
     }
 
     /// Reads the transaction with this index in the block.
-    pub fn transaction(&mut self, index: usize) -> io::Result<Found> {
+    pub fn transaction(&mut self, index: usize) -> io::Result<LocatedTransaction> {
         let number = index / TRANSACTIONS_A_PART;
         if self.last.as_ref().is_none_or(|(last, _)| *last != number) {
             self.last = Some((number, self.part(number)?));
         }
         let part = self.last.as_ref().map(|(_, part)| part);
         let record = part.and_then(|part| part.get(index % TRANSACTIONS_A_PART)).cloned().ok_or_else(damaged)?;
-        Ok(Found { slot: self.head.slot, block_time: self.head.block_time, index, record })
+        Ok(LocatedTransaction { slot: self.head.slot, block_time: self.head.block_time, index, record })
     }
 
     fn part(&self, number: usize) -> io::Result<Vec<TransactionRecord>> {

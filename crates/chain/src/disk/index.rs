@@ -36,14 +36,14 @@ pub enum End {
 }
 
 /// Packs a transaction's slot and index in the block into one number that sorts in the same order.
-pub fn place((slot, index): (Slot, usize)) -> u64 {
+pub fn position((slot, index): (Slot, usize)) -> u64 {
     let index = u64::try_from(index).unwrap_or(u64::MAX).min((1 << INDEX_BITS) - 1);
     slot.min((1 << (u64::BITS - INDEX_BITS)) - 1) << INDEX_BITS | index
 }
 
 /// Unpacks a position into the transaction's slot and its index in the block.
-pub fn of_place(place: u64) -> (Slot, usize) {
-    (place >> INDEX_BITS, (place & ((1 << INDEX_BITS) - 1)) as usize)
+pub fn unpack_position(position: u64) -> (Slot, usize) {
+    (position >> INDEX_BITS, (position & ((1 << INDEX_BITS) - 1)) as usize)
 }
 
 /// Returns the index key of a signature or an address, which is its first eight bytes.
@@ -53,17 +53,17 @@ pub fn key(bytes: &[u8]) -> u64 {
 
 /// The in-memory index of the newest finalized blocks, which no index file covers yet.
 #[derive(Default)]
-pub struct Tail([BTreeSet<Pair>; 3]);
+pub struct MemoryRun([BTreeSet<Pair>; 3]);
 
-impl Tail {
+impl MemoryRun {
     /// Indexes a finalized block, which must be newer than all earlier ones.
     pub fn add(&mut self, block: &BlockRecord) {
         let [slots, signatures, addresses] = &mut self.0;
         slots.insert((block.slot, block.block_time.cast_unsigned()));
         for (index, record) in block.transactions.iter().enumerate() {
-            let place = place((block.slot, index));
-            signatures.insert((key(record.info.signature.as_ref()), place));
-            addresses.extend(record.accounts().map(|address| (key(address.as_ref()), place)));
+            let position = position((block.slot, index));
+            signatures.insert((key(record.info.signature.as_ref()), position));
+            addresses.extend(record.accounts().map(|address| (key(address.as_ref()), position)));
         }
     }
 

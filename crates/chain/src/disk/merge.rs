@@ -16,12 +16,12 @@ use {
 };
 
 /// Holds a merge that runs on a thread of its own. Dropping it cancels the merge.
-pub struct Merging {
+pub struct MergeTask {
     thread: Option<JoinHandle<io::Result<Run>>>,
     is_wanted: Option<Arc<()>>,
 }
 
-impl Merging {
+impl MergeTask {
     /// Starts to merge the oldest neighbours among `runs` of which none is much larger than the others.
     pub fn start(folder: &Path, runs: &[Run]) -> io::Result<Option<Self>> {
         let is_due = |runs: &&[Run]| {
@@ -43,7 +43,7 @@ impl Merging {
     }
 }
 
-impl Drop for Merging {
+impl Drop for MergeTask {
     fn drop(&mut self) {
         self.is_wanted = None;
         self.thread.take().map(JoinHandle::join);

@@ -101,13 +101,13 @@ pub struct Transaction {
     is_simple_vote: bool,
     cost_units: Option<u64>,
     logs: Option<Vec<String>>,
-    inner_instructions: Option<Vec<Vec<Inner>>>,
+    inner_instructions: Option<Vec<Vec<StoredInstruction>>>,
     return_data: Option<(Pubkey, Vec<u8>)>,
     balances: Option<Balances>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Inner {
+struct StoredInstruction {
     program: u8,
     accounts: Vec<u8>,
     data: Vec<u8>,
@@ -136,7 +136,7 @@ impl Transaction {
     /// Converts a record for storage. Returns `None` if serializing fails, which no transaction of a block does.
     pub fn new(record: &TransactionRecord) -> Option<Self> {
         let info = &record.info;
-        let inner = |inner: &InnerInstruction| Inner {
+        let inner = |inner: &InnerInstruction| StoredInstruction {
             program: inner.instruction.program_id_index,
             accounts: inner.instruction.accounts.clone(),
             data: inner.instruction.data.clone(),
@@ -165,7 +165,7 @@ impl Transaction {
     /// Converts back to a record. Returns `None` if the stored bytes are not a transaction.
     pub fn record(self) -> Option<TransactionRecord> {
         let transaction: tandem_types::VersionedTransaction = wincode::deserialize(&self.bytes).ok()?;
-        let inner = |inner: Inner| InnerInstruction {
+        let inner = |inner: StoredInstruction| InnerInstruction {
             instruction: CompiledInstruction {
                 program_id_index: inner.program,
                 accounts: inner.accounts,
@@ -173,8 +173,9 @@ impl Transaction {
             },
             stack_height: inner.height,
         };
-        let lists =
-            |lists: Vec<Vec<Inner>>| lists.into_iter().map(|list| list.into_iter().map(inner).collect()).collect();
+        let lists = |lists: Vec<Vec<StoredInstruction>>| {
+            lists.into_iter().map(|list| list.into_iter().map(inner).collect()).collect()
+        };
         let info = CommitInfo {
             writes: None,
             signature: *transaction.signatures.first()?,

@@ -127,18 +127,18 @@ fn runs_that_have_grown_become_files_and_are_searched_there() {
     // Every third slot was skipped.
     let slots: Vec<Slot> = (1..=14_000).filter(|slot| slot % 3 > 0).collect();
     put(&mut writer, slots.iter().map(|slot| block(*slot, &[(slot % 251) as u8])));
-    let look = |disk: &Disk| {
+    let look = |disk: &DiskHistory| {
         assert_eq!(disk.read().runs.len(), 2);
         assert_eq!(disk.slots(0..Slot::MAX, usize::MAX), slots);
         assert_eq!(disk.slots(6_001..Slot::MAX, 3), [6_001, 6_002, 6_004]);
         assert_eq!((disk.first(), disk.block_time(3), disk.block_time(9_001)), (Some(1), None, Some(10_001)));
         assert!(disk.is_final(4) && !disk.is_final(3));
-        let places = |range, limit| -> Vec<_> {
+        let positions = |range, limit| -> Vec<_> {
             disk.of_address(&PROGRAM, range, limit).iter().map(|found| (found.slot, found.index)).collect()
         };
-        assert_eq!(places((0, 0)..(6_002, 0), 3), [(6_001, 0), (5_999, 0), (5_998, 0)]);
-        assert_eq!(places((0, 0)..(Slot::MAX, 0), usize::MAX).len(), slots.len());
-        assert_eq!(places((6_001, 1)..(6_004, 1), 9), [(6_004, 0), (6_002, 0)]);
+        assert_eq!(positions((0, 0)..(6_002, 0), 3), [(6_001, 0), (5_999, 0), (5_998, 0)]);
+        assert_eq!(positions((0, 0)..(Slot::MAX, 0), usize::MAX).len(), slots.len());
+        assert_eq!(positions((6_001, 1)..(6_004, 1), 9), [(6_004, 0), (6_002, 0)]);
         let of_payer = disk.of_address(&Pubkey::from([100; 32]), (0, 0)..(Slot::MAX, 0), 2);
         let newest = slots.iter().rev().filter(|slot| **slot % 251 == 100).take(2).copied();
         assert_eq!(of_payer.iter().map(|found| found.slot).collect::<Vec<_>>(), newest.collect::<Vec<_>>());

@@ -2,11 +2,11 @@
 
 use {
     super::{
-        BLOCKS, Disk, DiskError, FINAL, FORMAT, FROZEN, INDEX, SAMPLES, SLOTS_A_FOLDER, State,
+        BLOCKS, DiskError, DiskHistory, FINAL, FORMAT, FROZEN, INDEX, SAMPLES, SLOTS_A_FOLDER, State,
         block_file::{self, BlockFile},
         folder,
-        index::{Run, Tail, UNFINISHED},
-        merge::Merging,
+        index::{MemoryRun, Run, UNFINISHED},
+        merge::MergeTask,
     },
     crate::{record::BlockRecord, samples::Sample},
     std::{
@@ -21,11 +21,11 @@ use {
 
 /// The writer of the transaction history's block files and index.
 pub struct DiskWriter {
-    disk: Arc<Disk>,
+    disk: Arc<DiskHistory>,
     /// The slots whose blocks are on disk but not finalized.
     frozen: BTreeSet<Slot>,
     samples: Vec<Sample>,
-    merging: Option<Merging>,
+    merging: Option<MergeTask>,
 }
 
 impl DiskWriter {
@@ -42,13 +42,13 @@ impl DiskWriter {
         let samples: Vec<Sample> = samples.lines().filter_map(Sample::of_line).collect();
         let state = State {
             runs: Arc::new(runs),
-            tail: Tail::default(),
+            tail: MemoryRun::default(),
             purged_below: 0,
             first: None,
             synced: root,
             samples: samples.clone(),
         };
-        let disk = Arc::new(Disk { dir: dir.to_owned(), state: RwLock::new(state) });
+        let disk = Arc::new(DiskHistory { dir: dir.to_owned(), state: RwLock::new(state) });
         let mut writer = Self { disk, frozen: BTreeSet::new(), samples, merging: None };
         let above = indexed.map_or(0, |last| last + 1);
         for (slot, path) in blocks_from(dir, above, FINAL)? {
@@ -66,7 +66,7 @@ impl DiskWriter {
     }
 
     /// Returns the read side of this history.
-    pub fn disk(&self) -> &Arc<Disk> {
+    pub fn disk(&self) -> &Arc<DiskHistory> {
         &self.disk
     }
 
@@ -131,7 +131,7 @@ impl DiskWriter {
         // Startup drops every file that reaches beyond its root, so only files below any such root are merged.
         let state = self.disk.read();
         let durable = &state.runs[..state.runs.partition_point(|run| run.last + RESTART_SLOTS_MAX <= state.synced)];
-        self.merging = Merging::start(&folder, durable).map_err(DiskError::io("merging files in", &folder))?;
+        self.merging = MergeTask::start(&folder, durable).map_err(DiskError::io("merging files in", &folder))?;
         Ok(self.merging.is_some())
     }
 

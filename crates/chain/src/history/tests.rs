@@ -44,7 +44,7 @@ fn prices_stay_when_their_blocks_have_left_and_go_with_another_version() {
         history.make_room();
     }
     add(&history, 298);
-    let prices: Vec<u64> = history.prices(299).iter().map(|(_, prices)| prices.to_write(&[])).collect();
+    let prices: Vec<u64> = history.prices(299).iter().map(|(_, prices)| prices.price_to_write(&[])).collect();
     assert_eq!(prices, (45..=299).rev().filter(|slot| *slot != 298).collect::<Vec<_>>());
     assert!(history.block(250).is_none());
 }

@@ -13,13 +13,13 @@ use {
 
 #[derive(Debug)]
 pub struct Group {
-    pub fate: Fate,
+    pub treatment: FlagOutcome,
     pub why: &'static str,
     flags: &'static str,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum FlagOutcome {
     /// The flag is accepted and ignored, with a line in the log.
     Unneeded,
     Refused {
@@ -63,7 +63,8 @@ impl AgaveArgs {
 /// has no effect here or only sets a size.
 pub fn stand_in_value(word: &str) -> Option<&'static str> {
     let name = word.strip_prefix("--")?;
-    let mut ignored = table::GROUPS.iter().filter(|group| group.fate == Fate::Unneeded).flat_map(Group::flags);
+    let mut ignored =
+        table::GROUPS.iter().filter(|group| group.treatment == FlagOutcome::Unneeded).flat_map(Group::flags);
     let is_ignored = ignored.any(|(other, values)| other == name && !matches!(values, Values::None));
     // Version 0.2.0 ignored the peer, so it converted a script that computes one. The start warns of the stand-in.
     let is_size = name == "rpc-send-transaction-tpu-peer"

@@ -117,7 +117,7 @@ pub struct RehearseArgs {
 }
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum HoldWish {
+pub enum HoldAction {
     On,
     Off,
     Show,
@@ -128,8 +128,8 @@ pub enum HoldWish {
                   Manual handovers still work. Each change is recorded in `failover history`.")]
 pub struct HoldArgs {
     /// Whether to set, end or show the hold
-    #[arg(value_enum)]
-    pub wish: HoldWish,
+    #[arg(value_enum, id = "wish", value_name = "WISH")]
+    pub action: HoldAction,
 
     /// With `on`, how long the hold lasts, such as 90s, 30m, 2h or 1d [default: until `hold off`]
     #[arg(long = "for", value_name = "DURATION", value_parser = duration)]

@@ -8,7 +8,7 @@ pub struct IndexArgs {
     /// Build secondary indexes, so that getProgramAccounts and getTokenAccountsByOwner need not scan all accounts. Each
     /// index takes about 16 bytes of disk for an account, and is built in the background
     #[arg(long, value_enum, value_name = "INDEX", num_args = 1..)]
-    pub account_index: Vec<Indexed>,
+    pub account_index: Vec<IndexName>,
 
     /// Do not index this program, token owner or mint, and refuse requests for its accounts; may be given several times
     #[arg(
@@ -26,7 +26,7 @@ pub struct IndexArgs {
 }
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Indexed {
+pub enum IndexName {
     /// Index accounts by the program that owns them
     ProgramId,
     /// Index token accounts by their owner

@@ -1,7 +1,7 @@
 //! Flags of `validator test-validator`. Their names are those of `solana-test-validator`.
 
 use {
-    super::Indexed,
+    super::IndexName,
     clap::Args,
     std::{net::IpAddr, path::PathBuf},
     tandem_types::Pubkey,
@@ -14,6 +14,7 @@ const GENESIS: &str = "Genesis (ignored if the ledger exists)";
     args_override_self = true,
     after_help = "The default ledger is ./test-ledger. Files are also looked for in tests/fixtures."
 )]
+#[doc(alias("TestValidator", "TestValidatorGenesis"))]
 pub struct TestValidatorArgs {
     /// Remove the test ledger, and start from a new genesis
     #[arg(short, long)]
@@ -53,7 +54,7 @@ pub struct TestValidatorArgs {
 
     /// Build an index of accounts
     #[arg(long, value_enum, value_name = "INDEX", num_args = 1..)]
-    pub account_index: Vec<Indexed>,
+    pub account_index: Vec<IndexName>,
 
     /// Enable blockSubscribe
     #[arg(long)]

@@ -10,7 +10,7 @@ use {
 #[derive(Args, Debug)]
 pub struct TowerUnsealArgs {
     #[command(flatten)]
-    pub place: TowerPlaceArgs,
+    pub place: StoreLocationArgs,
 
     #[command(flatten)]
     pub format: OutputFormat,
@@ -41,13 +41,13 @@ pub enum TowerCommand {
         take_from_owner: bool,
 
         #[command(flatten)]
-        place: TowerPlaceArgs,
+        place: StoreLocationArgs,
     },
 }
 
 /// Selects an identity's vote history. The flags of the vote store are the same as the validator's.
 #[derive(Args, Debug, Clone)]
-pub struct TowerPlaceArgs {
+pub struct StoreLocationArgs {
     /// Identity, as an address or a keypair file
     #[arg(short = 'i', long, value_name = "ADDRESS")]
     pub identity: Option<String>,
@@ -102,7 +102,7 @@ impl ChainArgs {
                   A local vote store can be read while its validator runs.")]
 pub struct TowerShowArgs {
     #[command(flatten)]
-    pub place: TowerPlaceArgs,
+    pub place: StoreLocationArgs,
 
     #[command(flatten)]
     pub format: OutputFormat,
@@ -144,7 +144,7 @@ pub struct TowerExportArgs {
     pub take_from_owner: bool,
 
     #[command(flatten)]
-    pub place: TowerPlaceArgs,
+    pub place: StoreLocationArgs,
 }
 
 #[derive(Args, Debug)]
@@ -169,7 +169,7 @@ pub struct TowerImportArgs {
     pub take_from_owner: bool,
 
     #[command(flatten)]
-    pub place: TowerPlaceArgs,
+    pub place: StoreLocationArgs,
 
     #[command(flatten)]
     pub format: OutputFormat,
@@ -190,7 +190,7 @@ pub struct TowerVerifyArgs {
     pub url: Option<String>,
 
     #[command(flatten)]
-    pub place: TowerPlaceArgs,
+    pub place: StoreLocationArgs,
 
     #[command(flatten)]
     pub format: OutputFormat,
@@ -206,7 +206,7 @@ pub struct TowerDiffArgs {
     pub second: PathBuf,
 
     #[command(flatten)]
-    pub place: TowerPlaceArgs,
+    pub place: StoreLocationArgs,
 
     #[command(flatten)]
     pub format: OutputFormat,

@@ -6,7 +6,7 @@ use {
         machine::{is_relative_path, takes_path},
         nearest_flag,
         start::Launch,
-        word::{Field, HOME, Place, Word, shortened},
+        word::{Field, HOME, Location, Word, shortened},
     },
     crate::args::Cli,
     clap::{Arg, ArgAction, Command, CommandFactory},
@@ -33,7 +33,7 @@ pub static PROGRAM: LazyLock<Command> = LazyLock::new(|| {
 pub struct Arguments {
     pub words: Vec<String>,
     /// The long name and the line of each flag.
-    places: Vec<(String, Place)>,
+    places: Vec<(String, Location)>,
     pub notes: Vec<String>,
 }
 
@@ -89,12 +89,12 @@ impl Arguments {
     }
 
     /// Returns the line of the flag with this long name.
-    pub fn place_of(&self, long: &str) -> Option<&Place> {
+    pub fn place_of(&self, long: &str) -> Option<&Location> {
         self.places.iter().find(|(name, _)| name == long).map(|(_, place)| place)
     }
 
     /// Gives a failure the line of the first flag that it names, or else that of `command`.
-    pub fn locate(&self, failure: Failure, command: &Place) -> Failure {
+    pub fn locate(&self, failure: Failure, command: &Location) -> Failure {
         let words = failure.what.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
         let place = words.filter_map(|word| self.place_of(word.strip_prefix("--")?)).next().unwrap_or(command);
         Failure { what: place.message(&failure.what), ..failure }
@@ -225,7 +225,7 @@ fn within(folder: Option<&Field>, path: &str) -> Result<String, Failure> {
     Ok(path.to_string_lossy().into_owned())
 }
 
-fn with_tilde(value: &str, place: &Place) -> Result<String, Failure> {
+fn with_tilde(value: &str, place: &Location) -> Result<String, Failure> {
     let value = match value.strip_prefix(HOME) {
         Some("") => "~/".to_owned(),
         Some(rest) if rest.starts_with('/') => format!("~{rest}"),

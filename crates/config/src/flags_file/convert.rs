@@ -6,10 +6,10 @@ use {
         format::{Format, format_of},
         parse,
         shell::is_validator,
-        start::{Access, Launch, Open, Start, open_regular_file, start_in},
-        word::{Place, Word, with_unix_lines},
+        start::{Access, Launch, ReadFile, Start, open_regular_file, start_in},
+        word::{Location, Word, with_unix_lines},
     },
-    crate::args::{AgaveArgs, Cli, Fate, GrpcArgs},
+    crate::args::{AgaveArgs, Cli, FlagOutcome, GrpcArgs},
     clap::{ArgAction, ArgMatches, CommandFactory, FromArgMatches, parser::ValueSource},
     std::{fmt::Write, iter, path::Path},
     tandem_env::exit::Failure,
@@ -22,7 +22,7 @@ const PACKAGED_FLAGS: &str = "/etc/tandem/flags";
 pub struct Conversion {
     arguments: Arguments,
     /// The line that starts the validator.
-    place: Place,
+    place: Location,
     /// Everything that was assumed or left out.
     pub notes: Vec<String>,
 }
@@ -52,14 +52,14 @@ impl Conversion {
     }
 
     /// Converts a file's text, and uses `open` to read the other files that it names.
-    pub fn of_file_with(file: &Path, text: &str, open: Open) -> Result<Self, Failure> {
+    pub fn of_file_with(file: &Path, text: &str, open: ReadFile) -> Result<Self, Failure> {
         Self::read(file, text, Access { open, answers_here: false })
     }
 
     fn read(file: &Path, text: &str, access: Access) -> Result<Self, Failure> {
         let text = with_unix_lines(text);
         if format_of(&text) == Format::Toml {
-            let origin = Place::new(file, 1);
+            let origin = Location::new(file, 1);
             let settings = parse(file, &text, None, &PROGRAM)?;
             let words = settings.iter().flat_map(|setting| {
                 setting.words.iter().map(|word| Word::new(&word.to_string_lossy(), &origin.at(setting.line)))
@@ -79,7 +79,7 @@ impl Conversion {
     pub fn of_command(words: &[String]) -> Result<Self, Failure> {
         let name = words.first().filter(|first| !first.starts_with('-')).and_then(|first| first.rsplit('/').next());
         let program = name.filter(|name| is_validator(name));
-        let place = Place::default();
+        let place = Location::default();
         let words = words[usize::from(program.is_some())..].iter().map(|word| Word::new(word, &place));
         let is_tandem = program.is_none_or(|program| program == "validator");
         Self::new(&Launch::new(&place, is_tandem, words.collect()), Vec::new())
@@ -125,7 +125,7 @@ impl Conversion {
         let matches = matches_of(self.flags()).map_err(|failure| self.locate(failure))?;
         let refused = AgaveArgs::from_arg_matches(&matches).unwrap_or_default().given().into_iter().filter_map(
             |(group, flags)| {
-                let Fate::Refused { remedy } = group.fate else { return None };
+                let FlagOutcome::Refused { remedy } = group.treatment else { return None };
                 Some(
                     self.locate(Failure::usage(format!("{}: {}", flags.join(" "), group.why)).remedy(remedy))
                         .to_string(),
@@ -167,7 +167,8 @@ pub(super) fn toml_of(matches: &ArgMatches) -> String {
     let groups = AgaveArgs::from_arg_matches(matches).unwrap_or_default().given();
     let why_unneeded = |long: &str| {
         let named = format!("--{long}");
-        let group = groups.iter().find(|(group, flags)| group.fate == Fate::Unneeded && flags.contains(&named));
+        let group =
+            groups.iter().find(|(group, flags)| group.treatment == FlagOutcome::Unneeded && flags.contains(&named));
         group.map(|(group, _)| group.why)
     };
     let mut file = String::new();

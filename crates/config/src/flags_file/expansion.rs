@@ -9,7 +9,7 @@ use {
         read,
         selection::{first_value, select},
         start::Launch,
-        word::{Place, Word},
+        word::{Location, Word},
     },
     crate::args::Cli,
     clap::{CommandFactory, error::ErrorKind},
@@ -77,7 +77,7 @@ fn refuse_unknown_flags(words: &[OsString]) -> Result<(), Failure> {
     if is_subcommand(&words) {
         return Ok(());
     }
-    let place = Place::default();
+    let place = Location::default();
     match Arguments::new(&Launch::new(&place, true, words.iter().map(|word| Word::new(word, &place)).collect())) {
         Err(failure) if failure.what.lines().filter(|fault| fault.starts_with("unknown flag")).count() > 1 => {
             Err(failure)

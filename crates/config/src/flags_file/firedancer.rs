@@ -3,7 +3,7 @@
 use {
     super::{
         start::Start,
-        word::{HOME, Place, Word, shortened},
+        word::{HOME, Location, Word, shortened},
     },
     std::collections::BTreeMap,
     tandem_env::exit::Failure,
@@ -89,7 +89,7 @@ pub fn is_its_configuration(table: &DeTable<'_>) -> bool {
 }
 
 /// Returns the flags, and notes the keys that have no equivalent in `start`.
-pub fn flags(origin: &Place, text: &str, start: &mut Start) -> Result<Vec<Word>, Failure> {
+pub fn flags(origin: &Location, text: &str, start: &mut Start) -> Result<Vec<Word>, Failure> {
     let line_starts: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
     let place_at = |at: usize| origin.at(line_starts.partition_point(|end| *end < at) + 1);
     let table = DeTable::parse(text)
@@ -140,8 +140,8 @@ fn keys_of<'a, 'b>(table: &'a DeTable<'b>, prefix: &str) -> Vec<(String, usize, 
 
 struct Config<'a> {
     /// The keys that have not been converted yet.
-    keys: BTreeMap<String, (Place, &'a DeValue<'a>)>,
-    origin: &'a Place,
+    keys: BTreeMap<String, (Location, &'a DeValue<'a>)>,
+    origin: &'a Location,
     words: Vec<Word>,
     user: Option<String>,
     name: String,
@@ -293,7 +293,7 @@ impl Config<'_> {
         Ok(words)
     }
 
-    fn switch(&mut self, key: &str) -> Result<Option<(bool, Place)>, Failure> {
+    fn switch(&mut self, key: &str) -> Result<Option<(bool, Location)>, Failure> {
         match self.keys.remove(key) {
             None => Ok(None),
             Some((place, DeValue::Boolean(value))) => Ok(Some((*value, place))),
@@ -302,7 +302,7 @@ impl Config<'_> {
     }
 
     /// Replaces `{user}` and `{name}`. Without the key `user`, Firedancer runs as whoever starts it.
-    fn substitute(&self, text: &str, place: &Place) -> Result<String, Failure> {
+    fn substitute(&self, text: &str, place: &Location) -> Result<String, Failure> {
         let text = text.replacen("{name}", &self.name, 4);
         let text = match &self.user {
             Some(user) => text.replacen("{user}", user, 4),

@@ -16,7 +16,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-pub(super) struct InPlace {
+pub(super) struct ScriptSettings {
     pub settings: Vec<Setting>,
     /// The file that a `--config` among the flags names.
     pub config: Option<PathBuf>,
@@ -24,7 +24,7 @@ pub(super) struct InPlace {
     pub warnings: Vec<String>,
 }
 
-pub(super) fn read(file: &Path, text: &str, home: Option<&str>, command: &Command) -> Result<InPlace, Failure> {
+pub(super) fn read(file: &Path, text: &str, home: Option<&str>, command: &Command) -> Result<ScriptSettings, Failure> {
     let (launch, start) = start_in(file, text, Access::FILES)?;
     refuse_lost_parts(&launch, &start)?;
     let arguments = Arguments::new(&launch)?;
@@ -37,7 +37,11 @@ pub(super) fn read(file: &Path, text: &str, home: Option<&str>, command: &Comman
     }
     let variables = start.variable_notes(|name| env::var_os(name).is_some());
     let notes = start.notes.iter().cloned().chain(arguments.notes).chain(variables).chain(skipped_notes(&start));
-    Ok(InPlace { settings, config, warnings: notes.map(|note| format!("warning: {}", printable(&note))).collect() })
+    Ok(ScriptSettings {
+        settings,
+        config,
+        warnings: notes.map(|note| format!("warning: {}", printable(&note))).collect(),
+    })
 }
 
 /// Refuses what a warning in the log of a service would not make safe: flags that the operator has written down and the

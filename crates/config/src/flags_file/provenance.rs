@@ -15,7 +15,7 @@ use {
 };
 
 #[derive(Serialize, PartialEq, Debug)]
-pub struct Given {
+pub struct EffectiveFlag {
     pub flag: String,
     /// The flag's values, of which a switch has none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -34,7 +34,7 @@ pub enum Origin {
 }
 
 /// Returns the effective flags of the command line `words` with their origins, in the order of `--help`.
-pub fn provenance(words: Vec<OsString>) -> Result<Vec<Given>, Failure> {
+pub fn provenance(words: Vec<OsString>) -> Result<Vec<EffectiveFlag>, Failure> {
     let expansion = expand_on(&Machine::current(env::var("HOME").ok().as_deref()), words)?;
     let matches =
         Cli::command().try_get_matches_from(&expansion.words).map_err(|error| Failure::usage(error.to_string()))?;
@@ -56,7 +56,7 @@ pub fn provenance(words: Vec<OsString>) -> Result<Vec<Given>, Failure> {
             if SECRET_FLAGS.contains(&long) { "(hidden)".into() } else { value.to_string_lossy().into_owned() }
         };
         let values = values.into_iter().flatten().map(show).collect();
-        Some(Given { flag: long.to_owned(), values, from })
+        Some(EffectiveFlag { flag: long.to_owned(), values, from })
     });
     Ok(given.collect())
 }

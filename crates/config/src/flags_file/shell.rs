@@ -19,7 +19,7 @@ use {
     super::{
         convert::LOST_LINE,
         start::{Access, Start},
-        word::{Field, Place},
+        word::{Field, Location},
     },
     brush_parser::ast::{
         AndOr, AndOrList, CaseClauseCommand, CaseItemPostAction, Command, CompoundCommand, CompoundList,
@@ -47,7 +47,7 @@ pub struct Shell {
     pub start: Start,
     access: Access,
     script: Rc<Script>,
-    place: Place,
+    place: Location,
     functions: BTreeMap<String, Rc<Function>>,
     frame: Frame,
     /// The first command that looks like a start of the validator, but cannot be followed.
@@ -58,7 +58,7 @@ pub struct Shell {
 
 struct Function {
     script: Rc<Script>,
-    place: Place,
+    place: Location,
     body: CompoundCommand,
 }
 
@@ -73,7 +73,7 @@ struct Frame {
 
 impl Shell {
     /// Creates the script reader. `others` is the value of each variable that nothing sets.
-    pub fn new(place: &Place, others: Value, access: Access) -> Self {
+    pub fn new(place: &Location, others: Value, access: Access) -> Self {
         Self {
             state: State::new(others, place),
             start: Start::default(),
@@ -89,7 +89,7 @@ impl Shell {
     }
 
     /// Follows the text of a script file, which starts at `origin`.
-    pub fn read_file(&mut self, origin: &Place, text: &str) -> Outcome {
+    pub fn read_file(&mut self, origin: &Location, text: &str) -> Outcome {
         self.spend(text.len() * 16 + STEP * 64)?;
         self.read_script(Script::parse(origin, text, true)?)
     }
@@ -311,7 +311,7 @@ impl Shell {
     }
 
     /// Follows one round of a loop, and returns the paths that `break` out of it.
-    fn loop_body(&mut self, body: &CompoundList, cause: &Place) -> Result<Vec<State>, Failure> {
+    fn loop_body(&mut self, body: &CompoundList, cause: &Location) -> Result<Vec<State>, Failure> {
         let outer = (mem::take(&mut self.frame.broken), mem::take(&mut self.frame.continued));
         self.list(body)?;
         let continued = mem::replace(&mut self.frame.continued, outer.1);
@@ -366,7 +366,7 @@ impl Shell {
         Ok(self.state.clone())
     }
 
-    fn join(&mut self, paths: Vec<State>, cause: &Place) {
+    fn join(&mut self, paths: Vec<State>, cause: &Location) {
         for path in &paths {
             self.state.merge(path, cause);
         }

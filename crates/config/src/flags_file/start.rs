@@ -6,7 +6,7 @@ use {
         format::{Format, format_of, other_interpreter},
         shell::{Shell, Value},
         unit,
-        word::{Field, HOME, Place, Word, shortened, with_unix_lines},
+        word::{Field, HOME, Location, Word, shortened, with_unix_lines},
     },
     std::{
         collections::BTreeMap,
@@ -30,12 +30,12 @@ const REMARKS_MAX: usize = 200;
 const SHARED_VARIABLES: [&str; 4] = ["RUST_BACKTRACE", "RUST_LOG", "SOLANA_METRICS_CONFIG", "SSL_CERT_FILE"];
 
 /// Reads a file that another one names.
-pub type Open = fn(&Path) -> io::Result<String>;
+pub type ReadFile = fn(&Path) -> io::Result<String>;
 
 /// Says what the reader may find out about the machine that it runs on.
 #[derive(Clone, Copy)]
 pub struct Access {
-    pub open: Open,
+    pub open: ReadFile,
     /// Is true if tests of files and `$(nproc)` get this machine's answer, with a note.
     pub answers_here: bool,
 }
@@ -51,15 +51,15 @@ pub struct Start {
     /// The assumptions that the reader has made, and the settings that it has left out.
     pub notes: Vec<String>,
     /// The lines with flags that the old service never got.
-    pub lost_lines: Vec<Place>,
+    pub lost_lines: Vec<Location>,
     pub skipped: Vec<SkippedCommand>,
     /// The validator's environment. It has no values, because they may hold passwords.
-    variables: BTreeMap<String, Place>,
+    variables: BTreeMap<String, Location>,
 }
 
 /// The command that starts the validator.
 pub struct Launch {
-    pub place: Place,
+    pub place: Location,
     pub is_tandem: bool,
     /// The words after the program's name.
     pub words: Vec<Word>,
@@ -71,14 +71,14 @@ pub struct Launch {
 
 /// A command that the old service ran besides the validator.
 pub struct SkippedCommand {
-    pub place: Place,
+    pub place: Location,
     pub name: String,
     pub words: Vec<Arc<str>>,
 }
 
 impl Launch {
     /// Returns the start of a validator with these arguments, in an unknown folder.
-    pub fn new(place: &Place, is_tandem: bool, words: Vec<Word>) -> Self {
+    pub fn new(place: &Location, is_tandem: bool, words: Vec<Word>) -> Self {
         Self { place: place.clone(), is_tandem, words, folder: None, default_ledger: None }
     }
 
@@ -91,7 +91,7 @@ impl Launch {
 
 impl Start {
     /// Adds a note for the operator, unless it is a repeat or there are too many.
-    pub fn note(&mut self, place: &Place, note: String) {
+    pub fn note(&mut self, place: &Location, note: String) {
         let note = place.message(note);
         if self.notes.len() < REMARKS_MAX && !self.notes.contains(&note) {
             self.notes.push(note);
@@ -108,7 +108,7 @@ impl Start {
 
     /// Notes a variable that is set when the validator starts. One that the script does not export counts only if
     /// Tandem reads it, because the unit may have exported it.
-    pub fn add_variable(&mut self, name: &str, is_exported: bool, place: &Place) {
+    pub fn add_variable(&mut self, name: &str, is_exported: bool, place: &Location) {
         let is_general = ["HOME", "IFS", "LOGNAME", "PATH", "TANDEM_LEDGER", "USER"].contains(&name);
         let is_listed = is_exported && !is_general && super::word::is_variable_name(name);
         if SHARED_VARIABLES.contains(&name) || (is_listed && self.variables.len() < REMARKS_MAX) {
@@ -160,7 +160,7 @@ pub fn open_regular_file(path: &Path) -> io::Result<String> {
 
 /// Reads a file of any format but Tandem's own TOML. Nothing is executed.
 pub fn start_in(file: &Path, text: &str, access: Access) -> Result<(Launch, Start), Failure> {
-    let origin = Place::new(file, 1);
+    let origin = Location::new(file, 1);
     let (sender, receiver) = mpsc::channel();
     let reader = {
         let (origin, text) = (origin.clone(), with_unix_lines(text));
@@ -178,7 +178,7 @@ pub fn start_in(file: &Path, text: &str, access: Access) -> Result<(Launch, Star
     Ok((launch, start))
 }
 
-fn read(origin: &Place, text: &str, access: Access) -> Result<Start, Failure> {
+fn read(origin: &Location, text: &str, access: Access) -> Result<Start, Failure> {
     if let Some(at) = text.find('\0').or_else(|| text.find(HOME)) {
         return Err(origin
             .at(text[..at].matches('\n').count() + 1)

@@ -39,12 +39,12 @@ pub(super) fn check(file: &Path, taken: &str) -> Result<(), Failure> {
 /// Refuses the first line of `text` with a flag that is not among the words `taken`.
 pub(super) fn check_text(file: &Path, text: &str, taken: &str) -> Result<(), Failure> {
     let taken: BTreeSet<&str> = words_of(taken).collect();
-    let is_lost = |line: &Doubtful| {
+    let is_lost = |line: &SuspectLine| {
         // A complete new list may change values. Elsewhere a value counts too: it may be a second --etcd-endpoint.
         let counts = |word: &&str| word.starts_with("--") || !line.text.starts_with("FLAGS=");
         words_of(&line.text).filter(counts).any(|word| !taken.contains(word))
     };
-    let Some(Doubtful { number, text, why }) = doubtful_lines(text).into_iter().find(is_lost) else { return Ok(()) };
+    let Some(SuspectLine { number, text, why }) = doubtful_lines(text).into_iter().find(is_lost) else { return Ok(()) };
     let what = format!("{}:{number}: systemd does not read `{}`: {why}", file.display(), shortened(&text));
     Err(Failure::usage(what).remedy(
         "put all flags behind one FLAGS=, with a \\ at the end of each line but the last; or say --config FILE there, and write them into that file",
@@ -65,16 +65,16 @@ fn words_of(text: &str) -> impl Iterator<Item = &str> {
     words.filter(|word| !word.is_empty()).skip_while(|word| !word.starts_with('-'))
 }
 
-struct Doubtful {
+struct SuspectLine {
     number: usize,
     text: String,
     /// The reason why systemd may drop the line. It keeps such a line if it is inside quotes.
     why: &'static str,
 }
 
-fn doubtful_lines(text: &str) -> Vec<Doubtful> {
+fn doubtful_lines(text: &str) -> Vec<SuspectLine> {
     let mut doubtful = Vec::new();
-    let mut flags: Option<Doubtful> = None;
+    let mut flags: Option<SuspectLine> = None;
     let mut lines = (1..).zip(text.split('\n'));
     while let Some((number, line)) = lines.next() {
         let is_comment = |line: &str| line.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with(['#', ';']);
@@ -93,7 +93,7 @@ fn doubtful_lines(text: &str) -> Vec<Doubtful> {
         let why = match whole.trim_start().split_once('=') {
             Some(("FLAGS", _)) => {
                 let why = "a later FLAGS= takes its place";
-                doubtful.extend(flags.replace(Doubtful { number, text, why }));
+                doubtful.extend(flags.replace(SuspectLine { number, text, why }));
                 continue;
             }
             // An edited unit may use other variables.
@@ -102,7 +102,7 @@ fn doubtful_lines(text: &str) -> Vec<Doubtful> {
             _other if text.starts_with(['#', ';']) => continue,
             _other => "the line before it does not end in a \\ (with no space or carriage return behind it)",
         };
-        doubtful.push(Doubtful { number, text, why });
+        doubtful.push(SuspectLine { number, text, why });
     }
     doubtful
 }

@@ -7,9 +7,9 @@ mod syntax;
 use {
     super::{
         shell::{Shell, Value},
-        start::{Access, Launch, Open, SkippedCommand, Start},
+        start::{Access, Launch, ReadFile, SkippedCommand, Start},
         systemd,
-        word::{Field, HOME, Place, Word, is_variable_name, shortened, text_of, with_unix_lines},
+        word::{Field, HOME, Location, Word, is_variable_name, shortened, text_of, with_unix_lines},
     },
     files::Unit,
     std::{io::ErrorKind, path::Path},
@@ -22,7 +22,7 @@ const COMMAND_BYTES_MAX: usize = 1 << 20;
 const ENVIRONMENT_FILES_MAX: usize = 32;
 
 /// Reads a systemd unit, and returns how it starts the validator. `open` reads the files that it names.
-pub fn read(origin: &Place, text: &str, access: Access) -> Result<Start, Failure> {
+pub fn read(origin: &Location, text: &str, access: Access) -> Result<Start, Failure> {
     let (mut shell, open) = (Shell::new(origin, Value::Unset, access), access.open);
     let unit = Unit::load(origin, text, open, &mut shell.start)?;
     if let Some(root) = unit.last("RootDirectory").or_else(|| unit.last("RootImage")) {
@@ -58,7 +58,7 @@ pub fn read(origin: &Place, text: &str, access: Access) -> Result<Start, Failure
 }
 
 /// Reads an environment file that a unit takes its flags from as `$NAME`.
-pub fn read_flags_file(origin: &Place, text: &str, name: &str) -> Result<Start, Failure> {
+pub fn read_flags_file(origin: &Location, text: &str, name: &str) -> Result<Start, Failure> {
     let (mut start, mut flags) = (Start::default(), None);
     for variable in environment_file::variables(text) {
         match variable.name == name {
@@ -104,7 +104,7 @@ fn set_user_and_folder(unit: &Unit, shell: &mut Shell) {
 }
 
 /// Environment files win over `Environment=`, whatever their order in the unit.
-fn set_environment(unit: &Unit, shell: &mut Shell, open: Open) -> Result<(), Failure> {
+fn set_environment(unit: &Unit, shell: &mut Shell, open: ReadFile) -> Result<(), Failure> {
     let words_of = |key| unit.list(key).into_iter().map(Directive::words).collect::<Result<Vec<_>, _>>();
     for word in words_of("PassEnvironment")?.concat().iter().filter(|word| is_variable_name(&word.text)) {
         let unknown = word.place.unknown(format!("${} comes from systemd's own environment", word.text));
@@ -135,7 +135,7 @@ fn set_environment(unit: &Unit, shell: &mut Shell, open: Open) -> Result<(), Fai
     Ok(())
 }
 
-fn read_environment_file(unit: &Unit, directive: &Directive, shell: &mut Shell, open: Open) -> Result<(), Failure> {
+fn read_environment_file(unit: &Unit, directive: &Directive, shell: &mut Shell, open: ReadFile) -> Result<(), Failure> {
     let place = directive.place();
     let name = unit.resolve(directive.value.trim_start_matches('-'), &place);
     let name = text_of(&name).replace(HOME, &unit.user_home.to_string_lossy());
@@ -144,7 +144,7 @@ fn read_environment_file(unit: &Unit, directive: &Directive, shell: &mut Shell, 
     }
     match open(Path::new(&name)) {
         Ok(text) => {
-            let origin = Place::new(Path::new(&name), 1);
+            let origin = Location::new(Path::new(&name), 1);
             for variable in environment_file::variables(&with_unix_lines(&text)) {
                 let place = origin.at(variable.line);
                 shell.state.export(&variable.name, Value::text(&variable.value, &place), &place);

@@ -11,12 +11,12 @@ pub const HOME: &str = "\u{e000}";
 
 /// A line of a file. The default stands for the command line.
 #[derive(Clone, Default, PartialEq, Debug)]
-pub struct Place {
+pub struct Location {
     pub file: Option<Arc<Path>>,
     pub line: usize,
 }
 
-impl Place {
+impl Location {
     /// Returns a line of a file. The first line is 1.
     pub fn new(file: &Path, line: usize) -> Self {
         Self { file: Some(file.into()), line }
@@ -45,41 +45,41 @@ impl Place {
     }
 
     /// Returns a value that this line makes unknown for the given reason.
-    pub fn unknown(&self, why: impl fmt::Display) -> Unknown {
-        Unknown { place: self.clone(), why: why.to_string().into(), program: None }
+    pub fn unknown(&self, why: impl fmt::Display) -> UnknownValue {
+        UnknownValue { place: self.clone(), why: why.to_string().into(), program: None }
     }
 }
 
 #[derive(Clone, Debug)]
 pub struct Word {
     pub text: Arc<str>,
-    pub place: Place,
+    pub place: Location,
 }
 
 impl Word {
     /// Returns a word together with the line that it comes from.
-    pub fn new(text: &str, place: &Place) -> Self {
+    pub fn new(text: &str, place: &Location) -> Self {
         Self { text: text.into(), place: place.clone() }
     }
 }
 
 /// A value that only running the script would show. It is an error only once the flags depend on it.
 #[derive(Clone, Debug)]
-pub struct Unknown {
-    pub place: Place,
+pub struct UnknownValue {
+    pub place: Location,
     pub why: Arc<str>,
     /// The validator's file name, if the value is that program in an unknown folder.
     pub program: Option<Arc<str>>,
 }
 
-impl From<Unknown> for Failure {
-    fn from(unknown: Unknown) -> Self {
+impl From<UnknownValue> for Failure {
+    fn from(unknown: UnknownValue) -> Self {
         unknown.place.refuse(format!("the validator's flags cannot be known, because {}", unknown.why))
     }
 }
 
 /// One word of a command after expansion.
-pub type Field = Result<Word, Unknown>;
+pub type Field = Result<Word, UnknownValue>;
 
 /// Returns the text of a field, or an empty text if it is unknown.
 pub fn text_of(field: &Field) -> &str {

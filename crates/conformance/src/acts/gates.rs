@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        dice::Dice,
+        dice::ChainRng,
         gates::{can_be_pending, oracle_gates},
         world::World,
     },
@@ -15,10 +15,10 @@ use {
 };
 
 /// Activates a random gate that has no feature account yet.
-pub(crate) fn activate(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
+pub(crate) fn activate(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
     let absent: Vec<Pubkey> = oracle_gates().into_iter().filter(|id| bank.account(id).is_none()).collect();
-    let gate = dice.pick(&absent).filter(can_be_pending)?;
-    Some(create_feature_account(&world.payer(dice), &gate, bank))
+    let gate = rng.pick(&absent).filter(can_be_pending)?;
+    Some(create_feature_account(&world.payer(rng), &gate, bank))
 }
 
 /// Returns the instructions that `solana feature activate` sends.

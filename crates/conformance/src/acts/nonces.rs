@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        dice::Dice,
+        dice::ChainRng,
         world::{SOL, World, lamports},
     },
     solana_account::ReadableAccount,
@@ -16,21 +16,21 @@ use {
     tandem_types::{Hash, Pubkey},
 };
 
-pub(crate) fn create(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
-    let (from, new, authority) = (world.payer(dice), world.new_key(), world.payer(dice));
+pub(crate) fn create(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
+    let (from, new, authority) = (world.payer(rng), world.new_key(), world.payer(rng));
     world.nonces.push(new);
-    let paid = bank.minimum_balance(State::size()) + dice.amount(SOL);
+    let paid = bank.minimum_balance(State::size()) + rng.amount(SOL);
     Some(system::create_nonce_account(&from, &new, &authority, paid))
 }
 
-pub(crate) fn change(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
-    let nonce = dice.pick(&world.nonces)?;
-    let authority = read(bank, &nonce).map_or_else(|| world.payer(dice), |data| data.authority);
-    let to = world.payer(dice);
+pub(crate) fn change(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
+    let nonce = rng.pick(&world.nonces)?;
+    let authority = read(bank, &nonce).map_or_else(|| world.payer(rng), |data| data.authority);
+    let to = world.payer(rng);
     let balance = lamports(bank, &nonce);
-    Some(vec![match dice.below(5) {
+    Some(vec![match rng.below(5) {
         0 => system::withdraw_nonce_account(&nonce, &authority, &to, balance),
-        1 => system::withdraw_nonce_account(&nonce, &authority, &to, dice.amount(balance)),
+        1 => system::withdraw_nonce_account(&nonce, &authority, &to, rng.amount(balance)),
         2 => system::authorize_nonce_account(&nonce, &authority, &to),
         3 => system::upgrade_nonce_account(nonce),
         _ => system::advance_nonce_account(&nonce, &authority),
@@ -38,10 +38,10 @@ pub(crate) fn change(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<
 }
 
 /// Returns the first instruction and the blockhash for a durable nonce transaction.
-pub(crate) fn use_nonce(world: &World, dice: &mut Dice, bank: &Bank) -> Option<(Instruction, Hash)> {
-    let nonce = dice.pick(&world.nonces)?;
+pub(crate) fn use_nonce(world: &World, rng: &mut ChainRng, bank: &Bank) -> Option<(Instruction, Hash)> {
+    let nonce = rng.pick(&world.nonces)?;
     let data = read(bank, &nonce)?;
-    let authority = if dice.percent(95) { data.authority } else { world.payer(dice) };
+    let authority = if rng.percent(95) { data.authority } else { world.payer(rng) };
     Some((system::advance_nonce_account(&nonce, &authority), data.blockhash()))
 }
 

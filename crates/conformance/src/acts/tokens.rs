@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        dice::Dice,
+        dice::ChainRng,
         world::{World, lamports},
     },
     solana_instruction::{AccountMeta, Instruction},
@@ -12,34 +12,34 @@ use {
 };
 
 /// Creates a mint or a token account, which the first payer owns.
-pub(crate) fn create(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
-    let (from, new, owner) = (world.payer(dice), world.new_key(), world.payers[0]);
+pub(crate) fn create(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
+    let (from, new, owner) = (world.payer(rng), world.new_key(), world.payers[0]);
     let new_account =
         |bytes: usize| system::create_account(&from, &new, bank.minimum_balance(bytes), bytes as u64, &TOKEN);
-    if world.mints.is_empty() || dice.percent(8) {
+    if world.mints.is_empty() || rng.percent(8) {
         world.mints.push(new);
         let initialize = [&[INITIALIZE_MINT_2, 6], owner.as_ref(), &[0]].concat();
         return Some(vec![new_account(82), token(&initialize, &[AccountMeta::new(new, false)])]);
     }
-    let mint = dice.pick(&world.mints)?;
+    let mint = rng.pick(&world.mints)?;
     world.tokens.push(new);
     let initialize = [&[INITIALIZE_ACCOUNT_3], owner.as_ref()].concat();
     Some(vec![
         new_account(165),
         token(&initialize, &[AccountMeta::new(new, false), AccountMeta::new_readonly(mint, false)]),
-        token(&with_amount(MINT_TO, dice.amount(1 << 40)), &accounts(mint, new, owner)),
+        token(&with_amount(MINT_TO, rng.amount(1 << 40)), &accounts(mint, new, owner)),
     ])
 }
 
-pub(crate) fn change(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
-    let (one, other, mint) = (dice.pick(&world.tokens)?, dice.pick(&world.tokens)?, dice.pick(&world.mints)?);
+pub(crate) fn change(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
+    let (one, other, mint) = (rng.pick(&world.tokens)?, rng.pick(&world.tokens)?, rng.pick(&world.mints)?);
     let owner = world.payers[0];
-    Some(vec![match dice.below(8) {
-        0 => token(&with_amount(MINT_TO, dice.amount(1 << 40)), &accounts(mint, one, owner)),
-        1 => token(&with_amount(BURN, dice.amount(1 << 30)), &accounts(one, mint, owner)),
-        2 => token(&[CLOSE_ACCOUNT], &accounts(one, world.payer(dice), owner)),
-        3 => system::transfer(&owner, &one, dice.amount(lamports(bank, &owner) / 100)),
-        _ => token(&with_amount(TRANSFER, dice.amount(1 << 30)), &accounts(one, other, owner)),
+    Some(vec![match rng.below(8) {
+        0 => token(&with_amount(MINT_TO, rng.amount(1 << 40)), &accounts(mint, one, owner)),
+        1 => token(&with_amount(BURN, rng.amount(1 << 30)), &accounts(one, mint, owner)),
+        2 => token(&[CLOSE_ACCOUNT], &accounts(one, world.payer(rng), owner)),
+        3 => system::transfer(&owner, &one, rng.amount(lamports(bank, &owner) / 100)),
+        _ => token(&with_amount(TRANSFER, rng.amount(1 << 30)), &accounts(one, other, owner)),
     }])
 }
 

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        dice::Dice,
+        dice::ChainRng,
         world::{SOL, World, lamports},
     },
     solana_account::ReadableAccount,
@@ -19,15 +19,15 @@ use {
 };
 
 /// Votes for the parent block, if the tower in the vote account `key` allows it.
-pub(crate) fn cast(key: &Pubkey, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
+pub(crate) fn cast(key: &Pubkey, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
     let state = read(bank, key)?;
     let slot = bank.parent_slot();
     let hash = bank.slot_hash(slot)?;
     let voter = state.authorized_voters.get_authorized_voter(bank.epoch())?;
-    let now = bank.clock().unix_timestamp + dice.below(4) as i64 - 1;
+    let now = bank.clock().unix_timestamp + rng.below(4) as i64 - 1;
     // A timestamp before the previous one makes the vote fail.
-    let earliest = if dice.percent(98) { state.last_timestamp.timestamp } else { 0 };
-    let timestamp = dice.percent(70).then(|| now.max(earliest));
+    let earliest = if rng.percent(98) { state.last_timestamp.timestamp } else { 0 };
+    let timestamp = rng.percent(70).then(|| now.max(earliest));
     let tower = TowerSync { timestamp, ..next_tower(&state, slot, hash)? };
     Some(vec![vote::tower_sync(key, &voter, tower)])
 }
@@ -55,45 +55,45 @@ fn next_tower(state: &VoteStateV4, slot: Slot, hash: Hash) -> Option<TowerSync> 
     Some(TowerSync::new(lockouts, root, hash, Hash::default()))
 }
 
-pub(crate) fn change(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
-    let key = dice.pick(&world.votes)?;
+pub(crate) fn change(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
+    let key = rng.pick(&world.votes)?;
     let state = read(bank, &key)?;
     let owner = state.authorized_withdrawer;
     let (other, kind) =
-        (world.payer(dice), dice.pick(&[CommissionKind::InflationRewards, CommissionKind::BlockRevenue])?);
-    Some(vec![match dice.below(10) {
-        0 => vote::update_commission(&key, &owner, dice.below(101) as u8),
-        1 | 2 => vote::update_commission_bps(&key, &owner, kind, dice.below(10_001) as u16),
+        (world.payer(rng), rng.pick(&[CommissionKind::InflationRewards, CommissionKind::BlockRevenue])?);
+    Some(vec![match rng.below(10) {
+        0 => vote::update_commission(&key, &owner, rng.below(101) as u8),
+        1 | 2 => vote::update_commission_bps(&key, &owner, kind, rng.below(10_001) as u16),
         3 | 4 => {
-            let collector = if dice.percent(40) { key } else { world.new_key() };
+            let collector = if rng.percent(40) { key } else { world.new_key() };
             vote::update_commission_collector(&key, &owner, &collector, kind)
         }
-        5 | 6 => vote::deposit_delegator_rewards(&key, &other, dice.amount(10 * SOL)),
+        5 | 6 => vote::deposit_delegator_rewards(&key, &other, rng.amount(10 * SOL)),
         7 => {
             let identity = world.new_key();
             world.identities.push(identity);
             vote::update_validator_identity(&key, &owner, &identity)
         }
         8 => vote::authorize(&key, &owner, &other, VoteAuthorize::Voter),
-        _ => vote::withdraw(&key, &owner, dice.amount(lamports(bank, &key)), &other),
+        _ => vote::withdraw(&key, &owner, rng.amount(lamports(bank, &key)), &other),
     }])
 }
 
-pub(crate) fn create(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
-    let (from, new, identity) = (world.payer(dice), world.new_key(), world.new_key());
-    let lamports = bank.minimum_balance(VoteStateV4::size_of()) + dice.amount(200 * SOL);
+pub(crate) fn create(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
+    let (from, new, identity) = (world.payer(rng), world.new_key(), world.new_key());
+    let lamports = bank.minimum_balance(VoteStateV4::size_of()) + rng.amount(200 * SOL);
     let config = CreateVoteAccountConfig { space: VoteStateV4::size_of() as u64, with_seed: None };
     world.votes.push(new);
     world.identities.push(identity);
     let fund = system::transfer(&from, &identity, 10 * SOL);
-    if dice.percent(50) {
+    if rng.percent(50) {
         let init =
             VoteInit { node_pubkey: identity, authorized_voter: identity, authorized_withdrawer: from, commission: 7 };
         return Some([vec![fund], vote::create_account_with_config(&from, &new, &init, lamports, config)].concat());
     }
-    let bls = BlsKeypair::derive(&dice.bytes(32)).ok()?;
+    let bls = BlsKeypair::derive(&rng.bytes(32)).ok()?;
     let mut proof = bls.proof_of_possession(Some(&proof_message(&new))).to_bytes_compressed();
-    if dice.percent(10) {
+    if rng.percent(10) {
         proof[5] ^= 1;
     }
     let init = VoteInitV2 {
@@ -102,22 +102,22 @@ pub(crate) fn create(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<
         authorized_voter_bls_pubkey: bls.public.to_bytes_compressed(),
         authorized_voter_bls_proof_of_possession: proof,
         authorized_withdrawer: from,
-        inflation_rewards_commission_bps: dice.below(10_001) as u16,
-        block_revenue_commission_bps: dice.below(10_001) as u16,
+        inflation_rewards_commission_bps: rng.below(10_001) as u16,
+        block_revenue_commission_bps: rng.below(10_001) as u16,
     };
     let create = vote::create_account_with_config_v2(&from, &new, &init, &new, &from, lamports, config);
     Some([vec![fund], create].concat())
 }
 
 /// Closes a vote account, or recreates a closed one. Closing fails if the account earned credits in the last epoch.
-pub(crate) fn close(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
-    let key = dice.pick(&world.votes)?;
+pub(crate) fn close(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
+    let key = rng.pick(&world.votes)?;
     match read(bank, &key) {
         Some(state) => {
-            Some(vec![vote::withdraw(&key, &state.authorized_withdrawer, lamports(bank, &key), &world.payer(dice))])
+            Some(vec![vote::withdraw(&key, &state.authorized_withdrawer, lamports(bank, &key), &world.payer(rng))])
         }
         None => {
-            let (from, identity) = (world.payer(dice), dice.pick(&world.identities)?);
+            let (from, identity) = (world.payer(rng), rng.pick(&world.identities)?);
             let init = VoteInit {
                 node_pubkey: identity,
                 authorized_voter: identity,

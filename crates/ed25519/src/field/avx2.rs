@@ -9,11 +9,11 @@ use {
 };
 
 #[derive(Clone, Copy)]
-pub struct Four([__m256i; 10]);
+pub struct Avx2Field([__m256i; 10]);
 
 type Lanes<T> = [T; 4];
 
-field!(Four, 4, Packed, "avx2");
+field!(Avx2Field, 4, Packed, "avx2");
 
 macro_rules! sum {
     ($a:ident * $b:ident $(+ $c:ident * $d:ident)*) => {{
@@ -32,7 +32,7 @@ macro_rules! carry {
     )*};
 }
 
-impl Four {
+impl Avx2Field {
     #[target_feature(enable = "avx2")]
     #[inline]
     fn of(numbers: Lanes<Number>) -> Self {
@@ -249,7 +249,7 @@ fn split<const BITS: i32>(digit: __m256i) -> (__m256i, __m256i) {
 /// Propagates carries through limbs of up to 64 bits.
 #[target_feature(enable = "avx2")]
 #[inline]
-fn carried(mut digits: [__m256i; 10]) -> Four {
+fn carried(mut digits: [__m256i; 10]) -> Avx2Field {
     // Two independent carry chains are interleaved.
     carry!(digits: 0 4 1 5 2 6 3 7 4 8);
     let (over, rest) = split::<{ bits(9) }>(digits[9]);
@@ -257,7 +257,7 @@ fn carried(mut digits: [__m256i; 10]) -> Four {
     let by_19 = _mm256_add_epi64(_mm256_add_epi64(over, double(over)), _mm256_slli_epi64::<4>(over));
     digits[0] = _mm256_add_epi64(digits[0], by_19);
     carry!(digits: 0);
-    Four(digits)
+    Avx2Field(digits)
 }
 
 /// Joins the 64-bit lanes of `low` and `high` into one 128-bit value for each lane.
@@ -293,7 +293,7 @@ mod tests {
         std::{array, mem::transmute},
     };
 
-    impl Limbs<4, 10> for Four {
+    impl Limbs<4, 10> for Avx2Field {
         const WIDTHS: [u32; 10] = [26, 25, 26, 25, 26, 25, 26, 25, 26, 25];
 
         fn limb_max(index: usize, terms: u64) -> u64 {

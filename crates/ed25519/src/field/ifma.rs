@@ -9,13 +9,13 @@ use {
 };
 
 #[derive(Clone, Copy)]
-pub struct Eight([__m512i; 5]);
+pub struct IfmaField([__m512i; 5]);
 
 type Digits = [u64; 5];
 
-field!(Eight, 8, Digits, "avx512f" "avx512ifma");
+field!(IfmaField, 8, Digits, "avx512f" "avx512ifma");
 
-impl Eight {
+impl IfmaField {
     #[target_feature(enable = "avx512ifma")]
     #[inline]
     fn of(numbers: [Number; 8]) -> Self {
@@ -143,7 +143,7 @@ fn double(sums: &mut [__m512i; 10]) {
 /// Reduces ten limbs of up to 56 bits to five carried ones. Terms above 2^255 wrap around with a factor of 19.
 #[target_feature(enable = "avx512ifma")]
 #[inline]
-fn folded(sums: [__m512i; 10]) -> Eight {
+fn folded(sums: [__m512i; 10]) -> IfmaField {
     let mut digits = [_mm512_setzero_si512(); 5];
     for (place, digit) in digits.iter_mut().enumerate() {
         let once = sums[place + 5];
@@ -166,7 +166,7 @@ fn opaque(mut digit: __m512i) -> __m512i {
 /// Propagates carries through limbs of up to 64 bits, all in parallel.
 #[target_feature(enable = "avx512ifma")]
 #[inline]
-fn carried(long: [__m512i; 5]) -> Eight {
+fn carried(long: [__m512i; 5]) -> IfmaField {
     let mut digits = long;
     for (place, digit) in digits.iter_mut().enumerate() {
         let rest = _mm512_and_si512(*digit, _mm512_set1_epi64(DIGIT as i64));
@@ -176,7 +176,7 @@ fn carried(long: [__m512i; 5]) -> Eight {
             _ => _mm512_add_epi64(rest, over),
         };
     }
-    Eight(digits)
+    IfmaField(digits)
 }
 
 fn digits([low, high]: Number) -> Digits {
@@ -202,11 +202,11 @@ const DIGIT: u64 = (1 << BITS) - 1;
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{Field, Four, tests::Limbs},
+        super::{Avx2Field, Field, tests::Limbs},
         *,
     };
 
-    impl Limbs<8, 5> for Eight {
+    impl Limbs<8, 5> for IfmaField {
         const WIDTHS: [u32; 5] = [BITS; 5];
 
         /// Every operation of this backend carries, so a sum has the same bound as a single element.
@@ -226,7 +226,7 @@ mod tests {
     /// Tests limbs that are all at their upper bound, which random signatures never produce.
     #[test]
     fn simd_backend_needs_avx512ifma_digits_at_their_limits_give_what_the_other_vectors_give() {
-        assert!(Eight::is_available(), "this processor lacks the instructions");
+        assert!(IfmaField::is_available(), "this processor lacks the instructions");
         fn steps<F: Field<N>, const N: usize>(f: F, g: F) -> [F; 4] {
             [f.plus(&g), f.minus(&g), f.times(&g), f.square()]
         }
@@ -234,8 +234,8 @@ mod tests {
         let edges = [0, DIGIT - 18, DIGIT, limit];
         let all: Vec<Digits> = (0..1 << 10).map(|n| array::from_fn(|place| edges[n >> (2 * place) & 3])).collect();
         for (f, g) in all.iter().flat_map(|f| all.iter().step_by(11).map(move |g| (f, g))) {
-            let ours = steps::<Eight, 8>(Field::unpacked([f; 8]), Field::unpacked([g; 8]));
-            for (ours, theirs) in ours.iter().zip(steps(Four::all(number(*f)), Four::all(number(*g)))) {
+            let ours = steps::<IfmaField, 8>(Field::unpacked([f; 8]), Field::unpacked([g; 8]));
+            for (ours, theirs) in ours.iter().zip(steps(Avx2Field::all(number(*f)), Avx2Field::all(number(*g)))) {
                 assert!(Field::packed(ours)[7].iter().all(|digit| *digit <= limit), "{f:x?} {g:x?}");
                 assert_eq!(Field::numbers(ours)[7], theirs.numbers()[0], "{f:x?} {g:x?}");
             }

@@ -2,7 +2,7 @@
 //! Random signatures never reach these bounds, so an overflow there would pass every other test.
 
 use {
-    super::{Eight, Field, Four, Number},
+    super::{Avx2Field, Field, IfmaField, Number},
     num_bigint::BigUint,
     std::array,
 };
@@ -19,12 +19,12 @@ pub trait Limbs<const N: usize, const L: usize>: Field<N> {
 
 #[test]
 fn simd_backend_needs_avx2_field_matches_big_integers_at_the_limb_bounds() {
-    check_backend::<Four, 4, 10>();
+    check_backend::<Avx2Field, 4, 10>();
 }
 
 #[test]
 fn simd_backend_needs_avx512ifma_field_matches_big_integers_at_the_limb_bounds() {
-    check_backend::<Eight, 8, 5>();
+    check_backend::<IfmaField, 8, 5>();
 }
 
 /// The bounds of an operation, each as a number of reduced elements that were added up.

@@ -49,10 +49,10 @@ fn tick() -> Vec<u8> {
     encode_entries(&[Entry::after(&Hash::default(), 1, Vec::new())]).unwrap()
 }
 
-fn read(components: &[Vec<u8>]) -> Result<(Vec<MarkedPart>, bool), MarkedError> {
-    let mut reader = MarkedReader::default();
+fn read(components: &[Vec<u8>]) -> Result<(Vec<BlockComponent>, bool), BlockComponentError> {
+    let mut reader = BlockComponentReader::default();
     let parts = components.iter().map(|component| reader.read(component)).collect::<Result<_, _>>()?;
-    Ok((parts, reader.behind == Behind::Tick))
+    Ok((parts, reader.last_read == LastRead::Tick))
 }
 
 #[test]
@@ -60,8 +60,8 @@ fn a_block_is_header_entries_footer_tick() {
     let (parts, is_at_end) = read(&[header(), batch(&[1, 2]), batch(&[3]), footer(), tick()]).unwrap();
     assert!(is_at_end);
     let votes = Aggregate { signature: [5; 96], signers: vec![0, 1, 0, 1] };
-    let paid = SlotVotes { slot: 2, votes: votes.clone() };
-    let finalized = Finalized {
+    let paid = RewardCertificate { slot: 2, votes: votes.clone() };
+    let finalized = FinalCertificate {
         slot: 3,
         block: BlockId(Hash::new_from_array([6; 32])),
         votes: votes.clone(),
@@ -77,11 +77,11 @@ fn a_block_is_header_entries_footer_tick() {
     };
     let first = Header { parent: 4, parent_id: BlockId(Hash::new_from_array([9; 32])) };
     assert_eq!((first.to_component(), expected.to_component()), (header(), footer()));
-    assert_eq!(parts[0], MarkedPart::Header(first));
+    assert_eq!(parts[0], BlockComponent::Header(first));
     assert!(
-        matches!(&parts[1..3], [MarkedPart::Entries(two), MarkedPart::Entries(one)] if (two.len(), one.len()) == (2, 1))
+        matches!(&parts[1..3], [BlockComponent::Entries(two), BlockComponent::Entries(one)] if (two.len(), one.len()) == (2, 1))
     );
-    assert_eq!(parts[3], MarkedPart::Footer(Box::new(expected)));
+    assert_eq!(parts[3], BlockComponent::Footer(Box::new(expected)));
     assert!(read(&[header(), footer(), tick()]).unwrap().1, "nobody has to send anything");
     assert!(!read(&[header(), footer()]).unwrap().1);
     assert!(Footer::find(&footer()).is_some() && Footer::find(&header()).is_none());
@@ -89,7 +89,7 @@ fn a_block_is_header_entries_footer_tick() {
 
 #[test]
 fn any_other_order_is_dead() {
-    use MarkedError::*;
+    use BlockComponentError::*;
     for (components, error) in [
         (vec![batch(&[1])], NoHeader),
         (vec![footer()], NoHeader),
@@ -118,14 +118,14 @@ fn an_update_parent_marker_takes_the_place_of_the_header() {
     let bytes = marker(2, &[&[1][..], &3_u64.to_le_bytes(), &[7; 32]].concat());
     let expected = UpdateParent { parent: 3, parent_id: BlockId(Hash::new_from_array([7; 32])) };
     assert_eq!((expected.to_component(), bytes.len()), (bytes.clone(), 54));
-    let (start, found) = MarkedReader::at_update_parent(&bytes).unwrap();
+    let (start, found) = BlockComponentReader::at_update_parent(&bytes).unwrap();
     assert_eq!(found, expected);
     let mut reader = start;
     [batch(&[1]), footer(), tick()].iter().for_each(|component| drop(reader.read(component).unwrap()));
-    assert!(reader.behind == Behind::Tick);
-    assert_eq!({ start }.read(&header()), Err(MarkedError::Order));
-    assert_eq!({ start }.read(&bytes), Err(MarkedError::MisplacedUpdateParent));
-    assert_eq!(MarkedReader::at_update_parent(&header()), Err(MarkedError::Marker));
+    assert!(reader.last_read == LastRead::Tick);
+    assert_eq!({ start }.read(&header()), Err(BlockComponentError::Order));
+    assert_eq!({ start }.read(&bytes), Err(BlockComponentError::MisplacedUpdateParent));
+    assert_eq!(BlockComponentReader::at_update_parent(&header()), Err(BlockComponentError::Marker));
 }
 
 proptest! {

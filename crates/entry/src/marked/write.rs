@@ -1,6 +1,6 @@
 //! Serializes block markers for the leader (entry/src/block_component.rs). Entries and the tick use `encode_entries`.
 
-use super::{Aggregate, FOOTER, Finalized, Footer, HEADER, Header, UPDATE_PARENT, UpdateParent, VERSION};
+use super::{Aggregate, FOOTER, FinalCertificate, Footer, HEADER, Header, UPDATE_PARENT, UpdateParent, VERSION};
 
 impl Header {
     /// Serializes the header as the first component of a block.
@@ -56,7 +56,7 @@ fn marker(kind: u8, data: &[u8]) -> Vec<u8> {
     component
 }
 
-fn finalized(data: &mut Vec<u8>, finalized: &Finalized) {
+fn finalized(data: &mut Vec<u8>, finalized: &FinalCertificate) {
     data.extend(finalized.slot.to_le_bytes());
     data.extend(finalized.block.0.to_bytes());
     aggregate(data, &finalized.votes, long_length);
@@ -95,7 +95,7 @@ fn short_length(length: usize) -> Vec<u8> {
 mod tests {
     use {
         super::*,
-        crate::marked::SlotVotes,
+        crate::marked::RewardCertificate,
         proptest::prelude::*,
         tandem_types::{BlockId, Hash},
     };
@@ -108,13 +108,13 @@ mod tests {
         ) {
             let votes = Aggregate { signature: [7; 96], signers };
             let block = BlockId(Hash::new_from_array([3; 32]));
-            let paid = SlotVotes { slot: 12, votes: votes.clone() };
+            let paid = RewardCertificate { slot: 12, votes: votes.clone() };
             let notarized = has[1].then(|| votes.clone());
             let footer = Footer {
                 bank_hash: Hash::new_from_array([1; 32]),
                 time_ns: u64::MAX - 5,
                 agent: agent.to_vec(),
-                finalized: has[0].then_some(Finalized { slot: 15, block, votes, notarized }),
+                finalized: has[0].then_some(FinalCertificate { slot: 15, block, votes, notarized }),
                 skipped: has[2].then(|| paid.clone()),
                 notarized: has[3].then_some((block, paid)),
             };

@@ -16,7 +16,7 @@ fn rules(history: &StakeHistory) -> PointRules<'_> {
         history,
         math: StakeMath { new_rate_activation_epoch: None },
         adjust_delegations_for_rent: false,
-        earned_under: EarnedUnder::Tower,
+        reward_mode: RewardMode::Tower,
     }
 }
 
@@ -76,7 +76,7 @@ fn typical_points() {
 
 #[test]
 fn credits_after_an_alpenglow_marker_do_not_count() {
-    let vote = vote(&[(0, 5, 0), FIRST_OF_ALPENGLOW, (1, 9, 5)]);
+    let vote = vote(&[(0, 5, 0), ALPENGLOW_MARKER, (1, 9, 5)]);
     assert_eq!(redeem(&staked(1, 0), &vote, 0, 1, 1), Some((5, 0, 5)));
 }
 
@@ -119,9 +119,9 @@ fn delegations_shrink_to_what_rent_leaves() {
 fn credits_of_alpenglow_are_lamports_that_delegators_share() {
     let (history, vote_key) = (StakeHistory::default(), test_accounts::key(9));
     let closing_stakes = HashMap::from([(vote_key, 400)]);
-    let under = |tower_slots| EarnedUnder::Alpenglow { closing_stakes: &closing_stakes, tower_slots, slots: 100 };
+    let under = |tower_slots| RewardMode::Alpenglow { closing_stakes: &closing_stakes, tower_slots, slots: 100 };
     let pay = |tower_slots, stake: &Stake, credits: &[(Epoch, u64, u64)], bps, value: &PointValue| {
-        let rules = PointRules { rewarded_epoch: 5, earned_under: under(tower_slots), ..rules(&history) };
+        let rules = PointRules { rewarded_epoch: 5, reward_mode: under(tower_slots), ..rules(&history) };
         let redeemed = rules.redeem(stake, &vote(credits), bps, value, RICH);
         redeemed.map(|redeemed| (redeemed.staker_lamports, redeemed.voter_lamports, redeemed.stake.credits_observed))
     };
@@ -132,7 +132,7 @@ fn credits_of_alpenglow_are_lamports_that_delegators_share() {
     assert_eq!(pay(0, &staked(100, 40), &[(4, 50, 0)], 0, &value), None);
     assert_eq!(pay(0, &staked(100, 50), &[(5, 53, 50)], 0, &value), Some((0, 0, 53)));
     // In this migration epoch, one of 100 slots ran under Tower BFT, so points share 1 % of the inflation.
-    let change = [(5, 50, 0), FIRST_OF_ALPENGLOW, (5, 850, 50)];
+    let change = [(5, 50, 0), ALPENGLOW_MARKER, (5, 850, 50)];
     let value = PointValue { rewards: 1_000_000, points: 100 * 50 };
     assert_eq!(pay(1, &staked(100, 0), &change, 0, &value), Some((10_000 + 200, 0, 850)));
 }

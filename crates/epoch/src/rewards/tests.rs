@@ -65,7 +65,7 @@ impl Case {
             snapshot_votes: snapshot,
             features,
             rent: &rent,
-            earned_under: EarnedUnder::Tower,
+            reward_mode: RewardMode::Tower,
         })
     }
 }
@@ -106,7 +106,7 @@ fn by_stake_and_credits() {
 /// A V5 vote account's reward uses its credits and its most recently set commission.
 #[test]
 fn a_vote_account_of_the_fifth_layout_earns_as_others_do() {
-    let older = VoteAccount::parse(&v5_data()).unwrap().in_v4().unwrap();
+    let older = VoteAccount::parse(&v5_data()).unwrap().to_v4().unwrap();
     let [new, old] = [v5_data(), older]
         .map(|vote| case(&[(1, vote), (10, delegating(1, 3_000))]).calculate(1_000_000, FEATURES, None));
     assert_eq!((new.stake_lamports, new.commissions[&key(3)].lamports), (876_600, 123_400));
@@ -228,7 +228,7 @@ fn a_delegation_without_vote_account_is_only_adjusted() {
             snapshot_votes: None,
             features: FEATURES,
             rent: &Rent::default(),
-            earned_under: EarnedUnder::Tower,
+            reward_mode: RewardMode::Tower,
         },
         calculation.point_value,
     );

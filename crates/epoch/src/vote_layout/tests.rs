@@ -153,7 +153,7 @@ fn v5_by_hand() {
         last_timestamp: BlockTimestamp { slot: 129, timestamp: 1_790_000_000 },
     };
     assert_eq!(state, wanted);
-    let older = VoteAccount::parse(&account).unwrap().in_v4().unwrap();
+    let older = VoteAccount::parse(&account).unwrap().to_v4().unwrap();
     assert_eq!(VoteState::parse(older.data()).unwrap(), VoteState { version: VoteStateVersion::V4, ..wanted });
 
     // All ones in these fields mean no vote and no root.
@@ -192,7 +192,7 @@ fn a_damaged_v5_is_no_vote_account() {
     ] {
         let mut bad = good.clone();
         bad.data_as_mut_slice()[at] = byte;
-        let error = VoteAccountError::Layout(VoteLayoutError::Fifth(what));
+        let error = VoteAccountError::Layout(VoteLayoutError::InvalidV5(what));
         assert_eq!(VoteAccount::parse(&bad).unwrap_err(), error, "{byte} at {at}");
     }
     let none = |at: usize| {
@@ -202,7 +202,7 @@ fn a_damaged_v5_is_no_vote_account() {
         data[160..240].fill(0);
         VoteAccount::parse(&bad).unwrap_err()
     };
-    assert_eq!(none(152), VoteAccountError::Layout(VoteLayoutError::Fifth("no commission")));
+    assert_eq!(none(152), VoteAccountError::Layout(VoteLayoutError::InvalidV5("no commission")));
     for bytes in [4, 950, 952, 3762] {
         let mut data = good.data().to_vec();
         data.resize(bytes, 0);

@@ -10,7 +10,7 @@
 
 use {
     super::{EpochCredits, LandedVote, Reader, VoteLayoutError, VoteState, VoteStateVersion},
-    crate::votes::FIRST_OF_ALPENGLOW,
+    crate::votes::ALPENGLOW_MARKER,
     solana_vote_interface::{
         authorized_voters::AuthorizedVoters,
         state::{self, Lockout, VoteStateV4},
@@ -19,7 +19,7 @@ use {
 };
 
 /// Returns whether the data has the size and tag of V5.
-pub fn is_named(data: &[u8]) -> bool {
+pub fn has_size_and_tag(data: &[u8]) -> bool {
     data.len() == BYTES && data.starts_with(&(VoteStateVersion::V5 as u32).to_le_bytes())
 }
 
@@ -88,7 +88,7 @@ fn commission(reader: &mut Reader<'_>, count: u32) -> Result<u16, VoteLayoutErro
     let epochs: Vec<Epoch> = list(reader, count, 4, 8, Reader::u64)?;
     let basis_points = list(reader, count, 4, 2, Reader::u16)?;
     ensure(epochs.is_sorted_by(|a, b| a < b), "commissions out of order")?;
-    let last = basis_points.last().ok_or(VoteLayoutError::Fifth("no commission"))?;
+    let last = basis_points.last().ok_or(VoteLayoutError::InvalidV5("no commission"))?;
     Ok(WHOLE_BPS.min(*last))
 }
 
@@ -101,7 +101,7 @@ fn list<'a, T>(
     mut read: impl FnMut(&mut Reader<'a>) -> Result<T, VoteLayoutError>,
 ) -> Result<Vec<T>, VoteLayoutError> {
     let free = usize::try_from(count).ok().and_then(|count| room.checked_sub(count));
-    let free = free.ok_or(VoteLayoutError::Fifth("a longer list than it has room for"))?;
+    let free = free.ok_or(VoteLayoutError::InvalidV5("a longer list than it has room for"))?;
     let items = (free..room).map(|_| read(reader)).collect::<Result<_, _>>()?;
     zeros(reader, free * bytes)?;
     Ok(items)
@@ -119,7 +119,7 @@ fn slot(reader: &mut Reader<'_>) -> Result<Option<Slot>, VoteLayoutError> {
 
 /// Returns whether each entry continues the previous one's total, apart from at most one Alpenglow migration marker.
 fn follow_one_another(sums: &[EpochCredits]) -> bool {
-    let is_mark = |sum: &EpochCredits| (sum.epoch, sum.credits, sum.previous) == FIRST_OF_ALPENGLOW;
+    let is_mark = |sum: &EpochCredits| (sum.epoch, sum.credits, sum.previous) == ALPENGLOW_MARKER;
     let follows =
         |a: &EpochCredits, b: &EpochCredits| is_mark(a) || is_mark(b) || a.epoch < b.epoch && a.credits == b.previous;
     sums.is_sorted_by(follows) && sums.iter().filter(|sum| is_mark(sum)).count() <= 1
@@ -134,7 +134,7 @@ fn is_on_earth(place: [i32; 3]) -> bool {
 }
 
 fn ensure(holds: bool, otherwise: &'static str) -> Result<(), VoteLayoutError> {
-    holds.then_some(()).ok_or(VoteLayoutError::Fifth(otherwise))
+    holds.then_some(()).ok_or(VoteLayoutError::InvalidV5(otherwise))
 }
 
 const BYTES: usize = 951;

@@ -16,7 +16,7 @@ use {
     },
     tandem_fence::{
         kv::{Compare, KeyValue, Op, Revision, Txn, TxnReply},
-        memory::Memory,
+        memory::MemoryKv,
     },
     tokio::{sync::oneshot, time},
     tonic::{Request, Response, Status, codegen::BoxStream},
@@ -67,8 +67,8 @@ impl State {
 }
 
 /// The simulated cluster's real state, with the revisions at which each value was written.
-pub struct Truth {
-    store: Memory,
+pub struct ClusterState {
+    store: MemoryKv,
     /// The index of the newest entry in the Raft log.
     index: u64,
     restores: u32,
@@ -92,12 +92,12 @@ pub enum Space {
     Exceeded,
 }
 
-pub type Cluster = Arc<Mutex<Truth>>;
+pub type Cluster = Arc<Mutex<ClusterState>>;
 
 /// Creates an empty simulated cluster.
 pub fn cluster() -> Cluster {
-    let (store, leases) = (Memory::new(STORE_ID), Leases::default());
-    Arc::new(Mutex::new(Truth {
+    let (store, leases) = (MemoryKv::new(STORE_ID), Leases::default());
+    Arc::new(Mutex::new(ClusterState {
         store,
         index: FIRST_ENTRIES,
         restores: 0,
@@ -108,11 +108,11 @@ pub fn cluster() -> Cluster {
 }
 
 /// Locks the cluster's state.
-pub fn truth(cluster: &Cluster) -> MutexGuard<'_, Truth> {
+pub fn truth(cluster: &Cluster) -> MutexGuard<'_, ClusterState> {
     cluster.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Truth {
+impl ClusterState {
     /// Restores the cluster from a backup of its current data, which starts a new Raft log.
     pub fn restore(&mut self, token: Token) {
         self.store.store_id += u64::from(token == Token::Another);

@@ -21,7 +21,7 @@ async fn distant_world(local: usize, commit: Duration) -> World {
 /// Writes and reads in turn for `seconds`. Returns how many calls failed, and how many each member answered.
 async fn work(world: &World, seconds: u64) -> (usize, Vec<u64>) {
     let members = world.client.members();
-    let answered = || members.iter().map(|member| member.figures().answers.read().count());
+    let answered = || members.iter().map(|member| member.metrics().answers.read().count());
     let before: Vec<u64> = answered().collect();
     let (end, mut failed) = (Instant::now() + Duration::from_secs(seconds), 0);
     while Instant::now() < end {

@@ -134,9 +134,9 @@ impl Link {
 }
 
 /// The simulated network, in which port `n` reaches the member at index `n - 1`.
-pub struct Wires(pub Vec<Arc<Link>>);
+pub struct ModelNetwork(pub Vec<Arc<Link>>);
 
-impl Network for Wires {
+impl Network for ModelNetwork {
     fn connect<'a>(&'a self, address: &'a Address) -> Connecting<'a> {
         match self.0.get(usize::from(address.port) - 1) {
             Some(link) => Box::pin(link.clone().connect()),

@@ -34,7 +34,7 @@ fn leaf() -> Leaf {
 }
 
 /// Returns a root certificate, an intermediate one, and a client certificate that the intermediate has signed.
-fn chain() -> (String, String, crate::authority::Issued) {
+fn chain() -> (String, String, crate::authority::IssuedCertificate) {
     let named = |name: &str| {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -69,7 +69,7 @@ fn a_chain_is_put_in_order_and_what_it_lacks_is_named() {
 }
 
 #[test]
-fn what_cannot_be_used_is_named_with_the_line_that_mends_it() {
+fn what_cannot_be_used_is_named_with_the_line_that_fixes_it() {
     let client = Authority::create("root", 9).unwrap().0.issue(&leaf()).unwrap();
     let (cert, key) = (Path::new("cert.pem"), Path::new("key.pem"));
     let refused = |certificate: &[u8], secret: &[u8]| pair((cert, certificate), (key, secret)).unwrap_err().to_string();

@@ -7,7 +7,7 @@ use {
     tandem_identity::{SignedTowerVote, SignedVotes, VoteSigner},
     tandem_role::event::Event as RoleEvent,
     tandem_tower_storage::{Claim, LeaderSlotClaim, RecordError},
-    tandem_types::{Pubkey, Slot, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot},
 };
 
 /// Why a vote that the voter has decided was not sent.
@@ -22,10 +22,10 @@ pub enum MissedVote<'a> {
 }
 
 /// Performs the voting driver's effects. No method waits for the store. An error ends the node.
-pub trait PromisePort {
+pub trait VotingIo {
     /// Reads the monotonic clock.
-    fn now(&mut self) -> Tick;
-    /// Hands a request to the store worker. Its result must come back as `PromiseInput::Completed`.
+    fn now(&mut self) -> MonoTime;
+    /// Hands a request to the store worker. Its result must come back as `VotingInput::Completed`.
     fn submit(&mut self, request: StoreRequest) -> Result<(), Failure>;
     /// Returns the authorized voter for a Tower vote in `slot`, by the tip's view of the vote account.
     fn authorized_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<Pubkey>;
@@ -36,11 +36,11 @@ pub trait PromisePort {
     /// Writes Alpenglow votes to the release log, then sends them to all voters.
     fn send_votes(&mut self, votes: &SignedVotes) -> Result<(), Failure>;
     /// Sends an event to the role driver.
-    fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
     /// Gives the role driver the store's answer to a successful claim of the identity.
     fn claimed(&mut self, claim: Claim) -> Result<(), Failure>;
     /// Sends an input to the voter. Each vote request with an id is answered exactly once.
-    fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure>;
+    fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure>;
     /// Gives the producer the claim that it has asked for, or tells it that there is none.
     fn answer_slot(&mut self, slot: Slot, claim: Option<LeaderSlotClaim>) -> Result<(), Failure>;
     /// Counts a refusal of the store.
@@ -48,5 +48,5 @@ pub trait PromisePort {
     /// Counts a vote that was not sent.
     fn missed(&mut self, why: MissedVote<'_>);
     /// Measures a vote that has just been sent: when its block was frozen, when it was queued, and the store's time.
-    fn vote_took(&mut self, frozen_at: Tick, queued_at: Tick, record: Duration);
+    fn vote_took(&mut self, frozen_at: MonoTime, queued_at: MonoTime, record: Duration);
 }

@@ -9,7 +9,7 @@ use {
     },
     std::collections::VecDeque,
     tandem_tower_storage::BATCH_DECISIONS_MAX,
-    tandem_types::{Slot, Tick},
+    tandem_types::{MonoTime, Slot},
     tandem_vote::Decision,
 };
 
@@ -22,7 +22,7 @@ pub(super) struct Queue {
 
 pub(super) struct QueuedVotes {
     pub order: VoteRequest,
-    pub queued_at: Tick,
+    pub queued_at: MonoTime,
 }
 
 pub(super) struct QueuedTowerVote {
@@ -44,7 +44,7 @@ pub(super) struct Write {
     pub votes: Vec<QueuedVotes>,
 }
 
-pub(super) enum Next {
+pub(super) enum NextRequest {
     Write(Write),
     /// A Tower vote is a transaction of its own: its voter decides the next one only after the answer.
     TowerVote(QueuedTowerVote),
@@ -78,7 +78,7 @@ impl Queue {
     }
 
     /// Removes and returns what the store should do next.
-    pub fn next(&mut self) -> Option<Next> {
+    pub fn next(&mut self) -> Option<NextRequest> {
         if !std::mem::take(&mut self.is_read_overdue)
             && let Some(next) = self.next_write()
         {
@@ -86,13 +86,13 @@ impl Queue {
             return Some(next);
         }
         match self.items.pop_front()? {
-            Item::Task(task) => Some(Next::Task(task)),
+            Item::Task(task) => Some(NextRequest::Task(task)),
             Item::Slots(_) | Item::Votes(_) | Item::TowerVote(_) => unreachable!("a write would have been taken"),
         }
     }
 
     /// Takes the writes that come before the first command that is not a read.
-    fn next_write(&mut self) -> Option<Next> {
+    fn next_write(&mut self) -> Option<NextRequest> {
         let barrier = self.items.iter().position(|item| matches!(item, Item::Task(_)) && !item.is_read());
         let mut rest = self.items.split_off(barrier.unwrap_or(self.items.len()));
         let mut write = Write::default();
@@ -106,11 +106,11 @@ impl Queue {
         let next = if write.slots.is_empty() && write.votes.is_empty() {
             let at = self.items.iter().position(|item| matches!(item, Item::TowerVote(_)));
             match at.and_then(|at| self.items.remove(at)) {
-                Some(Item::TowerVote(vote)) => Some(Next::TowerVote(vote)),
+                Some(Item::TowerVote(vote)) => Some(NextRequest::TowerVote(vote)),
                 Some(_) | None => None,
             }
         } else {
-            Some(Next::Write(write))
+            Some(NextRequest::Write(write))
         };
         self.items.append(&mut rest);
         next

@@ -4,13 +4,13 @@ mod rig;
 
 use {super::*, crate::upcoming::UpcomingSlots, rig::Rig, tandem_role::event::ReadId, tandem_types::Slot};
 
-fn upcoming(slots: impl IntoIterator<Item = Slot>, current: Slot) -> PromiseInput {
+fn upcoming(slots: impl IntoIterator<Item = Slot>, current: Slot) -> VotingInput {
     let slot_time = Duration::from_millis(200);
-    PromiseInput::UpcomingSlots(UpcomingSlots { slots: slots.into_iter().collect(), current, step: 4, slot_time })
+    VotingInput::UpcomingSlots(UpcomingSlots { slots: slots.into_iter().collect(), current, step: 4, slot_time })
 }
 
-fn read() -> PromiseInput {
-    PromiseInput::Store(StoreCommand::Read { read: ReadId(1) })
+fn read() -> VotingInput {
+    VotingInput::Store(StoreCommand::Read { read: ReadId(1) })
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn everything_that_waits_shares_the_next_transaction_with_claims_first() {
     rig.skip(Some(0), &[1]);
     rig.skip(Some(1), &[2]);
     rig.skip(Some(2), &[3]);
-    rig.tell(PromiseInput::ClaimSlot(4));
+    rig.notify_monitor(VotingInput::ClaimSlot(4));
     assert_eq!(rig.finish_request(), ["sent [1]", "released", "recorded 0"]);
     assert_eq!(
         rig.finish_request(),
@@ -51,7 +51,7 @@ fn a_burst_of_votes_is_split_into_transactions_that_etcd_takes() {
 fn votes_overtake_a_read_once() {
     let mut rig = Rig::owner();
     rig.skip(Some(0), &[1]);
-    rig.tell(read());
+    rig.notify_monitor(read());
     rig.skip(Some(1), &[2]);
     rig.finish_request();
     rig.skip(Some(2), &[3]);
@@ -65,7 +65,7 @@ fn a_halt_waits_for_earlier_votes_and_refuses_later_ones() {
     let mut rig = Rig::owner();
     rig.skip(Some(0), &[1]);
     rig.skip(Some(1), &[2]);
-    rig.tell(PromiseInput::Store(StoreCommand::HaltVotes));
+    rig.notify_monitor(VotingInput::Store(StoreCommand::HaltVotes));
     rig.skip(Some(2), &[3]);
     rig.finish_request();
     assert_eq!(rig.finish_request(), ["sent [2]", "released", "recorded 1", "settled", "refused 2"]);
@@ -74,15 +74,15 @@ fn a_halt_waits_for_earlier_votes_and_refuses_later_ones() {
 #[test]
 fn a_slot_that_was_claimed_ahead_needs_no_store() {
     let mut rig = Rig::owner();
-    rig.tell(upcoming((4..8).chain(12..16), 0));
+    rig.notify_monitor(upcoming((4..8).chain(12..16), 0));
     assert!(rig.finish_all().is_empty());
     // The store hangs on this vote.
     rig.skip(Some(0), &[3]);
-    (4..8).for_each(|slot| rig.tell(PromiseInput::ClaimSlot(slot)));
+    (4..8).for_each(|slot| rig.notify_monitor(VotingInput::ClaimSlot(slot)));
     assert_eq!(rig.events(), ["claim 4", "claim 5", "claim 6", "claim 7"]);
-    rig.tell(PromiseInput::ClaimSlot(12));
+    rig.notify_monitor(VotingInput::ClaimSlot(12));
     assert!(rig.events().is_empty(), "with a fast store only the next window is claimed ahead");
-    rig.tell(PromiseInput::ClaimSlot(4));
+    rig.notify_monitor(VotingInput::ClaimSlot(4));
     let answers = rig.finish_all();
     assert_eq!(answers[answers.len() - 2..], ["no claim 4", "claim 12"]);
 }
@@ -90,8 +90,8 @@ fn a_slot_that_was_claimed_ahead_needs_no_store() {
 #[test]
 fn a_slot_that_is_asked_for_while_it_is_being_claimed_is_answered_once() {
     let mut rig = Rig::owner();
-    rig.tell(upcoming(4..8, 4));
-    rig.tell(PromiseInput::ClaimSlot(4));
+    rig.notify_monitor(upcoming(4..8, 4));
+    rig.notify_monitor(VotingInput::ClaimSlot(4));
     assert_eq!(rig.finish_request(), ["claim 4"]);
     assert!(rig.is_idle());
 }
@@ -99,18 +99,18 @@ fn a_slot_that_is_asked_for_while_it_is_being_claimed_is_answered_once() {
 #[test]
 fn a_planned_handover_gives_back_the_slots_that_were_not_begun() {
     let mut old = Rig::owner();
-    old.tell(upcoming(4..12, 4));
+    old.notify_monitor(upcoming(4..12, 4));
     old.finish_all();
-    [4, 5].into_iter().for_each(|slot| old.tell(PromiseInput::ClaimSlot(slot)));
+    [4, 5].into_iter().for_each(|slot| old.notify_monitor(VotingInput::ClaimSlot(slot)));
     let unused = old.pop_claim();
-    old.tell(PromiseInput::ReturnClaims(vec![unused]));
-    old.tell(PromiseInput::Store(StoreCommand::HaltVotes));
-    old.tell(PromiseInput::Store(StoreCommand::Release { reason: "test".into() }));
+    old.notify_monitor(VotingInput::ReturnClaims(vec![unused]));
+    old.notify_monitor(VotingInput::Store(StoreCommand::HaltVotes));
+    old.notify_monitor(VotingInput::Store(StoreCommand::Release { reason: "test".into() }));
     old.finish_all();
 
     let mut new = old.successor();
-    new.tell(upcoming(4..12, 4));
-    [4, 5, 11].into_iter().for_each(|slot| new.tell(PromiseInput::ClaimSlot(slot)));
+    new.notify_monitor(upcoming(4..12, 4));
+    [4, 5, 11].into_iter().for_each(|slot| new.notify_monitor(VotingInput::ClaimSlot(slot)));
     assert_eq!(new.finish_all(), ["no claim 4", "claim 5", "claim 11"]);
 }
 
@@ -118,12 +118,12 @@ fn a_planned_handover_gives_back_the_slots_that_were_not_begun() {
 fn after_a_pause_of_the_process_a_slot_needs_a_new_write() {
     for is_in_flight in [false, true] {
         let mut rig = Rig::owner();
-        rig.tell(upcoming(4..8, 4));
+        rig.notify_monitor(upcoming(4..8, 4));
         if !is_in_flight {
             rig.finish_all();
         }
-        rig.tell(PromiseInput::ReturnClaims(Vec::new()));
-        rig.tell(PromiseInput::ClaimSlot(4));
+        rig.notify_monitor(VotingInput::ReturnClaims(Vec::new()));
+        rig.notify_monitor(VotingInput::ClaimSlot(4));
         assert!(rig.events().is_empty());
         if is_in_flight {
             assert!(rig.finish_request().is_empty());
@@ -135,26 +135,26 @@ fn after_a_pause_of_the_process_a_slot_needs_a_new_write() {
 #[test]
 fn a_fenced_owner_hands_out_no_claim_that_it_made_ahead() {
     let mut old = Rig::owner();
-    old.tell(upcoming(4..8, 4));
+    old.notify_monitor(upcoming(4..8, 4));
     old.finish_all();
     let _new = old.successor();
     old.skip(Some(0), &[3]);
     assert_eq!(old.finish_all(), ["fenced", "refused 0"]);
-    old.tell(PromiseInput::ClaimSlot(4));
+    old.notify_monitor(VotingInput::ClaimSlot(4));
     assert_eq!(old.events(), ["no claim 4"]);
 }
 
 #[test]
 fn after_a_planned_handover_each_window_belongs_to_one_machine() {
     let mut old = Rig::owner();
-    old.tell(upcoming(4..12, 0));
+    old.notify_monitor(upcoming(4..12, 0));
     old.finish_all();
     let mut new = old.successor_by_handover();
     old.skip(Some(0), &[3]);
-    old.tell(PromiseInput::Store(StoreCommand::HaltVotes));
+    old.notify_monitor(VotingInput::Store(StoreCommand::HaltVotes));
     assert_eq!(old.finish_all(), ["fenced", "refused 0", "settled"]);
     for (rig, expected) in [(&mut old, ["claim 7", "no claim 8"]), (&mut new, ["no claim 7", "claim 8"])] {
-        [7, 8].into_iter().for_each(|slot| rig.tell(PromiseInput::ClaimSlot(slot)));
+        [7, 8].into_iter().for_each(|slot| rig.notify_monitor(VotingInput::ClaimSlot(slot)));
         assert_eq!(rig.finish_all(), expected);
     }
 }

@@ -1,13 +1,13 @@
 //! Signs and sends the votes that the store has recorded, and answers for those that it has not.
 
 use {
-    super::{MissedVote, PromisePort, PromiseShell, VoteTiming, queue::QueuedVotes},
+    super::{MissedVote, VoteTiming, VotingDriver, VotingIo, queue::QueuedVotes},
     crate::voter::{VoteRequestId, VoterInput},
     tandem_env::exit::Failure,
-    tandem_identity::{HashedVotes, Signing},
+    tandem_identity::{HashedVotes, SigningResult},
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{PromisedTowerVote, PromisedVotes, RecordError},
-    tandem_types::{Slot, Tick},
+    tandem_tower_storage::{RecordError, RecordedTowerVote, RecordedVotes},
+    tandem_types::{MonoTime, Slot},
 };
 
 /// The data that all vote requests of one successful write share.
@@ -16,58 +16,58 @@ pub(super) struct CompletedWrite {
     /// The highest slot in the vote history after the write.
     pub newest_vote: Option<Slot>,
     /// When the result arrived.
-    pub at: Tick,
+    pub at: MonoTime,
 }
 
-impl<P: PromisePort> PromiseShell<P> {
+impl<P: VotingIo> VotingDriver<P> {
     /// Finishes one Alpenglow vote request.
     pub(super) fn release_votes(
         &mut self,
         request: QueuedVotes,
-        promised: Result<PromisedVotes, RecordError>,
+        proof: Result<RecordedVotes, RecordError>,
         write: &CompletedWrite,
     ) -> Result<(), Failure> {
         let QueuedVotes { order, queued_at } = request;
-        let promised = match promised {
-            Ok(promised) => promised,
+        let proof = match proof {
+            Ok(proof) => proof,
             Err(error) => {
                 self.report(&error)?;
                 return self.refuse_for(order.id, &error);
             }
         };
-        let newest = promised.votes().iter().map(|vote| vote.slot()).max();
-        let unsigned = self.sign_and_send(&promised, newest, &write.hashed)?;
+        let newest = proof.votes().iter().map(|vote| vote.slot()).max();
+        let unsigned = self.sign_and_send(&proof, newest, &write.hashed)?;
         if unsigned.is_none() {
             self.note_latency(VoteTiming { frozen_at: order.frozen_at, queued_at }, write.at);
         }
         if let Some(slot) = newest.filter(|_| order.id.is_some()) {
-            self.port.tell_role(RoleEvent::Recorded { slot })?;
+            self.io.send_to_role(RoleEvent::Recorded { slot })?;
         }
         // An owner whose newest votes do not go out is of no use, however often it repeats old ones.
         let is_current = order.id.is_some() || newest >= write.newest_vote;
         if is_current {
-            self.tell_outcome(unsigned, order.id.is_some())?;
+            self.report_outcome(unsigned, order.id.is_some())?;
         }
-        order.id.map_or(Ok(()), |id| self.port.tell_voter(VoterInput::Answered { id, recorded: true }))
+        order.id.map_or(Ok(()), |id| self.io.send_to_voter(VoterInput::Answered { id, recorded: true }))
     }
 
     /// Sends every vote that can be signed. Returns the reason if the one for slot `newest` cannot.
     fn sign_and_send(
         &mut self,
-        promised: &PromisedVotes,
+        proof: &RecordedVotes,
         newest: Option<Slot>,
         hashed: &HashedVotes,
     ) -> Result<Option<String>, Failure> {
         let (Some(permit), Some(vote_account)) = (&self.permit, self.vote_account) else {
             return Ok(Some(NOT_OWNER.to_owned()));
         };
-        let port = &mut self.port;
-        let voter_of = |slot| port.vote_signer(&vote_account, slot);
-        let unsigned = match self.keys.sign_votes(promised, permit, voter_of, hashed) {
-            Ok(Signing { signed, unsigned }) => {
+        let io = &mut self.io;
+        let voter_of = |slot| io.vote_signer(&vote_account, slot);
+        let unsigned = match self.keys.sign_votes(proof, permit, voter_of, hashed) {
+            Ok(SigningResult { signed, unsigned }) => {
                 if !signed.is_empty() {
-                    self.port.send_votes(&signed)?;
-                    self.port.tell_voter(VoterInput::Signed(signed))?;
+                    self.io.send_votes(&signed)?;
+                    self.io.send_to_voter(VoterInput::Signed(signed))?;
                 }
                 unsigned.into_iter().max_by_key(|(slot, _)| *slot)
             }
@@ -81,29 +81,29 @@ impl<P: PromisePort> PromiseShell<P> {
     /// Finishes a recorded Tower vote. The voter must count it whether or not it can be signed.
     pub(super) fn release_tower_vote(
         &mut self,
-        promised: PromisedTowerVote,
+        proof: RecordedTowerVote,
         slot: Slot,
         timing: VoteTiming,
     ) -> Result<(), Failure> {
-        let recorded_at = self.port.now();
-        self.port.tell_role(RoleEvent::Recorded { slot })?;
-        let voter = self.port.authorized_voter(&promised.decision().vote_account, slot);
+        let recorded_at = self.io.now();
+        self.io.send_to_role(RoleEvent::Recorded { slot })?;
+        let voter = self.io.authorized_voter(&proof.decision().vote_account, slot);
         let signed = match (&self.permit, voter) {
             (Some(permit), Some(voter)) => {
-                self.keys.sign_tower_vote(promised, permit, &voter).map_err(|refusal| refusal.to_string())
+                self.keys.sign_tower_vote(proof, permit, &voter).map_err(|refusal| refusal.to_string())
             }
             (Some(_), None) => Err("the vote account has no authorized voter for this epoch".to_owned()),
             (None, _) => Err(NOT_OWNER.to_owned()),
         };
         match signed {
             Ok(signed) => {
-                self.port.send_tower_vote(signed)?;
+                self.io.send_tower_vote(signed)?;
                 self.note_latency(timing, recorded_at);
-                self.tell_outcome(None, true)
+                self.report_outcome(None, true)
             }
             Err(reason) => {
                 tracing::warn!(slot, "the vote is recorded but not signed: {reason}");
-                self.tell_outcome(Some(reason), true)
+                self.report_outcome(Some(reason), true)
             }
         }
     }
@@ -112,7 +112,7 @@ impl<P: PromisePort> PromiseShell<P> {
     pub(super) fn refuse_for(&mut self, id: Option<VoteRequestId>, error: &RecordError) -> Result<(), Failure> {
         // Without a permit the role driver already knows that the term has ended.
         if self.permit.is_some() {
-            self.port.tell_role(RoleEvent::VoteUnreleased { reason: error.to_string() })?;
+            self.io.send_to_role(RoleEvent::VoteUnreleased { reason: error.to_string() })?;
         }
         self.refuse(id, MissedVote::Refused(error))
     }
@@ -120,23 +120,23 @@ impl<P: PromisePort> PromiseShell<P> {
     /// Answers a vote request that is not recorded. Nobody waits for a request without an id.
     pub(super) fn refuse(&mut self, id: Option<VoteRequestId>, why: MissedVote<'_>) -> Result<(), Failure> {
         let Some(id) = id else { return Ok(()) };
-        self.port.missed(why);
-        self.port.tell_voter(VoterInput::Answered { id, recorded: false })
+        self.io.missed(why);
+        self.io.send_to_voter(VoterInput::Answered { id, recorded: false })
     }
 
     /// Tells the role driver whether a recorded vote has gone out. `unsigned` is the reason if it has not.
-    fn tell_outcome(&mut self, unsigned: Option<String>, is_new: bool) -> Result<(), Failure> {
-        let Some(reason) = unsigned else { return self.port.tell_role(RoleEvent::VoteReleased) };
+    fn report_outcome(&mut self, unsigned: Option<String>, is_new: bool) -> Result<(), Failure> {
+        let Some(reason) = unsigned else { return self.io.send_to_role(RoleEvent::VoteReleased) };
         if is_new {
-            self.port.missed(MissedVote::NotSigned);
+            self.io.missed(MissedVote::NotSigned);
         }
-        self.port.tell_role(RoleEvent::VoteUnreleased { reason })
+        self.io.send_to_role(RoleEvent::VoteUnreleased { reason })
     }
 
     /// The wait for an earlier write counts as the store's time.
-    fn note_latency(&mut self, timing: VoteTiming, recorded_at: Tick) {
+    fn note_latency(&mut self, timing: VoteTiming, recorded_at: MonoTime) {
         if let Some(frozen_at) = timing.frozen_at {
-            self.port.vote_took(frozen_at, timing.queued_at, recorded_at.since(timing.queued_at));
+            self.io.vote_took(frozen_at, timing.queued_at, recorded_at.since(timing.queued_at));
         }
     }
 }

@@ -2,21 +2,21 @@
 //! standby when the policy says so.
 
 use {
-    super::{RolePort, RoleShell},
-    crate::{errand::Errand, orders::FailoverInput},
+    super::{RoleDriver, RoleIo},
+    crate::{errand::BackgroundRequest, orders::FailoverInput},
     std::{fmt::Display, time::Duration},
     tandem_env::exit::Failure,
     tandem_fence::{
         hints::{HoldRecord, PresenceRecord, ReleaseCause, SharedHealth},
-        protocol::Pulse,
+        protocol::PairActivity,
     },
     tandem_role::{
         auto::{AutoConfig, BEAT_EVERY, Monitor, Observation, StoreLatency},
-        event::{Candidate, Event, OwnerSign, RoleState},
+        event::{Candidate, Event, OwnerHeartbeat, RoleState},
         policy::{Decision, Wait},
     },
-    tandem_tower_storage::SignOfLife,
-    tandem_types::{Slot, Tick, UnixMillis},
+    tandem_tower_storage::HeartbeatStatus,
+    tandem_types::{MonoTime, Slot, UnixMillis},
 };
 
 /// The settings for heartbeats and automatic failover. They exist only with a shared store and a known identity.
@@ -29,7 +29,7 @@ pub struct AutoSetup {
 }
 
 /// A standby's assessment of whether it would take over automatically.
-pub struct Outlook {
+pub struct PromotionOutlook {
     /// The decision as text: "would promote …" or "would not promote: …".
     pub explained: String,
     /// The number of automatic promotions left in the hourly budget.
@@ -63,14 +63,14 @@ pub struct Fitness {
 }
 
 #[derive(Default)]
-pub(super) struct Auto {
+pub(super) struct AutoFailover {
     setup: Option<AutoSetup>,
     monitor: Option<Monitor>,
     hold: Option<HoldRecord>,
     /// When `hold` was known to be current. A read that was sent earlier must not replace it.
-    hold_at: Tick,
+    hold_at: MonoTime,
     /// The latest read of the owner and the presence records, and when it was sent.
-    pulse: Option<(Tick, Pulse)>,
+    pulse: Option<(MonoTime, PairActivity)>,
     fitness: Fitness,
     own_latency: StoreLatency,
     /// The largest latency that another machine reports.
@@ -78,10 +78,10 @@ pub(super) struct Auto {
     /// The larger of this machine's latency and the others'.
     latency: Duration,
     /// The newest heartbeat that the watch has delivered, with its time of arrival.
-    beat: Option<(Tick, OwnerSign)>,
+    beat: Option<(MonoTime, OwnerHeartbeat)>,
     /// The number of this owner's last heartbeat, and when the next one is due.
-    heart: Option<(u64, Tick)>,
-    presence_at: Tick,
+    heart: Option<(u64, MonoTime)>,
+    presence_at: MonoTime,
     presence_as: Option<RoleState>,
 }
 
@@ -94,7 +94,7 @@ const BEAT_FRESH: Duration = Duration::from_secs(2);
 /// etcd's leader may have died with the owner. A probe waits for the election, and is answered right after it.
 const ELECTION_MAX: Duration = Duration::from_secs(2);
 
-impl Auto {
+impl AutoFailover {
     pub(super) fn new(setup: Option<AutoSetup>) -> Self {
         Self { setup, ..Self::default() }
     }
@@ -102,18 +102,18 @@ impl Auto {
     /// Notes that this node releases the identity with this text for the audit log.
     pub(super) fn note_release(&mut self, reason: &str) {
         if ReleaseCause::parse(reason) != ReleaseCause::Failure {
-            self.tell(Monitor::note_handback);
+            self.notify_monitor(Monitor::note_handback);
         }
     }
 
     /// Passes evidence to the monitor, which exists only with `--failover auto`.
-    fn tell(&mut self, note: impl FnOnce(&mut Monitor)) {
+    fn notify_monitor(&mut self, note: impl FnOnce(&mut Monitor)) {
         if let Some(monitor) = &mut self.monitor {
             note(monitor);
         }
     }
 
-    fn note_pulse(&mut self, asked: Tick, pulse: &Pulse) {
+    fn note_pulse(&mut self, asked: MonoTime, pulse: &PairActivity) {
         if asked >= self.hold_at {
             (self.hold, self.hold_at) = (pulse.hold.as_ref().map(|hold| hold.value.clone()), asked);
         }
@@ -127,9 +127,9 @@ impl Auto {
     }
 }
 
-impl RoleShell {
+impl RoleDriver {
     /// Returns the content of the owner's last heartbeat, if that is recent.
-    pub fn owner_sign(&self, now: Tick) -> Option<OwnerSign> {
+    pub fn owner_heartbeat(&self, now: MonoTime) -> Option<OwnerHeartbeat> {
         let fresh_for = BEAT_FRESH + 2 * self.auto.latency;
         self.auto.beat.filter(|(at, _)| now.since(*at) < fresh_for).map(|(_, sign)| sign)
     }
@@ -140,7 +140,7 @@ impl RoleShell {
     }
 
     /// Returns the latest read of the owner and the presence records, and when it was sent.
-    pub fn pulse(&self) -> Option<(Tick, &Pulse)> {
+    pub fn pulse(&self) -> Option<(MonoTime, &PairActivity)> {
         self.auto.pulse.as_ref().map(|(asked, pulse)| (*asked, pulse))
     }
 
@@ -150,38 +150,45 @@ impl RoleShell {
     }
 
     /// Returns true if the hourly budget keeps this standby from replacing the owner.
-    pub fn is_held_back_by_budget(&self, now: Tick, wall: UnixMillis) -> bool {
+    pub fn is_held_back_by_budget(&self, now: MonoTime, wall: UnixMillis) -> bool {
         self.machine.is_standing_by()
             && self.decide(now, self.hold(wall).is_some()).0 == Decision::Wait(Wait::BudgetSpent)
     }
 
     /// Handles an observation from the store's watch or from a background request.
-    pub fn hint(&mut self, now: Tick, input: FailoverInput, port: &mut impl RolePort) -> Result<(), Failure> {
+    pub fn hint(&mut self, now: MonoTime, input: FailoverInput, io: &mut impl RoleIo) -> Result<(), Failure> {
         match input {
-            FailoverInput::Sign(revision) => self.auto.tell(|monitor| monitor.note_write(now, revision)),
-            FailoverInput::Beat(beat) => {
-                self.auto.beat = Some((now, OwnerSign { term: beat.term, tip: beat.tip, finalizes: beat.finalizes }));
-                self.auto.tell(|monitor| monitor.note_beat(&beat));
+            FailoverInput::OwnerWrite(revision) => {
+                self.auto.notify_monitor(|monitor| monitor.note_write(now, revision))
             }
-            FailoverInput::Owner { record, revision } => self.auto.tell(|it| it.note_owner(now, &record, revision)),
-            FailoverInput::Released { term, cause } => self.auto.tell(|monitor| monitor.note_release(term, cause)),
-            FailoverInput::Link { peer, is_up } => self.auto.tell(|monitor| monitor.note_link(peer, is_up)),
+            FailoverInput::Beat(beat) => {
+                self.auto.beat =
+                    Some((now, OwnerHeartbeat { term: beat.term, tip: beat.tip, finalizes: beat.finalizes }));
+                self.auto.notify_monitor(|monitor| monitor.note_beat(&beat));
+            }
+            FailoverInput::Owner { record, revision } => {
+                self.auto.notify_monitor(|it| it.note_owner(now, &record, revision))
+            }
+            FailoverInput::Released { term, cause } => {
+                self.auto.notify_monitor(|monitor| monitor.note_release(term, cause))
+            }
+            FailoverInput::Link { peer, is_up } => self.auto.notify_monitor(|monitor| monitor.note_link(peer, is_up)),
             FailoverInput::Hold(hold) => (self.auto.hold, self.auto.hold_at) = (Some(*hold), now),
             FailoverInput::Written { asked } => self.auto.own_latency.note(now.since(asked)),
-            FailoverInput::Looked { asked, pulse } => {
+            FailoverInput::Polled { asked, pulse } => {
                 self.auto.note_pulse(asked, &pulse);
-                self.auto.tell(|monitor| monitor.note_read(now, &pulse));
+                self.auto.notify_monitor(|monitor| monitor.note_read(now, &pulse));
             }
             FailoverInput::Probed { asked, pulse } => {
                 pulse.iter().for_each(|pulse| self.auto.note_pulse(asked, pulse));
-                self.auto.tell(|monitor| monitor.note_probe(asked, now, pulse.as_deref()));
+                self.auto.notify_monitor(|monitor| monitor.note_probe(asked, now, pulse.as_deref()));
             }
             // A refused heartbeat of an earlier term proves nothing about the current one.
             FailoverInput::BeatFenced { term, by, successor } if self.machine.term() == Some(term) => {
                 if successor.is_some() {
-                    self.event(now, Event::OwnerChanged(successor), port)?;
+                    self.event(now, Event::OwnerChanged(successor), io)?;
                 }
-                return self.event(now, Event::RecordFenced { by }, port);
+                return self.event(now, Event::RecordFenced { by }, io);
             }
             FailoverInput::BeatFenced { .. } => {}
         }
@@ -190,13 +197,13 @@ impl RoleShell {
 
     /// Sends the heartbeat, presence record or probe that is due, and promotes this node if it is time to. It must be
     /// called often, and at `next_deadline`.
-    pub fn keep_watch(&mut self, now: Tick, port: &mut impl RolePort) -> Result<(), Failure> {
+    pub fn poll_failover(&mut self, now: MonoTime, io: &mut impl RoleIo) -> Result<(), Failure> {
         let Some(setup) = &self.auto.setup else { return Ok(()) };
         let config = setup.config.clone();
         self.auto.latency = self.auto.own_latency.usual().max(self.auto.others_latency);
         self.machine.set_store_latency(self.auto.latency);
-        self.beat(now, self.chain.tip, port);
-        self.announce_presence(now, port);
+        self.beat(now, self.chain.tip, io);
+        self.announce_presence(now, io);
         let Some(config) = config else { return Ok(()) };
         let monitor = self.auto.monitor.get_or_insert_with(|| Monitor::new(config, now));
         monitor.update(now, &self.chain, &self.votes, self.auto.latency);
@@ -205,53 +212,53 @@ impl RoleShell {
         }
         if let Some(term) = monitor.probe_due(now) {
             let deadline = self.auto.own_latency.call_deadline() + ELECTION_MAX;
-            let presence = Box::new(self.presence(now, port));
-            if !port.errand(Errand::Probe { asked: now, deadline, presence, term }) {
-                self.auto.tell(|monitor| monitor.note_probe(now, now, None));
+            let presence = Box::new(self.presence(now, io));
+            if !io.request(BackgroundRequest::Probe { asked: now, deadline, presence, term }) {
+                self.auto.notify_monitor(|monitor| monitor.note_probe(now, now, None));
             }
         }
-        self.promote_if_due(now, port)
+        self.promote_if_due(now, io)
     }
 
-    fn announce_presence(&mut self, now: Tick, port: &mut impl RolePort) {
+    fn announce_presence(&mut self, now: MonoTime, io: &mut impl RoleIo) {
         let role = self.machine.role();
         let is_due = now >= self.auto.presence_at;
         if is_due || self.auto.presence_as != Some(role) {
-            let presence = Box::new(self.presence(now, port));
-            port.errand(Errand::Announce { asked: now, presence });
+            let presence = Box::new(self.presence(now, io));
+            io.request(BackgroundRequest::Announce { asked: now, presence });
             self.auto.presence_as = Some(role);
         }
         if is_due {
-            port.errand(Errand::Look { asked: now });
+            io.request(BackgroundRequest::Poll { asked: now });
             self.auto.presence_at = now + PRESENCE_EVERY.max(3 * self.auto.own_latency.usual()).min(PRESENCE_EVERY_MAX);
         }
     }
 
     /// Returns what the policy wants, and the evidence for it.
-    fn decide(&self, now: Tick, is_held: bool) -> (Decision, Option<Observation>) {
+    fn decide(&self, now: MonoTime, is_held: bool) -> (Decision, Option<Observation>) {
         let seen = self.auto.monitor.as_ref().and_then(|it| it.observe(now, is_held, self.auto.fitness.is_unfit));
         let Some((record, observed)) = seen else { return (Decision::Wait(Wait::NoOwner), None) };
         (self.machine.decide(now, Some(record), Some(observed)), Some(observed))
     }
 
-    fn promote_if_due(&mut self, now: Tick, port: &mut impl RolePort) -> Result<(), Failure> {
-        let decided = self.decide(now, self.hold(port.wall_clock()).is_some());
+    fn promote_if_due(&mut self, now: MonoTime, io: &mut impl RoleIo) -> Result<(), Failure> {
+        let decided = self.decide(now, self.hold(io.wall_clock()).is_some());
         let (Decision::Claim(reason) | Decision::Ask(reason), Some(observed)) = decided else { return Ok(()) };
         if !reason.is_automatic() || !self.machine.may_try(now) {
             return Ok(());
         }
-        let candidate = port.candidate(None);
+        let candidate = io.candidate(None);
         let (None, Some(monitor)) = (self.objection_to_promotion(&candidate), &mut self.auto.monitor) else {
             return Ok(());
         };
         monitor.note_promotion(now, &observed);
         tracing::warn!("automatic failover: the owner of term {} {}: taking over", observed.term, monitor.evidence());
-        port.count("automatic_promotions");
-        self.event(now, Event::Promote { reason, observed, candidate }, port)
+        io.count("automatic_promotions");
+        self.event(now, Event::Promote { reason, observed, candidate }, io)
     }
 
     /// Sends a heartbeat from the claim on, whatever the chain does. The standbys compare its tip with their own.
-    fn beat(&mut self, now: Tick, tip: Slot, port: &mut impl RolePort) {
+    fn beat(&mut self, now: MonoTime, tip: Slot, io: &mut impl RoleIo) {
         let Some(claim) = self.claim.as_ref().filter(|claim| self.machine.term() == Some(claim.term)) else {
             self.auto.heart = None;
             return;
@@ -260,11 +267,16 @@ impl RoleShell {
         if now >= due_at {
             let beat = last + 1;
             self.auto.heart = Some((beat, now + BEAT_EVERY));
-            let beater = claim.beater.clone();
+            let heartbeat_writer = claim.heartbeat_writer.clone();
             let may_vote = self.machine.may_vote(now);
             let finalizes = self.chain.root_advancing;
-            let sign = SignOfLife { beat, tip, may_vote, finalizes };
-            port.errand(Errand::Beat { asked: now, deadline: self.auto.own_latency.call_deadline(), beater, sign });
+            let sign = HeartbeatStatus { beat, tip, may_vote, finalizes };
+            io.request(BackgroundRequest::Beat {
+                asked: now,
+                deadline: self.auto.own_latency.call_deadline(),
+                heartbeat_writer,
+                sign,
+            });
         }
     }
 
@@ -274,11 +286,11 @@ impl RoleShell {
 
     /// Returns why this standby could not take over. `by_hand` describes it with the key that `set-identity` brings,
     /// which does not help a standby that is meant to take over by itself.
-    pub fn takeover_objection(&self, by_hand: &Candidate, port: &impl RolePort) -> Option<String> {
+    pub fn takeover_objection(&self, by_hand: &Candidate, io: &impl RoleIo) -> Option<String> {
         if self.machine.term().is_some() {
             None
         } else if self.auto.monitor.is_some() {
-            self.objection_to_promotion(&port.candidate(None))
+            self.objection_to_promotion(&io.candidate(None))
         } else {
             self.machine.objection_to_itself(by_hand)
         }
@@ -289,15 +301,15 @@ impl RoleShell {
         let identity = self.machine.identity()?;
         let said =
             || format!("the keypair of identity {identity} is not on this machine; add it with `authorized-voter add`");
-        (!self.vault.knows_identity(&identity)).then(said)
+        (!self.keyring.knows_identity(&identity)).then(said)
     }
 
     /// Returns whether and why this node would promote itself, or `None` without `--failover auto`.
-    pub fn outlook(&self, now: Tick, port: &impl RolePort) -> Option<Outlook> {
+    pub fn outlook(&self, now: MonoTime, io: &impl RoleIo) -> Option<PromotionOutlook> {
         let monitor = self.auto.monitor.as_ref()?;
-        let is_held = self.hold(port.wall_clock()).is_some();
+        let is_held = self.hold(io.wall_clock()).is_some();
         let refusal = |reason: &dyn Display| format!("would not promote: {reason}");
-        let explained = match (self.decide(now, is_held), self.objection_to_promotion(&port.candidate(None))) {
+        let explained = match (self.decide(now, is_held), self.objection_to_promotion(&io.candidate(None))) {
             _ if !self.machine.is_standing_by() => refusal(&"this node is not standing by"),
             _ if is_held => refusal(&Wait::Held),
             (_, Some(objection)) => refusal(&objection),
@@ -309,7 +321,7 @@ impl RoleShell {
                 format!("would promote now: {}", reason.text())
             }
         };
-        Some(Outlook {
+        Some(PromotionOutlook {
             explained,
             promotions_left: monitor.promotions_left(now),
             owner_silent_for: monitor.silent_for(),
@@ -317,18 +329,18 @@ impl RoleShell {
     }
 
     /// Returns the presence record that this machine would write now.
-    pub fn presence(&self, now: Tick, port: &impl RolePort) -> PresenceRecord {
+    pub fn presence(&self, now: MonoTime, io: &impl RoleIo) -> PresenceRecord {
         let (host, version) =
             self.auto.setup.as_ref().map(|setup| (setup.host.clone(), setup.version.clone())).unwrap_or_default();
         PresenceRecord {
             host,
             version,
             role: self.machine.role().to_string(),
-            identity: self.vault.node().pubkey().to_string(),
+            identity: self.keyring.node().pubkey().to_string(),
             tip: self.chain.tip,
             caught_up: self.is_caught_up(),
-            auto: self.outlook(now, port).map(|outlook| outlook.explained),
-            at: port.wall_clock(),
+            auto: self.outlook(now, io).map(|outlook| outlook.explained),
+            at: io.wall_clock(),
             problems: self.auto.fitness.problems.clone(),
             is_unfit: self.auto.fitness.is_unfit,
             asks_for_handover: self.auto.fitness.asks_for_handover || self.is_owner_far_behind(),
@@ -357,7 +369,7 @@ impl RoleShell {
         status.slots_behind <= self.machine.caught_up_slots_max() && (status.root_advancing || status.root_needs_us)
     }
 
-    pub(super) fn auto_deadline(&self, now: Tick) -> Option<Tick> {
+    pub(super) fn auto_deadline(&self, now: MonoTime) -> Option<MonoTime> {
         self.auto.setup.as_ref()?;
         let heart = self.auto.heart.map(|(_, due_at)| due_at);
         let standing_by = self.machine.is_standing_by();

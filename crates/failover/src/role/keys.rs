@@ -1,12 +1,12 @@
 //! Holds the keypair that comes with `set-identity` until the request is answered.
 
 use {
-    super::RoleShell,
-    tandem_role::event::{RefusedKind, RequestId},
+    super::RoleDriver,
+    tandem_role::event::{RefusalKind, RequestId},
     tandem_types::{Keypair, Signer},
 };
 
-impl RoleShell {
+impl RoleDriver {
     /// Keeps the keypair of a request that the role machine has not refused at once.
     pub(super) fn keep_key(&mut self, request: RequestId, keypair: Keypair) {
         let identity = keypair.pubkey();
@@ -15,17 +15,17 @@ impl RoleShell {
         }
         if self.machine.identity() != Some(identity) {
             self.standby_keys.insert(request, keypair);
-        } else if self.vault.identity() != Some(identity) {
-            self.brought = Some((request, self.vault.exchange_identity(keypair)));
+        } else if self.keyring.identity() != Some(identity) {
+            self.brought = Some((request, self.keyring.exchange_identity(keypair)));
         }
     }
 
     /// Puts the earlier key back after a refusal. It keeps the new key if the claim was not answered, because that
     /// claim may have succeeded.
-    pub(super) fn settle_key(&mut self, request: RequestId, refused: Option<RefusedKind>) {
+    pub(super) fn settle_key(&mut self, request: RequestId, refused: Option<RefusalKind>) {
         let Some((_, before)) = self.brought.take_if(|(brought_by, _)| *brought_by == request) else { return };
-        if refused.is_some_and(|kind| kind != RefusedKind::Unresolved) {
-            self.vault.put_back_identity(before);
+        if refused.is_some_and(|kind| kind != RefusalKind::Unresolved) {
+            self.keyring.put_back_identity(before);
         }
     }
 }

@@ -2,13 +2,13 @@
 
 use {
     super::{OpenedStore, StoreResult, StoreWorker},
-    crate::orders::{NotVouched, Reply, StoreCommand, Vouch},
+    crate::orders::{RecoveryOverride, RecoveryRefusal, Reply, StoreCommand},
     tandem_env::exit::{Failure, Status},
     tandem_fence::{
         hints::{NoteRecord, ReleaseCause},
         records::IntentRecord,
     },
-    tandem_role::event::{Event as RoleEvent, RefusedKind, StoreCall, StoreFacts},
+    tandem_role::event::{Event as RoleEvent, RefusalKind, StoreCall, StoreFacts},
     tandem_tower_storage::{Claim, ClaimError, ClaimRequest, StoreError, StoreSnapshot},
     tandem_types::{Pubkey, Slot},
 };
@@ -58,7 +58,9 @@ impl StoreWorker {
                 Ok(()) => RoleEvent::Released,
                 Err(error) => RoleEvent::ReleaseFailed { reason: error.to_string() },
             },
-            StoreCommand::Vouch { vouch, reply } => return self.vouch(&vouch, reply),
+            StoreCommand::RecoveryOverride { recovery_override, reply } => {
+                return self.recovery_override(&recovery_override, reply);
+            }
             StoreCommand::File(command) => {
                 let (Some(open), Some(files)) = (&mut self.open, &mut self.files) else { return StoreResult::Done };
                 return StoreResult::Answered { event: None, answer: files.command(&mut open.store, command) };
@@ -143,22 +145,28 @@ impl StoreWorker {
     }
 
     /// Performs `failover recover`: the operator ends a quarantine, as far as what this machine has seen allows it.
-    fn vouch(&mut self, vouch: &Vouch, reply: Reply<Result<bool, NotVouched>>) -> StoreResult {
+    fn recovery_override(
+        &mut self,
+        recovery_override: &RecoveryOverride,
+        reply: Reply<Result<bool, RecoveryRefusal>>,
+    ) -> StoreResult {
         let (at, by) = ((self.setup.wall_clock)(), self.setup.owner.host.clone());
         let note = |what: String| NoteRecord { at, by, what };
-        let done = match (self.store(), vouch) {
-            (None, _) => Err(NotVouched::NoStore),
-            (Some(store), Vouch::Store) => store.trust().map(|_| true).map_err(NotVouched::Store),
-            (Some(store), Vouch::NoTower { slot, voted_since }) => {
+        let done = match (self.store(), recovery_override) {
+            (None, _) => Err(RecoveryRefusal::NoStore),
+            (Some(store), RecoveryOverride::Store) => store.trust().map(|_| true).map_err(RecoveryRefusal::Store),
+            (Some(store), RecoveryOverride::NoTower { slot, voted_since }) => {
                 let note = note(format!("recover: the store's tower was forgotten after slot {slot}"));
-                store.forget_tower(*slot, *voted_since, &note).map_err(NotVouched::Tower)
+                store.forget_tower(*slot, *voted_since, &note).map_err(RecoveryRefusal::Tower)
             }
-            (Some(store), Vouch::LastVote(slot)) => {
+            (Some(store), RecoveryOverride::LastVote(slot)) => {
                 let note = note(format!("recover: the last vote was for slot {slot}, by a person's word"));
-                store.begin_after(*slot, &note).map(|()| false).map_err(NotVouched::Tower)
+                store.begin_after(*slot, &note).map(|()| false).map_err(RecoveryRefusal::Tower)
             }
         };
-        let event = done.is_ok().then_some(RoleEvent::StoreVouched { tower_forgotten: !matches!(vouch, Vouch::Store) });
+        let event = done.is_ok().then_some(RoleEvent::StoreRecovered {
+            tower_forgotten: !matches!(recovery_override, RecoveryOverride::Store),
+        });
         StoreResult::Answered { event, answer: Box::new(move || reply(done)) }
     }
 }
@@ -169,7 +177,7 @@ fn no_store(call: StoreCall) -> RoleEvent {
 
 fn not_opened(identity: Pubkey, failure: &Failure) -> RoleEvent {
     let is_lost = failure.status == Status::StoreLost;
-    let kind = if is_lost { RefusedKind::StoreUnavailable } else { RefusedKind::WrongStore };
+    let kind = if is_lost { RefusalKind::StoreUnavailable } else { RefusalKind::WrongStore };
     let remedy = failure.remedy.as_deref().map_or(String::new(), |remedy| format!(" — {remedy}"));
     RoleEvent::StoreNotOpened { identity, kind, reason: format!("{}{remedy}", failure.what) }
 }

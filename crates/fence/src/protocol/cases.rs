@@ -3,7 +3,7 @@
 use {
     super::*,
     crate::{
-        memory::Memory,
+        memory::MemoryKv,
         records::{Nonce, Preference},
     },
     tandem_types::{Hash, UnixMillis},
@@ -43,7 +43,7 @@ fn tower(slot: u64, id: u8) -> Vec<u8> {
 }
 
 /// Makes node `id` the owner with a claim based on `view`.
-fn claim(store: &mut Memory, id: u8, view: &StoreView) -> Held {
+fn claim(store: &mut MemoryKv, id: u8, view: &StoreView) -> Ownership {
     let claim = Claim::new(&keys(), request(id, view));
     match claim.interpret(&store.apply(claim.txn())).unwrap() {
         ClaimOutcome::Claimed(claimed) => claimed.held,
@@ -54,7 +54,7 @@ fn claim(store: &mut Memory, id: u8, view: &StoreView) -> Held {
 /// An owner that was paused during a takeover can write nothing when it resumes.
 #[test]
 fn a_paused_owner_wakes_up_fenced() {
-    let mut store = Memory::new(1);
+    let mut store = MemoryKv::new(1);
     let old = claim(&mut store, 1, &StoreView::empty());
     assert_eq!(old.fence.term, Term(1));
     let look = ReadAll::new(&keys());
@@ -62,26 +62,26 @@ fn a_paused_owner_wakes_up_fenced() {
     let new = claim(&mut store, 2, &view);
     assert_eq!(new.fence.term, Term(2));
 
-    let mut knowledge = Knowledge::default();
+    let mut seen_revision = SeenRevision::default();
     let vote = RecordTowerVote::new(&keys(), &old, tower(1, 1));
     let reply = store.apply(vote.txn());
-    let fault = InFlight::new(vote).handle(&mut knowledge, Ok(reply)).expect_err("fenced");
+    let fault = PendingOperation::new(vote).handle(&mut seen_revision, Ok(reply)).expect_err("fenced");
     assert!(fault.to_string().contains("term 2 belongs to node2"), "{fault}");
 
     let slot = ClaimLeaderSlot::new(&keys(), &old, 5, Nonce(1));
     let reply = store.apply(slot.txn());
-    assert!(matches!(InFlight::new(slot).handle(&mut knowledge, Ok(reply)), Err(Fault::Fenced { .. })));
+    assert!(matches!(PendingOperation::new(slot).handle(&mut seen_revision, Ok(reply)), Err(Fault::Fenced { .. })));
     assert!(!store.entries.contains_key(&keys().tower()) && !store.entries.contains_key(&keys().window()));
 
     // The watermark never goes down, not even for the claim of a slot that was given back.
-    let held = Held { watermark: Some(9), ..new };
+    let held = Ownership { watermark: Some(9), ..new };
     assert_eq!([8, 9, 10].map(|slot| ClaimLeaderSlot::new(&keys(), &held, slot, Nonce(2)).watermark()), [9, 9, 10]);
 }
 
 /// etcd is restored from a backup, and then written to until the revisions match by chance.
 #[test]
 fn revisions_reused_by_a_restored_store_do_not_pass_for_ours() {
-    let mut store = Memory::new(1);
+    let mut store = MemoryKv::new(1);
     let backup = store.clone();
     let ours = claim(&mut store, 1, &StoreView::empty());
     store = backup;
@@ -90,13 +90,13 @@ fn revisions_reused_by_a_restored_store_do_not_pass_for_ours() {
     let vote = RecordTowerVote::new(&keys(), &ours, tower(1, 1));
     let reply = store.apply(vote.txn());
     assert!(!reply.succeeded, "it would write over their votes");
-    let fault = InFlight::new(vote).handle(&mut Knowledge::default(), Ok(reply)).expect_err("not ours");
+    let fault = PendingOperation::new(vote).handle(&mut SeenRevision::default(), Ok(reply)).expect_err("not ours");
     assert!(matches!(fault, Fault::Fenced { owner: Some(owner) } if owner.instance == instance(2)));
 }
 
 #[test]
 fn a_foreign_tower_under_our_own_claim_is_quarantined() {
-    let mut store = Memory::new(1);
+    let mut store = MemoryKv::new(1);
     let view = StoreView::empty();
     let claim = Claim::new(&keys(), request(1, &view));
     let reply = store.apply(claim.txn());
@@ -104,13 +104,14 @@ fn a_foreign_tower_under_our_own_claim_is_quarantined() {
     store.apply(&Txn { then: vec![Op::Put { key: keys().tower(), value: b"by hand".to_vec() }], ..Txn::default() });
     let vote = RecordTowerVote::new(&keys(), &claimed.held, tower(1, 1));
     let reply = store.apply(vote.txn());
-    let fault = InFlight::new(vote).handle(&mut Knowledge::default(), Ok(reply)).expect_err("not what we wrote");
+    let fault =
+        PendingOperation::new(vote).handle(&mut SeenRevision::default(), Ok(reply)).expect_err("not what we wrote");
     assert!(matches!(fault, Fault::Quarantined(Quarantine::ForeignWrite { key: "tower", .. })), "{fault}");
 }
 
 #[test]
 fn a_refused_claim_changes_nothing_and_tells_who_won() {
-    let mut store = Memory::new(1);
+    let mut store = MemoryKv::new(1);
     let view = StoreView::empty();
     let first = Claim::new(&keys(), request(1, &view));
     let second = Claim::new(&keys(), request(2, &view));
@@ -124,7 +125,7 @@ fn a_refused_claim_changes_nothing_and_tells_who_won() {
 
 #[test]
 fn intents_are_for_the_owner_that_was_read() {
-    let mut store = Memory::new(1);
+    let mut store = MemoryKv::new(1);
     let view = StoreView::empty();
     let claim = Claim::new(&keys(), request(1, &view));
     let reply = store.apply(claim.txn());

@@ -2,8 +2,8 @@
 
 use {
     super::{
-        Fault, Fence, Held, Operation, Quarantine, Shape, StoreView, Succession, Versioned, claimed, get, get_all, raw,
-        record, unchanged, view_of,
+        Fault, Fence, Operation, Ownership, Quarantine, ReadLayout, StoreView, Succession, Versioned, claimed, get,
+        get_all, raw, record, unchanged, view_of,
         votes::{HistoryView, all_windows, votes_of},
     },
     crate::{
@@ -56,20 +56,20 @@ pub struct ClaimOptions {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClaimOutcome {
-    Claimed(Box<Claimed>),
+    Claimed(Box<GrantedClaim>),
     /// The owner changed since it was read: nothing was claimed.
     Refused(Box<StoreView>),
 }
 
 /// The result of a successful claim: the fence, and the records that only the new owner can now change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Claimed {
-    pub held: Held,
-    pub found: Found,
+pub struct GrantedClaim {
+    pub held: Ownership,
+    pub found: ClaimedRecords,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Found {
+pub struct ClaimedRecords {
     pub tower: Option<Versioned<Vec<u8>>>,
     pub window: Option<Versioned<WindowRecord>>,
     pub votes: Option<Versioned<HistoryHead>>,
@@ -88,7 +88,7 @@ pub struct Claim {
     owner: OwnerRecord,
     account: Option<AccountRecord>,
     log: LogRecord,
-    shape: Shape,
+    shape: ReadLayout,
     /// The index of the first read in the transaction's reply.
     reads_at: usize,
     /// The prefix of the vote history's windows.
@@ -167,7 +167,7 @@ impl Claim {
             owner,
             account,
             log,
-            shape: Shape::of(keys),
+            shape: ReadLayout::of(keys),
             reads_at,
             windows: keys.vote_windows(),
         }
@@ -188,15 +188,15 @@ impl Claim {
         self.account.as_ref()
     }
 
-    fn claimed(&self, owner_revision: Revision, found: Found) -> ClaimOutcome {
+    fn claimed(&self, owner_revision: Revision, found: ClaimedRecords) -> ClaimOutcome {
         let fence = Fence { term: self.term, instance: self.instance, owner_revision };
-        let held = Held {
+        let held = Ownership {
             fence,
             tower_revision: found.tower.as_ref().map_or(0, |tower| tower.mod_revision),
             window_revision: found.window.as_ref().map_or(0, |window| window.mod_revision),
             watermark: found.window.as_ref().map(|window| window.value.watermark),
         };
-        ClaimOutcome::Claimed(Box::new(Claimed { held, found }))
+        ClaimOutcome::Claimed(Box::new(GrantedClaim { held, found }))
     }
 }
 
@@ -227,7 +227,7 @@ impl Operation for Claim {
             let tower = raw(tower)?;
             let window = record(window)?;
             let history = votes_of(&self.windows, votes, windows).ok();
-            let found = Found { tower, window, votes: record(votes)?, agave_tower, history };
+            let found = ClaimedRecords { tower, window, votes: record(votes)?, agave_tower, history };
             return Ok(self.claimed(reply.revision, found));
         }
         let view = view_of(self.shape, reply)?;
@@ -241,8 +241,13 @@ impl Operation for Claim {
             {
                 let owner_revision = owner.mod_revision;
                 let agave_tower = view.agave.and_then(|agave| agave.tower);
-                let found =
-                    Found { tower: view.tower, window: view.window, votes: view.votes, agave_tower, history: None };
+                let found = ClaimedRecords {
+                    tower: view.tower,
+                    window: view.window,
+                    votes: view.votes,
+                    agave_tower,
+                    history: None,
+                };
                 Ok(self.claimed(owner_revision, found))
             }
             Some(_) | None => Ok(ClaimOutcome::Refused(Box::new(view))),
@@ -255,7 +260,7 @@ impl Operation for Claim {
 pub struct Release {
     txn: Txn,
     fence: Fence,
-    shape: Shape,
+    shape: ReadLayout,
 }
 
 impl Release {
@@ -275,11 +280,11 @@ impl Release {
             ],
             otherwise: get_all(keys),
         };
-        Self { txn, fence, shape: Shape::of(keys) }
+        Self { txn, fence, shape: ReadLayout::of(keys) }
     }
 
     /// Makes the release also give back the claimed leader slots above `highest_used`, if there are any.
-    pub fn giving_back(mut self, keys: &Keys, held: &Held, highest_used: Slot, nonce: Nonce) -> Self {
+    pub fn giving_back(mut self, keys: &Keys, held: &Ownership, highest_used: Slot, nonce: Nonce) -> Self {
         if let Some(watermark) = held.watermark.filter(|watermark| *watermark > highest_used) {
             let window = WindowRecord { term: held.fence.term, watermark, nonce, given_back_above: Some(highest_used) };
             self.txn.compares.push(unchanged(keys.window(), held.window_revision));

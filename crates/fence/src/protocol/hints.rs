@@ -3,7 +3,7 @@
 use {
     super::{Fault, Operation, Quarantine, Versioned, get, raw, record, unchanged},
     crate::{
-        hints::{BeatRecord, HoldRecord, NoteRecord, PresenceRecord, ReleaseCause},
+        hints::{HeartbeatRecord, HoldRecord, NoteRecord, PresenceRecord, ReleaseCause},
         keys::Keys,
         kv::{KeyValue, Op, Revision, Txn, TxnReply},
         records::{ChainKey, LogRecord, OwnerRecord, Record},
@@ -13,9 +13,9 @@ use {
 
 /// The records that a standby polls to judge whether the owner is alive, read in one transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Pulse {
+pub struct PairActivity {
     pub owner: Option<Versioned<OwnerRecord>>,
-    pub beat: Option<Versioned<BeatRecord>>,
+    pub beat: Option<Versioned<HeartbeatRecord>>,
     pub hold: Option<Versioned<HoldRecord>>,
     pub machines: Vec<PresenceRecord>,
     /// The presence record of the very process that the owner record names. Two machines may have the same name.
@@ -24,22 +24,22 @@ pub struct Pulse {
     /// The revision of the heartbeat key, also if its value cannot be read.
     pub beat_revision: Revision,
     /// The revision of the newest write that only an owner can have made.
-    pub newest_sign: Revision,
+    pub newest_owner_write: Revision,
     pub revision: Revision,
-    /// Why the owner released the identity. Only [`ReadPulse::probe`] reads it.
+    /// Why the owner released the identity. Only [`ReadActivity::probe`] reads it.
     pub release_cause: Option<ReleaseCause>,
-    /// The revision of the newest recorded Alpenglow vote. Only [`ReadPulse::probe`] reads it.
+    /// The revision of the newest recorded Alpenglow vote. Only [`ReadActivity::probe`] reads it.
     pub vote_revision: Revision,
 }
 
 #[derive(Clone, Debug)]
-pub struct ReadPulse {
+pub struct ReadActivity {
     txn: Txn,
     /// The term whose audit entry a probe reads.
     probed_term: Option<Term>,
 }
 
-impl ReadPulse {
+impl ReadActivity {
     /// Builds the read of the owner, its latest writes, the hold and all presence records.
     pub fn new(keys: &Keys) -> Self {
         let machines = Op::GetPrefix { prefix: keys.machines(), limit: MACHINES_MAX };
@@ -62,8 +62,8 @@ impl ReadPulse {
     }
 }
 
-impl Operation for ReadPulse {
-    type Output = Pulse;
+impl Operation for ReadActivity {
+    type Output = PairActivity;
 
     fn txn(&self) -> &Txn {
         &self.txn
@@ -73,16 +73,16 @@ impl Operation for ReadPulse {
         self.probed_term.is_some()
     }
 
-    fn interpret(&self, reply: &TxnReply) -> Result<Pulse, Fault> {
+    fn interpret(&self, reply: &TxnReply) -> Result<PairActivity, Fault> {
         let [owner, tower, window, alive, hold, machines, rest @ ..] = reply.reads.as_slice() else {
             return Err(Quarantine::MalformedReply("a poll of the owner has six reads").into());
         };
         let revision_of = |read: &[KeyValue]| read.first().map_or(0, |entry| entry.mod_revision);
-        let beat: Option<Versioned<BeatRecord>> = record(alive).ok().flatten();
+        let beat: Option<Versioned<HeartbeatRecord>> = record(alive).ok().flatten();
         let is_mute = beat.as_ref().is_some_and(|beat| !beat.value.may_vote);
         let beat_revision = revision_of(alive);
         let alive = if is_mute { 0 } else { beat_revision };
-        let newest_sign = [owner, tower, window].map(|read| revision_of(read)).into_iter().fold(alive, u64::max);
+        let newest_owner_write = [owner, tower, window].map(|read| revision_of(read)).into_iter().fold(alive, u64::max);
         let hold = raw(hold)?.map(|found| Versioned {
             value: HoldRecord::decode(&found.value).unwrap_or_else(|_| HoldRecord::unreadable()),
             mod_revision: found.mod_revision,
@@ -95,7 +95,7 @@ impl Operation for ReadPulse {
         });
         let instance = owner.as_ref().map(|owner| owner.value.instance.to_string());
         let of_owner = instance.and_then(|instance| machines.iter().find(|entry| entry.key.ends_with(&instance)));
-        Ok(Pulse {
+        Ok(PairActivity {
             owner_presence: of_owner.and_then(|entry| PresenceRecord::decode(&entry.value).ok()),
             owner,
             release_cause,
@@ -106,7 +106,7 @@ impl Operation for ReadPulse {
             machines: machines.iter().filter_map(|entry| PresenceRecord::decode(&entry.value).ok()).collect(),
             tower_revision: revision_of(tower),
             beat_revision,
-            newest_sign,
+            newest_owner_write,
             revision: reply.revision,
         })
     }
@@ -164,11 +164,11 @@ impl Operation for SetHold {
 
 /// The write of a machine's presence record. It needs no compare, because no other process writes that key.
 #[derive(Clone, Debug)]
-pub struct Announce {
+pub struct WritePresence {
     txn: Txn,
 }
 
-impl Announce {
+impl WritePresence {
     /// Builds the leased write of the presence record of process `instance`.
     pub fn new(keys: &Keys, instance: InstanceId, presence: &PresenceRecord) -> Self {
         let put = Op::PutLeased { key: keys.machine(instance), value: presence.encode() };
@@ -176,7 +176,7 @@ impl Announce {
     }
 }
 
-impl Operation for Announce {
+impl Operation for WritePresence {
     type Output = ();
 
     fn txn(&self) -> &Txn {
@@ -263,11 +263,11 @@ impl Operation for DropTower {
 
 /// The transaction that deletes the records of `failover rehearse`.
 #[derive(Clone, Debug)]
-pub struct Forget {
+pub struct DeleteRehearsal {
     txn: Txn,
 }
 
-impl Forget {
+impl DeleteRehearsal {
     /// Builds the deletion of what process `instance` wrote. Panics unless `keys` belong to a rehearsal.
     pub fn new(keys: &Keys, instance: InstanceId, last_term: Term) -> Self {
         assert!(keys.is_rehearsal(), "only a rehearsal may be forgotten");
@@ -279,7 +279,7 @@ impl Forget {
     }
 }
 
-impl Operation for Forget {
+impl Operation for DeleteRehearsal {
     type Output = ();
 
     fn txn(&self) -> &Txn {

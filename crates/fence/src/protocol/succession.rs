@@ -29,7 +29,7 @@ use {
 
 /// The records of the other identity that last claimed the vote account.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Before {
+pub struct Predecessor {
     pub identity: Pubkey,
     pub owner: Option<Versioned<OwnerRecord>>,
     pub tower: Option<Versioned<Vec<u8>>>,
@@ -40,7 +40,7 @@ pub struct Before {
     pub beat: Revision,
 }
 
-/// Returns the reads of the vote account's previous identity, which [`Before::read`] decodes.
+/// Returns the reads of the vote account's previous identity, which [`Predecessor::read`] decodes.
 pub(super) fn reads(before: &Keys) -> Vec<Op> {
     let mut reads = vec![get(before.owner()), get(before.tower()), get(before.alive())];
     if let Some(agave) = before.agave() {
@@ -49,7 +49,7 @@ pub(super) fn reads(before: &Keys) -> Vec<Op> {
     reads
 }
 
-impl Before {
+impl Predecessor {
     pub(super) fn read(
         identity: Pubkey,
         account: Pubkey,
@@ -65,7 +65,7 @@ impl Before {
     }
 
     /// Returns the previous identity's owner record, unless it now votes for another account.
-    pub fn speaker(&self) -> Option<&OwnerRecord> {
+    pub fn predecessor(&self) -> Option<&OwnerRecord> {
         self.owner.as_ref().map(|owner| &owner.value).filter(|_| !self.elsewhere)
     }
 
@@ -116,8 +116,8 @@ pub struct Succession {
     account: Revision,
     /// The highest term in any record that was read. The claim's term is higher.
     pub(super) term_seen: Term,
-    tower: Inherited,
-    before: Option<Before>,
+    tower: TowerOrigin,
+    before: Option<Predecessor>,
     /// The new value of [`AccountRecord::forks`].
     forks: Vec<Option<Slot>>,
     chains: Vec<ChainRecord>,
@@ -125,7 +125,7 @@ pub struct Succession {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Inherited {
+enum TowerOrigin {
     /// The tower under our own key stays, whoever signed it.
     Own { signed_by: Option<Pubkey> },
     /// Another identity's tower replaces the one under our key.
@@ -135,16 +135,16 @@ enum Inherited {
 impl Succession {
     /// Keeps the tower under the identity's own key. `signed_by` is its signer, which may be an earlier identity.
     pub fn own(view: &StoreView, identity: Pubkey, signed_by: Option<Pubkey>) -> Self {
-        Self::new(view, identity, Inherited::Own { signed_by })
+        Self::new(view, identity, TowerOrigin::Own { signed_by })
     }
 
     /// Takes over the vote account's `tower` from another identity's key.
     pub fn inherits(view: &StoreView, identity: Pubkey, tower: Vec<u8>, signed_by: Pubkey) -> Self {
         let replaces = revision_of(view.tower.as_ref());
-        Self::new(view, identity, Inherited::Other { tower, signed_by, replaces })
+        Self::new(view, identity, TowerOrigin::Other { tower, signed_by, replaces })
     }
 
-    fn new(view: &StoreView, identity: Pubkey, tower: Inherited) -> Self {
+    fn new(view: &StoreView, identity: Pubkey, tower: TowerOrigin) -> Self {
         let spoke = view.account.as_ref().map_or(Term(0), |account| account.value.term);
         let owned =
             view.before.as_ref().and_then(|before| before.owner.as_ref()).map_or(Term(0), |owner| owner.value.term);
@@ -161,14 +161,14 @@ impl Succession {
     }
 
     /// Sets the chains for which the vote account's record lists a vote history.
-    pub fn among(self, chains: Vec<ChainRecord>) -> Self {
+    pub fn with_chains(self, chains: Vec<ChainRecord>) -> Self {
         Self { forks: chains.iter().map(|chain| chain.fork).collect(), chains, ..self }
     }
 
     pub(super) fn compares(&self, keys: &Keys) -> Vec<Compare> {
         let Some((_, account)) = keys.account() else { return Vec::new() };
         let mut compares = vec![unchanged(account, self.account)];
-        if let Inherited::Other { replaces, .. } = &self.tower {
+        if let TowerOrigin::Other { replaces, .. } = &self.tower {
             compares.push(unchanged(keys.tower(), *replaces));
         }
         if let (Some(before), Some((_, keys))) = (&self.before, keys.before()) {
@@ -181,7 +181,7 @@ impl Succession {
     pub(super) fn writes(&self, keys: &Keys, owner: &OwnerRecord, log: &LogRecord) -> Vec<Op> {
         let Some((_, account)) = keys.account() else { return Vec::new() };
         let mut writes = vec![Op::Put { key: account, value: self.record(owner).encode() }];
-        if let Inherited::Other { tower, .. } = &self.tower {
+        if let TowerOrigin::Other { tower, .. } = &self.tower {
             writes.push(Op::Put { key: keys.tower(), value: tower.clone() });
             if let Some(agave) = keys.agave() {
                 writes.push(Op::Put { key: agave.tower.clone(), value: tower.clone() });
@@ -195,8 +195,8 @@ impl Succession {
 
     pub(super) fn record(&self, owner: &OwnerRecord) -> AccountRecord {
         let tower_of = match &self.tower {
-            Inherited::Own { signed_by } => *signed_by,
-            Inherited::Other { signed_by, .. } => Some(*signed_by),
+            TowerOrigin::Own { signed_by } => *signed_by,
+            TowerOrigin::Other { signed_by, .. } => Some(*signed_by),
         };
         let tower_of = tower_of.filter(|signer| *signer != self.identity);
         let (identity, term, instance, nonce) = (self.identity, owner.term, owner.instance, owner.nonce);

@@ -9,7 +9,7 @@
 
 use {
     super::{
-        ClaimLeaderSlot, Fault, Fence, Operation, Quarantine, Shape, Versioned, get, get_all, insist_on_own, owned,
+        ClaimLeaderSlot, Fault, Fence, Operation, Quarantine, ReadLayout, Versioned, check_owner, get, get_all, owned,
         record, still_own, unchanged, view_of,
     },
     crate::{
@@ -32,7 +32,7 @@ pub struct HistoryView {
 #[derive(Clone, Debug)]
 pub struct ReadHistory {
     txn: Txn,
-    shape: Shape,
+    shape: ReadLayout,
     prefix: String,
 }
 
@@ -51,7 +51,7 @@ impl ReadHistory {
             then: vec![get(keys.owner()), get(keys.votes()), all_windows(keys)],
             otherwise: get_all(keys),
         };
-        Self { txn, shape: Shape::of(keys), prefix: keys.vote_windows() }
+        Self { txn, shape: ReadLayout::of(keys), prefix: keys.vote_windows() }
     }
 }
 
@@ -129,7 +129,7 @@ impl Operation for InspectHistory {
 #[derive(Clone, Debug)]
 pub struct RecordVotes {
     txn: Txn,
-    shape: Shape,
+    shape: ReadLayout,
     fence: Fence,
     before: Revision,
     head: HistoryHead,
@@ -151,7 +151,7 @@ impl RecordVotes {
         let mut then = vec![get(keys.owner()), Op::Put { key: keys.votes(), value: head.encode() }];
         then.extend(changed.map(|(number, window)| Op::Put { key: keys.vote_window(number), value: window.encode() }));
         then.extend(closed.map(|number| Op::Delete { key: keys.vote_window(number) }));
-        Self { txn: Txn { compares, then, otherwise: get_all(keys) }, shape: Shape::of(keys), fence, before, head }
+        Self { txn: Txn { compares, then, otherwise: get_all(keys) }, shape: ReadLayout::of(keys), fence, before, head }
     }
 
     /// Adds a leader slot claim to this transaction. Both happen or neither does, so the head's nonce resolves an
@@ -181,7 +181,7 @@ impl Operation for RecordVotes {
             let [owner, ..] = reply.reads.as_slice() else {
                 return Err(Quarantine::MalformedReply("a write of votes reads the owner").into());
             };
-            insist_on_own(&self.fence, owner)?;
+            check_owner(&self.fence, owner)?;
             return Ok(reply.revision);
         }
         let view = view_of(self.shape, reply)?;

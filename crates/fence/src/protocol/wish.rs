@@ -1,7 +1,7 @@
 //! Defines the reads of all records, and the intent that asks an owner to release. Neither decides who may sign.
 
 use {
-    super::{Fault, Operation, Quarantine, Shape, StoreView, get_all, unchanged, view_of},
+    super::{Fault, Operation, Quarantine, ReadLayout, StoreView, get_all, unchanged, view_of},
     crate::{
         keys::Keys,
         kv::{Compare, Op, Revision, Txn, TxnReply},
@@ -13,13 +13,13 @@ use {
 #[derive(Clone, Debug)]
 pub struct ReadAll {
     txn: Txn,
-    shape: Shape,
+    shape: ReadLayout,
 }
 
 impl ReadAll {
     /// Builds the read of all records that `keys` name.
     pub fn new(keys: &Keys) -> Self {
-        Self { txn: Txn { compares: vec![], then: get_all(keys), otherwise: vec![] }, shape: Shape::of(keys) }
+        Self { txn: Txn { compares: vec![], then: get_all(keys), otherwise: vec![] }, shape: ReadLayout::of(keys) }
     }
 }
 
@@ -50,7 +50,7 @@ pub enum IntentOutcome {
 #[derive(Clone, Debug)]
 pub struct WriteIntent {
     txn: Txn,
-    shape: Shape,
+    shape: ReadLayout,
 }
 
 impl WriteIntent {
@@ -60,15 +60,15 @@ impl WriteIntent {
     }
 
     /// Builds an intent for the owner of the vote account's previous identity, under the keys that it watches.
-    pub fn to_speaker(keys: &Keys, owner_revision: Revision, speaker: Revision, intent: IntentRecord) -> Self {
+    pub fn to_predecessor(keys: &Keys, owner_revision: Revision, predecessor: Revision, intent: IntentRecord) -> Self {
         let Some((_, before)) = keys.before() else { return Self::new(keys, owner_revision, intent) };
-        let compares = vec![unchanged(keys.owner(), owner_revision), unchanged(before.owner(), speaker)];
+        let compares = vec![unchanged(keys.owner(), owner_revision), unchanged(before.owner(), predecessor)];
         Self::to(keys, before, compares, intent)
     }
 
     fn to(keys: &Keys, whose: &Keys, compares: Vec<Compare>, intent: IntentRecord) -> Self {
         let then = vec![Op::Put { key: whose.intent(), value: intent.encode() }];
-        Self { txn: Txn { compares, then, otherwise: get_all(keys) }, shape: Shape::of(keys) }
+        Self { txn: Txn { compares, then, otherwise: get_all(keys) }, shape: ReadLayout::of(keys) }
     }
 }
 

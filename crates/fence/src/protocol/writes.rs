@@ -2,11 +2,11 @@
 
 use {
     super::{
-        Fault, Fence, Held, Operation, Quarantine, Shape, get, get_all, insist_on_own, owned, still_own, unchanged,
-        view_of,
+        Fault, Fence, Operation, Ownership, Quarantine, ReadLayout, check_owner, get, get_all, owned, still_own,
+        unchanged, view_of,
     },
     crate::{
-        hints::BeatRecord,
+        hints::HeartbeatRecord,
         keys::Keys,
         kv::{Op, Revision, Txn, TxnReply},
         records::{Nonce, Record, WindowRecord},
@@ -18,7 +18,7 @@ use {
 #[derive(Clone, Debug)]
 pub struct RecordTowerVote {
     txn: Txn,
-    shape: Shape,
+    shape: ReadLayout,
     fence: Fence,
     before: Revision,
     tower: Vec<u8>,
@@ -26,7 +26,7 @@ pub struct RecordTowerVote {
 
 impl RecordTowerVote {
     /// Builds the write, which succeeds only if the claim and the stored tower are as `held` has them.
-    pub fn new(keys: &Keys, held: &Held, tower: Vec<u8>) -> Self {
+    pub fn new(keys: &Keys, held: &Ownership, tower: Vec<u8>) -> Self {
         let mut compares = owned(keys, &held.fence);
         // Owner and vote account: a claim writes both, so either alone still refuses what is older.
         compares.push(unchanged(keys.tower(), held.tower_revision));
@@ -35,7 +35,7 @@ impl RecordTowerVote {
             then.push(Op::Put { key: agave.tower.clone(), value: tower.clone() });
         }
         let txn = Txn { compares, then, otherwise: get_all(keys) };
-        Self { txn, shape: Shape::of(keys), fence: held.fence, before: held.tower_revision, tower }
+        Self { txn, shape: ReadLayout::of(keys), fence: held.fence, before: held.tower_revision, tower }
     }
 }
 
@@ -55,7 +55,7 @@ impl Operation for RecordTowerVote {
             let [_, owner, ..] = reply.reads.as_slice() else {
                 return Err(Quarantine::MalformedReply("a vote reads the owner").into());
             };
-            insist_on_own(&self.fence, owner)?;
+            check_owner(&self.fence, owner)?;
             return Ok(reply.revision);
         }
         let view = view_of(self.shape, reply)?;
@@ -73,7 +73,7 @@ impl Operation for RecordTowerVote {
 #[derive(Clone, Debug)]
 pub struct ClaimLeaderSlot {
     txn: Txn,
-    shape: Shape,
+    shape: ReadLayout,
     fence: Fence,
     before: Revision,
     window: WindowRecord,
@@ -81,7 +81,7 @@ pub struct ClaimLeaderSlot {
 
 impl ClaimLeaderSlot {
     /// Builds the write. A slot that was given back lies below the watermark, which then stays where it is.
-    pub fn new(keys: &Keys, held: &Held, slot: Slot, nonce: Nonce) -> Self {
+    pub fn new(keys: &Keys, held: &Ownership, slot: Slot, nonce: Nonce) -> Self {
         let watermark = slot.max(held.watermark.unwrap_or(0));
         let window = WindowRecord { term: held.fence.term, watermark, nonce, given_back_above: None };
         let mut compares = owned(keys, &held.fence);
@@ -92,7 +92,7 @@ impl ClaimLeaderSlot {
             then: vec![Op::Put { key: keys.window(), value: window.encode() }, get(keys.owner())],
             otherwise: get_all(keys),
         };
-        Self { txn, shape: Shape::of(keys), fence: held.fence, before: held.window_revision, window }
+        Self { txn, shape: ReadLayout::of(keys), fence: held.fence, before: held.window_revision, window }
     }
 
     /// Returns the watermark that this operation writes.
@@ -117,7 +117,7 @@ impl Operation for ClaimLeaderSlot {
             let [_, owner] = reply.reads.as_slice() else {
                 return Err(Quarantine::MalformedReply("a leader slot reads the owner").into());
             };
-            insist_on_own(&self.fence, owner)?;
+            check_owner(&self.fence, owner)?;
             return Ok(reply.revision);
         }
         let view = view_of(self.shape, reply)?;
@@ -133,26 +133,26 @@ impl Operation for ClaimLeaderSlot {
 /// The leased write of the owner's heartbeat, for standbys with automatic failover. It never decides who may sign, but
 /// it compares the fence, so the owner learns early of a takeover.
 #[derive(Clone, Debug)]
-pub struct Beat {
+pub struct WriteHeartbeat {
     txn: Txn,
-    shape: Shape,
+    shape: ReadLayout,
     fence: Fence,
 }
 
-impl Beat {
+impl WriteHeartbeat {
     /// Builds the write. The heartbeat's number changes each time, so that a watch sees it.
-    pub fn new(keys: &Keys, fence: Fence, beat: &BeatRecord) -> Self {
+    pub fn new(keys: &Keys, fence: Fence, beat: &HeartbeatRecord) -> Self {
         let value = beat.encode();
         let txn = Txn {
             compares: owned(keys, &fence),
             then: vec![Op::PutLeased { key: keys.alive(), value }],
             otherwise: get_all(keys),
         };
-        Self { txn, shape: Shape::of(keys), fence }
+        Self { txn, shape: ReadLayout::of(keys), fence }
     }
 }
 
-impl Operation for Beat {
+impl Operation for WriteHeartbeat {
     type Output = ();
 
     fn txn(&self) -> &Txn {

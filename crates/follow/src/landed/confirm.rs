@@ -7,6 +7,7 @@ use {
 };
 
 #[derive(Debug, Default)]
+#[doc(alias("VoteTracker", "VoteStakeTracker"))]
 pub(super) struct Confirmations {
     slots: BTreeMap<Slot, Vec<Version>>,
 }
@@ -23,7 +24,7 @@ struct Version {
 
 /// The confirmation thresholds that a vote has newly crossed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Reached {
+pub(super) struct NewThresholds {
     pub duplicate: bool,
     pub optimistic: bool,
 }
@@ -38,7 +39,7 @@ impl Confirmations {
         frozen: bool,
         stake: u64,
         total: u64,
-    ) -> Result<Reached, RivalVersion> {
+    ) -> Result<NewThresholds, RivalVersion> {
         let versions = self.slots.entry(key.slot).or_default();
         if versions.iter().any(|version| version.hash != key.hash && version.voters.contains(voter)) {
             return Err(RivalVersion);
@@ -53,10 +54,10 @@ impl Confirmations {
         });
         let version = &mut versions[at];
         if !version.voters.insert(voter) {
-            return Ok(Reached::default());
+            return Ok(NewThresholds::default());
         }
         version.stake = version.stake.saturating_add(stake);
-        let reached = Reached {
+        let reached = NewThresholds {
             duplicate: !version.duplicate && is_duplicate_confirming(version.stake, total),
             optimistic: !version.optimistic && is_supermajority(version.stake, total),
         };

@@ -37,6 +37,7 @@ pub struct Node<I> {
 
 /// The stake-weighted tree of frozen blocks for Tower BFT fork choice. Only `Follower` changes it.
 #[derive(Debug)]
+#[doc(alias = "HeaviestSubtreeForkChoice")]
 pub struct Forks<I> {
     root: BlockKey,
     nodes: BTreeMap<BlockKey, Node<I>>,

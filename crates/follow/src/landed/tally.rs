@@ -1,7 +1,7 @@
 //! Sums the stake of the votes that have landed in a block, and defines the stake thresholds.
 
 use {
-    super::{Frozen, on_path},
+    super::{BlockVotes, on_path},
     std::collections::BTreeMap,
     tandem_types::{BlockKey, Epoch, Slot},
 };
@@ -19,7 +19,7 @@ pub struct Tally {
 
 impl Tally {
     /// Sums a block's votes. `path` lists the block's ancestors, newest first.
-    pub(super) fn new(block: &Frozen, path: &[BlockKey]) -> Self {
+    pub(super) fn new(block: &BlockVotes, path: &[BlockKey]) -> Self {
         let live = block.votes.iter().map(|vote| (vote.live.filter(|slot| on_path(path, *slot).is_some()), vote.stake));
         let (epoch, total_stake) = (block.epoch, block.total_stake);
         Self { epoch, total_stake, majority_root: majority_root(block), voted: by_slot(live) }
@@ -43,7 +43,7 @@ pub(super) fn is_duplicate_confirming(stake: u64, total: u64) -> bool {
 }
 
 /// Returns the highest slot rooted by over 2/3 of the stake (commitment_service.rs:get_highest_super_majority_root).
-fn majority_root(block: &Frozen) -> Option<Slot> {
+fn majority_root(block: &BlockVotes) -> Option<Slot> {
     let mut sum = 0u64;
     by_slot(block.votes.iter().map(|vote| (vote.root, vote.stake))).into_iter().find_map(|(slot, stake)| {
         sum = sum.saturating_add(stake);

@@ -1,7 +1,7 @@
 //! Tracks each vote account's stake and latest vote.
 
 use {
-    super::{Forks, Frozen, on_path},
+    super::{BlockVotes, Forks, on_path},
     std::collections::{BTreeMap, HashMap},
     tandem_types::{BlockKey, Epoch, Pubkey},
 };
@@ -12,6 +12,7 @@ pub struct VoterIx(pub(super) u32);
 
 /// All vote accounts that have had stake since the node's first root.
 #[derive(Debug, Default)]
+#[doc(alias = "LatestValidatorVotesForFrozenBanks")]
 pub struct Voters {
     index: HashMap<Pubkey, VoterIx>,
     voters: Vec<Voter>,
@@ -57,7 +58,7 @@ impl Voters {
     }
 
     /// Records the voters of a frozen block and their stakes. Returns their indexes in the order of `block.votes`.
-    pub(super) fn learn(&mut self, block: &Frozen) -> Vec<VoterIx> {
+    pub(super) fn learn(&mut self, block: &BlockVotes) -> Vec<VoterIx> {
         let numbers: Vec<VoterIx> = block.votes.iter().map(|vote| self.number(vote.account, vote.node)).collect();
         let epoch = self.epochs.entry(block.epoch).or_default();
         epoch.total = block.total_stake;
@@ -72,7 +73,7 @@ impl Voters {
     /// the stake deltas for the fork tree and each voter's vote.
     pub(super) fn land<I>(
         &mut self,
-        block: &Frozen,
+        block: &BlockVotes,
         numbers: &[VoterIx],
         path: &[BlockKey],
         forks: &Forks<I>,
@@ -84,7 +85,7 @@ impl Voters {
             // than the root weigh the same on every fork that is left.
             let Some(key) = landed.newest.and_then(|slot| on_path(path, slot)) else { continue };
             votes.push((*number, key));
-            if !self.is_news(*number, key) {
+            if !self.is_newer(*number, key) {
                 continue;
             }
             let epoch = forks.get(&key).map_or(block.epoch, |node| node.tally.epoch);
@@ -124,7 +125,7 @@ impl Voters {
 
     /// Returns whether a vote replaces the voter's last: by later slot, then smaller hash (agave
     /// heaviest_subtree_fork_choice.rs).
-    fn is_news(&self, voter: VoterIx, key: BlockKey) -> bool {
+    fn is_newer(&self, voter: VoterIx, key: BlockKey) -> bool {
         self.voters[voter.0 as usize]
             .landed
             .is_none_or(|(before, _)| key.slot > before.slot || (key.slot == before.slot && key.hash < before.hash))

@@ -10,7 +10,7 @@ use {
     std::{collections::BTreeMap, sync::Arc, time::UNIX_EPOCH},
     tandem_admin::{AdminContext, AdminServer, pair::PairView, socket_path, status::NodeStatus},
     tandem_env::exit::Failure,
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_wire::contact_info::{ContactInfo, Version},
     tempfile::TempDir,
     tokio::{
@@ -48,8 +48,8 @@ fn check(input: &[u8]) -> bool {
 }
 
 fn start() -> (AdminServer, TempDir) {
-    let (ledger, vault) = (tempfile::tempdir().unwrap(), Arc::new(Vault::new(KEYPAIR.insecure_clone())));
-    let status = Arc::new(ArcSwap::from_pointee(NodeStatus::starting(&vault)));
+    let (ledger, keyring) = (tempfile::tempdir().unwrap(), Arc::new(Keyring::new(KEYPAIR.insecure_clone())));
+    let status = Arc::new(ArcSwap::from_pointee(NodeStatus::starting(&keyring)));
     let context = AdminContext {
         rpc_addr: None,
         started: UNIX_EPOCH,
@@ -58,7 +58,7 @@ fn start() -> (AdminServer, TempDir) {
         pair: Arc::new(PairView::new(status.clone(), None, Box::new(Vec::new))),
         flags: Default::default(),
         status,
-        voters: vault.authorized_voters(),
+        voters: keyring.authorized_voters(),
         set_features: Box::new(|_, _| Ok(())),
         set_log_filter: Box::new(|_| Ok(())),
         change_setting: Box::new(|_| Ok(())),

@@ -10,14 +10,15 @@ use {
     },
     curve25519_dalek::{EdwardsPoint, Scalar, constants::EIGHT_TORSION},
     sha2::{Digest, Sha512},
-    tandem_ed25519::{Claim, verify, verify_each, verify_with_dalek},
+    tandem_ed25519::{SignatureCheck, verify, verify_each, verify_with_dalek},
 };
 
 pub static TARGET: Target = Target { name: "ed25519", check, seeds, heap_bytes_max: 4 << 20 };
 
 fn check(mut input: &[u8]) -> bool {
     let signed = Vec::from_iter((0..SIGNATURES_MAX).map_while(|_| (!input.is_empty()).then(|| sign(&mut input))));
-    let claims = Vec::from_iter(signed.iter().map(|(signature, signer, message)| Claim { signature, signer, message }));
+    let claims =
+        Vec::from_iter(signed.iter().map(|(signature, signer, message)| SignatureCheck { signature, signer, message }));
     let expected = Vec::from_iter(claims.iter().map(verify_with_dalek));
     assert_eq!(verify_each(&claims), expected);
     assert_eq!(Vec::from_iter(claims.iter().map(verify)), expected);

@@ -6,8 +6,8 @@ use {
         fixtures::{hash, repository_file, round_trip, take, take_slice},
     },
     tandem_entry::{
-        Entry, Footer, Header, MarkedPart, MarkedReader, TickVerifier, UpdateParent, checked_size, decode_entries,
-        encode_entries,
+        BlockComponent, BlockComponentReader, Entry, Footer, Header, TickVerifier, UpdateParent, checked_size,
+        decode_entries, encode_entries,
     },
     tandem_types::{BlockId, VersionedTransaction},
     tandem_wire::vote_tx::ParsedVote,
@@ -28,13 +28,13 @@ fn check(input: &[u8]) -> bool {
         }
     }
     // Replay's reader must agree with the functions above at each position in a block.
-    let mut reader = MarkedReader::default();
+    let mut reader = BlockComponentReader::default();
     for next in [update_parent().as_header().to_component(), Footer::default().to_component(), tick()] {
         match { reader }.read(input) {
-            Ok(MarkedPart::Header(read)) => assert_eq!(Some(read), header),
-            Ok(MarkedPart::Entries(read)) => assert_eq!(Some(read), entries),
-            Ok(MarkedPart::Footer(read)) => assert_eq!(Some(*read), footer),
-            Ok(MarkedPart::Tick(read)) => assert_eq!(Some(vec![read]), entries),
+            Ok(BlockComponent::Header(read)) => assert_eq!(Some(read), header),
+            Ok(BlockComponent::Entries(read)) => assert_eq!(Some(read), entries),
+            Ok(BlockComponent::Footer(read)) => assert_eq!(Some(*read), footer),
+            Ok(BlockComponent::Tick(read)) => assert_eq!(Some(vec![read]), entries),
             Err(_) => {}
         }
         reader.read(&next).unwrap();

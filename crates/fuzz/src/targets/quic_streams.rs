@@ -134,7 +134,7 @@ fn client_config() -> ClientConfig {
 #[derive(Debug)]
 struct AnyServer;
 
-type Verified = Result<HandshakeSignatureValid, Error>;
+type VerifyResult = Result<HandshakeSignatureValid, Error>;
 
 impl ServerCertVerifier for AnyServer {
     fn verify_server_cert(
@@ -148,11 +148,11 @@ impl ServerCertVerifier for AnyServer {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verified {
+    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> VerifyResult {
         Ok(HandshakeSignatureValid::assertion())
     }
 
-    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verified {
+    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> VerifyResult {
         Ok(HandshakeSignatureValid::assertion())
     }
 

@@ -9,12 +9,12 @@ use {
     sha2::{Digest, Sha256},
     std::{fmt::Debug, fs, time::Duration},
     tandem_fence::{
-        hints::{BeatRecord, FilesRecord, HoldRecord, NoteRecord, PresenceRecord},
+        hints::{FilesRecord, HeartbeatRecord, HoldRecord, NoteRecord, PresenceRecord},
         kv::{Kv, Op, Txn},
         records::{AccountRecord, IntentRecord, LogRecord, OwnerRecord, Record, WindowRecord},
         votes::{HistoryHead, WindowVotes},
     },
-    tandem_tower_storage::{FileKv, FileLook},
+    tandem_tower_storage::{FileKv, FileKvReader},
 };
 
 pub static TARGET: Target = Target { name: "store_records", check, seeds, heap_bytes_max: 8 << 20 };
@@ -30,7 +30,7 @@ fn check(input: &[u8]) -> bool {
         | check_record::<LogRecord>(input)
         | check_record::<HistoryHead>(input)
         | check_record::<WindowVotes>(input)
-        | check_record::<BeatRecord>(input)
+        | check_record::<HeartbeatRecord>(input)
         | check_record::<HoldRecord>(input)
         | check_record::<NoteRecord>(input)
         | check_record::<PresenceRecord>(input)
@@ -46,7 +46,7 @@ fn check_file(content: &[u8]) -> bool {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join(FILE), [content, &Sha256::digest(content)].concat()).unwrap();
     let read_all = Txn { then: vec![Op::GetPrefix { prefix: String::new(), limit: 1_000 }], ..Txn::default() };
-    let Ok(reply) = FileLook::new(folder.path()).txn(&read_all, Duration::MAX) else { return false };
+    let Ok(reply) = FileKvReader::new(folder.path()).txn(&read_all, Duration::MAX) else { return false };
     assert!(reply.reads[0].iter().all(|entry| (1..=reply.revision).contains(&entry.mod_revision)));
     true
 }

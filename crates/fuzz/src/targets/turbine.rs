@@ -10,7 +10,7 @@ use {
     rand::{RngCore, SeedableRng},
     rand_chacha::{ChaCha8Rng, ChaCha20Rng},
     std::{collections::HashMap, iter, net::SocketAddr},
-    tandem_turbine::{AddressRule, Cipher, ClusterNodes, Node, Room},
+    tandem_turbine::{AddressRule, Cipher, ClusterNodes, Node, Scratch},
     tandem_types::Pubkey,
 };
 
@@ -25,7 +25,7 @@ fn check(mut input: &[u8]) -> bool {
     let stakes = HashMap::from_iter(nodes.iter().map(|node| (node.pubkey, node.stake)));
     let contacts = nodes.iter().map(|node| (node.pubkey, node.tvu.unwrap()));
     let cluster = ClusterNodes::new(me.pubkey, me.tvu, &stakes, contacts, cipher, AddressRule::Any);
-    let (seeds, room) = (noise(&header, 32 * (1 + shreds % 9)), &mut Room::default());
+    let (seeds, room) = (noise(&header, 32 * (1 + shreds % 9)), &mut Scratch::default());
     let seeds = seeds.as_chunks().0;
     let children = cluster.retransmit_children(room, seeds, &leader.pubkey, fanout);
     assert_eq!(children.is_err(), me == leader);

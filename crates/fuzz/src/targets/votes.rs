@@ -6,7 +6,7 @@ use {
         fixtures::{repository_file, round_trip},
     },
     std::collections::BTreeSet,
-    tandem_bls::{Certificate, Certified, Message, bitmap},
+    tandem_bls::{Certificate, CertificateType, Message, bitmap},
 };
 
 pub static TARGET: Target = Target { name: "votes", check, seeds, heap_bytes_max: 1 << 20 };
@@ -39,7 +39,7 @@ fn seeds() -> Vec<Vec<u8>> {
     // Kinds 6 and 12 belong to the migration from Tower BFT, and are refused.
     let mut seeds = Vec::from_iter(text.lines().map(from_hex).filter(|message| ![6, 12].contains(&message[1])));
     let signers = bitmap(&[0, 3, 1_999], &[1, 70]);
-    let skip = Certificate { proves: Certified::Skipped { slot: 7 }, signature: [1; 192], signers };
+    let skip = Certificate { proves: CertificateType::Skipped { slot: 7 }, signature: [1; 192], signers };
     seeds.push(Message::Certificate(skip).write(SHRED_VERSION));
     seeds
 }

@@ -6,7 +6,7 @@
 use {
     super::{Gossip, Step},
     std::{cmp::Reverse, collections::BTreeSet, net::SocketAddr, time::Duration},
-    tandem_types::{Pubkey, Tick},
+    tandem_types::{MonoTime, Pubkey},
 };
 
 #[derive(Default)]
@@ -14,17 +14,17 @@ pub(super) struct Announcement {
     /// The addresses that were announced to and have not pinged since. Each ping counts once, so forged pings cannot
     /// make this node send more.
     not_pinged: BTreeSet<SocketAddr>,
-    repeats: BTreeSet<(Tick, SocketAddr)>,
+    repeats: BTreeSet<(MonoTime, SocketAddr)>,
 }
 
 impl Announcement {
     /// Returns when the next repeat is due.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         self.repeats.first().map(|(at, _)| *at)
     }
 
     /// Schedules a repeat for a node that was just sent a pong.
-    pub fn answered_ping(&mut self, now: Tick, from: SocketAddr) {
+    pub fn answered_ping(&mut self, now: MonoTime, from: SocketAddr) {
         if self.not_pinged.remove(&from) {
             self.repeats.extend(AFTER_PONG.map(|delay| (now + delay, from)));
         }

@@ -1,13 +1,13 @@
 //! Handles incoming gossip packets. Pull requests are passed on to `serve.rs`.
 
 use {
-    super::{Elsewhere, Gossip, Step},
+    super::{Gossip, Step, Twin},
     crate::{
         Effect, GossipVote, Reason,
         config::{
-            FORWARD_AFTER, GREET_AFTER, PROOFS_TOGETHER, PRUNE_TIMEOUT_MS, STAKE_MIN, STAKED_NODES_MIN, TIMEOUT_MS,
+            FIRST_PULL_DELAY, FORWARD_AFTER, GREET_AFTER, PRUNE_TIMEOUT_MS, STAKE_MIN, STAKED_NODES_MIN, TIMEOUT_MS,
         },
-        table::{Inserted, Route},
+        table::{InsertOutcome, Route},
     },
     std::{
         collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use {
         sync::Arc,
         time::Duration,
     },
-    tandem_types::{Pubkey, Tick},
+    tandem_types::{MonoTime, Pubkey},
     tandem_wire::{
         contact_info::ContactInfo,
         crds::{CrdsData, CrdsValue},
@@ -34,7 +34,7 @@ pub(super) enum Direction {
 
 /// The new votes in one packet, which are reported together as one effect.
 #[derive(Default)]
-struct News {
+struct NewVotes {
     votes: Vec<GossipVote>,
 }
 
@@ -46,7 +46,7 @@ impl Gossip {
         };
         if let Protocol::PullResponse(_, values) | Protocol::PushMessage(_, values) = &mut message {
             let before = values.len();
-            values.retain(|value| self.is_welcome(value, Direction::In));
+            values.retain(|value| self.should_retain(value, Direction::In));
             (before - values.len() > 0).then(|| step.count(Reason::Unstaked));
         }
         if !self.verify(&message) {
@@ -71,7 +71,7 @@ impl Gossip {
     }
 
     /// Returns whether a value passes the stake filter of large clusters (crds_filter.rs:should_retain_crds_value).
-    pub(super) fn is_welcome(&self, value: &CrdsValue, direction: Direction) -> bool {
+    pub(super) fn should_retain(&self, value: &CrdsValue, direction: Direction) -> bool {
         let staked = || {
             self.stakes.len() < STAKED_NODES_MIN
                 || self.stakes.get(&value.origin()).is_some_and(|stake| *stake >= STAKE_MIN)
@@ -189,17 +189,17 @@ impl Gossip {
         let first = known.map_or(info.wallclock, |known| known.first);
         // A live twin renews its contact info. An earlier run of ours, from before the clock was set back, does not.
         let alive = info.wallclock > first;
-        if known.is_some_and(|known| step.now.since(known.told_at) < TELL_ELSEWHERE_EVERY && known.alive == alive) {
+        if known.is_some_and(|known| step.now.since(known.reported_at) < REPORT_TWIN_EVERY && known.alive == alive) {
             return;
         }
-        self.elsewhere = Some(Elsewhere { outset: info.outset, first, alive, told_at: step.now });
+        self.elsewhere = Some(Twin { outset: info.outset, first, alive, reported_at: step.now });
         let (outset, contact) = (info.outset, Box::new(info.clone()));
         step.out.push(Effect::IdentityElsewhere { outset, alive, contact });
     }
 
     /// Inserts pulled values. Old ones need their origin's contact info (crds_gossip_pull.rs:filter_pull_responses).
     fn handle_pull_response(&mut self, step: &mut Step, values: Vec<Arc<CrdsValue>>) {
-        let mut news = News::default();
+        let mut news = NewVotes::default();
         for value in values {
             let origin = value.origin();
             let fresh = step.wall.0 <= value.wallclock().0.saturating_add(self.timeout_ms(&origin));
@@ -208,39 +208,39 @@ impl Gossip {
                 continue;
             }
             let inserted = self.insert(step, value, Route::Pull, &mut news);
-            if fresh && matches!(inserted, Inserted::Yes(_)) {
+            if fresh && matches!(inserted, InsertOutcome::Inserted(_)) {
                 self.table.heard_of(&origin, step.wall);
             }
         }
-        self.tell(step, news);
+        self.report_votes(step, news);
     }
 
     fn handle_push(&mut self, step: &mut Step, sender: Pubkey, values: Vec<Arc<CrdsValue>>) {
-        let mut news = News::default();
+        let mut news = NewVotes::default();
         let mut origins = BTreeSet::new();
         for value in values {
             let origin = value.origin();
             let earlier = match self.insert(step, value, Route::Push(sender), &mut news) {
-                Inserted::Yes(_) => {
+                InsertOutcome::Inserted(_) => {
                     origins.insert(origin);
                     0
                 }
-                Inserted::Duplicate(pushes) => pushes,
-                Inserted::Outdated => u8::MAX,
+                InsertOutcome::Duplicate(pushes) => pushes,
+                InsertOutcome::Outdated => u8::MAX,
             };
             self.received.record(&mut self.rng, origin, sender, earlier);
         }
-        self.tell(step, news);
+        self.report_votes(step, news);
         self.send_prunes(step, origins);
     }
 
-    fn insert(&mut self, step: &mut Step, value: Arc<CrdsValue>, route: Route, news: &mut News) -> Inserted {
+    fn insert(&mut self, step: &mut Step, value: Arc<CrdsValue>, route: Route, news: &mut NewVotes) -> InsertOutcome {
         let inserted = self.table.insert(Arc::clone(&value), step.wall, route);
-        let Inserted::Yes(old) = &inserted else { return inserted };
+        let InsertOutcome::Inserted(old) = &inserted else { return inserted };
         let foreign = value.origin() != self.me.pubkey;
         match value.data() {
             CrdsData::ContactInfo(info) => {
-                if old.as_ref().and_then(|old| old.contact_info()).is_none_or(|old| is_news(info, old)) {
+                if old.as_ref().and_then(|old| old.contact_info()).is_none_or(|old| has_changed(info, old)) {
                     step.out.push(Effect::ContactChanged(info.pubkey));
                 }
                 self.offer_to_push_set(step.now, &info.pubkey);
@@ -268,12 +268,12 @@ impl Gossip {
 
     /// Inserts a contact info that came with a pull request or was waiting for a pong.
     pub(super) fn accept_contact(&mut self, step: &mut Step, value: Arc<CrdsValue>) {
-        let mut news = News::default();
+        let mut news = NewVotes::default();
         self.insert(step, value, Route::Pull, &mut news);
-        self.tell(step, news);
+        self.report_votes(step, news);
     }
 
-    fn tell(&self, step: &mut Step, news: News) {
+    fn report_votes(&self, step: &mut Step, news: NewVotes) {
         if !news.votes.is_empty() {
             step.out.push(Effect::Votes(news.votes));
         }
@@ -336,7 +336,7 @@ impl Gossip {
         }
         self.admit_unverified(step, (pong.from, from));
         if self.first_pulls == 0 {
-            self.at.pull = self.at.pull.min(step.now + PROOFS_TOGETHER);
+            self.at.pull = self.at.pull.min(step.now + FIRST_PULL_DELAY);
         }
         self.offer_to_push_set(step.now, &pong.from);
     }
@@ -353,12 +353,12 @@ impl Gossip {
         }
     }
 
-    pub(super) fn push_by(&mut self, at: Tick) {
+    pub(super) fn push_by(&mut self, at: MonoTime) {
         self.at.push = Some(self.at.push.map_or(at, |earlier| earlier.min(at)));
     }
 
     /// A free place in the push set is filled soon. A full set changes only when it rotates.
-    fn offer_to_push_set(&mut self, now: Tick, node: &Pubkey) {
+    fn offer_to_push_set(&mut self, now: MonoTime, node: &Pubkey) {
         if self.active_set.has_room() && !self.active_set.contains(node) {
             self.at.fill_push_set.get_or_insert(now + FILL_PUSH_SET_AFTER);
         }
@@ -366,7 +366,7 @@ impl Gossip {
 }
 
 /// Returns whether two contact infos differ in more than their wallclock.
-fn is_news(new: &ContactInfo, old: &ContactInfo) -> bool {
+fn has_changed(new: &ContactInfo, old: &ContactInfo) -> bool {
     let mut old = old.clone();
     old.wallclock = new.wallclock;
     *new != old
@@ -374,7 +374,7 @@ fn is_news(new: &ContactInfo, old: &ContactInfo) -> bool {
 
 /// The delay before free places in the active set are filled, so that one update takes a group of new nodes.
 const FILL_PUSH_SET_AFTER: Duration = Duration::from_millis(100);
-const TELL_ELSEWHERE_EVERY: Duration = Duration::from_secs(1);
+const REPORT_TWIN_EVERY: Duration = Duration::from_secs(1);
 const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(1);
 const UNVERIFIED_MAX: usize = 1_024;
 const GREETINGS_MAX: usize = 256;

@@ -37,7 +37,7 @@ impl Gossip {
         if !self.is_verified_or_pinged(step, (info.pubkey, from)) {
             return step.count(Reason::UnverifiedAddress);
         }
-        self.meet_caller(step, from, &caller);
+        self.insert_caller(step, from, &caller);
         if caller.wallclock().0.abs_diff(step.wall.0) > TIMEOUT_MS {
             return step.count(Reason::WrongTime);
         }
@@ -45,7 +45,7 @@ impl Gossip {
         if !self.scan_budget.take(step.now, from.ip(), cost) {
             return step.count(Reason::ScanBudget);
         }
-        let values = self.lacking(&filter, caller.wallclock().0);
+        let values = self.missing_values(&filter, caller.wallclock().0);
         self.send_budget.refill(step.now, self.stakes.len());
         for values in split_values(values) {
             let bytes = Protocol::PullResponse(self.me.pubkey, values).encode();
@@ -57,7 +57,7 @@ impl Gossip {
     }
 
     /// Inserts a verified caller's contact info (agave awaits a push), only if ours is stale: inserts get pushed on.
-    fn meet_caller(&mut self, step: &mut Step, from: SocketAddr, caller: &Arc<CrdsValue>) {
+    fn insert_caller(&mut self, step: &mut Step, from: SocketAddr, caller: &Arc<CrdsValue>) {
         let Some(info) = caller.contact_info().filter(|info| info.shred_version == self.me.shred_version) else {
             return;
         };
@@ -73,7 +73,7 @@ impl Gossip {
     }
 
     /// Returns the values that the filter lacks, contact infos first and then the newest, as the budget cuts the tail.
-    fn lacking(&mut self, filter: &CrdsFilter, caller_wallclock: u64) -> Vec<Arc<CrdsValue>> {
+    fn missing_values(&mut self, filter: &CrdsFilter, caller_wallclock: u64) -> Vec<Arc<CrdsValue>> {
         // Newer values are on their way by push; the jitter keeps peers from answering alike (crds_gossip_pull.rs).
         let newest = caller_wallclock.saturating_add(self.rng.random_range(0..TIMEOUT_MS / 4));
         let mut values: Vec<_> = self
@@ -81,7 +81,7 @@ impl Gossip {
             .in_part(filter.prefix_range())
             .map(|entry| &entry.value)
             .filter(|value| value.wallclock().0 <= newest && !filter.bloom.contains(value.hash()))
-            .filter(|value| self.is_welcome(value, Direction::PullResponse))
+            .filter(|value| self.should_retain(value, Direction::PullResponse))
             .cloned()
             .collect();
         let rank = |value: &CrdsValue| (value.contact_info().map(ContactInfo::is_full_peer), value.wallclock());

@@ -45,8 +45,8 @@ struct Node {
 /// A simulated network: the nodes, the packets in flight, and the clock.
 struct Net {
     nodes: Vec<Node>,
-    flying: BTreeMap<(Tick, u64), (SocketAddr, SocketAddr, Vec<u8>)>,
-    now: Tick,
+    flying: BTreeMap<(MonoTime, u64), (SocketAddr, SocketAddr, Vec<u8>)>,
+    now: MonoTime,
     sent: u64,
     bytes: u64,
     loss_percent: u32,
@@ -70,7 +70,7 @@ impl Net {
         let mut net = Self {
             nodes: Vec::new(),
             flying: BTreeMap::new(),
-            now: Tick::from_millis(10),
+            now: MonoTime::from_millis(10),
             sent: 0,
             bytes: 0,
             loss_percent: 0,
@@ -419,7 +419,7 @@ fn another_signer_signs_nothing() {
     net.run(3_000);
     let records = net.nodes[0].gossip.table.of_origin(&net.pubkey(1)).count();
     assert_eq!(records, 0);
-    assert!(net.counted(1, Reason::SignerIsAnother) > 0);
+    assert!(net.counted(1, Reason::WrongSigner) > 0);
     assert!(net.sent > before, "the other node goes on");
 }
 

@@ -79,7 +79,7 @@ impl Gossip {
             }
             let origin = entry.value.origin();
             let in_time = entry.value.wallclock().0.abs_diff(step.wall.0) <= TIMEOUT_MS;
-            if !in_time || !self.is_welcome(&entry.value, Direction::Push) {
+            if !in_time || !self.should_retain(&entry.value, Direction::Push) {
                 continue;
             }
             for node in self.active_set.targets(&self.me.pubkey, &origin, &self.stakes) {

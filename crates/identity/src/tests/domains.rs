@@ -26,12 +26,12 @@ fn no_kind_of_signed_bytes_parses_as_another_kind() {
 
 /// Returns what the identity signs for each kind of message, with `chosen` wherever a peer has a say.
 fn signed_bytes(chosen: Pubkey) -> Vec<(&'static str, Vec<u8>)> {
-    let (vault, identity, now) = (Arc::new(vault()), key(IDENTITY).pubkey(), UnixMillis(1_800_000_000_000));
-    let permit = vault.unlock(Term(1));
-    let vote = vault.vote_keys().sign_tower_vote(promised(&mut store(1), 5, false), &permit, &identity).unwrap();
-    let (login, _) = vault.engine_keys().sign_login(&identity, &permit, &chosen.to_string()).unwrap();
+    let (keyring, identity, now) = (Arc::new(keyring()), key(IDENTITY).pubkey(), UnixMillis(1_800_000_000_000));
+    let permit = keyring.unlock(Term(1));
+    let vote = keyring.vote_keys().sign_tower_vote(recorded(&mut store(1), 5, false), &permit, &identity).unwrap();
+    let (login, _) = keyring.engine_keys().sign_login(&identity, &permit, &chosen.to_string()).unwrap();
     let bam_login = [BAM_PREFIX, chosen.to_string().as_bytes()].concat();
-    let signature = vault.engine_keys().sign_bam_login(&identity, &permit, &chosen.to_string()).unwrap();
+    let signature = keyring.engine_keys().sign_bam_login(&identity, &permit, &chosen.to_string()).unwrap();
     assert!(verify_signature(&signature, &identity, &bam_login));
     let mut all = vec![
         ("transaction", vote.transaction().message.serialize()),

@@ -76,8 +76,8 @@ pub fn disturbances(bed: &mut Testbed, rounds: u32) -> Result<Measurement, Failu
             bed.restart(bed.standby())?;
         }
     }
-    let figures = json!({ "promotions": promotions, "disturbances": done });
-    Ok(Measurement::new(promotions == 0, format!("{promotions} promotions in {rounds} disturbances"), figures))
+    let values = json!({ "promotions": promotions, "disturbances": done });
+    Ok(Measurement::new(promotions == 0, format!("{promotions} promotions in {rounds} disturbances"), values))
 }
 
 fn disturb(bed: &mut Testbed, disturbance: Disturbance, length: Duration) -> Result<(), Failure> {

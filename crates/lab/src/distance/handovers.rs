@@ -129,14 +129,14 @@ fn measurement(meets_aim: bool, handovers: &[Handover]) -> Measurement {
          command: {}",
         command_ms.text()
     );
-    let figures = json!({
+    let values = json!({
         "leader_slots": leader_slots,
         "leader_slots_lost": leader_slots_lost,
         "mean_rewards_lost": mean_rewards_lost,
         "command_ms": command_ms,
         "handovers": handovers,
     });
-    Measurement::new(meets_aim, summary, figures)
+    Measurement::new(meets_aim, summary, values)
 }
 
 const DISTANCE_MAX: Slot = 8;

@@ -186,7 +186,7 @@ struct Vote {
 
 fn sent_votes(bed: &Testbed, node: usize) -> Result<Vec<Vote>, Failure> {
     let records = read_log(&bed.cluster.nodes[node].release_log).map_err(Failure::failed)?;
-    let votes = records.into_iter().filter(|record| matches!(record.kind, RecordKind::Ballot));
+    let votes = records.into_iter().filter(|record| matches!(record.kind, RecordKind::AlpenglowVote));
     Ok(votes.map(|record| Vote { at: record.unix_nanos, node, bytes: record.bytes }).collect())
 }
 

@@ -31,7 +31,8 @@ pub struct Row {
 pub struct Measurement {
     outcome: Outcome,
     summary: String,
-    figures: Value,
+    #[serde(rename = "figures")]
+    values: Value,
     /// The audit of everything that the pair has released since its cluster started.
     audit: Option<Verdict>,
 }
@@ -47,13 +48,13 @@ enum Outcome {
 
 impl Measurement {
     /// Returns a result with one line for the table and all measured values for the JSON file.
-    pub fn new(meets_aim: bool, summary: String, figures: Value) -> Self {
-        Self { outcome: if meets_aim { Outcome::Met } else { Outcome::Missed }, summary, figures, audit: None }
+    pub fn new(meets_aim: bool, summary: String, values: Value) -> Self {
+        Self { outcome: if meets_aim { Outcome::Met } else { Outcome::Missed }, summary, values, audit: None }
     }
 
     /// Returns the result of a row that cannot run on this machine.
     pub fn skipped(reason: &str) -> Self {
-        Self::without_figures(Outcome::Skipped, reason.to_owned())
+        Self::without_values(Outcome::Skipped, reason.to_owned())
     }
 
     /// Adds the audit. The row fails if the audit found anything, or saw no vote.
@@ -67,15 +68,15 @@ impl Measurement {
         Self { audit: Some(audit), ..self }
     }
 
-    fn without_figures(outcome: Outcome, summary: String) -> Self {
-        Self { outcome, summary, figures: Value::Null, audit: None }
+    fn without_values(outcome: Outcome, summary: String) -> Self {
+        Self { outcome, summary, values: Value::Null, audit: None }
     }
 }
 
 impl Row {
     /// Returns the row for a measurement, or for the failure that ended it.
     pub fn new(name: &'static str, aim: String, measured: Result<Measurement, Failure>, took: Duration) -> Self {
-        let failed = |failure: Failure| Measurement::without_figures(Outcome::Failed, failure.to_string());
+        let failed = |failure: Failure| Measurement::without_values(Outcome::Failed, failure.to_string());
         Self { name, aim, seconds: took.as_secs_f64(), measurement: measured.unwrap_or_else(failed) }
     }
 

@@ -67,7 +67,7 @@ fn count_windows(bed: &mut Testbed, leader: usize, windows: usize, aim_percent: 
     if leader_at_end != Some(leader) {
         summary += "; etcd's leader changed during the row";
     }
-    let figures = json!({
+    let values = json!({
         "blocks_made": counts.blocks_made(),
         "votes_rewarded": counts.votes_rewarded(),
         "mean_slot_ms": mean_slot_ms,
@@ -75,7 +75,7 @@ fn count_windows(bed: &mut Testbed, leader: usize, windows: usize, aim_percent: 
         "etcd_leader": leader,
         "etcd_leader_at_end": leader_at_end,
     });
-    Ok(Measurement::new(meets_aim, summary, figures))
+    Ok(Measurement::new(meets_aim, summary, values))
 }
 
 /// Returns the slot after the pair's `windows`-th leader window from `first` on.

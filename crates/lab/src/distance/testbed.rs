@@ -5,7 +5,7 @@ use {
     crate::{
         Folder,
         harness::{
-            ClusterSpec, Hosts, NodeSpec, Place, Ports, Stake, active,
+            ClusterSpec, Hosts, NodeSpec, Ports, ProcessHost, Stake, active,
             agave::Agave,
             cities::Cities,
             cluster::{Cluster, PRIMARY, SECONDARY, VOTER_A, VOTER_B},
@@ -21,7 +21,7 @@ use {
     std::{fs, path::Path, sync::Arc, time::Duration},
     tandem_env::exit::{Failure, Status},
     tandem_types::Slot,
-    tandem_witness::{Judge, Verdict, read_log},
+    tandem_witness::{Auditor, Verdict, read_log},
 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -222,7 +222,7 @@ impl Testbed {
 
     /// Checks everything that the two machines have released for conflicting votes and duplicate blocks.
     pub fn audit(&self) -> Result<Verdict, Failure> {
-        let mut judge = Judge::default();
+        let mut judge = Auditor::default();
         for node in [PRIMARY, SECONDARY] {
             judge.add_machine(read_log(&self.cluster.nodes[node].release_log).map_err(Failure::failed)?);
         }
@@ -241,7 +241,7 @@ impl Store {
             return Cities::start(plan, Duration::ZERO).map(Self::Relayed);
         }
         let network = Network::create(&["primary", "secondary", "third", "voters"])?;
-        let places: Vec<Place> = (0..VOTERS_HOST).map(|city| network.place(city)).collect();
+        let places: Vec<ProcessHost> = (0..VOTERS_HOST).map(|city| network.place(city)).collect();
         let addresses: Vec<_> = places.iter().map(|place| place.ip).collect();
         let mut plan = etcd::Plan::new(folder, port, Some(Arc::new(Pki::create_for(&certificates, &addresses)?)));
         plan.places = places;

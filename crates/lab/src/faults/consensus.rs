@@ -10,7 +10,7 @@ mod voter;
 use {
     super::{round::Round, table::Row},
     crate::{args::FaultTestsArgs, harness::agave::Agave, interrupt},
-    mixed::Mixed,
+    mixed::MixedCluster,
     small_stakes::SmallStakes,
     std::{
         fs,
@@ -29,7 +29,7 @@ pub(super) struct Scenario {
 /// How a round is played. The functions get the round's index, by which they vary the fault.
 #[derive(Clone, Copy)]
 enum Run {
-    BesideAgave(fn(&mut Mixed, usize) -> Result<Outcome, Failure>),
+    BesideAgave(fn(&mut MixedCluster, usize) -> Result<Outcome, Failure>),
     ColdStart,
     FullRestart,
 }
@@ -116,7 +116,7 @@ fn skip_reason(scenario: &Scenario, args: &FaultTestsArgs) -> Option<&'static st
 struct Clusters<'a> {
     folder: &'a Path,
     made: u32,
-    mixed: Option<Mixed>,
+    mixed: Option<MixedCluster>,
     small: Option<SmallStakes>,
 }
 
@@ -154,7 +154,7 @@ impl Clusters<'_> {
             (Run::BesideAgave(play), Some(mixed), _) => play(mixed, round),
             (Run::BesideAgave(play), None, _) => {
                 let path = self.new_folder()?;
-                play(self.mixed.insert(Mixed::start(path)?), round)
+                play(self.mixed.insert(MixedCluster::start(path)?), round)
             }
             (Run::ColdStart, ..) => {
                 self.small = None;

@@ -26,7 +26,7 @@ use {
     tandem_admin::status::NodeStatus,
     tandem_env::exit::{Failure, Status},
     tandem_types::{Keypair, Pubkey},
-    tandem_witness::{Judge, Verdict, read_log},
+    tandem_witness::{Auditor, Verdict, read_log},
 };
 
 pub struct Lab {
@@ -130,7 +130,8 @@ impl Lab {
 
     /// Checks that each node that should bootstrap from a snapshot has logged loading one.
     pub fn began_from_snapshots(&self) -> Result<(), Failure> {
-        let began = |index: &usize| !self.cluster.nodes[*index].fetches || self.says(*index, "the snapshot is loaded");
+        let began =
+            |index: &usize| !self.cluster.nodes[*index].fetches || self.has_logged(*index, "the snapshot is loaded");
         match (0..self.cluster.nodes.len()).find(|index| !began(index)) {
             Some(index) => Err(Failure::failed(format!("{} began without a snapshot", self.cluster.nodes[index].name))),
             None => Ok(()),
@@ -160,7 +161,7 @@ impl Lab {
         }
         let judged = |status: &NodeStatus| active(status) || status.quarantine.is_some();
         self.cluster.wait_for(PRIMARY, "become ACTIVE again", CATCH_UP, judged)?;
-        if self.vouch_for_the_store(PRIMARY)? {
+        if self.accept_store(PRIMARY)? {
             // A primary whose restart was held up by the quarantine claims by itself now.
             let is_settled = |status: &NodeStatus| active(status) || standing_by(status);
             if !active(&self.cluster.wait_for(PRIMARY, "stand by or claim", CATCH_UP, is_settled)?) {
@@ -176,7 +177,7 @@ impl Lab {
                 secondary.process = None;
                 self.cluster.start(SECONDARY)?;
             }
-            self.vouch_for_the_store(SECONDARY)?;
+            self.accept_store(SECONDARY)?;
             if Instant::now() > deadline {
                 return Err(Failure::failed(format!("the secondary does not stand by after {CATCH_UP:?}")));
             }
@@ -195,7 +196,7 @@ impl Lab {
     }
 
     /// Ends a node's quarantine with `failover recover --accept-store`. Returns whether it was quarantined.
-    fn vouch_for_the_store(&mut self, index: usize) -> Result<bool, Failure> {
+    fn accept_store(&mut self, index: usize) -> Result<bool, Failure> {
         if !self.cluster.status(index).is_ok_and(|status| status.quarantine.is_some()) {
             return Ok(false);
         }
@@ -226,7 +227,7 @@ impl Lab {
     }
 
     /// Returns whether the node's log contains `wanted`, including the log of earlier starts.
-    pub fn says(&self, index: usize, wanted: &str) -> bool {
+    pub fn has_logged(&self, index: usize, wanted: &str) -> bool {
         let log = self.dir.join(format!("{}.log", self.cluster.nodes[index].name));
         fs::read_to_string(log).is_ok_and(|log| log.contains(wanted))
     }
@@ -289,8 +290,8 @@ impl Lab {
     }
 
     /// Returns an auditor with the release logs of every process that has the keys of node `of`.
-    fn judge_of(&self, of: usize, identities: &[Pubkey]) -> Result<Judge, Failure> {
-        let mut judge = Judge::of_identities(identities.iter().map(Pubkey::to_bytes).collect());
+    fn judge_of(&self, of: usize, identities: &[Pubkey]) -> Result<Auditor, Failure> {
+        let mut judge = Auditor::of_identities(identities.iter().map(Pubkey::to_bytes).collect());
         for node in self.cluster.with_keys_of(of).into_iter().map(|index| &self.cluster.nodes[index]) {
             // A twin that released nothing has no log.
             if node.release_log.exists() {

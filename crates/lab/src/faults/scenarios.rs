@@ -12,14 +12,14 @@ mod store;
 mod twin;
 mod voters;
 
-pub use scenario::{Need, Scenario};
+pub use scenario::{Requirement, Scenario};
 
 use {
     super::setup::Setup,
     scenario::{FORCED, PLANNED, RESUMES, SAFE_ONLY, Target},
 };
 
-const NETWORK: &[Need] = &[Need::Network];
+const NETWORK: &[Requirement] = &[Requirement::Network];
 
 const USUAL: Scenario = Scenario {
     name: "",
@@ -133,7 +133,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "nospace",
         what: "etcd's NOSPACE alarm stops all writes, and is disarmed before the write timeout",
         target: RESUMES,
-        needs: &[Need::Program("curl")],
+        needs: &[Requirement::Program("curl")],
         run: store::no_space,
         ..USUAL
     },
@@ -169,7 +169,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "store-given-up",
         what: "only an old backup of etcd is left: `failover recover --accept-slot` on one machine, which takes over, then on the other, and back",
         target: FORCED,
-        needs: &[Need::Minutes],
+        needs: &[Requirement::Minutes],
         ruins: true,
         run: lost::given_up,
         ..USUAL
@@ -192,7 +192,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "twin-file-store",
         what: "a second process with the identity's key and a file store: it ends with status 10, the owner goes on",
         target: SAFE_ONLY,
-        needs: &[Need::NewCluster],
+        needs: &[Requirement::NewCluster],
         run: twin::file_store,
         ..USUAL
     },
@@ -207,7 +207,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "twin-of-a-young-owner",
         what: "the same, a few seconds after the owner's first vote, and without --adopt-chain-tower",
         target: SAFE_ONLY,
-        needs: &[Need::NewCluster],
+        needs: &[Requirement::NewCluster],
         run: twin::young,
         ..USUAL
     },
@@ -311,7 +311,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "clock-ahead",
         what: "the secondary's clock is ten seconds ahead; planned handover",
         target: PLANNED,
-        needs: &[Need::Program("faketime")],
+        needs: &[Requirement::Program("faketime")],
         run: machine::clock_ahead,
         ..USUAL
     },
@@ -319,7 +319,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "clock-behind",
         what: "the secondary's clock is ten seconds behind; planned handover",
         target: PLANNED,
-        needs: &[Need::Program("faketime")],
+        needs: &[Requirement::Program("faketime")],
         run: machine::clock_behind,
         ..USUAL
     },
@@ -327,7 +327,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "disk-full",
         what: "the owner's disk is full; set-identity on the secondary",
         target: FORCED,
-        needs: &[Need::SmallDisk],
+        needs: &[Requirement::SmallDisk],
         run: machine::disk_full,
         ..USUAL
     },

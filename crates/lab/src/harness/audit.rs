@@ -9,7 +9,7 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_types::{Hash, Slot},
-    tandem_witness::{Judge, Verdict, read_log},
+    tandem_witness::{Auditor, Verdict, read_log},
 };
 
 impl Cluster {
@@ -71,7 +71,7 @@ impl Cluster {
         let mut verdict = Verdict::default();
         // Each validator has its own judge, because an Alpenglow vote does not name its voter.
         for validator in BTreeSet::from_iter(self.nodes.iter().map(|node| &node.validator)) {
-            let mut judge = Judge::default();
+            let mut judge = Auditor::default();
             for node in self.nodes.iter().filter(|node| node.validator == *validator && node.release_log.exists()) {
                 judge.add_machine(read_log(&node.release_log).map_err(Failure::failed)?);
             }

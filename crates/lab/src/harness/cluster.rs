@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Client, ClusterSpec, Hosts, LIMIT, Node, NodeSpec, PAIR, Place, Ports, Process, Store,
+        Client, ClusterSpec, Hosts, LIMIT, Node, NodeSpec, PAIR, Ports, Process, ProcessHost, Store,
         agave::{Agave, build_limit_shim},
         cities::{Cities, PRIMARY_CITY, Relays},
         etcd::{self, Etcd},
@@ -22,12 +22,13 @@ use {
         sync::Arc,
     },
     tandem_env::exit::Failure,
-    tandem_genesis::{ARCHIVE_FILE, GENESIS_FILE, Genesis, GenesisConfig, say_begins},
+    tandem_genesis::{ARCHIVE_FILE, GENESIS_FILE, Genesis, GenesisConfig, mark_new_cluster},
     tandem_types::{Keypair, Pubkey},
     tempfile::TempDir,
 };
 
 /// A local cluster. The fields are dropped in order, so the validators stop before etcd and the network.
+#[doc(alias = "LocalCluster")]
 pub struct Cluster {
     pub nodes: Vec<Node>,
     pub etcd: Option<Etcd>,
@@ -104,7 +105,7 @@ impl Cluster {
         }
         if cluster.nodes[0].client != Client::Agave {
             // `validator genesis` does this too. Without it, the first node waits for an existing cluster.
-            say_begins(&cluster.nodes[0].ledger).map_err(Failure::failed)?;
+            mark_new_cluster(&cluster.nodes[0].ledger).map_err(Failure::failed)?;
         }
         let pair = cluster.nodes.iter().find(|node| node.role == Role::Standby).unwrap_or(&cluster.nodes[0]);
         (cluster.pair_identity, cluster.vote_account) = (pair.identity, pair.vote_account);
@@ -159,11 +160,11 @@ impl Cluster {
         })
     }
 
-    fn place(&self, host: usize) -> Place {
+    fn place(&self, host: usize) -> ProcessHost {
         match (&self.network, &self.spec.hosts) {
             (Some(network), _) => network.place(host),
-            (None, Hosts::Places(places)) => places.get(host).cloned().unwrap_or_else(Place::here),
-            (None, Hosts::Loopback | Hosts::Namespaces) => Place::here(),
+            (None, Hosts::Places(places)) => places.get(host).cloned().unwrap_or_else(ProcessHost::here),
+            (None, Hosts::Loopback | Hosts::Namespaces) => ProcessHost::here(),
         }
     }
 

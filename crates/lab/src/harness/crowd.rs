@@ -21,7 +21,7 @@ use {
     tandem_env::{exit::Failure, wall_clock},
     tandem_gossip::{Config, Effect, Event, Gossip, Publication},
     tandem_snapshot::{ArchiveName, find_highest},
-    tandem_types::{Hash, Keypair, PACKET_BYTES_MAX, Signer, Slot, Tick},
+    tandem_types::{Hash, Keypair, MonoTime, PACKET_BYTES_MAX, Signer, Slot},
     tandem_wire::contact_info::{ContactInfo, SocketTag, Version},
 };
 
@@ -114,9 +114,9 @@ impl CrowdSpec {
                     peers[leaving] = Peer::join(peers[leaving].port, origin, &mut rng)?;
                 }
                 let newest = find_highest(&origin.archives).ok().flatten();
-                peers.iter_mut().for_each(|peer| peer.announce(Tick::ZERO + now, newest));
+                peers.iter_mut().for_each(|peer| peer.announce(MonoTime::ZERO + now, newest));
             }
-            peers.iter_mut().for_each(|peer| peer.step(Tick::ZERO + now));
+            peers.iter_mut().for_each(|peer| peer.step(MonoTime::ZERO + now));
         }
         Ok(())
     }
@@ -145,7 +145,7 @@ impl Peer {
         Ok(Self { port, key, gossip, socket, announced: None, _server: server })
     }
 
-    fn announce(&mut self, now: Tick, newest: Option<(ArchiveName, Option<ArchiveName>)>) {
+    fn announce(&mut self, now: MonoTime, newest: Option<(ArchiveName, Option<ArchiveName>)>) {
         let before = std::mem::replace(&mut self.announced, newest);
         let Some((full, incremental)) = newest.filter(|_| newest != before) else { return };
         let (full, incremental) = match self.port {
@@ -156,7 +156,7 @@ impl Peer {
         self.handle(now, Event::Publish(Publication::SnapshotHashes { full, incremental }));
     }
 
-    fn step(&mut self, now: Tick) {
+    fn step(&mut self, now: MonoTime) {
         let mut buffer = [0; PACKET_BYTES_MAX];
         while let Ok((size, from)) = self.socket.recv_from(&mut buffer) {
             self.handle(now, Event::Packet { from, bytes: buffer[..size].to_vec() });
@@ -166,7 +166,7 @@ impl Peer {
         }
     }
 
-    fn handle(&mut self, now: Tick, event: Event) {
+    fn handle(&mut self, now: MonoTime, event: Event) {
         let mut effects = Vec::new();
         self.gossip.handle(now, wall_clock(), event, &self.key, &mut effects);
         for effect in effects {

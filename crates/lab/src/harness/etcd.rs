@@ -1,7 +1,7 @@
 //! A real etcd on this machine: one member or three, with mutual TLS or without.
 
 use {
-    super::{Place, Ports, pki::Pki, process::Process, relay::lock, until},
+    super::{Ports, ProcessHost, pki::Pki, process::Process, relay::lock, until},
     rustix::process::Signal,
     std::{
         collections::BTreeMap,
@@ -38,7 +38,7 @@ pub struct Plan {
     /// The certificates for mutual TLS, or `None` for plain HTTP.
     pub pki: Option<Arc<Pki>>,
     /// The host of each member. Members without an entry run on loopback.
-    pub places: Vec<Place>,
+    pub places: Vec<ProcessHost>,
     /// Flags besides the usual ones, for members that are started from now on.
     pub more: Vec<String>,
     /// The address at which the other members reach each member, if that is not where it listens.
@@ -82,8 +82,8 @@ impl Plan {
         format!("{scheme}://{address}")
     }
 
-    fn place(&self, index: u16) -> Place {
-        self.places.get(usize::from(index)).cloned().unwrap_or_else(Place::here)
+    fn place(&self, index: u16) -> ProcessHost {
+        self.places.get(usize::from(index)).cloned().unwrap_or_else(ProcessHost::here)
     }
 
     /// Returns the URL at which a member serves clients.

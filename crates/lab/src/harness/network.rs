@@ -8,7 +8,7 @@ mod delay;
 mod tests;
 
 use {
-    super::{Place, process, relay::lock},
+    super::{ProcessHost, process, relay::lock},
     delay::PacketRelay,
     std::{net::Ipv4Addr, process::Command, sync::Mutex, time::Duration},
     tandem_env::exit::Failure,
@@ -39,9 +39,15 @@ pub struct Line {
 pub enum Firewall {
     Open,
     /// A stateful `policy drop`: accepts only these ports, and answers to what the host has sent.
-    AllowOnly { udp: Vec<u16>, tcp: Vec<u16> },
+    AllowOnly {
+        udp: Vec<u16>,
+        tcp: Vec<u16>,
+    },
     /// Drops every packet to these ports, answers included, and accepts the rest.
-    Drop { udp: Vec<u16>, tcp: Vec<u16> },
+    Drop {
+        udp: Vec<u16>,
+        tcp: Vec<u16>,
+    },
 }
 
 /// A set of hosts, numbered in the order of their names. Dropping it removes the namespaces and devices.
@@ -87,8 +93,8 @@ impl Network {
     }
 
     /// Returns the namespace and address in which to start the processes of a host. Panics if there is no such host.
-    pub fn place(&self, index: usize) -> Place {
-        Place { ip: self.address(index).into(), netns: Some(self.namespaces[index].clone()), wrapper: Vec::new() }
+    pub fn place(&self, index: usize) -> ProcessHost {
+        ProcessHost { ip: self.address(index).into(), netns: Some(self.namespaces[index].clone()), wrapper: Vec::new() }
     }
 
     /// Returns the name of the bridge. Every packet between two hosts crosses it once, so it is the place to capture.

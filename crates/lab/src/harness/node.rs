@@ -1,7 +1,7 @@
 //! One validator of a cluster, of either client: its command line, and what can be asked of it.
 
 use {
-    super::{Place, Process, Signal, Supervisor, genesis::key_name, ports::NodePorts, status, words},
+    super::{Process, ProcessHost, Signal, Supervisor, genesis::key_name, ports::NodePorts, status, words},
     serde::de::DeserializeOwned,
     serde_json::{Value, json},
     std::{
@@ -50,7 +50,7 @@ pub struct Node {
     pub log: PathBuf,
     /// Everything that a Tandem node has signed and sent.
     pub release_log: PathBuf,
-    pub place: Place,
+    pub place: ProcessHost,
     pub ports: NodePorts,
     pub rpc_address: SocketAddr,
     /// The flags from the node's spec. These and the next five fields apply from the next start on.

@@ -15,17 +15,17 @@ use {
 
 pub struct Pki {
     pub ca: PathBuf,
-    pub server: Pair,
-    pub client: Pair,
+    pub server: CertFiles,
+    pub client: CertFiles,
     /// A client certificate that expired on 1 January 2021.
-    pub expired: Pair,
+    pub expired: CertFiles,
     folder: PathBuf,
     /// The certificate authority. Its key stays in memory, because these certificates are never renewed.
     authority: Authority,
     names: Vec<String>,
 }
 
-pub struct Pair {
+pub struct CertFiles {
     pub cert: PathBuf,
     pub key: PathBuf,
 }
@@ -59,14 +59,20 @@ impl Pki {
     }
 
     /// Issues a certificate that lasts for `span`, and writes or replaces `FILE.pem` and `FILE-key.pem`.
-    pub fn issue(&self, file: &str, span: Duration) -> Result<Pair, Failure> {
+    pub fn issue(&self, file: &str, span: Duration) -> Result<CertFiles, Failure> {
         issue(&self.authority, &self.folder, file, &self.names, Validity::lasting(span))
     }
 }
 
 /// Issues a certificate for both server and client use, because etcd members are also each other's clients.
-fn issue(authority: &Authority, folder: &Path, file: &str, names: &[String], valid: Validity) -> Result<Pair, Failure> {
-    let pair = Pair { cert: folder.join(format!("{file}.pem")), key: folder.join(format!("{file}-key.pem")) };
+fn issue(
+    authority: &Authority,
+    folder: &Path,
+    file: &str,
+    names: &[String],
+    valid: Validity,
+) -> Result<CertFiles, Failure> {
+    let pair = CertFiles { cert: folder.join(format!("{file}.pem")), key: folder.join(format!("{file}-key.pem")) };
     let make = || -> Result<(), Box<dyn Error>> {
         let leaf = Leaf { common_name: file.to_owned(), names: names.to_vec(), server: true, valid };
         let issued = authority.issue(&leaf)?;

@@ -7,14 +7,14 @@ use std::{
 };
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct Place {
+pub struct ProcessHost {
     pub ip: IpAddr,
     pub netns: Option<String>,
     /// A command prefix that execs the program, such as `env` with variables.
     pub wrapper: Vec<String>,
 }
 
-impl Place {
+impl ProcessHost {
     /// Returns the host for processes on this machine's loopback.
     pub fn here() -> Self {
         Self { ip: Ipv4Addr::LOCALHOST.into(), netns: None, wrapper: Vec::new() }

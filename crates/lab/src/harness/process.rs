@@ -195,7 +195,7 @@ const END_TIME_MAX: Duration = Duration::from_secs(5);
 mod tests {
     use super::*;
 
-    fn shell(script: &str) -> Command {
+    fn sh(script: &str) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
         command
@@ -204,8 +204,8 @@ mod tests {
     #[test]
     fn what_a_command_prints_and_how_it_ends() {
         let limit = Duration::from_secs(10);
-        assert_eq!(output(shell("echo out; echo err >&2"), limit).expect("ends well"), "out\n");
-        let failure = output(shell("echo out; echo err >&2; exit 7"), limit).expect_err("status 7").to_string();
+        assert_eq!(output(sh("echo out; echo err >&2"), limit).expect("ends well"), "out\n");
+        let failure = output(sh("echo out; echo err >&2; exit 7"), limit).expect_err("status 7").to_string();
         assert!(failure.contains("exit status: 7") && failure.contains("out; err"), "{failure}");
         let failure = output(Command::new("no-such-program"), limit).expect_err("absent").to_string();
         assert!(failure.contains("no-such-program") && failure.contains("install"), "{failure}");
@@ -214,7 +214,7 @@ mod tests {
     #[test]
     fn a_command_that_does_not_end_is_ended() {
         let started = Instant::now();
-        let failure = output(shell("exec sleep 60"), Duration::from_millis(100)).expect_err("too slow").to_string();
+        let failure = output(sh("exec sleep 60"), Duration::from_millis(100)).expect_err("too slow").to_string();
         assert!(failure.contains("has not ended"), "{failure}");
         assert!(started.elapsed() < Duration::from_secs(5));
     }
@@ -223,7 +223,7 @@ mod tests {
     fn a_stopped_process_ends_with_its_owner() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let log = folder.path().join("log");
-        let process = Process::spawn("sleeper", shell("echo started; exec sleep 60"), &log).expect("starts");
+        let process = Process::spawn("sleeper", sh("echo started; exec sleep 60"), &log).expect("starts");
         let deadline = Instant::now() + Duration::from_secs(10);
         while !process.log_tail(1).contains("    started") {
             assert!(Instant::now() < deadline, "{}", process.log_tail(5));

@@ -14,7 +14,9 @@ use {
     tandem_env::{exit::Failure, wall_clock},
     tandem_gossip::{Config, Effect, Event, Gossip},
     tandem_net::{DatagramSender, DatagramSenderCounters, TpuIdentity},
-    tandem_types::{BlockId, Hash, Keypair, Pubkey, Signature, Signer, Slot, Tick, UnixMillis, VersionedTransaction},
+    tandem_types::{
+        BlockId, Hash, Keypair, MonoTime, Pubkey, Signature, Signer, Slot, UnixMillis, VersionedTransaction,
+    },
     tandem_wire::{
         NodeMessage,
         contact_info::{ContactInfo, SocketTag, Version},
@@ -45,7 +47,8 @@ impl SmallVoter {
 
     /// Sends Alpenglow notarize and finalize votes for a nonexistent block to the validator `to`.
     pub fn send_votes(&self, slot: Slot, shred_version: u16, to: &ContactInfo) -> Result<(), Failure> {
-        let address = to.socket(SocketTag::Alpenglow).ok_or_else(|| Failure::failed("the node has no Alpenglow port"))?;
+        let address =
+            to.socket(SocketTag::Alpenglow).ok_or_else(|| Failure::failed("the node has no Alpenglow port"))?;
         let secret = BlsSecretKey::derive(&self.node).ok_or_else(|| Failure::failed("no BLS key"))?;
         let runtime = Runtime::new().map_err(Failure::failed)?;
         let socket = UdpSocket::bind("0.0.0.0:0").map_err(Failure::failed)?;
@@ -78,7 +81,7 @@ impl SmallVoter {
         let started = Instant::now();
         let (mut effects, mut buffer, mut show_at) = (Vec::new(), [0; 2048], started);
         while answers.values().any(|count| *count < ANSWERS) || started.elapsed() < SHOWN_FOR {
-            let now = Tick::from_millis(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
+            let now = MonoTime::from_millis(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
             if let Ok((size, from)) = socket.recv_from(&mut buffer) {
                 answers.entry(from).and_modify(|count| *count += 1);
                 let bytes = buffer[..size].to_vec();

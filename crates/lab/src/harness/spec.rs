@@ -1,7 +1,7 @@
 //! Describes a cluster as a value. The default is Alpenglow with slots of 200 ms, on loopback, in a temporary folder.
 
 use {
-    super::{Client, Cluster, Place, genesis::GenesisSpec, node::Role, words},
+    super::{Client, Cluster, ProcessHost, genesis::GenesisSpec, node::Role, words},
     std::{path::PathBuf, time::Duration},
     tandem_env::exit::Failure,
     tandem_types::Pubkey,
@@ -9,6 +9,7 @@ use {
 
 /// A cluster before it is started. The first node is the entrypoint of all others.
 #[derive(Clone, PartialEq, Debug)]
+#[doc(alias = "ClusterConfig")]
 pub struct ClusterSpec {
     pub(super) program: PathBuf,
     pub(super) genesis: GenesisSpec,
@@ -58,7 +59,7 @@ pub enum Hosts {
     /// Each node has a network namespace, which needs root. Their numbers are those of the nodes.
     Namespaces,
     /// The caller owns the network, and gives the place of each node.
-    Places(Vec<Place>),
+    Places(Vec<ProcessHost>),
 }
 
 impl Stake {

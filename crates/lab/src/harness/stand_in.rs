@@ -21,7 +21,7 @@ pub struct StandIn {
 
 /// One request that the stand-in has received.
 #[derive(Clone, Debug)]
-pub struct Received {
+pub struct ReceivedRequest {
     pub at: Instant,
     pub from: IpAddr,
     pub path: String,
@@ -31,7 +31,7 @@ pub struct Received {
 
 #[derive(Default)]
 struct State {
-    received: Vec<Received>,
+    received: Vec<ReceivedRequest>,
     answer: String,
     /// The connections that asked for a path below `/hang`, which never get an answer.
     hanging: Vec<TcpStream>,
@@ -66,7 +66,7 @@ impl StandIn {
     }
 
     /// Returns the requests since the last call.
-    pub fn take(&self) -> Vec<Received> {
+    pub fn take(&self) -> Vec<ReceivedRequest> {
         std::mem::take(&mut lock(&self.state).received)
     }
 }
@@ -89,7 +89,7 @@ fn serve(mut stream: TcpStream, state: &Weak<Mutex<State>>) -> io::Result<()> {
         return Ok(());
     }
     let (from, json) = (stream.peer_addr()?.ip(), serde_json::from_slice(&body).unwrap_or_default());
-    state.received.push(Received { at: Instant::now(), from, path, json });
+    state.received.push(ReceivedRequest { at: Instant::now(), from, path, json });
     let answer = state.answer.clone();
     drop(state);
     stream.write_all(answer.as_bytes())

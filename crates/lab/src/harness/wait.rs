@@ -2,7 +2,7 @@
 
 use {
     super::process::Process,
-    crate::{TELL_EVERY, interrupt},
+    crate::{REPORT_EVERY, interrupt},
     std::time::{Duration, Instant},
     tandem_env::exit::Failure,
 };
@@ -33,7 +33,7 @@ pub fn until<T>(
             watched.iter().for_each(|process| println!("{}", process.log_tail(LOG_LINES)));
             return Err(Failure::failed(format!("not so after {limit:?}: {seen}")));
         }
-        if told.elapsed() >= TELL_EVERY {
+        if told.elapsed() >= REPORT_EVERY {
             told = Instant::now();
             println!("  not yet after {:.0} s: {seen}", started.elapsed().as_secs_f64());
         }
@@ -53,16 +53,16 @@ mod tests {
     #[test]
     fn a_failure_says_what_was_waited_for() {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let shell = |script: &str| {
+        let sh = |script: &str| {
             let mut command = Command::new("sh");
             command.args(["-c", script]);
             Process::spawn("sh", command, &folder.path().join("log")).expect("starts")
         };
         let never = || Err::<(), _>("clouds".to_owned());
-        let mut sleeper = shell("exec sleep 60");
+        let mut sleeper = sh("exec sleep 60");
         let failure = until("the sun", Duration::from_millis(50), &mut [&mut sleeper], never).expect_err("never");
         assert_eq!(failure.to_string(), "not so after 50ms: the sun (clouds)");
-        let mut gone = shell("exit 3");
+        let mut gone = sh("exit 3");
         let failure = until("the sun", Duration::from_secs(10), &mut [&mut sleeper, &mut gone], never);
         let failure = failure.expect_err("one ends").to_string();
         assert!(failure.contains("exit status: 3") && failure.contains("the sun"), "{failure}");

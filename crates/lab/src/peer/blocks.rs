@@ -1,12 +1,12 @@
 //! Builds and signs the lab validator's blocks.
 
 use {
-    super::chain::{Chain, Replayed},
+    super::chain::{Chain, ReplayedBlock},
     std::convert::Infallible,
     tandem_bank::Bank,
     tandem_entry::{Entry, Footer, Header, encode_entries},
     tandem_env::{exit::Failure, wall_clock},
-    tandem_shred::{Cursor, DATA_SHREDS_PER_SET, Shredded, Shredder, marked_block_id},
+    tandem_shred::{Cursor, DATA_SHREDS_PER_SET, ShredBatch, Shredder, alpenglow_block_id},
     tandem_state::signatures_of,
     tandem_types::{Block, BlockId, Hash, Keypair, Signer, Slot, VersionedTransaction},
 };
@@ -20,28 +20,28 @@ pub struct Builder<'a> {
 
 /// The part of a block that counts, and its frozen bank.
 pub struct Body {
-    pub replayed: Replayed,
+    pub replayed: ReplayedBlock,
     pub entries: Vec<Entry>,
     pub footer: Footer,
     pub tick: Entry,
 }
 
-pub struct Built {
-    pub replayed: Replayed,
+pub struct BuiltBlock {
+    pub replayed: ReplayedBlock,
     /// The data shreds of each FEC set. Coding shreds are left out, so that recovery does not change the order.
     pub sets: Vec<Vec<Vec<u8>>>,
 }
 
 impl Builder<'_> {
     /// Builds a valid block of four FEC sets: header, entries, footer and tick. Each call gives another bank hash.
-    pub fn plain(&self, parent: &Replayed) -> Result<Built, Failure> {
+    pub fn plain(&self, parent: &ReplayedBlock) -> Result<BuiltBlock, Failure> {
         let body = self.execute(parent)?;
         let components = [header(parent.block), encode(&body.entries), body.footer.to_component()];
         self.shred(body, &components, (parent.block.slot, parent.last_root), |_, _| None)
     }
 
     /// Executes two transfers on `parent`. The block id and the last root are filled in by `shred`.
-    pub fn execute(&self, parent: &Replayed) -> Result<Body, Failure> {
+    pub fn execute(&self, parent: &ReplayedBlock) -> Result<Body, Failure> {
         let blockhash = parent.bank.last_blockhash();
         let first = Entry::after(&blockhash, 1, vec![transfer(self.payer, blockhash)]);
         let second = Entry::after(&first.hash, 1, vec![transfer(self.payer, blockhash)]);
@@ -51,7 +51,7 @@ impl Builder<'_> {
         let mut footer = Footer { time_ns, agent: b"tandem-lab".to_vec(), ..Footer::default() };
         let tick = self.chain.execute(&bank, entries.clone(), &footer)?;
         footer.bank_hash = bank.hash();
-        let replayed = Replayed {
+        let replayed = ReplayedBlock {
             block: Block { slot: self.slot, id: BlockId(Hash::default()) },
             bank,
             parent: parent.block,
@@ -70,8 +70,8 @@ impl Builder<'_> {
         Body { mut replayed, tick, .. }: Body,
         components: &[Vec<u8>],
         (shred_parent, chained_root): (Slot, Hash),
-        rewrite: impl Fn(usize, &Shredded) -> Option<(Vec<Vec<u8>>, Hash)>,
-    ) -> Result<Built, Failure> {
+        rewrite: impl Fn(usize, &ShredBatch) -> Option<(Vec<Vec<u8>>, Hash)>,
+    ) -> Result<BuiltBlock, Failure> {
         let sign = |root: &Hash| Ok::<_, Infallible>(self.leader.sign_message(root.as_ref()));
         let shredder = Shredder::new(self.slot, shred_parent, self.chain.shred_version, 0).map_err(Failure::failed)?;
         let mut cursor = Cursor::start(BlockId(chained_root));
@@ -91,10 +91,10 @@ impl Builder<'_> {
                 roots.push(set[0].merkle_root());
             }
         }
-        replayed.block.id = marked_block_id(&roots, replayed.parent.slot, replayed.parent.id);
+        replayed.block.id = alpenglow_block_id(&roots, replayed.parent.slot, replayed.parent.id);
         replayed.last_root = cursor.chained_root;
         replayed.bank.set_block_id(replayed.block.id);
-        Ok(Built { replayed, sets })
+        Ok(BuiltBlock { replayed, sets })
     }
 }
 

@@ -10,13 +10,13 @@ use {
     tandem_entry::{Entry, Footer, Header, decode_entries, verify_chain},
     tandem_env::exit::Failure,
     tandem_genesis::Genesis,
-    tandem_shred::{DATA_SHREDS_PER_SET, Deshredder, Shred, marked_block_id, recover, shred_version},
+    tandem_shred::{DATA_SHREDS_PER_SET, Deshredder, Shred, alpenglow_block_id, recover, shred_version},
     tandem_state::signatures_of,
     tandem_types::{Block, BlockId, Hash, Pubkey, Signature, Slot},
 };
 
 /// A complete block and its frozen bank.
-pub struct Replayed {
+pub struct ReplayedBlock {
     pub block: Block,
     pub bank: Arc<Bank>,
     /// The parent that the marker names, or else the one that the header names.
@@ -32,18 +32,18 @@ pub struct Replayed {
 
 pub struct Chain {
     /// The replayed blocks. The accounts have room for only one version of a slot.
-    pub blocks: BTreeMap<Slot, Arc<Replayed>>,
+    pub blocks: BTreeMap<Slot, Arc<ReplayedBlock>>,
     pub shred_version: u16,
     /// A block that replay needs and that repair has to fetch.
     pub(super) missing: Option<Block>,
-    pub complete: BTreeMap<Block, Decoded>,
+    pub complete: BTreeMap<Block, DecodedBlock>,
     /// The shreds of the slots that are not replayed yet, by slot and FEC set.
     pub pending: BTreeMap<Slot, BTreeMap<u32, Vec<Shred>>>,
 }
 
-/// A complete block. The fields mean what they do in `Replayed`.
+/// A complete block. The fields mean what they do in `ReplayedBlock`.
 #[derive(Clone)]
-pub struct Decoded {
+pub struct DecodedBlock {
     parent: Block,
     entries: Vec<Entry>,
     footer: Footer,
@@ -57,7 +57,7 @@ impl Chain {
         let block = Block { slot: 0, id: bank.block_id().unwrap_or_default() };
         let shred_version = shred_version(&bank.genesis_hash(), &bank.hard_forks());
         let (last_root, signatures) = (block.id.0, Vec::new());
-        let first = Replayed { block, bank, parent: block, last_root, time_ns: 0, signatures, discarded: None };
+        let first = ReplayedBlock { block, bank, parent: block, last_root, time_ns: 0, signatures, discarded: None };
         let blocks = [(0, Arc::new(first))].into();
         Ok(Self { blocks, shred_version, missing: None, complete: BTreeMap::new(), pending: BTreeMap::new() })
     }
@@ -96,12 +96,13 @@ impl Chain {
 
     /// Replays a block and its ancestors, or returns `None` while one of them is missing. The caller asks only for
     /// blocks that a client has voted for, so an invalid block is a failure.
-    pub fn replay(&mut self, block: Block) -> Result<Option<Arc<Replayed>>, Failure> {
+    pub fn replay(&mut self, block: Block) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
         let slot = block.slot;
         if let Some(replayed) = self.blocks.get(&slot).filter(|replayed| replayed.block == block || slot == 0) {
             return Ok(Some(replayed.clone()));
         }
-        let Some(Decoded { parent, entries, footer, last_root, discarded }) = self.complete.get(&block).cloned() else {
+        let Some(DecodedBlock { parent, entries, footer, last_root, discarded }) = self.complete.get(&block).cloned()
+        else {
             self.missing = Some(block);
             return Ok(None);
         };
@@ -123,7 +124,7 @@ impl Chain {
             )));
         }
         bank.set_block_id(block.id);
-        let replayed = Replayed { block, bank, parent, last_root, time_ns: footer.time_ns, signatures, discarded };
+        let replayed = ReplayedBlock { block, bank, parent, last_root, time_ns: footer.time_ns, signatures, discarded };
         self.pending.retain(|pending, _| *pending > slot);
         Ok(Some(self.blocks.entry(slot).or_insert(Arc::new(replayed)).clone()))
     }
@@ -141,7 +142,7 @@ impl Chain {
 }
 
 /// Returns `None` for a block that is incomplete, or that its leader aborted.
-fn decode(data: &[Shred]) -> Option<(Block, Decoded)> {
+fn decode(data: &[Shred]) -> Option<(Block, DecodedBlock)> {
     let last = data.last().filter(|last| last.last_in_slot() && last.index() as usize + 1 == data.len())?;
     let (mut deshredder, mut components) = (Deshredder::default(), Vec::new());
     for shred in data {
@@ -160,8 +161,8 @@ fn decode(data: &[Shred]) -> Option<(Block, Decoded)> {
         }
     }
     let roots: Vec<Hash> = data.iter().step_by(DATA_SHREDS_PER_SET).map(Shred::merkle_root).collect();
-    let block = Block { slot: last.slot(), id: marked_block_id(&roots, parent.slot, parent.id) };
-    Some((block, Decoded { parent, entries, footer, last_root: last.merkle_root(), discarded }))
+    let block = Block { slot: last.slot(), id: alpenglow_block_id(&roots, parent.slot, parent.id) };
+    Some((block, DecodedBlock { parent, entries, footer, last_root: last.merkle_root(), discarded }))
 }
 
 fn read_marker(component: &[u8]) -> Option<Block> {

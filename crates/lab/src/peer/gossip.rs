@@ -10,7 +10,7 @@ use {
     },
     tandem_env::wall_clock,
     tandem_gossip::{Effect, Event, Gossip, Publication},
-    tandem_types::{PACKET_BYTES_MAX, Pubkey, Slot, Tick},
+    tandem_types::{MonoTime, PACKET_BYTES_MAX, Pubkey, Slot},
     tandem_wire::contact_info::ContactInfo,
 };
 
@@ -30,7 +30,7 @@ pub(super) fn run(mut gossip: Gossip, socket: &UdpSocket, key: &NodeKey, shared:
     while let Some(shared) = shared.upgrade() {
         let packet = socket.recv_from(&mut buffer);
         let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-        let (now, wall) = (Tick::ZERO + started.elapsed(), wall_clock());
+        let (now, wall) = (MonoTime::ZERO + started.elapsed(), wall_clock());
         if let Ok((size, from)) = packet {
             gossip.handle(now, wall, Event::Packet { from, bytes: buffer[..size].to_vec() }, key, &mut effects);
         }

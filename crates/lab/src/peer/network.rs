@@ -11,7 +11,7 @@ use {
         thread,
         time::Duration,
     },
-    tandem_bls::{BlsSecretKey, Certified, Message, Vote},
+    tandem_bls::{BlsSecretKey, CertificateType, Message, Vote},
     tandem_env::{exit::Failure, wall_clock},
     tandem_gossip::{Config, Gossip, Publication},
     tandem_net::{
@@ -33,7 +33,7 @@ pub enum FirstVote {
 }
 
 pub struct Network<const N: usize> {
-    pub certificates: HashSet<Certified>,
+    pub certificates: HashSet<CertificateType>,
     votes: HashMap<(Slot, Pubkey), FirstVote>,
     identities: [Pubkey; N],
     links: Vec<Link>,

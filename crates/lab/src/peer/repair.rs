@@ -5,7 +5,7 @@ use {
     std::{io, net::UdpSocket, time::Instant},
     tandem_env::wall_clock,
     tandem_repair::{BlockFetcher, Effect, Packet, RepairPeer, Signer},
-    tandem_types::{PACKET_BYTES_MAX, Tick},
+    tandem_types::{MonoTime, PACKET_BYTES_MAX},
     tandem_wire::{
         ping::Pong,
         repair::{PING_RESPONSE_BYTES, RepairRequest, RepairResponse},
@@ -30,7 +30,7 @@ impl Repair {
     /// Requests the block that `chain` lacks, and gives it the blocks that have arrived.
     pub(super) fn step(&mut self, chain: &mut Chain) -> io::Result<()> {
         let Self { fetcher, socket, key, started } = self;
-        let (now, mut effects, mut buffer) = (Tick::ZERO + started.elapsed(), Vec::new(), [0; PACKET_BYTES_MAX]);
+        let (now, mut effects, mut buffer) = (MonoTime::ZERO + started.elapsed(), Vec::new(), [0; PACKET_BYTES_MAX]);
         if let Some(block) = chain.missing.take() {
             fetcher.want(now, block.slot, block.id);
         }

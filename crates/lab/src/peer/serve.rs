@@ -10,7 +10,7 @@ use {
     tandem_env::{exit::Failure, wall_clock},
     tandem_repair::{Effect, Packet, RepairServer, ServerEvent, ShredSource},
     tandem_shred::BlockTree,
-    tandem_types::{Block, Hash, Keypair, PACKET_BYTES_MAX, Signer, Slot, Tick},
+    tandem_types::{Block, Hash, Keypair, MonoTime, PACKET_BYTES_MAX, Signer, Slot},
 };
 
 /// The lab validator's repair port.
@@ -52,7 +52,7 @@ impl BlockServer {
         while let Ok((size, from)) = self.socket.recv_from(&mut buffer) {
             packets.push(Packet { from, bytes: buffer[..size].to_vec() });
         }
-        let (now, event) = (Tick::ZERO + self.started.elapsed(), ServerEvent::Requests(packets));
+        let (now, event) = (MonoTime::ZERO + self.started.elapsed(), ServerEvent::Requests(packets));
         self.server.handle(now, wall_clock(), event, &mut self.blocks, &self.key, &mut effects);
         for effect in effects {
             if let Effect::Send { to, bytes } = effect {

@@ -15,12 +15,12 @@ pub(super) enum Kind {
 }
 
 #[derive(Default)]
-pub(super) struct Recent {
+pub(super) struct RecentMessages {
     votes: VecDeque<(Instant, Bytes)>,
     certificates: VecDeque<(Instant, Bytes)>,
 }
 
-impl Recent {
+impl RecentMessages {
     /// Keeps `message`, and drops the oldest one of its kind if there are too many.
     pub fn add(&mut self, now: Instant, kind: Kind, message: Bytes) {
         let queue = match kind {
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn certificates_do_not_displace_votes_and_the_burst_is_limited() {
-        let (start, mut recent) = (Instant::now(), Recent::default());
+        let (start, mut recent) = (Instant::now(), RecentMessages::default());
         recent.add(start, Kind::Vote, vec![200].into());
         let later = start + Duration::from_secs(1);
         (0..100).for_each(|number| recent.add(later, Kind::Certificate, vec![number].into()));

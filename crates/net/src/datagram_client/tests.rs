@@ -47,7 +47,7 @@ impl Voter {
     /// Waits for a datagram with these bytes, and returns its sender.
     fn hears(&self, bytes: &[u8]) -> Pubkey {
         loop {
-            let datagram = self.inbox.recv_timeout(PATIENCE).expect("a message in time");
+            let datagram = self.inbox.recv_timeout(TIMEOUT).expect("a message in time");
             if datagram.bytes == bytes {
                 return datagram.peer;
             }
@@ -62,7 +62,7 @@ fn runtime() -> Runtime {
 fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let start = Instant::now();
     while !is_so() {
-        assert!(start.elapsed() < PATIENCE, "{what}");
+        assert!(start.elapsed() < TIMEOUT, "{what}");
         thread::sleep(Duration::from_millis(5));
     }
 }
@@ -122,9 +122,9 @@ fn a_burst_of_votes_after_catching_up_arrives_whole() {
     sender.connect(Voters::from([(voter.key.pubkey(), voter.to)]));
     wait_until("the voter is connected", || counters.open.load(Relaxed) == 1);
     (0..80).for_each(|number| sender.send(vec![number]));
-    let heard: HashSet<u8> = (0..80).map(|_| voter.inbox.recv_timeout(PATIENCE).unwrap().bytes[0]).collect();
+    let heard: HashSet<u8> = (0..80).map(|_| voter.inbox.recv_timeout(TIMEOUT).unwrap().bytes[0]).collect();
     assert_eq!(heard.len(), 80);
 }
 
 /// The timeout of every wait, which is long enough for a loaded machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);

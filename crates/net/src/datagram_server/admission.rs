@@ -27,7 +27,7 @@ struct Peer<C> {
 }
 
 /// The ticket and the rate limit of an accepted connection.
-pub(super) struct Admitted {
+pub(super) struct Grant {
     pub ticket: Ticket,
     pub allowance: Arc<Allowance>,
 }
@@ -69,7 +69,7 @@ impl<C: Clone> Admission<C> {
         closing
     }
 
-    pub(super) fn connect(&mut self, key: Pubkey, connection: C, now: Instant) -> Result<Admitted, Refusal> {
+    pub(super) fn connect(&mut self, key: Pubkey, connection: C, now: Instant) -> Result<Grant, Refusal> {
         let peer = self.peers.get_mut(&key).ok_or(Refusal::NotAdmitted)?;
         if peer.banned_until.is_some_and(|until| now < until) {
             return Err(Refusal::Banned);
@@ -79,7 +79,7 @@ impl<C: Clone> Admission<C> {
         }
         self.next_id += 1;
         peer.connections.push((self.next_id, connection));
-        Ok(Admitted { ticket: Ticket { peer: key, id: self.next_id }, allowance: peer.allowance.clone() })
+        Ok(Grant { ticket: Ticket { peer: key, id: self.next_id }, allowance: peer.allowance.clone() })
     }
 
     pub(super) fn remove(&mut self, ticket: Ticket) {

@@ -68,7 +68,7 @@ impl Case {
 
     /// Waits until the server closes the connection, and returns the close code.
     fn closed(&self, connection: &Connection) -> u64 {
-        let closed = async { time::timeout(PATIENCE, connection.closed()).await };
+        let closed = async { time::timeout(TIMEOUT, connection.closed()).await };
         match self.runtime.block_on(closed).expect("it is closed in time") {
             ConnectionError::ApplicationClosed(close) => close.error_code.into_inner(),
             other => panic!("not closed by the server: {other}"),
@@ -77,7 +77,7 @@ impl Case {
 
     fn sends(&self, connection: &Connection, bytes: &[u8]) -> PeerDatagram {
         connection.send_datagram(bytes.to_vec().into()).unwrap();
-        self.inbox.recv_timeout(PATIENCE).expect("a datagram")
+        self.inbox.recv_timeout(TIMEOUT).expect("a datagram")
     }
 }
 
@@ -120,7 +120,7 @@ fn who_is_not_wanted_is_told_why() {
     let again = case.connect(3);
     case.sends(&again, &[5]);
     drop(case.server);
-    let closed = case.runtime.block_on(async { time::timeout(PATIENCE, again.closed()).await });
+    let closed = case.runtime.block_on(async { time::timeout(TIMEOUT, again.closed()).await });
     assert!(matches!(closed, Ok(ConnectionError::ApplicationClosed(close)) if close.error_code == STOPPED.code));
 }
 
@@ -134,11 +134,11 @@ fn a_flood_ends_the_connection_and_fills_nothing() {
             let _closed = connection.send_datagram_wait(vec![7; 1_000].into()).await;
         }
     };
-    case.runtime.block_on(async { time::timeout(PATIENCE, send).await }).expect("it is cut off");
+    case.runtime.block_on(async { time::timeout(TIMEOUT, send).await }).expect("it is cut off");
     assert_eq!(case.closed(&connection), 6);
     assert_eq!(case.counters.floods.load(Ordering::Relaxed), 1);
     assert!(case.inbox.len() <= 100);
 }
 
 /// The timeout of every wait, which is long enough for a loaded machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);

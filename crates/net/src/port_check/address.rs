@@ -12,7 +12,7 @@ use {
 
 /// The address at which one prober sees this node.
 #[derive(Clone, Copy)]
-pub(super) struct Sighting {
+pub(super) struct SeenAddress {
     pub prober: SocketAddr,
     pub seen: IpAddr,
 }
@@ -20,7 +20,10 @@ pub(super) struct Sighting {
 impl PortCheck {
     /// Returns the evidence if this node announces a private address to a public entrypoint that sees another one.
     /// Peers on the same private network may reach the node, but the rest of the cluster cannot.
-    pub(super) fn private_address_in_public_cluster(&self, Sighting { prober, seen }: Sighting) -> Option<String> {
+    pub(super) fn private_address_in_public_cluster(
+        &self,
+        SeenAddress { prober, seen }: SeenAddress,
+    ) -> Option<String> {
         let ip = self.announced.ip();
         (is_private(ip) && !is_private(prober.ip()) && self.entrypoints.contains(&prober)).then(|| {
             format!(
@@ -31,7 +34,7 @@ impl PortCheck {
 
     /// Judges the announced address when no prober sees the node there. That alone is no fault: outgoing traffic may
     /// leave through another address than the one that incoming traffic uses.
-    pub(super) fn judge_address(&self, Sighting { prober, seen }: Sighting) -> Outcome {
+    pub(super) fn judge_address(&self, SeenAddress { prober, seen }: SeenAddress) -> Outcome {
         let ip = self.announced.ip();
         let mismatch = format!("this node announces {ip}, but {prober} sees it at {seen}");
         let is_bound = self.source() == Some(ip);
@@ -115,7 +118,7 @@ mod tests {
                 peers: Vec::new(),
                 same_address: None,
             };
-            check.private_address_in_public_cluster(Sighting { prober, seen: [192, 0, 2, 9].into() }).is_some()
+            check.private_address_in_public_cluster(SeenAddress { prober, seen: [192, 0, 2, 9].into() }).is_some()
         };
         assert!(is_wrong("10.0.0.2:8001", "192.0.2.1:8001"));
         assert!(is_wrong("100.64.0.2:8001", "192.0.2.1:8001"));

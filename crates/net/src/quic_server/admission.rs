@@ -51,7 +51,7 @@ pub(crate) struct Peer {
 }
 
 /// The limits of an accepted connection, and the connections (`C`) that were evicted for it.
-pub(crate) struct Admitted<C> {
+pub(crate) struct Grant<C> {
     pub ticket: Ticket,
     pub streams_max: u32,
     pub throttle: Arc<Throttle>,
@@ -71,6 +71,7 @@ impl Ticket {
     }
 }
 
+#[doc(alias("SwQos", "ConnectionTable"))]
 pub(crate) struct Admission<C> {
     options: QuicServerOptions,
     born: Instant,
@@ -121,7 +122,7 @@ impl<C> Admission<C> {
     }
 
     /// Accepts or refuses a connection whose handshake has proven the peer's address and key.
-    pub(crate) fn admit(&mut self, peer: Peer, connection: C, now: Instant) -> Result<Admitted<C>, Refusal> {
+    pub(crate) fn admit(&mut self, peer: Peer, connection: C, now: Instant) -> Result<Grant<C>, Refusal> {
         let (rate, burst) = self.ip_rate();
         if !self.by_ip.get_or_insert_mut(peer.ip, || Bucket::full(burst, now)).take(rate, burst, now) {
             return Err(Refusal::RateOfIp);
@@ -211,7 +212,7 @@ impl<C> Admission<C> {
         connection: C,
         evicted: Vec<C>,
         now: Instant,
-    ) -> Result<Admitted<C>, Refusal> {
+    ) -> Result<Grant<C>, Refusal> {
         let (table, per_peer) = match key {
             PeerKey::Staked(_) => (&mut self.staked, self.options.connections_per_staked_peer),
             PeerKey::Unstaked(_) => (&mut self.unstaked, self.options.connections_per_unstaked_peer),
@@ -229,7 +230,7 @@ impl<C> Admission<C> {
         self.next_id += 1;
         entries.push(Entry { id, connection, stake: stake.of_peer, throttle: Arc::clone(&throttle) });
         table.len += 1;
-        Ok(Admitted { ticket: Ticket { key, id }, streams_max: streams_max(stake), throttle, evicted })
+        Ok(Grant { ticket: Ticket { key, id }, streams_max: streams_max(stake), throttle, evicted })
     }
 }
 
@@ -302,7 +303,7 @@ mod tests {
             Self { admission: Admission::new(options, now), now, next: 0 }
         }
 
-        fn admit(&mut self, n: u8, stake: u64) -> Result<Admitted<u32>, Refusal> {
+        fn admit(&mut self, n: u8, stake: u64) -> Result<Grant<u32>, Refusal> {
             let peer = Peer { pubkey: Some(key(n)), ip: ip(n), stake: Stake { of_peer: stake, total: 1000 } };
             self.next += 1;
             self.admission.admit(peer, self.next, self.now)

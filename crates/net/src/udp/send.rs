@@ -9,7 +9,7 @@ use {
 
 /// Counts the datagrams of one call. Those that failed are lost, and nobody retries them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Sent {
+pub struct SendCounts {
     pub packets: usize,
     pub failed: usize,
 }
@@ -18,13 +18,13 @@ type Datagram<'a> = (SocketAddr, &'a [u8]);
 
 impl UdpPort {
     /// Sends the datagrams in their order. One unreachable address does not stop the others.
-    pub fn send_many(&self, datagrams: &[Datagram<'_>]) -> Sent {
+    pub fn send_many(&self, datagrams: &[Datagram<'_>]) -> SendCounts {
         self.send_messages(&Vec::from_iter(datagrams.chunks(1)))
     }
 
     /// Sends the datagrams in any order, and uses segmentation offload for those with the same address. A packet
     /// capture here shows such a group as one packet, so this is not for anything that `validator audit` must see.
-    pub fn send_grouped(&self, datagrams: &mut [Datagram<'_>]) -> Sent {
+    pub fn send_grouped(&self, datagrams: &mut [Datagram<'_>]) -> SendCounts {
         if !self.has_offload.load(Relaxed) {
             return self.send_many(datagrams);
         }
@@ -41,8 +41,8 @@ impl UdpPort {
         self.send_messages(&messages)
     }
 
-    fn send_messages(&self, mut messages: &[&[Datagram<'_>]]) -> Sent {
-        let mut sent = Sent::default();
+    fn send_messages(&self, mut messages: &[&[Datagram<'_>]]) -> SendCounts {
+        let mut sent = SendCounts::default();
         while let Some((first, others)) = messages.split_first() {
             match mmsg::send(&self.socket, messages) {
                 Ok(count) => {
@@ -53,11 +53,12 @@ impl UdpPort {
                 // The error is about the first message.
                 Err(_) if first.len() == 1 => (sent.failed, messages) = (sent.failed + 1, others),
                 Err(_) => {
-                    let Sent { packets, failed } = self.send_many(first);
+                    let SendCounts { packets, failed } = self.send_many(first);
                     if packets > 0 {
                         self.has_offload.store(false, Relaxed);
                     }
-                    (sent, messages) = (Sent { packets: sent.packets + packets, failed: sent.failed + failed }, others);
+                    (sent, messages) =
+                        (SendCounts { packets: sent.packets + packets, failed: sent.failed + failed }, others);
                 }
             }
         }
@@ -83,7 +84,7 @@ mod tests {
         let to = |payload: &Vec<u8>| receivers[usize::from(payload[0] % 2)].local_addr();
         let mut datagrams = Vec::from_iter(payloads.iter().map(|payload| (to(payload), &payload[..])));
         datagrams.extend([(SocketAddr::from(([127, 0, 0, 1], 0)), &[1, 2][..]); 2]);
-        assert_eq!(sender.send_grouped(&mut datagrams), Sent { packets: 140, failed: 2 });
+        assert_eq!(sender.send_grouped(&mut datagrams), SendCounts { packets: 140, failed: 2 });
         for receiver in &receivers {
             let mut buffer = [0; 65_536];
             let mut receive = |_| {

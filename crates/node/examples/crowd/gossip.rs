@@ -38,14 +38,14 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
         voters.into_iter().chain(unstaked).zip(0..).map(|(key, at)| Node::new(key, at, world.genesis.shred_version));
     let others = others.collect::<Outcome<Vec<_>>>()?;
 
-    let (views, port, exit) = (&world.shared.views, port(), ExitLatch::default());
-    let mut contact = ContactInfo::clone(&views.contact.load());
+    let (node_state, port, exit) = (&world.shared.node_state, port(), ExitLatch::default());
+    let mut contact = ContactInfo::clone(&node_state.contact.load());
     contact.set_socket(SocketTag::Gossip, port.socket()?.local_addr()?)?;
     let gossip = Gossip::new(Config::new(Vec::new(), true), contact, [1; 32]);
     let (out, links) = (GossipOut::of(&world.writers), (readers.gossip_packets, readers.gossip));
     let stage = Box::new(GossipStage::new(world.shared.clone(), out, links, port, gossip, false));
     let thread = StageThread::spawn("gossip", stage, world.bells.gossip.clone(), world.shared.clock, exit.clone())?;
-    let link = world.writers.gossip_packets.drops();
+    let link = world.writers.gossip_packets.lossy();
 
     let (began, mut all_known, mut worked) = (Instant::now(), None, vec![processor_time()?]);
     let (mut said, mut pulls, mut answers) = (VecDeque::new(), 0, 0);
@@ -66,7 +66,7 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
                 answers += u64::from(matches!(message, Protocol::PullResponse(..)));
                 node.pong(&message).into_iter().for_each(|packet| _ = link.offer(packet));
             }
-            all_known = all_known.or((views.peers.load().len() == others.len()).then(|| began.elapsed()));
+            all_known = all_known.or((node_state.peers.load().len() == others.len()).then(|| began.elapsed()));
             let next = began + Duration::from_secs(second) + Duration::from_secs(1) / STEPS * step;
             sleep(next.saturating_duration_since(Instant::now()));
         }
@@ -74,7 +74,7 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     }
     exit.stop_stages();
     thread.join();
-    let all_known = all_known.ok_or_else(|| format!("only {} nodes are known", views.peers.load().len()))?;
+    let all_known = all_known.ok_or_else(|| format!("only {} nodes are known", node_state.peers.load().len()))?;
     let cores = |phase: usize| (worked[phase + 1] - worked[phase]).as_secs_f64() / PHASE_S as f64;
     println!(
         "gossip of {nodes} nodes: all are known after {all_known:.1?}; {:.2} cores in the first {PHASE_S} s, {:.2} in the next, {} packets lost; {answers} packets answer {pulls} pulls",

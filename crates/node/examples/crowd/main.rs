@@ -16,7 +16,7 @@ use {
     solana_bls_signatures::{PubkeyCompressed, PubkeyProjective},
     std::{error::Error, time::Duration},
     tandem_genesis::ValidatorSpec,
-    tandem_ledger::Ledger,
+    tandem_ledger::Blockstore,
     tandem_node::{
         release,
         topology::{self, Readers},
@@ -57,7 +57,7 @@ fn main() -> Outcome {
 struct Cluster {
     world: World,
     readers: Readers,
-    ledger: Ledger,
+    blockstore: Blockstore,
     /// The voters' identity keys, in descending order of stake.
     voters: Vec<Keypair>,
     /// The index of the measured node in `voters`.
@@ -76,12 +76,12 @@ impl Cluster {
             stake_lamports: (1 << 54) / (at as u64 + 1),
             bls: Some(PubkeyCompressed::from(PubkeyProjective::from_secret(&votes::bls_key(at))).0),
         };
-        let (world, readers, ledger) = world_of(|plan| {
+        let (world, readers, blockstore) = world_of(|plan| {
             plan.validators = voters.par_iter().enumerate().map(spec).collect();
             plan.alpenglow = true;
             plan.slots_per_epoch = SLOTS_AN_EPOCH;
         });
-        Self { world, readers, ledger, voters, place }
+        Self { world, readers, blockstore, voters, place }
     }
 }
 

@@ -7,7 +7,7 @@
 use {
     crate::{
         Cluster, Outcome, numbered,
-        votes::{Others, SLOT},
+        votes::{OtherVoters, SLOT},
         world::{World, leader},
     },
     rayon::prelude::*,
@@ -20,7 +20,7 @@ use {
     },
     tandem_env::Tx,
     tandem_net::{
-        DatagramCounters, DatagramPeers, DatagramSender, DatagramServer, Link, Offered, Outlet, PeerDatagram,
+        DatagramCounters, DatagramPeers, DatagramSender, DatagramServer, Link, OfferOutcome, Outlet, PeerDatagram,
         QuicServer, QuicServerOptions, SenderOptions, Stake, TpuIdentity, TpuSender, UdpOptions, UdpPort,
         datagram_server::DatagramServerSetup, quic_server::QuicServerSetup,
     },
@@ -42,10 +42,10 @@ use {
 type SendTimes = Arc<Mutex<HashMap<[u8; 16], Instant>>>;
 
 pub fn measure(cluster: Cluster) -> Outcome {
-    let others = Others::of(&cluster);
+    let others = OtherVoters::of(&cluster);
     let Cluster { world, readers, mut voters, place, .. } = cluster;
     voters.remove(place);
-    let (views, exit, send_times) = (&world.shared.views, ExitLatch::default(), SendTimes::default());
+    let (node_state, exit, send_times) = (&world.shared.node_state, ExitLatch::default(), SendTimes::default());
     let (runtimes, identity, peers) = (QuicRuntimes::start()?, TpuIdentity::new(&leader()), DatagramPeers::default());
     let ((vote_socket, vote_address), (tpu_socket, tpu_address)) = (bind()?, bind()?);
     let times = send_times.clone();
@@ -57,20 +57,19 @@ pub fn measure(cluster: Cluster) -> Outcome {
         socket: vote_socket,
         identity: identity.clone(),
         peers: peers.clone(),
-        out: Outlet::over(ToStage(world.writers.ballot_packets.clone(), backdate)),
-        counters: views.counters.alpenglow.clone(),
+        out: Outlet::over(StageLink(world.writers.votor_packets.clone(), backdate)),
+        counters: node_state.counters.alpenglow.clone(),
     };
     let _vote_server = DatagramServer::spawn(runtimes.votes_in.handle(), setup)?;
     let _tpu_server = serve_transactions(&world, runtimes.transactions.handle(), tpu_socket)?;
-    let sent = &views.counters.alpenglow_sent;
+    let sent = &node_state.counters.alpenglow_sent;
     let sender = DatagramSender::spawn(runtimes.votes_out.handle(), bind()?.0, &identity, sent.clone())?;
-    let links = VotorLinks { packets: readers.ballot_packets, blocks: readers.ballots, voter: readers.voter };
+    let links = VotorLinks { packets: readers.votor_packets, blocks: readers.votor, voter: readers.voter };
     let (ports, shared, bells) = (VotorPorts { peers, sender: sender.clone() }, &world.shared, &world.bells);
-    let votor =
-        VotorStage::new(shared.clone(), VotorOut::of(&world.writers), links, ports, &bells.ballots, &world.root)?;
+    let votor = VotorStage::new(shared.clone(), VotorOut::of(&world.writers), links, ports, &bells.votor, &world.root)?;
     let tpu = TpuStage::new(shared.clone(), TpuOut::of(&world.writers), readers.tpu_packets, readers.vote_packets)?;
     let stages = [
-        StageThread::spawn("ballots", Box::new(votor), bells.ballots.clone(), shared.clock, exit.clone())?,
+        StageThread::spawn("ballots", Box::new(votor), bells.votor.clone(), shared.clock, exit.clone())?,
         StageThread::spawn("tpu", Box::new(tpu), bells.tpu.clone(), shared.clock, exit.clone())?,
     ];
 
@@ -83,7 +82,7 @@ pub fn measure(cluster: Cluster) -> Outcome {
     let (remote, began) =
         (Voters::start(&world, [network.handle(), listening.handle()], &voters, vote_address)?, Instant::now());
     let run_network = |span| network.block_on(async { tokio::time::sleep(span).await });
-    while sent.open.load(Relaxed).min(views.counters.alpenglow.open.load(Relaxed)) < voters.len() as u64 {
+    while sent.open.load(Relaxed).min(node_state.counters.alpenglow.open.load(Relaxed)) < voters.len() as u64 {
         assert!(began.elapsed() < Duration::from_secs(60), "the voters connect: {sent:?}");
         run_network(STEP);
     }
@@ -93,11 +92,11 @@ pub fn measure(cluster: Cluster) -> Outcome {
 
     for (run, (votes, transactions)) in runs {
         if !run.node_sends {
-            views.peers.store(Arc::default());
+            node_state.peers.store(Arc::default());
             run_network(5 * SLOT);
         }
-        let counters = [&views.counters.alpenglow.received, &sent.sent, &remote.counters.received];
-        let (before, times_before) = (counters.map(|count| count.load(Relaxed)), views.figures.vote_intake.read());
+        let counters = [&node_state.counters.alpenglow.received, &sent.sent, &remote.counters.received];
+        let (before, times_before) = (counters.map(|count| count.load(Relaxed)), node_state.metrics.vote_intake.read());
         let (threads_before, began, mut verified) = (thread_times()?, Instant::now(), 0);
         network.block_on(async {
             let mut steps = tokio::time::interval(STEP);
@@ -126,7 +125,7 @@ pub fn measure(cluster: Cluster) -> Outcome {
         println!("{run:?}: {finalized} of {SLOTS} slots finalized in {seconds:.1} s");
         println!("  {received} of {} votes arrived, and {delivered} of the node's {sent} messages", votes.len());
         println!("  {:.0} transactions a second were verified", verified as f64 / seconds);
-        let times = views.figures.vote_intake.read().buckets.into_iter().zip(times_before.buckets);
+        let times = node_state.metrics.vote_intake.read().buckets.into_iter().zip(times_before.buckets);
         let times = Vec::from_iter(times.flat_map(|((bound, now), (_, then))| (then..now).map(move |_| bound * 1e3)));
         let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
         println!("  from the voter to the pool: median within {median:.0} ms, p99 within {p99:.0} ms");
@@ -150,7 +149,7 @@ struct Run {
 
 impl Run {
     /// Returns the votes and the transactions of the run with this number, in the order in which they are sent.
-    fn traffic(self, number: usize, others: &Others, voters: &[Keypair]) -> (Vec<PeerDatagram>, Vec<Vec<u8>>) {
+    fn traffic(self, number: usize, others: &OtherVoters, voters: &[Keypair]) -> (Vec<PeerDatagram>, Vec<Vec<u8>>) {
         let repeaters = Vec::from_iter(voters.iter().rev().take(self.repeaters).map(Signer::pubkey));
         let votes = (1..=SLOTS).flat_map(|slot| others.say((number * SLOTS + slot) as u64));
         let repeat = |vote: PeerDatagram| vec![vote.clone(); if repeaters.contains(&vote.peer) { 3 } else { 1 }];
@@ -180,7 +179,7 @@ impl Voters {
             sender.connect([(node_key, node)].into());
             voters.senders.insert(key.pubkey(), sender);
             peers.admit(&[node_key].into());
-            let (out, counters) = (Outlet::over(Discard), voters.counters.clone());
+            let (out, counters) = (Outlet::over(NullLink), voters.counters.clone());
             let setup = DatagramServerSetup { socket, identity, peers, out, counters };
             voters.servers.push(DatagramServer::spawn(listening, setup)?);
             let mut contact = ContactInfo::new(key.pubkey(), 1, world.genesis.shred_version, Version::default());
@@ -197,7 +196,7 @@ fn serve_transactions(world: &World, handle: &Handle, socket: UdpSocket) -> Outc
         socket,
         identity: TpuIdentity::new(&leader()),
         stakes: Arc::new(|_| Stake { of_peer: 1, total: 1 }),
-        out: Outlet::over(ToStage(world.writers.tpu_packets.clone(), |_: &mut _| {})),
+        out: Outlet::over(StageLink(world.writers.tpu_packets.clone(), |_: &mut _| {})),
         options: QuicServerOptions::agave(),
         counters: Arc::default(),
     };
@@ -227,12 +226,12 @@ fn thread_times() -> Outcome<BTreeMap<String, f64>> {
 }
 
 /// Passes each item to a stage, after the function has changed it.
-struct ToStage<T, F>(Tx<T>, F);
+struct StageLink<T, F>(Tx<T>, F);
 
-impl<T: Send, F: Fn(&mut T) + Send + Sync> Link<T> for ToStage<T, F> {
-    fn offer(&self, mut item: T) -> Offered {
+impl<T: Send, F: Fn(&mut T) + Send + Sync> Link<T> for StageLink<T, F> {
+    fn offer(&self, mut item: T) -> OfferOutcome {
         self.1(&mut item);
-        if self.0.put_silently(item).is_ok() { Offered::Taken } else { Offered::Full }
+        if self.0.put_silently(item).is_ok() { OfferOutcome::Taken } else { OfferOutcome::Full }
     }
 
     fn wake(&self) {
@@ -240,11 +239,11 @@ impl<T: Send, F: Fn(&mut T) + Send + Sync> Link<T> for ToStage<T, F> {
     }
 }
 
-struct Discard;
+struct NullLink;
 
-impl Link<PeerDatagram> for Discard {
-    fn offer(&self, _: PeerDatagram) -> Offered {
-        Offered::Taken
+impl Link<PeerDatagram> for NullLink {
+    fn offer(&self, _: PeerDatagram) -> OfferOutcome {
+        OfferOutcome::Taken
     }
 
     fn wake(&self) {}

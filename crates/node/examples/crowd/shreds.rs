@@ -31,7 +31,7 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     let sinks = (0..SINKS).map(|_| UdpSocket::bind("0.0.0.0:0")).collect::<Result<Vec<_>, _>>()?;
     let sink_ports = sinks.iter().map(|sink| Ok(sink.local_addr()?.port())).collect::<Outcome<Vec<_>>>()?;
     let mut packets = blocks(&cluster, port().local_addr())?;
-    let Cluster { world, readers, ledger, voters, place } = cluster;
+    let Cluster { world, readers, blockstore, voters, place } = cluster;
     let others = (voters.len()..nodes).map(|at| Pubkey::from(numbered(4, at)));
     let keys = Vec::from_iter(voters.iter().map(Signer::pubkey).chain(others));
     let contact = |node: usize, moves: usize| {
@@ -40,15 +40,15 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
         contact.set_socket(SocketTag::Tvu, (ip, sink_ports[(node + moves) % SINKS]).into()).expect("an address");
         contact
     };
-    let views = &world.shared.views;
+    let node_state = &world.shared.node_state;
     world.set_peers((0..nodes).map(|node| contact(node, 0)));
     let (started, changes) = (Instant::now(), Cell::new(0));
     let change_contacts = || {
         while changes.get() < started.elapsed().as_millis() as usize * CHANGES_A_SECOND / 1_000 {
-            let (node, mut peers) = (changes.get() * 37 % nodes, PubkeyMap::clone(&views.peers.load()));
+            let (node, mut peers) = (changes.get() * 37 % nodes, PubkeyMap::clone(&node_state.peers.load()));
             changes.set(changes.get() + 1);
             peers.insert(keys[node], contact(node, 1 + changes.get() / nodes));
-            views.peers.store(Arc::new(peers));
+            node_state.peers.store(Arc::new(peers));
         }
     };
 
@@ -56,14 +56,14 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     let (shared, clock) = (world.shared.clone(), world.shared.clock);
     let links = (readers.tvu_packets, readers.shreds);
     let stage =
-        ShredStage::new(shared, out, links, &world.bells.shreds, (port(), port()), ledger, AddressRule::OnePerIp)?;
+        ShredStage::new(shared, out, links, &world.bells.shreds, (port(), port()), blockstore, AddressRule::OnePerIp)?;
     let thread = StageThread::spawn("shreds", Box::new(stage), world.bells.shreds.clone(), clock, exit.clone())?;
-    let link = world.writers.tvu_packets.waits();
+    let link = world.writers.tvu_packets.blocking();
     let send = |packet| {
         change_contacts();
         link.send(packet).map_err(|failure| failure.to_string())
     };
-    let counted = |name| views.counters.all().get(name).copied().unwrap_or(0) as f64;
+    let counted = |name| node_state.counters.all().get(name).copied().unwrap_or(0) as f64;
     let until_through = |count: usize| {
         while counted("shreds_through_turbine") < count as f64 {
             sleep(Duration::from_micros(100));
@@ -102,7 +102,7 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     }
     exit.stop_stages();
     thread.join();
-    assert_eq!(SLOTS.filter(|slot| views.ledger.is_complete(*slot)).count(), blocks, "all are in the ledger");
+    assert_eq!(SLOTS.filter(|slot| node_state.blockstore.is_complete(*slot)).count(), blocks, "all are in the ledger");
     delays.sort_unstable();
     println!(
         "  at {FULL_RATE} a second a set is sent on after {:.1?} (median), {:.0} % were drawn ahead",

@@ -12,7 +12,7 @@ use {
         thread::sleep,
         time::{Duration, Instant},
     },
-    tandem_bls::{AggregateSignature, Certificate, Certified, Message, Vote, bitmap},
+    tandem_bls::{AggregateSignature, Certificate, CertificateType, Message, Vote, bitmap},
     tandem_net::{DatagramPeers, DatagramSender, PeerDatagram, TpuIdentity},
     tandem_node::{
         stage::{ExitLatch, StageThread},
@@ -23,7 +23,7 @@ use {
 };
 
 pub fn measure(cluster: Cluster) -> Outcome {
-    let others = Others::of(&cluster);
+    let others = OtherVoters::of(&cluster);
     let Cluster { world, readers, voters, .. } = cluster;
     let slots: Vec<_> = (1..=SLOTS).map(|slot| others.say(slot)).collect();
     let ranks = world.root.ranks(1)?;
@@ -36,13 +36,13 @@ pub fn measure(cluster: Cluster) -> Outcome {
         DatagramSender::spawn(runtime.handle(), port().socket()?, &TpuIdentity::new(&leader()), Arc::default())?;
     let (out, links) = (
         VotorOut::of(&world.writers),
-        VotorLinks { packets: readers.ballot_packets, blocks: readers.ballots, voter: readers.voter },
+        VotorLinks { packets: readers.votor_packets, blocks: readers.votor, voter: readers.voter },
     );
-    let (ports, bell) = (VotorPorts { peers: DatagramPeers::default(), sender }, &world.bells.ballots);
+    let (ports, bell) = (VotorPorts { peers: DatagramPeers::default(), sender }, &world.bells.votor);
     let stage = VotorStage::new(world.shared.clone(), out, links, ports, bell, &world.root)?;
     let exit = ExitLatch::default();
     let thread = StageThread::spawn("ballots", Box::new(stage), bell.clone(), world.shared.clock, exit.clone())?;
-    let link = world.writers.ballot_packets.drops();
+    let link = world.writers.votor_packets.lossy();
     let send = |datagram: &PeerDatagram| assert!(link.offer(datagram.clone()), "the stage keeps up");
 
     let (began, worked) = (Instant::now(), processor_time()?);
@@ -59,7 +59,7 @@ pub fn measure(cluster: Cluster) -> Outcome {
     flood.iter().for_each(send);
     let began = Instant::now();
     send(&certificate);
-    while world.shared.views.cluster_tip.load(Relaxed) < SLOTS + 2 {
+    while world.shared.node_state.cluster_tip.load(Relaxed) < SLOTS + 2 {
         assert!(began.elapsed() < 10 * SLOT, "the certificate is taken");
         sleep(Duration::from_micros(200));
     }
@@ -76,13 +76,13 @@ pub fn bls_key(place: usize) -> SecretKey {
 }
 
 /// Signs for all voters but the node.
-pub struct Others {
+pub struct OtherVoters {
     voters: Vec<Pubkey>,
     own_place: usize,
     version: u16,
 }
 
-impl Others {
+impl OtherVoters {
     /// Returns the other voters of `cluster`.
     pub fn of(cluster: &Cluster) -> Self {
         let voters = cluster.voters.iter().map(Signer::pubkey).collect();
@@ -100,7 +100,7 @@ impl Others {
     }
 
     fn certify(&self, slot: Slot, ranks: &[usize]) -> PeerDatagram {
-        let (proves, mut sum) = (Certified::FinalizedFast { slot, block: BLOCK }, AggregateSignature::default());
+        let (proves, mut sum) = (CertificateType::FinalizedFast { slot, block: BLOCK }, AggregateSignature::default());
         let signed = self.sign(proves.votes().0);
         signed
             .iter()

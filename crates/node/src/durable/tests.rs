@@ -11,14 +11,14 @@ use {
 
 /// Returns a durable point over a write cache, with a root that the history stage has not written yet.
 fn after_one_root(write_cache_bytes_max: u64) -> (World, DurablePoint, HistoryStage) {
-    let (mut world, _, ledger) = world();
+    let (mut world, _, blockstore) = world();
     let accounts = Accounts::over(Arc::new(WriteCache::new(MemoryStore::default())));
     let start = tandem_state::genesis_bank(&world.genesis, accounts).unwrap();
     let writer = DiskWriter::open(&world.folder.path().join("history"), 0).unwrap();
     let history = Arc::new(History::since(&start, 1 << 20, Some(writer.disk().clone())));
-    Arc::get_mut(&mut world.shared.views).unwrap().history = history;
-    let (forks, views) = (start.forks().clone(), world.shared.views.clone());
-    let point = DurablePoint::new(forks, views, ledger.syncer(), Doorbell::default(), write_cache_bytes_max);
+    Arc::get_mut(&mut world.shared.node_state).unwrap().history = history;
+    let (forks, node_state) = (start.forks().clone(), world.shared.node_state.clone());
+    let point = DurablePoint::new(forks, node_state, blockstore.syncer(), Doorbell::default(), write_cache_bytes_max);
     let root: Arc<Bank> = world.add_rooted_block(&start);
     root.forks().set_root(&root).unwrap();
     let stage = HistoryStage::new(world.shared.clone(), writer);
@@ -28,7 +28,7 @@ fn after_one_root(write_cache_bytes_max: u64) -> (World, DurablePoint, HistorySt
 #[test]
 fn the_accounts_of_a_root_are_flushed_only_after_the_history_has_its_block() {
     let (world, point, mut history) = after_one_root(1 << 30);
-    let durable_slot = || world.shared.views.figures.durable_slot.load(Relaxed);
+    let durable_slot = || world.shared.node_state.metrics.durable_slot.load(Relaxed);
     point.make_room().unwrap();
     assert!(!point.is_due());
     thread::scope(|scope| {

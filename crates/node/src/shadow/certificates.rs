@@ -8,7 +8,7 @@ use {
     std::collections::BTreeMap,
     tandem_bank::Bank,
     tandem_entry::Footer,
-    tandem_ledger::LedgerReader,
+    tandem_ledger::BlockstoreReader,
     tandem_state::block_tree,
     tandem_types::{Block, BlockId, Slot},
 };
@@ -26,8 +26,8 @@ impl Certificates {
     }
 
     /// Verifies and records the certificate in the footer of `slot`. `bank` supplies the stakes.
-    pub(super) fn scan(&mut self, ledger: &LedgerReader, slot: Slot, bank: &Bank, shred_version: u16) {
-        let Some(certificate) = footer(ledger, slot).and_then(|footer| footer.finalized) else { return };
+    pub(super) fn scan(&mut self, blockstore: &BlockstoreReader, slot: Slot, bank: &Bank, shred_version: u16) {
+        let Some(certificate) = footer(blockstore, slot).and_then(|footer| footer.finalized) else { return };
         let is_new = certificate.slot > self.resolved && !self.finalized.contains_key(&certificate.slot);
         if is_new && bank.finalizers_of(&certificate, shred_version).is_ok() {
             self.finalized.insert(certificate.slot, certificate.block);
@@ -35,11 +35,11 @@ impl Certificates {
     }
 
     /// Returns the results of all finalized blocks that have become available, in ascending order.
-    pub(super) fn take_results(&mut self, ledger: &LedgerReader) -> Vec<ClusterBlock> {
+    pub(super) fn take_results(&mut self, blockstore: &BlockstoreReader) -> Vec<ClusterBlock> {
         let mut results = Vec::new();
         while let Some((&slot, &id)) = self.finalized.first_key_value() {
             if slot > self.resolved {
-                let Some(chain) = self.chain_to(ledger, slot, id) else { break };
+                let Some(chain) = self.chain_to(blockstore, slot, id) else { break };
                 results.extend(chain.into_iter().rev());
                 self.resolved = slot;
             }
@@ -60,13 +60,13 @@ impl Certificates {
 
     /// Walks from a finalized block down to the last resolved one. Returns `None` while the blockstore lacks one of
     /// the blocks or holds another version of it.
-    fn chain_to(&self, ledger: &LedgerReader, certified: Slot, id: BlockId) -> Option<Vec<ClusterBlock>> {
+    fn chain_to(&self, blockstore: &BlockstoreReader, certified: Slot, id: BlockId) -> Option<Vec<ClusterBlock>> {
         let (mut slot, mut id, mut chain) = (certified, id, Vec::new());
         while slot > self.resolved {
-            let bank_hash = footer(ledger, slot).map(|footer| footer.bank_hash);
+            let bank_hash = footer(blockstore, slot).map(|footer| footer.bank_hash);
             // The footer is read before and after the id, because repair may replace the block at any moment.
-            let tree = block_tree(ledger, slot).filter(|tree| tree.id() == id && tree.parent().0 < slot)?;
-            if footer(ledger, slot).map(|footer| footer.bank_hash) != bank_hash {
+            let tree = block_tree(blockstore, slot).filter(|tree| tree.id() == id && tree.parent().0 < slot)?;
+            if footer(blockstore, slot).map(|footer| footer.bank_hash) != bank_hash {
                 return None;
             }
             let evidence = Evidence::Certificate { slot: certified };
@@ -78,7 +78,7 @@ impl Certificates {
 }
 
 /// Returns the footer of a complete block. Only the final tick comes after it.
-pub(super) fn footer(ledger: &LedgerReader, slot: Slot) -> Option<Footer> {
-    let meta = ledger.slot_meta(slot).filter(|meta| meta.is_complete())?;
-    Footer::find(&ledger.components(slot, meta.components.len().checked_sub(2)?).first()?.bytes)
+pub(super) fn footer(blockstore: &BlockstoreReader, slot: Slot) -> Option<Footer> {
+    let meta = blockstore.slot_meta(slot).filter(|meta| meta.is_complete())?;
+    Footer::find(&blockstore.components(slot, meta.components.len().checked_sub(2)?).first()?.bytes)
 }

@@ -21,11 +21,11 @@ use {
     },
     tandem_bank::GateAccount,
     tandem_env::{
-        Drops,
+        LossySender,
         exit::{Failure, Status},
     },
     tandem_types::{BlockId, BlockKey, Hash, Signature, Slot},
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
 /// Compares each block that a node replays with the cluster's result. Its owner calls `poll` in a loop.
@@ -82,10 +82,10 @@ pub struct BlockComponent {
 }
 
 struct Session {
-    views: Arc<Views>,
+    node_state: Arc<NodeState>,
     exit: ExitLatch,
-    replay: Drops<ReplayInput>,
-    repair: Drops<RepairInput>,
+    replay: LossySender<ReplayInput>,
+    repair: LossySender<RepairInput>,
     stats: Stats,
     comparator: Comparator,
     certificates: Certificates,
@@ -153,12 +153,12 @@ impl Checker {
             }
             thread::sleep(Duration::from_millis(5));
         }
-        let tip = session.views.chain.load().processed.clone();
+        let tip = session.node_state.chain.load().processed.clone();
         let (mut gates, schedule) = (tip.gate_accounts(), tip.epoch_schedule());
         let parent = session.comparator.local(cluster.slot).map_or(tip.slot(), |local| local.parent.slot);
         let latest_gates =
             latest_gates(&gates, cluster.slot, schedule.get_epoch(parent) < schedule.get_epoch(cluster.slot));
-        gates.retain(|gate| gate.is_tolerated || gate.lacks_rules() || gate.ends_us());
+        gates.retain(|gate| gate.is_tolerated || gate.lacks_rules() || gate.forces_exit());
         Difference {
             cluster,
             local: session.comparator.local(cluster.slot).cloned(),
@@ -172,10 +172,10 @@ impl Checker {
 
 impl Session {
     fn new(node: StartedNode) -> Self {
-        let StartedNode { views, exit, replay, repair, root: start, is_alpenglow } = node;
+        let StartedNode { node_state, exit, replay, repair, root: start, is_alpenglow } = node;
         let stats = Stats {
             is_alpenglow,
-            genesis_hash: views.genesis_hash,
+            genesis_hash: node_state.genesis_hash,
             start,
             slots_followed: 0,
             slots_matched: 0,
@@ -187,7 +187,7 @@ impl Session {
             replay_times: BTreeMap::new(),
         };
         Self {
-            views,
+            node_state,
             exit,
             replay,
             repair,
@@ -223,7 +223,7 @@ impl Session {
         } else {
             self.stats.slots_followed += u64::from(is_new);
             self.stats.newest_replayed = self.stats.newest_replayed.max(slot);
-            self.scan(slot, block.block_id.is_some() && block.block_id == self.views.ledger.block_id(slot));
+            self.scan(slot, block.block_id.is_some() && block.block_id == self.node_state.blockstore.block_id(slot));
         }
         self.details.insert(slot, details);
         self.comparator.add_local(block);
@@ -232,8 +232,8 @@ impl Session {
     fn handle_gave_up(&mut self, slot: Slot, wanted: &str) {
         let wanted: Option<Hash> = wanted.parse().ok();
         let (block_id, bank_hash) = if self.stats.is_alpenglow {
-            let (ledger, id) = (&self.views.ledger, wanted.map(BlockId));
-            let footer = footer(ledger, slot).filter(|_| stored_block_id(ledger, slot, true) == id);
+            let (blockstore, id) = (&self.node_state.blockstore, wanted.map(BlockId));
+            let footer = footer(blockstore, slot).filter(|_| stored_block_id(blockstore, slot, true) == id);
             (id, footer.map(|footer| footer.bank_hash))
         } else {
             (None, wanted)
@@ -243,19 +243,19 @@ impl Session {
 
     /// Reads the certificate or the votes in a block. `is_verified` says that replay has checked its signatures.
     fn scan(&mut self, slot: Slot, is_verified: bool) {
-        let (ledger, bank) = (&self.views.ledger, self.views.chain.load().processed.clone());
+        let (blockstore, bank) = (&self.node_state.blockstore, self.node_state.chain.load().processed.clone());
         if self.stats.is_alpenglow {
-            self.certificates.scan(ledger, slot, &bank, self.views.shred_version);
+            self.certificates.scan(blockstore, slot, &bank, self.node_state.shred_version);
         } else {
-            self.votes.scan(ledger, slot, &bank, is_verified);
+            self.votes.scan(blockstore, slot, &bank, is_verified);
         }
     }
 
     /// Replay stops at a block that differs, so the evidence against that block is in blocks that are never replayed.
     fn scan_ahead_of_replay(&mut self) {
-        let ledger = self.views.ledger.clone();
-        for slot in ledger.slots_from(self.comparator.last_match() + 1).take(READ_AHEAD_SLOTS) {
-            let Some(version) = ledger.block_id(slot) else { continue };
+        let blockstore = self.node_state.blockstore.clone();
+        for slot in blockstore.slots_from(self.comparator.last_match() + 1).take(READ_AHEAD_SLOTS) {
+            let Some(version) = blockstore.block_id(slot) else { continue };
             if self.read_ahead.insert(slot, version) != Some(version) {
                 self.scan(slot, false);
             }
@@ -272,7 +272,8 @@ impl Session {
             return;
         }
         for block in self.comparator.pending().take(READ_AHEAD_SLOTS) {
-            let has_result = self.comparator.local(block.slot).is_some() || self.views.ledger.is_dead(block.slot);
+            let has_result =
+                self.comparator.local(block.slot).is_some() || self.node_state.blockstore.is_dead(block.slot);
             if let Some(hash) = block.bank_hash.filter(|_| has_result) {
                 self.replay.offer(ReplayInput::DuplicateConfirmed(BlockKey::new(block.slot, hash)));
             }
@@ -286,7 +287,8 @@ impl Session {
             self.scan_ahead_of_replay();
             self.next_read_ahead = Instant::now() + READ_AHEAD_AFTER;
         }
-        let results = self.certificates.take_results(&self.views.ledger).into_iter().chain(self.votes.take_results());
+        let results =
+            self.certificates.take_results(&self.node_state.blockstore).into_iter().chain(self.votes.take_results());
         results.for_each(|block| self.comparator.add_cluster(block));
         let mut matched = Vec::new();
         let different = self.comparator.advance(&mut matched).filter(|block| !self.is_only_an_activation(block));
@@ -318,15 +320,15 @@ impl Session {
         self.votes.forget_through(compared);
         self.read_ahead = self.read_ahead.split_off(&(compared + 1));
         // The accounts of a rooted block are released even if its evidence is late, so that memory stays bounded.
-        let root = self.views.root.load(Relaxed);
+        let root = self.node_state.root.load(Relaxed);
         self.details = self.details.split_off(&(compared.max(root) + 1));
         self.replay_times = self.replay_times.split_off(&(compared.max(root.saturating_sub(TIMES_KEPT_SLOTS)) + 1));
     }
 
     fn measure_lag(&mut self) {
-        let voted = self.views.cluster_tip.load(Relaxed);
+        let voted = self.node_state.cluster_tip.load(Relaxed);
         if voted > 0 {
-            let tip = voted.max(self.views.ledger.highest_slot().unwrap_or_default());
+            let tip = voted.max(self.node_state.blockstore.highest_slot().unwrap_or_default());
             self.stats.lag = Some(tip.saturating_sub(self.stats.newest_replayed));
             self.stats.lag_max = self.stats.lag_max.max(self.stats.lag);
         }
@@ -334,10 +336,10 @@ impl Session {
 
     /// Returns what the blockstore holds of the cluster's version of the block, and whether that is all of it.
     fn read_block(&self, cluster: &ClusterBlock) -> (Vec<BlockComponent>, bool) {
-        let ledger = &self.views.ledger;
-        let stored = stored_block_id(ledger, cluster.slot, self.stats.is_alpenglow);
+        let blockstore = &self.node_state.blockstore;
+        let stored = stored_block_id(blockstore, cluster.slot, self.stats.is_alpenglow);
         let is_other_version = cluster.block_id.zip(stored).is_some_and(|(wanted, stored)| wanted != stored);
-        if is_other_version { (Vec::new(), false) } else { stored_components(ledger, cluster.slot) }
+        if is_other_version { (Vec::new(), false) } else { stored_components(blockstore, cluster.slot) }
     }
 }
 

@@ -14,12 +14,12 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::Bank,
-    tandem_env::Drops,
-    tandem_ledger::LedgerReader,
+    tandem_env::LossySender,
+    tandem_ledger::BlockstoreReader,
     tandem_replay::Effect,
-    tandem_state::{Building, Dead, FormFault, block_tree},
+    tandem_state::{DeadReason, FormFault, ReplayingBlock, block_tree},
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Slot},
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
 /// The node's end of the link to a checker. The default has no checker, and its hooks return at once.
@@ -45,10 +45,10 @@ pub(super) enum Observation {
 
 /// The checker's handles on the node. Its links never wait, because replay may be waiting for the checker.
 pub(super) struct StartedNode {
-    pub views: Arc<Views>,
+    pub node_state: Arc<NodeState>,
     pub exit: ExitLatch,
-    pub replay: Drops<ReplayInput>,
-    pub repair: Drops<RepairInput>,
+    pub replay: LossySender<ReplayInput>,
+    pub repair: LossySender<RepairInput>,
     pub root: BlockKey,
     pub is_alpenglow: bool,
 }
@@ -79,13 +79,13 @@ pub(crate) struct ReplayTimer {
 
 impl Probe {
     /// Announces the bank that the node starts from. Must be called before the replay stage runs.
-    pub(crate) fn started(&self, views: &Arc<Views>, exit: &ExitLatch, writers: &Writers, root: &Bank) {
+    pub(crate) fn started(&self, node_state: &Arc<NodeState>, exit: &ExitLatch, writers: &Writers, root: &Bank) {
         self.send(|| {
             Observation::Started(Box::new(StartedNode {
-                views: views.clone(),
+                node_state: node_state.clone(),
                 exit: exit.clone(),
-                replay: writers.replay.drops(),
-                repair: writers.repair.drops(),
+                replay: writers.replay.lossy(),
+                repair: writers.repair.lossy(),
                 root: BlockKey::new(root.slot(), root.hash()),
                 is_alpenglow: root.is_alpenglow(),
             }))
@@ -95,18 +95,22 @@ impl Probe {
     /// Reports a block that replay has frozen. A waived fault is a difference too, because a voter would skip the
     /// block.
     pub(crate) fn frozen(&self, bank: &Bank, waived: Option<FormFault>) {
-        self.send(|| replayed(bank, bank.block_id(), waived.map(|fault| Dead::Form(fault).to_string()), Vec::new()));
+        self.send(|| {
+            replayed(bank, bank.block_id(), waived.map(|fault| DeadReason::Form(fault).to_string()), Vec::new())
+        });
     }
 
     /// Reports a block that replay has marked dead.
-    pub(crate) fn dead(&self, building: Option<&Building>, dead: &Dead, ledger: &LedgerReader) {
-        let Some(bank) = building.map(Building::bank) else { return };
+    pub(crate) fn dead(&self, building: Option<&ReplayingBlock>, dead: &DeadReason, blockstore: &BlockstoreReader) {
+        let Some(bank) = building.map(ReplayingBlock::bank) else { return };
         self.send(|| {
             // These errors say that we hold another version of the block or its parent, not that the block is invalid.
-            let is_verdict =
-                !matches!(dead, Dead::Gone | Dead::OtherParent { .. } | Dead::Form(FormFault::ParentBlockId { .. }));
-            let block_id = stored_block_id(ledger, bank.slot(), bank.is_alpenglow()).filter(|_| is_verdict);
-            replayed(bank, block_id, Some(dead.to_string()), stored_components(ledger, bank.slot()).0)
+            let is_verdict = !matches!(
+                dead,
+                DeadReason::Gone | DeadReason::OtherParent { .. } | DeadReason::Form(FormFault::ParentBlockId { .. })
+            );
+            let block_id = stored_block_id(blockstore, bank.slot(), bank.is_alpenglow()).filter(|_| is_verdict);
+            replayed(bank, block_id, Some(dead.to_string()), stored_components(blockstore, bank.slot()).0)
         });
     }
 
@@ -144,13 +148,13 @@ impl Drop for ReplayTimer {
 }
 
 /// Returns the id of the block that the blockstore holds for `slot`, if that block is complete.
-pub(super) fn stored_block_id(ledger: &LedgerReader, slot: Slot, is_alpenglow: bool) -> Option<BlockId> {
-    if is_alpenglow { block_tree(ledger, slot).map(|tree| tree.id()) } else { ledger.block_id(slot) }
+pub(super) fn stored_block_id(blockstore: &BlockstoreReader, slot: Slot, is_alpenglow: bool) -> Option<BlockId> {
+    if is_alpenglow { block_tree(blockstore, slot).map(|tree| tree.id()) } else { blockstore.block_id(slot) }
 }
 
 /// Returns the components that the blockstore holds for `slot`, and whether they are the whole block.
-pub(super) fn stored_components(ledger: &LedgerReader, slot: Slot) -> (Vec<BlockComponent>, bool) {
-    let components = ledger.components(slot, 0);
+pub(super) fn stored_components(blockstore: &BlockstoreReader, slot: Slot) -> (Vec<BlockComponent>, bool) {
+    let components = blockstore.components(slot, 0);
     let is_whole = components.last().is_some_and(|last| last.last_in_slot);
     let described = components.into_iter().map(|component| {
         let signatures = tandem_state::signatures_of(&component.entries().unwrap_or_default());

@@ -10,7 +10,7 @@ use {
     tandem_bank::Bank,
     tandem_entry::verify_signatures,
     tandem_follow::landed::is_supermajority,
-    tandem_ledger::LedgerReader,
+    tandem_ledger::BlockstoreReader,
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Slot, VersionedTransaction},
     tandem_wire::vote_tx::ParsedVote,
 };
@@ -40,8 +40,8 @@ struct Vote {
 
 impl Votes {
     /// Counts the votes in the block of `slot`. `is_verified` says that replay has checked the block's signatures.
-    pub(super) fn scan(&mut self, ledger: &LedgerReader, slot: Slot, bank: &Bank, is_verified: bool) {
-        let Some(Ok(entries)) = ledger.block(slot) else { return };
+    pub(super) fn scan(&mut self, blockstore: &BlockstoreReader, slot: Slot, bank: &Bank, is_verified: bool) {
+        let Some(Ok(entries)) = blockstore.block(slot) else { return };
         for transaction in entries.iter().flat_map(|entry| &entry.transactions) {
             self.scan_transaction(transaction, slot, bank, is_verified);
         }

@@ -2,43 +2,43 @@
 
 use {
     crate::{
-        priority::{NICENESS, step_back},
+        priority::{NICENESS, lower_priority},
         stage::{ExitLatch, Progress, Stage},
     },
     std::{sync::Arc, time::Duration},
     tandem_bank::Forks,
     tandem_env::exit::Failure,
-    tandem_types::Tick,
-    tandem_views::Views,
+    tandem_types::MonoTime,
+    tandem_views::NodeState,
 };
 
 /// Has a thread of its own, because a build reads all accounts and must not hold back the durable point.
 pub(crate) struct AccountIndexStage {
     forks: Arc<Forks>,
-    views: Arc<Views>,
+    node_state: Arc<NodeState>,
     exit: ExitLatch,
-    next: Option<Tick>,
+    next: Option<MonoTime>,
 }
 
 impl AccountIndexStage {
     /// Creates the stage for a node with `--account-index`.
-    pub fn new(forks: Arc<Forks>, views: Arc<Views>, exit: ExitLatch) -> Self {
-        Self { forks, views, exit, next: None }
+    pub fn new(forks: Arc<Forks>, node_state: Arc<NodeState>, exit: ExitLatch) -> Self {
+        Self { forks, node_state, exit, next: None }
     }
 }
 
 impl Stage for AccountIndexStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         match self.next {
-            None => step_back(NICENESS, "the account index"),
+            None => lower_priority(NICENESS, "the account index"),
             Some(next) if now < next => return Ok(Progress::Idle(Some(next))),
             Some(_) => {}
         }
         self.next = Some(now + INTERVAL);
         // The node can vote without these indexes, so an error does not end it.
-        if let Err(error) = self.forks.accounts().rooted().tend_secondary_indexes(&|| self.exit.stopping()) {
+        if let Err(error) = self.forks.accounts().rooted().maintain_secondary_indexes(&|| self.exit.stopping()) {
             tracing::error!("the account indexes cannot be built or merged, which is tried again later: {error}");
-            self.views.counters.add("account_index_errors", 1);
+            self.node_state.counters.add("account_index_errors", 1);
             self.next = Some(now + RETRY_INTERVAL);
         }
         Ok(Progress::Idle(self.next))

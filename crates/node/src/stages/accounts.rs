@@ -8,16 +8,17 @@ use {
     std::{sync::Arc, time::Duration},
     tandem_bank::Forks,
     tandem_env::exit::{Failure, Status},
-    tandem_types::Tick,
-    tandem_views::Views,
+    tandem_types::MonoTime,
+    tandem_views::NodeState,
 };
 
+#[doc(alias = "AccountsBackgroundService")]
 pub(crate) struct AccountsStage {
     forks: Arc<Forks>,
-    views: Arc<Views>,
+    node_state: Arc<NodeState>,
     durable: Arc<DurablePoint>,
     exit: ExitLatch,
-    advanced_at: Option<Tick>,
+    advanced_at: Option<MonoTime>,
     /// The interval between durable points on a quiet node. It starts short and doubles, so short runs keep most roots.
     quiet_interval: Duration,
     is_disk_full: bool,
@@ -25,8 +26,8 @@ pub(crate) struct AccountsStage {
 
 impl AccountsStage {
     /// Creates the stage. Its first step warms the read cache and verifies the index, while replay already runs.
-    pub fn new(forks: Arc<Forks>, views: Arc<Views>, durable: Arc<DurablePoint>, exit: ExitLatch) -> Self {
-        Self { forks, views, durable, exit, advanced_at: None, quiet_interval: INTERVAL_MIN, is_disk_full: false }
+    pub fn new(forks: Arc<Forks>, node_state: Arc<NodeState>, durable: Arc<DurablePoint>, exit: ExitLatch) -> Self {
+        Self { forks, node_state, durable, exit, advanced_at: None, quiet_interval: INTERVAL_MIN, is_disk_full: false }
     }
 
     fn is_due(&self, waited: Duration) -> bool {
@@ -39,7 +40,7 @@ impl AccountsStage {
 }
 
 impl Stage for AccountsStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         let store = self.forks.accounts().rooted();
         match self.advanced_at {
             None => store.warm_up(&|| self.exit.stopping()).map_err(|error| Failure::caused(Status::Failed, &error))?,
@@ -56,12 +57,12 @@ impl Stage for AccountsStage {
                 if !std::mem::replace(&mut self.is_disk_full, true) {
                     tracing::error!("the accounts of new roots cannot be written, and wait in memory: {error}");
                 }
-                self.views.counters.add("roots_not_written", 1);
+                self.node_state.counters.add("roots_not_written", 1);
                 return Ok(Progress::Idle(None));
             }
             Err(error) => return Err(Failure::caused(Status::Failed, &error)),
         }
-        match store.tend() {
+        match store.maintain() {
             Err(error) if !error.is_full() => return Err(Failure::caused(Status::Failed, &error)),
             // Compaction can wait until the disk has space again.
             Err(error) => tracing::warn!("{error}"),

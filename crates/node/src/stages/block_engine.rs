@@ -10,7 +10,7 @@ use {
         leading::{EngineChoice, SessionFacts, Supplier},
         multicast::Groups,
         stage::{Progress, Stage},
-        topology::{BlockEngineOut, Shared, Supplied},
+        topology::{BlockEngineOut, Shared, SupplierInput},
     },
     authority::SessionAuthority,
     intake::Intake,
@@ -20,14 +20,14 @@ use {
         time::Duration,
     },
     tandem_admin::{problem::ProblemKind, rpc_client::fetch_document},
-    tandem_block_engine::{Client, ClientSetup, Connection, EngineError, Event, Protocol, Session, Terms},
-    tandem_env::{Seen, exit::Failure},
+    tandem_block_engine::{Client, ClientSetup, Connection, EngineError, Event, Protocol, Session, SessionTerms},
+    tandem_env::{SeenPause, exit::Failure},
     tandem_identity::EngineKeys,
     tandem_producer::{
         block_source::{BlockSources, Service},
         engine_login::LoginAction,
     },
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 pub struct BlockEngineStage {
@@ -35,17 +35,17 @@ pub struct BlockEngineStage {
     out: BlockEngineOut,
     keys: EngineKeys,
     allows_private_addresses: bool,
-    lines: [Line; 2],
+    lines: [ServiceConnection; 2],
     sources: BlockSources,
     /// These threads start with the first client.
     verifiers: Option<rayon::ThreadPool>,
     generations: u64,
-    pauses: Seen,
-    next_route_check: Tick,
+    pauses: SeenPause,
+    next_route_check: MonoTime,
 }
 
 #[derive(Default)]
-struct Line {
+struct ServiceConnection {
     client: Option<(Arc<EngineChoice>, Client)>,
     session: Option<Session>,
     generation: u64,
@@ -70,7 +70,7 @@ impl BlockEngineStage {
     }
 
     /// Starts, replaces or ends a client, as the operator has last chosen.
-    fn follow_choice(&mut self, now: Tick, service: Service) -> Result<(), Failure> {
+    fn follow_choice(&mut self, now: MonoTime, service: Service) -> Result<(), Failure> {
         let leading = self.shared.leading.clone();
         let choice = leading.server(service);
         if choice.as_ref() == self.lines[service as usize].client.as_ref().map(|(choice, _)| choice) {
@@ -113,16 +113,16 @@ impl BlockEngineStage {
 
     fn follow_ownership(&mut self) {
         let (leading, now) = (self.shared.leading.clone(), self.shared.clock.now());
-        if self.shared.views.pulse.slept(now, &mut self.pauses) {
+        if self.shared.node_state.pulse.slept(now, &mut self.pauses) {
             self.sources.doubt_ownership(now);
         }
         // A login would end the session of the previous owner while it finishes its leader window.
-        let has_turn = || self.shared.views.chain.load().processed.slot() >= leading.leads_after.load(Relaxed);
+        let has_turn = || self.shared.node_state.chain.load().processed.slot() >= leading.leads_after.load(Relaxed);
         let owner = leading.owner.load_full().filter(|owner| owner.1.valid() && has_turn());
         let (term, write) =
             (owner.as_ref().map(|owner| owner.1.term()), leading.newest_write.load().as_deref().copied());
         while let Some((service, action)) = self.sources.poll(now, term, write) {
-            let Line { client, session, .. } = &mut self.lines[service as usize];
+            let ServiceConnection { client, session, .. } = &mut self.lines[service as usize];
             match (action, client, &owner) {
                 (LoginAction::LogIn, Some((_, client)), Some(owner)) => {
                     let authority = SessionAuthority::new(self.shared.clone(), self.keys.clone(), owner.clone(), now);
@@ -133,12 +133,12 @@ impl BlockEngineStage {
         }
     }
 
-    fn follow_routes(&mut self, now: Tick) {
+    fn follow_routes(&mut self, now: MonoTime) {
         if now >= self.next_route_check {
             self.next_route_check = now + CHECK_ROUTES_EVERY;
-            let Shared { leading, views, .. } = &self.shared;
+            let Shared { leading, node_state, .. } = &self.shared;
             let looks = !leading.ignores_multicast_routes && self.lines.iter().any(|line| line.client.is_some());
-            let groups = looks.then(|| Groups::read(&views.genesis_hash));
+            let groups = looks.then(|| Groups::read(&node_state.genesis_hash));
             let before = leading.multicast.swap(groups.map(Arc::new));
             if groups.unwrap_or_default() != before.as_deref().copied().unwrap_or_default() {
                 tracing::info!(?groups, "the multicast groups that get copies of shreds have changed");
@@ -158,7 +158,7 @@ impl BlockEngineStage {
             Service::Bam => &[ProblemKind::BamDisconnected],
             Service::Engine => &[ProblemKind::BlockEngineDisconnected, ProblemKind::BuilderFeeTooHigh],
         };
-        kinds.iter().for_each(|kind| self.shared.views.figures.problems.clear(*kind));
+        kinds.iter().for_each(|kind| self.shared.node_state.metrics.problems.clear(*kind));
     }
 
     /// Returns whether the server had accepted the session.
@@ -172,7 +172,7 @@ impl BlockEngineStage {
         was_accepted
     }
 
-    fn accept(&mut self, service: Service, terms: Terms) {
+    fn accept(&mut self, service: Service, terms: SessionTerms) {
         let (builder, mut facts) = (terms.builder, self.shared.leading.session(service));
         facts.last_error = None;
         let before = facts.terms.replace(terms).map(|terms| terms.builder);
@@ -184,7 +184,7 @@ impl BlockEngineStage {
         if before.is_none() {
             tracing::info!(builder = %builder.account, percent = builder.percent, "logged in to {}", name_of(service));
             self.shared
-                .views
+                .node_state
                 .counters
                 .add(if service == Service::Bam { "bam_logins" } else { "block_engine_logins" }, 1);
         }
@@ -200,19 +200,19 @@ impl BlockEngineStage {
             Some(Arc::new(Supplier { service, generation, terms }))
         });
         leading.supplier.store(supplier);
-        self.out.bundles.offer(Supplied::Change);
+        self.out.bundles.offer(SupplierInput::Change);
     }
 
     fn fail(&mut self, service: Service, error: &EngineError) {
         self.sources.session_ended(self.shared.clock.now(), service);
-        let (was_accepted, views) = (self.end_session(service), &self.shared.views);
-        views
+        let (was_accepted, node_state) = (self.end_session(service), &self.shared.node_state);
+        node_state
             .counters
             .add(if service == Service::Bam { "bam_sessions_failed" } else { "block_engine_sessions_failed" }, 1);
         let before = self.shared.leading.session(service).last_error.replace(error.to_string());
         if let (Service::Engine, EngineError::FeeTooHigh { .. }) = (service, error) {
             let remedy = "raise --block-builder-max-commission, or use another engine".to_owned();
-            views.figures.problems.raise(ProblemKind::BuilderFeeTooHigh, error.to_string(), remedy);
+            node_state.metrics.problems.raise(ProblemKind::BuilderFeeTooHigh, error.to_string(), remedy);
         } else if was_accepted || before != Some(error.to_string()) {
             tracing::warn!("the session with {} has ended: {error}", name_of(service));
         }
@@ -220,7 +220,7 @@ impl BlockEngineStage {
 
     /// Handles one event or some batches of a session, and returns whether there were any.
     fn serve(&mut self, service: Service) -> bool {
-        let (Line { session: Some(session), generation, .. }, Some(verifiers)) =
+        let (ServiceConnection { session: Some(session), generation, .. }, Some(verifiers)) =
             (&mut self.lines[service as usize], &self.verifiers)
         else {
             return false;
@@ -242,7 +242,7 @@ impl BlockEngineStage {
 }
 
 impl Stage for BlockEngineStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         for service in Service::ALL {
             self.follow_choice(now, service)?;
             self.follow_connection(service);

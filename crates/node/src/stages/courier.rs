@@ -1,11 +1,11 @@
 //! The send-transaction stage sends JSON-RPC clients' transactions to the leaders until they land or expire.
 
 use {
-    super::tpu::open_transaction,
+    super::tpu::verify_transaction,
     crate::{
         config::Tpu,
         stage::{Progress, Stage},
-        topology::{CourierOut, Shared},
+        topology::{SendTransactionOut, Shared},
     },
     std::{
         collections::{HashSet, VecDeque},
@@ -18,55 +18,56 @@ use {
     tandem_env::{Rx, exit::Failure},
     tandem_net::TpuSender,
     tandem_rpc::Submission,
-    tandem_types::{Hash, Pubkey, Signature, Tick},
+    tandem_types::{Hash, MonoTime, Pubkey, Signature},
     tandem_wire::contact_info::SocketTag,
 };
 
-pub struct CourierStage {
+#[doc(alias = "SendTransactionService")]
+pub struct SendTransactionStage {
     shared: Shared,
-    out: CourierOut,
+    out: SendTransactionOut,
     inbox: Rx<Submission>,
     sender: TpuSender,
-    waiting: Waiting,
+    waiting: RetryQueue,
     settings: Tpu,
 }
 
 /// The transactions that were sent and wait for a retry.
 #[derive(Default)]
-struct Waiting {
+struct RetryQueue {
     /// The transactions with their retry times, which ascend because the interval is fixed.
-    queue: VecDeque<(Tick, Submission)>,
+    queue: VecDeque<(MonoTime, Submission)>,
     names: HashSet<(Signature, Hash)>,
 }
 
-impl Waiting {
-    fn has(&self, parcel: &Submission) -> bool {
-        self.names.contains(&name(parcel))
+impl RetryQueue {
+    fn has(&self, submission: &Submission) -> bool {
+        self.names.contains(&name(submission))
     }
 
     /// Schedules a retry. Returns false if the queue is full.
-    fn put(&mut self, now: Tick, parcel: Submission) -> bool {
+    fn put(&mut self, now: MonoTime, submission: Submission) -> bool {
         let has_room = self.queue.len() < WAITING_MAX;
         if has_room {
-            self.names.insert(name(&parcel));
-            self.queue.push_back((now + SEND_EVERY, parcel));
+            self.names.insert(name(&submission));
+            self.queue.push_back((now + SEND_EVERY, submission));
         }
         has_room
     }
 
-    fn next_at(&self) -> Option<Tick> {
+    fn next_at(&self) -> Option<MonoTime> {
         self.queue.front().map(|(at, _)| *at)
     }
 
-    fn take_due(&mut self, now: Tick) -> Option<Submission> {
-        let (_, parcel) = self.queue.pop_front_if(|(at, _)| *at <= now)?;
-        self.names.remove(&name(&parcel));
-        Some(parcel)
+    fn take_due(&mut self, now: MonoTime) -> Option<Submission> {
+        let (_, submission) = self.queue.pop_front_if(|(at, _)| *at <= now)?;
+        self.names.remove(&name(&submission));
+        Some(submission)
     }
 }
 
-fn name(parcel: &Submission) -> (Signature, Hash) {
-    (parcel.signature, parcel.message_hash)
+fn name(submission: &Submission) -> (Signature, Hash) {
+    (submission.signature, submission.message_hash)
 }
 
 /// The TPU addresses to which transactions are currently sent.
@@ -77,16 +78,22 @@ struct Route {
     to_us: bool,
 }
 
-impl CourierStage {
+impl SendTransactionStage {
     /// Creates the stage with an empty retry queue.
-    pub fn new(shared: Shared, out: CourierOut, inbox: Rx<Submission>, sender: TpuSender, settings: Tpu) -> Self {
-        Self { shared, out, inbox, sender, waiting: Waiting::default(), settings }
+    pub fn new(
+        shared: Shared,
+        out: SendTransactionOut,
+        inbox: Rx<Submission>,
+        sender: TpuSender,
+        settings: Tpu,
+    ) -> Self {
+        Self { shared, out, inbox, sender, waiting: RetryQueue::default(), settings }
     }
 
-    fn send(&self, route: &Route, parcel: &Submission) {
-        let counters = &self.shared.views.counters;
+    fn send(&self, route: &Route, submission: &Submission) {
+        let counters = &self.shared.node_state.counters;
         if route.to_us {
-            match open_transaction(&parcel.bytes) {
+            match verify_transaction(&submission.bytes) {
                 Some(transaction) => {
                     self.out.transactions.offer(transaction);
                 }
@@ -94,7 +101,7 @@ impl CourierStage {
             }
         }
         for address in &route.addresses {
-            self.sender.send(*address, parcel.bytes.clone());
+            self.sender.send(*address, submission.bytes.clone());
         }
         counters.add("courier_sent", 1);
         if route.addresses.is_empty() && !route.to_us {
@@ -103,12 +110,12 @@ impl CourierStage {
     }
 
     fn route(&self, bank: &Bank) -> Route {
-        let views = &self.shared.views;
-        let tip = bank.slot().max(views.cluster_tip.load(Relaxed));
-        let us = **views.identity.load();
+        let node_state = &self.shared.node_state;
+        let tip = bank.slot().max(node_state.cluster_tip.load(Relaxed));
+        let us = **node_state.identity.load();
         let leaders = SLOTS_AHEAD.iter().filter_map(|ahead| bank.leader_at(tip.saturating_add(*ahead)));
         let leaders = leaders.map(|leader| leader.identity).filter(|_| self.settings.sends_to_leaders);
-        let mut route = route_to(leaders, us, |node| views.peer(node)?.socket(SocketTag::TpuQuic));
+        let mut route = route_to(leaders, us, |node| node_state.peer(node)?.socket(SocketTag::TpuQuic));
         route.addresses.extend(self.shared.leading.bam_tpu().filter(|_| route.to_us).map(|[tpu, _]| tpu));
         route.addresses.retain(|address| !self.settings.peers.contains(address));
         route.addresses.extend(&self.settings.peers);
@@ -116,71 +123,71 @@ impl CourierStage {
     }
 
     /// Sends a newly submitted transaction, and schedules its retries.
-    fn take(&mut self, now: Tick, route: &Route, parcel: Submission) {
+    fn take(&mut self, now: MonoTime, route: &Route, submission: Submission) {
         // A queued transaction is retried anyway. With `maxRetries` 0 it is never queued, so each submission is sent,
         // as in agave's send_transaction_service.rs.
-        if self.waiting.has(&parcel) {
-            self.shared.views.counters.add("courier_known", 1);
+        if self.waiting.has(&submission) {
+            self.shared.node_state.counters.add("courier_known", 1);
             return;
         }
-        self.send(route, &parcel);
-        if parcel.repeats_max != Some(0) {
-            self.wait(now, parcel);
+        self.send(route, &submission);
+        if submission.repeats_max != Some(0) {
+            self.wait(now, submission);
         }
     }
 
-    fn wait(&mut self, now: Tick, parcel: Submission) {
-        if !self.waiting.put(now, parcel) {
+    fn wait(&mut self, now: MonoTime, submission: Submission) {
+        if !self.waiting.put(now, submission) {
             // It was sent once; the client will ask for its status and send it again.
-            self.shared.views.counters.add("courier_full", 1);
+            self.shared.node_state.counters.add("courier_full", 1);
         }
     }
 }
 
-impl Stage for CourierStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
-        let view = self.shared.views.chain.load_full();
+impl Stage for SendTransactionStage {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
+        let view = self.shared.node_state.chain.load_full();
         let next_at = self.waiting.next_at();
         if self.inbox.is_empty() && next_at.is_none_or(|at| at > now) {
             return Ok(Progress::Idle(next_at));
         }
         let route = self.route(&view.processed);
-        for _ in 0..PARCELS_A_STEP {
-            let Some(parcel) = self.inbox.pop() else { break };
-            self.take(now, &route, parcel);
+        for _ in 0..TRANSACTIONS_A_STEP {
+            let Some(submission) = self.inbox.pop() else { break };
+            self.take(now, &route, submission);
         }
-        for _ in 0..PARCELS_A_STEP {
-            let Some(mut parcel) = self.waiting.take_due(now) else { break };
-            let outcome = |bank: &Bank| bank.signature_status(&parcel.signature);
+        for _ in 0..TRANSACTIONS_A_STEP {
+            let Some(mut submission) = self.waiting.take_due(now) else { break };
+            let outcome = |bank: &Bank| bank.signature_status(&submission.signature);
             if outcome(&view.confirmed).is_some() {
-                self.shared.views.counters.add("courier_landed", 1);
+                self.shared.node_state.counters.add("courier_landed", 1);
                 continue;
             }
-            if view.processed.block_height() > parcel.last_valid_block_height {
-                self.shared.views.counters.add("courier_expired", 1);
+            if view.processed.block_height() > submission.last_valid_block_height {
+                self.shared.node_state.counters.add("courier_expired", 1);
                 continue;
             }
             // A transaction in an unconfirmed block stays queued, but is not sent now.
             if outcome(&view.processed).is_none() {
-                if !may_repeat(&mut parcel) {
-                    self.shared.views.counters.add("courier_given_up", 1);
+                if !may_repeat(&mut submission) {
+                    self.shared.node_state.counters.add("courier_given_up", 1);
                     continue;
                 }
-                self.send(&route, &parcel);
+                self.send(&route, &submission);
             }
-            self.wait(now, parcel);
+            self.wait(now, submission);
         }
         if self.inbox.is_empty() {
             // Let submissions accumulate, because waking up for each costs more than handling it.
-            thread::sleep(GATHER);
+            thread::sleep(BATCH_PAUSE);
         }
         Ok(Progress::Busy)
     }
 }
 
 /// Uses up one of the retries that the client allowed (`maxRetries`). Returns false if none is left.
-fn may_repeat(parcel: &mut Submission) -> bool {
-    match &mut parcel.repeats_max {
+fn may_repeat(submission: &mut Submission) -> bool {
+    match &mut submission.repeats_max {
         None => true,
         Some(0) => false,
         Some(left) => {
@@ -212,9 +219,9 @@ fn route_to(
 const SLOTS_AHEAD: [u64; 5] = [0, 1, 2, 4, 8];
 const SEND_EVERY: Duration = Duration::from_secs(2);
 const WAITING_MAX: usize = 16_384;
-const PARCELS_A_STEP: usize = 256;
+const TRANSACTIONS_A_STEP: usize = 256;
 /// The pause in which submissions are batched (agave's `DEFAULT_BATCH_SEND_RATE_MS`).
-const GATHER: Duration = Duration::from_millis(1);
+const BATCH_PAUSE: Duration = Duration::from_millis(1);
 
 #[cfg(test)]
 mod tests {
@@ -223,13 +230,13 @@ mod tests {
     #[test]
     fn it_is_sent_again_as_often_as_the_client_wants() {
         let repeats = |repeats_max| {
-            let mut parcel = Submission { repeats_max, ..parcel(1, 1) };
-            (0..5).take_while(|_| may_repeat(&mut parcel)).count()
+            let mut submission = Submission { repeats_max, ..submission(1, 1) };
+            (0..5).take_while(|_| may_repeat(&mut submission)).count()
         };
         assert_eq!([repeats(Some(0)), repeats(Some(3)), repeats(None)], [0, 3, 5]);
     }
 
-    fn parcel(signature: u8, message: u8) -> Submission {
+    fn submission(signature: u8, message: u8) -> Submission {
         Submission {
             bytes: Vec::new(),
             signature: Signature::from([signature; 64]),
@@ -242,11 +249,14 @@ mod tests {
     /// A client that copies the signature of another transaction must not keep that transaction from being sent.
     #[test]
     fn what_waits_is_known_by_its_signature_and_its_message() {
-        let (now, mut waiting) = (Tick::default(), Waiting::default());
-        assert!(waiting.put(now, parcel(1, 1)));
-        assert_eq!([parcel(1, 1), parcel(1, 2), parcel(2, 1)].map(|parcel| waiting.has(&parcel)), [true, false, false]);
+        let (now, mut waiting) = (MonoTime::default(), RetryQueue::default());
+        assert!(waiting.put(now, submission(1, 1)));
+        assert_eq!(
+            [submission(1, 1), submission(1, 2), submission(2, 1)].map(|submission| waiting.has(&submission)),
+            [true, false, false]
+        );
         assert!(waiting.take_due(now).is_none());
-        assert!(waiting.take_due(now + SEND_EVERY).is_some() && !waiting.has(&parcel(1, 1)));
+        assert!(waiting.take_due(now + SEND_EVERY).is_some() && !waiting.has(&submission(1, 1)));
     }
 
     #[test]

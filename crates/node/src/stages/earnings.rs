@@ -8,9 +8,9 @@ use {
         topology::{EarningsMessage, Shared},
     },
     std::{io, path::PathBuf, time::Duration},
-    tandem_admin::earnings::{BlockDetail, EarningsTotal, EpochBlocks, Records},
+    tandem_admin::earnings::{BlockDetail, EarningsFolder, EarningsTotal, EpochBlocks},
     tandem_env::{Rx, exit::Failure},
-    tandem_types::{Epoch, Slot, Tick},
+    tandem_types::{Epoch, MonoTime, Slot},
 };
 
 pub struct EarningsStage {
@@ -20,7 +20,7 @@ pub struct EarningsStage {
     /// The copy has the other machine's blocks below this slot. It is `None` until the files have been read.
     copied_until: Option<Slot>,
     epoch_total: (Epoch, EarningsTotal),
-    next_request: Tick,
+    next_request: MonoTime,
     has_warned: bool,
 }
 
@@ -32,11 +32,11 @@ impl EarningsStage {
     }
 
     fn save_own(&mut self) -> io::Result<()> {
-        let [own, _] = Records::both(&self.ledger);
-        self.shared.views.figures.earnings.take_unsaved().iter().try_for_each(|block| self.save(&own, block))
+        let [own, _] = EarningsFolder::both(&self.ledger);
+        self.shared.node_state.metrics.earnings.take_unsaved().iter().try_for_each(|block| self.save(&own, block))
     }
 
-    fn save(&mut self, records: &Records, block: &BlockDetail) -> io::Result<()> {
+    fn save(&mut self, records: &EarningsFolder, block: &BlockDetail) -> io::Result<()> {
         records.append(block)?;
         let (epoch, total) = &mut self.epoch_total;
         if block.earnings.epoch > *epoch {
@@ -49,10 +49,10 @@ impl EarningsStage {
         Ok(())
     }
 
-    fn exchange(&mut self, now: Tick) -> io::Result<()> {
-        let [own, other] = Records::both(&self.ledger);
+    fn exchange(&mut self, now: MonoTime) -> io::Result<()> {
+        let [own, other] = EarningsFolder::both(&self.ledger);
         if self.copied_until.is_none() {
-            let epoch = Records::newest_epoch(&self.ledger)?.unwrap_or(0);
+            let epoch = EarningsFolder::newest_epoch(&self.ledger)?.unwrap_or(0);
             self.epoch_total = (epoch, EarningsTotal::of(EpochBlocks::read(&self.ledger, epoch)?.all()));
             self.copied_until = Some(other.newest_slot()?.map_or(0, |slot| slot + 1));
         }
@@ -87,10 +87,10 @@ impl EarningsStage {
 }
 
 impl Stage for EarningsStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         let result = self.exchange(now).and(self.save_own());
         self.report(result);
-        self.shared.views.figures.earnings.set_epoch_total(self.epoch_total.1);
+        self.shared.node_state.metrics.earnings.set_epoch_total(self.epoch_total.1);
         Ok(Progress::Idle(None))
     }
 

@@ -15,14 +15,14 @@ use {
     std::{collections::BTreeMap, sync::Arc},
     tandem_bank::Bank,
     tandem_env::{Rx, exit::Failure},
-    tandem_follow::certified::{Effect, Event, Follower},
-    tandem_types::{Block, BlockKey, Tick},
+    tandem_follow::certified::{CommitmentTracker, Effect, Event},
+    tandem_types::{Block, BlockKey, MonoTime},
 };
 
 pub struct FollowStage {
     inbox: Rx<ChainInput>,
     out: VoteOut,
-    follower: Follower,
+    follower: CommitmentTracker,
     publisher: Publisher,
     /// The slot and bank hash of each frozen block from the root on.
     keys: BTreeMap<Block, BlockKey>,
@@ -31,7 +31,8 @@ pub struct FollowStage {
 impl FollowStage {
     /// Creates the stage. `root` must be frozen and finalized.
     pub fn new(shared: Shared, out: VoteOut, inbox: Rx<ChainInput>, root: Arc<Bank>) -> Self {
-        let (follower, keys) = (Follower::new(block_of(&root)), BTreeMap::from([(block_of(&root), key_of(&root))]));
+        let (follower, keys) =
+            (CommitmentTracker::new(block_of(&root)), BTreeMap::from([(block_of(&root), key_of(&root))]));
         Self { inbox, out, follower, publisher: Publisher::new(&shared, root), keys }
     }
 
@@ -71,14 +72,14 @@ impl FollowStage {
 }
 
 impl Stage for FollowStage {
-    fn step(&mut self, _now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, _now: MonoTime) -> Result<Progress, Failure> {
         let Some(input) = self.inbox.pop() else { return Ok(Progress::Idle(None)) };
         let mut effects = Vec::new();
         if let Some(event) = self.take(input) {
             self.follower.handle(event, &mut effects);
         }
         effects.into_iter().try_for_each(|effect| self.perform(effect))?;
-        self.publisher.spread_news();
+        self.publisher.flush_events();
         Ok(Progress::Busy)
     }
 }
@@ -99,10 +100,10 @@ mod tests {
         let (world, readers, _ledger) = world();
         let mut stage =
             FollowStage::new(world.shared.clone(), VoteOut::of(&world.writers), readers.vote, world.root.clone());
-        let mut tell = |input| {
-            world.writers.vote.waits().send(input).expect("a reader");
+        let mut send = |input| {
+            world.writers.vote.blocking().send(input).expect("a reader");
             settle(&mut stage);
-            let view = world.shared.views.chain.load();
+            let view = world.shared.node_state.chain.load();
             [view.finalized.slot(), view.confirmed.slot(), view.processed.slot()]
         };
         let [one, four] = [1, 4].map(|slot| {
@@ -111,11 +112,11 @@ mod tests {
             bank.freeze();
             bank
         });
-        assert_eq!(tell(ChainInput::Frozen { bank: one, at: Tick::ZERO }), [0, 0, 1]);
-        assert_eq!(tell(ChainInput::ParentReady { first: 4, parent: block_of(&world.root) }), [0, 0, 1]);
-        assert_eq!(tell(ChainInput::Frozen { bank: four.clone(), at: Tick::ZERO }), [0, 0, 4]);
+        assert_eq!(send(ChainInput::Frozen { bank: one, at: MonoTime::ZERO }), [0, 0, 1]);
+        assert_eq!(send(ChainInput::ParentReady { first: 4, parent: block_of(&world.root) }), [0, 0, 1]);
+        assert_eq!(send(ChainInput::Frozen { bank: four.clone(), at: MonoTime::ZERO }), [0, 0, 4]);
         assert!(readers.replay.is_empty());
-        assert_eq!(tell(ChainInput::Final(block_of(&four))), [4, 4, 4]);
+        assert_eq!(send(ChainInput::Final(block_of(&four))), [4, 4, 4]);
         assert!(matches!(readers.replay.pop(), Some(ReplayInput::Root(key)) if key == key_of(&four)));
     }
 }

@@ -14,14 +14,14 @@ use {
     bytes::Bytes,
     std::{cmp::Reverse, collections::BTreeMap, net::SocketAddr, sync::atomic::Ordering::Relaxed, time::Duration},
     tandem_bank::Bank,
-    tandem_env::{Drops, Rx, exit::Failure},
+    tandem_env::{LossySender, Rx, exit::Failure},
     tandem_net::TpuSender,
-    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Tick},
+    tandem_types::{MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey},
     tandem_wire::contact_info::SocketTag,
 };
 
 /// Sends a transaction from a machine that is not the owner to the one that is: by the relay, or else by QUIC.
-pub fn send_to_owner(relay: &Relay, forwards: &Drops<Forward>, bytes: Bytes, is_staked: bool) {
+pub fn send_to_owner(relay: &Relay, forwards: &LossySender<Forward>, bytes: Bytes, is_staked: bool) {
     if !relay.transaction(bytes.clone(), is_staked) {
         forwards.offer(Forward { to: Destination::Identity, bytes });
     }
@@ -32,27 +32,27 @@ pub struct ForwardingStage {
     inbox: Rx<Forward>,
     sender: TpuSender,
     queues: [Queue; 2],
-    next_upkeep: Tick,
+    next_upkeep: MonoTime,
 }
 
 /// Holds the transactions for one destination by priority, and limits the rate at which they leave.
 #[derive(Default)]
 struct Queue {
-    waiting: BTreeMap<(Reverse<u64>, u64), (Tick, Bytes)>,
+    waiting: BTreeMap<(Reverse<u64>, u64), (MonoTime, Bytes)>,
     arrivals: u64,
     /// The bytes sent so far use up the rate until this moment.
-    busy_until: Tick,
+    busy_until: MonoTime,
 }
 
 impl Queue {
     /// Returns false if the cheapest transaction had to go.
-    fn push(&mut self, now: Tick, priority: u64, bytes: Bytes) -> bool {
+    fn push(&mut self, now: MonoTime, priority: u64, bytes: Bytes) -> bool {
         self.arrivals += 1;
         self.waiting.insert((Reverse(priority), self.arrivals), (now, bytes));
         self.waiting.len() <= WAITING_MAX || self.waiting.pop_last().is_none()
     }
 
-    fn pop(&mut self, now: Tick) -> Option<Bytes> {
+    fn pop(&mut self, now: MonoTime) -> Option<Bytes> {
         let (_, bytes) = self.waiting.first_entry().filter(|_| self.busy_until < now + BURST)?.remove();
         let time = Duration::from_nanos(bytes.len() as u64 * 1_000_000_000 / BYTES_PER_SECOND);
         self.busy_until = self.busy_until.max(now) + time;
@@ -60,7 +60,7 @@ impl Queue {
     }
 
     /// Returns how many transactions have waited too long.
-    fn expire(&mut self, now: Tick) -> usize {
+    fn expire(&mut self, now: MonoTime) -> usize {
         let before = self.waiting.len();
         self.waiting.retain(|_, (since, _)| now.since(*since) < WAIT_MAX);
         before - self.waiting.len()
@@ -70,35 +70,35 @@ impl Queue {
 impl ForwardingStage {
     /// Creates a stage that sends under the node's present identity.
     pub fn new(shared: Shared, inbox: Rx<Forward>, sender: TpuSender) -> Self {
-        Self { shared, inbox, sender, queues: Default::default(), next_upkeep: Tick::ZERO }
+        Self { shared, inbox, sender, queues: Default::default(), next_upkeep: MonoTime::ZERO }
     }
 
     /// A node without a vote account has no owner to wait for.
     fn may_send_to_leaders(&self) -> bool {
-        self.shared.leading.is_owner() || self.shared.views.vote_account.is_none()
+        self.shared.leading.is_owner() || self.shared.node_state.vote_account.is_none()
     }
 
     fn leader(&self, bank: &Bank, windows_ahead: u64) -> Option<Pubkey> {
-        let current = bank.slot().max(self.shared.views.cluster_tip.load(Relaxed)).saturating_add(1);
+        let current = bank.slot().max(self.shared.node_state.cluster_tip.load(Relaxed)).saturating_add(1);
         let slot = current.saturating_add(SLOTS_AHEAD + windows_ahead * NUM_CONSECUTIVE_LEADER_SLOTS);
         Some(bank.leader_at(slot)?.identity)
     }
 
     fn forwards_port(&self, node: &Pubkey) -> Option<SocketAddr> {
-        let views = &self.shared.views;
-        let address = views.peer(node)?.socket(SocketTag::TpuForwardsQuic);
+        let node_state = &self.shared.node_state;
+        let address = node_state.peer(node)?.socket(SocketTag::TpuForwardsQuic);
         // Gossip has this machine's address for the identity until the next owner has announced its own.
-        address.filter(|_| address != views.contact.load().socket(SocketTag::TpuForwardsQuic))
+        address.filter(|_| address != node_state.contact.load().socket(SocketTag::TpuForwardsQuic))
     }
 
-    fn send(&mut self, now: Tick, bank: &Bank, to: Destination) {
-        let views = self.shared.views.clone();
+    fn send(&mut self, now: MonoTime, bank: &Bank, to: Destination) {
+        let node_state = self.shared.node_state.clone();
         let node = match to {
             Destination::Leader => self.leader(bank, 0).filter(|_| self.may_send_to_leaders()),
-            Destination::Identity => views.vote_account.and_then(|account| bank.identity_of(&account)),
+            Destination::Identity => node_state.vote_account.and_then(|account| bank.identity_of(&account)),
         };
         let bam = self.shared.leading.bam_tpu().filter(|_| to == Destination::Identity).map(|[_, forwards]| forwards);
-        if bam.is_none() && node == Some(**views.identity.load()) && self.shared.leading.is_owner() {
+        if bam.is_none() && node == Some(**node_state.identity.load()) && self.shared.leading.is_owner() {
             // Our own queue has them.
             return self.queues[to as usize].waiting.clear();
         }
@@ -106,14 +106,17 @@ impl ForwardingStage {
         let queue = &mut self.queues[to as usize];
         let sent = std::iter::from_fn(|| queue.pop(now)).filter(|bytes| self.sender.send(address, bytes.clone()));
         let counter = if to == Destination::Leader { "forwarded_to_leaders" } else { "forwarded_to_owner" };
-        views.counters.add(counter, sent.count() as u64);
+        node_state.counters.add(counter, sent.count() as u64);
     }
 
     /// Drops what is old, and keeps connections to the next leaders open.
-    fn upkeep(&mut self, now: Tick, bank: &Bank) {
+    fn upkeep(&mut self, now: MonoTime, bank: &Bank) {
         let ([for_leaders, for_owner], may_send) =
             (self.queues.each_mut().map(|queue| queue.expire(now)), self.may_send_to_leaders());
-        self.shared.views.counters.add("forwards_expired", (for_owner + for_leaders * usize::from(may_send)) as u64);
+        self.shared
+            .node_state
+            .counters
+            .add("forwards_expired", (for_owner + for_leaders * usize::from(may_send)) as u64);
         if may_send && self.shared.leading.forwards_to_leaders() {
             let leaders = (0..LEADERS_CONNECTED).filter_map(|ahead| self.leader(bank, ahead));
             leaders.filter_map(|leader| self.forwards_port(&leader)).for_each(|address| self.sender.warm(address));
@@ -122,12 +125,12 @@ impl ForwardingStage {
 }
 
 impl Stage for ForwardingStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
-        let bank = self.shared.views.chain.load().processed.clone();
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
+        let bank = self.shared.node_state.chain.load().processed.clone();
         for Forward { to, bytes } in std::iter::from_fn(|| self.inbox.pop()).take(ARRIVALS_PER_STEP) {
             let priority = wincode::deserialize_exact(&bytes).map_or(0, |transaction| priority_of(&bank, transaction));
             if !self.queues[to as usize].push(now, priority, bytes) {
-                self.shared.views.counters.add("forwards_dropped_full", 1);
+                self.shared.node_state.counters.add("forwards_dropped_full", 1);
             }
         }
         if now >= self.next_upkeep {
@@ -167,13 +170,13 @@ mod tests {
     fn the_best_offers_leave_first_at_the_rate_and_the_cheapest_are_dropped() {
         let mut queue = Queue::default();
         let packet = |priority: u64| Bytes::from([priority.to_le_bytes(); 150].concat());
-        let kept = (0..20_000).filter(|priority| queue.push(Tick::ZERO, *priority, packet(*priority))).count();
+        let kept = (0..20_000).filter(|priority| queue.push(MonoTime::ZERO, *priority, packet(*priority))).count();
         let mut sent = Vec::new();
         for ms in (0..1_000).step_by(5) {
-            sent.extend(std::iter::from_fn(|| queue.pop(Tick::from_millis(ms))));
+            sent.extend(std::iter::from_fn(|| queue.pop(MonoTime::from_millis(ms))));
         }
         assert_eq!((kept, sent.len()), (WAITING_MAX, 10_050));
         assert!(sent.iter().zip((0..20_000).rev()).all(|(sent, priority)| *sent == packet(priority)));
-        assert_eq!([1_999, 2_000].map(|ms| queue.expire(Tick::from_millis(ms))), [0, WAITING_MAX - 10_050]);
+        assert_eq!([1_999, 2_000].map(|ms| queue.expire(MonoTime::from_millis(ms))), [0, WAITING_MAX - 10_050]);
     }
 }

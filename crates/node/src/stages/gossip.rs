@@ -30,11 +30,12 @@ use {
     tandem_gossip::{Effect, Event, Gossip, GossipVote, Publication},
     tandem_net::{Packet, UdpPort},
     tandem_shred::Shred,
-    tandem_types::{Epoch, Pubkey, Slot, Tick, UnixMillis},
+    tandem_types::{Epoch, MonoTime, Pubkey, Slot, UnixMillis},
     tandem_wire::{contact_info::SocketTag, duplicate_shred::DuplicateProof},
-    trouble::Trouble,
+    trouble::WarningTimer,
 };
 
+#[doc(alias = "GossipService")]
 pub struct GossipStage {
     shared: Shared,
     out: GossipOut,
@@ -44,7 +45,7 @@ pub struct GossipStage {
     gossip: Gossip,
     signer: NodeSigner,
     effects: Vec<Effect>,
-    next_look: Tick,
+    next_poll: MonoTime,
     looks: u64,
     /// The epoch whose stakes were last given to `gossip`.
     epoch: Option<Epoch>,
@@ -52,8 +53,8 @@ pub struct GossipStage {
     published: Slot,
     /// Whether entrypoints are configured, so that having no peers deserves a warning.
     expects_others: bool,
-    silence: Trouble,
-    clock: Trouble,
+    silence: WarningTimer,
+    clock: WarningTimer,
     partition: PartitionWatch,
     /// Our TPU and TPU forwards addresses, which are announced unless BAM takes our transactions.
     own_tpu: Option<[SocketAddr; 2]>,
@@ -69,7 +70,7 @@ impl GossipStage {
         gossip: Gossip,
         expects_others: bool,
     ) -> Self {
-        let signer = NodeSigner::of(&shared.views.speaker);
+        let signer = NodeSigner::of(&shared.node_state.gossip_identity);
         Self {
             own_tpu: tpu_of(&gossip),
             shared,
@@ -80,41 +81,43 @@ impl GossipStage {
             gossip,
             signer,
             effects: Vec::new(),
-            next_look: Tick::ZERO,
+            next_poll: MonoTime::ZERO,
             looks: 0,
             epoch: None,
             published: 0,
             expects_others,
-            silence: Trouble::default(),
-            clock: Trouble::default(),
+            silence: WarningTimer::default(),
+            clock: WarningTimer::default(),
             partition: PartitionWatch::default(),
         }
     }
 
-    fn handle(&mut self, now: Tick, wall: UnixMillis, event: Event) {
+    fn handle(&mut self, now: MonoTime, wall: UnixMillis, event: Event) {
         self.gossip.handle(now, wall, event, &self.signer, &mut self.effects);
     }
 
-    fn command(&mut self, now: Tick, wall: UnixMillis, command: GossipCommand) {
+    fn command(&mut self, now: MonoTime, wall: UnixMillis, command: GossipCommand) {
         let event = match command {
             GossipCommand::SetIdentity(contact) => {
                 // The new identity has published nothing yet.
                 self.published = 0;
                 // The key may have changed since this step began.
-                self.signer = NodeSigner::of(&self.shared.views.speaker);
+                self.signer = NodeSigner::of(&self.shared.node_state.gossip_identity);
                 self.handle(now, wall, Event::SetIdentity { contact });
-                Event::Announce { leaders: leaders::next_leaders(&self.shared.views.chain.load().processed) }
+                Event::Announce { leaders: leaders::next_leaders(&self.shared.node_state.chain.load().processed) }
             }
             GossipCommand::PublishVote { slot, transaction } => Event::PublishVote { slot, transaction },
-            GossipCommand::Publish(publication) if migration::is_retired(&self.shared.views, &publication) => return,
+            GossipCommand::Publish(publication) if migration::is_retired(&self.shared.node_state, &publication) => {
+                return;
+            }
             GossipCommand::Publish(publication) => Event::Publish(publication),
         };
         self.handle(now, wall, event);
     }
 
     /// Runs once a second: gives gossip the stakes and our completed slots, and publishes the peers' activity.
-    fn look(&mut self, now: Tick, wall: UnixMillis) {
-        let bank = self.shared.views.chain.load().processed.clone();
+    fn poll(&mut self, now: MonoTime, wall: UnixMillis) {
+        let bank = self.shared.node_state.chain.load().processed.clone();
         if self.epoch != Some(bank.epoch())
             && let Some(stakes) = bank.epoch_stakes(bank.epoch())
         {
@@ -122,7 +125,7 @@ impl GossipStage {
             let stakes = stakes.staked_nodes().iter().map(|(node, stake)| (*node, *stake)).collect();
             self.handle(now, wall, Event::Stakes(Arc::new(stakes)));
         }
-        if migration::is_over(&self.shared.views.chain.load().finalized) {
+        if migration::is_over(&self.shared.node_state.chain.load().finalized) {
             self.handle(now, wall, Event::FullAlpenglowEpoch);
         }
         if self.looks.is_multiple_of(2) {
@@ -136,32 +139,32 @@ impl GossipStage {
                 self.published = *last;
                 self.command(now, wall, GossipCommand::Publish(Publication::EpochSlots(complete)));
             }
-            if let Some(lowest) = self.shared.views.ledger.lowest_slot() {
+            if let Some(lowest) = self.shared.node_state.blockstore.lowest_slot() {
                 self.handle(now, wall, Event::Publish(Publication::LowestSlot(lowest)));
             }
         }
         if self.looks.is_multiple_of(DISTANCE_EVERY) {
-            self.look_for_distance(now);
+            self.estimate_cluster_tip(now);
         }
         self.looks += 1;
-        contacts::publish_activity(&self.shared.views, &self.gossip);
-        self.say_what_is_wrong(now);
-        let (views, unreachable_percent) = (&self.shared.views, self.gossip.unreachable_stake_percent());
-        self.partition.update(now, views.root.load(Relaxed), unreachable_percent, &views.figures.problems);
+        contacts::publish_activity(&self.shared.node_state, &self.gossip);
+        self.warn_if_isolated(now);
+        let (node_state, unreachable_percent) = (&self.shared.node_state, self.gossip.unreachable_stake_percent());
+        self.partition.update(now, node_state.root.load(Relaxed), unreachable_percent, &node_state.metrics.problems);
     }
 
     /// Estimates the cluster's tip from gossip under Alpenglow. Under Tower BFT, the votes in gossip already show it.
-    fn look_for_distance(&self, now: Tick) {
-        let bank = self.shared.views.chain.load().processed.clone();
+    fn estimate_cluster_tip(&self, now: MonoTime) {
+        let bank = self.shared.node_state.chain.load().processed.clone();
         if bank.is_alpenglow() {
-            self.shared.views.saw_votes(now, &bank, &far_ahead(&bank, |node| self.gossip.newest_slot(node)));
+            self.shared.node_state.saw_votes(now, &bank, &far_ahead(&bank, |node| self.gossip.newest_slot(node)));
         }
     }
 
     /// Warns of clock skew or of having no peers. Either stalls the node without any other log message.
-    fn say_what_is_wrong(&mut self, now: Tick) {
-        let apart = self.gossip.clock_apart(now);
-        if self.clock.is_to_be_told(now, apart.is_none())
+    fn warn_if_isolated(&mut self, now: MonoTime) {
+        let apart = self.gossip.clock_offset(now);
+        if self.clock.should_warn(now, apart.is_none())
             && let Some(ahead_ms) = apart
         {
             let (seconds, theirs) = (ahead_ms.unsigned_abs() / 1_000, if ahead_ms > 0 { "ahead of" } else { "behind" });
@@ -169,8 +172,8 @@ impl GossipStage {
                 "other nodes' clocks are {seconds} s {theirs} this machine's, and gossip rejects a node that is 15 s off: set the clock (chronyc makestep, or timedatectl set-ntp true)"
             );
         }
-        let knows_others = !self.expects_others || !self.shared.views.peers.load().is_empty();
-        if self.silence.is_to_be_told(now, knows_others) {
+        let knows_others = !self.expects_others || !self.shared.node_state.peers.load().is_empty();
+        if self.silence.should_warn(now, knows_others) {
             tracing::warn!(
                 "no other node is known by gossip: does the --entrypoint run, does a firewall let UDP through in both directions, and is this machine's clock right (15 s off are refused)?"
             );
@@ -179,14 +182,14 @@ impl GossipStage {
 
     fn perform(&mut self) -> Result<(), Failure> {
         let mut out: Vec<(SocketAddr, Vec<u8>)> = Vec::new();
-        let (counters, mut changed) = (&self.shared.views.counters, Vec::new());
+        let (counters, mut changed) = (&self.shared.node_state.counters, Vec::new());
         for effect in std::mem::take(&mut self.effects) {
             match effect {
                 Effect::Send { to, bytes } => out.push((to, bytes)),
                 Effect::Votes(votes) => self.votes(votes),
                 Effect::ContactChanged(node) => changed.push(node),
                 Effect::DuplicateProof { slot, proof, .. } => self.duplicate(slot, &proof)?,
-                Effect::IdentityElsewhere { .. } if self.shared.views.status.load().is_stepping_down() => {}
+                Effect::IdentityElsewhere { .. } if self.shared.node_state.status.load().is_stepping_down() => {}
                 Effect::IdentityElsewhere { contact, alive, .. } => {
                     tracing::warn!(identity = %contact.pubkey, alive, gossip = ?contact.gossip(), "our identity is in gossip from elsewhere");
                     self.out.role.offer(RoleInput::SeenElsewhere { alive });
@@ -194,7 +197,7 @@ impl GossipStage {
                 Effect::ShredVersionLearned(version) => {
                     tracing::warn!(
                         version,
-                        ours = self.shared.views.shred_version,
+                        ours = self.shared.node_state.shred_version,
                         "an entrypoint reported its shred version"
                     );
                 }
@@ -205,7 +208,7 @@ impl GossipStage {
             }
         }
         if !changed.is_empty() {
-            contacts::publish(&self.shared.views, &self.gossip, changed);
+            contacts::publish(&self.shared.node_state, &self.gossip, changed);
         }
         let datagrams: Vec<(SocketAddr, &[u8])> = out.iter().map(|(to, bytes)| (*to, bytes.as_slice())).collect();
         let sent = self.port.send_many(&datagrams);
@@ -215,50 +218,53 @@ impl GossipStage {
     }
 
     fn votes(&self, votes: Vec<GossipVote>) {
-        let views = &self.shared.views;
-        let bank = views.chain.load().processed.clone();
-        views.counters.add("gossip_votes", votes.len() as u64);
+        let node_state = &self.shared.node_state;
+        let bank = node_state.chain.load().processed.clone();
+        node_state.counters.add("gossip_votes", votes.len() as u64);
         let seen: Vec<_> = votes
             .par_iter()
             .filter(|vote| verify_signatures(&vote.transaction).is_ok())
             .filter_map(|vote| {
                 let seen = seen_vote(&bank, &vote.transaction)?;
-                note_own_vote(views, &self.out.role, &seen, &vote.transaction);
-                views.votes.tell(&vote.transaction);
+                note_own_vote(node_state, &self.out.role, &seen, &vote.transaction);
+                node_state.votes.notify(&vote.transaction);
                 Some(seen)
             })
             .collect();
-        views.saw_votes(self.shared.clock.now(), &bank, &seen);
+        node_state.saw_votes(self.shared.clock.now(), &bank, &seen);
         if !seen.is_empty() {
             self.out.votes.offer(ChainInput::SeenVotes(seen));
         }
     }
 
     fn duplicate(&self, slot: Slot, proof: &DuplicateProof) -> Result<(), Failure> {
-        let views = &self.shared.views;
-        let bank = views.chain.load().processed.clone();
+        let node_state = &self.shared.node_state;
+        let bank = node_state.chain.load().processed.clone();
         let leader = bank.leader_at(slot).map(|leader| leader.identity);
         let want_full_proofs = bank.is_in_force_for_shreds(&enforce_correct_proof_size::id(), slot);
         let is_usable = !bank.is_in_force_for_shreds(&STRICTER_SHREDS, slot) || is_usable_under_strict_rules(proof);
-        if is_usable && leader.is_some_and(|leader| proves(proof, slot, views.shred_version, &leader, want_full_proofs))
+        if is_usable
+            && leader.is_some_and(|leader| {
+                proves_duplicate(proof, slot, node_state.shred_version, &leader, want_full_proofs)
+            })
         {
-            views.counters.add("duplicate_proofs_seen", 1);
+            node_state.counters.add("duplicate_proofs_seen", 1);
             return self.out.duplicates.send(ChainInput::DuplicateSlot(slot));
         }
-        views.counters.add("duplicate_proofs_refused", 1);
+        node_state.counters.add("duplicate_proofs_refused", 1);
         Ok(())
     }
 }
 
 impl Stage for GossipStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         if self.shared.relay.is_draining() {
             // The identity belongs to the other machine now, so this one must not gossip under it.
             while self.commands.pop().is_some() {}
             return Ok(Progress::Idle(None));
         }
         let wall = wall_clock();
-        self.signer = NodeSigner::of(&self.shared.views.speaker);
+        self.signer = NodeSigner::of(&self.shared.node_state.gossip_identity);
         let mut taken = 0;
         while let Some(command) = self.commands.pop() {
             self.command(now, wall, command);
@@ -276,15 +282,15 @@ impl Stage for GossipStage {
         if self.gossip.next_deadline().is_some_and(|deadline| deadline <= now) {
             self.handle(now, wall, Event::Timer);
         }
-        if now >= self.next_look {
-            self.next_look = now + LOOK_EVERY;
-            self.look(now, wall);
+        if now >= self.next_poll {
+            self.next_poll = now + POLL_EVERY;
+            self.poll(now, wall);
         }
         self.perform()?;
         if taken > 0 {
             return Ok(Progress::Busy);
         }
-        Ok(Progress::Idle(self.gossip.next_deadline().into_iter().chain([self.next_look]).min()))
+        Ok(Progress::Idle(self.gossip.next_deadline().into_iter().chain([self.next_poll]).min()))
     }
 }
 
@@ -294,7 +300,7 @@ fn tpu_of(gossip: &Gossip) -> Option<[SocketAddr; 2]> {
 
 /// Returns whether two shreds prove a duplicate block (solana-gossip-4.4.0/src/duplicate_shred.rs: into_shreds,
 /// check_shreds). With `want_full_proofs`, shreds that SIMD-0317 rejects anyway prove nothing.
-pub(super) fn proves(
+pub(super) fn proves_duplicate(
     proof: &DuplicateProof,
     slot: Slot,
     version: u16,
@@ -335,7 +341,7 @@ fn is_usable_under_strict_rules(proof: &DuplicateProof) -> bool {
 }
 
 const PACKETS_A_STEP: usize = 256;
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The number of one-second polls between estimates of the cluster's tip.
 const DISTANCE_EVERY: u64 = 4;
 /// The most slots published in one EpochSlots update. Older ones are of no use for repair.
@@ -373,7 +379,7 @@ mod tests {
             shred1: one.payload().to_vec(),
             shred2: two.payload().to_vec(),
         };
-        let holds = |one: &Shred, two: &Shred| proves(&proof(one, two), 1, version, &leader().pubkey(), true);
+        let holds = |one: &Shred, two: &Shred| proves_duplicate(&proof(one, two), 1, version, &leader().pubkey(), true);
         let (first, last) = (&block.data[0], &block.data[31]);
         assert!(holds(first, &other.data[0]), "two roots of a set");
         assert!(holds(first, &other.code[5]));
@@ -383,10 +389,13 @@ mod tests {
         assert!(!holds(first, &block.data[1]) && !holds(first, &block.code[0]), "one version");
         assert!(!holds(&longer.data[0], &longer.data[40]));
         let honest = proof(first, &other.data[0]);
-        assert!(!proves(&honest, 2, version, &leader().pubkey(), true), "of another slot");
-        assert!(!proves(&honest, 1, version + 1, &leader().pubkey(), true), "of another cluster");
-        assert!(!proves(&honest, 1, version, &Keypair::new_from_array([1; 32]).pubkey(), true), "of another leader");
+        assert!(!proves_duplicate(&honest, 2, version, &leader().pubkey(), true), "of another slot");
+        assert!(!proves_duplicate(&honest, 1, version + 1, &leader().pubkey(), true), "of another cluster");
+        assert!(
+            !proves_duplicate(&honest, 1, version, &Keypair::new_from_array([1; 32]).pubkey(), true),
+            "of another leader"
+        );
         let junk = DuplicateProof { shred1: vec![1; 1203], ..honest };
-        assert!(!proves(&junk, 1, version, &leader().pubkey(), true));
+        assert!(!proves_duplicate(&junk, 1, version, &leader().pubkey(), true));
     }
 }

@@ -7,11 +7,11 @@ use {
         sync::Arc,
     },
     tandem_bank::Bank,
-    tandem_env::Drops,
+    tandem_env::LossySender,
     tandem_epoch::{VoteAccount, VoteState},
     tandem_role::event::Event as RoleEvent,
     tandem_types::{BlockKey, Hash, Pubkey, Slot, VersionedTransaction},
-    tandem_views::Views,
+    tandem_views::NodeState,
     tandem_vote::{FrozenBlock, LandedVote, Lockout, OurVote, TowerState, VoteTime},
     tandem_wire::vote_tx::ParsedVote,
 };
@@ -108,21 +108,21 @@ pub fn far_ahead(bank: &Bank, newest: impl Fn(&Pubkey) -> Option<Slot>) -> Vec<(
 /// Reports to the role stage, while we own the identity, a vote of our vote account that this process did not send.
 /// `vote` is the result of [`seen_vote`].
 pub fn note_own_vote(
-    views: &Views,
-    role: &Drops<RoleInput>,
+    node_state: &NodeState,
+    role: &LossySender<RoleInput>,
     vote: &(Pubkey, BlockKey),
     transaction: &VersionedTransaction,
 ) {
     let (account, BlockKey { slot, .. }) = *vote;
-    let Some(signature) = transaction.signatures.first().filter(|_| views.vote_account == Some(account)) else {
+    let Some(signature) = transaction.signatures.first().filter(|_| node_state.vote_account == Some(account)) else {
         return;
     };
     // Only an owner checks. A standby sees the owner's votes, and a restarted node replays its own earlier ones.
-    if views.speaker.is_owner()
-        && !views.status.load().is_stepping_down()
-        && views.own_tower_votes.is_foreign(slot, signature)
+    if node_state.gossip_identity.is_owner()
+        && !node_state.status.load().is_stepping_down()
+        && node_state.own_tower_votes.is_foreign(slot, signature)
     {
-        views.counters.add("own_votes_elsewhere", 1);
+        node_state.counters.add("own_votes_elsewhere", 1);
         // The report may be dropped, because a twin votes again in the next slot.
         role.offer(RoleInput::Event(RoleEvent::VoteElsewhere { slot, voter_stopped: false }));
     }

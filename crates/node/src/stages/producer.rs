@@ -12,7 +12,7 @@ mod tests;
 use {
     crate::{
         stage::{Progress, Stage},
-        topology::{ProducerInput, ProducerOut, Shared, Supplied, VerifiedTransaction},
+        topology::{ProducerInput, ProducerOut, Shared, SupplierInput, VerifiedTransaction},
     },
     builder::BlockBuilder,
     std::{
@@ -21,25 +21,26 @@ use {
         time::Duration,
     },
     tandem_bank::Bank,
-    tandem_env::{Doorbell, Rx, Seen, exit::Failure},
-    tandem_failover::LeadShell,
+    tandem_env::{Doorbell, Rx, SeenPause, exit::Failure},
+    tandem_failover::LeaderDriver,
     tandem_identity::BlockKeys,
     tandem_producer::{Event, Leader, tower::WindowConfig},
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 pub struct ProducerLinks {
     pub inbox: Rx<ProducerInput>,
     pub transactions: Rx<VerifiedTransaction>,
-    pub bundles: Rx<Supplied>,
+    pub bundles: Rx<SupplierInput>,
 }
 
+#[doc(alias("BankingStage", "BlockCreationLoop"))]
 pub struct ProducerStage {
     links: ProducerLinks,
-    lead: LeadShell,
+    lead: LeaderDriver,
     builder: BlockBuilder,
     /// The pauses of the whole process that this stage has already handled.
-    slept: Seen,
+    slept: SeenPause,
 }
 
 /// How early a leader slot is claimed under Tower BFT. This allows for one etcd transaction and a retry.
@@ -61,11 +62,11 @@ impl ProducerStage {
             true => Leader::alpenglow(),
             false => Leader::tower(WindowConfig { claim_lead: CLAIM_LEAD }),
         };
-        let (lead, builder) = (LeadShell::new(keys, leader), BlockBuilder::new(shared, out, bell, root)?);
-        Ok(Self { links, lead, builder, slept: Seen::default() })
+        let (lead, builder) = (LeaderDriver::new(keys, leader), BlockBuilder::new(shared, out, bell, root)?);
+        Ok(Self { links, lead, builder, slept: SeenPause::default() })
     }
 
-    fn take(&mut self, now: Tick, input: ProducerInput) -> Result<(), Failure> {
+    fn take(&mut self, now: MonoTime, input: ProducerInput) -> Result<(), Failure> {
         let (lead, builder) = (&mut self.lead, &mut self.builder);
         match input {
             ProducerInput::Reset { bank, propagated } => {
@@ -74,11 +75,11 @@ impl ProducerStage {
             }
             ProducerInput::ParentReady { first, parent } => lead.parent_ready(now, first, parent, builder),
             ProducerInput::Frozen(bank) => {
-                builder.learn(bank);
+                builder.add_frozen(bank);
                 Ok(())
             }
             ProducerInput::Votes { slot, footer } => {
-                builder.hear(slot, footer);
+                builder.set_certificates(slot, footer);
                 Ok(())
             }
             ProducerInput::SlotClaimed(claim) => lead.claimed(now, claim, builder),
@@ -95,7 +96,7 @@ impl ProducerStage {
     }
 
     /// Passes the builder's queued block events to the leader driver.
-    fn tell(&mut self, now: Tick) -> Result<(), Failure> {
+    fn flush_events(&mut self, now: MonoTime) -> Result<(), Failure> {
         while !self.builder.news.is_empty() {
             for event in std::mem::take(&mut self.builder.news) {
                 self.lead.event(now, event, &mut self.builder)?;
@@ -106,19 +107,19 @@ impl ProducerStage {
 }
 
 impl Stage for ProducerStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         let mut busy = false;
         // Check for a pause of the process before signing, because the role stage may learn of a takeover only later. A
         // stage that only waited for a disk or a full link continues, subject to each slot's deadline.
         let shared = &self.builder.shared;
-        if shared.views.pulse.slept(shared.clock.now(), &mut self.slept) {
+        if shared.node_state.pulse.slept(shared.clock.now(), &mut self.slept) {
             tracing::warn!("this process did not run for a while: claimed leader slots are given up");
-            shared.views.counters.add("process_slept", 1);
+            shared.node_state.counters.add("process_slept", 1);
             self.lead.slept(now, &mut self.builder)?;
         }
         while let Some(input) = self.links.inbox.pop() {
             self.take(now, input)?;
-            self.tell(now)?;
+            self.flush_events(now)?;
             busy = true;
         }
         for supplied in std::iter::from_fn(|| self.links.bundles.pop()).take(ARRIVALS_PER_STEP) {
@@ -132,10 +133,10 @@ impl Stage for ProducerStage {
         if self.lead.next_deadline().is_some_and(|deadline| deadline <= now) {
             self.lead.event(now, Event::Timer, &mut self.builder)?;
         }
-        self.tell(now)?;
+        self.flush_events(now)?;
         let progress = self.builder.produce(now, self.lead.next_deadline())?;
         busy |= !self.builder.news.is_empty();
-        self.tell(now)?;
+        self.flush_events(now)?;
         Ok(match progress {
             Progress::Busy => Progress::Busy,
             Progress::Idle(_) if busy => Progress::Busy,

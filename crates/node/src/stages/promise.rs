@@ -9,28 +9,27 @@ use {
     crate::{
         reasons,
         stage::{Progress, Stage},
-        topology::{GossipCommand, ProducerInput, PromiseOut, RoleInput, Shared},
+        topology::{GossipCommand, ProducerInput, RoleInput, Shared, VotingOut},
     },
     std::{net::SocketAddr, sync::Arc, time::Duration},
     tandem_bls::Message,
     tandem_env::{Rx, exit::Failure},
-    tandem_failover::{
-        MissedVote, PromisePort, PromiseSetup, PromiseShell, StoreRequest, VoterInput, orders::PromiseInput,
-    },
+    tandem_failover::{MissedVote, StoreRequest, VoterInput, VotingDriver, VotingIo, VotingSetup, orders::VotingInput},
     tandem_identity::{SignedTowerVote, SignedVotes, VoteKeys, VoteSigner},
     tandem_net::{DatagramSender, UdpPort},
     tandem_role::event::Event as RoleEvent,
     tandem_tower_storage::{Claim, LeaderSlotClaim, RecordError},
-    tandem_types::{Pubkey, Slot, Tick},
-    tandem_views::Views,
+    tandem_types::{MonoTime, Pubkey, Slot},
+    tandem_views::NodeState,
     tandem_wire::contact_info::SocketTag,
 };
 
-pub struct PromiseStage {
-    inbox: Rx<PromiseInput>,
-    shell: PromiseShell<Wires>,
-    views: Arc<Views>,
-    next_latency_check: Tick,
+#[doc(alias = "VotingService")]
+pub struct VotingStage {
+    inbox: Rx<VotingInput>,
+    driver: VotingDriver<StageIo>,
+    node_state: Arc<NodeState>,
+    next_latency_check: MonoTime,
 }
 
 pub struct VoteSenders {
@@ -40,9 +39,9 @@ pub struct VoteSenders {
     pub alpenglow: Option<DatagramSender>,
 }
 
-struct Wires {
+struct StageIo {
     shared: Shared,
-    out: PromiseOut,
+    out: VotingOut,
     senders: VoteSenders,
 }
 
@@ -51,35 +50,36 @@ struct Wires {
 const LEADER_SLOTS: u64 = 3;
 const LATENCY_CHECK_EVERY: Duration = Duration::from_secs(1);
 
-impl PromiseStage {
+impl VotingStage {
     /// Creates the stage, which signs nothing until the role stage gives it a permit.
-    pub fn new(shared: Shared, out: PromiseOut, inbox: Rx<PromiseInput>, senders: VoteSenders, keys: VoteKeys) -> Self {
-        let views = shared.views.clone();
-        let setup = PromiseSetup { keys, vote_account: views.vote_account, shred_version: views.shred_version };
-        let shell = PromiseShell::new(Wires { shared, out, senders }, setup);
-        Self { inbox, shell, views, next_latency_check: Tick::ZERO }
+    pub fn new(shared: Shared, out: VotingOut, inbox: Rx<VotingInput>, senders: VoteSenders, keys: VoteKeys) -> Self {
+        let node_state = shared.node_state.clone();
+        let setup =
+            VotingSetup { keys, vote_account: node_state.vote_account, shred_version: node_state.shred_version };
+        let driver = VotingDriver::new(StageIo { shared, out, senders }, setup);
+        Self { inbox, driver, node_state, next_latency_check: MonoTime::ZERO }
     }
 }
 
-impl Stage for PromiseStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+impl Stage for VotingStage {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         // All waiting inputs are taken first, so that they share a transaction.
         while let Some(input) = self.inbox.pop() {
-            self.shell.take(input)?;
+            self.driver.take(input)?;
         }
-        self.shell.submit_next()?;
+        self.driver.submit_next()?;
         if now >= self.next_latency_check {
             self.next_latency_check = now + LATENCY_CHECK_EVERY;
-            let slot_nanos = u64::try_from(self.views.chain.load().processed.ns_per_slot()).unwrap_or(u64::MAX);
-            let (problems, slot_time) = (&self.views.figures.problems, Duration::from_nanos(slot_nanos));
-            slow_store::judge(problems, self.shell.write_latency(), slot_time);
+            let slot_nanos = u64::try_from(self.node_state.chain.load().processed.ns_per_slot()).unwrap_or(u64::MAX);
+            let (problems, slot_time) = (&self.node_state.metrics.problems, Duration::from_nanos(slot_nanos));
+            slow_store::judge(problems, self.driver.write_latency(), slot_time);
         }
         Ok(if self.inbox.is_empty() { Progress::Idle(None) } else { Progress::Busy })
     }
 }
 
-impl PromisePort for Wires {
-    fn now(&mut self) -> Tick {
+impl VotingIo for StageIo {
+    fn now(&mut self) -> MonoTime {
         self.shared.clock.now()
     }
 
@@ -88,13 +88,13 @@ impl PromisePort for Wires {
     }
 
     fn authorized_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<Pubkey> {
-        let bank = self.shared.views.chain.load().processed.clone();
+        let bank = self.shared.node_state.chain.load().processed.clone();
         let epoch = bank.epoch_schedule().get_epoch(slot);
         bank.vote_accounts().get(vote_account)?.state().authorized_voter(epoch).copied()
     }
 
     fn vote_signer(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<VoteSigner> {
-        let bank = self.shared.views.chain.load().processed.clone();
+        let bank = self.shared.node_state.chain.load().processed.clone();
         let counted = bank.bls_key(vote_account, slot).map(VoteSigner::Key);
         counted.or_else(|| self.authorized_voter(vote_account, slot).map(VoteSigner::Authorized))
     }
@@ -103,18 +103,18 @@ impl PromisePort for Wires {
         let bytes = vote.bytes();
         self.shared.release.tower_vote(vote.at(), &bytes)?;
         // The vote is noted as ours before it can come back from anywhere.
-        self.shared.views.own_tower_votes.releases(vote.slot(), vote.signature());
+        self.shared.node_state.own_tower_votes.note_sent(vote.slot(), vote.signature());
         for leader in self.leader_addresses() {
             if let Err(error) = self.senders.tower.send(leader, &bytes) {
                 tracing::debug!("vote to {leader}: {error}");
             }
         }
-        self.shared.views.counters.add("votes_released", 1);
+        self.shared.node_state.counters.add("votes_released", 1);
         let (slot, transaction) = (vote.slot(), vote.into_transaction());
         self.out.gossip.send(GossipCommand::PublishVote { slot, transaction })
     }
 
-    fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
         self.out.role.answer(RoleInput::Event(event))
     }
 
@@ -125,18 +125,18 @@ impl PromisePort for Wires {
     fn send_votes(&mut self, votes: &SignedVotes) -> Result<(), Failure> {
         for (vote, signature) in votes.votes() {
             let message = Message::Vote { vote: *vote, signature: *signature };
-            let bytes = message.write(self.shared.views.shred_version);
+            let bytes = message.write(self.shared.node_state.shred_version);
             self.shared.release.vote(votes.at(), &bytes)?;
             // The vote is noted as ours before it can come back in a certificate.
-            self.shared.views.own_votes.releases(*vote);
+            self.shared.node_state.own_votes.note_sent(*vote);
             self.senders.alpenglow.iter().for_each(|voters| voters.send(bytes.clone()));
             tracing::debug!(?vote, "vote sent");
-            self.shared.views.counters.add("votes_released", 1);
+            self.shared.node_state.counters.add("votes_released", 1);
         }
         Ok(())
     }
 
-    fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
+    fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
         self.out.voter.send(input)
     }
 
@@ -145,38 +145,38 @@ impl PromisePort for Wires {
     }
 
     fn refused(&mut self, _error: &RecordError) {
-        self.shared.views.counters.add("promises_refused", 1);
+        self.shared.node_state.counters.add("promises_refused", 1);
     }
 
     fn missed(&mut self, why: MissedVote<'_>) {
-        self.shared.views.figures.votes_missed.add(match why {
+        self.shared.node_state.metrics.votes_missed.add(match why {
             MissedVote::NotOwner => "not_owner",
             MissedVote::Refused(error) => reasons::of_refusal(error),
             MissedVote::NotSigned => "not_signed",
         });
     }
 
-    fn vote_took(&mut self, frozen_at: Tick, queued_at: Tick, record: Duration) {
-        let (views, now) = (&self.shared.views, self.shared.clock.now());
-        views.vote_path.add(now.since(frozen_at), record);
-        views.figures.decide.took(queued_at.since(frozen_at));
-        views.figures.record.took(record);
-        views.figures.send.took(now.since(queued_at).saturating_sub(record));
+    fn vote_took(&mut self, frozen_at: MonoTime, queued_at: MonoTime, record: Duration) {
+        let (node_state, now) = (&self.shared.node_state, self.shared.clock.now());
+        node_state.vote_path.add(now.since(frozen_at), record);
+        node_state.metrics.decide.took(queued_at.since(frozen_at));
+        node_state.metrics.record.took(record);
+        node_state.metrics.send.took(now.since(queued_at).saturating_sub(record));
     }
 }
 
-impl Wires {
+impl StageIo {
     fn leader_addresses(&self) -> Vec<SocketAddr> {
-        let views = &self.shared.views;
-        let bank = views.chain.load().processed.clone();
-        let own = views.contact.load();
+        let node_state = &self.shared.node_state;
+        let bank = node_state.chain.load().processed.clone();
+        let own = node_state.contact.load();
         let mut addresses = Vec::new();
         for slot in bank.slot().saturating_add(1)..=bank.slot().saturating_add(LEADER_SLOTS) {
             let Some(leader) = bank.leader_at(slot) else { continue };
             let address = if leader.identity == own.pubkey {
                 own.socket(SocketTag::TpuVote)
             } else {
-                views.peer(&leader.identity).and_then(|peer| peer.socket(SocketTag::TpuVote))
+                node_state.peer(&leader.identity).and_then(|peer| peer.socket(SocketTag::TpuVote))
             };
             if let Some(address) = address.filter(|address| !addresses.contains(address)) {
                 addresses.push(address);

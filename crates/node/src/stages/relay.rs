@@ -26,7 +26,7 @@ use {
             atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
         },
     },
-    tandem_bls::Certified,
+    tandem_bls::CertificateType,
     tandem_shred::Shred,
     tandem_types::{Pubkey, Slot},
     tokio::sync::broadcast,
@@ -53,7 +53,7 @@ struct State {
     everything: AtomicBool,
     draining: AtomicBool,
     /// The certificates that have crossed the link in either direction. Only the Votor stage locks this.
-    exchanged: Mutex<HashSet<Certified>>,
+    exchanged: Mutex<HashSet<CertificateType>>,
 }
 
 impl Default for State {
@@ -87,7 +87,7 @@ impl Relay {
     }
 
     /// Forwards a certificate, unless it was forwarded before or came from the other machine.
-    pub fn certificate(&self, proves: Certified, bytes: &[u8]) {
+    pub fn certificate(&self, proves: CertificateType, bytes: &[u8]) {
         if self.has_subscriber() && self.exchanged().insert(proves) {
             self.message(None, bytes);
         }
@@ -124,12 +124,12 @@ impl Relay {
     }
 
     /// Returns true if this certificate has already crossed the link.
-    pub fn was_exchanged(&self, proves: Certified) -> bool {
+    pub fn was_exchanged(&self, proves: CertificateType) -> bool {
         self.exchanged().contains(&proves)
     }
 
     /// Records a verified certificate from the other machine, so that it is not sent back.
-    pub fn note_received(&self, proves: Certified) {
+    pub fn note_received(&self, proves: CertificateType) {
         self.exchanged().insert(proves);
     }
 
@@ -138,7 +138,7 @@ impl Relay {
         self.exchanged().retain(|proves| proves.slot() >= root);
     }
 
-    fn exchanged(&self) -> MutexGuard<'_, HashSet<Certified>> {
+    fn exchanged(&self) -> MutexGuard<'_, HashSet<CertificateType>> {
         self.0.exchanged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

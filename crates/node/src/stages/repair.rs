@@ -16,9 +16,9 @@ use {
         topology::{RepairInput, RepairOut, ReplayInput, Shared, ShredInput, VotorInput},
     },
     candidates::Candidates,
-    plan::Outlook,
-    signing::{Signing, send},
-    source::{Source, Whole, look_at},
+    plan::PlanInputs,
+    signing::{RequestSigner, send},
+    source::{CompleteSlot, Source, look_at},
     std::{
         collections::{BTreeMap, BTreeSet},
         io,
@@ -31,12 +31,13 @@ use {
     tandem_net::{Packet, UdpPort},
     tandem_repair::{BlockFetcher, ClientEvent, Effect, Reason, RepairClient, RepairPeer, RepairServer, ServerEvent},
     tandem_shred::Shred,
-    tandem_types::{Epoch, Pubkey, Slot, Tick, UnixMillis},
+    tandem_types::{Epoch, MonoTime, Pubkey, Slot, UnixMillis},
     tandem_votor::Block,
     tandem_wire::{contact_info::SocketTag, repair::PING_RESPONSE_BYTES},
-    versions::{Versions, Why},
+    versions::{Evidence, Versions},
 };
 
+#[doc(alias("RepairService", "ServeRepairService"))]
 pub struct RepairStage {
     shared: Shared,
     out: RepairOut,
@@ -48,7 +49,7 @@ pub struct RepairStage {
     /// The serve-repair socket that is announced in gossip.
     server_port: UdpPort,
     client: RepairClient,
-    signing: Signing,
+    signing: RequestSigner,
     /// The client that fetches an Alpenglow block by its id when a slot has several versions.
     fetcher: BlockFetcher,
     versions: Versions,
@@ -59,13 +60,13 @@ pub struct RepairStage {
     /// The slots that replay or Votor is waiting for.
     wanted: BTreeSet<Slot>,
     /// A cache of the metadata of complete slots, which no longer changes.
-    complete: BTreeMap<Slot, Whole>,
+    complete: BTreeMap<Slot, CompleteSlot>,
     /// The time since which the cluster's tip has been ahead of the blockstore's shreds.
-    behind_since: Option<Tick>,
+    behind_since: Option<MonoTime>,
     /// The highest slot in the blockstore, and the time when it became the highest.
-    newest: (Slot, Tick),
-    next_plan: Tick,
-    next_peers: Tick,
+    newest: (Slot, MonoTime),
+    next_plan: MonoTime,
+    next_peers: MonoTime,
     /// The number of gossip peers at the last update.
     peers: usize,
     /// The epoch whose stakes were last given to the repair server.
@@ -96,7 +97,7 @@ impl RepairStage {
         [client_seed, fetcher_seed, server_seed]: [[u8; 32]; 3],
     ) -> io::Result<Self> {
         Ok(Self {
-            signing: Signing::start(ports.client.clone(), bell)?,
+            signing: RequestSigner::start(ports.client.clone(), bell)?,
             shared,
             out,
             answers: links.answers,
@@ -114,9 +115,9 @@ impl RepairStage {
             wanted: BTreeSet::new(),
             complete: BTreeMap::new(),
             behind_since: None,
-            newest: (0, Tick::ZERO),
-            next_plan: Tick::ZERO,
-            next_peers: Tick::ZERO,
+            newest: (0, MonoTime::ZERO),
+            next_plan: MonoTime::ZERO,
+            next_peers: MonoTime::ZERO,
             peers: 0,
             epoch: None,
             leader: None,
@@ -124,21 +125,21 @@ impl RepairStage {
         })
     }
 
-    fn ask(&mut self, now: Tick, wall: UnixMillis, event: ClientEvent, signer: &NodeSigner) {
+    fn ask(&mut self, now: MonoTime, wall: UnixMillis, event: ClientEvent, signer: &NodeSigner) {
         self.client.handle(now, wall, event, signer, &mut self.asked);
     }
 
-    fn serve(&mut self, now: Tick, wall: UnixMillis, event: ServerEvent, signer: &NodeSigner) {
-        let mut source = Source(&self.shared.views.ledger);
+    fn serve(&mut self, now: MonoTime, wall: UnixMillis, event: ServerEvent, signer: &NodeSigner) {
+        let mut source = Source(&self.shared.node_state.blockstore);
         self.server.handle(now, wall, event, &mut source, signer, &mut self.answered);
     }
 
     /// Updates the peers that the clients may ask, and the stakes by which the server ranks requests.
-    fn look_at_peers(&mut self, now: Tick, wall: UnixMillis, bank: &Bank, signer: &NodeSigner) {
+    fn update_peers(&mut self, now: MonoTime, wall: UnixMillis, bank: &Bank, signer: &NodeSigner) {
         let stakes = bank.epoch_stakes(bank.epoch());
         let stake = |node| stakes.as_ref().and_then(|stakes| stakes.staked_nodes().get(node).copied()).unwrap_or(0);
         let leader = self.leader;
-        let peers = self.shared.views.peers.load();
+        let peers = self.shared.node_state.peers.load();
         self.peers = peers.len();
         let peers = peers.values().filter_map(|peer| {
             let addr = peer.socket(SocketTag::ServeRepair)?;
@@ -160,68 +161,68 @@ impl RepairStage {
         self.serve(now, wall, ServerEvent::Leading(leader == Some(signer.pubkey())), signer);
     }
 
-    fn look(&mut self, now: Tick, wall: UnixMillis, signer: &NodeSigner) {
-        let views = &self.shared.views;
-        let bank = views.chain.load().processed.clone();
+    fn poll(&mut self, now: MonoTime, wall: UnixMillis, signer: &NodeSigner) {
+        let node_state = &self.shared.node_state;
+        let bank = node_state.chain.load().processed.clone();
         // Turbine still sends a new owner's shreds to the old one, which may be dead.
-        self.ownership.update(now, views.speaker.is_owner() && bank.is_alpenglow());
+        self.ownership.update(now, node_state.gossip_identity.is_owner() && bank.is_alpenglow());
         let is_eager = self.ownership.is_new_owner(now);
         self.client.set_eager(is_eager);
         self.next_plan = now + if is_eager { EAGER_PLAN_EVERY } else { PLAN_EVERY };
-        let tip = bank.slot().max(views.cluster_tip.load(Relaxed));
+        let tip = bank.slot().max(node_state.cluster_tip.load(Relaxed));
         let leader = bank.leader_at(tip.saturating_add(1)).map(|leader| leader.identity);
         // A node with few peers uses each new one at once, because it may have nobody else to ask.
-        let few = self.peers < PEERS_FEW && views.peers.load().len() != self.peers;
+        let few = self.peers < PEERS_FEW && node_state.peers.load().len() != self.peers;
         if now >= self.next_peers || few || leader != self.leader {
             self.next_peers = now + PEERS_EVERY;
             self.leader = leader;
-            self.look_at_peers(now, wall, &bank, signer);
+            self.update_peers(now, wall, &bank, signer);
         }
         self.plan(now, wall, &bank, signer);
     }
 
     /// Works out which shreds and blocks are missing, and passes them to the repair clients.
-    fn plan(&mut self, now: Tick, wall: UnixMillis, bank: &Bank, signer: &NodeSigner) {
-        let views = &self.shared.views;
-        let root = views.root.load(Relaxed).max(views.ledger.settled());
+    fn plan(&mut self, now: MonoTime, wall: UnixMillis, bank: &Bank, signer: &NodeSigner) {
+        let node_state = &self.shared.node_state;
+        let root = node_state.root.load(Relaxed).max(node_state.blockstore.settled());
         self.wanted = self.wanted.split_off(&root.saturating_add(1));
         self.complete = self.complete.split_off(&root);
         let mut known = BTreeMap::new();
         let mut holes = 0;
-        for slot in views.ledger.slots_from(root).take(SLOTS_MAX) {
-            let Some(mut found) = look_at(&views.ledger, slot, wall, &mut self.complete) else { continue };
+        for slot in node_state.blockstore.slots_from(root).take(SLOTS_MAX) {
+            let Some(mut found) = look_at(&node_state.blockstore, slot, wall, &mut self.complete) else { continue };
             if !found.complete && holes < plan::HOLES_MAX {
-                found.missing = views.ledger.missing(slot, HOLES_A_SLOT);
-                found.missing.retain(|index| !self.client.has_taken(slot, *index));
+                found.missing = node_state.blockstore.missing(slot, HOLES_A_SLOT);
+                found.missing.retain(|index| !self.client.has_received(slot, *index));
                 holes += found.missing.len();
             }
             known.insert(slot, found);
         }
-        let tip = views.cluster_tip.load(Relaxed);
+        let tip = node_state.cluster_tip.load(Relaxed);
         let highest = plan::newest_upto(&known, tip).unwrap_or(root);
         self.behind_since = (tip > highest).then(|| self.behind_since.unwrap_or(now));
         let behind_for = self.behind_since.map_or(Duration::ZERO, |since| now.since(since));
-        let newest = views.ledger.highest_slot().unwrap_or_default();
+        let newest = node_state.blockstore.highest_slot().unwrap_or_default();
         if newest != self.newest.0 {
             self.newest = (newest, now);
         }
         let quiet_for = if self.peers > 0 { now.since(self.newest.1) } else { Duration::ZERO };
         // Repair has no negative response, but a peer's ping proves that our request arrived.
-        if !views.others_asked.load(Relaxed) && is_third(bank, self.client.reached()) {
-            views.others_asked.store(true, Relaxed);
+        if !node_state.others_asked.load(Relaxed) && has_third_of_stake(bank, self.client.reached()) {
+            node_state.others_asked.store(true, Relaxed);
         }
-        let outlook = Outlook { root, tip, behind_for, quiet_for, wanted: &self.wanted };
+        let outlook = PlanInputs { root, tip, behind_for, quiet_for, wanted: &self.wanted };
         let outlook = if self.ownership.is_new_owner(now) { outlook.eager() } else { outlook };
         // Without its leader a shred cannot be verified, and would be asked for again and again.
         let gaps = plan::gaps(&outlook, &known, |slot| bank.leader_at(slot).is_some());
         tracing::trace!(root, tip = outlook.tip, wanted = self.wanted.len(), ?gaps, "repair plan");
         self.wanted.retain(|slot| !known.get(slot).is_some_and(|known| known.complete));
-        views.counters.add("repair_plans_with_gaps", u64::from(!gaps.is_empty()));
+        node_state.counters.add("repair_plans_with_gaps", u64::from(!gaps.is_empty()));
         let is_enforced = bank.is_in_force_for_shreds(&agave_feature_set::enforce_correct_proof_size::ID, root + 1);
         self.fetcher.enforces_proof_length = is_enforced;
         self.candidates.fetcher.enforces_proof_length = is_enforced;
         self.fetcher.forget(root);
-        for block in self.versions.look(now, root, bank.slot(), &views.ledger) {
+        for block in self.versions.poll(now, root, bank.slot(), &node_state.blockstore) {
             match self.candidates.take_shreds(block) {
                 Some(shreds) => self.asked.push(Effect::Block { slot: block.slot, id: block.id, shreds }),
                 None => self.fetcher.want(now, block.slot, block.id),
@@ -229,21 +230,21 @@ impl RepairStage {
         }
         let report = |block, parent| self.out.votor.offer(VotorInput::Received { block, parent });
         self.candidates.forget(root.max(self.versions.finalized()));
-        self.candidates.look(now, bank.slot(), &views.ledger, &self.versions, report);
-        if let Some(block) = self.versions.finalized_dead(root, &views.ledger) {
+        self.candidates.poll(now, bank.slot(), &node_state.blockstore, &self.versions, report);
+        if let Some(block) = self.versions.finalized_dead(root, &node_state.blockstore) {
             self.out.versions.offer(ReplayInput::FinalizedDead(block));
         }
         if let Some((block, reject)) = self.fetcher.unreadable().find(|(block, _)| self.versions.is_final(*block)) {
             self.out.versions.offer(ReplayInput::Unreadable(block, reject));
         }
-        if let Some(block) = self.versions.disagreed(now, root, &views.ledger) {
+        if let Some(block) = self.versions.disagreed(now, root, &node_state.blockstore) {
             self.out.versions.offer(ReplayInput::Disagreed(block));
         }
         self.ask(now, wall, ClientEvent::Missing(gaps), signer);
     }
 
-    fn perform(&mut self, now: Tick, signer: &NodeSigner) -> Result<(), Failure> {
-        let views = &self.shared.views;
+    fn perform(&mut self, now: MonoTime, signer: &NodeSigner) -> Result<(), Failure> {
+        let node_state = &self.shared.node_state;
         let (mut requests, mut unsigned) = (Vec::new(), Vec::new());
         for effect in self.asked.drain(..) {
             match effect {
@@ -251,21 +252,21 @@ impl RepairStage {
                 Effect::Request(request) => unsigned.push(request),
                 Effect::Shred { bytes, .. } => match Shred::parse(bytes) {
                     Ok(shred) => {
-                        views.counters.add("repair_shreds", 1);
+                        node_state.counters.add("repair_shreds", 1);
                         self.out.shreds.send(ShredInput::Repaired(shred))?;
                     }
-                    Err(_) => views.counters.add("repair_shreds_malformed", 1),
+                    Err(_) => node_state.counters.add("repair_shreds_malformed", 1),
                 },
                 Effect::Block { slot, id, shreds } => {
                     tracing::info!(slot, block = %id, shreds = shreds.len(), "a block was fetched by its id");
                     let block = Block { slot, id };
-                    if self.versions.came(now, block) {
+                    if self.versions.received(now, block) {
                         self.out.versions.offer(ReplayInput::Version { block, shreds });
                     }
                 }
                 Effect::Counted(reason) => {
                     tracing::trace!(reason = reason.label(), "repair answer or request dropped");
-                    views.counters.add("repair_dropped", 1);
+                    node_state.counters.add("repair_dropped", 1);
                 }
             }
         }
@@ -275,8 +276,8 @@ impl RepairStage {
                 Effect::Send { to, bytes } => answers.push((to, bytes)),
                 Effect::Counted(reason) => {
                     tracing::trace!(reason = reason.label(), "repair request refused");
-                    views.counters.add("repair_requests_refused", 1);
-                    views.counters.add("repair_requests_limited", u64::from(reason == Reason::TooMany));
+                    node_state.counters.add("repair_requests_refused", 1);
+                    node_state.counters.add("repair_requests_limited", u64::from(reason == Reason::TooMany));
                 }
                 Effect::Request(_) | Effect::Shred { .. } | Effect::Block { .. } => {
                     unreachable!("the server asks for nothing")
@@ -285,16 +286,16 @@ impl RepairStage {
         }
         // Pongs go first, because a peer ignores our requests until it has one.
         let sent = send(&self.client_port, &requests) + self.signing.send(&unsigned, signer);
-        views.counters.add("repair_requests_sent", sent);
-        views.counters.add("repair_answers_sent", send(&self.server_port, &answers));
+        node_state.counters.add("repair_requests_sent", sent);
+        node_state.counters.add("repair_answers_sent", send(&self.server_port, &answers));
         Ok(())
     }
 }
 
 impl Stage for RepairStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         let wall = wall_clock();
-        let signer = NodeSigner::of(&self.shared.views.speaker);
+        let signer = NodeSigner::of(&self.shared.node_state.gossip_identity);
         let mut taken = 0;
         while let Some(input) = self.inbox.pop() {
             let slot = match input {
@@ -304,7 +305,7 @@ impl Stage for RepairStage {
                     block.slot
                 }
                 RepairInput::Certified { block, is_final } => {
-                    self.versions.agree(now, block, if is_final { Why::Final } else { Why::Certified });
+                    self.versions.agree(now, block, if is_final { Evidence::Final } else { Evidence::Certified });
                     block.slot
                 }
             };
@@ -312,7 +313,7 @@ impl Stage for RepairStage {
                 self.wanted.insert(slot);
             }
         }
-        let bank = self.shared.views.chain.load().processed.clone();
+        let bank = self.shared.node_state.chain.load().processed.clone();
         let is_signed =
             |shred: &Shred| bank.leader_at(shred.slot()).is_some_and(|leader| shred.verify(&leader.identity));
         // Take all queued responses, so that the code below does not request them again.
@@ -341,7 +342,7 @@ impl Stage for RepairStage {
             self.serve(now, wall, ServerEvent::Requests(requests), &signer);
         }
         if now >= self.next_plan {
-            self.look(now, wall, &signer);
+            self.poll(now, wall, &signer);
         }
         if self.client.next_deadline().is_some_and(|deadline| deadline <= now) {
             let unwritten = self.out.shreds.waiting();
@@ -359,7 +360,7 @@ impl Stage for RepairStage {
 }
 
 /// Returns whether these nodes together hold at least a third of the stake.
-fn is_third<'a>(bank: &Bank, nodes: impl Iterator<Item = &'a Pubkey>) -> bool {
+fn has_third_of_stake<'a>(bank: &Bank, nodes: impl Iterator<Item = &'a Pubkey>) -> bool {
     let Some(stakes) = bank.epoch_stakes(bank.epoch()) else { return false };
     let stake: u128 = nodes.filter_map(|node| stakes.staked_nodes().get(node)).map(|stake| u128::from(*stake)).sum();
     stake > 0 && stake * 3 >= u128::from(stakes.total_stake())

@@ -27,7 +27,7 @@ use {
         topology::{ChainInput, RepairInput, ReplayInput, ReplayOut, Shared, ShredInput, VotorInput},
     },
     dead_blocks::DeadBlocks,
-    pace::Pace,
+    pace::ProgressMeter,
     root::Roots,
     rules::Rules,
     snapshots::Intervals,
@@ -35,7 +35,7 @@ use {
         collections::{BTreeMap, VecDeque},
         sync::Arc,
     },
-    subscribers::tell_arrived,
+    subscribers::report_arrived,
     tandem_bank::{Bank, Forks},
     tandem_chain::{BlockRecord, ChainEvent, TransactionRecord},
     tandem_env::{
@@ -44,11 +44,12 @@ use {
     },
     tandem_replay::{Config, Effect, Event, Replay},
     tandem_shred::Shred,
-    tandem_state::{BlockCapture, Building, Dead, Finished, signatures_of},
-    tandem_types::{BlockId, BlockKey, Hash, Slot, Tick, VersionedTransaction},
+    tandem_state::{BlockCapture, DeadReason, FinishedBlock, ReplayingBlock, signatures_of},
+    tandem_types::{BlockId, BlockKey, Hash, MonoTime, Slot, VersionedTransaction},
     tandem_votor::Block,
 };
 
+#[doc(alias = "BankForks")]
 pub struct ReplayStage {
     shared: Shared,
     out: ReplayOut,
@@ -58,7 +59,7 @@ pub struct ReplayStage {
     forks: Arc<Forks>,
     /// The frozen banks from the root on.
     frozen: BTreeMap<Slot, Arc<Bank>>,
-    building: BTreeMap<Slot, Building>,
+    building: BTreeMap<Slot, ReplayingBlock>,
     /// The shreds of certified Alpenglow blocks, held until our version of the slot is purged or the root passes it.
     versions: BTreeMap<Slot, Vec<Shred>>,
     /// The ids of finalized Alpenglow blocks that replay has not begun yet.
@@ -71,7 +72,7 @@ pub struct ReplayStage {
     /// The highest slot that an earlier run rooted in the blockstore.
     rooted_before: Slot,
     roots: Roots,
-    pace: Pace,
+    pace: ProgressMeter,
     rules: Rules,
     /// Counts the read cache's misses up to the last replayed block.
     cold_reads: u64,
@@ -97,9 +98,9 @@ impl ReplayStage {
             confirmed: BTreeMap::new(),
             dead: DeadBlocks::default(),
             snapshots,
-            rooted_before: shared.views.ledger.root(),
+            rooted_before: shared.node_state.blockstore.root(),
             roots: Roots::default(),
-            pace: Pace::default(),
+            pace: ProgressMeter::default(),
             rules: Rules::default(),
             cold_reads: 0,
             frozen: BTreeMap::from([(root.slot(), root)]),
@@ -113,10 +114,10 @@ impl ReplayStage {
 
     /// Reports the blockstore's slots above the root to the replay state machine.
     fn scan(&mut self) {
-        let ledger = self.shared.views.ledger.clone();
+        let blockstore = self.shared.node_state.blockstore.clone();
         let root = self.machine.root();
-        let slots = ledger.slots_from(root).take_while(|slot| *slot <= root + AHEAD_MAX);
-        slots.filter_map(|slot| ledger.progress(slot)).for_each(|progress| self.take_progress(progress));
+        let slots = blockstore.slots_from(root).take_while(|slot| *slot <= root + AHEAD_MAX);
+        slots.filter_map(|slot| blockstore.progress(slot)).for_each(|progress| self.take_progress(progress));
     }
 
     fn handle(&mut self, event: Event) {
@@ -128,11 +129,11 @@ impl ReplayStage {
     fn take(&mut self, input: ReplayInput) -> Result<(), Failure> {
         match input {
             ReplayInput::Progress(progress) => {
-                self.hear_certificate(&progress);
+                self.read_certificate(&progress);
                 self.take_progress(progress);
             }
             ReplayInput::OwnBegun { slot, parent } => {
-                self.tell_created(slot, parent);
+                self.report_created(slot, parent);
                 self.handle(Event::OwnBlock { slot, parent });
             }
             ReplayInput::OwnFrozen { bank, records } => return self.take_own(bank, records),
@@ -161,11 +162,11 @@ impl ReplayStage {
     fn take_progress(&mut self, progress: tandem_ledger::Progress) {
         // A message from before the blockstore found an UpdateParent marker counts components that are discarded.
         let current =
-            self.follow_update_parent(progress.slot).then(|| self.shared.views.ledger.progress(progress.slot));
+            self.follow_update_parent(progress.slot).then(|| self.shared.node_state.blockstore.progress(progress.slot));
         let tandem_ledger::Progress { slot, parent, components, complete } = current.flatten().unwrap_or(progress);
         self.handle(Event::Seen { slot, parent });
         // An earlier run marked the slot dead, or its shreds alone show that it is invalid.
-        if self.shared.views.ledger.is_dead(slot) && !self.has_waiver(slot) {
+        if self.shared.node_state.blockstore.is_dead(slot) && !self.has_waiver(slot) {
             self.handle(Event::Condemned { slot, reason: "it is marked dead in the ledger".into() });
         }
         let upto = u32::try_from(components).unwrap_or(u32::MAX);
@@ -191,26 +192,26 @@ impl ReplayStage {
             },
             Effect::Drop { slot } => self.give_up(slot),
             Effect::Restarted { slot, parent } => self.report_restart(slot, parent),
-            Effect::Dead { slot } => self.tell_shreds(ShredInput::Dead(slot))?,
+            Effect::Dead { slot } => self.send_to_shreds(ShredInput::Dead(slot))?,
             Effect::Dump { slot, wanted } => {
                 tracing::warn!(slot, %wanted, "the cluster confirmed another version of this block: fetching that one");
-                self.shared.views.counters.add("blocks_dumped", 1);
-                self.tell_voter(ChainInput::Purged(slot))?;
+                self.shared.node_state.counters.add("blocks_dumped", 1);
+                self.send_to_voter(ChainInput::Purged(slot))?;
                 self.waive_refetched(slot, wanted);
                 self.adopt_activations(slot, wanted);
-                self.tell_shreds(ShredInput::Dump(slot))?;
+                self.send_to_shreds(ShredInput::Dump(slot))?;
                 self.out.repair.offer(RepairInput::Wanted(slot));
             }
             Effect::Replace { slot } => {
                 let Some(shreds) = self.versions.remove(&slot) else { return Ok(()) };
                 self.dead.reasons.retain(|dead, _| *dead < slot);
                 tracing::warn!(slot, "the cluster agreed on another version of this block: taking that one");
-                self.shared.views.counters.add("blocks_dumped", 1);
-                self.tell_voter(ChainInput::Purged(slot))?;
-                self.tell_shreds(ShredInput::Replace { slot, shreds })?;
+                self.shared.node_state.counters.add("blocks_dumped", 1);
+                self.send_to_voter(ChainInput::Purged(slot))?;
+                self.send_to_shreds(ShredInput::Replace { slot, shreds })?;
             }
             Effect::GaveUp { slot, wanted } => {
-                self.shared.views.counters.add("blocks_given_up", 1);
+                self.shared.node_state.counters.add("blocks_given_up", 1);
                 self.disagree(slot, wanted);
             }
             Effect::MissingParent { parent, .. } => {
@@ -219,7 +220,7 @@ impl ReplayStage {
             Effect::Rescan => self.scan(),
             Effect::Ignored { slot, why } => {
                 tracing::trace!(slot, ?why, "replay ignored");
-                self.shared.views.counters.add("replay_ignored", 1);
+                self.shared.node_state.counters.add("replay_ignored", 1);
             }
         }
         Ok(())
@@ -231,51 +232,52 @@ impl ReplayStage {
         if !self.follows(&parent, slot) {
             return;
         }
-        self.tell_created(slot, parent.slot());
-        let hash = self.shared.views.ledger.bank_hash(slot).filter(|_| slot <= self.rooted_before);
-        let mut building = Building::begin(&parent, slot, hash, self.shared.views.vote_account);
+        self.report_created(slot, parent.slot());
+        let hash = self.shared.node_state.blockstore.bank_hash(slot).filter(|_| slot <= self.rooted_before);
+        let mut building = ReplayingBlock::begin(&parent, slot, hash, self.shared.node_state.vote_account);
         if let Some(waiver) = self.dead.waivers.get(&slot) {
             building.waive_form(*waiver);
         } else if let Some(id) = hash.is_none().then(|| self.finalized_id(&parent, slot)).flatten() {
-            self.shared.views.counters.add("footers_already_finalized", 1);
+            self.shared.node_state.counters.add("footers_already_finalized", 1);
             building.trust_footer(id);
         }
         self.stream_created(building.bank());
         self.building.insert(slot, building);
     }
 
-    fn execute(&mut self, slot: Slot, from: u32, upto: u32) -> Result<(), Dead> {
-        let mut components = self.shared.views.ledger.components(slot, from as usize);
+    fn execute(&mut self, slot: Slot, from: u32, upto: u32) -> Result<(), DeadReason> {
+        let mut components = self.shared.node_state.blockstore.components(slot, from as usize);
         // This comes after the read: if a marker came since this step was ordered, the components are for another bank.
         self.follow_update_parent(slot);
         if !self.machine.awaits_answer(slot) {
             return Ok(());
         }
-        let ledger = &self.shared.views.ledger;
-        let building = self.building.get_mut(&slot).ok_or(Dead::Gone)?;
+        let blockstore = &self.shared.node_state.blockstore;
+        let building = self.building.get_mut(&slot).ok_or(DeadReason::Gone)?;
         if from == 0 {
-            building.check_parent(ledger)?;
+            building.check_parent(blockstore)?;
         }
         let wanted = upto.saturating_sub(from) as usize;
         if components.len() < wanted {
-            return Err(Dead::Gone);
+            return Err(DeadReason::Gone);
         }
         components.truncate(wanted);
-        let arrivals = &self.shared.views.arrivals;
-        building.execute(&components, |entries| tell_arrived(arrivals, slot, || signatures_of(entries)))?;
+        let arrivals = &self.shared.node_state.arrivals;
+        building.execute(&components, |entries| report_arrived(arrivals, slot, || signatures_of(entries)))?;
         self.shared.stream.executed(building.take_run());
         Ok(())
     }
 
-    fn finish(&mut self, slot: Slot) -> Result<Finished, Dead> {
-        let finished = self.building.get_mut(&slot).ok_or(Dead::Gone)?.finish(&self.shared.views.ledger)?;
+    fn finish(&mut self, slot: Slot) -> Result<FinishedBlock, DeadReason> {
+        let finished =
+            self.building.get_mut(&slot).ok_or(DeadReason::Gone)?.finish(&self.shared.node_state.blockstore)?;
         // A dead block returns above, and keeps its bank until `Effect::Drop`.
         self.building.remove(&slot);
         Ok(finished)
     }
 
-    fn take_finished(&mut self, finished: Finished) -> Result<(), Failure> {
-        let Finished { bank, records, capture, own_tower_votes, hash_before, waived, timings } = finished;
+    fn take_finished(&mut self, finished: FinishedBlock) -> Result<(), Failure> {
+        let FinishedBlock { bank, records, capture, own_tower_votes, hash_before, waived, timings } = finished;
         if let Some(before) = hash_before.filter(|before| *before != bank.hash()) {
             let what = format!(
                 "replaying slot {} of this node's own ledger gives bank hash {}, but it was rooted with {before}",
@@ -318,28 +320,28 @@ impl ReplayStage {
     ) -> Result<(), Failure> {
         // A failed account read makes the bank hash wrong, so the block must not get a vote.
         self.forks.accounts().check().map_err(|error| Failure::caused(Status::Failed, error))?;
-        let views = self.shared.views.clone();
+        let node_state = self.shared.node_state.clone();
         let (slot, at) = (bank.slot(), self.shared.clock.now());
-        views.counters.add("blocks_frozen", 1);
-        views.counters.add("transactions_replayed", records.len() as u64);
+        node_state.counters.add("blocks_frozen", 1);
+        node_state.counters.add("transactions_replayed", records.len() as u64);
         self.pace.slots += 1;
         self.frozen.insert(slot, bank.clone());
         // Notify Votor first, because each thread that wakes earlier delays the vote.
         if let Some(parent) = bank.parent().filter(|_| bank.is_alpenglow()) {
-            self.out.ballots.send(VotorInput::Frozen { block: block_of(&bank), parent: block_of(&parent), at })?;
+            self.out.votor.send(VotorInput::Frozen { block: block_of(&bank), parent: block_of(&parent), at })?;
         }
         let last_run = capture.take(&mut records);
         // Add the block to the history before its commitment is published, because clients then ask for it.
         let (kept, _nobody_asks) =
             if self.forks.records_transactions() { (records, Vec::new()) } else { (Vec::new(), records) };
-        views.history.add(BlockRecord::new(&bank, kept));
-        self.tell_voter(ChainInput::Frozen { bank: bank.clone(), at })?;
-        self.tell_shreds(ShredInput::Frozen { key: BlockKey::new(slot, bank.hash()), at })?;
-        self.tell_frozen_votes(&bank)?;
+        node_state.history.add(BlockRecord::new(&bank, kept));
+        self.send_to_voter(ChainInput::Frozen { bank: bank.clone(), at })?;
+        self.send_to_shreds(ShredInput::Frozen { key: BlockKey::new(slot, bank.hash()), at })?;
+        self.report_frozen(&bank)?;
         self.shared.stream.executed(last_run);
         self.shared.stream.frozen(&bank);
-        let _nobody_listens = views.events.send(ChainEvent::Frozen(bank));
-        views.history.make_room();
+        let _nobody_listens = node_state.events.send(ChainEvent::Frozen(bank));
+        node_state.history.make_room();
         Ok(())
     }
 
@@ -348,27 +350,27 @@ impl ReplayStage {
     fn note_own_votes(&self, bank: &Bank, own_tower_votes: &[VersionedTransaction]) {
         for transaction in own_tower_votes {
             if let Some(seen) = seen_vote(bank, transaction) {
-                note_own_vote(&self.shared.views, &self.out.role, &seen, transaction);
+                note_own_vote(&self.shared.node_state, &self.out.role, &seen, transaction);
             }
         }
     }
 
-    fn tell_shreds(&self, input: ShredInput) -> Result<(), Failure> {
+    fn send_to_shreds(&self, input: ShredInput) -> Result<(), Failure> {
         self.out.shreds.send(input)
     }
 
-    fn tell_voter(&self, input: ChainInput) -> Result<(), Failure> {
+    fn send_to_voter(&self, input: ChainInput) -> Result<(), Failure> {
         self.out.vote.send(input)
     }
 }
 
 impl Stage for ReplayStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
-        if let Some(reason) = self.rules.parted.clone() {
-            return Ok(Progress::Idle(Some(self.say_parted(now, reason))));
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
+        if let Some(reason) = self.rules.halt_reason.clone() {
+            return Ok(Progress::Idle(Some(self.request_exit(now, reason))));
         }
-        self.look(now)?;
-        self.look_ahead(now);
+        self.poll(now)?;
+        self.check_pending_gates(now);
         let mut taken = 0;
         while taken < INPUTS_A_STEP
             && let Some(input) = self.inbox.pop()

@@ -28,37 +28,37 @@ use {
     },
     step_down::{Request, StepDowns},
     tandem_admin::RoleRequest,
-    tandem_env::{Rx, Waits, exit::Failure, wall_clock},
+    tandem_env::{BlockingSender, Rx, exit::Failure, wall_clock},
     tandem_failover::{
-        Consensus, FileCommand, RoleShell,
-        orders::{PromiseInput, StoreCommand},
+        Consensus, FileCommand, RoleDriver,
+        orders::{StoreCommand, VotingInput},
     },
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_net::TpuIdentity,
     tandem_role::{
         event::{Event, RoleState},
         machine::Machine,
     },
-    tandem_types::{Signer, Tick, UnixMillis},
-    wires::Wires,
+    tandem_types::{MonoTime, Signer, UnixMillis},
+    wires::StageIo,
 };
 
 pub use {
     chain::{ChainWatch as RoleChainWatch, hash_of},
-    errands::{Meet, Met},
+    errands::{SharedStore, WatchIdentity},
     problems::is_failing_as_owner,
     status::CAUGHT_UP_SLOTS_MAX,
 };
 
 pub struct RoleStage {
     inbox: Rx<RoleInput>,
-    shell: RoleShell,
-    wires: Wires,
+    driver: RoleDriver,
+    io: StageIo,
     chain: ChainWatch,
-    chain_at: Tick,
-    status_at: Tick,
+    chain_at: MonoTime,
+    status_at: MonoTime,
     /// When this node, as the owner, last found that its votes were lost.
-    lost_votes_at: Option<Tick>,
+    lost_votes_at: Option<MonoTime>,
     health: HealthSampler,
     commit: Option<&'static str>,
     started_at: UnixMillis,
@@ -73,33 +73,44 @@ const STATUS_EVERY: Duration = Duration::from_millis(100);
 pub struct RoleSetup {
     pub machine: Machine,
     pub consensus: Consensus,
-    pub vault: Arc<Vault>,
+    pub keyring: Arc<Keyring>,
     /// The link on which background requests to etcd return their results.
-    pub heard: Waits<RoleInput>,
+    pub heard: BlockingSender<RoleInput>,
     pub tls: TpuIdentity,
     pub chain: ChainWatch,
     pub store_name: String,
     /// The etcd connection for the current identity, or `None` with a file vote store.
-    pub met: Option<Met>,
-    pub meet: Meet,
+    pub shared_store: Option<SharedStore>,
+    pub watch_identity: WatchIdentity,
     pub commit: Option<&'static str>,
 }
 
 impl RoleStage {
     /// Creates the stage. With etcd it also starts the threads for heartbeats and other background requests.
     pub fn new(shared: Shared, out: RoleOut, inbox: Rx<RoleInput>, exit: ExitLatch, setup: RoleSetup) -> Self {
-        let RoleSetup { machine, consensus, vault, heard, tls, chain, store_name, met, meet, commit } = setup;
-        let setup = wires::Setup { vault: vault.clone(), heard, tls, store_name, meet };
-        let mut wires = Wires::new(shared, out, exit, setup);
-        let auto = met.and_then(|met| wires.go_on_errands(met));
-        let shell = RoleShell::new(vault, machine, consensus, auto);
+        let RoleSetup {
+            machine,
+            consensus,
+            keyring,
+            heard,
+            tls,
+            chain,
+            store_name,
+            shared_store,
+            watch_identity,
+            commit,
+        } = setup;
+        let setup = wires::Setup { keyring: keyring.clone(), heard, tls, store_name, watch_identity };
+        let mut io = StageIo::new(shared, out, exit, setup);
+        let auto = shared_store.and_then(|shared_store| io.start_background(shared_store));
+        let driver = RoleDriver::new(keyring, machine, consensus, auto);
         Self {
             inbox,
-            shell,
-            wires,
+            driver,
+            io,
             chain,
-            chain_at: Tick::ZERO,
-            status_at: Tick::ZERO,
+            chain_at: MonoTime::ZERO,
+            status_at: MonoTime::ZERO,
             lost_votes_at: None,
             health: HealthSampler::default(),
             commit,
@@ -114,32 +125,32 @@ impl RoleStage {
         self
     }
 
-    fn take(&mut self, now: Tick, input: RoleInput) -> Result<(), Failure> {
-        let (shell, wires) = (&mut self.shell, &mut self.wires);
+    fn take(&mut self, now: MonoTime, input: RoleInput) -> Result<(), Failure> {
+        let (driver, io) = (&mut self.driver, &mut self.io);
         match input {
-            RoleInput::Event(event) => shell.event(now, event, wires),
+            RoleInput::Event(event) => driver.event(now, event, io),
             RoleInput::Claimed(claim) => {
-                wires.stopwatch.claimed();
-                shell.claimed(now, *claim, wires)
+                io.stopwatch.claimed();
+                driver.claimed(now, *claim, io)
             }
-            RoleInput::Prepared(prepared) => shell.prepared(now, prepared, wires),
-            RoleInput::ProducerHalted => shell.event(now, Event::LeaderSlotDone, wires),
-            RoleInput::SeenElsewhere { alive } => shell.event(now, Event::SeenElsewhere { alive }, wires),
-            RoleInput::RestartIfStandby if shell.machine().role() != RoleState::Standby => Ok(()),
+            RoleInput::Prepared(prepared) => driver.prepared(now, prepared, io),
+            RoleInput::ProducerHalted => driver.event(now, Event::LeaderSlotDone, io),
+            RoleInput::SeenElsewhere { alive } => driver.event(now, Event::SeenElsewhere { alive }, io),
+            RoleInput::RestartIfStandby if driver.machine().role() != RoleState::Standby => Ok(()),
             RoleInput::RestartIfStandby => {
-                wires.shared.views.is_restarting.store(true, Relaxed);
-                shell.event(now, Event::GiveUp { reason: "starting again from a newer snapshot".into() }, wires)
+                io.shared.node_state.is_restarting.store(true, Relaxed);
+                driver.event(now, Event::GiveUp { reason: "starting again from a newer snapshot".into() }, io)
             }
-            RoleInput::Failover(input) => shell.hint(now, input, wires),
+            RoleInput::Failover(input) => driver.hint(now, input, io),
             RoleInput::Request(RoleRequest::Failover(question)) => self.question(*question),
             RoleInput::Request(RoleRequest::Exit { reply }) => {
-                if wires.shared.relay.is_draining() {
+                if io.shared.relay.is_draining() {
                     // The role machine has ended. A request to exit now stops the forwarding to the new owner.
-                    wires.request_end(tandem_role::ExitStatus::Fenced, "asked to stop");
+                    io.request_end(tandem_role::ExitStatus::Fenced, "asked to stop");
                 }
-                wires.shared.views.is_restarting.store(false, Relaxed);
-                wires.exits.push(reply);
-                shell.event(now, Event::Shutdown, wires)
+                io.shared.node_state.is_restarting.store(false, Relaxed);
+                io.exits.push(reply);
+                driver.event(now, Event::Shutdown, io)
             }
             RoleInput::Request(RoleRequest::SetIdentity { keypair, flags, reply }) => {
                 self.receive_set_identity(now, Request { keypair, flags, reply })
@@ -147,41 +158,41 @@ impl RoleStage {
             RoleInput::Request(RoleRequest::Import { bytes, watermark, reply }) => {
                 let reply = Box::new(move |imported| drop(reply.send(imported)));
                 let import = StoreCommand::File(FileCommand::Import { bytes, watermark, reply });
-                wires.out.promise.send(PromiseInput::Store(import))
+                io.out.voting.send(VotingInput::Store(import))
             }
         }
     }
 
-    fn set_identity(&mut self, now: Tick, request: Request) -> Result<(), Failure> {
+    fn set_identity(&mut self, now: MonoTime, request: Request) -> Result<(), Failure> {
         let Request { keypair, flags, reply } = request;
         // A request that joins a running takeover reports that takeover's timings.
-        if !self.shell.is_asked() {
-            self.wires.stopwatch.begin();
+        if !self.driver.has_pending_request() {
+            self.io.stopwatch.begin();
         }
-        if let Some(refused) = self.wires.lives_elsewhere(&keypair.pubkey()) {
+        if let Some(refused) = self.io.identity_conflict(&keypair.pubkey()) {
             // The client may have gone.
             let _ = reply.send(Err(refused));
             return Ok(());
         }
-        let request = self.shell.next_request();
-        self.wires.replies.insert(request, reply);
-        self.shell.set_identity(now, request, keypair, flags, &mut self.wires)
+        let request = self.driver.next_request();
+        self.io.replies.insert(request, reply);
+        self.driver.set_identity(now, request, keypair, flags, &mut self.io)
     }
 
-    fn look_at_the_chain(&mut self, now: Tick) -> Result<(), Failure> {
-        let (adopted, owner) = (self.shell.adopted_vote(), self.shell.owner_sign(now));
-        match self.chain.look(now, &self.wires.shared, &self.wires.vault, adopted, owner) {
-            Some(status) => self.shell.look(now, status, &mut self.wires),
+    fn poll_chain(&mut self, now: MonoTime) -> Result<(), Failure> {
+        let (adopted, owner) = (self.driver.adopted_vote(), self.driver.owner_heartbeat(now));
+        match self.chain.look(now, &self.io.shared, &self.io.keyring, adopted, owner) {
+            Some(status) => self.driver.look(now, status, &mut self.io),
             None => Ok(()),
         }
     }
 }
 
 impl Stage for RoleStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         if now >= self.chain_at {
             self.chain_at = now + CHAIN_EVERY;
-            self.look_at_the_chain(now)?;
+            self.poll_chain(now)?;
         }
         if now >= self.status_at {
             self.status_at = now + STATUS_EVERY;
@@ -190,24 +201,24 @@ impl Stage for RoleStage {
             self.publish_status(now);
         }
         self.poll_step_downs(now)?;
-        self.shell.keep_watch(now, &mut self.wires)?;
+        self.driver.poll_failover(now, &mut self.io)?;
         let progress = match self.inbox.pop() {
             Some(input) => {
                 self.take(now, input)?;
                 Progress::Busy
             }
             None => {
-                let deadline = self.shell.machine().next_deadline();
+                let deadline = self.driver.machine().next_deadline();
                 if deadline.is_none_or(|deadline| deadline > now) {
                     let next = self.chain_at.min(self.status_at);
-                    Progress::Idle(Some(self.shell.next_deadline(now).map_or(next, |deadline| deadline.min(next))))
+                    Progress::Idle(Some(self.driver.next_deadline(now).map_or(next, |deadline| deadline.min(next))))
                 } else {
-                    self.shell.timer(now, &mut self.wires)?;
+                    self.driver.timer(now, &mut self.io)?;
                     Progress::Busy
                 }
             }
         };
-        self.tell(now)?;
+        self.flush_events(now)?;
         Ok(progress)
     }
 }

@@ -10,7 +10,7 @@ use {
     std::sync::Arc,
     tandem_bank::Bank,
     tandem_env::{Rx, exit::Failure},
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 pub(crate) struct RootStage {
@@ -20,7 +20,7 @@ pub(crate) struct RootStage {
 }
 
 impl Stage for RootStage {
-    fn step(&mut self, _now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, _now: MonoTime) -> Result<Progress, Failure> {
         let Some(root) = self.orders.pop() else { return Ok(Progress::Idle(None)) };
         let written = self.durable.make_room().and_then(|()| root.forks().write_root(&root));
         // Replay may have stopped meanwhile, and then the node is exiting.

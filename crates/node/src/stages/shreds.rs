@@ -14,7 +14,7 @@ use {
         topology::{ChainInput, GossipCommand, ProducerInput, ReplayInput, Shared, ShredInput, ShredsOut},
         workers::cores,
     },
-    admission::Admission,
+    admission::ShredVerifier,
     rayon::ThreadPoolBuilder,
     std::{
         collections::{BTreeMap, btree_map::Entry},
@@ -27,36 +27,37 @@ use {
     tandem_chain::ChainEvent,
     tandem_env::{Doorbell, Rx, exit::Failure, wall_clock},
     tandem_gossip::Publication,
-    tandem_ledger::{ConflictKind, DuplicateEvidence, InsertReport, Ledger, LedgerError, Source},
+    tandem_ledger::{Blockstore, BlockstoreError, ConflictKind, DuplicateEvidence, InsertReport, Source},
     tandem_net::{Packet, UdpPort},
     tandem_shred::{Deduper, Shred},
-    tandem_tower_storage::PromisedAt,
+    tandem_tower_storage::RecordPosition,
     tandem_turbine::AddressRule,
-    tandem_types::{Slot, Tick},
+    tandem_types::{MonoTime, Slot},
     tandem_wire::duplicate_shred::DuplicateProof,
     turbine::Turbine,
 };
 
+#[doc(alias("WindowService", "Tvu"))]
 pub struct ShredStage {
     shared: Shared,
     out: ShredsOut,
     packets: Rx<Packet>,
     inbox: Rx<ShredInput>,
-    ledger: Ledger,
-    admission: Admission,
+    blockstore: Blockstore,
+    admission: ShredVerifier,
     deduper: Deduper,
     turbine: Turbine,
     /// The state of each slot that this node produces.
-    own: BTreeMap<Slot, Own>,
+    own: BTreeMap<Slot, OwnSlotState>,
     /// The arrival time of the first shred of each slot above the root.
-    begun: BTreeMap<Slot, Tick>,
-    complete: BTreeMap<Slot, Tick>,
+    begun: BTreeMap<Slot, MonoTime>,
+    complete: BTreeMap<Slot, MonoTime>,
     /// The progress not yet sent to replay. It waits here because only each slot's newest value matters.
     progress: BTreeMap<Slot, tandem_ledger::Progress>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Own {
+enum OwnSlotState {
     Open,
     /// The blockstore has another version of the slot, so no more of our shreds are sent.
     Refused,
@@ -71,21 +72,21 @@ impl ShredStage {
         (packets, inbox): (Rx<Packet>, Rx<ShredInput>),
         bell: &Doorbell,
         ports: (UdpPort, UdpPort),
-        mut ledger: Ledger,
+        mut blockstore: Blockstore,
         rule: AddressRule,
     ) -> io::Result<Self> {
         // Bursts are verified and recovered on a separate pool, so that they never queue behind replay or the TPU.
         let pool = ThreadPoolBuilder::new().num_threads(cores().min(POOL_MAX));
         let pool = Arc::new(pool.thread_name(|number| format!("shreds-{number}")).build().map_err(io::Error::other)?);
-        ledger.recover_on(pool.clone());
+        blockstore.recover_on(pool.clone());
         Ok(Self {
             turbine: Turbine::new(ports, rule, bell, shared.threads.retransmit)?,
             shared,
             out,
             packets,
             inbox,
-            ledger,
-            admission: Admission::new(pool),
+            blockstore,
+            admission: ShredVerifier::new(pool),
             deduper: Deduper::new(DEDUP_MAX),
             own: BTreeMap::new(),
             begun: BTreeMap::new(),
@@ -99,19 +100,19 @@ impl ShredStage {
         if packets.is_empty() {
             return Ok(false);
         }
-        let views = self.shared.views.clone();
-        views.counters.add("shreds_received", packets.len() as u64);
-        let mut shreds = self.admission.admit(&views, bank, packets);
+        let node_state = self.shared.node_state.clone();
+        node_state.counters.add("shreds_received", packets.len() as u64);
+        let mut shreds = self.admission.admit(&node_state, bank, packets);
         shreds.retain(|shred| self.deduper.admit(shred));
         self.note_first_shreds(&shreds);
         // Retransmit before storing, because other nodes wait for these shreds.
-        self.turbine.retransmit(&views, bank, &shreds);
-        self.turbine.copy_retransmitted(&views, &self.shared.leading, bank, &shreds);
+        self.turbine.retransmit(&node_state, bank, &shreds);
+        self.turbine.copy_retransmitted(&node_state, &self.shared.leading, bank, &shreds);
         self.shared.relay.turbine_shreds(&shreds);
         let mut recovered = self.insert(shreds, Source::Turbine)?;
         recovered.retain(|shred| self.deduper.admit(shred));
-        self.turbine.retransmit(&views, bank, &recovered);
-        self.turbine.copy_retransmitted(&views, &self.shared.leading, bank, &recovered);
+        self.turbine.retransmit(&node_state, bank, &recovered);
+        self.turbine.copy_retransmitted(&node_state, &self.shared.leading, bank, &recovered);
         self.shared.relay.turbine_shreds(&recovered);
         Ok(true)
     }
@@ -123,7 +124,7 @@ impl ShredStage {
         if relayed.is_empty() {
             return Ok(());
         }
-        let genuine = self.admission.verify(&self.shared.views, bank, relayed);
+        let genuine = self.admission.verify(&self.shared.node_state, bank, relayed);
         self.note_first_shreds(&genuine);
         self.insert(genuine, Source::Turbine).map(|_recovered| ())
     }
@@ -132,28 +133,28 @@ impl ShredStage {
         for shred in shreds {
             if let Entry::Vacant(slot) = self.begun.entry(shred.slot()) {
                 slot.insert(self.shared.clock.now());
-                self.tell(ChainEvent::FirstShred(shred.slot()));
+                self.notify(ChainEvent::FirstShred(shred.slot()));
                 self.shared.stream.send(|| tandem_stream::Input::FirstShred(shred.slot()));
             }
         }
     }
 
     fn take_repaired(&mut self, bank: &Bank, repaired: Vec<Shred>) -> Result<(), Failure> {
-        let genuine = self.admission.verify(&self.shared.views, bank, repaired);
+        let genuine = self.admission.verify(&self.shared.node_state, bank, repaired);
         self.insert(genuine, Source::Repair).map(|_recovered| ())
     }
 
     /// Inserts shreds into the blockstore, and returns those that erasure recovery produced.
     fn insert(&mut self, shreds: Vec<Shred>, source: Source) -> Result<Vec<Shred>, Failure> {
-        let report = self.ledger.insert(shreds, source, wall_clock()).map_err(broken)?;
+        let report = self.blockstore.insert(shreds, source, wall_clock()).map_err(blockstore_failure)?;
         if source == Source::Repair {
-            self.shared.views.counters.add("repair_shreds_repeated", report.duplicates as u64);
+            self.shared.node_state.counters.add("repair_shreds_repeated", report.duplicates as u64);
         }
         self.note(report)
     }
 
     fn note(&mut self, report: InsertReport) -> Result<Vec<Shred>, Failure> {
-        let counters = &self.shared.views.counters;
+        let counters = &self.shared.node_state.counters;
         counters.add("shreds_kept", report.accepted as u64);
         counters.add("shreds_recovered", report.recovered.len() as u64);
         counters.add("shreds_repeated", report.duplicates as u64);
@@ -161,16 +162,16 @@ impl ShredStage {
         counters.add("shred_sets_invalid", report.invalid_sets.len() as u64);
         counters.add("shred_chains_broken", report.chain_broken.len() as u64);
         for evidence in report.conflicts {
-            self.tell_duplicate(evidence)?;
+            self.report_duplicate(evidence)?;
         }
         for progress in report.slots.iter().filter(|progress| progress.complete.is_some()) {
             if let Entry::Vacant(slot) = self.complete.entry(progress.slot) {
                 let now = *slot.insert(self.shared.clock.now());
                 // Our own blocks have no arrival time.
                 if let Some(begun) = self.begun.get(&progress.slot) {
-                    self.shared.views.figures.shreds.took(now.since(*begun));
+                    self.shared.node_state.metrics.shreds.took(now.since(*begun));
                 }
-                self.tell(ChainEvent::Complete(progress.slot));
+                self.notify(ChainEvent::Complete(progress.slot));
                 self.shared.stream.send(|| tandem_stream::Input::Completed(progress.slot));
             }
         }
@@ -183,13 +184,13 @@ impl ShredStage {
         Ok(report.recovered)
     }
 
-    fn tell(&self, event: ChainEvent) {
-        let _nobody_listens = self.shared.views.events.send(event);
+    fn notify(&self, event: ChainEvent) {
+        let _nobody_listens = self.shared.node_state.events.send(event);
     }
 
     /// Makes replay look at the slot. It sees the dead mark with the next progress message, and no shred may follow.
     fn notify_replay_of_dead_slot(&mut self, slot: Slot) {
-        if let Some(parent) = self.shared.views.ledger.slot_meta(slot).and_then(|meta| meta.parent) {
+        if let Some(parent) = self.shared.node_state.blockstore.slot_meta(slot).and_then(|meta| meta.parent) {
             self.progress.entry(slot).or_insert(tandem_ledger::Progress {
                 slot,
                 parent,
@@ -199,10 +200,10 @@ impl ShredStage {
         }
     }
 
-    fn tell_duplicate(&self, evidence: DuplicateEvidence) -> Result<(), Failure> {
+    fn report_duplicate(&self, evidence: DuplicateEvidence) -> Result<(), Failure> {
         let DuplicateEvidence { slot, kind, shred1, shred2 } = evidence;
         tracing::warn!(slot, ?kind, "the leader made two versions of its block");
-        self.shared.views.counters.add("duplicate_slots", 1);
+        self.shared.node_state.counters.add("duplicate_slots", 1);
         match kind {
             ConflictKind::Root | ConflictKind::LastIndex => {
                 let proof = DuplicateProof { shred1: shred1.payload().to_vec(), shred2: shred2.payload().to_vec() };
@@ -213,16 +214,16 @@ impl ShredStage {
         }
     }
 
-    fn take_own(&mut self, bank: &Bank, slot: Slot, at: PromisedAt, shreds: Vec<Shred>) -> Result<(), Failure> {
+    fn take_own(&mut self, bank: &Bank, slot: Slot, at: RecordPosition, shreds: Vec<Shred>) -> Result<(), Failure> {
         let is_first = match self.own.get(&slot) {
-            Some(Own::Refused) => return Ok(()),
-            Some(Own::Open) => false,
+            Some(OwnSlotState::Refused) => return Ok(()),
+            Some(OwnSlotState::Open) => false,
             None => true,
         };
         let begun_at = self.shared.clock.now();
         match self.keep_own(slot, is_first, shreds.clone()) {
             Ok(report) => {
-                self.own.insert(slot, Own::Open);
+                self.own.insert(slot, OwnSlotState::Open);
                 self.note(report)?;
                 let took = self.shared.clock.now().since(begun_at);
                 if took > WRITE_USUAL_MAX {
@@ -234,27 +235,27 @@ impl ShredStage {
                 }
             }
             Err(
-                error @ (LedgerError::OwnSlotTaken { .. }
-                | LedgerError::OwnSlotPassed { .. }
-                | LedgerError::OwnSlotNotBegun { .. }
-                | LedgerError::OwnShredsRefused { .. }),
+                error @ (BlockstoreError::OwnSlotTaken { .. }
+                | BlockstoreError::OwnSlotPassed { .. }
+                | BlockstoreError::OwnSlotNotBegun { .. }
+                | BlockstoreError::OwnShredsRefused { .. }),
             ) => {
                 tracing::warn!(slot, "our block is not sent: {error}");
-                self.own.insert(slot, Own::Refused);
+                self.own.insert(slot, OwnSlotState::Refused);
                 return self.out.producer.answer(ProducerInput::OwnRefused(slot));
             }
             Err(
-                error @ (LedgerError::Busy { .. }
-                | LedgerError::Format { .. }
-                | LedgerError::Io { .. }
-                | LedgerError::Disk(_)),
+                error @ (BlockstoreError::Busy { .. }
+                | BlockstoreError::Format { .. }
+                | BlockstoreError::Io { .. }
+                | BlockstoreError::Disk(_)),
             ) => {
-                return Err(broken(error));
+                return Err(blockstore_failure(error));
             }
         }
         // Log all shreds before sending any, so that the release log covers everything that was sent.
         shreds.iter().try_for_each(|shred| self.shared.release.shred(at, shred.payload()))?;
-        self.turbine.broadcast(&self.shared.views, &self.shared.leading, bank, &shreds);
+        self.turbine.broadcast(&self.shared.node_state, &self.shared.leading, bank, &shreds);
         if shreds.iter().any(Shred::last_in_slot) {
             tracing::debug!(slot, "last shred sent");
         }
@@ -264,11 +265,11 @@ impl ShredStage {
 
     /// Stores our own shreds without syncing. After a crash, the vote store's durable watermark keeps the slot from
     /// being produced twice, and other nodes have the shreds that the blockstore lost.
-    fn keep_own(&mut self, slot: Slot, is_first: bool, shreds: Vec<Shred>) -> Result<InsertReport, LedgerError> {
+    fn keep_own(&mut self, slot: Slot, is_first: bool, shreds: Vec<Shred>) -> Result<InsertReport, BlockstoreError> {
         if is_first {
-            self.ledger.begin_own_slot(slot)?;
+            self.blockstore.begin_own_slot(slot)?;
         }
-        self.ledger.insert_own(slot, shreds, wall_clock())
+        self.blockstore.insert_own(slot, shreds, wall_clock())
     }
 
     fn take_root(&mut self, slot: Slot) -> Result<(), Failure> {
@@ -276,13 +277,13 @@ impl ShredStage {
         self.begun = self.begun.split_off(&slot);
         self.complete = self.complete.split_off(&slot);
         self.progress = self.progress.split_off(&slot);
-        self.ledger.mark_root(slot).map_err(broken)
+        self.blockstore.mark_root(slot).map_err(blockstore_failure)
     }
 
     fn forget(&mut self, slot: Slot) -> Result<(), Failure> {
         self.progress.remove(&slot);
         self.own.remove(&slot);
-        self.ledger.purge_slot(slot).map_err(broken)
+        self.blockstore.purge_slot(slot).map_err(blockstore_failure)
     }
 
     fn take_inbox(&mut self, bank: &Bank) -> Result<bool, Failure> {
@@ -302,11 +303,11 @@ impl ShredStage {
                 ShredInput::Frozen { key, at } => {
                     // Our own blocks are not replayed, so they have no replay time.
                     let complete = self.complete.get(&key.slot).filter(|_| !self.own.contains_key(&key.slot));
-                    complete.into_iter().for_each(|then| self.shared.views.figures.replay.took(at.since(*then)));
-                    self.ledger.set_bank_hash(key.slot, key.hash).map_err(broken)?;
+                    complete.into_iter().for_each(|then| self.shared.node_state.metrics.replay.took(at.since(*then)));
+                    self.blockstore.set_bank_hash(key.slot, key.hash).map_err(blockstore_failure)?;
                 }
                 ShredInput::Root(slot) => self.take_root(slot)?,
-                ShredInput::Dead(slot) => self.ledger.mark_dead(slot).map_err(broken)?,
+                ShredInput::Dead(slot) => self.blockstore.mark_dead(slot).map_err(blockstore_failure)?,
                 // The shreds queued so far belong to the version that is purged.
                 ShredInput::Dump(slot) => {
                     relayed.retain(|shred| shred.slot() != slot);
@@ -327,7 +328,7 @@ impl ShredStage {
         Ok(taken > 0)
     }
 
-    fn tell_replay(&mut self) {
+    fn send_to_replay(&mut self) {
         while let Some((slot, progress)) = self.progress.first_key_value() {
             let (slot, progress) = (*slot, *progress);
             if !self.out.progress.offer(ReplayInput::Progress(progress)) {
@@ -339,30 +340,30 @@ impl ShredStage {
 }
 
 impl Stage for ShredStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
-        let bank = self.shared.views.chain.load().processed.clone();
-        self.admission.look(&self.shared.views, &bank);
-        self.ledger.set_strict_from(self.admission.strict_from());
-        self.turbine.look(now, &self.shared.views);
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
+        let bank = self.shared.node_state.chain.load().processed.clone();
+        self.admission.poll(&self.shared.node_state, &bank);
+        self.blockstore.set_strict_from(self.admission.strict_from());
+        self.turbine.poll(now, &self.shared.node_state);
         let inputs = self.take_inbox(&bank)?;
         let packets = self.take_packets(&bank)?;
-        self.tell_replay();
+        self.send_to_replay();
         if inputs || packets {
             return Ok(Progress::Busy);
         }
-        self.turbine.draw_ahead(&bank);
-        let again = (!self.progress.is_empty()).then(|| now + TELL_AGAIN_AFTER);
+        self.turbine.precompute(&bank);
+        let again = (!self.progress.is_empty()).then(|| now + RESEND_AFTER);
         Ok(Progress::Idle(again))
     }
 
     fn stop(&mut self) {
-        if let Err(error) = self.ledger.sync() {
+        if let Err(error) = self.blockstore.sync() {
             tracing::error!("the blockstore's newest blocks may not survive a power cut: {error}");
         }
     }
 }
 
-fn broken(error: LedgerError) -> Failure {
+fn blockstore_failure(error: BlockstoreError) -> Failure {
     let source = error.source().map(|source| format!(": {source}")).unwrap_or_default();
     Failure::failed(format!("the ledger: {error}{source}"))
 }
@@ -375,4 +376,4 @@ const INPUTS_A_STEP: usize = 256;
 const DEDUP_MAX: usize = 1 << 16;
 /// The write time above which the disk is reported as slow. Writes block only if the page cache is full of dirty data.
 const WRITE_USUAL_MAX: Duration = Duration::from_millis(100);
-const TELL_AGAIN_AFTER: Duration = Duration::from_millis(5);
+const RESEND_AFTER: Duration = Duration::from_millis(5);

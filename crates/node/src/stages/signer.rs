@@ -1,7 +1,7 @@
 //! Adapts the node's identity key to the `Signer` traits of gossip and repair.
 
 use {
-    tandem_identity::{NodeKey, Speaker},
+    tandem_identity::{GossipIdentity, NodeKey},
     tandem_types::{Pubkey, Signature},
     tandem_wire::NodeMessage,
 };
@@ -12,8 +12,8 @@ pub struct NodeSigner(NodeKey);
 
 impl NodeSigner {
     /// Returns a signer for the identity that the node currently uses in gossip.
-    pub fn of(speaker: &Speaker) -> Self {
-        Self(speaker.key())
+    pub fn of(gossip_identity: &GossipIdentity) -> Self {
+        Self(gossip_identity.key())
     }
 
     /// Returns the identity that this signer signs for.

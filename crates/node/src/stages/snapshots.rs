@@ -5,12 +5,12 @@ mod tests;
 
 use {
     crate::{
-        config::WriteSnapshots,
+        config::SnapshotConfig,
         durable::DurablePoint,
-        priority::{NICENESS, step_back},
+        priority::{NICENESS, lower_priority},
         stage::{ExitLatch, Progress, Stage},
-        stages::replay::snapshots::Due,
-        topology::{GossipCommand, Shared, SnapshotOrder, SnapshotsOut},
+        stages::replay::snapshots::SnapshotKind,
+        topology::{GossipCommand, Shared, SnapshotRequest, SnapshotsOut},
     },
     std::{
         ops::ControlFlow,
@@ -25,21 +25,22 @@ use {
         exit::{Failure, Status},
     },
     tandem_gossip::Publication,
-    tandem_snapshot::{ArchiveName, Base, Snapshot, WriteError, Written, remove_leftovers, write},
-    tandem_types::{Pubkey, Tick},
+    tandem_snapshot::{ArchiveInfo, ArchiveName, Base, Snapshot, WriteError, remove_leftovers, write},
+    tandem_types::{MonoTime, Pubkey},
 };
 
+#[doc(alias = "SnapshotPackagerService")]
 pub struct SnapshotStage {
     shared: Shared,
     out: SnapshotsOut,
-    inbox: Rx<SnapshotOrder>,
+    inbox: Rx<SnapshotRequest>,
     exit: ExitLatch,
     forks: Arc<Forks>,
     folder: PathBuf,
-    how: WriteSnapshots,
+    how: SnapshotConfig,
     /// The archives to announce, or `None` before the first full snapshot.
-    vouched: Option<Vouched>,
-    told: Option<(Pubkey, Vouched)>,
+    trusted: Option<TrustedArchives>,
+    told: Option<(Pubkey, TrustedArchives)>,
     is_ready: bool,
     /// Says whether this machine is the owner, and a standby could write the snapshots.
     pub has_ready_standby: Box<dyn Fn() -> bool + Send>,
@@ -49,12 +50,12 @@ pub struct SnapshotStage {
 /// The newest full and incremental archives that this node has written or started from. Other files in the folder are
 /// unverified. The names are saved in the accounts store, so that they survive a restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Vouched {
+pub struct TrustedArchives {
     pub full: ArchiveName,
     pub incremental: Option<ArchiveName>,
 }
 
-impl Vouched {
+impl TrustedArchives {
     /// Reads the saved archive names, and keeps those whose files still exist.
     fn read(store: &dyn RootedStore, folder: &Path) -> Result<Option<Self>, StoreError> {
         let text = store.note(NOTE)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
@@ -81,55 +82,55 @@ impl SnapshotStage {
     /// Creates the stage. `began_with` names the archives that this process started from, if any.
     pub fn new(
         shared: Shared,
-        (out, inbox): (SnapshotsOut, Rx<SnapshotOrder>),
+        (out, inbox): (SnapshotsOut, Rx<SnapshotRequest>),
         exit: ExitLatch,
         forks: Arc<Forks>,
-        (folder, how): (PathBuf, WriteSnapshots),
-        began_with: Option<Vouched>,
+        (folder, how): (PathBuf, SnapshotConfig),
+        began_with: Option<TrustedArchives>,
     ) -> Self {
-        let (vouched, told, is_ready) = (began_with, None, false);
+        let (trusted, told, is_ready) = (began_with, None, false);
         let has_ready_standby = Box::new(|| false);
-        Self { shared, out, inbox, exit, forks, folder, how, vouched, told, is_ready, has_ready_standby, durable: None }
+        Self { shared, out, inbox, exit, forks, folder, how, trusted, told, is_ready, has_ready_standby, durable: None }
     }
 
     /// Lowers the stage thread's priority, removes unfinished archives, and loads or saves the trusted archives' names.
     fn make_ready(&mut self) -> Result<(), Failure> {
-        step_back(NICENESS.saturating_add(self.how.niceness), "the snapshot writer");
+        lower_priority(NICENESS.saturating_add(self.how.niceness), "the snapshot writer");
         if self.folder.is_dir()
             && let Err(error) = remove_leftovers(&self.folder)
         {
             tracing::warn!("clearing up {}: {error}", self.folder.display());
         }
-        match &self.vouched {
-            Some(vouched) => self.keep(vouched.keep(&self.forks))?,
+        match &self.trusted {
+            Some(trusted) => self.keep(trusted.keep(&self.forks))?,
             None => {
-                let read = Vouched::read(self.forks.accounts().rooted(), &self.folder);
-                self.vouched = read.map_err(|error| Failure::caused(Status::Failed, &error))?;
+                let read = TrustedArchives::read(self.forks.accounts().rooted(), &self.folder);
+                self.trusted = read.map_err(|error| Failure::caused(Status::Failed, &error))?;
             }
         }
         Ok(())
     }
 
     /// Publishes our snapshot hashes in gossip if they or our identity have changed.
-    fn tell(&mut self) -> Result<(), Failure> {
-        let Some(vouched) = self.vouched else { return Ok(()) };
-        let now = (**self.shared.views.identity.load(), vouched);
+    fn publish_hashes(&mut self) -> Result<(), Failure> {
+        let Some(trusted) = self.trusted else { return Ok(()) };
+        let now = (**self.shared.node_state.identity.load(), trusted);
         if self.told != Some(now) {
-            self.out.gossip.send(GossipCommand::Publish(vouched.publication()))?;
+            self.out.gossip.send(GossipCommand::Publish(trusted.publication()))?;
             self.told = Some(now);
         }
         Ok(())
     }
 
-    fn take(&mut self, SnapshotOrder { root, due }: SnapshotOrder) -> Result<(), Failure> {
+    fn take(&mut self, SnapshotRequest { root, due }: SnapshotRequest) -> Result<(), Failure> {
         let slot = root.bank.slot();
         if self.is_left_to_standby(slot, due) {
-            self.shared.views.counters.add("snapshots_left_to_standby", 1);
+            self.shared.node_state.counters.add("snapshots_left_to_standby", 1);
             return Ok(());
         }
         let base = match due {
-            Due::Full => None,
-            Due::Incremental => match self.base(slot)? {
+            SnapshotKind::Full => None,
+            SnapshotKind::Incremental => match self.base(slot)? {
                 Some(base) => Some(base),
                 None => return Ok(()),
             },
@@ -138,17 +139,17 @@ impl SnapshotStage {
         self.keep(self.durable.as_ref().map_or(Ok(()), |durable| durable.advance()))?;
         let started = Instant::now();
         match self.write(root, base) {
-            Ok(Written { path, bytes, accounts }) => {
+            Ok(ArchiveInfo { path, bytes, accounts }) => {
                 let seconds = started.elapsed().as_secs_f64();
                 tracing::info!(slot, accounts, bytes, seconds, "wrote {}", path.display());
-                self.shared.views.counters.add("snapshots_written", 1);
+                self.shared.node_state.counters.add("snapshots_written", 1);
                 self.written(&path)
             }
             Err(WriteError::Stopped) => Ok(()),
             Err(error @ WriteError::Write { .. }) => {
                 let failure = Failure::caused(Status::Failed, &error);
                 tracing::error!(slot, "no snapshot of this slot: {failure}");
-                self.shared.views.counters.add("snapshots_not_written", 1);
+                self.shared.node_state.counters.add("snapshots_not_written", 1);
                 Ok(())
             }
             Err(error @ WriteError::Accounts(_)) => Err(Failure::caused(Status::Failed, &error)),
@@ -157,15 +158,15 @@ impl SnapshotStage {
 
     /// The owner still writes a full snapshot now and then, so that it has a base for incremental ones at once when
     /// its standby is gone.
-    fn is_left_to_standby(&self, slot: u64, due: Due) -> bool {
+    fn is_left_to_standby(&self, slot: u64, due: SnapshotKind) -> bool {
         let age_max = self.how.intervals.full.get().saturating_mul(OWNER_WRITES_EVERY);
-        let needs_full = self.vouched.is_none_or(|vouched| slot.saturating_sub(vouched.full.slot) >= age_max);
-        self.how.on_standby && !(due == Due::Full && needs_full) && (self.has_ready_standby)()
+        let needs_full = self.trusted.is_none_or(|trusted| slot.saturating_sub(trusted.full.slot) >= age_max);
+        self.how.on_standby && !(due == SnapshotKind::Full && needs_full) && (self.has_ready_standby)()
     }
 
     /// Returns the base for an incremental snapshot of `slot`, or `None` if there is no usable full snapshot.
     fn base(&self, slot: u64) -> Result<Option<Base>, Failure> {
-        let Some(full) = self.vouched.map(|vouched| vouched.full.slot).filter(|full| *full < slot) else {
+        let Some(full) = self.trusted.map(|trusted| trusted.full.slot).filter(|full| *full < slot) else {
             return Ok(None);
         };
         let deletions = self.forks.deletions_between(full, slot);
@@ -178,7 +179,7 @@ impl SnapshotStage {
         }
     }
 
-    fn write(&self, root: RootView, base: Option<Base>) -> Result<Written, WriteError> {
+    fn write(&self, root: RootView, base: Option<Base>) -> Result<ArchiveInfo, WriteError> {
         let snapshot = Snapshot { root, base, compression: self.how.compression };
         write(&self.folder, snapshot, &mut |_| match self.exit.stopping() {
             true => ControlFlow::Break(()),
@@ -188,15 +189,17 @@ impl SnapshotStage {
 
     fn written(&mut self, path: &Path) -> Result<(), Failure> {
         let name = ArchiveName::of(path).map_err(|error| Failure::caused(Status::Failed, &error))?;
-        let vouched = match self.vouched {
-            Some(before) if name.kind != tandem_snapshot::Kind::Full => Vouched { incremental: Some(name), ..before },
-            Some(_) | None => Vouched { full: name, incremental: None },
+        let trusted = match self.trusted {
+            Some(before) if name.kind != tandem_snapshot::Kind::Full => {
+                TrustedArchives { incremental: Some(name), ..before }
+            }
+            Some(_) | None => TrustedArchives { full: name, incremental: None },
         };
-        self.vouched = Some(vouched);
-        self.keep(vouched.keep(&self.forks))?;
-        self.keep(self.forks.forget_deletions(vouched.full.slot))?;
+        self.trusted = Some(trusted);
+        self.keep(trusted.keep(&self.forks))?;
+        self.keep(self.forks.forget_deletions(trusted.full.slot))?;
         // The next run must know of a new full archive, because the old one may be removed now.
-        if vouched.incremental.is_none() {
+        if trusted.incremental.is_none() {
             self.keep(self.durable.as_ref().map_or(Ok(()), |durable| durable.advance()))?;
         }
         match self.how.retention.apply(&self.folder, name.slot) {
@@ -220,15 +223,15 @@ impl SnapshotStage {
 }
 
 impl Stage for SnapshotStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         if !self.is_ready {
             self.make_ready()?;
             self.is_ready = true;
         }
-        self.tell()?;
+        self.publish_hashes()?;
         let Some(order) = self.inbox.pop() else {
-            self.shared.views.is_writing_snapshot.store(false, Relaxed);
-            return Ok(Progress::Idle(Some(now + TELL_EVERY)));
+            self.shared.node_state.is_writing_snapshot.store(false, Relaxed);
+            return Ok(Progress::Idle(Some(now + PUBLISH_EVERY)));
         };
         self.take(order)?;
         Ok(Progress::Busy)
@@ -238,4 +241,4 @@ impl Stage for SnapshotStage {
 /// The number of full snapshot intervals after which the owner writes one despite `--snapshots-on-standby`.
 const OWNER_WRITES_EVERY: u64 = 4;
 const NOTE: &str = "archives";
-const TELL_EVERY: Duration = Duration::from_secs(1);
+const PUBLISH_EVERY: Duration = Duration::from_secs(1);

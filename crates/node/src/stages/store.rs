@@ -4,7 +4,7 @@ mod judge;
 mod vote_file;
 mod voted_blocks;
 
-pub use {judge::Judge, vote_file::FileSetup, voted_blocks::VotedBlocks};
+pub use {judge::FileChecker, vote_file::FileSetup, voted_blocks::VotedBlocks};
 
 use {
     crate::{
@@ -13,9 +13,9 @@ use {
     },
     std::sync::Arc,
     tandem_env::{Rx, exit::Failure},
-    tandem_failover::{StoreRequest, StoreSetup, StoreWorker, orders::PromiseInput},
+    tandem_failover::{StoreRequest, StoreSetup, StoreWorker, orders::VotingInput},
     tandem_producer::engine_login::AcceptedWrite,
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 pub struct StoreStage {
@@ -49,7 +49,7 @@ impl StoreStage {
 }
 
 impl Stage for StoreStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         let Some(request) = self.requests.pop() else {
             self.blocks.iter_mut().for_each(|blocks| blocks.look_for_missing(now));
             return Ok(Progress::Idle(None));
@@ -63,7 +63,7 @@ impl Stage for StoreStage {
             leading.newest_write.store(Some(Arc::new(AcceptedWrite { term, submitted_at: now })));
             leading.bell.ring();
         }
-        self.out.results.answer(PromiseInput::Completed(Box::new(result)))?;
+        self.out.results.answer(VotingInput::Completed(Box::new(result)))?;
         Ok(Progress::Busy)
     }
 

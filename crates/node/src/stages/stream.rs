@@ -18,8 +18,8 @@ use {
     tandem_env::{Rx, exit::Failure, unix_nanos},
     tandem_grpc::Log,
     tandem_stream::{BankRef, Run, Sequencer},
-    tandem_types::{BlockId, Slot, Tick},
-    tandem_views::Views,
+    tandem_types::{BlockId, MonoTime, Slot},
+    tandem_views::NodeState,
 };
 
 pub type Input = tandem_stream::Input<TransactionRecord, BlockRecord>;
@@ -83,9 +83,10 @@ fn ref_of(bank: &Bank) -> BankRef {
     BankRef { slot: bank.slot(), id: bank.id() }
 }
 
+#[doc(alias = "GeyserPluginService")]
 pub struct StreamStage {
     inbox: Rx<StreamEvent>,
-    views: Arc<Views>,
+    node_state: Arc<NodeState>,
     sequencer: Sequencer,
     log: Arc<Log>,
     dropped: u64,
@@ -93,33 +94,33 @@ pub struct StreamStage {
 
 impl StreamStage {
     /// Creates the stage of a node that starts from the block of `root`.
-    pub fn new(inbox: Rx<StreamEvent>, views: Arc<Views>, log: Arc<Log>, root: Slot) -> Self {
-        Self { inbox, views, sequencer: Sequencer::new(root), log, dropped: 0 }
+    pub fn new(inbox: Rx<StreamEvent>, node_state: Arc<NodeState>, log: Arc<Log>, root: Slot) -> Self {
+        Self { inbox, node_state, sequencer: Sequencer::new(root), log, dropped: 0 }
     }
 
     fn handle(&mut self, input: Input, unix_nanos: u64) {
         if let Input::Executed(run) = &input {
             let uncaptured = run.transactions.iter().filter(|record| record.info.writes.is_none());
-            self.views.counters.add("stream_writes_not_captured", uncaptured.count() as u64);
+            self.node_state.counters.add("stream_writes_not_captured", uncaptured.count() as u64);
         }
         let output = self.sequencer.handle(input);
         if let Some(first_available) = output.gap {
             tracing::warn!(first_available, "the gRPC stream has lost updates, so its subscribers are disconnected");
-            self.views.counters.add("stream_gaps", 1);
+            self.node_state.counters.add("stream_gaps", 1);
         }
         self.log.append(output, unix_nanos);
     }
 }
 
 impl Stage for StreamStage {
-    fn step(&mut self, _now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, _now: MonoTime) -> Result<Progress, Failure> {
         let Some(StreamEvent { input, unix_nanos, dropped }) = self.inbox.pop() else {
             // Subscribers are woken once for all events that came together.
             self.log.wake_subscribers();
-            let (figures, stats) = (&self.views.figures, self.log.stats());
-            figures.stream_subscribers.store(stats.subscribers, Relaxed);
-            figures.stream_log_bytes.store(stats.bytes, Relaxed);
-            figures.stream_first_slot.store(stats.first_available, Relaxed);
+            let (metrics, stats) = (&self.node_state.metrics, self.log.stats());
+            metrics.stream_subscribers.store(stats.subscribers, Relaxed);
+            metrics.stream_log_bytes.store(stats.bytes, Relaxed);
+            metrics.stream_first_slot.store(stats.first_available, Relaxed);
             return Ok(Progress::Idle(None));
         };
         if dropped > self.dropped {
@@ -142,7 +143,7 @@ mod tests {
     fn a_stopped_stage_holds_nobody_up_and_reports_the_gap_when_it_goes_on() {
         let (world, readers, _ledger) = world();
         let (tap, log) = (StreamTap::new(StreamOut::of(&world.writers)), Arc::new(Log::new(1 << 20, 0)));
-        let mut stage = StreamStage::new(readers.stream, world.shared.views.clone(), log.clone(), 0);
+        let mut stage = StreamStage::new(readers.stream, world.shared.node_state.clone(), log.clone(), 0);
         let bank = Bank::child(&world.root, 1);
         tap.created(&bank, None);
         (0..10_000).for_each(|slot| tap.send(|| Input::FirstShred(slot)));

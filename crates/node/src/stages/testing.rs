@@ -14,15 +14,15 @@ use {
     tandem_bank::Bank,
     tandem_chain::BlockRecord,
     tandem_entry::{Entry, create_ticks},
-    tandem_ledger::Ledger,
+    tandem_ledger::Blockstore,
     tandem_net::UdpPort,
-    tandem_shred::{Cursor, Shredded, Shredder},
-    tandem_types::{BlockId, Hash, Keypair, Signature, Signer, Slot, Tick},
+    tandem_shred::{Cursor, ShredBatch, Shredder},
+    tandem_types::{BlockId, Hash, Keypair, MonoTime, Signature, Signer, Slot},
     world::TICKS,
 };
 
 /// Creates a test cluster with the default genesis, the readers of all links, and an empty blockstore.
-pub fn world() -> (World, Readers, Ledger) {
+pub fn world() -> (World, Readers, Blockstore) {
     world_of(|_| {})
 }
 
@@ -34,17 +34,17 @@ impl World {
 
     /// Returns the value of the counter `name`.
     pub fn count(&self, name: &str) -> u64 {
-        self.shared.views.counters.all().get(name).copied().unwrap_or(0)
+        self.shared.node_state.counters.all().get(name).copied().unwrap_or(0)
     }
 
     /// Returns the nonzero counts of missed votes, by reason.
     pub fn votes_missed(&self) -> Vec<(&'static str, u64)> {
-        self.shared.views.figures.votes_missed.all().into_iter().filter(|(_, count)| *count > 0).collect()
+        self.shared.node_state.metrics.votes_missed.all().into_iter().filter(|(_, count)| *count > 0).collect()
     }
 
     /// Returns the nonzero counts of lost leader slots, by reason.
     pub fn slots_lost(&self) -> Vec<(&'static str, u64)> {
-        self.shared.views.figures.leader_slots_lost.all().into_iter().filter(|(_, count)| *count > 0).collect()
+        self.shared.node_state.metrics.leader_slots_lost.all().into_iter().filter(|(_, count)| *count > 0).collect()
     }
 
     /// Returns the block id of slot 0.
@@ -62,14 +62,14 @@ impl World {
         let bank = Bank::child(parent, parent.slot() + 1);
         self.entries(parent, bank.slot()).iter().for_each(|entry| bank.register_tick(&entry.hash));
         bank.freeze();
-        let history = &self.shared.views.history;
+        let history = &self.shared.node_state.history;
         history.add(BlockRecord::new(&bank, Vec::new()));
         history.root(&[(bank.slot(), bank.clock().unix_timestamp)]);
         bank
     }
 
     /// Shreds `entries` and signs them as the leader. `last` ends the slot.
-    pub fn shred(&self, slot: Slot, parent: Slot, chained: BlockId, entries: &[Entry], last: bool) -> Shredded {
+    pub fn shred(&self, slot: Slot, parent: Slot, chained: BlockId, entries: &[Entry], last: bool) -> ShredBatch {
         self.shred_as(&leader(), slot, parent, chained, entries, last)
     }
 
@@ -82,14 +82,14 @@ impl World {
         chained: BlockId,
         entries: &[Entry],
         last: bool,
-    ) -> Shredded {
+    ) -> ShredBatch {
         let shredder = Shredder::new(slot, parent, self.genesis.shred_version, 5).expect("near its parent");
         let sign = |root: &Hash| -> Result<Signature, Infallible> { Ok(key.sign_message(root.as_ref())) };
         shredder.make_entries(sign, Cursor::start(chained), entries, last).expect("a small block")
     }
 
     /// Returns the shreds of a valid empty block whose parent is slot 0.
-    pub fn block(&self, slot: Slot) -> Shredded {
+    pub fn block(&self, slot: Slot) -> ShredBatch {
         self.shred(slot, 0, self.root_id(), &self.entries(&self.root, slot), true)
     }
 }
@@ -97,7 +97,7 @@ impl World {
 /// Steps the stage until it is idle.
 pub fn settle(stage: &mut impl Stage) {
     for _ in 0..10_000 {
-        match stage.step(Tick::from_millis(1_000)).expect("no failure") {
+        match stage.step(MonoTime::from_millis(1_000)).expect("no failure") {
             Progress::Busy => {}
             Progress::Idle(_) => return,
         }

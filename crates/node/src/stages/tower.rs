@@ -14,20 +14,20 @@ use {
     tandem_bank::Bank,
     tandem_env::{Rx, exit::Failure, wall_clock},
     tandem_failover::{
-        TowerPort, TowerShell, VoterInput,
-        orders::{Prepared, PromiseInput},
+        TowerDriver, TowerIo, VoterInput,
+        orders::{PreparedHistory, VotingInput},
     },
     tandem_role::event::Event as RoleEvent,
-    tandem_types::{BlockKey, Slot, Tick},
-    tandem_vote::{Decision, Event, Hold, Ignored, Now},
+    tandem_types::{BlockKey, MonoTime, Slot},
+    tandem_vote::{ClockReadings, Decision, Event, HoldReason, IgnoreReason},
 };
 
 pub struct TowerStage {
     inbox: Rx<ChainInput>,
     voter: Rx<VoterInput>,
     observer: Observer,
-    shell: TowerShell,
-    wires: Wires,
+    driver: TowerDriver,
+    io: StageIo,
 }
 
 pub struct TowerLinks {
@@ -35,7 +35,7 @@ pub struct TowerLinks {
     pub voter: Rx<VoterInput>,
 }
 
-struct Wires {
+struct StageIo {
     shared: Shared,
     out: VoteOut,
     publisher: Publisher,
@@ -48,27 +48,27 @@ struct Wires {
 impl TowerStage {
     /// Creates the stage from the frozen bank `root` that the node starts with.
     pub fn new(shared: Shared, out: VoteOut, links: TowerLinks, config: tandem_vote::Config, root: Arc<Bank>) -> Self {
-        let mut observer = Observer::new(shared.views.vote_account);
-        let shell = TowerShell::new(config, observer.block(&root), shared.views.vote_account);
+        let mut observer = Observer::new(shared.node_state.vote_account);
+        let driver = TowerDriver::new(config, observer.block(&root), shared.node_state.vote_account);
         let publisher = Publisher::new(&shared, root);
         let TowerLinks { chain: inbox, voter } = links;
-        Self { inbox, voter, observer, shell, wires: Wires { shared, out, publisher, resets: Vec::new(), held: None } }
+        Self { inbox, voter, observer, driver, io: StageIo { shared, out, publisher, resets: Vec::new(), held: None } }
     }
 
-    fn take(&mut self, now: Now, input: ChainInput) -> Result<(), Failure> {
-        let (shell, wires) = (&mut self.shell, &mut self.wires);
+    fn take(&mut self, now: ClockReadings, input: ChainInput) -> Result<(), Failure> {
+        let (driver, io) = (&mut self.driver, &mut self.io);
         match input {
             ChainInput::Frozen { bank, at } => {
                 let block = self.observer.block(&bank);
-                wires.publisher.add(bank);
-                shell.frozen(now, block, at, wires)
+                io.publisher.add(bank);
+                driver.frozen(now, block, at, io)
             }
-            ChainInput::SeenVotes(votes) => shell.seen(now, votes, wires),
+            ChainInput::SeenVotes(votes) => driver.seen(now, votes, io),
             ChainInput::Purged(slot) => {
-                wires.publisher.purge(slot);
-                shell.event(now, Event::Purged(slot), wires)
+                io.publisher.purge(slot);
+                driver.event(now, Event::Purged(slot), io)
             }
-            ChainInput::DuplicateSlot(slot) => shell.event(now, Event::DuplicateSlot(slot), wires),
+            ChainInput::DuplicateSlot(slot) => driver.event(now, Event::DuplicateSlot(slot), io),
             // Only Alpenglow has certificates.
             ChainInput::Final(_) | ChainInput::ParentReady { .. } => Ok(()),
         }
@@ -76,48 +76,48 @@ impl TowerStage {
 }
 
 impl Stage for TowerStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
-        let now = Now { tick: now, wall: wall_clock() };
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
+        let now = ClockReadings { tick: now, wall: wall_clock() };
         if let Some(input) = self.inbox.pop() {
             self.take(now, input)?;
-            self.wires.spread_news()?;
+            self.io.flush_events()?;
             return Ok(Progress::Busy);
         }
         // Blocks come first: the role stage has seen them replayed when it tells the voter to prepare.
         if let Some(input) = self.voter.pop() {
-            self.shell.take(now, input, &mut self.wires)?;
-            self.wires.spread_news()?;
+            self.driver.take(now, input, &mut self.io)?;
+            self.io.flush_events()?;
             return Ok(Progress::Busy);
         }
-        let deadline = self.shell.next_deadline();
+        let deadline = self.driver.next_deadline();
         if deadline.is_none_or(|deadline| deadline > now.tick) {
             return Ok(Progress::Idle(deadline));
         }
-        let is_busy = self.shell.timer(now, &mut self.wires)?;
-        self.wires.spread_news()?;
+        let is_busy = self.driver.timer(now, &mut self.io)?;
+        self.io.flush_events()?;
         Ok(if is_busy { Progress::Busy } else { Progress::Idle(None) })
     }
 }
 
-impl TowerPort for Wires {
+impl TowerIo for StageIo {
     fn is_replayed(&self, block: &BlockKey) -> bool {
         self.publisher.bank(block).is_some()
     }
 
     fn saw_own_vote(&mut self, slot: Slot) {
-        self.shared.views.own_vote_seen.fetch_max(slot, Relaxed);
+        self.shared.node_state.own_vote_seen.fetch_max(slot, Relaxed);
     }
 
-    fn record(&mut self, decision: Decision, frozen_at: Option<Tick>) -> Result<(), Failure> {
+    fn record(&mut self, decision: Decision, frozen_at: Option<MonoTime>) -> Result<(), Failure> {
         let decision = Box::new(decision);
-        self.out.promise.answer(PromiseInput::TowerVote { decision, frozen_at })
+        self.out.voting.answer(VotingInput::TowerVote { decision, frozen_at })
     }
 
-    fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure> {
+    fn prepared(&mut self, prepared: PreparedHistory) -> Result<(), Failure> {
         self.out.role.answer(RoleInput::Prepared(prepared))
     }
 
-    fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
         self.out.role.answer(RoleInput::Event(event))
     }
 
@@ -143,26 +143,26 @@ impl TowerPort for Wires {
         self.out.replay.answer(ReplayInput::DuplicateConfirmed(block))
     }
 
-    fn held(&mut self, hold: &Hold) {
+    fn held(&mut self, hold: &HoldReason) {
         tracing::debug!(?hold, "vote held");
-        self.shared.views.counters.add("votes_held", 1);
+        self.shared.node_state.counters.add("votes_held", 1);
         // The voter repeats a hold whenever the blocking stake changes, so count it only once.
         let why = reasons::of_hold(hold);
         if self.held.replace(why) != Some(why) {
-            self.shared.views.figures.votes_missed.add(why.0);
+            self.shared.node_state.metrics.votes_missed.add(why.0);
         }
     }
 
-    fn ignored(&mut self, what: &Ignored) {
+    fn ignored(&mut self, what: &IgnoreReason) {
         tracing::trace!(?what, "voter ignored");
-        self.shared.views.counters.add("voter_ignored", 1);
+        self.shared.node_state.counters.add("voter_ignored", 1);
     }
 }
 
-impl Wires {
-    fn spread_news(&mut self) -> Result<(), Failure> {
+impl StageIo {
+    fn flush_events(&mut self) -> Result<(), Failure> {
         self.resets.drain(..).try_for_each(|reset| self.out.producer.answer(reset))?;
-        self.publisher.spread_news();
+        self.publisher.flush_events();
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use {
         observe::{note_own_vote, seen_vote},
     },
     crate::{
-        priority::{NICENESS, step_back},
+        priority::{NICENESS, lower_priority},
         stage::{Progress, Stage},
         topology::{ChainInput, Destination, Forward, Shared, TpuOut, VerifiedTransaction},
     },
@@ -23,19 +23,20 @@ use {
         time::Duration,
     },
     tandem_bank::Bank,
-    tandem_entry::{TOGETHER, checked_size, verify_together},
+    tandem_entry::{VERIFY_BATCH_SIZE, checked_size, verify_transactions},
     tandem_env::{Rx, exit::Failure},
     tandem_net::{Packet, TpuPacket},
     tandem_producer::scheduler::priority,
-    tandem_types::{Hash, PACKET_BYTES_MAX, Tick, VersionedTransaction},
+    tandem_types::{Hash, MonoTime, PACKET_BYTES_MAX, VersionedTransaction},
 };
 
+#[doc(alias("SigVerifyStage", "ClusterInfoVoteListener"))]
 pub struct TpuStage {
     shared: Shared,
     out: TpuOut,
     ports: Vec<(Port, Rx<TpuPacket>)>,
     votes: Rx<Packet>,
-    seen: Seen,
+    seen: Deduper,
     verifiers: ThreadPool,
 }
 
@@ -55,7 +56,7 @@ impl TpuStage {
         votes: Rx<Packet>,
     ) -> Result<Self, ThreadPoolBuildError> {
         let (verifiers, ports) = (verifiers(shared.threads.sigverify)?, vec![(Port::Tpu, transactions)]);
-        Ok(Self { verifiers, shared, out, ports, votes, seen: Seen::new(SEEN_MAX) })
+        Ok(Self { verifiers, shared, out, ports, votes, seen: Deduper::new(SEEN_MAX) })
     }
 
     /// Makes the stage read the forwards port and the pair's relay too.
@@ -71,7 +72,7 @@ impl TpuStage {
             return false;
         }
         let fresh: Vec<&TpuPacket> = packets.iter().filter(|packet| self.seen.is_new(&packet.bytes)).collect();
-        let Shared { leading, views, relay, .. } = &self.shared;
+        let Shared { leading, node_state, relay, .. } = &self.shared;
         let is_staked = |packet: &TpuPacket| packet.is_staked && *port != Port::Forwards;
         let (forwards, floor) = (leading.forwards_to_leaders(), leading.priority_floor.load(Relaxed));
         let too_cheap = AtomicUsize::new(0);
@@ -86,8 +87,9 @@ impl TpuStage {
             verified.iter().flatten().for_each(|verified| read_ahead(bank, &verified.transaction));
             verified
         };
-        let verified: Vec<_> = self.verifiers.install(|| fresh.par_chunks(TOGETHER).flat_map_iter(verify).collect());
-        let is_for_owner = *port != Port::Relay && views.vote_account.is_some() && !leading.is_owner();
+        let verified: Vec<_> =
+            self.verifiers.install(|| fresh.par_chunks(VERIFY_BATCH_SIZE).flat_map_iter(verify).collect());
+        let is_for_owner = *port != Port::Relay && node_state.vote_account.is_some() && !leading.is_owner();
         let is_for_bam = leading.bam_tpu().is_some();
         for (packet, _) in fresh.iter().zip(&verified).filter(|(_, it)| it.as_ref().is_some_and(|it| !it.is_vote)) {
             if is_for_owner {
@@ -100,9 +102,9 @@ impl TpuStage {
             }
         }
         let (verified, too_cheap) = (Vec::from_iter(verified.into_iter().flatten()), too_cheap.into_inner());
-        views.counters.add("tpu_below_priority_floor", too_cheap as u64);
+        node_state.counters.add("tpu_below_priority_floor", too_cheap as u64);
         self.count("tpu", packets.len(), fresh.len(), verified.len() + too_cheap);
-        self.hand_on(bank, verified);
+        self.dispatch(bank, verified);
         true
     }
 
@@ -112,24 +114,24 @@ impl TpuStage {
         let bytes = fresh.iter().map(|packet| &packet.bytes[..]).filter(|bytes| bytes.len() <= PACKET_BYTES_MAX);
         let bytes: Vec<&[u8]> = bytes.collect();
         let verify = |bytes: &[&[u8]]| verify_each(bytes, |_, transaction| is_simple_vote(transaction));
-        let verified: Vec<_> = bytes.par_chunks(TOGETHER).flat_map_iter(verify).flatten().collect();
+        let verified: Vec<_> = bytes.par_chunks(VERIFY_BATCH_SIZE).flat_map_iter(verify).flatten().collect();
         self.count("vote_port", packets.len(), fresh.len(), verified.len());
-        self.hand_on(bank, verified);
+        self.dispatch(bank, verified);
         !packets.is_empty()
     }
 
-    fn hand_on(&self, bank: &Bank, verified: Vec<VerifiedTransaction>) {
-        let views = &self.shared.views;
+    fn dispatch(&self, bank: &Bank, verified: Vec<VerifiedTransaction>) {
+        let node_state = &self.shared.node_state;
         let votes = verified.iter().filter(|verified| verified.is_vote);
         let seen: Vec<_> = votes
             .filter_map(|vote| {
                 let seen = seen_vote(bank, &vote.transaction)?;
-                note_own_vote(views, &self.out.role, &seen, &vote.transaction);
-                views.votes.tell(&vote.transaction);
+                note_own_vote(node_state, &self.out.role, &seen, &vote.transaction);
+                node_state.votes.notify(&vote.transaction);
                 Some(seen)
             })
             .collect();
-        views.saw_votes(self.shared.clock.now(), bank, &seen);
+        node_state.saw_votes(self.shared.clock.now(), bank, &seen);
         if !seen.is_empty() {
             self.out.votes.offer(ChainInput::SeenVotes(seen));
         }
@@ -139,7 +141,7 @@ impl TpuStage {
     }
 
     fn count(&self, port: &'static str, received: usize, fresh: usize, verified: usize) {
-        let counters = &self.shared.views.counters;
+        let counters = &self.shared.node_state.counters;
         let (all, repeated, refused) = match port {
             "tpu" => ("tpu_received", "tpu_repeated", "tpu_refused"),
             _vote_port => ("vote_port_received", "vote_port_repeated", "vote_port_refused"),
@@ -151,9 +153,9 @@ impl TpuStage {
 }
 
 impl Stage for TpuStage {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         self.seen.age(now);
-        let bank = self.shared.views.chain.load().processed.clone();
+        let bank = self.shared.node_state.chain.load().processed.clone();
         // Votes come first, and the producer's link always has room for them.
         let mut is_busy = self.take_votes(&bank);
         if self.out.transactions.fill_percent() >= PRODUCER_FILL_PERCENT_MAX {
@@ -169,13 +171,13 @@ impl Stage for TpuStage {
 /// Starts the threads that verify transactions. Their priority is low, so that a flood cannot slow down blocks.
 pub fn verifiers(threads: usize) -> Result<ThreadPool, ThreadPoolBuildError> {
     let builder = ThreadPoolBuilder::new().num_threads(threads).thread_name(|number| format!("door-{number}"));
-    builder.start_handler(|_| step_back(NICENESS, "a sigverify thread")).build()
+    builder.start_handler(|_| lower_priority(NICENESS, "a sigverify thread")).build()
 }
 
 /// Returns the priority that the scheduler would give a transaction, or 0 if `bank` cannot prepare it.
 pub fn priority_of(bank: &Bank, transaction: VersionedTransaction) -> u64 {
     let prepared = bank.prepare_hashed(transaction, Hash::default()).ok();
-    prepared.and_then(|tx| bank.packing_figures(&tx)).map_or(0, |figures| priority(figures.reward, figures.cost))
+    prepared.and_then(|tx| bank.cost_estimate(&tx)).map_or(0, |metrics| priority(metrics.reward, metrics.cost))
 }
 
 /// Reads the payer and the lookup tables into the read cache, so that the producer does not wait for the disk.
@@ -188,7 +190,7 @@ fn read_ahead(bank: &Bank, transaction: &VersionedTransaction) {
 }
 
 /// Parses and verifies one serialized transaction. Returns `None` if it is malformed or wrongly signed.
-pub fn open_transaction(bytes: &[u8]) -> Option<VerifiedTransaction> {
+pub fn verify_transaction(bytes: &[u8]) -> Option<VerifiedTransaction> {
     verify_each(&[bytes], |_, _| true).pop().flatten()
 }
 
@@ -203,7 +205,7 @@ pub fn verify_each(
         is_wanted(at, &transaction).then_some(((at, size), transaction))
     };
     let (places, sound): (Vec<_>, Vec<_>) = packets.iter().enumerate().filter_map(read).unzip();
-    let (message_hashes, mut verified) = (verify_together(&sound), Vec::from_iter(packets.iter().map(|_| None)));
+    let (message_hashes, mut verified) = (verify_transactions(&sound), Vec::from_iter(packets.iter().map(|_| None)));
     for ((transaction, (at, bytes)), message_hash) in sound.into_iter().zip(places).zip(message_hashes) {
         let is_vote = is_simple_vote(&transaction);
         verified[at] =
@@ -224,26 +226,26 @@ pub fn is_simple_vote(transaction: &VersionedTransaction) -> bool {
 
 /// A bounded packet deduper with a secret hash key. It forgets its older half when the newer one is full or old,
 /// because a client resends a transaction that was lost to a full queue or an abandoned block.
-struct Seen {
+struct Deduper {
     hasher: RandomState,
     newer: HashSet<u64>,
     older: HashSet<u64>,
     half: usize,
-    aged_at: Tick,
+    aged_at: MonoTime,
 }
 
-impl Seen {
+impl Deduper {
     fn new(capacity: usize) -> Self {
         Self {
             hasher: RandomState::new(),
             newer: HashSet::new(),
             older: HashSet::new(),
             half: capacity / 2,
-            aged_at: Tick::ZERO,
+            aged_at: MonoTime::ZERO,
         }
     }
 
-    fn age(&mut self, now: Tick) {
+    fn age(&mut self, now: MonoTime) {
         let age = now.since(self.aged_at);
         if age >= SEEN_FOR / 2 {
             let newer = std::mem::take(&mut self.newer);

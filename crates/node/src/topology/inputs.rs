@@ -1,7 +1,7 @@
 //! The messages that links carry, with one enum for each receiving stage.
 
 use {
-    crate::stages::replay::snapshots::Due,
+    crate::stages::replay::snapshots::SnapshotKind,
     std::sync::Arc,
     tandem_accounts::StoreError,
     tandem_admin::RoleRequest,
@@ -9,12 +9,12 @@ use {
     tandem_block_engine::bam::{Refusal, Reply},
     tandem_bls::AggregateSignature,
     tandem_entry::Footer,
-    tandem_failover::orders::{FailoverInput, Prepared},
+    tandem_failover::orders::{FailoverInput, PreparedHistory},
     tandem_gossip::Publication,
     tandem_identity::Permit,
     tandem_shred::Shred,
-    tandem_tower_storage::{LeaderSlotClaim, PromisedAt},
-    tandem_types::{BlockKey, Pubkey, Slot, Tick, VersionedTransaction},
+    tandem_tower_storage::{LeaderSlotClaim, RecordPosition},
+    tandem_types::{BlockKey, MonoTime, Pubkey, Slot, VersionedTransaction},
     tandem_votor::{Block, Certificate},
     tandem_wire::contact_info::ContactInfo,
 };
@@ -39,14 +39,14 @@ pub enum ShredInput {
     Own {
         slot: Slot,
         /// The position of the leader slot's claim in the vote store.
-        at: PromisedAt,
+        at: RecordPosition,
         data: Vec<Shred>,
         code: Vec<Shred>,
     },
     /// Replay has frozen this block, and the blockstore should store its bank hash.
     Frozen {
         key: BlockKey,
-        at: Tick,
+        at: MonoTime,
     },
     Root(Slot),
     Dead(Slot),
@@ -100,7 +100,7 @@ pub enum ReplayInput {
         block: Block,
         shreds: Vec<Shred>,
     },
-    Disagreed(Disagreed),
+    Disagreed(DivergentBlock),
     /// This Alpenglow block is finalized but dead here. The blockstore has all of it, and its parent is frozen.
     FinalizedDead(Block),
     /// This Alpenglow block is finalized, and its id covers a shred that cannot be parsed.
@@ -109,7 +109,7 @@ pub enum ReplayInput {
 
 /// An Alpenglow block that the cluster has accepted, but that is still dead here after being fetched again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Disagreed {
+pub struct DivergentBlock {
     pub block: Block,
     /// The block is finalized and is not fetched any more. Otherwise only replay knows whether to give up.
     pub is_last: bool,
@@ -119,7 +119,7 @@ pub struct Disagreed {
 pub enum ChainInput {
     Frozen {
         bank: Arc<Bank>,
-        at: Tick,
+        at: MonoTime,
     },
     /// Verified Tower votes from gossip or the TPU, as vote account and voted block.
     SeenVotes(Vec<(Pubkey, BlockKey)>),
@@ -137,7 +137,7 @@ pub enum ChainInput {
 /// News of blocks for the Votor stage, which votes under Alpenglow.
 pub enum VotorInput {
     /// Replay has frozen this block. The parent is included because a rooted bank no longer has it.
-    Frozen { block: Block, parent: Block, at: Tick },
+    Frozen { block: Block, parent: Block, at: MonoTime },
     /// The next `Frozen` is of this finalized block, which breaks a rule of form and must not get our Notarize.
     Malformed { block: Block, parent: Block },
     /// Repair has all shreds of this block, which replay may never execute.
@@ -207,7 +207,7 @@ pub enum Destination {
 }
 
 /// Holds what the block engine stage gives to the producer. A number is the generation of its supplier.
-pub enum Supplied {
+pub enum SupplierInput {
     /// The supplier has changed.
     Change,
     /// Holds the one to five distinct transactions of a bundle, in their order.
@@ -238,7 +238,7 @@ pub enum RoleInput {
     /// The vote store has granted our claim, and returns the tower and watermark to adopt.
     Claimed(Box<tandem_tower_storage::Claim>),
     /// The Tower or Votor stage has checked the earlier votes that it is to adopt.
-    Prepared(Prepared),
+    Prepared(PreparedHistory),
     /// The producer has no slot in production and starts none.
     ProducerHalted,
     SeenElsewhere {
@@ -250,7 +250,7 @@ pub enum RoleInput {
 }
 
 /// A request to write a snapshot of a root. While it exists, the accounts store reclaims no space.
-pub struct SnapshotOrder {
+pub struct SnapshotRequest {
     pub root: RootView,
-    pub due: Due,
+    pub due: SnapshotKind,
 }

@@ -5,26 +5,28 @@ use {
     crate::config::Config,
     std::{path::PathBuf, time::Duration},
     tandem_bank::Bank,
-    tandem_bootstrap::{Fetch, Here, Listening, Network, Observer, Server, Survey, Wanted, fetch, survey},
+    tandem_bootstrap::{
+        ArchiveNeed, FetchOptions, GossipSpy, LocalNode, Network, Observer, Server, Survey, fetch, survey,
+    },
     tandem_chain::{DiskError, DiskWriter},
     tandem_env::{
         disk_remedy,
         exit::{Failure, Status},
     },
-    tandem_genesis::{ARCHIVE_FILE, Beginning, Genesis},
-    tandem_ledger::{Ledger, LedgerError, LedgerReader, Limit, Options},
+    tandem_genesis::{ARCHIVE_FILE, Genesis, NewClusterMarker},
+    tandem_ledger::{Blockstore, BlockstoreError, BlockstoreReader, Limit, Options},
     tandem_role::joining::Cluster,
     tandem_types::Slot,
     tokio::runtime::Runtime,
 };
 
 /// Locks and opens the blockstore, which keeps at most `files_open_max` slot files open.
-pub fn open_ledger(config: &Config, files_open_max: usize) -> Result<(Ledger, LedgerReader), Failure> {
+pub fn open_blockstore(config: &Config, files_open_max: usize) -> Result<(Blockstore, BlockstoreReader), Failure> {
     let limit = config.ledger_shreds_max.map(|shreds_max| Limit { shreds_max, slots_min: SLOTS_KEPT_MIN });
     let options = Options { recent_bytes_max: 16 << 20, code_bytes_max: 32 << 20, files_open_max, limit };
-    Ledger::open(&config.ledger, options).map_err(|error| {
+    Blockstore::open(&config.ledger, options).map_err(|error| {
         let remedy = match &error {
-            LedgerError::Io { source, .. } => disk_remedy(source).trim_start_matches("; "),
+            BlockstoreError::Io { source, .. } => disk_remedy(source).trim_start_matches("; "),
             _other => "",
         };
         let failure = Failure::caused(Status::Failed, &error);
@@ -51,12 +53,12 @@ pub fn open_history(config: &Config, root: &Bank) -> Result<Option<DiskWriter>, 
 /// archives that came in several pieces.
 pub fn fetch_missing(
     config: &Config,
-    ledger: &LedgerReader,
-    (wanted, kept, observer): (Wanted, Option<(Slot, Duration)>, &dyn Observer),
-    (store, listening): (&Store, &Listening),
+    ledger: &BlockstoreReader,
+    (wanted, kept, observer): (ArchiveNeed, Option<(Slot, Duration)>, &dyn Observer),
+    (store, listening): (&Store, &GossipSpy),
     runtime: &Runtime,
 ) -> Result<Vec<PathBuf>, Failure> {
-    let here = Here {
+    let here = LocalNode {
         folder: &config.ledger,
         ledger,
         snapshots: config.snapshots.as_deref(),
@@ -68,10 +70,11 @@ pub fn fetch_missing(
     };
     let here_now = Genesis::load(&config.ledger).ok().map(|genesis| genesis.hash);
     let pair = pair::others(config, store, config.expected_genesis_hash.or(here_now));
-    let local_age_max = if wanted == Wanted::Increment { catch_up_slots(config) } else { config.fetch.local_age_max };
+    let local_age_max =
+        if wanted == ArchiveNeed::Increment { catch_up_slots(config) } else { config.fetch.local_age_max };
     fetch(
         &here,
-        &Fetch { local_age_max, ..config.fetch.clone() },
+        &FetchOptions { local_age_max, ..config.fetch.clone() },
         (&bootstrap_network(config, pair), listening),
         runtime,
     )
@@ -83,11 +86,11 @@ pub fn catch_up_slots(config: &Config) -> u64 {
 }
 
 /// Asks gossip what the cluster's nodes offer, for `patience` at most. Writes nothing to disk.
-pub fn survey_cluster(config: &Config, patience: Duration) -> Result<Survey, Failure> {
+pub fn survey_cluster(config: &Config, timeout: Duration) -> Result<Survey, Failure> {
     if config.portable_crypto {
         tandem_types::use_portable_crypto();
     }
-    survey(&bootstrap_network(config, Vec::new()), &config.fetch, patience, &runtime::start()?)
+    survey(&bootstrap_network(config, Vec::new()), &config.fetch, timeout, &runtime::start()?)
 }
 
 /// Describes how a node that is not in gossip under its own identity reaches the cluster.
@@ -105,7 +108,7 @@ pub fn bootstrap_network(config: &Config, pair: Vec<Server>) -> Network {
 }
 
 /// Loads the genesis from the ledger folder. Fails if it is not the expected one, or not that of the stored blocks.
-pub fn load_genesis(config: &Config, ledger: &LedgerReader) -> Result<Genesis, Failure> {
+pub fn load_genesis(config: &Config, ledger: &BlockstoreReader) -> Result<Genesis, Failure> {
     let genesis = Genesis::load(&config.ledger).map_err(|error| Failure::caused(Status::Failed, &error))?;
     let genesis = Genesis { features: config.features.clone(), ..genesis };
     if let Some(expected) = &config.expected_genesis_hash
@@ -118,7 +121,7 @@ pub fn load_genesis(config: &Config, ledger: &LedgerReader) -> Result<Genesis, F
         ))
         .remedy("give the ledger folder the cluster's genesis.bin, or correct --expected-genesis-hash"));
     }
-    stay_with(config, ledger, &genesis)?;
+    pin_genesis(config, ledger, &genesis)?;
     // The operator may have copied only genesis.bin, but nodes that join through this one fetch the archive.
     if !config.ledger.join(ARCHIVE_FILE).exists()
         && let Err(error) = genesis.write(&config.ledger)
@@ -130,24 +133,28 @@ pub fn load_genesis(config: &Config, ledger: &LedgerReader) -> Result<Genesis, F
 
 /// Returns whether the operator has set this node to join, bootstrap or restart its cluster. The new-cluster marker
 /// lasts until the node votes, or has a root or an entrypoint. `restarted` is the slot of a cluster restart.
-pub fn said_of_cluster(config: &Config, root: Slot, restarted: Option<Slot>) -> Result<(Cluster, Beginning), Failure> {
-    let mut beginning = Beginning::read(&config.ledger);
+pub fn cluster_start(
+    config: &Config,
+    root: Slot,
+    restarted: Option<Slot>,
+) -> Result<(Cluster, NewClusterMarker), Failure> {
+    let mut new_cluster_marker = NewClusterMarker::read(&config.ledger);
     let is_joined = !config.network.entrypoints.is_empty();
     if is_joined || root > 0 {
-        beginning.end().map_err(|error| Failure::caused(Status::Failed, &error))?;
+        new_cluster_marker.end().map_err(|error| Failure::caused(Status::Failed, &error))?;
     }
-    let cluster = match (restarted, is_joined, beginning.is_said()) {
+    let cluster = match (restarted, is_joined, new_cluster_marker.is_present()) {
         (Some(slot), ..) => Cluster::Restarted(slot),
         (None, true, _) => Cluster::Joined,
         (None, false, true) => Cluster::Begun,
         (None, false, false) => Cluster::Unsaid,
     };
-    Ok((cluster, beginning))
+    Ok((cluster, new_cluster_marker))
 }
 
 /// Ties the ledger folder to one genesis hash, since another genesis would invalidate its blocks and its record of our
 /// own slots. The genesis may still be replaced while the blockstore is empty.
-fn stay_with(config: &Config, ledger: &LedgerReader, genesis: &Genesis) -> Result<(), Failure> {
+fn pin_genesis(config: &Config, ledger: &BlockstoreReader, genesis: &Genesis) -> Result<(), Failure> {
     let path = config.ledger.join(GENESIS_HASH_FILE);
     let failure = |doing: &str, error: std::io::Error| {
         Failure::failed(format!("{doing} {}: {error}", path.display()))

@@ -2,7 +2,7 @@
 
 use {
     super::sockets::Ports,
-    crate::config::{Config, Public},
+    crate::config::{Config, PublicAddresses},
     std::net::IpAddr,
     tandem_env::{exit::Failure, unix_nanos},
     tandem_net::ip_echo,
@@ -29,7 +29,7 @@ pub fn own(config: &Config, ports: &Ports, pubkey: Pubkey, shred_version: u16) -
         (SocketTag::TpuForwardsQuic, ports.tpu_forwards_quic.local_addr()),
         (SocketTag::TpuVote, ports.tpu_vote.local_addr()),
     ];
-    sockets.extend(ports.ballots.iter().map(|votes| (SocketTag::Alpenglow, votes.port.local_addr())));
+    sockets.extend(ports.votor.iter().map(|votes| (SocketTag::Alpenglow, votes.port.local_addr())));
     if let Some(rpc) = config.network.rpc.filter(|_| config.network.announce_rpc) {
         sockets.push((SocketTag::Rpc, rpc));
         sockets.extend(config.network.websocket_port().map(|port| (SocketTag::RpcPubsub, (rpc.ip(), port).into())));
@@ -39,7 +39,7 @@ pub fn own(config: &Config, ports: &Ports, pubkey: Pubkey, shred_version: u16) -
         None => ask_entrypoints(config)?,
     };
     sockets.iter_mut().for_each(|(_, address)| address.set_ip(announce));
-    let Public { rpc, tpu, tpu_forwards, tvu } = config.network.public;
+    let PublicAddresses { rpc, tpu, tpu_forwards, tvu } = config.network.public;
     let public = [
         (SocketTag::Rpc, rpc),
         (SocketTag::RpcPubsub, rpc.filter(|_| !config.network.minimal_rpc_api)),

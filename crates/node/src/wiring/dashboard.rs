@@ -28,9 +28,9 @@ use {
         task::{Context, Poll},
         time::Duration,
     },
-    tandem_admin::{desk::Desk, pair::PairView, startup::Startup},
+    tandem_admin::{desk::StoreInspector, pair::PairView, startup::Startup},
     tandem_env::exit::Failure,
-    tandem_views::Views,
+    tandem_views::NodeState,
     tokio::{net::TcpListener, runtime::Runtime, sync::Mutex, task::spawn_blocking, time::timeout},
 };
 
@@ -51,22 +51,24 @@ impl Content {
     pub fn record_epoch(
         &self,
         config: &Config,
-        views: &Arc<Views>,
+        node_state: &Arc<NodeState>,
         store: &Store,
-        desk: Option<Arc<Desk>>,
+        inspector: Option<Arc<StoreInspector>>,
         runtime: &Runtime,
     ) {
-        if config.network.dashboard.is_none() && desk.is_none() {
+        if config.network.dashboard.is_none() && inspector.is_none() {
             return;
         }
-        let (views, store, sampler) = (Arc::downgrade(views), store.clone(), Arc::new(Sampler::default()));
-        if let Some(desk) = &desk {
-            runtime.spawn(terms::TermReporter::new(desk.clone(), sampler.clone(), &config.ledger).run(views.clone()));
+        let (node_state, store, sampler) = (Arc::downgrade(node_state), store.clone(), Arc::new(Sampler::default()));
+        if let Some(inspector) = &inspector {
+            runtime.spawn(
+                terms::TermReporter::new(inspector.clone(), sampler.clone(), &config.ledger).run(node_state.clone()),
+            );
         }
-        let view = EpochView::new(views.clone(), sampler.clone(), config.ledger.clone(), desk);
+        let view = EpochView::new(node_state.clone(), sampler.clone(), config.ledger.clone(), inspector);
         self.epoch.get_or_init(|| Arc::new(Mutex::new(view)));
         runtime.spawn(async move {
-            while views.upgrade().map(|views| sampler.sample(&views, &store)).is_some() {
+            while node_state.upgrade().map(|node_state| sampler.sample(&node_state, &store)).is_some() {
                 tokio::time::sleep(POLL_EVERY).await;
             }
         });
@@ -117,7 +119,7 @@ async fn answer<B>(request: &Request<B>, content: &Content, bound: IpAddr) -> Re
     match (request.uri().path(), content.pair.get().cloned()) {
         ("/", _) => text(StatusCode::OK, "text/html; charset=utf-8", PAGE),
         ("/pair.json", None) => text(StatusCode::SERVICE_UNAVAILABLE, "application/json", content.startup.to_json()),
-        ("/pair.json", Some(pair)) => match spawn_blocking(move || pair.look().to_json()).await {
+        ("/pair.json", Some(pair)) => match spawn_blocking(move || pair.report().to_json()).await {
             Ok(report) => text(StatusCode::OK, "application/json", report),
             Err(_) => text(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", "no report\n"),
         },

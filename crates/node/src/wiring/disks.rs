@@ -13,14 +13,14 @@ use {
     tandem_admin::disks::{DiskUsage, ETCD, Folders, LEFTOVER_REMEDY, Leftover, Trend},
     tandem_env::{
         exit::Failure,
-        machine::{Space, disk_space, format_size},
+        machine::{DiskSpace, disk_space, format_size},
     },
     tandem_etcd::EtcdKv,
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
 /// Starts the thread, which ends after the node state is dropped.
-pub fn watch(config: &Config, store: &Store, views: &Arc<Views>) -> Result<(), Failure> {
+pub fn watch(config: &Config, store: &Store, node_state: &Arc<NodeState>) -> Result<(), Failure> {
     let folders = Folders {
         ledger: config.ledger.clone(),
         accounts: config.accounts.clone(),
@@ -37,12 +37,12 @@ pub fn watch(config: &Config, store: &Store, views: &Arc<Views>) -> Result<(), F
         Store::Etcd { kv, .. } => Some(kv.clone()),
         Store::File(_) => None,
     };
-    let views = Arc::downgrade(views);
-    let spawned = thread::Builder::new().name("disks".into()).spawn(move || run(&folders, etcd.as_ref(), &views));
+    let node_state = Arc::downgrade(node_state);
+    let spawned = thread::Builder::new().name("disks".into()).spawn(move || run(&folders, etcd.as_ref(), &node_state));
     spawned.map(drop).map_err(|error| Failure::failed(format!("starting the thread that measures the disks: {error}")))
 }
 
-fn run(folders: &Folders, etcd: Option<&EtcdKv>, views: &Weak<Views>) {
+fn run(folders: &Folders, etcd: Option<&EtcdKv>, node_state: &Weak<NodeState>) {
     for Leftover { path, bytes } in folders.agave_leftovers() {
         let (path, size) = (path.display(), format_size(bytes));
         tracing::info!("{path} is agave's, and takes {size}; {LEFTOVER_REMEDY}");
@@ -60,9 +60,9 @@ fn run(folders: &Folders, etcd: Option<&EtcdKv>, views: &Weak<Views>) {
             let seconds = Some(started.elapsed()).filter(|time| *time >= MEASURE_EVERY).map(|time| time.as_secs());
             ledger.written_bytes_per_day = written.zip(seconds).map(|(bytes, seconds)| bytes / seconds * 86_400);
         }
-        let Some(views) = views.upgrade() else { return };
-        views.figures.disks.store(Arc::new(disks));
-        drop(views);
+        let Some(node_state) = node_state.upgrade() else { return };
+        node_state.metrics.disks.store(Arc::new(disks));
+        drop(node_state);
         thread::sleep(MEASURE_EVERY);
     }
 }
@@ -73,13 +73,13 @@ fn written_bytes() -> Option<u64> {
     counters.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok())
 }
 
-fn measure(folders: &Folders, etcd: Option<&EtcdKv>) -> Vec<(String, String, Space)> {
+fn measure(folders: &Folders, etcd: Option<&EtcdKv>) -> Vec<(String, String, DiskSpace)> {
     let disks = folders.named().into_iter().filter_map(|(name, folder)| {
         Some((name, path::absolute(folder).ok()?.display().to_string(), disk_space(folder).ok()?))
     });
     let quota = etcd.and_then(EtcdKv::quota_usage).map(|usage| {
         let free_bytes = usage.quota_bytes.saturating_sub(usage.used_bytes);
-        (ETCD.to_owned(), usage.endpoint, Space { size_bytes: usage.quota_bytes, free_bytes })
+        (ETCD.to_owned(), usage.endpoint, DiskSpace { size_bytes: usage.quota_bytes, free_bytes })
     });
     disks.chain(quota).collect()
 }

@@ -4,14 +4,14 @@ use {
     super::store::Store,
     crate::{
         config::Config,
-        stages::role::{Meet, Met},
+        stages::role::{SharedStore, WatchIdentity},
         topology::RoleInput,
     },
     std::sync::Arc,
-    tandem_admin::desk::Whose,
-    tandem_env::{Waits, exit::Failure},
+    tandem_admin::desk::SharedIdentity,
+    tandem_env::{BlockingSender, exit::Failure},
     tandem_fence::Keys,
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_role::auto::AutoConfig,
     tandem_types::{Hash, InstanceId, Keypair, Pubkey, Signer},
     zeroize::Zeroizing,
@@ -19,13 +19,13 @@ use {
 
 /// Puts the identity's keypair into the keyring for `--failover auto`, since no operator supplies it at the takeover.
 /// Fails if it is missing. Holding the keypair does not permit signing.
-pub fn take_key(config: &Config, identity: Option<Pubkey>, vault: &Vault) -> Result<(), Failure> {
+pub fn take_key(config: &Config, identity: Option<Pubkey>, keyring: &Keyring) -> Result<(), Failure> {
     if config.auto.is_none() {
         return Ok(());
     }
     // If the vote account does not exist yet, the check runs once it names an identity.
     let Some(identity) = identity else { return Ok(()) };
-    if vault.identity() == Some(identity) {
+    if keyring.identity() == Some(identity) {
         return Ok(());
     }
     let Some(key) = config.keys.authorized_voters.iter().find(|key| key.pubkey() == identity) else {
@@ -35,39 +35,39 @@ pub fn take_key(config: &Config, identity: Option<Pubkey>, vault: &Vault) -> Res
         .remedy("name that keypair file with --authorized-voter, or leave --failover auto out"));
     };
     let copy = Keypair::try_from(&Zeroizing::new(key.to_bytes())[..]);
-    vault.hold_identity(copy.map_err(|error| Failure::failed(format!("copying a keypair: {error}")))?);
+    keyring.hold_identity(copy.map_err(|error| Failure::failed(format!("copying a keypair: {error}")))?);
     Ok(())
 }
 
 /// Returns the callback that sets up the etcd watch and the keypair whenever the pair's identity is learned or changes.
-pub fn meeting(
+pub fn identity_watcher(
     config: &Config,
     store: &Store,
     genesis_hash: Hash,
     instance: InstanceId,
-    (vault, whose): (Arc<Vault>, Whose),
-    role: Waits<RoleInput>,
-) -> Meet {
+    (keyring, pair_identity): (Arc<Keyring>, SharedIdentity),
+    role: BlockingSender<RoleInput>,
+) -> WatchIdentity {
     let (host, auto) = (config.roles.host.clone(), config.auto);
     let store = store.clone();
     let own = config.keys.identity.pubkey();
     Box::new(move |identity| {
-        if identity == own && vault.standby() == own && vault.identity() != Some(own) {
+        if identity == own && keyring.standby() == own && keyring.identity() != Some(own) {
             tracing::error!(
                 "the vote account now names this node's --identity {own}, but the node started as a secondary: run \
                  `validator set-identity` with that keypair, or restart it"
             );
         }
-        whose.store(Some(Arc::new(identity)));
+        pair_identity.store(Some(Arc::new(identity)));
         store.watch(&genesis_hash, &identity, role.clone())?;
-        if auto.is_some() && !vault.take_up_identity(&identity) {
+        if auto.is_some() && !keyring.select_identity(&identity) {
             tracing::error!(
                 "--failover auto, but the keypair of identity {identity} is not on this machine: it cannot promote itself; name that \
                  keypair file with --authorized-voter"
             );
         }
         let Store::Etcd { kv, .. } = &store else { return Ok(None) };
-        Ok(Some(Met {
+        Ok(Some(SharedStore {
             kv: kv.clone(),
             keys: Keys::new(&genesis_hash, &identity),
             instance,

@@ -6,7 +6,7 @@ use {
     tandem_admin::reload::SetFeatures,
     tandem_bank::{Bank, BindError, feature_settings},
     tandem_types::FeatureSettings,
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
 /// Refuses bound rules for a voter under Tower BFT, where no footer shows a wrong binding before the vote.
@@ -16,9 +16,9 @@ pub fn check(config: &Config, root: &Bank, settings: &FeatureSettings) -> Result
 }
 
 /// Returns the function with which the admin socket replaces the settings.
-pub fn setter(config: Arc<Config>, views: Arc<Views>) -> SetFeatures {
+pub fn setter(config: Arc<Config>, node_state: Arc<NodeState>) -> SetFeatures {
     Box::new(move |allowed, bindings| {
-        let tip = views.chain.load().processed.clone();
+        let tip = node_state.chain.load().processed.clone();
         let settings =
             feature_settings(allowed, bindings, config.features.forgotten).map_err(|error| error.to_string())?;
         check(&config, &tip, &settings).map_err(|error| error.to_string())?;

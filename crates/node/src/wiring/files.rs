@@ -5,7 +5,7 @@ use tandem_env::exit::Failure;
 
 /// The number of file descriptors that each part of the node may have open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Shares {
+pub struct FileLimits {
     /// The most slot files that the blockstore keeps open.
     pub ledger: usize,
     pub admin: usize,
@@ -16,7 +16,7 @@ pub struct Shares {
     pub allowed: u64,
 }
 
-impl Shares {
+impl FileLimits {
     /// Returns the connections of JSON-RPC and of gRPC. If files are scarce, gRPC gets a third of those for clients.
     pub fn with_grpc(&self) -> (u32, u32) {
         let taken = RESERVE + (self.ledger + self.admin + self.echo) as u64 + 2 * u64::from(self.rpc);
@@ -26,7 +26,7 @@ impl Shares {
 }
 
 /// Raises the open-file limit to the hard limit and divides it. Fails if it is too low for a validator.
-pub fn make_room() -> Result<Shares, Failure> {
+pub fn divide_limit() -> Result<FileLimits, Failure> {
     let allowed = raise();
     share(allowed).ok_or_else(|| {
         Failure::refused(format!("this process may have {allowed} files open, and a validator needs {FILES_MIN}"))
@@ -35,8 +35,8 @@ pub fn make_room() -> Result<Shares, Failure> {
 }
 
 /// Logs the shares. It is called once nothing else can refuse the start.
-pub fn tell(shares: &Shares) {
-    let Shares { ledger, admin, echo, rpc, allowed } = shares;
+pub fn log_limits(shares: &FileLimits) {
+    let FileLimits { ledger, admin, echo, rpc, allowed } = shares;
     let told = format!(
         "up to {allowed} open files: {rpc} JSON-RPC and {rpc} WebSocket connections, {admin} of the admin socket, {echo} of ip \
          echo, {ledger} slot files"
@@ -51,7 +51,7 @@ pub fn tell(shares: &Shares) {
 }
 
 /// Returns `None` if the limit is too low for any node.
-fn share(allowed: u64) -> Option<Shares> {
+fn share(allowed: u64) -> Option<FileLimits> {
     if allowed < FILES_MIN {
         return None;
     }
@@ -62,7 +62,7 @@ fn share(allowed: u64) -> Option<Shares> {
     // A full server briefly accepts one extra connection, in order to close it or another one.
     let rest = left - ledger - (admin + 1) - echo - 2;
     let rpc = u32::try_from(rest / 2).unwrap_or(u32::MAX).min(RPC_MAX);
-    Some(Shares { ledger, admin, echo, rpc, allowed })
+    Some(FileLimits { ledger, admin, echo, rpc, allowed })
 }
 
 /// Tries to raise the soft limit of open files to the hard limit, and returns the limit in force.
@@ -99,10 +99,13 @@ mod tests {
     #[test]
     fn connections_never_take_the_reserve() {
         assert_eq!(share(FILES_MIN - 1), None);
-        assert_eq!(share(64), Some(Shares { ledger: 4, admin: 4, echo: 2, rpc: 2, allowed: 64 }));
-        assert_eq!(share(1 << 30), Some(Shares { ledger: 64, admin: 64, echo: 2_048, rpc: 1_000, allowed: 1 << 30 }));
+        assert_eq!(share(64), Some(FileLimits { ledger: 4, admin: 4, echo: 2, rpc: 2, allowed: 64 }));
+        assert_eq!(
+            share(1 << 30),
+            Some(FileLimits { ledger: 64, admin: 64, echo: 2_048, rpc: 1_000, allowed: 1 << 30 })
+        );
         for allowed in RESERVE + OUTSIDE_MIN..8_192 {
-            let Shares { ledger, admin, echo, rpc, .. } = share(allowed).unwrap();
+            let FileLimits { ledger, admin, echo, rpc, .. } = share(allowed).unwrap();
             let all = RESERVE + (ledger + admin + 1 + echo) as u64 + 2 * u64::from(rpc + 1);
             assert!(all <= allowed && rpc >= 2, "{all} of {allowed}");
         }

@@ -13,7 +13,7 @@ use {
     tandem_admin::status::NodeStatus,
     tandem_env::exit::Failure,
     tandem_grpc::{Availability, Context, Log, Server},
-    tandem_views::Views,
+    tandem_views::NodeState,
     tokio::{net::TcpListener, runtime::Runtime, time::timeout},
     tokio_rustls::{
         TlsAcceptor,
@@ -26,16 +26,21 @@ use {
 };
 
 /// Serves `log` until the returned runtime stops.
-pub fn start(config: &Grpc, log: Arc<Log>, connections_max: usize, views: &Arc<Views>) -> Result<Runtime, Failure> {
+pub fn start(
+    config: &Grpc,
+    log: Arc<Log>,
+    connections_max: usize,
+    node_state: &Arc<NodeState>,
+) -> Result<Runtime, Failure> {
     let (address, tls, runtime) = (config.address, config.tls_acceptor()?, runtime::start_for_subscribers()?);
     let listener = runtime.block_on(TcpListener::bind(address)).map_err(|error| {
         Failure::failed(format!("cannot listen on {address} for gRPC: {error}"))
             .remedy("choose another --grpc-port or --grpc-bind-address")
     })?;
-    let (status, counted, has_caught_up) = (views.status.clone(), views.clone(), AtomicBool::new(false));
+    let (status, counted, has_caught_up) = (node_state.status.clone(), node_state.clone(), AtomicBool::new(false));
     let context = Context {
         log,
-        chain: views.chain.clone(),
+        chain: node_state.chain.clone(),
         availability: Box::new(move || availability(&status.load(), &has_caught_up)),
         count: Box::new(move |name| counted.counters.add(name, 1)),
     };

@@ -13,16 +13,16 @@ use {
         exit::{Failure, Status},
         write_durably,
     },
-    tandem_failover::{Keeper, When},
-    tandem_tower_storage::Known,
+    tandem_failover::{Durability, LastSeenStorage},
+    tandem_tower_storage::LastSeen,
     tandem_types::Pubkey,
 };
 
 /// Returns the vote store state that earlier runs last saw, and the storage for this run. Fails if the file is damaged.
-pub fn open(ledger: &Path, identity: &Pubkey) -> Result<(Option<Known>, Box<dyn Keeper>), Failure> {
+pub fn open(ledger: &Path, identity: &Pubkey) -> Result<(Option<LastSeen>, Box<dyn LastSeenStorage>), Failure> {
     let path = file_of(ledger, identity);
     let known = match fs::read(&path) {
-        Ok(bytes) => Some(Known::decode(&bytes).map_err(|reason| {
+        Ok(bytes) => Some(LastSeen::decode(&bytes).map_err(|reason| {
             Failure::refused(format!(
                 "{}, which records the last seen state of the vote store, is damaged: {reason}",
                 path.display()
@@ -42,7 +42,7 @@ pub fn open(ledger: &Path, identity: &Pubkey) -> Result<(Option<Known>, Box<dyn 
         .name("memory".into())
         .spawn(move || write(&path, &inbox))
         .map_err(|error| Failure::failed(format!("starting a thread: {error}")))?;
-    Ok((known, Box::new(FileMemory { orders, next: Instant::now() })))
+    Ok((known, Box::new(LastSeenFile { orders, next: Instant::now() })))
 }
 
 /// Returns the path of `seen-<identity>.json` in the ledger folder.
@@ -51,30 +51,30 @@ pub fn file_of(ledger: &Path, identity: &Pubkey) -> PathBuf {
 }
 
 /// A writer of the last seen vote store state. It uses a background thread, so that voting never waits for the disk.
-struct FileMemory {
-    orders: Sender<Order>,
+struct LastSeenFile {
+    orders: Sender<SaveRequest>,
     next: Instant,
 }
 
-struct Order {
-    known: Known,
+struct SaveRequest {
+    known: LastSeen,
     done: Option<Sender<Result<(), DiskError>>>,
 }
 
-impl Keeper for FileMemory {
-    fn keep(&mut self, known: &Known, when: When) -> Result<(), Failure> {
+impl LastSeenStorage for LastSeenFile {
+    fn keep(&mut self, known: &LastSeen, when: Durability) -> Result<(), Failure> {
         let stopped = || Failure::failed("the thread that saves the vote store's last seen state has stopped");
         match when {
-            When::Soon if Instant::now() < self.next => Ok(()),
-            When::Soon => {
+            Durability::Soon if Instant::now() < self.next => Ok(()),
+            Durability::Soon => {
                 self.next = Instant::now() + KEEP_EVERY;
                 // If the thread is busy, a later update replaces this one.
-                let _ = self.orders.try_send(Order { known: known.clone(), done: None });
+                let _ = self.orders.try_send(SaveRequest { known: known.clone(), done: None });
                 Ok(())
             }
-            When::Now => {
+            Durability::Now => {
                 let (done, answer) = bounded(1);
-                self.orders.send(Order { known: known.clone(), done: Some(done) }).map_err(|_| stopped())?;
+                self.orders.send(SaveRequest { known: known.clone(), done: Some(done) }).map_err(|_| stopped())?;
                 let written = answer.recv().map_err(|_| stopped())?;
                 written.map_err(|error| {
                     Failure::caused(Status::Failed, &error)
@@ -85,8 +85,8 @@ impl Keeper for FileMemory {
     }
 }
 
-fn write(path: &Path, inbox: &Receiver<Order>) {
-    for Order { known, done } in inbox {
+fn write(path: &Path, inbox: &Receiver<SaveRequest>) {
+    for SaveRequest { known, done } in inbox {
         let written = write_durably(path, &known.encode());
         match done {
             // The caller may have stopped waiting.
@@ -113,17 +113,18 @@ mod tests {
         let identity = Pubkey::new_from_array([7; 32]);
         let (known, mut memory) = open(folder.path(), &identity).expect("a first run");
         assert_eq!(known, None);
-        let seen = Known { store_id: Some(9), term: Term(3), quarantine: Some("restored".into()), ..Known::default() };
-        memory.keep(&seen, When::Now).expect("kept");
+        let seen =
+            LastSeen { store_id: Some(9), term: Term(3), quarantine: Some("restored".into()), ..LastSeen::default() };
+        memory.keep(&seen, Durability::Now).expect("kept");
         assert_eq!(open(folder.path(), &identity).expect("a second run").0, Some(seen.clone()));
         // One identity's store says nothing about another's.
         let other = Pubkey::new_from_array([8; 32]);
         assert_eq!(open(folder.path(), &other).expect("another identity").0, None);
-        // `When::Soon` saves at most once per interval.
-        let later = Known { revision: 5, ..seen.clone() };
-        memory.keep(&later, When::Soon).expect("taken");
-        memory.keep(&Known { revision: 6, ..seen }, When::Soon).expect("passed over");
-        memory.keep(&later, When::Now).expect("kept");
+        // `Durability::Soon` saves at most once per interval.
+        let later = LastSeen { revision: 5, ..seen.clone() };
+        memory.keep(&later, Durability::Soon).expect("taken");
+        memory.keep(&LastSeen { revision: 6, ..seen }, Durability::Soon).expect("passed over");
+        memory.keep(&later, Durability::Now).expect("kept");
         assert_eq!(open(folder.path(), &identity).expect("a third run").0, Some(later));
     }
 

@@ -1,12 +1,12 @@
 //! Starts the threads that tell people of changes of the health verdict and of the owner.
 
-use {crate::config::Config, std::sync::Arc, tandem_env::exit::Failure, tandem_notify::Node, tandem_views::Views};
+use {crate::config::Config, std::sync::Arc, tandem_env::exit::Failure, tandem_notify::Node, tandem_views::NodeState};
 
 /// Starts the notification threads. Without a receiver, changes of the health verdict are only logged.
-pub fn start(config: &Config, views: &Views) -> Result<(), Failure> {
+pub fn start(config: &Config, node_state: &NodeState) -> Result<(), Failure> {
     let node = Node {
-        status: Arc::downgrade(&views.status),
-        inputs: views.figures.health_inputs.clone(),
+        status: Arc::downgrade(&node_state.status),
+        inputs: node_state.metrics.health_inputs.clone(),
         // The machine's name in the store is `HOSTNAME:LEDGER_PATH`.
         host: config.roles.host.split(':').next().unwrap_or_default().to_owned(),
         sent_file: config.ledger.join("notified.json"),

@@ -114,20 +114,20 @@ pub fn serve(
     (writers, instance): (&Writers, InstanceId),
     runtime: &Runtime,
 ) -> Result<(), Failure> {
-    let views = &shared.views;
+    let node_state = &shared.node_state;
     let Some(Pair { mut kv, tls, vote_account }) = Pair::of(config, store) else { return Ok(()) };
     let listener = runtime.block_on(listen(config))?;
     let port =
         listener.local_addr().map_err(|error| Failure::failed(format!("listening for the pair: {error}")))?.port();
-    let shown = views.contact.load().gossip().map_or(config.network.bind, |gossip| gossip.ip());
+    let shown = node_state.contact.load().gossip().map_or(config.network.bind, |gossip| gossip.ip());
     let address = config.network.pair.unwrap_or(SocketAddr::new(shown, port));
     let archives = Files { ledger: config.ledger.clone(), archives: config.archives.clone() };
-    let relay = views.chain.load().finalized.is_alpenglow().then(|| {
-        let hello = Hello { genesis_hash: views.genesis_hash, vote_account, instance, reads_long_frames: true };
+    let relay = node_state.chain.load().finalized.is_alpenglow().then(|| {
+        let hello = Hello { genesis_hash: node_state.genesis_hash, vote_account, instance, reads_long_frames: true };
         Connections::new(
             RelayLink::new(shared, RelayOut::of(writers), hello),
             tls.clone(),
-            views.figures.health_inputs.clone(),
+            node_state.metrics.health_inputs.clone(),
         )
     });
     runtime.spawn(accept(listener, tls, archives, relay.clone()));
@@ -138,7 +138,7 @@ pub fn serve(
     let record = FilesRecord {
         host,
         address: address.to_string(),
-        genesis_hash: views.genesis_hash.to_string(),
+        genesis_hash: node_state.genesis_hash.to_string(),
         at: wall_clock(),
     };
     let put = Op::Put { key, value: record.encode() };

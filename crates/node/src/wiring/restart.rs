@@ -4,7 +4,7 @@ use {
     crate::config::Config,
     tandem_bank::Bank,
     tandem_env::exit::{Failure, Status},
-    tandem_ledger::{Ledger, LedgerReader},
+    tandem_ledger::{Blockstore, BlockstoreReader},
     tandem_tower_storage::ChainFork,
     tandem_types::Slot,
 };
@@ -71,8 +71,8 @@ pub fn fork_of(root: &Bank, begins_after: Option<Slot>, shred_version: u16) -> C
 
 /// Purges the blocks above the root that have another shred version, because a restarted cluster may reuse their slots.
 pub fn abandon_others(
-    ledger: &mut Ledger,
-    reader: &LedgerReader,
+    blockstore: &mut Blockstore,
+    reader: &BlockstoreReader,
     root: Slot,
     shred_version: u16,
 ) -> Result<(), Failure> {
@@ -86,6 +86,6 @@ pub fn abandon_others(
         "the cluster was restarted: {} older slots are not on its chain, and are purged from the blockstore",
         others.len()
     );
-    let abandoned = others.iter().try_for_each(|slot| ledger.abandon_slot(*slot));
+    let abandoned = others.iter().try_for_each(|slot| blockstore.abandon_slot(*slot));
     abandoned.map_err(|error| Failure::caused(Status::Failed, &error))
 }

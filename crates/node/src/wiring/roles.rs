@@ -11,7 +11,7 @@ use {
     std::time::Duration,
     tandem_bank::Bank,
     tandem_env::exit::Failure,
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_role::config as role_config,
     tandem_types::{Keypair, Pubkey, Signer},
     zeroize::Zeroizing,
@@ -52,26 +52,26 @@ pub fn role_of(config: &Config, genesis: &Bank) -> Role {
 /// Builds the keyring. With etcd, a primary starts under a throwaway key so that two machines never gossip as one
 /// identity. With a file store it uses its identity at once, like agave. Turbine would otherwise lose the shreds whose
 /// tree is rooted at that stake, and a new cluster would depend on repair.
-pub fn vault_of(config: &Config, role: Role) -> Result<Vault, Failure> {
+pub fn keyring_of(config: &Config, role: Role) -> Result<Keyring, Failure> {
     let copy = |key: &Keypair| {
         Keypair::try_from(&Zeroizing::new(key.to_bytes())[..])
             .map_err(|error| Failure::failed(format!("copying a keypair: {error}")))
     };
-    let vault = match role.configured {
+    let keyring = match role.configured {
         role_config::ConfiguredRole::Primary => {
-            let vault = Vault::new(Keypair::new());
-            let identity = vault.hold_identity(copy(&config.keys.identity)?);
+            let keyring = Keyring::new(Keypair::new());
+            let identity = keyring.hold_identity(copy(&config.keys.identity)?);
             if let TowerStorage::File { .. } = config.tower_storage {
-                vault.speak_as_identity(&identity).map_err(Failure::refused)?;
+                keyring.gossip_as_identity(&identity).map_err(Failure::refused)?;
             }
-            vault
+            keyring
         }
-        role_config::ConfiguredRole::Secondary => Vault::new(copy(&config.keys.identity)?),
+        role_config::ConfiguredRole::Secondary => Keyring::new(copy(&config.keys.identity)?),
     };
     for voter in &config.keys.authorized_voters {
-        vault.add_voter(copy(voter)?);
+        keyring.add_voter(copy(voter)?);
     }
-    Ok(vault)
+    Ok(keyring)
 }
 
 /// Returns the role machine's settings.

@@ -24,7 +24,7 @@ use {
     },
     tandem_rpc::{ClusterNode, Context, Files, Health, RpcServer, Scans, SubmitError},
     tandem_types::Keypair,
-    tandem_views::{Views, metrics},
+    tandem_views::{NodeState, metrics},
     tandem_wire::contact_info::{ContactInfo, SocketTag},
     zeroize::Zeroizing,
 };
@@ -36,17 +36,17 @@ pub fn start(
     config: &Config,
     connections_max: u32,
     runtime: &tokio::runtime::Runtime,
-    views: &Arc<Views>,
+    node_state: &Arc<NodeState>,
     writers: &Writers,
     store: &Store,
 ) -> Result<Option<RpcServer>, Failure> {
     let health = {
-        let views = views.clone();
+        let node_state = node_state.clone();
         Arc::new(move || {
-            let status = views.status.load();
-            let is_partitioned = || views.figures.problems.get(ProblemKind::StakeUnreachable).is_some();
+            let status = node_state.status.load();
+            let is_partitioned = || node_state.metrics.problems.get(ProblemKind::StakeUnreachable).is_some();
             match status.slots_behind {
-                _ if status.caught_up && (is_failing_as_owner(&views) || is_partitioned()) => Health::Unhealthy,
+                _ if status.caught_up && (is_failing_as_owner(&node_state) || is_partitioned()) => Health::Unhealthy,
                 _ if status.caught_up => Health::Ok,
                 Some(slots) => Health::Behind { slots },
                 None => Health::Unknown,
@@ -54,16 +54,16 @@ pub fn start(
         })
     };
     let verdict = {
-        let status = views.status.clone();
+        let status = node_state.status.clone();
         Arc::new(move || status.load().health.summary())
     };
     let is_serving = {
-        let status = views.status.clone();
+        let status = node_state.status.clone();
         Arc::new(move || status.load().is_serving)
     };
     let metrics = {
-        let (views, writers, store) = (views.clone(), writers.clone(), store.clone());
-        Arc::new(move || store.with_endpoints(|endpoints| metrics::page(&views, &writers.links(), endpoints)))
+        let (node_state, writers, store) = (node_state.clone(), writers.clone(), store.clone());
+        Arc::new(move || store.with_endpoints(|endpoints| metrics::page(&node_state, &writers.links(), endpoints)))
     };
     if let Some(address) = config.network.metrics {
         let (health, verdict, is_serving) = (health.clone(), verdict.clone(), is_serving.clone());
@@ -74,25 +74,25 @@ pub fn start(
     let operator_path_file = config.ledger.join(OPERATOR_RPC_PATH_FILE);
     let _ = fs::remove_file(&operator_path_file);
     let Some(address) = config.network.rpc else { return Ok(None) };
-    let nodes = Arc::new(ArcSwap::from_pointee(nodes_of(views)));
-    runtime.spawn(refresh(Arc::downgrade(views), nodes.clone()));
+    let nodes = Arc::new(ArcSwap::from_pointee(nodes_of(node_state)));
+    runtime.spawn(refresh(Arc::downgrade(node_state), nodes.clone()));
     let submit = {
-        let courier = writers.courier.drops();
-        Box::new(move |submission| if courier.offer(submission) { Ok(()) } else { Err(SubmitError::Busy) })
+        let send_transaction = writers.send_transaction.lossy();
+        Box::new(move |submission| if send_transaction.offer(submission) { Ok(()) } else { Err(SubmitError::Busy) })
     };
     let faucet =
         config.keys.faucet.as_ref().map(|key| Keypair::try_from(&Zeroizing::new(key.to_bytes())[..])).transpose();
     let context = Context {
-        chain: views.chain.clone(),
+        chain: node_state.chain.clone(),
         nodes,
-        identity: views.identity.clone(),
-        genesis_hash: views.genesis_hash,
-        shred_version: views.shred_version,
+        identity: node_state.identity.clone(),
+        genesis_hash: node_state.genesis_hash,
+        shred_version: node_state.shred_version,
         feature_set: tandem_epoch::release_feature_set(),
-        history: views.history.clone(),
+        history: node_state.history.clone(),
         transaction_history: config.transaction_history,
         highest_shred: {
-            let ledger = views.blockstore.clone();
+            let ledger = node_state.blockstore.clone();
             Box::new(move || ledger.highest_slot().unwrap_or_default())
         },
         health,
@@ -100,9 +100,9 @@ pub fn start(
         is_serving,
         metrics,
         submit,
-        events: views.events.clone(),
-        arrivals: views.arrivals.clone(),
-        votes: views.votes.subscribers.clone(),
+        events: node_state.events.clone(),
+        arrivals: node_state.arrivals.clone(),
+        votes: node_state.votes.subscribers.clone(),
         pubsub: config.network.pubsub,
         account_index: config.account_index.clone(),
         scans: Scans::new(config.network.rpc_limits.scan_bytes),
@@ -129,17 +129,17 @@ fn new_operator_path(file: &Path) -> Result<String, Failure> {
     Ok(path)
 }
 
-async fn refresh(views: Weak<Views>, nodes: Arc<ArcSwap<Vec<ClusterNode>>>) {
+async fn refresh(node_state: Weak<NodeState>, nodes: Arc<ArcSwap<Vec<ClusterNode>>>) {
     loop {
         tokio::time::sleep(NODES_EVERY).await;
-        let Some(views) = views.upgrade() else { return };
-        nodes.store(Arc::new(nodes_of(&views)));
+        let Some(node_state) = node_state.upgrade() else { return };
+        nodes.store(Arc::new(nodes_of(&node_state)));
     }
 }
 
-fn nodes_of(views: &Views) -> Vec<ClusterNode> {
-    let own = views.contact.load();
-    views.peers.load().values().chain([&**own]).map(node_of).collect()
+fn nodes_of(node_state: &NodeState) -> Vec<ClusterNode> {
+    let own = node_state.contact.load();
+    node_state.peers.load().values().chain([&**own]).map(node_of).collect()
 }
 
 fn node_of(contact: &ContactInfo) -> ClusterNode {
@@ -170,19 +170,19 @@ fn node_of(contact: &ContactInfo) -> ClusterNode {
 #[cfg(test)]
 mod tests {
     use {
-        crate::stages::testing::world, std::collections::BTreeSet, tandem_etcd::EndpointFigures,
+        crate::stages::testing::world, std::collections::BTreeSet, tandem_etcd::EndpointMetrics,
         tandem_telemetry::Histogram, tandem_views::metrics,
     };
 
     /// Every metric that the Prometheus alerts and the Grafana dashboard use must exist.
     #[test]
-    fn alerts_and_dashboard_name_figures_of_the_page() {
+    fn alerts_and_dashboard_name_metrics_of_the_page() {
         let (world, _readers, _ledger) = world();
-        let endpoint = EndpointFigures { endpoint: "http://a:1", answers: &Histogram::of_times(), failures: 0 };
-        let space = tandem_env::machine::Space { size_bytes: 2, free_bytes: 1 };
+        let endpoint = EndpointMetrics { endpoint: "http://a:1", answers: &Histogram::of_times(), failures: 0 };
+        let space = tandem_env::machine::DiskSpace { size_bytes: 2, free_bytes: 1 };
         let disk = tandem_admin::disks::Trend::default().record(Default::default(), "ledger", String::new(), space);
-        world.shared.views.figures.disks.store(vec![disk].into());
-        let page = metrics::page(&world.shared.views, &world.writers.links(), &[endpoint]);
+        world.shared.node_state.metrics.disks.store(vec![disk].into());
+        let page = metrics::page(&world.shared.node_state, &world.writers.links(), &[endpoint]);
         let families = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
         let series = page.lines().filter_map(|line| line.split(['{', ' ']).next());
         let there: BTreeSet<&str> = series.chain(families).collect();

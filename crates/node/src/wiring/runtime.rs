@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        priority::{NICENESS, step_back},
+        priority::{NICENESS, lower_priority},
         workers::cores,
     },
     tandem_accounts::bypass_read_cache_on_this_thread,
@@ -57,7 +57,7 @@ pub fn start_for_clients(threads: usize) -> Result<Runtime, Failure> {
     builder.thread_name("tandem-rpc").worker_threads(threads);
     builder.max_blocking_threads(BLOCKING_THREADS_MAX + SCANS_RUNNING_MAX);
     build(builder.on_thread_start(|| {
-        step_back(NICENESS, "JSON-RPC");
+        lower_priority(NICENESS, "JSON-RPC");
         bypass_read_cache_on_this_thread();
     }))
 }
@@ -66,7 +66,7 @@ pub fn start_for_clients(threads: usize) -> Result<Runtime, Failure> {
 pub fn start_for_subscribers() -> Result<Runtime, Failure> {
     let builder = &mut Builder::new_multi_thread();
     builder.thread_name("tandem-grpc").worker_threads(cores().div_ceil(4).min(8));
-    build(builder.on_thread_start(|| step_back(NICENESS, "gRPC")))
+    build(builder.on_thread_start(|| lower_priority(NICENESS, "gRPC")))
 }
 
 fn build(builder: &mut Builder) -> Result<Runtime, Failure> {

@@ -36,7 +36,7 @@ impl Service {
         {
             tracing::error!("--init-complete-file {}: {error}; scripts that wait for it will hang", file.display());
         }
-        tell(&[NotifyState::Ready]);
+        notify_systemd(&[NotifyState::Ready]);
         Self { seen: status.load_full(), status, said: String::new() }
     }
 
@@ -47,9 +47,9 @@ impl Service {
             if let Some(reason) = exit.wait(Duration::from_secs(1)) {
                 break reason;
             }
-            self.look();
+            self.poll();
         };
-        tell(&[if is_restarting.load(Relaxed) { NotifyState::Watchdog } else { NotifyState::Stopping }]);
+        notify_systemd(&[if is_restarting.load(Relaxed) { NotifyState::Watchdog } else { NotifyState::Stopping }]);
         self.release_after_failure(&reason, exit);
         reason
     }
@@ -67,16 +67,16 @@ impl Service {
 
     /// Pings the watchdog only if the role stage has published a new status. If that stage hangs, systemd stops the
     /// node, and the other machine can take the identity.
-    fn look(&mut self) {
+    fn poll(&mut self) {
         let status = self.status.load_full();
         if Arc::ptr_eq(&status, &self.seen) {
             return;
         }
         // The ping is harmless if no watchdog is configured.
-        tell(&[NotifyState::Watchdog]);
+        notify_systemd(&[NotifyState::Watchdog]);
         let line = line(&status);
         if line != self.said {
-            tell(&[NotifyState::Status(&line)]);
+            notify_systemd(&[NotifyState::Status(&line)]);
             self.said = line;
         }
         self.seen = status;
@@ -93,7 +93,7 @@ fn line(status: &NodeStatus) -> String {
     format!("{}, slot {}, {behind}{vote}", status.role, status.tip)
 }
 
-fn tell(state: &[NotifyState<'_>]) {
+fn notify_systemd(state: &[NotifyState<'_>]) {
     // Without NOTIFY_SOCKET this does nothing. A failure to notify does not affect the node.
     let _ = sd_notify::notify(false, state);
 }

@@ -18,19 +18,20 @@ use {
         thread::JoinHandle,
     },
     tandem_env::{
-        Refused, Tx,
+        LinkError, Tx,
         exit::{Failure, Status},
     },
     tandem_net::{
-        DatagramPeers, DatagramSender, DatagramServer, Link, Offered, Outlet, QuicServer, QuicServerOptions,
+        DatagramPeers, DatagramSender, DatagramServer, Link, OfferOutcome, Outlet, QuicServer, QuicServerOptions,
         SenderOptions, Stake, StakeLookup, TpuIdentity, TpuSender, UdpOptions, UdpPort, bind_in_range,
         datagram_server::DatagramServerSetup, ip_echo::IpEchoServer, quic_server::QuicServerSetup, spawn_receiver,
     },
-    tandem_views::Views,
+    tandem_views::NodeState,
     tandem_wire::contact_info::SocketTag,
     tokio::runtime::Handle,
 };
 
+#[doc(alias("FetchStage", "ShredFetchStage"))]
 pub struct Ports {
     pub gossip: UdpPort,
     pub tvu: UdpPort,
@@ -42,7 +43,7 @@ pub struct Ports {
     pub tpu_quic: UdpPort,
     pub tpu_forwards_quic: UdpPort,
     /// The sockets for Alpenglow votes, or `None` under Tower BFT.
-    pub ballots: Option<VotorPort>,
+    pub votor: Option<VotorPort>,
     client: UdpPort,
     echo: TcpListener,
     port_check: reachability::Settings,
@@ -86,7 +87,7 @@ impl Ports {
             tpu_quic: next()?,
             tpu_forwards_quic: next()?,
             client: next()?,
-            ballots: match is_alpenglow {
+            votor: match is_alpenglow {
                 true => Some(VotorPort { port: next()?, client: next()?, peers: Default::default() }),
                 false => None,
             },
@@ -98,7 +99,7 @@ impl Ports {
     }
 
     /// Starts one receiving thread for each kind of packet, and the checks of the sockets.
-    pub fn receive(&self, writers: &Writers, views: &Arc<Views>) -> Result<Vec<JoinHandle<()>>, Failure> {
+    pub fn receive(&self, writers: &Writers, node_state: &Arc<NodeState>) -> Result<Vec<JoinHandle<()>>, Failure> {
         let receivers = [
             (&self.gossip, "rx-gossip", &writers.gossip_packets),
             (&self.tvu, "rx-tvu", &writers.tvu_packets),
@@ -109,15 +110,15 @@ impl Ports {
         receivers
             .into_iter()
             .map(|(port, name, link)| {
-                spawn_receiver(port, name, outlet(link), self.stop.clone(), views.counters.udp.clone())
+                spawn_receiver(port, name, outlet(link), self.stop.clone(), node_state.counters.udp.clone())
                     .map_err(|error| Failure::caused(Status::Failed, &error))
             })
-            .chain(std::iter::once_with(|| self.start_checks(views)))
+            .chain(std::iter::once_with(|| self.start_checks(node_state)))
             .collect()
     }
 
     /// Reports the buffer sizes and starts the port check. Returns the thread that counts the kernel's drops.
-    fn start_checks(&self, views: &Arc<Views>) -> Result<JoinHandle<()>, Failure> {
+    fn start_checks(&self, node_state: &Arc<NodeState>) -> Result<JoinHandle<()>, Failure> {
         let mut inbound = vec![
             (&self.gossip, Some(SocketTag::Gossip), "gossip"),
             (&self.tvu, Some(SocketTag::Tvu), "shreds"),
@@ -127,13 +128,13 @@ impl Ports {
             (&self.tpu_quic, Some(SocketTag::TpuQuic), "transactions"),
             (&self.tpu_forwards_quic, Some(SocketTag::TpuForwardsQuic), "forwarded transactions"),
         ];
-        inbound.extend(self.ballots.iter().map(|votes| (&votes.port, Some(SocketTag::Alpenglow), "Alpenglow votes")));
+        inbound.extend(self.votor.iter().map(|votes| (&votes.port, Some(SocketTag::Alpenglow), "Alpenglow votes")));
         let failed = |error| Failure::failed(format!("starting the checks of the sockets: {error}"));
-        buffers::report_sizes(&self.tvu, views);
+        buffers::report_sizes(&self.tvu, node_state);
         let ports = inbound.iter().map(|&(port, tag, purpose)| InboundPort { local: port.local_addr(), tag, purpose });
-        reachability::spawn(self.port_check.clone(), ports.collect(), views, self.stop.clone()).map_err(failed)?;
+        reachability::spawn(self.port_check.clone(), ports.collect(), node_state, self.stop.clone()).map_err(failed)?;
         let sockets = inbound.iter().map(|&(port, ..)| port.clone()).collect();
-        buffers::count_drops(sockets, views.clone(), self.stop.clone()).map_err(failed)
+        buffers::count_drops(sockets, node_state.clone(), self.stop.clone()).map_err(failed)
     }
 
     /// Starts the QUIC servers of the TPU and TPU forwards ports.
@@ -141,14 +142,14 @@ impl Ports {
         &self,
         handle: &Handle,
         tls: &TpuIdentity,
-        Shared { views, leading, .. }: &Shared,
+        Shared { node_state, leading, .. }: &Shared,
         writers: &Writers,
         limits: &Tpu,
     ) -> Result<Vec<QuicServer>, Failure> {
         let stakes: StakeLookup = {
-            let (views, leading) = (views.clone(), leading.clone());
+            let (node_state, leading) = (node_state.clone(), leading.clone());
             Arc::new(move |peer| {
-                let bank = views.chain.load().processed.clone();
+                let bank = node_state.chain.load().processed.clone();
                 let stakes = bank.epoch_stakes(bank.epoch());
                 stakes.map_or(Stake::default(), |stakes| {
                     leading.stake_of(peer, |node| stakes.node_stake(node).unwrap_or_default(), stakes.total_stake())
@@ -173,7 +174,7 @@ impl Ports {
                     stakes: stakes.clone(),
                     out: outlet(link),
                     options,
-                    counters: views.counters.quic.clone(),
+                    counters: node_state.counters.quic.clone(),
                 };
                 QuicServer::spawn(handle, setup).map_err(|error| Failure::caused(Status::Failed, &error))
             })
@@ -185,7 +186,7 @@ impl Ports {
         &self,
         handle: &Handle,
         tls: &TpuIdentity,
-        views: &Views,
+        node_state: &NodeState,
         writers: &Writers,
     ) -> Result<Option<DatagramServer>, Failure> {
         let serve = |VotorPort { port, peers, .. }: &VotorPort| {
@@ -194,12 +195,12 @@ impl Ports {
                 socket: port.socket().map_err(|error| Failure::caused(Status::Failed, &error))?,
                 identity: tls.clone(),
                 peers: peers.clone(),
-                out: outlet(&writers.ballot_packets),
-                counters: views.counters.alpenglow.clone(),
+                out: outlet(&writers.votor_packets),
+                counters: node_state.counters.alpenglow.clone(),
             };
             DatagramServer::spawn(handle, setup).map_err(|error| Failure::caused(Status::Failed, &error))
         };
-        self.ballots.as_ref().map(serve).transpose()
+        self.votor.as_ref().map(serve).transpose()
     }
 
     /// Starts the QUIC client that broadcasts to all voters. Returns `None` under Tower BFT.
@@ -207,14 +208,14 @@ impl Ports {
         &self,
         handle: &Handle,
         tls: &TpuIdentity,
-        views: &Views,
+        node_state: &NodeState,
     ) -> Result<Option<DatagramSender>, Failure> {
-        let sender = |ballots: &VotorPort| {
-            let socket = ballots.client.socket().map_err(|error| Failure::caused(Status::Failed, &error))?;
-            DatagramSender::spawn(handle, socket, tls, views.counters.alpenglow_sent.clone())
+        let sender = |votor: &VotorPort| {
+            let socket = votor.client.socket().map_err(|error| Failure::caused(Status::Failed, &error))?;
+            DatagramSender::spawn(handle, socket, tls, node_state.counters.alpenglow_sent.clone())
                 .map_err(|error| Failure::caused(Status::Failed, &error))
         };
-        self.ballots.as_ref().map(sender).transpose()
+        self.votor.as_ref().map(sender).transpose()
     }
 
     /// Starts the IP echo server on the gossip port.
@@ -244,18 +245,18 @@ impl Ports {
 }
 
 fn outlet<T: Send + 'static>(link: &Tx<T>) -> Outlet<T> {
-    Outlet::over(ToStage(link.clone()))
+    Outlet::over(StageLink(link.clone()))
 }
 
 /// An adapter that lets a network receiver write to a stage's link.
-struct ToStage<T>(Tx<T>);
+struct StageLink<T>(Tx<T>);
 
-impl<T: Send> Link<T> for ToStage<T> {
-    fn offer(&self, item: T) -> Offered {
+impl<T: Send> Link<T> for StageLink<T> {
+    fn offer(&self, item: T) -> OfferOutcome {
         match self.0.put_silently(item) {
-            Ok(()) => Offered::Taken,
-            Err(Refused::Full(_)) => Offered::Full,
-            Err(Refused::Gone) => Offered::Closed,
+            Ok(()) => OfferOutcome::Taken,
+            Err(LinkError::Full(_)) => OfferOutcome::Full,
+            Err(LinkError::Gone) => OfferOutcome::Closed,
         }
     }
 

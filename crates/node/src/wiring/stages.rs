@@ -15,41 +15,42 @@ use {
             account_index::AccountIndexStage,
             accounts::AccountsStage,
             block_engine::BlockEngineStage,
-            courier::CourierStage,
+            courier::SendTransactionStage,
             earnings::EarningsStage,
             follow::FollowStage,
             forwarding::ForwardingStage,
             gossip::GossipStage,
             history::HistoryStage,
             producer::{ProducerLinks, ProducerStage},
-            promise::{PromiseStage, VoteSenders},
+            promise::{VoteSenders, VotingStage},
             repair::{RepairLinks, RepairPorts, RepairStage},
             replay::ReplayStage,
             role::{RoleChainWatch, RoleSetup, RoleStage},
             roots::RootStage,
             shreds::ShredStage,
-            snapshots::{SnapshotStage, Vouched},
-            store::{FileSetup, Judge, StoreStage, VotedBlocks},
+            snapshots::{SnapshotStage, TrustedArchives},
+            store::{FileChecker, FileSetup, StoreStage, VotedBlocks},
             stream::StreamStage,
             tower::{TowerLinks, TowerStage},
             tpu::TpuStage,
             votor::{VotorLinks, VotorPorts, VotorStage},
         },
         topology::{
-            Bells, BlockEngineOut, CourierOut, GossipOut, ProducerOut, PromiseOut, Readers, RepairOut, ReplayOut,
-            RoleOut, RootsOut, Shared, ShredsOut, SnapshotsOut, StoreOut, TpuOut, VoteOut, VotorOut, Writers,
+            Bells, BlockEngineOut, GossipOut, ProducerOut, Readers, RepairOut, ReplayOut, RoleOut, RootsOut,
+            SendTransactionOut, Shared, ShredsOut, SnapshotsOut, StoreOut, TpuOut, VoteOut, VotingOut, VotorOut,
+            Writers,
         },
     },
     std::{fmt::Display, sync::Arc},
-    tandem_admin::desk::Whose,
+    tandem_admin::desk::SharedIdentity,
     tandem_bank::Bank,
     tandem_chain::DiskWriter,
     tandem_env::{Doorbell, MonotonicClock, exit::Failure, random_seed, wall_clock},
     tandem_failover::{Consensus, OwnerInfo, StoreSetup},
     tandem_fence::records::Preference,
     tandem_gossip::Gossip,
-    tandem_identity::Vault,
-    tandem_ledger::{Ledger, LedgerReader},
+    tandem_identity::Keyring,
+    tandem_ledger::{Blockstore, BlockstoreReader},
     tandem_net::TpuIdentity,
     tandem_role::{config as role_config, joining::Cluster, machine::Machine},
     tandem_tower_storage::ChainFork,
@@ -59,7 +60,7 @@ use {
 pub(super) struct Parts<'a> {
     pub(super) config: &'a Config,
     pub(super) shared: Shared,
-    pub(super) vault: &'a Arc<Vault>,
+    pub(super) keyring: &'a Arc<Keyring>,
     pub(super) writers: &'a Writers,
     pub(super) readers: Readers,
     pub(super) bells: Bells,
@@ -72,7 +73,7 @@ pub(super) struct Parts<'a> {
     pub(super) instance: InstanceId,
     pub(super) runs: super::runs::History,
     pub(super) kv: store::Store,
-    pub(super) whose: Whose,
+    pub(super) pair_identity: SharedIdentity,
     pub(super) tls: TpuIdentity,
     pub(super) history: Option<DiskWriter>,
     pub(super) stream_log: Option<Arc<tandem_grpc::Log>>,
@@ -84,16 +85,16 @@ impl Parts<'_> {
     pub(super) fn start(
         self,
         quic: &QuicRuntimes,
-        ledger: Ledger,
-        reader: &LedgerReader,
-        (root, archives): (Arc<Bank>, Option<Vouched>),
+        ledger: Blockstore,
+        reader: &BlockstoreReader,
+        (root, archives): (Arc<Bank>, Option<TrustedArchives>),
         ports: &Ports,
     ) -> Result<(Vec<StageThread>, Arc<DurablePoint>), Failure> {
         let Parts {
             config,
             pair,
             shared,
-            vault,
+            keyring,
             writers,
             readers,
             bells,
@@ -106,7 +107,7 @@ impl Parts<'_> {
             instance,
             runs,
             kv,
-            whose,
+            pair_identity,
             tls,
             history,
             stream_log,
@@ -118,8 +119,8 @@ impl Parts<'_> {
             threads.push(thread);
             Ok(())
         };
-        let vote_account = shared.views.vote_account;
-        let voters = ports.votor_sender(quic.votes_out.handle(), &tls, &shared.views)?;
+        let vote_account = shared.node_state.vote_account;
+        let voters = ports.votor_sender(quic.votes_out.handle(), &tls, &shared.node_state)?;
 
         // The store is opened first, because it may refuse the start.
         let owner = OwnerInfo {
@@ -132,14 +133,18 @@ impl Parts<'_> {
             },
             require_tower: config.roles.require_tower,
         };
-        let open = kv.opener(config, (shared.views.genesis_hash, fork), vote_account, instance);
-        let (keys, identity) = (vault.vote_keys(), role.identity);
+        let open = kv.opener(config, (shared.node_state.genesis_hash, fork), vote_account, instance);
+        let (keys, identity) = (keyring.vote_keys(), role.identity);
         let setup = StoreSetup { keys: keys.clone(), open, owner, vote_account, identity, wall_clock };
         let is_shared = matches!(kv, store::Store::Etcd { .. });
         let files = FileSetup {
             ledger: config.ledger.clone(),
             tower_folder: kv.custom_folder(&config.ledger).map(Into::into),
-            judge: Judge { views: shared.views.clone(), is_alpenglow: root.is_alpenglow(), hard_fork: fork.last },
+            judge: FileChecker {
+                node_state: shared.node_state.clone(),
+                is_alpenglow: root.is_alpenglow(),
+                hard_fork: fork.last,
+            },
             keys: keys.clone(),
             instance,
             is_shared,
@@ -148,11 +153,11 @@ impl Parts<'_> {
         };
         let store = StoreStage::new(StoreOut::of(writers), readers.store, setup)?;
         let store = store.with_files(files).publishing_writes(shared.clone());
-        let store = store.keeping(VotedBlocks::new(shared.views.clone(), ledger.syncer()));
+        let store = store.keeping(VotedBlocks::new(shared.node_state.clone(), ledger.syncer()));
         spawn("store", Box::new(store), &bells.store)?;
         let senders = VoteSenders { tower: ports.vote_sender.clone(), alpenglow: voters.clone() };
-        let promise = PromiseStage::new(shared.clone(), PromiseOut::of(writers), readers.promise, senders, keys);
-        spawn("promise", Box::new(promise), &bells.promise)?;
+        let voting = VotingStage::new(shared.clone(), VotingOut::of(writers), readers.voting, senders, keys);
+        spawn("promise", Box::new(voting), &bells.voting)?;
 
         // This is the one place that decides who votes. Every other stage just writes to the link `voter`.
         let out = VoteOut::of(writers);
@@ -160,9 +165,8 @@ impl Parts<'_> {
             Consensus::Alpenglow => {
                 let follow = FollowStage::new(shared.clone(), out, readers.vote, root.clone());
                 spawn("follow", Box::new(follow), &bells.vote)?;
-                let (ports, sender) = ports.ballots.as_ref().zip(voters).expect("invariant: Alpenglow has its ports");
-                let links =
-                    VotorLinks { packets: readers.ballot_packets, blocks: readers.ballots, voter: readers.voter };
+                let (ports, sender) = ports.votor.as_ref().zip(voters).expect("invariant: Alpenglow has its ports");
+                let links = VotorLinks { packets: readers.votor_packets, blocks: readers.votor, voter: readers.voter };
                 let ports = VotorPorts { peers: ports.peers.clone(), sender };
                 let votor = VotorStage::new(shared.clone(), VotorOut::of(writers), links, ports, &bells.voter, &root)
                     .map_err(|error| no_threads("ballots", &error))?;
@@ -183,47 +187,53 @@ impl Parts<'_> {
         }
 
         let replay_until = reader.highest_slot().filter(|slot| reader.is_complete(*slot)).unwrap_or_default();
-        let machine = Machine::new(role_config_of(config, role), instance, role.identity, vault.standby())
+        let machine = Machine::new(role_config_of(config, role), instance, role.identity, keyring.standby())
             .on_machine(Some(runs.machine_id), runs.dead_runs);
-        let (genesis_hash, to_role) = (shared.views.genesis_hash, writers.role.waits());
-        let mut meet = failover::meeting(config, &kv, genesis_hash, instance, (vault.clone(), whose), to_role);
-        let met = role.identity.map(&mut meet).transpose()?.flatten();
+        let (genesis_hash, to_role) = (shared.node_state.genesis_hash, writers.role.blocking());
+        let mut watch_identity =
+            failover::identity_watcher(config, &kv, genesis_hash, instance, (keyring.clone(), pair_identity), to_role);
+        let shared_store = role.identity.map(&mut watch_identity).transpose()?.flatten();
         let setup = RoleSetup {
             machine,
             consensus,
-            vault: vault.clone(),
-            heard: writers.role.waits(),
+            keyring: keyring.clone(),
+            heard: writers.role.blocking(),
             tls: tls.clone(),
             chain: RoleChainWatch::new(cluster, replay_until.min(reader.root())),
             store_name: kv.name(),
-            met,
-            meet,
+            shared_store,
+            watch_identity,
             commit: config.commit,
         };
         let role_stage = RoleStage::new(shared.clone(), RoleOut::of(writers), readers.role, exit.clone(), setup);
         spawn("role", Box::new(role_stage.with_files(is_shared)), &bells.role)?;
 
-        let (out, keys) = (ProducerOut::of(writers), vault.block_keys());
+        let (out, keys) = (ProducerOut::of(writers), keyring.block_keys());
         let links =
             ProducerLinks { inbox: readers.producer, transactions: readers.transactions, bundles: readers.bundles };
         let producer = ProducerStage::new(shared.clone(), out, keys, links, &bells.producer, root.clone())
             .map_err(|error| no_threads("producer", &error))?;
         spawn("producer", Box::new(producer), &bells.producer)?;
         let (out, allows_private) = (BlockEngineOut::of(writers), config.network.allow_private_addresses);
-        let engine = BlockEngineStage::new(shared.clone(), out, vault.engine_keys(), allows_private);
+        let engine = BlockEngineStage::new(shared.clone(), out, keyring.engine_keys(), allows_private);
         spawn("block-engine", Box::new(engine), &bells.block_engine)?;
         let earnings = EarningsStage::new(shared.clone(), readers.earnings, config.ledger.clone());
         spawn("earnings", Box::new(earnings), &bells.earnings)?;
-        let (forks, views, bell) = (root.forks().clone(), shared.views.clone(), bells.history.clone());
-        let durable = DurablePoint::new(forks.clone(), views.clone(), ledger.syncer(), bell, config.write_cache_bytes);
+        let (forks, node_state, bell) = (root.forks().clone(), shared.node_state.clone(), bells.history.clone());
+        let durable =
+            DurablePoint::new(forks.clone(), node_state.clone(), ledger.syncer(), bell, config.write_cache_bytes);
         let durable = Arc::new(durable);
         let roots = RootStage { orders: readers.roots, out: RootsOut::of(writers), durable: durable.clone() };
         spawn("roots", Box::new(roots), &bells.roots)?;
         if !config.account_index.by.is_empty() {
-            let stage = AccountIndexStage::new(forks.clone(), views.clone(), exit.clone());
+            let stage = AccountIndexStage::new(forks.clone(), node_state.clone(), exit.clone());
             spawn("account-index", Box::new(stage), &Doorbell::default())?;
         }
-        spawn("accounts", Box::new(AccountsStage::new(forks, views, durable.clone(), exit.clone())), &bells.accounts)?;
+        spawn(
+            "accounts",
+            Box::new(AccountsStage::new(forks, node_state, durable.clone(), exit.clone())),
+            &bells.accounts,
+        )?;
         if let Some(writer) = history {
             spawn("history", Box::new(HistoryStage::new(shared.clone(), writer)), &bells.history)?;
         }
@@ -236,7 +246,7 @@ impl Parts<'_> {
             spawn("snapshots", Box::new(stage), &bells.snapshots)?;
         }
         if let Some(log) = stream_log {
-            let stream = StreamStage::new(readers.stream, shared.views.clone(), log, root.slot());
+            let stream = StreamStage::new(readers.stream, shared.node_state.clone(), log, root.slot());
             spawn("stream", Box::new(stream), &bells.stream)?;
         }
         let due = config.write_snapshots.map(|how| how.intervals);
@@ -274,10 +284,15 @@ impl Parts<'_> {
         let sender = ports.quic_client(quic.transactions.handle(), &tls)?;
         let forwarding = ForwardingStage::new(shared.clone(), readers.forwards, sender.clone());
         spawn("forwarding", Box::new(forwarding), &bells.forwarding)?;
-        let courier =
-            CourierStage::new(shared.clone(), CourierOut::of(writers), readers.courier, sender, config.tpu.clone());
-        spawn("courier", Box::new(courier), &bells.courier)?;
-        let contact = (**shared.views.contact.load()).clone();
+        let send_transaction = SendTransactionStage::new(
+            shared.clone(),
+            SendTransactionOut::of(writers),
+            readers.send_transaction,
+            sender,
+            config.tpu.clone(),
+        );
+        spawn("courier", Box::new(send_transaction), &bells.send_transaction)?;
+        let contact = (**shared.node_state.contact.load()).clone();
         let gossip = Gossip::new(contacts::gossip_config(config), contact, random_seed());
         let gossip = GossipStage::new(
             shared,

@@ -9,7 +9,7 @@ pub use {accounts::StartAccounts, early_shreds::store_early_shreds};
 
 use {
     super::chain::catch_up_slots,
-    crate::{config::Config, stages::snapshots::Vouched},
+    crate::{config::Config, stages::snapshots::TrustedArchives},
     std::{
         collections::VecDeque,
         fs, iter,
@@ -18,13 +18,13 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::{Bank, RestoreError},
-    tandem_bootstrap::Wanted,
+    tandem_bootstrap::ArchiveNeed,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::{Genesis, gate_ids::RETRANSMITTER_SIGNATURE},
-    tandem_ledger::Ledger,
+    tandem_ledger::Blockstore,
     tandem_shred::shred_version,
     tandem_snapshot::{ArchiveName, SnapshotError, Source, find_highest, find_increment, find_states},
-    tandem_state::{First, genesis_bank, increment_bank, refused, snapshot_bank},
+    tandem_state::{FirstBank, genesis_bank, increment_bank, refused, snapshot_bank},
     tandem_types::Slot,
 };
 
@@ -32,15 +32,15 @@ pub struct Start {
     /// The frozen bank that replay starts from.
     pub root: Arc<Bank>,
     /// The snapshot archives that `root` was loaded from, if any.
-    pub archives: Option<Vouched>,
+    pub archives: Option<TrustedArchives>,
     pub shred_version: u16,
 }
 
 /// Downloads what a node with this root lacks, and returns the archives that came in several pieces.
-pub type Fetch<'a> = dyn Fn(Wanted, Option<(Slot, Duration)>) -> Result<Vec<PathBuf>, Failure> + 'a;
+pub type Fetch<'a> = dyn Fn(ArchiveNeed, Option<(Slot, Duration)>) -> Result<Vec<PathBuf>, Failure> + 'a;
 
 /// Holds a first bank, and the archives that it came from.
-pub type Loaded = (First, Option<Vouched>);
+pub type LoadedBank = (FirstBank, Option<TrustedArchives>);
 
 /// Fetches what is missing, and loads the newest state that the node can have. After a long load it asks the cluster
 /// for a newer incremental snapshot, because repair and replay would take much longer for those slots.
@@ -49,8 +49,8 @@ pub fn first_bank(
     accounts: &StartAccounts<'_>,
     fetch: &Fetch<'_>,
     load_genesis: impl FnOnce() -> Result<Genesis, Failure>,
-) -> Result<(Genesis, Loaded), Failure> {
-    let wanted = if config.always_from_archives { Wanted::Full } else { Wanted::Anything };
+) -> Result<(Genesis, LoadedBank), Failure> {
+    let wanted = if config.always_from_archives { ArchiveNeed::Full } else { ArchiveNeed::Anything };
     let in_pieces = fetch(wanted, accounts.root()?)?;
     let genesis = load_genesis()?;
     let (mut started, root_before) = (Instant::now(), accounts.root()?.map(|(slot, _)| slot));
@@ -66,19 +66,19 @@ pub fn first_bank(
         if started.elapsed() < long_load || root_before == Some(root) || config.restarted_at.is_some() {
             break;
         }
-        if let Err(failure) = fetch(Wanted::Increment, Some((root, started.elapsed()))) {
+        if let Err(failure) = fetch(ArchiveNeed::Increment, Some((root, started.elapsed()))) {
             tracing::warn!("no newer incremental snapshot: {}", failure.what);
         }
         let Some(increment) = increment_on(config, root)? else { break };
         started = Instant::now();
-        let (First { bank, full, deletions }, archives) = loaded;
+        let (FirstBank { bank, full, deletions }, archives) = loaded;
         // Dropping the bank closes the accounts, which then hold its state.
         drop(bank);
         loaded = match apply_increment(config, &genesis, accounts, increment)? {
             Some(newer) => newer,
             None => {
                 let bank = accounts.take()?.resume(&genesis)?;
-                return Ok((genesis, (First { bank, full, deletions }, archives)));
+                return Ok((genesis, (FirstBank { bank, full, deletions }, archives)));
             }
         };
     }
@@ -93,7 +93,7 @@ fn newest_bank(
     accounts: &StartAccounts<'_>,
     fetch: &Fetch<'_>,
     mut in_pieces: Vec<PathBuf>,
-) -> Result<Loaded, Failure> {
+) -> Result<LoadedBank, Failure> {
     let local = || Ok::<_, Failure>(accounts.root()?.filter(|_| !config.always_from_archives).map(|(slot, _)| slot));
     if let Some(root) = local()?
         && let Some(increment) = increment_on(config, root)?
@@ -103,24 +103,24 @@ fn newest_bank(
             return Ok(loaded);
         }
         // The incremental archive may have been fetched without its full one.
-        let fetched = fetch(Wanted::Full, accounts.root()?);
+        let fetched = fetch(ArchiveNeed::Full, accounts.root()?);
         in_pieces.extend(fetched.inspect_err(|failure| tracing::warn!("{}", failure.what)).unwrap_or_default());
     }
     // The last run may have ended with the block on which the cluster is restarted, which has another hash by now.
     let is_restart = |slot: Slot| config.restarted_at.is_some_and(|(restart, _)| restart == slot);
     let newer_than = local()?.map(|slot| if is_restart(slot) { slot.saturating_sub(1) } else { slot });
     if !newer_archives(config, newer_than)?.is_empty() {
-        let again = || fetch_again(&in_pieces, || fetch(Wanted::Full, accounts.root()?));
+        let again = || fetch_again(&in_pieces, || fetch(ArchiveNeed::Full, accounts.root()?));
         newer_bank(config, newer_than, genesis, accounts, again)
     } else if accounts.root()?.is_some() {
         resume(genesis, accounts)
     } else {
-        Ok((First::alone(genesis_bank(genesis, accounts.take()?.begin_again()?)?), None))
+        Ok((FirstBank::alone(genesis_bank(genesis, accounts.take()?.begin_again()?)?), None))
     }
 }
 
 /// Returns the loaded archive if it is of the restart's slot and lacks the expected bank hash.
-fn wrong_restart_archive(config: &Config, (first, archives): &Loaded) -> Option<PathBuf> {
+fn wrong_restart_archive(config: &Config, (first, archives): &LoadedBank) -> Option<PathBuf> {
     let (slot, expected) = config.restarted_at?;
     if first.bank.slot() != slot || first.bank.hash() == expected? {
         return None;
@@ -140,7 +140,7 @@ fn replace_restart_archive(
     accounts: &StartAccounts<'_>,
     fetch: &Fetch<'_>,
     wrong: &Path,
-) -> Result<Loaded, Failure> {
+) -> Result<LoadedBank, Failure> {
     let aside = wrong.with_added_extension("wrong-hash");
     tracing::warn!("{} does not have the expected bank hash: looking for another snapshot", wrong.display());
     if let Err(error) = fs::rename(wrong, &aside) {
@@ -148,7 +148,7 @@ fn replace_restart_archive(
         return resume(genesis, accounts);
     }
     let root = accounts.root()?;
-    let in_pieces = fetch(Wanted::Full, root).inspect_err(|failure| tracing::warn!("{}", failure.what));
+    let in_pieces = fetch(ArchiveNeed::Full, root).inspect_err(|failure| tracing::warn!("{}", failure.what));
     if newer_archives(config, root.and_then(|(slot, _)| slot.checked_sub(1)))?.is_empty() {
         fs::rename(&aside, wrong).map_err(|error| Failure::failed(format!("renaming {}: {error}", aside.display())))?;
         return resume(genesis, accounts);
@@ -156,12 +156,12 @@ fn replace_restart_archive(
     newest_bank(config, genesis, accounts, fetch, in_pieces.unwrap_or_default())
 }
 
-fn resume(genesis: &Genesis, accounts: &StartAccounts<'_>) -> Result<Loaded, Failure> {
+fn resume(genesis: &Genesis, accounts: &StartAccounts<'_>) -> Result<LoadedBank, Failure> {
     let kept = accounts.take()?;
     accounts.report_stakes();
     let bank = kept.resume(genesis)?;
     let full = accounts.verified_full.get().filter(|full| full.slot == bank.slot());
-    Ok((First::alone(bank), full.map(|full| Vouched { full, incremental: None })))
+    Ok((FirstBank::alone(bank), full.map(|full| TrustedArchives { full, incremental: None })))
 }
 
 fn increment_on(config: &Config, root: Slot) -> Result<Option<(ArchiveName, PathBuf)>, Failure> {
@@ -175,7 +175,7 @@ fn apply_increment(
     genesis: &Genesis,
     accounts: &StartAccounts<'_>,
     (name, path): (ArchiveName, PathBuf),
-) -> Result<Option<Loaded>, Failure> {
+) -> Result<Option<LoadedBank>, Failure> {
     let base = name.base().expect("invariant: `find_increment` returns incremental archives");
     let applied = accounts.take()?.apply_increment(base, |on_top| {
         let loaded = increment_bank((&path, base), genesis, on_top, &|progress| accounts.report(progress));
@@ -188,7 +188,7 @@ fn apply_increment(
     let own_full = find_highest(&config.archives).ok().flatten().map(|(full, _)| full.slot);
     first.full = first.full.filter(|_| own_full == Some(base));
     let full = accounts.verified_full.get().filter(|full| full.slot == base);
-    Ok(Some((first, full.map(|full| Vouched { full, incremental: Some(name) }))))
+    Ok(Some((first, full.map(|full| TrustedArchives { full, incremental: Some(name) }))))
 }
 
 /// Fetches archives anew that came in several pieces and cannot be loaded, because not every node writes the same
@@ -204,8 +204,13 @@ fn fetch_again(in_pieces: &[PathBuf], fetch: impl FnOnce() -> Result<Vec<PathBuf
 }
 
 /// Prepares the first bank and the blockstore for replay. A bank with an unexpected shred version is refused.
-pub fn begin_at(config: &Config, genesis: &Genesis, loaded: Loaded, ledger: &mut Ledger) -> Result<Start, Failure> {
-    let (First { bank: root, full, deletions }, archives) = loaded;
+pub fn begin_at(
+    config: &Config,
+    genesis: &Genesis,
+    loaded: LoadedBank,
+    ledger: &mut Blockstore,
+) -> Result<Start, Failure> {
+    let (FirstBank { bank: root, full, deletions }, archives) = loaded;
     let noted = match config.write_snapshots {
         Some(_) => root.forks().remember_deletions(full.unwrap_or(root.slot()), &deletions),
         None => root.forks().ignore_deletions(),
@@ -255,9 +260,9 @@ fn newer_archives(config: &Config, than: Option<Slot>) -> Result<VecDeque<Source
     Ok(states.into_iter().map(|(full, incremental)| Source { full, incremental }).filter(is_newer).collect())
 }
 
-fn vouched(source: &Source) -> Option<Vouched> {
+fn trusted(source: &Source) -> Option<TrustedArchives> {
     let name = |path: &PathBuf| ArchiveName::of(path).ok();
-    Some(Vouched { full: name(&source.full)?, incremental: source.incremental.as_ref().and_then(name) })
+    Some(TrustedArchives { full: name(&source.full)?, incremental: source.incremental.as_ref().and_then(name) })
 }
 
 /// Loads the newest usable snapshot. If all are damaged, it resumes from the last run's root `local`, if that is given.
@@ -267,7 +272,7 @@ fn newer_bank(
     genesis: &Genesis,
     accounts: &StartAccounts<'_>,
     fetch_again: impl FnOnce() -> bool,
-) -> Result<Loaded, Failure> {
+) -> Result<LoadedBank, Failure> {
     let mut fetch_again = Some(fetch_again);
     let mut waiting = newer_archives(config, local)?;
     let mut first_failure = None;
@@ -283,11 +288,11 @@ fn newer_bank(
         let failure = match loaded {
             Ok(first) => {
                 accounts.verified_full.set(ArchiveName::of(&source.full).ok());
-                return Ok((first, vouched(&source)));
+                return Ok((first, trusted(&source)));
             }
             Err(failure) => failure,
         };
-        if let Some(SnapshotError::Restore(RestoreError::BeyondUs(_))) = fault {
+        if let Some(SnapshotError::Restore(RestoreError::UnsupportedChain(_))) = fault {
             return Err(failure);
         }
         if fetch_again.take().is_some_and(|fetch| fetch()) {

@@ -3,7 +3,7 @@
 use {
     super::{
         last_store, memory,
-        watch::{self, Turn},
+        watch::{self, WatchGeneration},
     },
     crate::{
         config::{Config, TowerStorage},
@@ -14,19 +14,19 @@ use {
         sync::{Arc, atomic::AtomicU64},
         time::Duration,
     },
-    tandem_admin::desk::{Desk, Whose},
+    tandem_admin::desk::{SharedIdentity, StoreInspector},
     tandem_env::{
-        Waits,
+        BlockingSender,
         exit::{Failure, Status},
     },
-    tandem_etcd::{CheckError, EndpointFigures, EtcdKv},
-    tandem_failover::{OpenStore, first_look},
+    tandem_etcd::{CheckError, EndpointMetrics, EtcdKv},
+    tandem_failover::{OpenStore, check_store_at_start},
     tandem_fence::{
         Keys,
         kv::{Kv, Op, Txn},
     },
     tandem_role::OnLoss,
-    tandem_tower_storage::{ChainFork, FileKv, LastRun, Limits, Opening, PromiseStore, SystemPace},
+    tandem_tower_storage::{ChainFork, FileKv, LastRun, Limits, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, Pubkey},
 };
 
@@ -105,7 +105,7 @@ impl Store {
     }
 
     /// Calls `read` with the metrics of each etcd member.
-    pub fn with_endpoints<T>(&self, read: impl FnOnce(&[EndpointFigures<'_>]) -> T) -> T {
+    pub fn with_endpoints<T>(&self, read: impl FnOnce(&[EndpointMetrics<'_>]) -> T) -> T {
         match self {
             Store::File(_) => read(&[]),
             Store::Etcd { kv, .. } => kv.with_endpoints(read),
@@ -155,8 +155,8 @@ impl Store {
                 Store::Etcd { kv, .. } => Box::new(kv.repeating()),
             };
             let mirror = matches!(place, Store::Etcd { mirror_agave_keys: true, .. });
-            let opening = Opening { genesis_hash, identity: *identity, vote_account, instance, limits };
-            let mut store = PromiseStore::open(kv, Box::new(SystemPace::start()), opening).in_chain(fork);
+            let opening = VoteStoreConfig { genesis_hash, identity: *identity, vote_account, instance, limits };
+            let mut store = VoteStore::open(kv, Box::new(SystemRetryClock::start()), opening).in_chain(fork);
             if mirror {
                 store = store.mirror_agave();
             }
@@ -170,30 +170,47 @@ impl Store {
             if announcement.is_none() {
                 announcement = Some(last_store::announce(&ledger, &run)?);
             }
-            first_look(&mut store, known.is_some())?;
+            check_store_at_start(&mut store, known.is_some())?;
             Ok((store, memory))
         })
     }
 
     /// Returns the handle through which `validator failover` accesses etcd, or `None` with a file store.
-    pub fn desk(&self, (genesis_hash, fork): (Hash, ChainFork), whose: Whose, config: &Config) -> Option<Desk> {
+    pub fn inspector(
+        &self,
+        (genesis_hash, fork): (Hash, ChainFork),
+        pair_identity: SharedIdentity,
+        config: &Config,
+    ) -> Option<StoreInspector> {
         match self {
             Store::File(_) => None,
             Store::Etcd { kv, .. } => {
                 let (vote_account, host) = (config.vote_account.filter(|_| config.voting), config.roles.host.clone());
-                Some(Desk { kv: kv.clone(), genesis_hash, chain: Some(fork), whose, vote_account, host })
+                Some(StoreInspector {
+                    kv: kv.clone(),
+                    genesis_hash,
+                    chain: Some(fork),
+                    pair_identity,
+                    vote_account,
+                    host,
+                })
             }
         }
     }
 
     /// Watches the identity's owner and intent keys in etcd to speed up handovers. It replaces any earlier watch.
-    pub fn watch(&self, genesis_hash: &Hash, identity: &Pubkey, role: Waits<RoleInput>) -> Result<(), Failure> {
+    pub fn watch(
+        &self,
+        genesis_hash: &Hash,
+        identity: &Pubkey,
+        role: BlockingSender<RoleInput>,
+    ) -> Result<(), Failure> {
         match self {
             Store::File(_) => Ok(()),
             Store::Etcd { kv, mirror_agave_keys, watched } => {
                 let keys = Keys::new(genesis_hash, identity);
                 let keys = if *mirror_agave_keys { keys.mirror_agave(identity) } else { keys };
-                watch::spawn(kv, &keys, role, Turn::next(watched))
+                watch::spawn(kv, &keys, role, WatchGeneration::next(watched))
             }
         }
     }

@@ -19,22 +19,22 @@ use {
         time::{Duration, Instant},
     },
     tandem_admin::{problem::ProblemKind, status::NodeStatus},
-    tandem_bootstrap::{Fetch, Here, Listening, Network, Observer, Wanted},
-    tandem_env::{Waits, exit::Failure},
+    tandem_bootstrap::{ArchiveNeed, FetchOptions, GossipSpy, LocalNode, Network, Observer},
+    tandem_env::{BlockingSender, exit::Failure},
     tandem_net::ip_echo,
     tandem_role::{OnRestart, config::ConfiguredRole, event::RoleState},
     tandem_snapshot::find_highest,
     tandem_telemetry::logging,
     tandem_types::Slot,
-    tandem_views::Views,
+    tandem_views::NodeState,
     tandem_wire::ip_echo::Request,
 };
 
 pub struct Watch {
     config: Arc<Config>,
     store: Store,
-    views: Weak<Views>,
-    role: Waits<RoleInput>,
+    node_state: Weak<NodeState>,
+    role: BlockingSender<RoleInput>,
     configured: ConfiguredRole,
     lag: LagWatch,
     /// The next search for a snapshot, and the next question to the entrypoints, begin no sooner.
@@ -47,26 +47,26 @@ impl Watch {
     pub fn new(
         config: Arc<Config>,
         store: Store,
-        views: &Arc<Views>,
-        (configured, role): (ConfiguredRole, Waits<RoleInput>),
+        node_state: &Arc<NodeState>,
+        (configured, role): (ConfiguredRole, BlockingSender<RoleInput>),
     ) -> Self {
         // If a snapshot did not help, as with a closed repair port, the node must not download one after another.
         let has_restarted = env::var_os(RESTARTED).is_some();
         let search_at = Instant::now() + if has_restarted { PAUSE_AFTER_RESTART } else { Duration::ZERO };
-        let (views, lag) = (Arc::downgrade(views), LagWatch::new(config.fetch.local_age_max));
-        Self { config, store, views, role, configured, lag, search_at, ask_at: Instant::now() }
+        let (node_state, lag) = (Arc::downgrade(node_state), LagWatch::new(config.fetch.local_age_max));
+        Self { config, store, node_state, role, configured, lag, search_at, ask_at: Instant::now() }
     }
 
     /// Starts the thread, which ends after the node state is dropped.
     pub fn start(mut self) -> Result<(), Failure> {
         let run = move || {
             let started = Instant::now();
-            while let Some(views) = self.views.upgrade() {
-                let status = views.status.load_full();
-                self.check_shred_version(&views, &status);
-                self.check_lag(started.elapsed(), &views, &status);
-                drop(views);
-                thread::sleep(LOOK_EVERY);
+            while let Some(node_state) = self.node_state.upgrade() {
+                let status = node_state.status.load_full();
+                self.check_shred_version(&node_state, &status);
+                self.check_lag(started.elapsed(), &node_state, &status);
+                drop(node_state);
+                thread::sleep(POLL_EVERY);
             }
         };
         let spawned = thread::Builder::new().name("stranded".into()).spawn(run);
@@ -74,8 +74,8 @@ impl Watch {
     }
 
     /// Gossip ignores nodes with another shred version, so only an entrypoint's IP echo service shows the mismatch.
-    fn check_shred_version(&mut self, views: &Views, status: &NodeStatus) {
-        let (problems, ours) = (&views.figures.problems, views.shred_version);
+    fn check_shred_version(&mut self, node_state: &NodeState, status: &NodeStatus) {
+        let (problems, ours) = (&node_state.metrics.problems, node_state.shred_version);
         if status.peers > 0 || status.caught_up {
             return problems.clear(ProblemKind::WrongShredVersion);
         }
@@ -91,7 +91,7 @@ impl Watch {
                 ProblemKind::WrongShredVersion,
                 format!(
                     "the entrypoint {entrypoint} has shred version {theirs}, and this node has {ours} from the genesis {}",
-                    views.genesis_hash
+                    node_state.genesis_hash
                 ),
                 "if that is another cluster's genesis, use an empty ledger folder or correct --entrypoint; if the \
                  cluster has restarted, start from its snapshot with --use-snapshot-archives-at-startup always"
@@ -101,12 +101,12 @@ impl Watch {
         }
     }
 
-    fn check_lag(&mut self, now: Duration, views: &Views, status: &NodeStatus) {
+    fn check_lag(&mut self, now: Duration, node_state: &NodeState, status: &NodeStatus) {
         let Some(lag) = self.lag.observe(now, status.tip, status.cluster_tip) else {
             if status.caught_up {
                 self.search_at = Instant::now();
             }
-            return views.figures.problems.clear(ProblemKind::CannotCatchUp);
+            return node_state.metrics.problems.clear(ProblemKind::CannotCatchUp);
         };
         let behind = status.cluster_tip.saturating_sub(status.tip);
         let what = match lag {
@@ -120,12 +120,12 @@ impl Watch {
         let remedy = folder
             .as_ref()
             .map_or_else(|remedy| *remedy, |_| "it looks for a newer snapshot, and restarts itself from it");
-        views.figures.problems.raise(ProblemKind::CannotCatchUp, what, remedy.to_owned());
+        node_state.metrics.problems.raise(ProblemKind::CannotCatchUp, what, remedy.to_owned());
         let Some(folder) = folder.ok().filter(|_| Instant::now() >= self.search_at) else { return };
-        match self.download(views, &folder, status.tip) {
+        match self.download(node_state, &folder, status.tip) {
             // The identity may have been released, and replay may have gone on, during the download.
-            Ok(_) if self.snapshots_folder(&views.status.load()).is_err() => {}
-            Ok(Some(slot)) if slot > views.status.load().tip => {
+            Ok(_) if self.snapshots_folder(&node_state.status.load()).is_err() => {}
+            Ok(Some(slot)) if slot > node_state.status.load().tip => {
                 tracing::warn!(slot, "a newer snapshot is here: the node restarts from it unless it owns the identity");
                 let _the_node_is_ending = self.role.send(RoleInput::RestartIfStandby);
             }
@@ -161,29 +161,29 @@ impl Watch {
 
     /// Returns the slot of the newest archive if this call has downloaded it. An archive that was here before is one
     /// that the start could not load.
-    fn download(&self, views: &Views, folder: &Path, tip: Slot) -> Result<Option<Slot>, Failure> {
-        let (config, root) = (&self.config, views.chain.load().finalized.slot());
+    fn download(&self, node_state: &NodeState, folder: &Path, tip: Slot) -> Result<Option<Slot>, Failure> {
+        let (config, root) = (&self.config, node_state.chain.load().finalized.slot());
         let newest = || {
             let full = find_highest(folder).ok().flatten().map(|(full, incremental)| incremental.unwrap_or(full).slot);
             full.max(tandem_snapshot::find_increment(folder, root).ok().flatten().map(|(name, _)| name.slot))
         };
         let before = newest();
-        let here = Here {
+        let here = LocalNode {
             folder: &config.ledger,
-            ledger: &views.blockstore,
+            ledger: &node_state.blockstore,
             snapshots: Some(folder),
             kept: Some((root, Duration::MAX)),
-            genesis_hash: Some(views.genesis_hash),
+            genesis_hash: Some(node_state.genesis_hash),
             restart_slot: None,
-            wanted: Wanted::NewerThan { slot: tip, may_use_root: !config.always_from_archives },
-            observer: &Unobserved,
+            wanted: ArchiveNeed::NewerThan { slot: tip, may_use_root: !config.always_from_archives },
+            observer: &NullObserver,
         };
-        let others = pair::others(config, &self.store, Some(views.genesis_hash));
+        let others = pair::others(config, &self.store, Some(node_state.genesis_hash));
         // The node itself has the configured gossip port.
-        let (gossip_port, shred_version) = (None, Some(views.shred_version));
+        let (gossip_port, shred_version) = (None, Some(node_state.shred_version));
         let network = Network { gossip_port, shred_version, ..chain::bootstrap_network(config, others) };
-        let rules = Fetch { genesis: false, ..config.fetch.clone() };
-        tandem_bootstrap::fetch(&here, &rules, (&network, &Listening::default()), &runtime::start()?)?;
+        let rules = FetchOptions { genesis: false, ..config.fetch.clone() };
+        tandem_bootstrap::fetch(&here, &rules, (&network, &GossipSpy::default()), &runtime::start()?)?;
         Ok(newest().filter(|slot| Some(*slot) > before))
     }
 }
@@ -194,9 +194,9 @@ fn would_claim_unasked(role: ConfiguredRole, on_restart: OnRestart, is_owned_els
     role == ConfiguredRole::Primary && on_restart == OnRestart::ByRole && !is_owned_elsewhere
 }
 
-struct Unobserved;
+struct NullObserver;
 
-impl Observer for Unobserved {
+impl Observer for NullObserver {
     fn downloading(&self, _: (&Path, &Path), _: u64, _: Option<u64>) {}
 
     fn full_archive_ended(&self) {}
@@ -224,7 +224,7 @@ pub fn restart() -> Failure {
 }
 
 const RESTARTED: &str = "TANDEM_RESTARTED_FROM_SNAPSHOT";
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 const ASK_EVERY: Duration = Duration::from_secs(10);
 const SEARCH_EVERY: Duration = Duration::from_secs(30);
 const PAUSE_AFTER_RESTART: Duration = Duration::from_secs(600);

@@ -10,20 +10,20 @@ use {
         },
         thread,
     },
-    tandem_env::{Waits, exit::Failure},
+    tandem_env::{BlockingSender, exit::Failure},
     tandem_etcd::EtcdKv,
-    tandem_failover::{Hint, Watched},
+    tandem_failover::{Hint, WatchedKeys},
     tandem_fence::{Keys, kv::WatchEvent},
 };
 
 /// The generation of an etcd watch. A watch stops once a newer generation exists.
 #[derive(Clone)]
-pub struct Turn {
+pub struct WatchGeneration {
     number: u64,
     last: Arc<AtomicU64>,
 }
 
-impl Turn {
+impl WatchGeneration {
     /// Starts a new generation, which ends all earlier watches.
     pub fn next(last: &Arc<AtomicU64>) -> Self {
         Self { number: last.fetch_add(1, Relaxed) + 1, last: last.clone() }
@@ -35,8 +35,8 @@ impl Turn {
 }
 
 /// Starts the threads that forward changes of `keys` to the role stage until `turn` is superseded.
-pub fn spawn(kv: &EtcdKv, keys: &Keys, role: Waits<RoleInput>, turn: Turn) -> Result<(), Failure> {
-    let watched = Arc::new(Watched::new(keys));
+pub fn spawn(kv: &EtcdKv, keys: &Keys, role: BlockingSender<RoleInput>, turn: WatchGeneration) -> Result<(), Failure> {
+    let watched = Arc::new(WatchedKeys::new(keys));
     if let Some(agave) = keys.agave() {
         // agave takes the identity by writing only this key. Our claims write it too, which costs one extra read each.
         forward(kv.watch(&agave.instance), watched.clone(), role.clone(), turn.clone())?;
@@ -46,9 +46,9 @@ pub fn spawn(kv: &EtcdKv, keys: &Keys, role: Waits<RoleInput>, turn: Turn) -> Re
 
 fn forward(
     events: Receiver<WatchEvent>,
-    watched: Arc<Watched>,
-    role: Waits<RoleInput>,
-    turn: Turn,
+    watched: Arc<WatchedKeys>,
+    role: BlockingSender<RoleInput>,
+    turn: WatchGeneration,
 ) -> Result<(), Failure> {
     thread::Builder::new()
         .name("watch".into())

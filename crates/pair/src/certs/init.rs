@@ -11,7 +11,7 @@ use {
 /// Runs `validator certs init`.
 pub fn init(args: &CertsInitArgs) -> Result<(), Failure> {
     let (members, machines) = make(args)?;
-    tell(args, &members, &machines);
+    print_instructions(args, &members, &machines);
     Ok(())
 }
 
@@ -104,7 +104,7 @@ pub fn https(host: &str, port: u16) -> String {
     }
 }
 
-fn tell(args: &CertsInitArgs, members: &[Member], machines: &[String]) {
+fn print_instructions(args: &CertsInitArgs, members: &[Member], machines: &[String]) {
     let shown = |name: &str| files(&args.dir, name).map(|path| path.display().to_string());
     let [ca, ca_key] = shown(AUTHORITY);
     println!("Authority: {ca} (give it to every machine), {ca_key} (keep it off all of them; `certs renew` needs it)");

@@ -10,7 +10,7 @@ use {
     tandem_env::exit::{Failure, Status},
     tandem_etcd::{
         Certificate,
-        authority::{Authority, Issued, Leaf, Validity},
+        authority::{Authority, IssuedCertificate, Leaf, Validity},
     },
 };
 
@@ -28,7 +28,7 @@ impl Issuer {
     }
 
     /// Issues a certificate with a new key, and with the names and usages of `old`.
-    pub fn renew(&self, old: &Certificate, name: &str, days: u32) -> Result<Issued, Failure> {
+    pub fn renew(&self, old: &Certificate, name: &str, days: u32) -> Result<IssuedCertificate, Failure> {
         let common_name = old.common_name.clone().unwrap_or_else(|| name.to_owned());
         let valid = Validity::days(days.min(self.days_left));
         let leaf = Leaf { common_name, names: old.names.clone(), server: old.for_servers, valid };

@@ -63,10 +63,10 @@ pub fn drill(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
 /// Returns the owner and the standby.
 fn require_healthy(machines: &mut Machines) -> Result<(usize, usize), Failure> {
     let began = Instant::now();
-    machines.look();
+    machines.refresh();
     while survey::votes(machines) == Votes::Unproven && began.elapsed() < RECOVERY_MAX {
         thread::sleep(Duration::from_secs(1));
-        machines.look();
+        machines.refresh();
     }
     let is_ready =
         |remote: &Remote| remote.facts.as_ref().is_some_and(|it| it.has_systemd && survey::role(it) == Role::Ready);
@@ -106,7 +106,7 @@ fn await_recovery(
 ) -> Result<(), Failure> {
     let began = Instant::now();
     let (is_back, told) = loop {
-        machines.look();
+        machines.refresh();
         let role = machines.0[old].facts.as_ref().map(survey::role);
         let (is_back, told) = (matches!(role, Some(Role::Ready | Role::Owner)), receivers(machines, term));
         if is_back && told.values().all(|is_told| *is_told) || began.elapsed() > RECOVERY_MAX {

@@ -20,7 +20,7 @@ struct Event {
 pub fn explain(term: Option<u64>, args: &PairFolderArgs, out: &mut Output) -> Result<(), Failure> {
     let folder = Folder::open(&args.dir)?;
     let mut machines = Machines::connect(&folder, |machine| machine.has_validator).without_etcd();
-    machines.look();
+    machines.refresh();
     let mut claims: Vec<HistoryEntry> =
         machines.history()?.entries.into_iter().filter(|it| it.term.is_some()).collect();
     claims.sort_by_key(|claim| claim.term);

@@ -15,7 +15,7 @@ pub fn handover(to: Option<&str>, gap_slots: Option<u64>, args: &ChangeArgs, out
     let folder = Folder::open(&args.folder.dir)?;
     let named = to.map(|name| folder.find(name)).transpose()?;
     let mut machines = Machines::connect(&folder, |machine| machine.has_validator).without_etcd();
-    machines.look();
+    machines.refresh();
     let owner = machines.owner();
     let role = |index: usize| machines.0[index].facts.as_ref().map(survey::role);
     let standbys = (0..machines.0.len()).filter(|index| Some(*index) != owner && !folder.machines[*index].is_retired);

@@ -26,7 +26,7 @@ use {
     },
     tandem_etcd::EtcdKv,
     tandem_fence::kv::{KeyValue, Kv, Op, Txn},
-    tandem_tower_storage::{Limits, Opening, PromiseStore, SystemPace, copy_for_rescue},
+    tandem_tower_storage::{Limits, SystemRetryClock, VoteStore, VoteStoreConfig, copy_for_rescue},
     tandem_types::{Hash, Pubkey, Slot},
 };
 
@@ -61,7 +61,7 @@ pub fn rescue(name: &str, is_confirmed: bool, args: &ChangeArgs, out: &mut Outpu
     machines.0[index].run(&["true"])?;
     machines.lock()?;
     if journal.is_none() {
-        machines.look();
+        machines.refresh();
         require_lost(&machines, index)?;
     }
     let survivor = &mut machines.0[index];
@@ -219,7 +219,7 @@ fn build_store(survivor: &mut Remote, old_data_dir: &str, out: &mut Output) -> R
     copy_for_rescue(entries).iter().try_for_each(|txn| retry(WAIT_MAX, || run(&mut etcd, txn)).map(drop))?;
 
     let node = following(survivor)?;
-    let mut store = PromiseStore::open(Box::new(etcd), Box::new(SystemPace::start()), opening);
+    let mut store = VoteStore::open(Box::new(etcd), Box::new(SystemRetryClock::start()), opening);
     let closed = store.rescue(node.tip.max(node.cluster_tip), node.standing.is_some(), wall_clock());
     let closed = closed.map_err(|error| Failure::caused(Status::Failed, &error))?;
     out.say_of(&machine.name, &format!("{} (up to slot {closed})", PLAN[2]));
@@ -227,7 +227,7 @@ fn build_store(survivor: &mut Remote, old_data_dir: &str, out: &mut Output) -> R
 }
 
 /// Finds the identity's keys in etcd. If they exist under several genesis hashes, the newest counts.
-fn find_identity(entries: &[KeyValue], node: &NodeStatus) -> Result<Opening, Failure> {
+fn find_identity(entries: &[KeyValue], node: &NodeStatus) -> Result<VoteStoreConfig, Failure> {
     let address = |text: &Option<String>| text.as_ref()?.parse::<Pubkey>().ok();
     let identity = address(&node.pair_identity).ok_or_else(not_following)?;
     let genesis_of = |entry: &KeyValue| {
@@ -238,7 +238,7 @@ fn find_identity(entries: &[KeyValue], node: &NodeStatus) -> Result<Opening, Fai
     let (_, genesis_hash) =
         newest.ok_or_else(|| Failure::refused(format!("the survivor's etcd has no record of {identity}")))?;
     let limits = Limits { call_deadline: Duration::from_secs(3), write_timeout: Duration::from_secs(15) };
-    Ok(Opening {
+    Ok(VoteStoreConfig {
         genesis_hash,
         identity,
         vote_account: address(&node.vote_account),

@@ -36,7 +36,7 @@ struct Row {
 pub fn status(args: &PairFolderArgs, out: &mut Output) -> Result<(), Failure> {
     let folder = Folder::open(&args.dir)?;
     let mut machines = Machines::connect(&folder, |_| true);
-    machines.look();
+    machines.refresh();
     let survey = Survey::new(&folder, &machines, Scope::Apply).unwrap_or_else(|failure| {
         out.warn(&format!("the files are not compared: {failure}"));
         let files = machines.0.iter().map(|_| Vec::new()).collect();

@@ -1,17 +1,17 @@
 //! Plans the steps that concern etcd. None of them leaves fewer members up than a quorum needs.
 
-use super::{Etcd, Member, Next, Scope, Service, State, Step, Votes, Wait};
+use super::{Decision, Etcd, Member, Scope, Service, State, Step, Votes, Wait};
 
 impl State {
     /// Starts the members that are stopped, which can only help.
-    pub(super) fn start_etcd(&self) -> Option<Next> {
+    pub(super) fn start_etcd(&self) -> Option<Decision> {
         let is_member =
             |index: usize, etcd: &Etcd| self.members.is_none() || etcd.has_data && self.member_of(index).is_some();
         let stopped = self.own_etcds().filter(|(at, etcd)| etcd.service == Service::Stopped && is_member(*at, etcd));
         let (index, etcd) = stopped.min_by_key(|(_, etcd)| !etcd.has_data)?;
         if !etcd.has_data && self.has_history {
-            return self.is_quorum_possible().then_some(Next::Wait(Wait::Quorum)).or_else(|| {
-                Some(Next::Refuse(format!(
+            return self.is_quorum_possible().then_some(Decision::Wait(Wait::Quorum)).or_else(|| {
+                Some(Decision::Refuse(format!(
                     "etcd has no quorum, and the {} has lost its data. Empty members must not outvote the one that has \
                      the vote history: bring a second member back, or use `validator pair rescue`",
                     self.machines[index].name
@@ -22,7 +22,7 @@ impl State {
     }
 
     /// Gives each machine a member that counts for the quorum. It joins as a learner, before the old member leaves.
-    pub(super) fn complete_etcd(&self) -> Option<Next> {
+    pub(super) fn complete_etcd(&self) -> Option<Decision> {
         let members = self.members.as_ref()?;
         let is_incomplete = |(index, etcd): &(usize, &Etcd)| {
             let is_new = |member: &Member| member.is_learner || !member.has_started && !etcd.has_data;
@@ -46,20 +46,20 @@ impl State {
             return Some(self.remove(member));
         }
         Some(self.require_all_up(None).unwrap_or_else(|| match self.member_of(index) {
-            Some(_) => Next::Do(Step::Promote(index)),
+            Some(_) => Decision::Do(Step::Promote(index)),
             None => after_files(index, etcd, Step::AddLearner(index)),
         }))
     }
 
     /// Removes replaced members, and restarts the others for new settings. Both wait until the validators have their
     /// new endpoints and certificates, and until the replaced validator has stopped.
-    pub(super) fn clean_etcd(&self) -> Option<Next> {
+    pub(super) fn clean_etcd(&self) -> Option<Decision> {
         let is_free = self.members.is_none() && (self.votes != Votes::Count || self.scope == Scope::Reinstall);
         let may_disturb = is_free || self.are_validators_prepared();
         let needs_restart = |etcd: &Etcd| etcd.service == Service::Running && !etcd.pending.is_empty();
         let installable = |(_, etcd): &(usize, &Etcd)| !etcd.files.is_empty() && (may_disturb || !needs_restart(etcd));
         if let Some((index, _)) = self.own_etcds().find(installable) {
-            return Some(Next::Do(Step::InstallEtcdFiles(index)));
+            return Some(Decision::Do(Step::InstallEtcdFiles(index)));
         }
         if !may_disturb {
             return None;
@@ -71,20 +71,24 @@ impl State {
         for (index, machine) in self.machines.iter().enumerate().filter(|(_, machine)| machine.is_retired) {
             let has_left = self.members.as_ref().is_some_and(|all| all.iter().all(|it| it.machine != Some(index)));
             if has_left && machine.etcd.as_ref().is_some_and(|etcd| etcd.service != Service::Disabled) {
-                return Some(Next::Do(Step::RetireEtcd(index)));
+                return Some(Decision::Do(Step::RetireEtcd(index)));
             }
         }
         let outdated = self.own_etcds().filter(|(_, etcd)| needs_restart(etcd)).map(|(index, _)| index);
         let index = outdated.min_by_key(|index| self.member_of(*index).is_some_and(|member| member.is_up))?;
-        let restart = Next::Do(Step::RestartEtcd(index));
+        let restart = Decision::Do(Step::RestartEtcd(index));
         let Some(member) = self.member_of(index) else {
-            return if is_free { Some(restart) } else { self.members.is_none().then_some(Next::Wait(Wait::Quorum)) };
+            return if is_free {
+                Some(restart)
+            } else {
+                self.members.is_none().then_some(Decision::Wait(Wait::Quorum))
+            };
         };
         if !member.is_up || self.others_up(member) > self.voters().count() / 2 {
             return Some(restart);
         }
         Some(self.require_all_up(Some(member)).unwrap_or_else(|| {
-            Next::Refuse(
+            Decision::Refuse(
                 "etcd has fewer than three members, so a restart would stop the votes: replace the others".into(),
             )
         }))
@@ -138,21 +142,21 @@ impl State {
         self.own_etcds().filter(|(_, etcd)| etcd.has_data && etcd.service == Service::Running).count() >= 2
     }
 
-    fn remove(&self, member: &Member) -> Next {
+    fn remove(&self, member: &Member) -> Decision {
         if member.is_learner || self.others_up(member) > (self.voters().count() - 1) / 2 {
-            return Next::Do(Step::RemoveMember(member.id));
+            return Decision::Do(Step::RemoveMember(member.id));
         }
-        let last = || Next::Refuse(format!("{} is etcd's last member, and cannot be removed", member.label));
+        let last = || Decision::Refuse(format!("{} is etcd's last member, and cannot be removed", member.label));
         self.require_all_up(Some(member)).unwrap_or_else(last)
     }
 
     /// Waits for a member that is starting, and refuses if one is down.
-    fn require_all_up(&self, except: Option<&Member>) -> Option<Next> {
+    fn require_all_up(&self, except: Option<&Member>) -> Option<Decision> {
         let down = self.voters().filter(|member| !member.is_up && Some(*member) != except);
         let member = down.min_by_key(|member| !self.is_running(member))?;
         Some(match self.is_running(member) {
-            true => Next::Wait(Wait::Member(member.id)),
-            false => Next::Refuse(format!(
+            true => Decision::Wait(Wait::Member(member.id)),
+            false => Decision::Refuse(format!(
                 "etcd member {} is down, so a change of another member could cost the quorum: start it, or replace \
                  its machine first",
                 member.label
@@ -209,6 +213,6 @@ impl Member {
     }
 }
 
-fn after_files(index: usize, etcd: &Etcd, step: Step) -> Next {
-    Next::Do(if etcd.files.is_empty() { step } else { Step::InstallEtcdFiles(index) })
+fn after_files(index: usize, etcd: &Etcd, step: Step) -> Decision {
+    Decision::Do(if etcd.files.is_empty() { step } else { Step::InstallEtcdFiles(index) })
 }

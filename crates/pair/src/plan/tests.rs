@@ -74,7 +74,7 @@ fn replace(state: &mut State, index: usize, is_alive: bool) {
     }
 }
 
-fn steps(state: &State) -> (Vec<Step>, Next) {
+fn steps(state: &State) -> (Vec<Step>, Decision) {
     let (steps, end) = state.plan();
     (steps.into_iter().map(|(step, _)| step).collect(), end)
 }
@@ -83,16 +83,16 @@ fn steps(state: &State) -> (Vec<Step>, Next) {
 fn an_upgrade_goes_through_the_standby_and_leaves_the_owner_alone_until_then() {
     use Step::*;
     let mut state = healthy();
-    assert_eq!(steps(&state), (vec![], Next::Done));
+    assert_eq!(steps(&state), (vec![], Decision::Done));
     [0, 1].into_iter().for_each(|index| validator(&mut state, index).needs_package = true);
     let expected = vec![InstallPackage(1), RestartValidator(1), HandOver(1), InstallPackage(0), RestartValidator(0)];
-    assert_eq!(steps(&state), (expected.clone(), Next::Done));
+    assert_eq!(steps(&state), (expected.clone(), Decision::Done));
 
     expected[..2].iter().for_each(|step| state.predict(*step));
     state.predict(HandOver(1));
-    assert_eq!(state.next(), Next::Wait(Wait::Votes));
+    assert_eq!(state.next(), Decision::Wait(Wait::Votes));
     state.votes = Votes::Lost;
-    assert_eq!(state.next(), Next::GiveUp(1));
+    assert_eq!(state.next(), Decision::GiveUp(1));
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn a_living_machine_leaves_after_its_replacement_has_joined_and_a_dead_one_befor
         let (mut steps, end) = steps(&state);
         assert!(!steps.iter().any(|step| matches!(step, RestartValidator(_) | HandOver(_))), "{steps:?}");
         steps.retain(|step| matches!(step, AddLearner(_) | Promote(_) | RemoveMember(_)));
-        assert_eq!((steps, end), (expected.to_vec(), Next::Done));
+        assert_eq!((steps, end), (expected.to_vec(), Decision::Done));
     }
 }
 
@@ -116,11 +116,11 @@ fn a_member_without_data_joins_anew_but_never_outvotes_the_last_one_with_data() 
     let mut state = healthy();
     (etcd(&mut state, 2).service, etcd(&mut state, 2).has_data) = (Service::Stopped, false);
     member(&mut state, 2).is_up = false;
-    assert_eq!(steps(&state), (vec![RemoveMember(2), AddLearner(2), Join(2), Promote(2)], Next::Done));
+    assert_eq!(steps(&state), (vec![RemoveMember(2), AddLearner(2), Join(2), Promote(2)], Decision::Done));
 
     (etcd(&mut state, 1).service, etcd(&mut state, 1).has_data) = (Service::Stopped, false);
     (state.members, state.has_history, state.scope) = (None, true, Scope::Install);
-    assert!(matches!(steps(&state), (steps, Next::Refuse(why)) if steps.is_empty() && why.contains("pair rescue")));
+    assert!(matches!(steps(&state), (steps, Decision::Refuse(why)) if steps.is_empty() && why.contains("pair rescue")));
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn no_member_restarts_while_another_is_down_and_a_disabled_service_stays_off() {
     (validator(&mut state, 1).service, validator(&mut state, 1).files) = (Service::Disabled, words(true));
     let (steps, end) = steps(&state);
     assert_eq!(steps, [Step::InstallFiles(1)]);
-    assert!(matches!(end, Next::Refuse(why) if why.contains("third is down")));
+    assert!(matches!(end, Decision::Refuse(why) if why.contains("third is down")));
 }
 
 fn any_service() -> impl Strategy<Value = Service> {
@@ -195,26 +195,26 @@ proptest! {
     #[test]
     fn each_step_keeps_the_quorum_and_the_votes_and_an_interrupted_plan_resumes(mut state in any_state()) {
         let (mut rest, end) = steps(&state);
-        prop_assert!(end != Next::Refuse("the plan does not end".into()) && !matches!(end, Next::GiveUp(_)));
+        prop_assert!(end != Decision::Refuse("the plan does not end".into()) && !matches!(end, Decision::GiveUp(_)));
         loop {
             prop_assert_eq!(steps(&state), (rest.clone(), end.clone()));
             match state.next() {
-                Next::Do(step) => {
+                Decision::Do(step) => {
                     let before = state.clone();
                     state.predict(step);
                     assert_harmless(&before, step, &state);
                     prop_assert_eq!(rest.remove(0), step);
                 }
-                Next::Wait(wait) => state.predict_end_of(wait),
-                Next::GiveUp(_) | Next::Refuse(_) | Next::Done => break,
+                Decision::Wait(wait) => state.predict_end_of(wait),
+                Decision::GiveUp(_) | Decision::Refuse(_) | Decision::Done => break,
             }
         }
         let services = |it: &Machine| [it.etcd.as_ref().map(|it| it.service), it.validator.as_ref().map(|it| it.service)];
         let own = || state.machines.iter().filter(|machine| !machine.is_retired);
         if own().flat_map(services).all(|service| service != Some(Service::Disabled)) && state.machines.len() == 3 {
-            prop_assert_eq!(&end, &Next::Done);
+            prop_assert_eq!(&end, &Decision::Done);
         }
-        if end == Next::Done && state.scope == Scope::Apply {
+        if end == Decision::Done && state.scope == Scope::Apply {
             for (_, it) in state.own_validators() {
                 prop_assert!(it.files.is_empty() && !it.needs_package && !state.is_outdated(it));
             }

@@ -1,39 +1,39 @@
 //! Plans the steps that concern the validators. The owner is never restarted. It hands over first, and stays as it is
 //! until the chain shows that the new owner's votes count.
 
-use super::{Next, Role, Scope, Service, State, Step, Validator, Votes, Wait};
+use super::{Decision, Role, Scope, Service, State, Step, Validator, Votes, Wait};
 
 impl State {
     /// Notices that a validator which is up to date does not work.
-    pub(super) fn check_change(&self) -> Option<Next> {
+    pub(super) fn check_change(&self) -> Option<Decision> {
         if let Some((index, _)) = self.own_validators().find(|(_, validator)| validator.has_crashed) {
-            return Some(Next::GiveUp(index));
+            return Some(Decision::GiveUp(index));
         }
         let is_fallback = |it: &Validator| self.is_outdated(it) && it.role == Role::Ready && !it.is_last_owner;
         let has_fallback = self.votes == Votes::Lost && self.own_validators().any(|(_, it)| is_fallback(it));
         let failed = self.own_validators().find(|(_, it)| has_fallback && it.is_last_owner && !self.is_outdated(it));
-        failed.map(|(index, _)| Next::GiveUp(index))
+        failed.map(|(index, _)| Decision::GiveUp(index))
     }
 
     /// Brings the standby up to date, and then the owner.
-    pub(super) fn update_validators(&self) -> Option<Next> {
+    pub(super) fn update_validators(&self) -> Option<Decision> {
         let mut order: Vec<(usize, &Validator)> = self.own_validators().collect();
         order.sort_by_key(|(_, validator)| (validator.is_owner(), validator.service == Service::Running));
         order.into_iter().find_map(|(index, validator)| self.update(index, validator))
     }
 
-    fn update(&self, index: usize, validator: &Validator) -> Option<Next> {
+    fn update(&self, index: usize, validator: &Validator) -> Option<Decision> {
         let is_outdated = self.is_outdated(validator);
         if is_outdated {
             if validator.role == Role::Owner {
                 return Some(self.hand_over());
             } else if validator.role == Role::Changing {
-                return Some(Next::Wait(Wait::Validator(index)));
+                return Some(Decision::Wait(Wait::Validator(index)));
             } else if self.votes == Votes::Unproven {
-                return Some(Next::Wait(Wait::Votes));
+                return Some(Decision::Wait(Wait::Votes));
             }
         }
-        Some(Next::Do(if !validator.files.is_empty() {
+        Some(Decision::Do(if !validator.files.is_empty() {
             Step::InstallFiles(index)
         } else if validator.needs_package {
             Step::InstallPackage(index)
@@ -49,7 +49,7 @@ impl State {
     }
 
     /// Stops the replaced machine's validator, once the new machine can stand in for it.
-    pub(super) fn retire_validator(&self) -> Option<Next> {
+    pub(super) fn retire_validator(&self) -> Option<Decision> {
         if self.has_unreachable_owner {
             return Some(self.hand_over());
         }
@@ -60,18 +60,18 @@ impl State {
             let others = self.own_validators().filter(|(_, it)| it.service != Service::Disabled && !is_ready(it));
             let changing = (validator.role == Role::Changing).then_some(index);
             if let Some(awaited) = others.map(|(index, _)| index).next().or(changing) {
-                return Some(Next::Wait(Wait::Validator(awaited)));
+                return Some(Decision::Wait(Wait::Validator(awaited)));
             } else if validator.role == Role::Owner {
                 return Some(self.hand_over());
             } else if self.votes == Votes::Unproven {
-                return Some(Next::Wait(Wait::Votes));
+                return Some(Decision::Wait(Wait::Votes));
             }
         }
-        Some(Next::Do(Step::RetireValidator(index)))
+        Some(Decision::Do(Step::RetireValidator(index)))
     }
 
     /// Ends a change only when all that it has started works.
-    pub(super) fn await_health(&self) -> Option<Next> {
+    pub(super) fn await_health(&self) -> Option<Decision> {
         if self.scope != Scope::Apply {
             return None;
         }
@@ -79,17 +79,17 @@ impl State {
         let quorum = self.lacks_quorum().then_some(Wait::Quorum);
         let member = self.starting_member().map(|member| Wait::Member(member.id));
         let validator = self.own_validators().find(|(_, it)| is_starting(it)).map(|(index, _)| Wait::Validator(index));
-        quorum.or(member).or(validator).or((self.votes == Votes::Unproven).then_some(Wait::Votes)).map(Next::Wait)
+        quorum.or(member).or(validator).or((self.votes == Votes::Unproven).then_some(Wait::Votes)).map(Decision::Wait)
     }
 
-    fn hand_over(&self) -> Next {
+    fn hand_over(&self) -> Decision {
         let is_candidate = |it: &Validator| it.service == Service::Running && !it.is_owner();
         let candidates = self.own_validators().filter(|(_, validator)| is_candidate(validator));
         match candidates.min_by_key(|(_, it)| (self.is_outdated(it), it.role != Role::Ready)) {
-            _ if self.lacks_quorum() => Next::Wait(Wait::Quorum),
-            Some((index, it)) if it.role == Role::Ready && !self.is_outdated(it) => Next::Do(Step::HandOver(index)),
-            Some((index, _)) => Next::Wait(Wait::Validator(index)),
-            None => Next::Refuse(
+            _ if self.lacks_quorum() => Decision::Wait(Wait::Quorum),
+            Some((index, it)) if it.role == Role::Ready && !self.is_outdated(it) => Decision::Do(Step::HandOver(index)),
+            Some((index, _)) => Decision::Wait(Wait::Validator(index)),
+            None => Decision::Refuse(
                 "the owner would have to stop, and no standby runs that could take over: enable and start it"
                     .to_owned(),
             ),

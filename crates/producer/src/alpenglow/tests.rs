@@ -24,9 +24,9 @@ fn id(slot: Slot) -> BlockId {
     BlockId(Hash::new_from_array([u8::try_from(slot).expect("a low slot"); 32]))
 }
 
-fn plain(first: Slot, parent: Slot) -> Ready {
+fn plain(first: Slot, parent: Slot) -> ReadyParent {
     let slot_time = Duration::from_millis(400);
-    Ready { first, parent: Block { slot: parent, id: id(parent) }, is_frozen: true, is_mine: true, slot_time }
+    ReadyParent { first, parent: Block { slot: parent, id: id(parent) }, is_frozen: true, is_mine: true, slot_time }
 }
 
 fn ready(first: Slot, parent: Slot) -> Event {
@@ -68,7 +68,7 @@ fn four_blocks_in_a_row_each_in_its_time() {
 #[test]
 fn others_windows_are_none_of_ours() {
     let mut run = allowed();
-    run.at(0, Event::ParentReady(Ready { is_mine: false, ..plain(8, 7) }), "");
+    run.at(0, Event::ParentReady(ReadyParent { is_mine: false, ..plain(8, 7) }), "");
     run.due(None);
     run.at(9000, Event::Timer, "");
 }
@@ -87,7 +87,7 @@ fn without_its_claim_nothing_begins() {
 #[test]
 fn the_lowest_parent_that_is_here() {
     let mut run = allowed();
-    run.at(0, Event::ParentReady(Ready { is_frozen: false, ..plain(8, 7) }), "claim 8");
+    run.at(0, Event::ParentReady(ReadyParent { is_frozen: false, ..plain(8, 7) }), "claim 8");
     run.at(1, claimed(8), "");
     run.at(100, Event::Frozen(Block { slot: 7, id: id(77) }), "");
     run.at(200, frozen(7), "start 8 on 7, claim 9");
@@ -101,7 +101,7 @@ fn the_lowest_parent_that_is_here() {
 #[test]
 fn a_parent_that_comes_too_late_costs_the_window() {
     let mut run = allowed();
-    run.at(0, Event::ParentReady(Ready { is_frozen: false, ..plain(8, 7) }), "claim 8");
+    run.at(0, Event::ParentReady(ReadyParent { is_frozen: false, ..plain(8, 7) }), "claim 8");
     run.at(1, claimed(8), "");
     run.at(344, frozen(7), "missed 8 Late, missed 9 Late, missed 10 Late, missed 11 Late");
 }
@@ -140,7 +140,7 @@ fn a_successor_goes_on_where_its_predecessor_stopped() {
     run.at(703, claimed(10), "start 10 on 9, claim 11");
 
     let mut run = Run { window: Leader::alpenglow() };
-    run.at(0, Event::ParentReady(Ready { is_mine: false, ..plain(8, 7) }), "");
+    run.at(0, Event::ParentReady(ReadyParent { is_mine: false, ..plain(8, 7) }), "");
     run.at(100, Event::Allow, "");
     // This node now leads the window, whose deadlines count from the first ParentReady.
     run.at(200, ready(8, 7), "claim 8");

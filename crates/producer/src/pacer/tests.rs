@@ -8,15 +8,15 @@ const SLEEP: BlockParams = BlockParams { ticks_per_slot: 4, hashes_per_tick: Non
 /// Parameters with hashing, which give slots of 40 ms and ticks of 10 ms after the 50 ms adjustment.
 const HASHING: BlockParams = BlockParams { ticks_per_slot: 4, hashes_per_tick: Some(100), ns_per_slot: 90_000_000 };
 
-fn at(ms: u64) -> Tick {
-    Tick::from_millis(ms)
+fn at(ms: u64) -> MonoTime {
+    MonoTime::from_millis(ms)
 }
 
 fn heights(out: &mut Vec<PacedTick>) -> Vec<u64> {
     out.drain(..).map(|tick| tick.height).collect()
 }
 
-fn run_until_waiting(pacer: &mut Pacer, now: Tick, out: &mut Vec<PacedTick>) -> Pace {
+fn run_until_waiting(pacer: &mut Pacer, now: MonoTime, out: &mut Vec<PacedTick>) -> Pace {
     loop {
         match pacer.poll(now, 17, out) {
             Pace::Behind => {}

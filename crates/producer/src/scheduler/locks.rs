@@ -9,6 +9,7 @@ use {
 
 /// Counts the locks of the batches in flight. Units of one batch may share an account (SIMD-0083).
 #[derive(Default)]
+#[doc(alias = "ThreadAwareAccountLocks")]
 pub(super) struct Locks {
     held: AHashMap<Pubkey, Count>,
 }

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        CostTracker, DropReason, Dropped, Entry, IS_HELD, Pause, Queue, Scheduler,
+        CostTracker, DropReason, DroppedUnit, Entry, IS_HELD, Pause, Queue, Scheduler,
         locks::Reservations,
         queue::{Group, Rank},
     },
@@ -22,7 +22,7 @@ impl Scheduler {
         queue: Queue,
         paced_cost: u64,
         reservations: &mut Reservations,
-        dropped: &mut Vec<Dropped>,
+        dropped: &mut Vec<DroppedUnit>,
     ) -> (Vec<u64>, Pause) {
         let units_max = if queue.is_ordered() { 1 } else { self.config.batch_units_max };
         let (mut ids, mut batch_cost, mut cursor, mut moves) = (Vec::new(), 0_u64, None, 0);

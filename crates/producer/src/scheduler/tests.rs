@@ -62,7 +62,7 @@ fn vote(id: u64, voter: u8, slot: u64) -> Unit {
 
 struct Run {
     scheduler: Scheduler,
-    drops: Vec<Dropped>,
+    drops: Vec<DroppedUnit>,
 }
 
 impl Run {

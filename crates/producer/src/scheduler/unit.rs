@@ -203,7 +203,7 @@ pub enum Limit {
 
 /// A transaction or bundle that the scheduler has discarded, with the reason.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Dropped {
+pub struct DroppedUnit {
     pub id: u64,
     pub reason: DropReason,
 }

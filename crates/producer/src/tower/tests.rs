@@ -4,7 +4,7 @@ use {
     super::*,
     crate::{
         Halt, Leader,
-        testing::{Run, tell},
+        testing::{Run, describe},
     },
 };
 
@@ -227,7 +227,12 @@ fn a_window_that_went_by_is_told_once() {
 }
 
 fn run_is(parent: Slot, from: Slot, mine: Option<(Slot, Slot)>) -> Event {
-    Event::Run(super::Run { parent, from, mine, others_slot_before: mine.and_then(|(first, _)| first.checked_sub(1)) })
+    Event::Run(super::LeaderRange {
+        parent,
+        from,
+        mine,
+        others_slot_before: mine.and_then(|(first, _)| first.checked_sub(1)),
+    })
 }
 
 #[test]
@@ -281,8 +286,8 @@ fn no_more_slots_are_skipped_than_a_block_holds_the_ticks_of() {
     run.at(2, Event::SlotRefused { slot: 8 }, "claim 9");
     let late = (SKIPPED_SLOTS_MAX + 1) * 40;
     let mut out = Vec::new();
-    run.window.handle(Tick::from_millis(late), Event::Slept, &mut out);
-    assert_eq!(out.iter().map(tell).next_back(), Some(format!("run from {}?", far + 1)));
+    run.window.handle(MonoTime::from_millis(late), Event::Slept, &mut out);
+    assert_eq!(out.iter().map(describe).next_back(), Some(format!("run from {}?", far + 1)));
     run.at(late, run_is(7, far + 1, Some((far + 1, far + 9_000))), "anchor 32, run from 8?, claim 8");
     run.at(late, run_is(7, 8, Some((8, far + 9_000))), "");
 }

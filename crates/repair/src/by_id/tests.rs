@@ -13,9 +13,9 @@ use {
 };
 
 /// A source of shreds that has one block, of slot 9.
-struct Shelf(BlockTree, Vec<Shred>);
+struct FakeStore(BlockTree, Vec<Shred>);
 
-impl Shelf {
+impl FakeStore {
     fn new(fill: u8) -> Self {
         let leader = Key::new(9);
         let sign = |root: &Hash| Ok::<_, Infallible>(tandem_types::Signer::sign_message(&leader.0, root.as_ref()));
@@ -28,7 +28,7 @@ impl Shelf {
     }
 }
 
-impl ShredSource for Shelf {
+impl ShredSource for FakeStore {
     fn shred(&mut self, _: Slot, index: u64) -> Option<Vec<u8>> {
         Some(self.1.get(index as usize)?.payload().to_vec())
     }
@@ -54,17 +54,17 @@ fn addr(n: usize) -> SocketAddr {
 #[test]
 fn the_right_one_of_two_blocks_comes_whole() {
     let (me, wall) = (Key::new(3), UnixMillis(77));
-    let mut peers = [1, 2].map(|n| (Key::new(n), Shelf::new(n), RepairServer::new([n; 32])));
+    let mut peers = [1, 2].map(|n| (Key::new(n), FakeStore::new(n), RepairServer::new([n; 32])));
     let mut fetcher = BlockFetcher::new([6; 32]);
     fetcher.enforces_proof_length = true;
-    let known = |(n, (key, ..)): (usize, &(Key, Shelf, RepairServer))| RepairPeer {
+    let known = |(n, (key, ..)): (usize, &(Key, FakeStore, RepairServer))| RepairPeer {
         pubkey: key.pubkey(),
         addr: addr(n),
         stake: 1,
         lowest_slot: 0,
     };
     fetcher.set_peers(peers.iter().enumerate().map(known).collect());
-    let (mut now, wanted) = (Tick::from_millis(1_000), peers[1].1.0.id());
+    let (mut now, wanted) = (MonoTime::from_millis(1_000), peers[1].1.0.id());
     fetcher.want(now, 9, wanted);
     let (mut answers, mut wrong) = (0, 0);
     for _ in 0..3_000 {
@@ -93,9 +93,9 @@ fn the_right_one_of_two_blocks_comes_whole() {
                 }
                 Effect::Shred { .. } => panic!("nobody asked for it"),
             };
-            let (key, shelf, server) = &mut peers[usize::from(to == addr(1))];
+            let (key, store, server) = &mut peers[usize::from(to == addr(1))];
             let (request, mut said) = (Packet { from: addr(9), bytes }, vec![]);
-            server.handle(now, wall, ServerEvent::Requests(vec![request]), shelf, key, &mut said);
+            server.handle(now, wall, ServerEvent::Requests(vec![request]), store, key, &mut said);
             for effect in said {
                 let Effect::Send { mut bytes, .. } = effect else { continue };
                 if bytes.len() == PING_RESPONSE_BYTES {
@@ -124,10 +124,10 @@ fn the_right_one_of_two_blocks_comes_whole() {
 
 #[test]
 fn a_short_proof_never_stays_in_a_set_that_has_a_full_one() {
-    let Shelf(_, shreds) = Shelf::new(1);
+    let FakeStore(_, shreds) = FakeStore::new(1);
     let mut bytes = shreds[20].payload().to_vec();
     bytes[64] -= 1;
-    let (short, mut parts) = (Shred::parse(bytes).unwrap(), Parts::default());
+    let (short, mut parts) = (Shred::parse(bytes).unwrap(), PartialBlock::default());
     let mut offer = |shred: &Shred| {
         if parts.prefer_full_proofs(shred) {
             parts.shreds.insert(shred.index(), shred.clone());

@@ -12,7 +12,7 @@ struct Case {
     client: RepairClient,
     me: Key,
     peer: Key,
-    now: Tick,
+    now: MonoTime,
     out: Vec<Effect>,
 }
 
@@ -27,12 +27,13 @@ fn gap(slot: Slot, received: u32, missing: &[u32]) -> SlotGap {
 impl Case {
     fn new() -> Self {
         let (me, peer) = (Key::new(1), Key::new(2));
-        let mut case = Self { client: RepairClient::new([3; 32]), me, peer, now: Tick::from_millis(1000), out: vec![] };
+        let mut case =
+            Self { client: RepairClient::new([3; 32]), me, peer, now: MonoTime::from_millis(1000), out: vec![] };
         let peer = RepairPeer { pubkey: case.peer.pubkey(), addr: peer_addr(), stake: 1, lowest_slot: 0 };
         case.handle(ClientEvent::Peers(vec![peer]));
         // The peer has responded before, and quickly.
         case.client.peers.answered(&case.peer.pubkey());
-        case.client.answer_time.measure(Duration::from_millis(5));
+        case.client.response_time.measure(Duration::from_millis(5));
         case
     }
 
@@ -48,10 +49,10 @@ impl Case {
             self.handle(ClientEvent::Timer { unwritten: 0 });
         }
         self.now = end;
-        self.questions()
+        self.requests()
     }
 
-    fn questions(&mut self) -> Vec<(RequestKind, u32)> {
+    fn requests(&mut self) -> Vec<(RequestKind, u32)> {
         let sent = std::mem::take(&mut self.out).into_iter().map(|effect| {
             let Effect::Request(request) = effect else { panic!("{effect:?}") };
             assert_eq!(request.to, peer_addr());
@@ -71,8 +72,8 @@ impl Case {
     }
 }
 
-fn kinds(questions: &[(RequestKind, u32)]) -> Vec<RequestKind> {
-    questions.iter().map(|(kind, _)| *kind).collect()
+fn kinds(requests: &[(RequestKind, u32)]) -> Vec<RequestKind> {
+    requests.iter().map(|(kind, _)| *kind).collect()
 }
 
 fn window(slot: Slot, shred_index: u64) -> RequestKind {
@@ -96,7 +97,7 @@ fn time_in_which_we_did_not_run_is_not_the_peers() {
     assert_eq!(kinds(&case.run(260)), [window(9, 3)]);
     case.now = case.now + Duration::from_secs(2);
     case.handle(ClientEvent::Timer { unwritten: 0 });
-    assert_eq!(case.questions(), [], "its answer may be here already");
+    assert_eq!(case.requests(), [], "its answer may be here already");
     assert_eq!(kinds(&case.run(160)), [window(9, 3)]);
 }
 
@@ -165,7 +166,7 @@ fn a_pass_asks_only_so_much_and_the_lowest_slot_first() {
     case.run(249);
     case.now = case.now + Duration::from_millis(1);
     case.handle(ClientEvent::Timer { unwritten: 0 });
-    let first = kinds(&case.questions());
+    let first = kinds(&case.requests());
     let windows: Vec<_> = first.iter().filter(|kind| matches!(kind, RequestKind::WindowIndex { .. })).collect();
     assert_eq!(windows.len(), case.client.window.left(0));
     assert!(windows.iter().all(|kind| kind.slot() == 10));

@@ -10,9 +10,9 @@ const WALL: UnixMillis = UnixMillis(1_700_000_000_000);
 
 /// A fake blockstore that holds each slot's parent and shred count.
 #[derive(Default)]
-struct Shelf(BTreeMap<Slot, (Slot, u32)>);
+struct FakeStore(BTreeMap<Slot, (Slot, u32)>);
 
-impl ShredSource for Shelf {
+impl ShredSource for FakeStore {
     fn shred(&mut self, slot: Slot, index: u64) -> Option<Vec<u8>> {
         let index = u32::try_from(index).ok()?;
         self.0.get(&slot).filter(|(_, count)| index < *count).map(|_| shred(slot, index))
@@ -35,8 +35,8 @@ impl ShredSource for Shelf {
 struct Case {
     server: RepairServer,
     me: Key,
-    shelf: Shelf,
-    now: Tick,
+    store: FakeStore,
+    now: MonoTime,
 }
 
 fn addr(n: u8) -> SocketAddr {
@@ -50,13 +50,13 @@ fn request(to: &Key, from: &Key, kind: RequestKind, timestamp: UnixMillis) -> Ve
 
 impl Case {
     fn new(slots: &[(Slot, Slot, u32)]) -> Self {
-        let shelf = Shelf(slots.iter().map(|(slot, parent, count)| (*slot, (*parent, *count))).collect());
-        Self { server: RepairServer::new([4; 32]), me: Key::new(1), shelf, now: Tick::from_millis(1000) }
+        let store = FakeStore(slots.iter().map(|(slot, parent, count)| (*slot, (*parent, *count))).collect());
+        Self { server: RepairServer::new([4; 32]), me: Key::new(1), store, now: MonoTime::from_millis(1000) }
     }
 
     fn handle(&mut self, event: ServerEvent) -> Vec<Effect> {
         let mut out = Vec::new();
-        self.server.handle(self.now, WALL, event, &mut self.shelf, &self.me, &mut out);
+        self.server.handle(self.now, WALL, event, &mut self.store, &self.me, &mut out);
         out
     }
 
@@ -134,9 +134,9 @@ fn highest_and_orphan() {
     let chain = [answer(7, 6, 2), answer(7, 5, 63), answer(7, 2, 31), answer(7, 1, 39)];
     assert_eq!(case.ask(7, RequestKind::Orphan { slot: 6 }), chain);
     assert_eq!(case.ask(7, RequestKind::AncestorHashes { slot: 6 }), counted(Reason::NotHere));
-    case.shelf.0.extend((100..130).map(|slot| (slot, (slot - 1, 1))));
+    case.store.0.extend((100..130).map(|slot| (slot, (slot - 1, 1))));
     assert_eq!(case.ask(7, RequestKind::Orphan { slot: 129 }).len(), 11);
-    case.shelf.0.insert(0, (0, 1));
+    case.store.0.insert(0, (0, 1));
     assert_eq!(case.ask(7, RequestKind::Orphan { slot: 0 }), [answer(7, 0, 0)], "slot 0 is its own parent");
 }
 
@@ -167,7 +167,7 @@ fn the_budget_bounds_what_leaves_and_the_staked_are_first() {
     let mut case = Case::new(&[(1, 0, 40)]);
     (7..=9).for_each(|n| case.prove(n));
     case.handle(ServerEvent::Stakes(Arc::new(HashMap::from([(Key::new(8).pubkey(), 5), (Key::new(9).pubkey(), 9)]))));
-    case.now = Tick::from_millis(60_000);
+    case.now = MonoTime::from_millis(60_000);
     let kind = RequestKind::WindowIndex { slot: 1, shred_index: 0 };
     let packet = |case: &Case, n: u8| Packet { from: addr(n), bytes: request(&case.me, &Key::new(n), kind, WALL) };
     let packets = vec![packet(&case, 7), packet(&case, 8), packet(&case, 9)];
@@ -219,7 +219,7 @@ fn a_greedy_peer_gets_only_the_surplus_and_the_others_get_their_answers() {
     // Idle requesters are forgotten.
     case.now = case.now + Duration::from_secs(2);
     case.handle(ServerEvent::Requests(vec![]));
-    assert!(case.server.askers.is_empty());
+    assert!(case.server.requesters.is_empty());
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn a_flood_is_not_even_looked_at() {
     let junk = vec![Packet { from: addr(7), bytes: vec![0; 10] }; 5000];
     let effects = case.handle(ServerEvent::Requests(junk));
     let overload = effects.iter().filter(|effect| **effect == Effect::Counted(Reason::Overload)).count();
-    assert_eq!((effects.len(), overload), (5000, 5000 - LOOKED_AT_MAX as usize));
+    assert_eq!((effects.len(), overload), (5000, 5000 - VERIFIED_MAX as usize));
     // The limit also holds for small batches from many addresses.
     let mut looked_at = 0;
     for n in 0..5_000 {

@@ -2,7 +2,7 @@
 
 use {
     super::{Replay, ignored},
-    crate::{Effect, Ignored, tree::State},
+    crate::{Effect, IgnoreReason, tree::State},
     tandem_types::Slot,
 };
 
@@ -19,7 +19,7 @@ impl Replay {
             return;
         }
         if !is_valid_parent {
-            return out.push(ignored(slot, Ignored::BadParent));
+            return out.push(ignored(slot, IgnoreReason::BadParent));
         }
         match node.state {
             // The slot stays in `busy`, so a pending reply is recognized as stale.
@@ -28,7 +28,7 @@ impl Replay {
                 out.push(Effect::Drop { slot });
             }
             // Only our own block can be frozen before its shreds are in the blockstore, and it is on this parent.
-            State::Frozen(_) if node.parent != parent => return out.push(ignored(slot, Ignored::Unexpected)),
+            State::Frozen(_) if node.parent != parent => return out.push(ignored(slot, IgnoreReason::Unexpected)),
             State::Incomplete | State::Producing | State::Frozen(_) | State::Dead(_) => {}
         }
         // From here on, components are counted from the marker.

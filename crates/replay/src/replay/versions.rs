@@ -3,7 +3,7 @@
 use {
     super::{Replay, ignored},
     crate::{
-        Effect, Ignored,
+        Effect, IgnoreReason,
         tree::{Node, State},
     },
     tandem_types::{Hash, Slot},
@@ -12,7 +12,10 @@ use {
 impl Replay {
     pub(super) fn handle_agreed(&mut self, slot: Slot, hash: Hash, out: &mut Vec<Effect>) {
         if slot <= self.tree.root || slot - self.tree.root > self.config.ahead_max {
-            out.push(ignored(slot, if slot <= self.tree.root { Ignored::Rooted } else { Ignored::TooFarAhead }));
+            out.push(ignored(
+                slot,
+                if slot <= self.tree.root { IgnoreReason::Rooted } else { IgnoreReason::TooFarAhead },
+            ));
             return;
         }
         // The first confirmation counts. Two versions can reach 52 % only if over 4 % of the stake votes for both.
@@ -26,7 +29,7 @@ impl Replay {
 
     pub(super) fn handle_built_on(&mut self, slot: Slot, id: Hash, out: &mut Vec<Effect>) {
         match self.tree.get(slot) {
-            None | Some(Node { state: State::Producing, .. }) => out.push(ignored(slot, Ignored::Unexpected)),
+            None | Some(Node { state: State::Producing, .. }) => out.push(ignored(slot, IgnoreReason::Unexpected)),
             Some(_) => self.dump_for(slot, id, out),
         }
     }
@@ -52,8 +55,8 @@ impl Replay {
 
     pub(super) fn handle_superseded(&mut self, slot: Slot, out: &mut Vec<Effect>) {
         match self.tree.get(slot) {
-            _ if slot <= self.tree.root => return out.push(ignored(slot, Ignored::Rooted)),
-            Some(Node { state: State::Producing, .. }) => return out.push(ignored(slot, Ignored::Unexpected)),
+            _ if slot <= self.tree.root => return out.push(ignored(slot, IgnoreReason::Rooted)),
+            Some(Node { state: State::Producing, .. }) => return out.push(ignored(slot, IgnoreReason::Unexpected)),
             Some(_) => self.forget(slot, out),
             None => {}
         }

@@ -4,7 +4,7 @@
 //! the owner's keys, because etcd can answer reads while it commits nothing. Only time that probes have covered counts
 //! as silence, so the watch may lose events without harm.
 
-use {super::BEAT_EVERY, std::time::Duration, tandem_types::Tick};
+use {super::BEAT_EVERY, std::time::Duration, tandem_types::MonoTime};
 
 #[derive(Debug)]
 pub(super) struct Silence {
@@ -13,26 +13,26 @@ pub(super) struct Silence {
     /// How many more writes of the owner prove that only the pair's link is broken. It is 0 while the link is up.
     link_doubts: u8,
     pub latency: Duration,
-    heard_at: Tick,
+    heard_at: MonoTime,
     /// Is `heard_at`, moved forward by the time in which the store did not answer.
-    counted_from: Tick,
+    counted_from: MonoTime,
     /// When the newest answered probe was sent.
-    confirmed_at: Tick,
+    confirmed_at: MonoTime,
     /// When the newest probe was answered or failed.
-    probed_at: Tick,
-    sent_at: Tick,
+    probed_at: MonoTime,
+    sent_at: MonoTime,
     is_waiting: bool,
     store_answers: bool,
     /// When a probe was last slow or failed.
-    disturbed_at: Option<Tick>,
-    failed_at: Option<Tick>,
+    disturbed_at: Option<MonoTime>,
+    failed_at: Option<MonoTime>,
     /// Is false until the owner has written more than its claim.
     has_heard: bool,
 }
 
 impl Silence {
     /// Starts counting at `now`, and adds `turn` to every threshold.
-    pub fn new(turn: Duration, now: Tick) -> Self {
+    pub fn new(turn: Duration, now: MonoTime) -> Self {
         Self {
             turn,
             link_doubts: 0,
@@ -51,14 +51,14 @@ impl Silence {
     }
 
     /// Notes a write of the owner.
-    pub fn heard(&mut self, now: Tick) {
+    pub fn heard(&mut self, now: MonoTime) {
         (self.heard_at, self.has_heard) = (self.heard_at.max(now), true);
         self.link_doubts = self.link_doubts.saturating_sub(1);
         self.restart(now);
     }
 
     /// Notes the claim of a new owner.
-    pub fn owner_changed(&mut self, now: Tick) {
+    pub fn owner_changed(&mut self, now: MonoTime) {
         self.heard(now);
         (self.has_heard, self.link_doubts) = (false, 0);
     }
@@ -74,17 +74,17 @@ impl Silence {
     }
 
     /// Counts the silence from `now`.
-    pub fn restart(&mut self, now: Tick) {
+    pub fn restart(&mut self, now: MonoTime) {
         self.counted_from = self.counted_from.max(now);
     }
 
     /// Notes that a probe was sent.
-    pub fn sent(&mut self, now: Tick) {
+    pub fn sent(&mut self, now: MonoTime) {
         (self.sent_at, self.is_waiting) = (now, true);
     }
 
     /// Notes the answer to a probe that was sent at `asked`.
-    pub fn answered(&mut self, asked: Tick, now: Tick) {
+    pub fn answered(&mut self, asked: MonoTime, now: MonoTime) {
         // If this process was stopped, the store may have been stopped with it.
         let was_unobserved = asked.since(self.probed_at.max(self.heard_at)) > 2 * LATE_AFTER + self.latency;
         let took = now.since(asked);
@@ -104,14 +104,14 @@ impl Silence {
     }
 
     /// Notes that a probe got no answer in time.
-    pub fn failed(&mut self, now: Tick) {
+    pub fn failed(&mut self, now: MonoTime) {
         (self.probed_at, self.is_waiting, self.store_answers) = (now, false, false);
         (self.disturbed_at, self.failed_at) = (Some(now), Some(now));
         self.restart(now);
     }
 
     /// Returns true if the owner has been silent for long enough to lose several votes, whatever the cause.
-    pub fn is_noticeable(&self, now: Tick) -> bool {
+    pub fn is_noticeable(&self, now: MonoTime) -> bool {
         now.since(self.heard_at) >= NOTICEABLE
     }
 
@@ -121,7 +121,7 @@ impl Silence {
     }
 
     /// Returns true if an outage of the store could still explain lost blocks.
-    pub fn failed_lately(&self, now: Tick) -> bool {
+    pub fn failed_lately(&self, now: MonoTime) -> bool {
         self.failed_at.is_some_and(|at| now.since(at) < OUTAGE_SHOWS_FOR)
     }
 
@@ -131,7 +131,7 @@ impl Silence {
     }
 
     /// An owner that is gone from the pair's link is not excused by an election: etcd's leader may have died with it.
-    fn silent_since(&self) -> Tick {
+    fn silent_since(&self) -> MonoTime {
         if self.is_link_lost() { self.heard_at } else { self.counted_from }
     }
 
@@ -154,7 +154,7 @@ impl Silence {
     }
 
     /// Returns when the next probe is due. Unless it `is_urgent`, there is none while heartbeats arrive on time.
-    pub fn next_probe(&self, is_urgent: bool) -> Tick {
+    pub fn next_probe(&self, is_urgent: bool) -> MonoTime {
         if self.is_waiting {
             return self.sent_at + ANSWER_LOST_AFTER;
         }

@@ -16,8 +16,8 @@ const SLOT_MS: u64 = 200;
 const START: u64 = 20_000;
 const NEVER: u64 = u64::MAX;
 
-fn at(ms: u64) -> Tick {
-    Tick::from_millis(ms)
+fn at(ms: u64) -> MonoTime {
+    MonoTime::from_millis(ms)
 }
 
 struct Model {
@@ -77,9 +77,9 @@ impl Model {
         model
     }
 
-    fn beat(&self) -> BeatRecord {
+    fn beat(&self) -> HeartbeatRecord {
         let tip = self.sign.min(self.halts_at).min(self.stuck_at) / SLOT_MS;
-        BeatRecord {
+        HeartbeatRecord {
             term: Term(self.term),
             beat: self.sign / 150,
             tip,
@@ -89,7 +89,7 @@ impl Model {
         }
     }
 
-    fn pulse(&self) -> Pulse {
+    fn pulse(&self) -> PairActivity {
         let (term, instance) = (self.term, "01".repeat(16));
         let json = format!(
             r#"{{"term":{term},"instance":"{instance}","host":"alpha","version":"","standby_identity":"",
@@ -98,13 +98,13 @@ impl Model {
         let (role, problem_kinds) = ("ACTIVE".into(), vec![LEADER_SLOTS_LOST.into()]);
         let presence =
             PresenceRecord { role, asks_for_handover: self.loses_blocks, problem_kinds, ..Default::default() };
-        Pulse {
+        PairActivity {
             owner: Some(Versioned { value: OwnerRecord::decode(json.as_bytes()).unwrap(), mod_revision: 1 }),
             beat: Some(Versioned { value: self.beat(), mod_revision: self.sign }),
             owner_presence: self.is_present.then_some(presence),
-            newest_sign: self.sign,
+            newest_owner_write: self.sign,
             vote_revision: if self.records_votes { self.now / SLOT_MS * SLOT_MS } else { self.sign + 1 },
-            ..Pulse::default()
+            ..PairActivity::default()
         }
     }
 

@@ -6,7 +6,7 @@ use super::*;
 /// hold until the next line and are polled every 20 ms. `from..to` rises evenly over that time.
 pub(super) fn check(start: &str, lines: &str) {
     let number = |word: &str| word.parse::<u64>().unwrap();
-    let mut joining = Joining::new(Start {
+    let mut catch_up = CatchUp::new(Start {
         cluster: match start.split(' ').next() {
             Some("joins") => Cluster::Joined,
             Some("first") => Cluster::Begun,
@@ -16,7 +16,7 @@ pub(super) fn check(start: &str, lines: &str) {
         replay_until: start.split_once("replay=").map_or(0, |(_, slot)| number(slot)),
         near_slots_max: 8,
     });
-    let mut sight = Sight::default();
+    let mut sample = ClusterSample::default();
     let mut runs: Vec<(&str, u64, u64)> = Vec::new();
     let (mut now, mut since) = (0, 0);
     for line in lines.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -26,60 +26,60 @@ pub(super) fn check(start: &str, lines: &str) {
         let span = (at - since).max(1);
         while now < at {
             for (key, from, to) in &runs {
-                set(&mut sight, key, from + (to - from) * (now - since) / span);
+                set(&mut sample, key, from + (to - from) * (now - since) / span);
             }
-            joining.look(Tick::from_millis(now), &sight);
+            catch_up.look(MonoTime::from_millis(now), &sample);
             now += 20;
         }
         for (key, _, to) in std::mem::take(&mut runs) {
-            set(&mut sight, key, to);
+            set(&mut sample, key, to);
         }
         (now, since) = (at, at);
         for word in words {
             match word.split_once('=') {
                 Some((key, value)) => match value.split_once("..") {
                     Some((from, to)) => {
-                        set(&mut sight, key, number(from));
+                        set(&mut sample, key, number(from));
                         runs.push((key, number(from), number(to)));
                     }
-                    None => set(&mut sight, key, number(value)),
+                    None => set(&mut sample, key, number(value)),
                 },
-                None if word == "peers" => sight.has_peers = true,
-                None if word == "third" => sight.holds_third = true,
-                None if word == "alpenglow" => sight.under_alpenglow = true,
-                None if word == "asked" => sight.others_asked = true,
-                None if word == "certified" => sight.has_certificate = true,
+                None if word == "peers" => sample.has_peers = true,
+                None if word == "third" => sample.holds_third = true,
+                None if word == "alpenglow" => sample.under_alpenglow = true,
+                None if word == "asked" => sample.others_asked = true,
+                None if word == "certified" => sample.has_certificate = true,
                 None => panic!("unknown word `{word}`"),
             }
         }
-        let judgement = joining.look(Tick::from_millis(at), &sight);
-        assert_eq!(text(&judgement), expected.trim(), "`{line}`: {joining:#?}");
+        let catch_up_status = catch_up.look(MonoTime::from_millis(at), &sample);
+        assert_eq!(text(&catch_up_status), expected.trim(), "`{line}`: {catch_up:#?}");
     }
 }
 
-fn set(sight: &mut Sight, key: &str, value: u64) {
+fn set(sample: &mut ClusterSample, key: &str, value: u64) {
     match key {
-        "tip" => sight.tip = value,
-        "heard" => (sight.cluster_tip, sight.others_heard) = (value, value > 0),
-        "own" => sight.cluster_tip = value,
-        "newest" => sight.newest_shred = value,
-        "root" => sight.root = value,
-        "confirmed" => sight.confirmed = value,
+        "tip" => sample.tip = value,
+        "heard" => (sample.cluster_tip, sample.others_heard) = (value, value > 0),
+        "own" => sample.cluster_tip = value,
+        "newest" => sample.newest_shred = value,
+        "root" => sample.root = value,
+        "confirmed" => sample.confirmed = value,
         _ => panic!("unknown key `{key}`"),
     }
 }
 
-fn text(judgement: &Judgement) -> String {
-    let behind = match judgement.slots_behind {
+fn text(catch_up_status: &CatchUpStatus) -> String {
+    let behind = match catch_up_status.slots_behind {
         u64::MAX => "unknown".to_owned(),
         slots => format!("behind {slots}"),
     };
     let more = [
-        (judgement.is_silent, ", silent"),
-        (judgement.arrives && judgement.slots_behind <= 8, ", arrives"),
-        (judgement.begins, ", begins"),
-        (judgement.root_advancing, ", final moves"),
-        (judgement.root_needs_us, ", needed"),
+        (catch_up_status.is_silent, ", silent"),
+        (catch_up_status.arrives && catch_up_status.slots_behind <= 8, ", arrives"),
+        (catch_up_status.begins, ", begins"),
+        (catch_up_status.root_advancing, ", final moves"),
+        (catch_up_status.root_needs_us, ", needed"),
     ];
     more.into_iter().filter(|(holds, _)| *holds).fold(behind, |text, (_, more)| text + more)
 }
@@ -373,8 +373,15 @@ fn one_leader_holds_off_nobody_for_long() {
 
 #[test]
 fn what_the_ledger_held_of_the_next_slot_is_no_news() {
-    let mut joining = Joining::new(Start { cluster: Cluster::Joined, replay_until: 60, near_slots_max: 8 });
-    let sight = Sight { tip: 60, root: 28, newest_shred: 62, has_peers: true, holds_third: true, ..Sight::default() };
-    let silent = (0..=300).map(|step| joining.look(Tick::from_millis(20 * step), &sight).is_silent);
+    let mut catch_up = CatchUp::new(Start { cluster: Cluster::Joined, replay_until: 60, near_slots_max: 8 });
+    let sample = ClusterSample {
+        tip: 60,
+        root: 28,
+        newest_shred: 62,
+        has_peers: true,
+        holds_third: true,
+        ..ClusterSample::default()
+    };
+    let silent = (0..=300).map(|step| catch_up.look(MonoTime::from_millis(20 * step), &sample).is_silent);
     assert_eq!(silent.filter(|silent| *silent).count(), 1, "after six seconds, as without it");
 }

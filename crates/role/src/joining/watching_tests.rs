@@ -4,12 +4,13 @@ use super::{tests::check, *};
 
 #[test]
 fn a_number_is_of_now_or_it_is_old() {
-    let mut joining = Joining::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
-    let heard = |tip| Sight { tip, cluster_tip: tip, others_heard: true, has_peers: true, ..Sight::default() };
+    let mut catch_up = CatchUp::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
+    let heard =
+        |tip| ClusterSample { tip, cluster_tip: tip, others_heard: true, has_peers: true, ..ClusterSample::default() };
     let mut deaf_from = None;
     for step in 0..=1_000 {
-        let now = Tick::from_millis(20 * step);
-        let is_deaf = joining.look(now, &heard(1 + (20 * step).min(9_000) / 400)).is_deaf;
+        let now = MonoTime::from_millis(20 * step);
+        let is_deaf = catch_up.look(now, &heard(1 + (20 * step).min(9_000) / 400)).is_deaf;
         assert!(deaf_from.is_none() || is_deaf);
         deaf_from = deaf_from.or(is_deaf.then_some(20 * step));
     }
@@ -31,14 +32,21 @@ fn an_owner_that_goes_on_is_no_silence() {
 /// A node that has just started has seen nothing finalized, whatever the cluster's state is.
 #[test]
 fn a_cluster_stands_still_for_whom_has_watched_it() {
-    let mut joining = Joining::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
+    let mut catch_up = CatchUp::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
     let stands_still_from = (0..=2_500).map(|step| 20 * step).find(|ms| {
         // It goes on for ten seconds, and this node sees it from the second second on.
         let tip = (*ms).min(10_000) / 400;
         let has_come = *ms >= 2_000;
         let root = if has_come { tip } else { 0 };
-        let sight = Sight { tip, cluster_tip: tip, root, others_heard: has_come, has_peers: true, ..Sight::default() };
-        joining.look(Tick::from_millis(*ms), &sight).stands_still
+        let sample = ClusterSample {
+            tip,
+            cluster_tip: tip,
+            root,
+            others_heard: has_come,
+            has_peers: true,
+            ..ClusterSample::default()
+        };
+        catch_up.look(MonoTime::from_millis(*ms), &sample).stands_still
     });
     assert_eq!(stands_still_from, Some(25_000));
 }
@@ -47,10 +55,11 @@ fn a_cluster_stands_still_for_whom_has_watched_it() {
 #[test]
 fn after_a_pause_nobody_knows_where_the_cluster_is() {
     let known_again = |pause_ms: u64, cluster_tip: fn(u64) -> Slot| {
-        let mut joining = Joining::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
+        let mut catch_up = CatchUp::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
         let mut look = |ms, cluster_tip| {
-            let sight = Sight { tip: 50, cluster_tip, others_heard: true, has_peers: true, ..Sight::default() };
-            joining.look(Tick::from_millis(ms), &sight).slots_behind
+            let sample =
+                ClusterSample { tip: 50, cluster_tip, others_heard: true, has_peers: true, ..ClusterSample::default() };
+            catch_up.look(MonoTime::from_millis(ms), &sample).slots_behind
         };
         assert_eq!((0..=500).map(|step| look(20 * step, 50)).last(), Some(0));
         let after = (0..200).map(|step| 20 * step).map(|ms| (ms, look(10_000 + pause_ms + ms, cluster_tip(ms))));
@@ -63,29 +72,30 @@ fn after_a_pause_nobody_knows_where_the_cluster_is() {
 }
 
 /// Returns the first time in a minute, in milliseconds, at which a restarted node takes the cluster for halted.
-fn halted_from(cluster: Cluster, change: fn(u64, &mut Sight)) -> Option<u64> {
-    let mut joining = Joining::new(Start { cluster, replay_until: 50, near_slots_max: 8 });
+fn halted_from(cluster: Cluster, change: fn(u64, &mut ClusterSample)) -> Option<u64> {
+    let mut catch_up = CatchUp::new(Start { cluster, replay_until: 50, near_slots_max: 8 });
     (0..60_000).step_by(20).find(|ms| {
-        let mut sight = Sight { tip: 50, root: 49, has_peers: true, under_alpenglow: true, ..Sight::default() };
-        change(*ms, &mut sight);
-        joining.look(Tick::from_millis(*ms), &sight).is_halted
+        let mut sample =
+            ClusterSample { tip: 50, root: 49, has_peers: true, under_alpenglow: true, ..ClusterSample::default() };
+        change(*ms, &mut sample);
+        catch_up.look(MonoTime::from_millis(*ms), &sample).is_halted
     })
 }
 
 #[test]
 fn a_cluster_is_halted_once_peers_have_finalized_nothing_for_15_seconds() {
     assert_eq!(halted_from(Cluster::Joined, |_, _| {}), Some(21_000));
-    assert_eq!(halted_from(Cluster::Joined, |_, sight| sight.others_asked = true), Some(18_000));
+    assert_eq!(halted_from(Cluster::Joined, |_, sample| sample.others_asked = true), Some(18_000));
     assert_eq!(halted_from(Cluster::Unsaid, |_, _| {}), Some(15_000));
-    assert_eq!(halted_from(Cluster::Unsaid, |ms, sight| sight.has_peers = ms >= 30_000), Some(36_000));
-    assert_eq!(halted_from(Cluster::Unsaid, |ms, sight| sight.newest_shred = ms.min(20) * 10), Some(20_020));
+    assert_eq!(halted_from(Cluster::Unsaid, |ms, sample| sample.has_peers = ms >= 30_000), Some(36_000));
+    assert_eq!(halted_from(Cluster::Unsaid, |ms, sample| sample.newest_shred = ms.min(20) * 10), Some(20_020));
 }
 
 #[test]
 fn a_cluster_is_not_halted_for_a_node_that_is_alone_or_behind_or_under_tower_bft() {
     for cluster in [Cluster::Joined, Cluster::Unsaid] {
-        assert_eq!(halted_from(cluster, |_, sight| sight.has_peers = false), None);
-        assert_eq!(halted_from(cluster, |_, sight| (sight.cluster_tip, sight.others_heard) = (900, true)), None);
-        assert_eq!(halted_from(cluster, |_, sight| sight.under_alpenglow = false), None);
+        assert_eq!(halted_from(cluster, |_, sample| sample.has_peers = false), None);
+        assert_eq!(halted_from(cluster, |_, sample| (sample.cluster_tip, sample.others_heard) = (900, true)), None);
+        assert_eq!(halted_from(cluster, |_, sample| sample.under_alpenglow = false), None);
     }
 }

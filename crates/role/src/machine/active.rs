@@ -4,14 +4,14 @@ use {
     super::{Machine, State, step_down::Loss, twin},
     crate::{
         ExitStatus,
-        event::{Effect, RefusedKind, RequestId, RoleState, StoreFacts},
+        event::{Effect, RefusalKind, RequestId, RoleState, StoreFacts},
     },
     tandem_fence::{hints::ReleaseCause, protocol::describe_owner, records::OwnerRecord},
-    tandem_types::{Pubkey, Slot, Term, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot, Term},
 };
 
 #[derive(Debug)]
-pub(super) struct Active {
+pub(super) struct ActiveOwner {
     pub term: Term,
     pub identity: Pubkey,
     pub last_vote: Option<Slot>,
@@ -20,7 +20,7 @@ pub(super) struct Active {
     /// Gossip shows the identity elsewhere. This node announces itself again once the store confirms its term.
     pub must_announce: bool,
     pub doubt: Option<Doubt>,
-    pub alarmed_at: Option<Tick>,
+    pub alarmed_at: Option<MonoTime>,
     /// Counts the decisions in a row whose vote was not sent.
     unsent: u32,
     /// An operator has asked for the identity that this node believes to own.
@@ -36,7 +36,7 @@ pub(super) enum Doubt {
     Twin { slot: Slot, has_voter_stopped: bool },
 }
 
-impl Active {
+impl ActiveOwner {
     /// Creates the state of an owner that has just become active.
     pub fn new(term: Term, identity: Pubkey, last_vote: Option<Slot>, inherited_until: Option<Slot>) -> Self {
         Self {
@@ -88,7 +88,7 @@ impl Machine {
     /// The voter has stopped, so an owner that stayed ACTIVE would look alive and never vote again.
     pub(super) fn history_unusable(&mut self, mut reason: String, safe_from: Option<Slot>) {
         reason.extend(safe_from.map(|slot| format!(" (voting is safe again from slot {slot})")));
-        self.cancel_takeover(RefusedKind::Quarantined, &reason);
+        self.cancel_takeover(RefusalKind::Quarantined, &reason);
         if let State::Active(active) = &mut self.state {
             active.doubt = Some(Doubt::History(reason));
             self.read_store();
@@ -145,7 +145,7 @@ impl Machine {
                     format!("this node is ACTIVE as far as it knows, but the store does not confirm it: {error}");
                 return self.refuse(
                     request,
-                    RefusedKind::StoreUnavailable,
+                    RefusalKind::StoreUnavailable,
                     &reason,
                     "see `failover status`; nothing was changed",
                 );

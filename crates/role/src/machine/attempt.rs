@@ -7,7 +7,7 @@ use {
         ExitStatus,
         auto::{BEAT_EVERY, Observation},
         config::ConfiguredRole,
-        event::{Effect, NodeIdentity, ReadId, RefusedKind, RequestId, SetIdentity, StoreCall, StoreFacts},
+        event::{Effect, NodeIdentity, ReadId, RefusalKind, RequestId, SetIdentity, StoreCall, StoreFacts},
         policy::{Decision, Reason},
     },
     tandem_fence::{
@@ -15,7 +15,7 @@ use {
         protocol::{ClaimOptions, describe_owner},
         records::OwnerRecord,
     },
-    tandem_types::{Pubkey, Slot, Term, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot, Term},
 };
 
 /// One attempt to claim the identity.
@@ -30,14 +30,14 @@ pub(super) struct Attempt {
     pub may_adopt: bool,
     pub trigger: Trigger,
     /// An operator's request fails at this time if the store has not answered the first read.
-    pub answer_by: Option<Tick>,
+    pub answer_by: Option<MonoTime>,
     step: Step,
     /// The newest vote that was known when the store was last called. The answer must not be older.
     pub known_vote: Option<Slot>,
     /// Is true once the claim is a planned handover.
     pub is_handover: bool,
     /// The revision of the owner's newest heartbeat, and when it was first read.
-    heartbeat: (Revision, Tick),
+    heartbeat: (Revision, MonoTime),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,7 +54,7 @@ enum Step {
     /// Replays the block of the owner's last Tower vote first, because the owner still votes meanwhile.
     CatchingUp {
         facts: Box<StoreFacts>,
-        until: Tick,
+        until: MonoTime,
     },
     /// The watch can report the owner's release before the request is known to be written.
     Asking {
@@ -63,8 +63,8 @@ enum Step {
     },
     AwaitingRelease {
         facts: Box<StoreFacts>,
-        until: Tick,
-        poll_at: Tick,
+        until: MonoTime,
+        poll_at: MonoTime,
         read: Option<ReadId>,
     },
     Claiming,
@@ -72,7 +72,7 @@ enum Step {
 
 impl Attempt {
     /// Returns when the current step times out or must poll the store.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         match self.step {
             Step::AwaitingRelease { until, poll_at, read: None, .. } => Some(until.min(poll_at)),
             Step::AwaitingRelease { until, .. } | Step::CatchingUp { until, .. } => Some(until),
@@ -226,7 +226,7 @@ impl Machine {
             Step::Opening | Step::Reading(_) if attempt.answer_by.is_some_and(|at| self.now >= at) => {
                 let (reason, remedy) =
                     ("etcd does not answer", "`validator doctor` names the members to start; nothing was claimed");
-                self.fail_attempt(Objection::new(RefusedKind::StoreUnavailable, reason, remedy));
+                self.fail_attempt(Objection::new(RefusalKind::StoreUnavailable, reason, remedy));
             }
             _ => {}
         }
@@ -305,7 +305,7 @@ impl Machine {
             (self.is_claim_unresolved, self.poll_at) = (true, Some(self.now + self.config.release_poll));
             let reason = format!("the claim was sent but not answered ({error}): it may have happened");
             let remedy = "this node goes on if the store turns out to name it; see `failover status`";
-            self.fail_attempt(Objection::new(RefusedKind::Unresolved, reason, remedy));
+            self.fail_attempt(Objection::new(RefusalKind::Unresolved, reason, remedy));
         }
     }
 
@@ -323,7 +323,7 @@ impl Machine {
         }
         let (reason, remedy) =
             (format!("the store cannot be used: {error}"), "see `failover status`; nothing was claimed");
-        self.fail_attempt(Objection::new(RefusedKind::StoreUnavailable, reason, remedy));
+        self.fail_attempt(Objection::new(RefusalKind::StoreUnavailable, reason, remedy));
     }
 
     /// Ends the attempt without a claim, and leaves the node as it was before.
@@ -334,9 +334,9 @@ impl Machine {
         self.retry_at = self.now + self.config.standby_poll;
         self.poll_at = self.poll_at.filter(|at| *at > self.now).or(Some(self.retry_at));
         // An unanswered claim may have succeeded, so its store stays open.
-        if let Some(previous) = attempt.previous.filter(|_| objection.kind != RefusedKind::Unresolved) {
+        if let Some(previous) = attempt.previous.filter(|_| objection.kind != RefusalKind::Unresolved) {
             self.open_store_of(previous);
-        } else if objection.kind == RefusedKind::Quarantined && self.config.store_is_exclusive {
+        } else if objection.kind == RefusalKind::Quarantined && self.config.store_is_exclusive {
             // With a file store, gossip has shown the staked identity from the start.
             self.out.push(Effect::SwitchNodeIdentity(NodeIdentity::Standby));
         }
@@ -344,17 +344,17 @@ impl Machine {
             kind if attempt.request.is_some() => {
                 self.refuse(attempt.request, kind, &objection.reason, objection.remedy)
             }
-            RefusedKind::TowerMissing if attempt.is_restart() && self.config.role == ConfiguredRole::Primary => {
+            RefusalKind::TowerMissing if attempt.is_restart() && self.config.role == ConfiguredRole::Primary => {
                 self.exit_now(ExitStatus::TowerMissing, objection.to_string());
             }
             // The cluster may go on, so this attempt is repeated, but it is logged once.
-            RefusedKind::NoRecord if self.logged_unknown_history == self.unknown_history() => {}
+            RefusalKind::NoRecord if self.logged_unknown_history == self.unknown_history() => {}
             kind => {
-                if kind == RefusedKind::NoRecord {
+                if kind == RefusalKind::NoRecord {
                     self.logged_unknown_history = self.unknown_history();
                 }
                 // Only an operator can end a quarantine, and more attempts would bury its report.
-                self.is_starting &= kind != RefusedKind::Quarantined;
+                self.is_starting &= kind != RefusalKind::Quarantined;
                 self.enter(State::Standby, &objection.to_string());
             }
         }
@@ -365,7 +365,7 @@ fn taken_meanwhile(facts: &StoreFacts) -> Objection {
     let reason =
         format!("another machine wrote to the store at the same time: {}", describe_owner(facts.owner.as_ref()));
     Objection::new(
-        RefusedKind::TakenMeanwhile,
+        RefusalKind::TakenMeanwhile,
         reason,
         "look at `failover status` before you ask again; nothing was claimed",
     )

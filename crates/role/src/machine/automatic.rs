@@ -10,7 +10,7 @@ use {
     },
     std::time::Duration,
     tandem_fence::{hints::ReleaseCause, records::OwnerRecord},
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 impl Machine {
@@ -25,7 +25,7 @@ impl Machine {
     }
 
     /// Returns what the policy wants for this owner record. Evidence about the owner of another term is left out.
-    pub fn decide(&self, now: Tick, record: Option<&OwnerRecord>, observed: Option<Observation>) -> Decision {
+    pub fn decide(&self, now: MonoTime, record: Option<&OwnerRecord>, observed: Option<Observation>) -> Decision {
         let observed = observed.filter(|seen| record.is_some_and(|record| record.term == seen.term));
         let stored = record.and_then(OwnerRecord::release_cause);
         policy::decide(&Situation {
@@ -39,7 +39,7 @@ impl Machine {
     }
 
     /// Returns true if a takeover may begin now. One that has failed is repeated after a pause.
-    pub fn may_try(&self, now: Tick) -> bool {
+    pub fn may_try(&self, now: MonoTime) -> bool {
         self.is_standing_by() && now >= self.retry_at
     }
 
@@ -52,7 +52,7 @@ impl Machine {
         }
     }
 
-    fn identify(&self, now: Tick, record: &OwnerRecord) -> Owner {
+    fn identify(&self, now: MonoTime, record: &OwnerRecord) -> Owner {
         if self.is_earlier_run(record) {
             return Owner::EarlierRun;
         }

@@ -12,7 +12,7 @@ use {
     },
     crate::{
         ExitStatus,
-        event::{Effect, NodeIdentity, RefusedKind, RoleState, StoreFacts},
+        event::{Effect, NodeIdentity, RefusalKind, RoleState, StoreFacts},
         policy::{Decision, Reason},
     },
     std::time::Duration,
@@ -21,7 +21,7 @@ use {
         kv::Revision,
         records::{IntentRecord, OwnerRecord},
     },
-    tandem_types::{Slot, Term, Tick},
+    tandem_types::{MonoTime, Slot, Term},
 };
 
 /// The process that has taken the identity from this one, until the handover is complete.
@@ -31,15 +31,15 @@ pub(super) struct Successor {
     /// The last vote of this process.
     pub last_vote: Option<Slot>,
     /// The revision of the successor's newest heartbeat, and when it was first read.
-    heartbeat: (Revision, Tick),
+    heartbeat: (Revision, MonoTime),
     /// How long the successor had been silent at the last read.
     pub silent_for: Duration,
     /// Is true if the policy wants the identity back.
     pub has_failed: bool,
     /// When the store is read next. It is `None` while a read is in flight.
-    poll_at: Option<Tick>,
+    poll_at: Option<MonoTime>,
     /// A successor that is still alive at this time has completed the handover, even if the cluster is halted.
-    watched_until: Tick,
+    watched_until: MonoTime,
 }
 
 impl Machine {
@@ -54,7 +54,7 @@ impl Machine {
                     (takeover.request, format!("another machine claimed before this one was ready: {by}"));
                 self.refuse(
                     request,
-                    RefusedKind::TakenMeanwhile,
+                    RefusalKind::TakenMeanwhile,
                     &reason,
                     "look at `failover status` before you ask again",
                 );
@@ -92,7 +92,7 @@ impl Machine {
         if Some(intent.term_seen) == self.term() && intent.instance != self.instance {
             let (cause, end, reason) = self.terms_of_handover(&intent.to, &intent.reason);
             self.step_down(Duration::from_millis(intent.deadline_ms), end, cause, &reason);
-            self.cancel_takeover_for(cause, RefusedKind::TakenMeanwhile, &reason);
+            self.cancel_takeover_for(cause, RefusalKind::TakenMeanwhile, &reason);
         }
     }
 
@@ -110,7 +110,7 @@ impl Machine {
         }
     }
 
-    pub(super) fn next_successor_poll(&self) -> Option<Tick> {
+    pub(super) fn next_successor_poll(&self) -> Option<MonoTime> {
         self.successor.as_ref()?.poll_at.filter(|_| matches!(self.state, State::Standby | State::StepDown(_)))
     }
 

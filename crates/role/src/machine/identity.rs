@@ -9,7 +9,7 @@ use {
     crate::{
         ExitStatus,
         config::ConfiguredRole,
-        event::{Effect, Event, ReadId, RefusedKind},
+        event::{Effect, Event, ReadId, RefusalKind},
     },
     tandem_fence::hints::ReleaseCause,
     tandem_types::Pubkey,
@@ -52,7 +52,7 @@ impl Machine {
         );
         let end = Self::end_after_loss(self.config.on_identity_loss, ExitStatus::Refused, &reason);
         self.step_down(self.config.intent_deadline, end, ReleaseCause::Failure, &reason);
-        self.cancel_takeover(RefusedKind::WrongVoteAccount, &reason);
+        self.cancel_takeover(RefusalKind::WrongVoteAccount, &reason);
     }
 
     /// Opens an identity's store unless it is open. Only a standby may call this.
@@ -87,7 +87,7 @@ impl Machine {
         }
     }
 
-    pub(super) fn store_not_opened(&mut self, identity: Pubkey, kind: RefusedKind, error: String) {
+    pub(super) fn store_not_opened(&mut self, identity: Pubkey, kind: RefusalKind, error: String) {
         if self.opening.take_if(|opening| *opening == identity).is_none() {
             return;
         }

@@ -2,27 +2,27 @@
 
 use {
     super::{Machine, State},
-    crate::event::{Candidate, FileFacts, RefusedKind, StoreFacts},
+    crate::event::{Candidate, FileFacts, RefusalKind, StoreFacts},
     std::fmt,
     tandem_types::{Pubkey, Slot},
 };
 
 /// A reason not to claim, with what the operator can do about it.
 pub(super) struct Objection {
-    pub kind: RefusedKind,
+    pub kind: RefusalKind,
     pub reason: String,
     pub remedy: &'static str,
 }
 
 impl Objection {
     /// Creates an objection with its reason and the operator's remedy.
-    pub fn new(kind: RefusedKind, reason: impl Into<String>, remedy: &'static str) -> Self {
+    pub fn new(kind: RefusalKind, reason: impl Into<String>, remedy: &'static str) -> Self {
         Self { kind, reason: reason.into(), remedy }
     }
 
     fn no_voter() -> Self {
         let remedy = "add it with `authorized-voter add` (`validator doctor` says which); nothing was claimed";
-        Self::new(RefusedKind::NoAuthorizedVoter, "no key given to this node may vote for its vote account now", remedy)
+        Self::new(RefusalKind::NoAuthorizedVoter, "no key given to this node may vote for its vote account now", remedy)
     }
 }
 
@@ -58,7 +58,7 @@ pub(super) fn vote_account_objection(identity: &Pubkey, candidate: &Candidate) -
              --no-check-vote-account; nothing was claimed",
         ),
     };
-    Some(Objection::new(RefusedKind::WrongVoteAccount, reason, remedy))
+    Some(Objection::new(RefusalKind::WrongVoteAccount, reason, remedy))
 }
 
 impl Machine {
@@ -96,7 +96,7 @@ impl Machine {
         });
         let reason = format!("this node has not caught up: {behind}, root {root}{owner}");
         Objection::new(
-            RefusedKind::NotCaughtUp,
+            RefusalKind::NotCaughtUp,
             reason,
             "wait until `catchup` reports 0 and ask again; nothing was claimed",
         )
@@ -112,13 +112,13 @@ impl Machine {
     ) -> Option<Objection> {
         if require_tower && !facts.has_record && !facts.has_earlier_chain && self.file_objection(facts).is_none() {
             let reason = "the store has no votes of this identity on record";
-            return Some(Objection::new(RefusedKind::TowerMissing, reason, COPY_HISTORY));
+            return Some(Objection::new(RefusalKind::TowerMissing, reason, COPY_HISTORY));
         }
         if let Some(objection) = self.history_objection(facts, known_vote) {
             return Some(objection);
         }
         if let Some(reason) = self.unknown_history().filter(|_| !facts.has_record) {
-            return Some(Objection::new(RefusedKind::NoRecord, reason, LISTEN));
+            return Some(Objection::new(RefusalKind::NoRecord, reason, LISTEN));
         }
         // If an epoch's first slots are skipped, the votes reach that epoch before the tip does.
         if candidate.voter_held_until.is_some_and(|last| facts.last_vote >= Some(last)) {
@@ -128,12 +128,12 @@ impl Machine {
         let vote = facts.builds_on.filter(|vote| *vote > tip.saturating_add(self.config.caught_up_slots_max))?;
         let reason = format!("the tower's last vote is for slot {vote}, this node has replayed to {tip}");
         let remedy = "wait until this node has caught up and ask again; nothing was claimed";
-        Some(Objection::new(RefusedKind::NotCaughtUp, reason, remedy))
+        Some(Objection::new(RefusalKind::NotCaughtUp, reason, remedy))
     }
 
     /// Returns why the store and the ledger's vote file cannot be the identity's complete vote history.
     pub(super) fn history_objection(&self, facts: &StoreFacts, known_vote: Option<Slot>) -> Option<Objection> {
-        let quarantine = |remedy| move |reason: String| Objection::new(RefusedKind::Quarantined, reason, remedy);
+        let quarantine = |remedy| move |reason: String| Objection::new(RefusalKind::Quarantined, reason, remedy);
         self.file_objection(facts)
             .or_else(|| self.missing_history(facts.has_record, known_vote).map(quarantine(ADOPT)))
             .or_else(|| {
@@ -148,7 +148,7 @@ impl Machine {
             FileFacts::Outdated(_) if !facts.has_record && self.may_adopt() => return None,
             FileFacts::Outdated(reason) | FileFacts::Unusable(reason) => (reason.as_str(), COPY_AGAIN),
         };
-        Some(Objection::new(RefusedKind::Quarantined, reason, remedy))
+        Some(Objection::new(RefusalKind::Quarantined, reason, remedy))
     }
 
     /// Returns true if the operator allows a claim without a vote history, although the identity has voted.

@@ -5,7 +5,7 @@ use {
         Machine, State,
         objections::{Objection, RECOVER},
     },
-    crate::event::{Candidate, RefusedKind, StoreFacts},
+    crate::event::{Candidate, RefusalKind, StoreFacts},
     std::time::Duration,
     tandem_types::{Pubkey, Slot},
 };
@@ -15,7 +15,7 @@ use {
 pub struct Plan {
     pub steps: Vec<PlanStep>,
     /// Lists each refusal with its reason and remedy. It is empty if the takeover would succeed.
-    pub refused: Vec<(RefusedKind, String, &'static str)>,
+    pub refused: Vec<(RefusalKind, String, &'static str)>,
 }
 
 /// One step of a takeover, with its time limit if it has one.
@@ -77,7 +77,7 @@ impl Recovery {
     }
 
     /// Checks `--last-vote`. A cluster that waits for this identity waits in the slots that `accepts` would close.
-    pub fn believes_last_vote(&self, slot: Slot) -> Result<(), String> {
+    pub fn check_last_vote(&self, slot: Slot) -> Result<(), String> {
         if !self.stands_still {
             return Err("--last-vote is only for a stalled Alpenglow cluster; this one is advancing or runs Tower BFT, or this node has not watched it for long enough (15 s)".into());
         }
@@ -112,7 +112,7 @@ impl Machine {
     /// `facts` were read. A vote that the owner has cast since then does not make the store look outdated.
     pub fn plan(&self, identity: &Pubkey, candidate: &Candidate, facts: &StoreFacts, known_vote: Option<Slot>) -> Plan {
         let in_store = self.store_objection(facts, candidate, self.config.require_tower, known_vote);
-        let is_listed = in_store.as_ref().is_some_and(|objection| objection.kind == RefusedKind::Quarantined);
+        let is_listed = in_store.as_ref().is_some_and(|objection| objection.kind == RefusalKind::Quarantined);
         let quarantine = self.quarantine_objection().filter(|_| !is_listed);
         let objections = [self.busy_objection(), self.node_objection(identity, candidate), quarantine, in_store];
         let refused = objections.into_iter().flatten().map(|it| (it.kind, it.reason, it.remedy)).collect();
@@ -120,7 +120,7 @@ impl Machine {
     }
 
     fn quarantine_objection(&self) -> Option<Objection> {
-        self.quarantine.as_ref().map(|reason| Objection::new(RefusedKind::Quarantined, reason, RECOVER))
+        self.quarantine.as_ref().map(|reason| Objection::new(RefusalKind::Quarantined, reason, RECOVER))
     }
 
     fn busy_objection(&self) -> Option<Objection> {
@@ -130,7 +130,7 @@ impl Machine {
             State::Active(_) => "this node is ACTIVE: it owns the identity already".to_owned(),
             _ => format!("this node is in the middle of a change of role ({})", self.role()),
         };
-        Some(Objection::new(RefusedKind::Busy, reason, "run it on the machine that stands by"))
+        Some(Objection::new(RefusalKind::Busy, reason, "run it on the machine that stands by"))
     }
 
     fn steps(&self, facts: &StoreFacts) -> Vec<PlanStep> {

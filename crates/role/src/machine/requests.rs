@@ -2,7 +2,7 @@
 
 use {
     super::{Machine, State, attempt::Trigger, step_down::End},
-    crate::event::{Effect, HandoverReport, NodeIdentity, Refused, RefusedKind, RequestId, RoleState, SetIdentity},
+    crate::event::{Effect, HandoverReport, NodeIdentity, RefusalKind, RequestId, RoleRefusal, RoleState, SetIdentity},
     tandem_fence::hints::ReleaseCause,
     tandem_types::{Pubkey, Slot, Term},
 };
@@ -56,7 +56,7 @@ impl Machine {
             State::StepDown(down) if down.is_handed_over && down.queued.is_none() => down.queued = Some(request),
             State::Takeover(_) | State::StepDown(_) => {
                 let reason = format!("this node is in the middle of a change of role ({})", self.role());
-                self.refuse(Some(request.request), RefusedKind::Busy, &reason, WAIT);
+                self.refuse(Some(request.request), RefusalKind::Busy, &reason, WAIT);
             }
             State::Ended(_) => self.refuse_while_stopping(Some(request.request)),
         }
@@ -74,7 +74,7 @@ impl Machine {
             // The operator asks for what this node is about to do anyway.
             State::Attempt(attempt) if attempt.can_serve(request) => {}
             State::Attempt(_) => {
-                return self.refuse(id, RefusedKind::Busy, "this node is about to become active already", WAIT);
+                return self.refuse(id, RefusalKind::Busy, "this node is about to become active already", WAIT);
             }
             _ => {
                 let previous = self.identity.filter(|previous| *previous != identity);
@@ -103,7 +103,7 @@ impl Machine {
             let reason =
                 format!("the vote account is given to identity {identity}, and this node still votes as {present}");
             let remedy = "it releases that identity as soon as the root shows the change: then ask again, or ask another machine";
-            self.refuse(id, RefusedKind::WrongVoteAccount, &reason, remedy);
+            self.refuse(id, RefusalKind::WrongVoteAccount, &reason, remedy);
         } else {
             let name = if identity == self.standby_identity {
                 NodeIdentity::Standby
@@ -131,13 +131,13 @@ impl Machine {
         self.out.extend(request.map(|request| Effect::Reply { request, outcome }));
     }
 
-    pub(super) fn refuse(&mut self, request: Option<RequestId>, kind: RefusedKind, reason: &str, remedy: &str) {
-        let outcome = Err(Refused { kind, reason: reason.to_owned(), remedy: remedy.to_owned() });
+    pub(super) fn refuse(&mut self, request: Option<RequestId>, kind: RefusalKind, reason: &str, remedy: &str) {
+        let outcome = Err(RoleRefusal { kind, reason: reason.to_owned(), remedy: remedy.to_owned() });
         self.out.extend(request.map(|request| Effect::Reply { request, outcome }));
     }
 
     pub(super) fn refuse_while_stopping(&mut self, request: Option<RequestId>) {
-        self.refuse(request, RefusedKind::Stopping, STOPPING, "ask the other machine");
+        self.refuse(request, RefusalKind::Stopping, STOPPING, "ask the other machine");
     }
 }
 

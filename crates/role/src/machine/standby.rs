@@ -10,7 +10,7 @@ use {
     crate::{
         ExitStatus,
         config::ConfiguredRole,
-        event::RefusedKind,
+        event::RefusalKind,
         policy::{Interruption, Reason},
     },
     tandem_fence::records::OwnerRecord,
@@ -62,7 +62,7 @@ impl Machine {
     /// Logs why this node does not claim by itself, once for each cause.
     pub(super) fn log_objection(&mut self, objection: &Objection) {
         let cause = Some((objection.kind, self.chain.candidate.vote_account_node));
-        if objection.kind != RefusedKind::NotCaughtUp && self.logged_objection != cause {
+        if objection.kind != RefusalKind::NotCaughtUp && self.logged_objection != cause {
             self.logged_objection = cause;
             self.enter(State::Standby, &objection.to_string());
         }
@@ -83,8 +83,8 @@ impl Machine {
     /// Stops whatever relies on a store that contradicts what this node has seen.
     pub(super) fn store_quarantined(&mut self, reason: &str) {
         match self.state {
-            State::Attempt(_) => self.fail_attempt(Objection::new(RefusedKind::Quarantined, reason, RECOVER)),
-            State::Takeover(_) => self.cancel_takeover(RefusedKind::Quarantined, reason),
+            State::Attempt(_) => self.fail_attempt(Objection::new(RefusalKind::Quarantined, reason, RECOVER)),
+            State::Takeover(_) => self.cancel_takeover(RefusalKind::Quarantined, reason),
             _ => self.stop_at_once(Loss::Quarantined, &format!("{reason}; {RECOVER}")),
         }
     }

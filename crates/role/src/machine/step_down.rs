@@ -5,12 +5,12 @@ use {
     crate::{
         ExitStatus,
         config::OnLoss,
-        event::{Effect, NodeIdentity, RefusedKind, RequestId, RoleState, SetIdentity},
+        event::{Effect, NodeIdentity, RefusalKind, RequestId, RoleState, SetIdentity},
         policy::{Interruption, resume_delay},
     },
     std::time::Duration,
     tandem_fence::hints::ReleaseCause,
-    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Term, Tick},
+    tandem_types::{MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Term},
 };
 
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) struct StepDown {
     pub reason: String,
     pub last_vote: Option<Slot>,
     /// When the current step is cut short, and how long each step may take.
-    pub deadline: Option<Tick>,
+    pub deadline: Option<MonoTime>,
     step_time: Duration,
     pub production: Production,
     pub is_production_halted: bool,
@@ -38,7 +38,7 @@ pub(super) struct StepDown {
     is_switching: bool,
     /// The request that has caused this step-down, and one that this step-down defeats.
     pub request: Option<RequestId>,
-    pub refusal: Option<(RequestId, RefusedKind, String)>,
+    pub refusal: Option<(RequestId, RefusalKind, String)>,
     /// A request that is handled once the node stands by.
     pub queued: Option<SetIdentity>,
 }
@@ -124,7 +124,7 @@ impl Machine {
             last_vote: active.last_vote,
             deadline: Some(self.now + budget / 4),
             step_time: budget / 4,
-            refusal: active.request.map(|request| (request, RefusedKind::TakenMeanwhile, reason.to_owned())),
+            refusal: active.request.map(|request| (request, RefusalKind::TakenMeanwhile, reason.to_owned())),
             ..StepDown::new(active.term, end)
         };
         self.enter(State::StepDown(Box::new(down)), reason);
@@ -143,7 +143,7 @@ impl Machine {
         let fresh = match &self.state {
             State::Takeover(takeover) => Some(StepDown { end, ..self.unused_claim(takeover) }),
             State::Active(active) => Some(StepDown {
-                refusal: active.request.map(|request| (request, RefusedKind::TakenMeanwhile, reason.to_owned())),
+                refusal: active.request.map(|request| (request, RefusalKind::TakenMeanwhile, reason.to_owned())),
                 is_store_lost: loss == Loss::StoreLost,
                 ..StepDown::new(active.term, end)
             }),
@@ -327,7 +327,7 @@ impl Machine {
         self.successor = None;
         if let State::Takeover(takeover) = &mut self.state {
             let request = takeover.request.take();
-            self.cancel_takeover_for(cause, RefusedKind::Stopping, STOPPING);
+            self.cancel_takeover_for(cause, RefusalKind::Stopping, STOPPING);
             self.refuse_while_stopping(request);
         }
         match &mut self.state {
@@ -352,13 +352,13 @@ impl Machine {
 }
 
 /// Returns what to do about a claim that was released unused.
-fn remedy_after_release(kind: RefusedKind) -> &'static str {
+fn remedy_after_release(kind: RefusalKind) -> &'static str {
     match kind {
-        RefusedKind::Twin => twin::REMEDY,
-        RefusedKind::TooLong => "wait until `catchup` reports 0 and ask again; what was claimed was given back",
-        RefusedKind::TakenMeanwhile => "look at `failover status` before you ask again",
-        RefusedKind::WrongVoteAccount => "see `solana vote-account`; what was claimed was given back",
-        RefusedKind::NoRecord => {
+        RefusalKind::Twin => twin::REMEDY,
+        RefusalKind::TooLong => "wait until `catchup` reports 0 and ask again; what was claimed was given back",
+        RefusalKind::TakenMeanwhile => "look at `failover status` before you ask again",
+        RefusalKind::WrongVoteAccount => "see `solana vote-account`; what was claimed was given back",
+        RefusalKind::NoRecord => {
             "ask again once others make blocks final; if the cluster waits for this identity, see `failover recover`; \
              what was claimed was given back"
         }

@@ -3,14 +3,14 @@
 use {
     super::{
         Machine, State,
-        active::Active,
+        active::ActiveOwner,
         attempt::Attempt,
         step_down::{End, StepDown},
         twin::ForeignVote,
     },
-    crate::event::{ClaimFacts, Effect, HandoverReport, NodeIdentity, RefusedKind, RequestId, RoleState, TowerSource},
+    crate::event::{ClaimFacts, Effect, HandoverReport, NodeIdentity, RefusalKind, RequestId, RoleState, TowerSource},
     tandem_fence::hints::ReleaseCause,
-    tandem_types::{Pubkey, Slot, Term, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot, Term},
 };
 
 /// An owner that may not sign yet.
@@ -34,9 +34,9 @@ pub(super) struct Takeover {
     /// From this slot on, no lockout of the adopted tower binds.
     lockouts_end: Slot,
     /// The node waits for the last vote's block until this time, and then for the lockouts to end.
-    replay_until: Option<Tick>,
+    replay_until: Option<MonoTime>,
     is_in_gossip: bool,
-    give_up_at: Tick,
+    give_up_at: MonoTime,
     is_restart: bool,
     /// Another process has voted since the claim, and the store is being asked who owns the identity.
     pub foreign_vote: Option<ForeignVote>,
@@ -44,7 +44,7 @@ pub(super) struct Takeover {
 
 impl Takeover {
     /// Returns when the wait for replay or the whole takeover times out.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         let replay = self.replay_until.filter(|_| self.role == RoleState::Recovered && !self.is_last_vote_replayed);
         replay.into_iter().chain((self.role != RoleState::CaughtUp).then_some(self.give_up_at)).min()
     }
@@ -67,7 +67,7 @@ impl Takeover {
 impl Machine {
     /// Returns true if this owner votes, waits for a reason of safety, or has used less than half of its time. An owner
     /// that steps down counts until its release, which tells the standby whether it may take over.
-    pub fn may_vote(&self, now: Tick) -> bool {
+    pub fn may_vote(&self, now: MonoTime) -> bool {
         match &self.state {
             State::Takeover(takeover) => {
                 takeover.waits_for_safety(self.chain.tip)
@@ -98,8 +98,8 @@ impl Machine {
         (self.logged_unknown_history, self.read.answer) = (None, None);
         self.enter(State::Takeover(Box::new(takeover)), &why);
         match (quarantine, self.unknown_history().filter(|_| !claim.has_record)) {
-            (Some(reason), _) => self.cancel_takeover(RefusedKind::Quarantined, &reason),
-            (None, Some(reason)) => self.cancel_and_retry(RefusedKind::NoRecord, reason, was_starting),
+            (Some(reason), _) => self.cancel_takeover(RefusalKind::Quarantined, &reason),
+            (None, Some(reason)) => self.cancel_and_retry(RefusalKind::NoRecord, reason, was_starting),
             (None, None) => self.out.push(adopt),
         }
     }
@@ -204,7 +204,7 @@ impl Machine {
             let reason =
                 format!("{limit:?} after the claim this node still cannot vote ({role}, {behind} slots behind)");
             let is_restart = takeover.is_restart;
-            self.cancel_and_retry(RefusedKind::TooLong, &reason, is_restart);
+            self.cancel_and_retry(RefusalKind::TooLong, &reason, is_restart);
         }
     }
 
@@ -249,7 +249,10 @@ impl Machine {
         let report = HandoverReport { role: RoleState::Active, term, last_vote_slot: last_vote, slots_missed };
         let inherited = last_vote.max(takeover.unknown_votes_until().filter(|_| source == TowerSource::Chain));
         self.last_takeover = Some(report.clone());
-        self.enter(State::Active(Active::new(term, identity, last_vote, inherited)), "votes and leads from now on");
+        self.enter(
+            State::Active(ActiveOwner::new(term, identity, last_vote, inherited)),
+            "votes and leads from now on",
+        );
         self.out.push(Effect::Unlock { term, leads_after });
         // The answer comes last, so that the voter has switched when the command returns.
         self.out.extend(request.map(|request| Effect::Reply { request, outcome: Ok(report) }));
@@ -265,11 +268,11 @@ impl Machine {
     }
 
     /// Releases a claim that was never used, and refuses its request.
-    pub(super) fn cancel_takeover(&mut self, kind: RefusedKind, reason: &str) {
+    pub(super) fn cancel_takeover(&mut self, kind: RefusalKind, reason: &str) {
         self.cancel_takeover_for(ReleaseCause::Failure, kind, reason);
     }
 
-    pub(super) fn cancel_takeover_for(&mut self, cause: ReleaseCause, kind: RefusedKind, reason: &str) {
+    pub(super) fn cancel_takeover_for(&mut self, cause: ReleaseCause, kind: RefusalKind, reason: &str) {
         let State::Takeover(takeover) = &self.state else { return };
         let mut down = self.unused_claim(takeover);
         (down.cause, down.reason) = (cause, reason.to_owned());
@@ -278,7 +281,7 @@ impl Machine {
         self.lock_and_release();
     }
 
-    fn cancel_and_retry(&mut self, kind: RefusedKind, reason: &str, is_starting: bool) {
+    fn cancel_and_retry(&mut self, kind: RefusalKind, reason: &str, is_starting: bool) {
         self.cancel_takeover(kind, reason);
         (self.is_starting, self.retry_at) = (is_starting, self.now + self.config.standby_poll);
     }

@@ -13,7 +13,7 @@ use {
     crate::{
         ExitStatus,
         config::ConfiguredRole,
-        event::{Effect, RefusedKind, StoreFacts},
+        event::{Effect, RefusalKind, StoreFacts},
     },
     std::time::Duration,
     tandem_types::Slot,
@@ -77,7 +77,7 @@ impl Machine {
     pub(super) fn takeover_unavailable(&mut self, error: &str) {
         if let Some(ForeignVote { slot, .. }) = self.unexplained_vote() {
             let reason = format!("somebody has voted for slot {slot}, and the store does not tell who: {error}");
-            self.cancel_takeover(RefusedKind::TakenMeanwhile, &reason);
+            self.cancel_takeover(RefusalKind::TakenMeanwhile, &reason);
         }
     }
 
@@ -91,11 +91,11 @@ impl Machine {
             return self.yield_to_twin(&voted(slot));
         }
         let reason = format!("a vote of this identity for slot {slot} turned up, newer than the tower");
-        self.cancel_takeover(RefusedKind::Quarantined, &reason);
+        self.cancel_takeover(RefusalKind::Quarantined, &reason);
     }
 
     fn yield_to_twin(&mut self, evidence: &str) {
-        self.cancel_takeover(RefusedKind::Twin, evidence);
+        self.cancel_takeover(RefusalKind::Twin, evidence);
         let State::StepDown(down) = &mut self.state else { return };
         if self.config.store_is_exclusive {
             down.end = End::Exit(ExitStatus::Twin, with_remedy(evidence));
@@ -123,7 +123,7 @@ impl Machine {
             }
             _ if !self.config.store_is_exclusive || !is_alive => {}
             State::Standby | State::Attempt(_) if self.config.role == ConfiguredRole::Primary => {
-                self.refuse(self.attempt_request(), RefusedKind::Twin, evidence, REMEDY);
+                self.refuse(self.attempt_request(), RefusalKind::Twin, evidence, REMEDY);
                 self.exit_now(ExitStatus::Twin, with_remedy(evidence));
             }
             State::Takeover(_) => self.yield_to_twin(evidence),

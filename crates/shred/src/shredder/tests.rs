@@ -10,7 +10,7 @@ use {
     tandem_types::Signer,
 };
 
-fn check(made: &Shredded, start: Cursor, batch: &[u8], last: bool) {
+fn check(made: &ShredBatch, start: Cursor, batch: &[u8], last: bool) {
     assert_eq!(made.data.len(), made.code.len());
     assert_eq!(made.data.len() % 32, 0);
     let mut chained = start.chained_root;

@@ -2,14 +2,14 @@ use {
     super::*,
     crate::{
         faults::Fault,
-        shredder::Shredded,
+        shredder::ShredBatch,
         testing::{self, leader},
     },
     rand::{SeedableRng, rngs::SmallRng, seq::SliceRandom},
     tandem_types::{Keypair, Signature, Signer},
 };
 
-fn batch(bytes: usize, last: bool) -> Shredded {
+fn batch(bytes: usize, last: bool) -> ShredBatch {
     testing::make(12, 9, &(0..bytes).map(|i| (i * 37 % 253) as u8).collect::<Vec<_>>(), last)
 }
 

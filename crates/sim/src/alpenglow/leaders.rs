@@ -2,10 +2,10 @@
 //! identity's own windows belong to the pair (`lead.rs`) and to its twin.
 
 use {
-    super::{News, TWIN, key_of},
+    super::{PeerEvent, TWIN, key_of},
     crate::{
         chain::OTHERS,
-        wire::Heard,
+        wire::ConsensusMessage,
         world::{Event, MS, SLOT, World},
     },
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
@@ -29,7 +29,7 @@ impl World {
         leader.led = first | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
         // The genesis is the first slot of the first window.
         let end = leader.led + 1;
-        let footer: Vec<Heard> = leader.voter.finality().into_iter().map(Heard::from).collect();
+        let footer: Vec<ConsensusMessage> = leader.voter.finality().into_iter().map(ConsensusMessage::from).collect();
         let is_healed = self.healed_at.is_some();
         let mut happens = |permille| !is_healed && self.rng.permille(permille);
         let (is_late, goes, is_double) = (happens(120), happens(100), self.profile.duplicates && happens(400));
@@ -51,8 +51,9 @@ impl World {
             }
             parent = versions[0];
             at += SLOT;
-            let news = if withholds && slot + 1 == end { News::Withheld(parent) } else { News::Made(versions) };
-            self.at(at - 50 * MS, Event::Other { other, news });
+            let news =
+                if withholds && slot + 1 == end { PeerEvent::Withheld(parent) } else { PeerEvent::Made(versions) };
+            self.at(at - 50 * MS, Event::Peer { other, news });
         }
     }
 
@@ -61,7 +62,7 @@ impl World {
         let others = self.alpenglow.as_ref().map_or(0, |cluster| cluster.others.len());
         for other in 0..others {
             let (block, delay) = (self.rng.pick(versions), self.rng.between(10 * MS, 150 * MS));
-            self.after(delay, Event::Other { other, news: News::Block(block) });
+            self.after(delay, Event::Peer { other, news: PeerEvent::Block(block) });
         }
         for node in 0..self.hosts.len() {
             let block = self.rng.pick(versions);

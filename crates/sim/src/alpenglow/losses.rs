@@ -2,14 +2,14 @@
 
 use {
     crate::{
-        alpenglow::{TWIN, Votes},
+        alpenglow::{TWIN, VoteOracle},
         fiber::{self, Out},
         profile::Weight,
-        promise::{Inbox, Memory},
-        world::{SECOND, What, World},
+        promise::{FiberInput, LastSeenFiles},
+        world::{NodeEvent, SECOND, World},
     },
-    tandem_failover::orders::{PromiseInput, StoreCommand, Vouch},
-    tandem_fence::memory::Memory as Store,
+    tandem_failover::orders::{RecoveryOverride, StoreCommand, VotingInput},
+    tandem_fence::memory::MemoryKv as Store,
     tandem_role::machine::Recovery,
 };
 
@@ -22,12 +22,12 @@ impl World {
         self.note(0, "all is lost", 0);
         self.count("all lost at once");
         for node in 0..self.hosts.len() {
-            if self.hosts[node].life.is_some() {
+            if self.hosts[node].process.is_some() {
                 self.end(node);
             }
             let host = &mut self.hosts[node];
             host.blocks.clear();
-            (host.ledger_root, host.doubts, host.memory) = (0, false, Memory::default());
+            (host.ledger_root, host.doubts, host.memory) = (0, false, LastSeenFiles::default());
         }
         let id = 9_000 + self.rng.below(1_000);
         (self.etcd.backup, self.etcd.no_leader_until) = (None, self.now + SECOND);
@@ -43,17 +43,18 @@ impl World {
         if self.profile.weight != Weight::Needed || !is_doubted && !is_lost {
             return;
         }
-        let slot = votes.last_said().unwrap_or(0);
-        if known.believes_last_vote(slot).is_err() {
+        let slot = votes.last_voted().unwrap_or(0);
+        if known.check_last_vote(slot).is_err() {
             self.count("last votes not believed");
             return;
         }
         self.count("last votes stated");
         self.note(node, "last vote stated", slot);
         self.alpenglow.iter_mut().for_each(|cluster| cluster.is_stated = true);
-        let reply = Box::new(move |done: Result<_, _>| fiber::send(Out::Vouched { done: done.ok(), as_it_is: false }));
-        let command = StoreCommand::Vouch { vouch: Vouch::LastVote(slot), reply };
-        self.post(node, What::Promise(Inbox::Order(PromiseInput::Store(command))));
+        let reply =
+            Box::new(move |done: Result<_, _>| fiber::send(Out::StoreRecovery { done: done.ok(), as_it_is: false }));
+        let command = StoreCommand::RecoveryOverride { recovery_override: RecoveryOverride::LastVote(slot), reply };
+        self.post(node, NodeEvent::Voting(FiberInput::Order(VotingInput::Store(command))));
     }
 
     /// Returns whether a node both reports a new cluster (`is_said`) and is right that nothing was finalized yet.
@@ -63,7 +64,7 @@ impl World {
 
     /// Returns whether only a cluster restart helps, because it waits for votes of ours that were lost for good.
     pub fn needs_restart(&self) -> bool {
-        let closed = self.oracle.votes.as_ref().and_then(Votes::closed);
+        let closed = self.oracle.votes.as_ref().and_then(VoteOracle::closed);
         self.alpenglow.as_ref().is_some_and(|cluster| cluster.is_stated && closed > Some(cluster.finalized))
     }
 

@@ -5,15 +5,15 @@ use {
     crate::{
         chain,
         oracle::{Oracle, Violation},
-        votor::{may_stand_together, signers, votes_in},
+        votor::{are_compatible, signers, votes_in},
         world::Time,
     },
     std::collections::{BTreeMap, HashSet},
-    tandem_bls::{Certified, Vote},
+    tandem_bls::{CertificateType, Vote},
     tandem_fence::{
         keys::Keys,
         kv::{KeyValue, Revision},
-        memory::Memory,
+        memory::MemoryKv,
         records::Record as _,
         votes::{HistoryHead, WindowVotes, window_of},
     },
@@ -21,7 +21,7 @@ use {
     tandem_types::{InstanceId, Slot, Term},
 };
 
-pub struct Votes {
+pub struct VoteOracle {
     keys: Keys,
     /// The newest head record of the vote history that was checked, with its etcd revision.
     head: Option<(HistoryHead, Revision)>,
@@ -43,7 +43,7 @@ pub struct Votes {
 /// The term and process in the store's owner record, and whether it has released the identity.
 type Owner = Option<(Term, InstanceId, bool)>;
 
-impl Votes {
+impl VoteOracle {
     /// Returns a checker without any votes. `keys` may be the etcd keys of any identity of the vote account.
     pub fn new(keys: Keys) -> Self {
         Self {
@@ -72,7 +72,7 @@ impl Votes {
     }
 
     /// Notes that our vote has reached the cluster inside a certificate, if `bitmap` has our rank.
-    pub fn arrived_in(&mut self, proves: Certified, bitmap: &[u8]) {
+    pub fn arrived_in(&mut self, proves: CertificateType, bitmap: &[u8]) {
         let (first, fallback) = votes_in(proves);
         for (_, is_fallback) in signers(bitmap).into_iter().filter(|(rank, _)| *rank == OWN_RANK) {
             self.arrived.insert(fallback.filter(|_| is_fallback).unwrap_or(first));
@@ -85,7 +85,7 @@ impl Votes {
     }
 
     /// Returns the highest slot that the pair or its twin has voted in.
-    pub fn last_said(&self) -> Option<Slot> {
+    pub fn last_voted(&self) -> Option<Slot> {
         let last = |said: &BTreeMap<Slot, Vec<Vote>>| said.last_key_value().map(|(slot, _)| *slot);
         last(&self.released).max(last(&self.elsewhere))
     }
@@ -107,7 +107,7 @@ impl Votes {
     }
 
     /// Notes a twin's vote, which may then appear in certificates that the pair forwards.
-    pub fn said_elsewhere(&mut self, vote: Vote) {
+    pub fn note_twin_vote(&mut self, vote: Vote) {
         self.elsewhere.entry(vote.slot()).or_default().push(vote);
     }
 
@@ -117,7 +117,7 @@ impl Votes {
     }
 
     /// Checks a write to the vote store, and notes the votes that it has recorded.
-    pub fn stored(&mut self, memory: &Memory, writer: Option<InstanceId>, owner: Owner) -> Result<(), Violation> {
+    pub fn stored(&mut self, memory: &MemoryKv, writer: Option<InstanceId>, owner: Owner) -> Result<(), Violation> {
         let Some((bytes, revision)) = memory.entries.get(&self.keys.votes()) else { return Ok(()) };
         if self.head.is_some_and(|(_, seen)| seen == *revision) {
             return Ok(());
@@ -159,13 +159,13 @@ impl Votes {
     }
 
     /// Checks that the store still has every recorded vote above `closed`, because the next owner relies on them.
-    fn check_kept(&self, memory: &Memory, closed: Slot) -> Result<(), Violation> {
+    fn check_kept(&self, memory: &MemoryKv, closed: Slot) -> Result<(), Violation> {
         let missing = self.missing(memory, closed);
         missing.first().map_or(Ok(()), |lost| Err(found("recorded", format!("the record has lost {lost:?}"))))
     }
 
     /// Returns the recorded votes above `closed` that are no longer in the store.
-    fn missing(&self, memory: &Memory, closed: Slot) -> Vec<Vote> {
+    fn missing(&self, memory: &MemoryKv, closed: Slot) -> Vec<Vote> {
         let mut window = (None, WindowVotes::default());
         let mut missing = vec![];
         for (slot, votes) in self.recorded.range(closed + 1..) {
@@ -181,7 +181,7 @@ impl Votes {
     }
 
     /// Notes that the store was restored from a backup, and marks the votes that it lacks as lost.
-    pub fn restored(&mut self, memory: &Memory) {
+    pub fn restored(&mut self, memory: &MemoryKv) {
         let head = memory.entries.get(&self.keys.votes());
         self.head = head.and_then(|(bytes, revision)| Some((HistoryHead::decode(bytes).ok()?, *revision)));
         let closed = self.head.map_or(0, |(head, _)| head.closed);
@@ -227,8 +227,7 @@ impl Votes {
             if before.contains(vote) {
                 continue;
             }
-            let forbids =
-                |other: &&Vote| !may_stand_together(**other, *vote) && !self.is_excused(**other, by, active_from);
+            let forbids = |other: &&Vote| !are_compatible(**other, *vote) && !self.is_excused(**other, by, active_from);
             if let Some(other) = before.iter().find(forbids) {
                 return Err(found("I1", format!("{vote:?} after {other:?}")));
             }
@@ -242,7 +241,7 @@ impl Votes {
     }
 
     /// Checks our vote inside a forwarded certificate, because that publishes the vote too.
-    fn certified(&self, proves: Certified, bitmap: &[u8]) -> Result<(), Violation> {
+    fn certified(&self, proves: CertificateType, bitmap: &[u8]) -> Result<(), Violation> {
         let (first, fallback) = votes_in(proves);
         for (_, is_fallback) in signers(bitmap).into_iter().filter(|(rank, _)| *rank == OWN_RANK) {
             let vote = fallback.filter(|_| is_fallback).unwrap_or(first);
@@ -268,7 +267,7 @@ impl Oracle {
     }
 
     /// Checks a certificate that one of our nodes forwards.
-    pub fn certified(&mut self, node: usize, proves: Certified, bitmap: &[u8]) {
+    pub fn certified(&mut self, node: usize, proves: CertificateType, bitmap: &[u8]) {
         let judged = self.votes.as_ref().map_or(Ok(()), |votes| votes.certified(proves, bitmap));
         self.found.extend(judged.err().map(|it| Violation { what: format!("node {node}: {}", it.what), ..it }));
     }

@@ -4,90 +4,90 @@ use {
     super::{OWN_RANK, SIGNATURE, block_of, key_of},
     crate::{
         chain,
-        promise::Inbox,
+        promise::FiberInput,
         votor::{signers, votes_in},
-        wire::{Heard, ProducerInput, RoleInput},
-        world::{MS, SECOND, Time, What, World},
+        wire::{ConsensusMessage, ProducerInput, RoleInput},
+        world::{MS, NodeEvent, SECOND, Time, World},
     },
     std::sync::Arc,
-    tandem_bls::{AggregateSignature, Certified, Vote},
+    tandem_bls::{AggregateSignature, CertificateType, Vote},
     tandem_env::exit::Failure,
     tandem_failover::{
-        VoterInput, VotorPort, VotorShell,
-        orders::{Prepared, PromiseInput},
+        VoterInput, VotorDriver, VotorIo,
+        orders::{PreparedHistory, VotingInput},
     },
     tandem_follow::certified,
     tandem_identity::SignedVotes,
     tandem_role::event::Event as RoleEvent,
-    tandem_types::{Slot, Tick},
-    tandem_votor::{Block, Certificate, Event, Ignored},
+    tandem_types::{MonoTime, Slot},
+    tandem_votor::{Block, Certificate, Event, IgnoreReason},
 };
 
 /// The simulated I/O of the Votor driver. It collects effects, which are performed after the driver returns.
 #[derive(Default)]
-struct Wires(Vec<Said>);
+struct SimIo(Vec<Output>);
 
-enum Said {
-    Promise(PromiseInput),
+enum Output {
+    Voting(VotingInput),
     Role(RoleInput),
-    PassOn(Certified, Arc<[u8]>),
+    PassOn(CertificateType, Arc<[u8]>),
     Finalized(Block),
     ParentReady(Slot, Block),
     Fetch(Block),
-    Ignored(Ignored),
+    Ignored(IgnoreReason),
 }
 
-impl Wires {
-    fn say(&mut self, said: Said) -> Result<(), Failure> {
+impl SimIo {
+    fn say(&mut self, said: Output) -> Result<(), Failure> {
         self.0.push(said);
         Ok(())
     }
 }
 
-impl VotorPort for Wires {
-    fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure> {
-        self.say(Said::Promise(input))
+impl VotorIo for SimIo {
+    fn send_to_voting(&mut self, input: VotingInput) -> Result<(), Failure> {
+        self.say(Output::Voting(input))
     }
 
-    fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure> {
-        self.say(Said::Role(RoleInput::Prepared(prepared)))
+    fn prepared(&mut self, prepared: PreparedHistory) -> Result<(), Failure> {
+        self.say(Output::Role(RoleInput::Prepared(prepared)))
     }
 
-    fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
-        self.say(Said::Role(RoleInput::Event(event)))
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
+        self.say(Output::Role(RoleInput::Event(event)))
     }
 
-    fn pass_on(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure> {
-        self.say(Said::PassOn(certificate.proves, certificate.signers.clone()))
+    fn broadcast_certificate(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure> {
+        self.say(Output::PassOn(certificate.proves, certificate.signers.clone()))
     }
 
     fn finalized(&mut self, block: Block) -> Result<(), Failure> {
-        self.say(Said::Finalized(block))
+        self.say(Output::Finalized(block))
     }
 
     fn fetch(&mut self, block: Block) -> Result<(), Failure> {
-        self.say(Said::Fetch(block))
+        self.say(Output::Fetch(block))
     }
 
     fn parent_ready(&mut self, first: Slot, parent: Block) -> Result<(), Failure> {
-        self.say(Said::ParentReady(first, parent))
+        self.say(Output::ParentReady(first, parent))
     }
 
-    fn ignored(&mut self, what: &Ignored) {
-        self.0.push(Said::Ignored(*what));
+    fn ignored(&mut self, what: &IgnoreReason) {
+        self.0.push(Output::Ignored(*what));
     }
 }
 
 impl World {
     /// Calls `act` on a node's Votor driver, and performs the resulting effects.
-    fn votes(&mut self, node: usize, act: impl FnOnce(&mut VotorShell, Tick, &mut Wires) -> Result<(), Failure>) {
+    fn votes(&mut self, node: usize, act: impl FnOnce(&mut VotorDriver, MonoTime, &mut SimIo) -> Result<(), Failure>) {
         let now = self.now;
-        let Some(life) = self.hosts[node].life.as_mut() else { return };
-        let tick = life.tick(now);
-        let Some(shell) = &mut life.votes else { return };
-        let mut wires = Wires::default();
-        let done = act(shell, tick, &mut wires);
-        wires.0.into_iter().for_each(|said| self.votor_said(node, said));
+        let Some(process) = self.hosts[node].process.as_mut() else { return };
+        let tick = process.tick(now);
+        let Some(driver) = &mut process.votes else { return };
+        let mut io = SimIo::default();
+        let done = act(driver, tick, &mut io);
+        io.0.into_iter().for_each(|said| self.votor_said(node, said));
         if let Err(failure) = done {
             self.oracle.violate("order", format!("node {node}: the Votor driver failed: {failure}"));
         }
@@ -96,53 +96,53 @@ impl World {
 
     fn arm_votor(&mut self, node: usize) {
         let now = self.now;
-        let Some(life) = self.life(node) else { return };
-        let Some(deadline) = life.votes.as_ref().map(VotorShell::next_deadline) else { return };
-        let at = life.time_of(deadline).max(now + MS);
-        if life.timers[1].is_none_or(|armed| at < armed) {
-            life.timers[1] = Some(at);
-            self.node_after(at - now, node, What::VoteTimer);
+        let Some(process) = self.process(node) else { return };
+        let Some(deadline) = process.votes.as_ref().map(VotorDriver::next_deadline) else { return };
+        let at = process.time_of(deadline).max(now + MS);
+        if process.timers[1].is_none_or(|armed| at < armed) {
+            process.timers[1] = Some(at);
+            self.node_after(at - now, node, NodeEvent::VoteTimer);
         }
     }
 
     /// Fires the timer of a node's Votor.
     pub fn votor_timer(&mut self, node: usize) {
-        self.votes(node, |shell, now, port| shell.event(now, Event::Timer, port));
+        self.votes(node, |driver, now, io| driver.event(now, Event::Timer, io));
     }
 
     /// Gives a node's Votor a vote or a certificate of the cluster.
-    pub fn hear(&mut self, node: usize, heard: Heard) {
+    pub fn hear(&mut self, node: usize, heard: ConsensusMessage) {
         self.heard(node, &heard);
-        self.votes(node, |shell, now, port| shell.event(now, heard.event(*SIGNATURE), port));
+        self.votes(node, |driver, now, io| driver.event(now, heard.event(*SIGNATURE), io));
     }
 
     /// Gives a node's Votor an input from the role driver or the voting driver, as the node's Votor stage does.
     pub fn votor_take(&mut self, node: usize, input: VoterInput) {
-        if let (VoterInput::HistoryOpened { recorded, .. }, Some(life)) = (&input, self.life(node)) {
-            life.seen.opened = recorded.newest.max(Some(recorded.closed));
+        if let (VoterInput::HistoryOpened { recorded, .. }, Some(process)) = (&input, self.process(node)) {
+            process.seen.opened = recorded.newest.max(Some(recorded.closed));
         }
         let VoterInput::Signed(votes) = input else {
-            return self.votes(node, |shell, now, port| shell.take(now, input, port));
+            return self.votes(node, |driver, now, io| driver.take(now, input, io));
         };
         for (vote, _) in votes.votes() {
-            let own = Heard::Vote { voter: OWN_RANK, vote: *vote };
-            self.votes(node, |shell, now, port| shell.event(now, own.event(*SIGNATURE), port));
+            let own = ConsensusMessage::Vote { voter: OWN_RANK, vote: *vote };
+            self.votes(node, |driver, now, io| driver.event(now, own.event(*SIGNATURE), io));
         }
     }
 
     /// Tracks the cluster's tip and our own votes in a received message (`stages/votor/intake.rs` in `crates/node`).
-    fn heard(&mut self, node: usize, heard: &Heard) {
+    fn heard(&mut self, node: usize, heard: &ConsensusMessage) {
         let now = self.now;
-        let Some(life) = self.life(node) else { return };
-        let tick = life.tick(now);
+        let Some(process) = self.process(node) else { return };
+        let tick = process.tick(now);
         match heard {
-            Heard::Vote { voter: OWN_RANK, vote } => self.own_elsewhere(node, *vote),
-            Heard::Vote { .. } => {}
-            Heard::Certificate { proves, signers: bitmap } => {
-                life.sight.has_certificate = true;
-                if !matches!(proves, Certified::Skipped { .. } | Certified::NotarizedFallback { .. }) {
+            ConsensusMessage::Vote { voter: OWN_RANK, vote } => self.own_elsewhere(node, *vote),
+            ConsensusMessage::Vote { .. } => {}
+            ConsensusMessage::Certificate { proves, signers: bitmap } => {
+                process.view.has_certificate = true;
+                if !matches!(proves, CertificateType::Skipped { .. } | CertificateType::NotarizedFallback { .. }) {
                     for (rank, _) in signers(bitmap) {
-                        life.sight.reach.note(tick, chain::account(rank), proves.slot());
+                        process.view.reach.note(tick, chain::account(rank), proves.slot());
                     }
                 }
                 let (first, fallback) = votes_in(*proves);
@@ -156,61 +156,61 @@ impl World {
     /// Handles a received vote of our own vote account, which another machine may have cast.
     fn own_elsewhere(&mut self, node: usize, vote: Vote) {
         let (now, slot) = (self.now, vote.slot());
-        let Some(life) = self.life(node) else { return };
-        if !life.own_votes.insert(vote) {
+        let Some(process) = self.process(node) else { return };
+        if !process.own_votes.insert(vote) {
             return;
         }
-        life.saw_vote(Some(slot));
-        life.sight.own_vote_seen = life.sight.own_vote_seen.max(slot);
-        let (process, is_unlocked) = (life.instance, life.vault.is_unlocked());
-        self.oracle.votes.iter_mut().for_each(|votes| votes.heard(process, vote, now));
+        process.saw_vote(Some(slot));
+        process.view.own_vote_seen = process.view.own_vote_seen.max(slot);
+        let (instance, is_unlocked) = (process.instance, process.keyring.is_unlocked());
+        self.oracle.votes.iter_mut().for_each(|votes| votes.heard(instance, vote, now));
         let event = RoleEvent::VoteElsewhere { slot, voter_stopped: false };
         if is_unlocked {
             self.must_yield(node, slot);
         }
-        self.post(node, What::Role(RoleInput::Event(event)));
+        self.post(node, NodeEvent::Role(RoleInput::Event(event)));
     }
 
-    fn votor_said(&mut self, node: usize, said: Said) {
+    fn votor_said(&mut self, node: usize, said: Output) {
         match said {
-            Said::Promise(order) => self.post(node, What::Promise(Inbox::Order(order))),
-            Said::Role(input) => {
+            Output::Voting(order) => self.post(node, NodeEvent::Voting(FiberInput::Order(order))),
+            Output::Role(input) => {
                 if let RoleInput::Event(event) = &input {
                     self.count("voter quarantined");
                     self.note(node, &format!("{event:?}"), 0);
                     self.voter_stopped(node);
                 }
-                self.post(node, What::Role(input));
+                self.post(node, NodeEvent::Role(input));
             }
-            Said::PassOn(proves, signers) => {
+            Output::PassOn(proves, signers) => {
                 self.oracle.certified(node, proves, &signers);
                 if !self.hosts[node].cluster_cut {
                     self.oracle.votes.iter_mut().for_each(|votes| votes.arrived_in(proves, &signers));
-                    self.send_others(None, &Heard::Certificate { proves, signers });
+                    self.send_others(None, &ConsensusMessage::Certificate { proves, signers });
                 }
             }
-            Said::Finalized(block) => self.follow(node, certified::Event::Final(block)),
-            Said::ParentReady(first, parent) => {
+            Output::Finalized(block) => self.follow(node, certified::Event::Final(block)),
+            Output::ParentReady(first, parent) => {
                 self.follow(node, certified::Event::ParentReady { first, parent });
-                self.post(node, What::Producer(ProducerInput::ParentReady { first, parent }));
+                self.post(node, NodeEvent::Producer(ProducerInput::ParentReady { first, parent }));
             }
-            Said::Fetch(block) => {
+            Output::Fetch(block) => {
                 if let Some(block) = self.chain.find(&key_of(block)) {
                     let delay = self.rng.between(30 * MS, 400 * MS);
-                    self.node_after(delay, node, What::Fetched(block));
+                    self.node_after(delay, node, NodeEvent::Fetched(block));
                 }
             }
-            Said::Ignored(Ignored::Contradiction { rank, vote }) => {
+            Output::Ignored(IgnoreReason::Contradiction { rank, vote }) => {
                 self.contradicted(rank, &format!("node {node} refuses {vote:?}"));
             }
-            Said::Ignored(_) => {}
+            Output::Ignored(_) => {}
         }
     }
 
     /// Delivers a repaired block, or retries later if the node is cut off.
     pub fn fetched(&mut self, node: usize, block: usize) {
         if self.hosts[node].cluster_cut {
-            self.node_after(RETRY, node, What::Fetched(block));
+            self.node_after(RETRY, node, NodeEvent::Fetched(block));
         } else {
             self.block_arrives(node, block);
         }
@@ -221,12 +221,12 @@ impl World {
         let (key, parent) = self.chain.with_parent(block);
         let footer =
             self.alpenglow.as_ref().and_then(|cluster| cluster.footers.get(&block).cloned()).unwrap_or_default();
-        let Some(life) = self.life(node) else { return };
-        life.sight.replayed.insert(key.slot, key);
+        let Some(process) = self.process(node) else { return };
+        process.view.replayed.insert(key.slot, key);
         let (block, parent) = (block_of(key), block_of(parent));
         // The footer's certificates are delivered below.
         self.follow(node, certified::Event::Frozen { block, parent, finalizes: None });
-        self.votes(node, |shell, now, port| shell.frozen(now, (block, parent), now, port));
+        self.votes(node, |driver, now, io| driver.frozen(now, (block, parent), now, io));
         for proof in footer {
             self.hear(node, proof);
         }
@@ -236,15 +236,16 @@ impl World {
     /// Updates a node's commitment levels, as `stages/follow.rs` in `crates/node` does.
     fn follow(&mut self, node: usize, event: certified::Event) {
         let host = &mut self.hosts[node];
-        let Some(life) = &mut host.life else { return };
+        let Some(process) = &mut host.process else { return };
         let mut effects = Vec::new();
-        life.follower.iter_mut().for_each(|follower| follower.handle(event, &mut effects));
+        process.follower.iter_mut().for_each(|follower| follower.handle(event, &mut effects));
         let number = |block| self.chain.find(&key_of(block)).expect("invariant: the follower names what was executed");
         for effect in effects {
             match effect {
-                certified::Effect::Tip(tip) => life.sight.processed = number(tip),
+                certified::Effect::Tip(tip) => process.view.processed = number(tip),
                 certified::Effect::Root(root) => {
-                    (life.sight.root, life.sight.confirmed, host.ledger_root) = (root.slot, root.slot, number(root));
+                    (process.view.root, process.view.confirmed, host.ledger_root) =
+                        (root.slot, root.slot, number(root));
                 }
             }
         }
@@ -252,8 +253,8 @@ impl World {
 
     /// Checks a node's signed votes, and sends them to every validator that it can reach.
     pub fn release_votes(&mut self, node: usize, signed: &SignedVotes) {
-        let Some(life) = self.hosts[node].life.as_ref() else { return };
-        self.oracle.votes_released(node, life.instance, signed);
+        let Some(process) = self.hosts[node].process.as_ref() else { return };
+        self.oracle.votes_released(node, process.instance, signed);
         self.check_alone(node);
         for (vote, _) in signed.votes() {
             self.note(node, "ballot", vote.slot());
@@ -264,14 +265,14 @@ impl World {
                 Vote::NotarizeFallback { .. } => "notarize fallback",
                 Vote::SkipFallback { .. } => "skip fallback",
             });
-            if let Some(life) = self.life(node) {
-                life.own_votes.insert(*vote);
+            if let Some(process) = self.process(node) {
+                process.own_votes.insert(*vote);
             }
             if !self.passes_firewall(node, vote.slot()) || self.hosts[node].cluster_cut {
                 continue;
             }
             self.oracle.votes.iter_mut().for_each(|votes| votes.arrived(*vote));
-            let heard = Heard::Vote { voter: OWN_RANK, vote: *vote };
+            let heard = ConsensusMessage::Vote { voter: OWN_RANK, vote: *vote };
             self.send_others(None, &heard);
             if !self.gossip_cut {
                 self.send_machines(&heard);

@@ -8,7 +8,7 @@ use {
 };
 
 /// The block that a process has in production.
-pub struct Producing {
+pub struct OpenBlock {
     pub slot: Slot,
     pub parent: usize,
     /// The block was begun before `ParentReady`.
@@ -20,7 +20,7 @@ pub struct Producing {
     signer: BlockSigner,
 }
 
-impl Producing {
+impl OpenBlock {
     /// Begins a block on `parent`, which is an index into the chain's blocks.
     pub fn new(parent: usize, signer: BlockSigner) -> Self {
         let slot = signer.slot();
@@ -34,9 +34,9 @@ impl World {
         if !self.send_set(node, slot, None) || set + 1 < SETS {
             return;
         }
-        let Some(life) = self.hosts[node].life.as_mut() else { return };
-        let Some(Producing { parent, has_marker, .. }) = life.producing.take() else { return };
-        let is_ready = life.ready_parents.contains(&(slot, block_of(self.chain.blocks[parent].key)));
+        let Some(process) = self.hosts[node].process.as_mut() else { return };
+        let Some(OpenBlock { parent, has_marker, .. }) = process.producing.take() else { return };
+        let is_ready = process.ready_parents.contains(&(slot, block_of(self.chain.blocks[parent].key)));
         if self.alpenglow.is_some() && slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) && !is_ready {
             let what = format!("node {node} completed slot {slot} on a parent that ParentReady had not named");
             self.oracle.violate("ready parent", what);
@@ -69,16 +69,18 @@ impl World {
         self.send_set(node, slot, Some(block_of(self.chain.blocks[parent].key)));
     }
 
-    fn producing(&mut self, node: usize, slot: Slot) -> Option<&mut Producing> {
-        self.life(node)?.producing.as_mut().filter(|producing| producing.slot == slot)
+    fn producing(&mut self, node: usize, slot: Slot) -> Option<&mut OpenBlock> {
+        self.process(node)?.producing.as_mut().filter(|producing| producing.slot == slot)
     }
 
     /// Signs and releases the next set, which is a marker if there is a `new_parent`. Returns false if the block is not
     /// in production any more, or if the signature was refused.
     fn send_set(&mut self, node: usize, slot: Slot, new_parent: Option<Block>) -> bool {
         let (salt, now, is_cut) = (self.rng.next(), self.now, self.hosts[node].cluster_cut);
-        let Some(life) = self.hosts[node].life.as_mut() else { return false };
-        let Some(producing) = life.producing.as_mut().filter(|producing| producing.slot == slot) else { return false };
+        let Some(process) = self.hosts[node].process.as_mut() else { return false };
+        let Some(producing) = process.producing.as_mut().filter(|producing| producing.slot == slot) else {
+            return false;
+        };
         let (set, term) = (producing.next_set, producing.signer.term());
         producing.next_set += 1;
         // No two blocks have the same content: their signatures tell them apart.
@@ -86,16 +88,16 @@ impl World {
         root[8..16].copy_from_slice(&salt.to_le_bytes());
         root[16..24].copy_from_slice(&now.to_le_bytes());
         let Ok(signature) = producing.signer.sign_shred_root(set, &Hash::new_from_array(root)) else {
-            life.producing = None;
+            process.producing = None;
             self.lead_event(node, Event::Broken { slot });
             return false;
         };
-        if !life.vault.is_unlocked() {
+        if !process.keyring.is_unlocked() {
             self.oracle.violate("locked first", format!("node {node} signed a block for {slot} with locked keys"));
         }
         let bytes = shred(signature.as_ref(), slot, set, &new_parent.map_or_else(|| root.to_vec(), marker));
-        self.oracle.shred_released(node, life, (slot, is_cut), term, bytes);
-        if let Err(what) = self.oracle.signed_blocks.add((life.instance, slot), set, new_parent.is_some()) {
+        self.oracle.shred_released(node, process, (slot, is_cut), term, bytes);
+        if let Err(what) = self.oracle.signed_blocks.add((process.instance, slot), set, new_parent.is_some()) {
             self.oracle.violate("one block", format!("node {node}, slot {slot}: {what}"));
         }
         if let Some(cluster) = self.alpenglow.as_mut().filter(|_| !is_cut) {

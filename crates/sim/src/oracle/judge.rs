@@ -4,7 +4,7 @@ use {
     super::Oracle,
     crate::chain::Chain,
     tandem_types::Slot,
-    tandem_witness::{FindingKind, Judge, Record, RecordKind},
+    tandem_witness::{Auditor, FindingKind, Record, RecordKind},
 };
 
 impl Oracle {
@@ -22,7 +22,7 @@ impl Oracle {
         if let Some(what) = self.contradiction(chain) {
             self.violate("I1", what);
         }
-        let mut judge = Judge::default();
+        let mut judge = Auditor::default();
         for machine in released {
             judge.add_machine(machine.into_iter().filter(|record| record.kind == RecordKind::Shred).collect());
         }
@@ -37,7 +37,7 @@ impl Oracle {
     }
 
     fn judge_votes(&mut self, released: &[Vec<Record>], here: &dyn Fn(&&Record) -> bool) {
-        let mut judge = Judge::default();
+        let mut judge = Auditor::default();
         for machine in released {
             judge.add_machine(machine.iter().filter(here).cloned().collect());
         }

@@ -7,10 +7,10 @@ use {
 
 /// The FEC sets that each process has signed in each slot. The auditor compares the processes with each other.
 #[derive(Default)]
-pub struct SignedBlocks(BTreeMap<(InstanceId, Slot), Signed>);
+pub struct SignedBlocks(BTreeMap<(InstanceId, Slot), SignedBlock>);
 
 #[derive(Default)]
-struct Signed {
+struct SignedBlock {
     sets: u32,
     has_marker: bool,
 }

@@ -8,10 +8,10 @@ use {
 
 /// The slots that each owner may make blocks for.
 #[derive(Default)]
-pub struct SlotClaims(BTreeMap<(Term, InstanceId), Claimed>);
+pub struct SlotClaims(BTreeMap<(Term, InstanceId), ClaimedSlots>);
 
 #[derive(Clone, Copy)]
-struct Claimed {
+struct ClaimedSlots {
     above: Option<Slot>,
     through: Slot,
     /// The highest slot for which this owner has signed a block.
@@ -33,7 +33,7 @@ impl SlotClaims {
             Some(above) if before.term.next() == owner.0 => above,
             Some(_) | None => before.watermark,
         });
-        let claimed = self.0.entry(owner).or_insert(Claimed { above, through: 0, signed: None });
+        let claimed = self.0.entry(owner).or_insert(ClaimedSlots { above, through: 0, signed: None });
         claimed.through = window.given_back_above.unwrap_or(window.watermark);
         match claimed.signed.max(claimed.above).filter(|used| *used > claimed.through) {
             Some(used) => Err(format!("slot {used} may have a block, and was given back by {window:?}")),

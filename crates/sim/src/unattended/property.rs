@@ -102,12 +102,12 @@ impl World {
 
     /// Checks a machine that asks the owner for the identity, or claims it from the owner of this term.
     pub fn check_takeover(&mut self, node: usize, term: Term) {
-        let (Some(run), Some(life)) = (&self.unattended, &self.hosts[node].life) else { return };
+        let (Some(run), Some(process)) = (&self.unattended, &self.hosts[node].process) else { return };
         let config = &self.hosts[node].spec.config;
         let reclaims = config.role == ConfiguredRole::Primary && config.failback == Failback::Preferred;
         // Two machines can decide to replace an owner at once. The store refuses the second, so it changes nothing.
         let is_too_late = self.stored_owner().is_some_and(|(_, record)| record.term > term);
-        if !life.requests.is_empty() || is_too_late {
+        if !process.requests.is_empty() || is_too_late {
             return;
         }
         let is_recent = |at: Time| self.now - at < EVIDENCE_LASTS;
@@ -118,7 +118,7 @@ impl World {
         let last_owner = self.stored_owner().map(|(owner, _)| owner);
         let what = if run.wants_silence {
             "although an operator has asked for silence"
-        } else if reclaims && life.seen.claimed.is_none() {
+        } else if reclaims && process.seen.claimed.is_none() {
             return;
         } else if last_owner.is_some_and(|owner| owner != node && run.property.has_exited(owner)) {
             "after `validator exit` on the owner"
@@ -157,7 +157,7 @@ impl World {
     fn note_faults(&mut self) {
         let faulty: Vec<usize> = (0..self.hosts.len()).filter(|node| self.is_faulty(*node)).collect();
         let is_locked_out = self.alpenglow.is_none() && self.bound_until() >= self.tip_slot();
-        let owner_boot = self.running_owner().and_then(|node| Some(self.hosts[node].life.as_ref()?.boot));
+        let owner_boot = self.running_owner().and_then(|node| Some(self.hosts[node].process.as_ref()?.boot));
         let Some(run) = &mut self.unattended else { return };
         run.property.exited.take_if(|(_, at)| owner_boot > Some(*at));
         faulty.iter().for_each(|node| run.property.faulty_at[*node] = Some(self.now));
@@ -172,8 +172,8 @@ impl World {
     /// Returns the machine whose running process owns the identity and is not giving it up.
     fn running_owner(&self) -> Option<usize> {
         let (node, record) = self.stored_owner()?;
-        let life = self.hosts[node].life.as_ref().filter(|life| life.instance == record.instance)?;
-        (RoleState::Acquired..=RoleState::Active).contains(&life.role.machine().role()).then_some(node)
+        let process = self.hosts[node].process.as_ref().filter(|process| process.instance == record.instance)?;
+        (RoleState::Acquired..=RoleState::Active).contains(&process.role.machine().role()).then_some(node)
     }
 
     fn is_faulty(&self, node: usize) -> bool {
@@ -184,7 +184,7 @@ impl World {
     /// Returns true if a machine has no fault, and has had the time to catch up.
     fn is_able(&self, node: usize) -> bool {
         let faulty_at = self.unattended.as_ref().and_then(|run| run.property.faulty_at[node]);
-        self.hosts[node].life.as_ref().is_some_and(|life| self.now - life.boot >= WARM_UP)
+        self.hosts[node].process.as_ref().is_some_and(|process| self.now - process.boot >= WARM_UP)
             && faulty_at.is_none_or(|at| self.now - at >= SETTLE)
     }
 }

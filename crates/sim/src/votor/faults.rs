@@ -1,12 +1,12 @@
 //! Draws the faults of a Votor simulation before it starts.
 
-use {crate::rng::Rng, std::time::Duration, tandem_types::Tick};
+use {crate::rng::Rng, std::time::Duration, tandem_types::MonoTime};
 
 #[derive(Clone, Debug)]
 pub struct Plan {
-    pub faults: Vec<(Tick, Fault)>,
+    pub faults: Vec<(MonoTime, Fault)>,
     /// The time at which all faults end.
-    pub heals_at: Tick,
+    pub heals_at: MonoTime,
     pub loss_permille: u64,
     pub delay_max_ms: u64,
     /// A leader takes this much longer for a window, at most.
@@ -28,13 +28,13 @@ pub enum Fault {
 impl Plan {
     /// Draws the faults for validators with these stakes. A twin always has less than a fifth of the stake.
     pub fn draw(rng: &mut Rng, stakes: &[u64]) -> Self {
-        let heals_at = Tick::from_millis(rng.between(8_000, 25_000));
+        let heals_at = MonoTime::from_millis(rng.between(8_000, 25_000));
         let total: u64 = stakes.iter().sum();
         let light: Vec<usize> = (0..stakes.len()).filter(|voter| stakes[*voter] * 5 < total).collect();
         let twin = if light.is_empty() || rng.permille(400) { None } else { Some(rng.pick(&light)) };
         let nodes = stakes.len() + usize::from(twin.is_some());
         let mut faults = vec![];
-        let moment = |rng: &mut Rng| Tick::from_millis(rng.below(heals_at.as_millis()));
+        let moment = |rng: &mut Rng| MonoTime::from_millis(rng.below(heals_at.as_millis()));
         for _ in 0..rng.below(7) {
             let lasts = Duration::from_millis(rng.pick(&[50, 500, 3_000, 12_000]));
             let crash = Fault::Crash { node: rng.index(nodes), lasts, record_is_lost: rng.permille(150) };

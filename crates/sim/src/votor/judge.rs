@@ -17,7 +17,7 @@ use {
     },
     crate::oracle::Violation,
     std::collections::BTreeMap,
-    tandem_bls::{Certified, Vote},
+    tandem_bls::{CertificateType, Vote},
     tandem_types::{BlockId, Slot},
     tandem_votor::{Block, Certificate, Proposal, Signatures},
 };
@@ -25,7 +25,7 @@ use {
 /// The distinct votes of each slot with their voters, in order of arrival.
 type Votes = BTreeMap<Slot, Vec<(usize, Vote)>>;
 
-pub struct Judge {
+pub struct VotorOracle {
     cluster: Cluster,
     /// The validator that runs twice, whose votes are not checked.
     twin: Option<usize>,
@@ -38,7 +38,7 @@ pub struct Judge {
     pub found: Vec<Violation>,
 }
 
-impl Judge {
+impl VotorOracle {
     /// Returns an oracle that checks every validator except `twin`, which runs twice.
     pub fn new(cluster: Cluster, twin: Option<usize>, genesis: Block) -> Self {
         let (released, recorded, blocks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
@@ -83,7 +83,7 @@ impl Judge {
                 slot.filter(|(other, _)| *other == voter).map(|(_, vote)| *vote).collect::<Vec<_>>()
             };
             let (before, recorded) = (own(&self.released), own(&self.recorded));
-            if let Some(other) = before.iter().find(|other| !may_stand_together(**other, vote)) {
+            if let Some(other) = before.iter().find(|other| !are_compatible(**other, vote)) {
                 self.fail("V1", format!("voter {voter}: {vote:?} after {other:?}"));
             }
             let is_fallback = |vote: &&Vote| matches!(vote, Vote::NotarizeFallback { .. });
@@ -106,7 +106,7 @@ impl Judge {
     /// Checks that a certificate has enough stake, and that each signer has cast its vote.
     pub fn certified(&mut self, certificate: &Certificate<Token>) {
         let (first, fallback) = votes_in(certificate.proves);
-        let percent = if matches!(certificate.proves, Certified::FinalizedFast { .. }) { 80 } else { 60 };
+        let percent = if matches!(certificate.proves, CertificateType::FinalizedFast { .. }) { 80 } else { 60 };
         let slot = first.slot();
         let (mut sum, mut stake, mut all_said_so) = (Token::default(), 0, true);
         for (rank, is_fallback) in signers(&certificate.signers) {
@@ -231,21 +231,21 @@ fn add(log: &mut Votes, voter: usize, vote: Vote) {
 }
 
 /// Returns the vote that a certificate aggregates, and its fallback vote if it has one.
-pub fn votes_in(proves: Certified) -> (Vote, Option<Vote>) {
+pub fn votes_in(proves: CertificateType) -> (Vote, Option<Vote>) {
     match proves {
-        Certified::Notarized { slot, block } | Certified::FinalizedFast { slot, block } => {
+        CertificateType::Notarized { slot, block } | CertificateType::FinalizedFast { slot, block } => {
             (Vote::Notarize { slot, block }, None)
         }
-        Certified::NotarizedFallback { slot, block } => {
+        CertificateType::NotarizedFallback { slot, block } => {
             (Vote::Notarize { slot, block }, Some(Vote::NotarizeFallback { slot, block }))
         }
-        Certified::Finalized { slot } => (Vote::Finalize { slot }, None),
-        Certified::Skipped { slot } => (Vote::Skip { slot }, Some(Vote::SkipFallback { slot })),
+        CertificateType::Finalized { slot } => (Vote::Finalize { slot }, None),
+        CertificateType::Skipped { slot } => (Vote::Skip { slot }, Some(Vote::SkipFallback { slot })),
     }
 }
 
 /// Returns whether one validator may cast both of these votes in the same slot.
-pub fn may_stand_together(one: Vote, other: Vote) -> bool {
+pub fn are_compatible(one: Vote, other: Vote) -> bool {
     let is_notarize = |vote: Vote, of: Option<BlockId>| match vote {
         Vote::Notarize { block, .. } => of.is_none_or(|of| of == block),
         _other => false,

@@ -4,7 +4,7 @@ use {
     super::token::Token,
     std::collections::{BTreeMap, BTreeSet},
     tandem_bls::Vote,
-    tandem_types::{Slot, Tick},
+    tandem_types::{MonoTime, Slot},
     tandem_votor::{Block, RecordId, Voter},
 };
 
@@ -12,7 +12,7 @@ pub struct Node {
     /// The index of the validator whose keys this node has.
     pub voter: usize,
     /// The number of times that the node's process has exited.
-    pub life: u32,
+    pub process: u32,
     /// The Votor state machine, or `None` while the node is down.
     pub machine: Option<Voter<Token>>,
     pub disk: Disk,
@@ -26,8 +26,8 @@ pub struct Node {
     pub writes: BTreeMap<RecordId, Vec<Vote>>,
     pub written: BTreeMap<RecordId, Vec<Vote>>,
     /// The time at which the last write reaches the vote store, which applies them in order.
-    pub last_write: Tick,
-    pub wake: Option<Tick>,
+    pub last_write: MonoTime,
+    pub wake: Option<MonoTime>,
     /// Whether the node may vote and lead.
     pub is_active: bool,
 }
@@ -51,7 +51,7 @@ impl Node {
         let disk = Disk { root: genesis, blocks: BTreeMap::new(), record: Some(vec![]), floor: 0, closed: 0, led: 0 };
         Self {
             voter,
-            life: 0,
+            process: 0,
             machine: None,
             disk,
             executed: BTreeSet::new(),
@@ -59,7 +59,7 @@ impl Node {
             epoch: 0,
             writes: BTreeMap::new(),
             written: BTreeMap::new(),
-            last_write: Tick::ZERO,
+            last_write: MonoTime::ZERO,
             wake: None,
             is_active: false,
         }
@@ -67,7 +67,7 @@ impl Node {
 
     /// Kills the process, and returns the writes that were still in flight to the vote store.
     pub fn end(&mut self) -> Vec<Vec<Vote>> {
-        self.life += 1;
+        self.process += 1;
         self.machine = None;
         self.executed.clear();
         self.wanted.clear();

@@ -6,7 +6,7 @@ mod machine;
 use {
     super::{
         faults::{Fault, Plan},
-        judge::Judge,
+        judge::VotorOracle,
         net::{Cluster, EPOCH, Net},
         node::Node,
         token::Token,
@@ -14,13 +14,13 @@ use {
     crate::rng::Rng,
     std::{collections::BTreeMap, time::Duration},
     tandem_bls::Vote,
-    tandem_types::{BlockId, Hash, Slot, Tick},
+    tandem_types::{BlockId, Hash, MonoTime, Slot},
     tandem_votor::{Block, Certificate, Event, RecordId, Start, Voter},
 };
 
 pub struct World {
-    now: Tick,
-    queue: BTreeMap<(Tick, u64), What>,
+    now: MonoTime,
+    queue: BTreeMap<(MonoTime, u64), SimEvent>,
     order: u64,
     rng: Rng,
     cluster: Cluster,
@@ -29,24 +29,24 @@ pub struct World {
     nodes: Vec<Node>,
     is_healed: bool,
     /// The time since which the network has had no partition.
-    whole_since: Option<Tick>,
+    whole_since: Option<MonoTime>,
     /// The highest slot with a block when the faults ended.
     healed_at: Slot,
-    pub judge: Judge,
+    pub oracle: VotorOracle,
     pub counts: BTreeMap<&'static str, u64>,
     pub trace: u64,
     pub log: Option<Vec<String>>,
 }
 
-enum What {
+enum SimEvent {
     Message {
         to: usize,
         message: Message,
     },
     /// A local event of one process, which is dropped if that process has exited.
-    Own {
+    LocalEvent {
         node: usize,
-        life: u32,
+        process: u32,
         what: Own,
     },
     Start(usize),
@@ -85,17 +85,17 @@ impl World {
         let nodes: Vec<Node> =
             (0..cluster.stakes.len()).chain(plan.twin).map(|voter| Node::new(voter, GENESIS)).collect();
         Self {
-            now: Tick::ZERO,
+            now: MonoTime::ZERO,
             queue: BTreeMap::new(),
             order: 0,
             rng,
             net: Net::new(nodes.len(), &plan),
-            judge: Judge::new(cluster.clone(), plan.twin, GENESIS),
+            oracle: VotorOracle::new(cluster.clone(), plan.twin, GENESIS),
             cluster,
             plan,
             nodes,
             is_healed: false,
-            whole_since: Some(Tick::ZERO),
+            whole_since: Some(MonoTime::ZERO),
             healed_at: 0,
             counts: BTreeMap::new(),
             trace: seed,
@@ -107,57 +107,57 @@ impl World {
     pub fn run(&mut self) {
         for node in 0..self.nodes.len() {
             let late = Duration::from_millis(self.rng.below(300));
-            self.after(late, What::Start(node));
+            self.after(late, SimEvent::Start(node));
         }
         for (at, fault) in std::mem::take(&mut self.plan.faults) {
-            self.at(at, What::Fault(fault));
+            self.at(at, SimEvent::Fault(fault));
         }
-        self.at(self.plan.heals_at, What::Heal);
+        self.at(self.plan.heals_at, SimEvent::Heal);
         let end = self.plan.heals_at + SOUND;
         while let Some(((at, _), what)) = self.queue.pop_first() {
-            if at > end || !self.judge.found.is_empty() {
+            if at > end || !self.oracle.found.is_empty() {
                 break;
             }
             self.now = at;
             self.happen(what);
         }
-        if self.judge.found.is_empty() {
+        if self.oracle.found.is_empty() {
             self.judge_liveness();
         }
     }
 
-    fn happen(&mut self, what: What) {
+    fn happen(&mut self, what: SimEvent) {
         match what {
-            What::Message { to, message } => self.receive(to, message),
-            What::Own { node, life, what } => {
-                if self.nodes[node].life == life && self.nodes[node].machine.is_some() {
+            SimEvent::Message { to, message } => self.receive(to, message),
+            SimEvent::LocalEvent { node, process, what } => {
+                if self.nodes[node].process == process && self.nodes[node].machine.is_some() {
                     self.own(node, what);
                 }
             }
-            What::Start(node) => self.start(node),
-            What::Fault(Fault::Crash { node, lasts, record_is_lost }) => {
+            SimEvent::Start(node) => self.start(node),
+            SimEvent::Fault(Fault::Crash { node, lasts, record_is_lost }) => {
                 self.count("crashes");
                 self.crash(node);
                 if record_is_lost {
                     self.count("records lost");
                     self.nodes[node].disk.record = None;
                 }
-                self.after(lasts, What::Start(node));
+                self.after(lasts, SimEvent::Start(node));
             }
-            What::Fault(Fault::Cut { side, lasts }) => {
+            SimEvent::Fault(Fault::Cut { side, lasts }) => {
                 self.count("cuts");
                 self.net.side = side;
                 self.whole_since = None;
-                self.after(lasts, What::Join);
+                self.after(lasts, SimEvent::Join);
             }
-            What::Join => {
+            SimEvent::Join => {
                 self.net.side.fill(0);
                 self.whole_since = Some(self.now);
             }
-            What::Heal => {
+            SimEvent::Heal => {
                 self.is_healed = true;
                 self.whole_since.get_or_insert(self.now);
-                self.healed_at = self.judge.highest_block();
+                self.healed_at = self.oracle.highest_block();
                 self.net.heal();
                 (0..self.nodes.len()).for_each(|node| self.start(node));
             }
@@ -187,7 +187,7 @@ impl World {
         let blocks: Vec<_> = node.disk.blocks.iter().map(|(block, parent)| (*block, *parent)).collect();
         self.perform(at, out);
         for (block, parent) in blocks.into_iter().filter(|(block, _)| block.slot > root.slot) {
-            self.tell(at, Event::Received { block, parent });
+            self.send_to_votor(at, Event::Received { block, parent });
             self.have(at, block, parent);
         }
         let is_lost = self.nodes[at].disk.record.is_none();
@@ -204,12 +204,12 @@ impl World {
         match message {
             Message::Vote { voter, vote, token } => {
                 let rank = self.cluster.rank(voter, vote.slot());
-                self.tell(at, Event::Vote { rank, vote, signature: token });
+                self.send_to_votor(at, Event::Vote { rank, vote, signature: token });
             }
             Message::Certificate(certificate) => {
                 // A certificate cannot be verified without the ranks of its epoch.
                 if certificate.proves.slot() / EPOCH <= self.nodes[at].epoch {
-                    self.tell(at, Event::Certificate(certificate));
+                    self.send_to_votor(at, Event::Certificate(certificate));
                 }
             }
             Message::Block { block, parent, was_asked_for } => {
@@ -221,7 +221,7 @@ impl World {
                 }
                 disk.blocks.insert(block, parent);
                 self.nodes[at].wanted.remove(&block);
-                self.tell(at, Event::Received { block, parent });
+                self.send_to_votor(at, Event::Received { block, parent });
                 self.have(at, block, parent);
             }
         }
@@ -231,7 +231,7 @@ impl World {
         match what {
             Own::Timer => {
                 self.nodes[at].wake = None;
-                self.tell(at, Event::Timer);
+                self.send_to_votor(at, Event::Timer);
             }
             Own::Adopt => self.adopt(at),
             Own::Execute(block) => self.execute(at, block),
@@ -248,12 +248,12 @@ impl World {
             }
             Own::Answer(id) => {
                 let Some(votes) = self.nodes[at].written.remove(&id) else { return };
-                self.tell(at, Event::Recorded(id));
+                self.send_to_votor(at, Event::Recorded(id));
                 votes.into_iter().for_each(|vote| self.release(at, vote));
             }
             Own::Lead { slot, tries } => self.lead(at, slot, tries),
             Own::Publish { block, parent } => {
-                self.judge.produced(self.nodes[at].voter, block, parent);
+                self.oracle.produced(self.nodes[at].voter, block, parent);
                 self.count("blocks");
                 self.broadcast(at, &Message::Block { block, parent, was_asked_for: false });
             }
@@ -263,7 +263,7 @@ impl World {
 
     /// Sends a message to all other nodes, and without delay to the sender itself.
     fn broadcast(&mut self, from: usize, message: &Message) {
-        self.at(self.now, What::Message { to: from, message: message.clone() });
+        self.at(self.now, SimEvent::Message { to: from, message: message.clone() });
         for to in (0..self.nodes.len()).filter(|to| *to != from) {
             self.send(from, to, message.clone());
         }
@@ -271,20 +271,20 @@ impl World {
 
     fn send(&mut self, from: usize, to: usize, message: Message) {
         if let Some(travel) = self.net.travel(&mut self.rng, from, to) {
-            self.after(travel, What::Message { to, message });
+            self.after(travel, SimEvent::Message { to, message });
         }
     }
 
     fn own_after(&mut self, node: usize, span: Duration, what: Own) {
-        let life = self.nodes[node].life;
-        self.after(span, What::Own { node, life, what });
+        let process = self.nodes[node].process;
+        self.after(span, SimEvent::LocalEvent { node, process, what });
     }
 
-    fn after(&mut self, span: Duration, what: What) {
+    fn after(&mut self, span: Duration, what: SimEvent) {
         self.at(self.now + span, what);
     }
 
-    fn at(&mut self, at: Tick, what: What) {
+    fn at(&mut self, at: MonoTime, what: SimEvent) {
         self.order += 1;
         self.queue.insert((at, self.order), what);
     }
@@ -307,9 +307,10 @@ impl World {
         self.count("live after the faults");
         let goal = self.healed_at + 8;
         for at in 0..self.nodes.len() {
-            let (root, vote) = (self.nodes[at].disk.root.slot, self.judge.last_vote(self.nodes[at].voter));
+            let (root, vote) = (self.nodes[at].disk.root.slot, self.oracle.last_vote(self.nodes[at].voter));
             if root <= goal || vote <= goal {
-                self.judge.fail("V8", format!("node {at} has rooted {root} and voted for {vote}, but not past {goal}"));
+                self.oracle
+                    .fail("V8", format!("node {at} has rooted {root} and voted for {vote}, but not past {goal}"));
             }
         }
     }

@@ -4,9 +4,9 @@ use {
     super::Time,
     crate::{
         alpenglow,
-        promise::Inbox,
+        promise::FiberInput,
         unattended::Action,
-        wire::{Heard, ProducerInput, RoleInput, TowerInput},
+        wire::{ConsensusMessage, ProducerInput, RoleInput, TowerInput},
     },
     std::cmp::Ordering,
     tandem_failover::VoterInput,
@@ -19,22 +19,22 @@ pub enum Event {
     /// An event for one process of a node, which is dropped if that process has exited.
     Node {
         node: usize,
-        life: u64,
-        what: What,
+        process: u64,
+        what: NodeEvent,
     },
     /// A request reaches the store, though its sender may have given up or died.
     Arrives {
         node: usize,
-        life: u64,
+        process: u64,
         call: u64,
         /// The id of the only etcd cluster that may apply the request, if it is restricted.
         store: Option<u64>,
         txn: Box<Txn>,
     },
     /// An event for one of the other validators of an Alpenglow cluster.
-    Other {
+    Peer {
         other: usize,
-        news: alpenglow::News,
+        news: alpenglow::PeerEvent,
     },
     Slot(Slot),
     VoteAtCluster(BlockKey, Box<TowerState>, InstanceId),
@@ -70,14 +70,14 @@ pub enum Event {
     Maintain(crate::maintenance::Job),
 }
 
-pub enum What {
+pub enum NodeEvent {
     Role(RoleInput),
     Vote(TowerInput),
     /// An Alpenglow vote or certificate arrives from the cluster.
-    Heard(Heard),
+    Heard(ConsensusMessage),
     Voter(VoterInput),
     Producer(ProducerInput),
-    Promise(Inbox),
+    Voting(FiberInput),
     Answer {
         call: u64,
         answer: Result<TxnReply, KvError>,
@@ -109,25 +109,25 @@ pub enum What {
 }
 
 /// A scheduled event, with its time and a sequence number that breaks ties.
-pub(super) struct Queued {
+pub(super) struct QueuedEvent {
     pub at: Time,
     pub order: u64,
     /// Is boxed because events are large, and the heap moves its entries often.
     pub event: Box<Event>,
 }
 
-impl PartialEq for Queued {
+impl PartialEq for QueuedEvent {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
-impl Eq for Queued {}
-impl PartialOrd for Queued {
+impl Eq for QueuedEvent {}
+impl PartialOrd for QueuedEvent {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
-impl Ord for Queued {
+impl Ord for QueuedEvent {
     /// Orders in reverse, so that the max-heap yields the earliest event first, and ties in order of insertion.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.order).cmp(&(self.at, self.order))

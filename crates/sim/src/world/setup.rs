@@ -3,16 +3,16 @@
 use {
     super::{Event, SECOND, SLOT, World},
     crate::{
-        alpenglow::{Cluster, Votes},
+        alpenglow::{Cluster, VoteOracle},
         chain::Chain,
         etcd::Etcd,
-        loner::Loner,
+        loner::OutsideVoter,
         memo::Memo,
         node::{self, Host},
         oracle::Oracle,
-        profile::{Blank, Profile},
+        profile::{HistoryLoss, Profile},
         rng::Rng,
-        unattended::{Action, Unattended},
+        unattended::{Action, UnattendedRun},
     },
     std::collections::{BTreeMap, BinaryHeap},
     tandem_types::Hash,
@@ -46,7 +46,7 @@ impl World {
         let profile = Profile::unattended(is_alpenglow, &mut rng);
         let build = if is_alpenglow { Self::with_alpenglow } else { Self::with_tower_bft };
         let mut world = build(rng, profile, verbose);
-        (world.healed_at, world.unattended) = (Some(0), Some(Unattended::new(world.hosts.len())));
+        (world.healed_at, world.unattended) = (Some(0), Some(UnattendedRun::new(world.hosts.len())));
         world.at(0, Event::Act(Action::Check));
         world
     }
@@ -65,7 +65,7 @@ impl World {
         world.hosts.iter_mut().for_each(|host| host.consensus = tandem_failover::Consensus::Alpenglow);
         world.chain = world.chain.at_genesis();
         world.alpenglow = Some(Cluster::new(&world.chain));
-        world.oracle.votes = world.oracle.keys(&node::identity()).cloned().map(Votes::new);
+        world.oracle.votes = world.oracle.keys(&node::identity()).cloned().map(VoteOracle::new);
         world.begin_alpenglow();
         world
     }
@@ -75,15 +75,15 @@ impl World {
         hosts.iter_mut().for_each(|host| host.has_voter = rng.permille(700));
         let count = hosts.len();
         // The next identity has records only if the vote account is moved to it.
-        let identities = [node::identity(), node::heir()];
-        let identities = &identities[..if profile.account.heir_from.is_some() { 2 } else { 1 }];
+        let identities = [node::identity(), node::next_identity()];
+        let identities = &identities[..if profile.account.next_identity_from.is_some() { 2 } else { 1 }];
         let mut world = Self {
             now: 0,
             queue: BinaryHeap::new(),
             order: 0,
-            chain: Chain::new(profile.history, profile.lawless, profile.weight.stake(), profile.account),
+            chain: Chain::new(profile.history, profile.ignores_lockouts, profile.weight.stake(), profile.account),
             alpenglow: None,
-            before: if profile.strays { Loner::start(TowerState::default()) } else { None },
+            before: if profile.strays { OutsideVoter::start(TowerState::default()) } else { None },
             twin: None,
             unattended: None,
             etcd: Etcd::new(1 + rng.below(1000), profile.stale_reads),
@@ -119,7 +119,7 @@ impl World {
             let at = world.rng.between(2 * SECOND, world.profile.fault_span);
             world.at(if world.profile.starts_after() > 0 { 0 } else { at }, Event::Twin);
         }
-        if let Some(Blank::Lost(at)) = world.profile.blank {
+        if let Some(HistoryLoss::Lost(at)) = world.profile.blank {
             world.at(at, Event::LoseAll);
         }
         world

@@ -16,11 +16,11 @@ use {
         sync::{Arc, Mutex},
     },
     tandem_accounts::{
-        Accounts, Batch, FrozenAccounts, Keys, MemoryStore, RootedStore, StoreError, TOKEN_PROGRAMS, Version, Visit,
+        Accounts, Batch, FrozenAccounts, Keys, MemoryStore, RootedStore, StoreError, TOKEN_PROGRAMS, Version, Visitor,
     },
     tandem_bank::{Bank, RootView},
     tandem_genesis::Genesis,
-    tandem_snapshot::{Base, Compression, Snapshot, Written, write},
+    tandem_snapshot::{ArchiveInfo, Base, Compression, Snapshot, write},
     tandem_types::{BlockId, Hash, Pubkey, Slot},
 };
 
@@ -48,7 +48,7 @@ pub fn large_account(index: u8) -> Pubkey {
 
 /// Writes a full archive into `folder`, and an incremental one that is `INCREMENT_SLOTS` later if the genesis' first
 /// epoch is long enough. Returns each with its bank. Both have a hard fork at their slot.
-pub fn write_archives(genesis: &Genesis, shape: Shape, folder: &Path) -> Result<Vec<(Arc<Bank>, Written)>> {
+pub fn write_archives(genesis: &Genesis, shape: Shape, folder: &Path) -> Result<Vec<(Arc<Bank>, ArchiveInfo)>> {
     // All blocks lie in the first epoch, because nobody votes in them.
     let epoch_slots = genesis.config.epoch_schedule.get_slots_in_epoch(0);
     let blocks = shape.accounts.div_ceil(ACCOUNTS_PER_BLOCK).clamp(2, epoch_slots / 2);
@@ -213,7 +213,7 @@ struct AllAccounts {
 }
 
 impl FrozenAccounts for AllAccounts {
-    fn for_each_after(&self, after: Option<Slot>, visit: &mut Visit<'_>) -> std::result::Result<(), StoreError> {
+    fn for_each_after(&self, after: Option<Slot>, visit: &mut Visitor<'_>) -> std::result::Result<(), StoreError> {
         for slot in after.unwrap_or(0) + 1..=self.plan.blocks {
             let mut forgotten = self.plan.accounts_of(slot).enumerate().filter(|(index, _)| index % CHANGES_ONE_IN > 0);
             if forgotten.try_for_each(|(_, (key, account))| visit(&key, &account, slot)).is_break() {
@@ -259,7 +259,7 @@ impl RootedStore for ForgetfulStore {
         self.kept.keys_of(owner)
     }
 
-    fn for_each(&self, visit: &mut Visit<'_>) {
+    fn for_each(&self, visit: &mut Visitor<'_>) {
         self.kept.for_each(visit);
     }
 

@@ -2,25 +2,25 @@
 
 use {
     super::*,
-    crate::testing::{Recorded, recorded, start, testdata},
+    crate::testing::{RecordedBlock, recorded, start, testdata},
     std::{
         fs::{self, File},
         io::Write,
         path::PathBuf,
     },
     tandem_bank::FooterError,
-    tandem_entry::{MarkedPart, MarkedReader, encode_entries},
-    tandem_ledger::{Ledger, Options},
+    tandem_entry::{BlockComponent, BlockComponentReader, encode_entries},
+    tandem_ledger::{Blockstore, Options},
 };
 
 /// Replays a recorded block and checks its bank hash. The block id is not set, because it needs the shreds.
-fn replay(parent: &Arc<Bank>, block: &Recorded) -> Result<Arc<Bank>, Dead> {
-    let mut building = Building::begin(parent, block.slot, None, None);
-    building.execute(&block.components, |_| {})?;
-    building.bank.freeze();
-    let Rules::Alpenglow(marked) = &building.rules else { panic!("a block of Alpenglow") };
-    let (ours, said) = (building.bank.hash(), marked.bank_hash()?);
-    if ours == said { Ok(building.bank) } else { Err(StateFault::BankHash { ours, said }.into()) }
+fn replay(parent: &Arc<Bank>, block: &RecordedBlock) -> Result<Arc<Bank>, DeadReason> {
+    let mut replaying = ReplayingBlock::begin(parent, block.slot, None, None);
+    replaying.execute(&block.components, |_| {})?;
+    replaying.bank.freeze();
+    let Rules::Alpenglow(marked) = &replaying.rules else { panic!("a block of Alpenglow") };
+    let (ours, said) = (replaying.bank.hash(), marked.bank_hash()?);
+    if ours == said { Ok(replaying.bank) } else { Err(StateFault::BankHash { ours, said }.into()) }
 }
 
 /// The chain crosses two epoch boundaries, which reward an epoch with a Tower BFT slot and a pure Alpenglow epoch.
@@ -41,16 +41,16 @@ fn a_chain_of_alpenglow_has_the_bank_hashes_that_its_blocks_name() {
 fn what_is_read_of_a_block_is_written_as_agave_wrote_it() {
     let mut with_votes = 0;
     for block in recorded() {
-        let mut reader = MarkedReader::default();
+        let mut reader = BlockComponentReader::default();
         for component in &block.components {
             let written = match reader.read(&component.bytes).unwrap() {
-                MarkedPart::Header(header) => header.to_component(),
-                MarkedPart::Entries(entries) => encode_entries(&entries).unwrap(),
-                MarkedPart::Footer(footer) => {
+                BlockComponent::Header(header) => header.to_component(),
+                BlockComponent::Entries(entries) => encode_entries(&entries).unwrap(),
+                BlockComponent::Footer(footer) => {
                     with_votes += usize::from(footer.finalized.is_some() && footer.notarized.is_some());
                     footer.to_component()
                 }
-                MarkedPart::Tick(tick) => encode_entries(&[tick]).unwrap(),
+                BlockComponent::Tick(tick) => encode_entries(&[tick]).unwrap(),
             };
             assert_eq!(written, component.bytes, "slot {}", block.slot);
         }
@@ -77,19 +77,22 @@ fn what_a_block_says_of_itself_has_to_be_true() {
     let damaged = |component: usize, at: usize| {
         let mut components = good.components.clone();
         components[component].bytes[at] ^= 1;
-        let dead = replay(&bank, &Recorded { components, ..good }).expect_err("it is not true");
+        let dead = replay(&bank, &RecordedBlock { components, ..good }).expect_err("it is not true");
         bank.forks().purge(good.slot);
         dead
     };
-    assert!(matches!(damaged(0, 14), Dead::State(StateFault::ParentSlot { .. })));
-    assert!(matches!(damaged(footer, 14), Dead::State(StateFault::BankHash { .. })));
-    assert!(matches!(damaged(footer, time_at + 7), Dead::Form(FormFault::Footer(FooterError::Time))));
-    assert!(matches!(damaged(footer, certificate_at + 8), Dead::Form(FormFault::Footer(FooterError::Votes { .. }))));
+    assert!(matches!(damaged(0, 14), DeadReason::State(StateFault::ParentSlot { .. })));
+    assert!(matches!(damaged(footer, 14), DeadReason::State(StateFault::BankHash { .. })));
+    assert!(matches!(damaged(footer, time_at + 7), DeadReason::Form(FormFault::Footer(FooterError::Time))));
+    assert!(matches!(
+        damaged(footer, certificate_at + 8),
+        DeadReason::Form(FormFault::Footer(FooterError::Votes { .. }))
+    ));
     // The cached valid certificate must not cover another signature, and an invalid one must not be cached.
     for threads in [1, 8] {
         let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
         let dead = pool.install(|| damaged(footer, certificate_at + 8 + 32 + 50));
-        assert!(matches!(dead, Dead::Form(FormFault::Footer(FooterError::Votes { .. }))), "{dead}");
+        assert!(matches!(dead, DeadReason::Form(FormFault::Footer(FooterError::Votes { .. }))), "{dead}");
     }
     assert!(replay(&bank, &good).is_ok());
 }
@@ -99,7 +102,7 @@ fn what_a_block_says_of_itself_has_to_be_true() {
 #[ignore = "it writes the testdata, see README.md there"]
 fn record() {
     let ledger = PathBuf::from(std::env::var_os("LEDGER").unwrap());
-    let (_writer, blocks) = Ledger::open(&ledger, Options::default()).unwrap();
+    let (_writer, blocks) = Blockstore::open(&ledger, Options::default()).unwrap();
     let mut bytes = Vec::new();
     for slot in blocks.slots_from(0).filter(|slot| *slot <= LAST_SLOT && blocks.is_complete(*slot)) {
         let components = blocks.components(slot, 0);

@@ -7,8 +7,8 @@ use {
     tandem_entry::{Entry, create_ticks},
     tandem_env::wall_clock,
     tandem_genesis::{DevelopmentGenesis, ValidatorSpec},
-    tandem_ledger::{Ledger, Options, Source},
-    tandem_shred::{Cursor, Shredded, Shredder},
+    tandem_ledger::{Blockstore, Options, Source},
+    tandem_shred::{Cursor, ShredBatch, Shredder},
     tandem_types::{BlockId, Hash, Keypair, Pubkey, Signature, Signer},
     tempfile::TempDir,
 };
@@ -39,7 +39,7 @@ impl Chain {
         create_ticks((slot - parent.slot()) * TICKS, 0, parent.last_blockhash())
     }
 
-    fn shred(&self, slot: Slot, parent: Slot, chained: BlockId, entries: &[Entry]) -> Shredded {
+    fn shred(&self, slot: Slot, parent: Slot, chained: BlockId, entries: &[Entry]) -> ShredBatch {
         let shredder = Shredder::new(slot, parent, self.genesis.shred_version, 5).unwrap();
         let sign = |root: &Hash| -> Result<Signature, Infallible> { Ok(leader().sign_message(root.as_ref())) };
         shredder.make_entries(sign, Cursor::start(chained), entries, true).unwrap()
@@ -53,11 +53,11 @@ fn leader() -> Keypair {
 const TICKS: u64 = 4;
 
 /// Creates the folders of a stopped node that has rooted slots 1 and 3.
-fn stopped() -> (Chain, TempDir, Order) {
+fn stopped() -> (Chain, TempDir, SnapshotOptions) {
     let chain = Chain::new();
     let home = TempDir::new().unwrap();
     let folder = home.path().join("ledger");
-    let (mut ledger, _) = Ledger::open(&folder, Options::default()).unwrap();
+    let (mut ledger, _) = Blockstore::open(&folder, Options::default()).unwrap();
     let ticks = chain.entries(&chain.root, 1);
     let one = chain.shred(1, 0, chain.root.block_id().unwrap(), &ticks);
     let parent = Bank::child(&chain.root, 1);
@@ -70,7 +70,7 @@ fn stopped() -> (Chain, TempDir, Order) {
     chain.genesis.write(&folder).unwrap();
     let to = home.path().join("snapshots");
     let accounts = folder.join("accounts");
-    let order = Order {
+    let order = SnapshotOptions {
         ledger: folder,
         accounts,
         snapshots: to.clone(),
@@ -85,11 +85,11 @@ fn stopped() -> (Chain, TempDir, Order) {
     (chain, home, order)
 }
 
-fn make(order: &Order) -> Made {
+fn make(order: &SnapshotOptions) -> CreatedSnapshot {
     create_snapshot(order, &mut |_| {}).unwrap_or_else(|failure| panic!("{failure:?}"))
 }
 
-fn refused(order: &Order) -> String {
+fn refused(order: &SnapshotOptions) -> String {
     create_snapshot(order, &mut |_| {}).err().unwrap().what
 }
 
@@ -97,8 +97,8 @@ fn refused(order: &Order) -> String {
 #[test]
 fn an_archive_for_a_restart_of_the_cluster() {
     let (chain, home, order) = stopped();
-    let usual = make(&Order { folder: home.path().join("elsewhere"), ..order.clone() });
-    let restart = make(&Order { slot: Some(3), hard_forks: vec![3], ..order.clone() });
+    let usual = make(&SnapshotOptions { folder: home.path().join("elsewhere"), ..order.clone() });
+    let restart = make(&SnapshotOptions { slot: Some(3), hard_forks: vec![3], ..order.clone() });
     assert_eq!((restart.bank.slot(), restart.blocks), (3, 2));
     assert_ne!(restart.bank.hash(), usual.bank.hash());
     let first = first_bank(Some(&order.folder), &chain.genesis, Slot::MAX, None).unwrap().bank;
@@ -112,7 +112,7 @@ fn a_restart_with_changes_has_its_own_block_which_loads_again() {
     let (chain, home, order) = stopped();
     let [vote, stake, faucet, absent] = [32, 33, 34, 35].map(|byte| Pubkey::new_from_array([byte; 32]));
     let gate = tandem_genesis::gate_ids::STRICTER_SHREDS;
-    let with = |changes| Order { slot: Some(3), hard_forks: vec![4], changes, ..order.clone() };
+    let with = |changes| SnapshotOptions { slot: Some(3), hard_forks: vec![4], changes, ..order.clone() };
     let none = RestartChanges::default;
     for (changes, reason) in [
         (RestartChanges { deactivated_features: vec![gate], ..none() }, "needs --enable-capitalization-change"),
@@ -127,7 +127,7 @@ fn a_restart_with_changes_has_its_own_block_which_loads_again() {
         removed_accounts: vec![faucet],
         may_change_capitalization: true,
     };
-    let again = make(&Order { folder: home.path().join("another-machine"), ..with(changes.clone()) });
+    let again = make(&SnapshotOptions { folder: home.path().join("another-machine"), ..with(changes.clone()) });
     let made = make(&with(changes));
     assert_eq!((made.bank.slot(), made.bank.hash()), (4, again.bank.hash()));
     // The load sums up the capitalization and the lattice hash from all accounts.
@@ -146,13 +146,13 @@ fn a_restart_with_changes_has_its_own_block_which_loads_again() {
 #[test]
 fn an_archive_at_any_slot_and_an_increment_on_it() {
     let (chain, home, order) = stopped();
-    let elsewhere = Order { folder: home.path().join("elsewhere"), ..order.clone() };
+    let elsewhere = SnapshotOptions { folder: home.path().join("elsewhere"), ..order.clone() };
     let last = make(&elsewhere);
     assert_eq!((last.bank.slot(), last.from, last.blocks, last.base), (3, 0, 2, None));
 
-    let one = make(&Order { slot: Some(1), ..order.clone() });
+    let one = make(&SnapshotOptions { slot: Some(1), ..order.clone() });
     assert_eq!((one.bank.slot(), one.from, one.blocks), (1, 0, 1));
-    let increment = make(&Order { incremental: true, ..order.clone() });
+    let increment = make(&SnapshotOptions { incremental: true, ..order.clone() });
     assert_eq!((increment.bank.slot(), increment.from, increment.blocks, increment.base), (3, 1, 1, Some(1)));
     assert_eq!(increment.bank.hash(), last.bank.hash());
     // The node now starts from both archives.
@@ -186,9 +186,9 @@ fn the_last_root_needs_no_blocks() {
     assert_eq!((made.bank.hash(), made.from, made.blocks, made.base), (hash, 7, 0, None));
     // Close the accounts store, as a process exit would.
     drop(made);
-    let again = Order { incremental: true, ..order.clone() };
+    let again = SnapshotOptions { incremental: true, ..order.clone() };
     assert!(refused(&again).contains("nothing comes after it"));
-    let kept = Kept::open((&order.accounts, &[]), None, 1 << 20, &|_| {}).unwrap().resume(genesis).unwrap();
+    let kept = StoredState::open((&order.accounts, &[]), None, 1 << 20, &|_| {}).unwrap().resume(genesis).unwrap();
     drop(grow(&kept, 9));
     drop(kept);
     let made = make(&again);
@@ -197,19 +197,21 @@ fn the_last_root_needs_no_blocks() {
     assert_eq!(both.bank.hash(), made.bank.hash());
     drop(made);
     // A snapshot of another slot still replays the ledger.
-    assert_eq!(make(&Order { slot: Some(3), ..order }).blocks, 2);
+    assert_eq!(make(&SnapshotOptions { slot: Some(3), ..order }).blocks, 2);
 }
 
 /// The accounts are at root 1, and there is no archive. The ledger's blocks alone would need two replays.
 #[test]
 fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone() {
     let (chain, home, order) = stopped();
-    let restart = Order { slot: Some(3), hard_forks: vec![3], ..order.clone() };
-    let expected = make(&Order { folder: home.path().join("from-genesis"), ..restart.clone() });
-    let accounts =
-        Kept::open((&order.accounts, &[]), Some(Default::default()), 1 << 20, &|_| {}).unwrap().begin_again().unwrap();
+    let restart = SnapshotOptions { slot: Some(3), hard_forks: vec![3], ..order.clone() };
+    let expected = make(&SnapshotOptions { folder: home.path().join("from-genesis"), ..restart.clone() });
+    let accounts = StoredState::open((&order.accounts, &[]), Some(Default::default()), 1 << 20, &|_| {})
+        .unwrap()
+        .begin_again()
+        .unwrap();
     let root = crate::genesis_bank(&chain.genesis, accounts).unwrap();
-    let (ledger, reader) = Ledger::open(&order.ledger, Options::default()).unwrap();
+    let (ledger, reader) = Blockstore::open(&order.ledger, Options::default()).unwrap();
     let replayed = replay(&root, 1, &[], &reader).unwrap();
     root.forks().accounts().rooted().flush(&|_| {}).unwrap();
     drop((replayed, root, ledger, reader));
@@ -218,13 +220,14 @@ fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone(
         paths.map(|path| (fs::read(&path).unwrap(), path)).collect::<std::collections::BTreeSet<_>>()
     };
     let before = files();
-    let made = make(&Order { folder: home.path().join("from-accounts"), ..restart.clone() });
+    let made = make(&SnapshotOptions { folder: home.path().join("from-accounts"), ..restart.clone() });
     assert_eq!((made.from, made.blocks, made.bank.hash()), (1, 1, expected.bank.hash()));
     let loaded = first_bank(made.archive.path.parent(), &chain.genesis, Slot::MAX, None).unwrap().bank;
     assert_eq!((loaded.hash(), loaded.hard_forks()), (expected.bank.hash(), vec![(3, 1)]));
     drop(made);
     assert!(files() == before);
-    let at_root = make(&Order { hard_forks: vec![1], slot: Some(1), folder: home.path().join("at-root"), ..restart });
+    let at_root =
+        make(&SnapshotOptions { hard_forks: vec![1], slot: Some(1), folder: home.path().join("at-root"), ..restart });
     assert_eq!((at_root.from, at_root.bank.hard_forks()), (0, vec![(1, 1)]));
 }
 
@@ -232,8 +235,10 @@ fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone(
 #[test]
 fn a_restart_on_another_fork_than_the_last_root_begins_with_the_archives() {
     let (chain, _home, order) = stopped();
-    let accounts =
-        Kept::open((&order.accounts, &[]), Some(Default::default()), 1 << 20, &|_| {}).unwrap().begin_again().unwrap();
+    let accounts = StoredState::open((&order.accounts, &[]), Some(Default::default()), 1 << 20, &|_| {})
+        .unwrap()
+        .begin_again()
+        .unwrap();
     let root = crate::genesis_bank(&chain.genesis, accounts).unwrap();
     let abandoned = Bank::child(&root, 2);
     chain.entries(&root, 2).iter().for_each(|entry| abandoned.register_tick(&entry.hash));
@@ -241,17 +246,17 @@ fn a_restart_on_another_fork_than_the_last_root_begins_with_the_archives() {
     abandoned.forks().set_root(&abandoned).unwrap();
     abandoned.forks().accounts().rooted().flush(&|_| {}).unwrap();
     drop((root, abandoned));
-    let made = make(&Order { slot: Some(3), hard_forks: vec![3], ..order });
+    let made = make(&SnapshotOptions { slot: Some(3), hard_forks: vec![3], ..order });
     assert_eq!((made.from, made.blocks, made.bank.hard_forks()), (0, 2, vec![(3, 1)]));
 }
 
 #[test]
 fn archives_made_on_a_scratch_disk_hold_the_same_state() {
     let (chain, home, order) = stopped();
-    let expected = make(&Order { folder: home.path().join("elsewhere"), ..order.clone() }).bank.hash();
-    let on_disk = Order { scratch: Some(home.path().to_owned()), ..order };
-    make(&Order { slot: Some(1), ..on_disk.clone() });
-    assert_eq!(make(&Order { incremental: true, ..on_disk.clone() }).base, Some(1));
+    let expected = make(&SnapshotOptions { folder: home.path().join("elsewhere"), ..order.clone() }).bank.hash();
+    let on_disk = SnapshotOptions { scratch: Some(home.path().to_owned()), ..order };
+    make(&SnapshotOptions { slot: Some(1), ..on_disk.clone() });
+    assert_eq!(make(&SnapshotOptions { incremental: true, ..on_disk.clone() }).base, Some(1));
     let loaded = first_bank(Some(&on_disk.folder), &chain.genesis, Slot::MAX, Some(home.path())).unwrap().bank;
     assert_eq!(loaded.hash(), expected);
     assert!(loaded.forks().accounts().rooted().read_cache_stats().bytes_max > 0, "the accounts are on disk");
@@ -260,11 +265,11 @@ fn archives_made_on_a_scratch_disk_hold_the_same_state() {
 #[test]
 fn what_cannot_be_is_refused_with_the_reason() {
     let (_chain, _home, order) = stopped();
-    assert!(refused(&Order { slot: Some(2), ..order.clone() }).contains("no complete block of slot 2"));
-    assert!(refused(&Order { incremental: true, ..order.clone() }).contains("there is none"));
+    assert!(refused(&SnapshotOptions { slot: Some(2), ..order.clone() }).contains("no complete block of slot 2"));
+    assert!(refused(&SnapshotOptions { incremental: true, ..order.clone() }).contains("there is none"));
     make(&order);
-    assert!(refused(&Order { incremental: true, ..order.clone() }).contains("nothing comes after it"));
-    let (_running, _) = Ledger::open(&order.ledger, Options::default()).unwrap();
+    assert!(refused(&SnapshotOptions { incremental: true, ..order.clone() }).contains("nothing comes after it"));
+    let (_running, _) = Blockstore::open(&order.ledger, Options::default()).unwrap();
     assert!(refused(&order).contains("another running validator"), "{}", refused(&order));
 }
 

@@ -5,34 +5,34 @@ mod update_parent;
 use {
     super::*,
     crate::{
-        Dead,
+        DeadReason,
         block::replay_block,
-        testing::{Recorded, recorded, start},
+        testing::{RecordedBlock, recorded, start},
     },
     std::{convert::Infallible, thread},
     tandem_bank::Verify,
-    tandem_entry::{DecodeError, MarkedPart, MarkedReader},
+    tandem_entry::{BlockComponent, BlockComponentReader, DecodeError},
     tandem_env::wall_clock,
-    tandem_ledger::{Ledger, LedgerReader, Options, Source},
+    tandem_ledger::{Blockstore, BlockstoreReader, Options, Source},
     tandem_types::{Keypair, Pubkey, Signer, VersionedTransaction},
     tempfile::TempDir,
 };
 
 struct Follower {
     tip: Arc<Bank>,
-    ledger: Ledger,
-    reader: LedgerReader,
+    ledger: Blockstore,
+    reader: BlockstoreReader,
     _folder: TempDir,
 }
 
 impl Follower {
     fn new() -> Self {
         let folder = TempDir::new().unwrap();
-        let (ledger, reader) = Ledger::open(folder.path(), Options::default()).unwrap();
+        let (ledger, reader) = Blockstore::open(folder.path(), Options::default()).unwrap();
         Self { tip: start(), ledger, reader, _folder: folder }
     }
 
-    fn hear(&mut self, slot: Slot, shreds: &[Shredded]) -> Result<Arc<Bank>, Dead> {
+    fn hear(&mut self, slot: Slot, shreds: &[ShredBatch]) -> Result<Arc<Bank>, DeadReason> {
         let data = shreds.iter().flat_map(|shreds| shreds.data.clone()).collect();
         self.ledger.insert(data, Source::Turbine, wall_clock()).unwrap();
         replay_block(&self.tip, slot, &self.reader).map(|finished| finished.bank)
@@ -50,13 +50,13 @@ fn execute(making: &mut BlockInProgress, batches: Vec<Vec<PreparedTx>>) {
     let executed: Vec<_> = thread::scope(|scope| {
         let running: Vec<_> = batches
             .into_iter()
-            .map(|txs| scope.spawn(|| Executed::of(&bank, txs, Mode::Leader(&[]), || true)))
+            .map(|txs| scope.spawn(|| CommittedBatch::of(&bank, txs, Mode::Leader(&[]), || true)))
             .collect();
         running.into_iter().map(|batch| batch.join().unwrap().ok().unwrap()).collect()
     });
-    for (executed, fates) in executed {
-        assert!(fates.into_iter().all(|fate| matches!(fate, (Fate::Processed { .. }, None))));
-        making.add(Tick::ZERO, executed, None);
+    for (executed, outcomes) in executed {
+        assert!(outcomes.into_iter().all(|outcome| matches!(outcome, (TxOutcome::Processed { .. }, None))));
+        making.add(MonoTime::ZERO, executed, None);
     }
 }
 
@@ -80,14 +80,14 @@ fn conflict(one: &[VersionedTransaction], other: &[VersionedTransaction]) -> boo
 }
 
 /// Produces a block with the transactions, timestamp and certificates of the recorded `block`.
-fn make(parent: &Arc<Bank>, parent_root: Hash, block: &Recorded) -> (BlockInProgress, Vec<Shredded>) {
+fn make(parent: &Arc<Bank>, parent_root: Hash, block: &RecordedBlock) -> (BlockInProgress, Vec<ShredBatch>) {
     let mut making = BlockInProgress::begin(parent, block.slot, parent_root).unwrap();
-    let mut shreds = making.cut(Tick::from_millis(1_000), &mut sign).unwrap();
-    let mut reader = MarkedReader::default();
+    let mut shreds = making.cut(MonoTime::from_millis(1_000), &mut sign).unwrap();
+    let mut reader = BlockComponentReader::default();
     for component in &block.components {
         match reader.read(&component.bytes).unwrap() {
-            MarkedPart::Header(_) | MarkedPart::Tick(_) => {}
-            MarkedPart::Entries(entries) => {
+            BlockComponent::Header(_) | BlockComponent::Tick(_) => {}
+            BlockComponent::Entries(entries) => {
                 let bank = making.bank().clone();
                 let prepare = |tx| bank.prepare(tx, Verify::Signatures).unwrap();
                 let mut together: Vec<Vec<VersionedTransaction>> = Vec::new();
@@ -102,9 +102,9 @@ fn make(parent: &Arc<Bank>, parent_root: Hash, block: &Recorded) -> (BlockInProg
                     together.push(entry.transactions);
                 }
                 run(&mut together);
-                shreds.extend(making.cut(Tick::from_millis(1_000), &mut sign).unwrap());
+                shreds.extend(making.cut(MonoTime::from_millis(1_000), &mut sign).unwrap());
             }
-            MarkedPart::Footer(footer) => {
+            BlockComponent::Footer(footer) => {
                 let known = Footer { bank_hash: Hash::default(), ..*footer };
                 shreds.extend(making.end(known, &mut sign).unwrap());
             }
@@ -163,7 +163,7 @@ fn a_false_certificate_is_left_out_or_the_block_given_up() {
     let parent = start();
     let begin = || BlockInProgress::begin(&parent, 1, parent.block_id().unwrap().0).unwrap();
     let mut making = begin();
-    let mut shreds = making.cut(Tick::from_millis(1_000), &mut sign).unwrap();
+    let mut shreds = making.cut(MonoTime::from_millis(1_000), &mut sign).unwrap();
     // This footer rewards a future slot.
     assert!(matches!(making.end(said.unwrap(), &mut sign), Err(EndError::Footer(FooterError::NotPaidHere(_)))));
     shreds.extend(making.end(footer(0), &mut sign).unwrap());
@@ -171,8 +171,8 @@ fn a_false_certificate_is_left_out_or_the_block_given_up() {
 
     parent.forks().purge(1);
     let mut making = begin();
-    let mut shreds = making.cut(Tick::from_millis(1_000), &mut sign).unwrap();
+    let mut shreds = making.cut(MonoTime::from_millis(1_000), &mut sign).unwrap();
     shreds.extend(making.abort(&mut sign).unwrap());
     let dead = Follower::new().hear(1, &shreds).err().unwrap();
-    assert!(matches!(dead, Dead::State(crate::StateFault::Entries(DecodeError::Aborted))), "{dead}");
+    assert!(matches!(dead, DeadReason::State(crate::StateFault::Entries(DecodeError::Aborted))), "{dead}");
 }

@@ -92,10 +92,10 @@ impl Target {
     fn connect(&self) -> io::Result<TcpStream> {
         let mut failed = io::Error::other("the name has no address");
         for address in (self.host.as_str(), self.port).to_socket_addrs()? {
-            match TcpStream::connect_timeout(&address, PATIENCE) {
+            match TcpStream::connect_timeout(&address, TIMEOUT) {
                 Ok(stream) => {
-                    stream.set_read_timeout(Some(PATIENCE))?;
-                    stream.set_write_timeout(Some(PATIENCE))?;
+                    stream.set_read_timeout(Some(TIMEOUT))?;
+                    stream.set_write_timeout(Some(TIMEOUT))?;
                     return Ok(stream);
                 }
                 Err(error) => failed = error,
@@ -160,7 +160,7 @@ fn query(text: &str) -> String {
 }
 
 const VARIABLE: &str = "SOLANA_METRICS_CONFIG";
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_BYTES_MAX: u64 = 4_096;
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use {
 
 /// The sending end of the log queue. Each `write` is one whole line, as `tracing_subscriber::fmt` guarantees.
 #[derive(Clone)]
-pub(super) struct Lines(Arc<Queue>);
+pub(super) struct LogSender(Arc<Queue>);
 
 struct Queue {
     sender: Sender<Item>,
@@ -71,14 +71,14 @@ impl Target {
     }
 }
 
-impl Lines {
+impl LogSender {
     /// Starts the writer thread.
     pub fn start(target: Target) -> io::Result<Self> {
         let (sender, receiver) = bounded(LINES_MAX);
         let queue =
             Queue { sender, bytes: AtomicUsize::new(0), dropped: AtomicU64::new(0), reopen: AtomicBool::new(false) };
         let lines = Self(Arc::new(queue));
-        let writer = Writer { queue: lines.0.clone(), receiver, target, told: 0, first_line: None };
+        let writer = Writer { queue: lines.0.clone(), receiver, target, reported: 0, first_line: None };
         thread::Builder::new().name("log".into()).spawn(move || writer.run())?;
         Ok(lines)
     }
@@ -122,7 +122,7 @@ impl Lines {
     }
 }
 
-impl Write for Lines {
+impl Write for LogSender {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.push(line);
         Ok(line.len())
@@ -138,7 +138,7 @@ struct Writer {
     receiver: Receiver<Item>,
     target: Target,
     /// The number of dropped lines that the log has already reported.
-    told: u64,
+    reported: u64,
     first_line: Option<String>,
 }
 
@@ -158,7 +158,7 @@ impl Writer {
                     }
                     self.write(&line);
                     self.queue.bytes.fetch_sub(line.len(), Relaxed);
-                    self.tell_dropped();
+                    self.report_dropped();
                 }
                 Item::Wake => {}
                 Item::Flush(answer) => {
@@ -169,12 +169,14 @@ impl Writer {
     }
 
     /// Writes how many lines were dropped since the last such notice, if any.
-    fn tell_dropped(&mut self) {
+    fn report_dropped(&mut self) {
         let dropped = self.queue.dropped.load(Relaxed);
-        if dropped > self.told {
-            let text =
-                format!("{} log lines were dropped here: the log could not be written in time\n", dropped - self.told);
-            self.told = dropped;
+        if dropped > self.reported {
+            let text = format!(
+                "{} log lines were dropped here: the log could not be written in time\n",
+                dropped - self.reported
+            );
+            self.reported = dropped;
             self.write(text.as_bytes());
         }
     }
@@ -183,7 +185,7 @@ impl Writer {
         if self.target.write(bytes).is_err() {
             self.queue.dropped.fetch_add(1, Relaxed);
             // Do not report this loss, because the notice could not be written either.
-            self.told += 1;
+            self.reported += 1;
         }
     }
 }
@@ -205,7 +207,7 @@ mod tests {
         assert_eq!(unsafe { libc::mkfifo(name.as_ptr(), 0o600) }, 0);
         // Both ends are ours, and nobody reads: writing stops after 64 kB.
         let reader = OpenOptions::new().read(true).write(true).open(&path).unwrap();
-        let mut lines = Lines::start(Target::file(&path).unwrap()).unwrap();
+        let mut lines = LogSender::start(Target::file(&path).unwrap()).unwrap();
         let line = [b'x'; 1023];
         for _ in 0..20_000 {
             lines.write_all(&[&line[..], b"\n"].concat()).unwrap();
@@ -230,7 +232,7 @@ mod tests {
     fn a_file_that_was_moved_away_is_made_anew() {
         let folder = TempDir::new().unwrap();
         let path = folder.path().join("log");
-        let mut lines = Lines::start(Target::file(&path).unwrap()).unwrap();
+        let mut lines = LogSender::start(Target::file(&path).unwrap()).unwrap();
         lines.write_all(b"before\n").unwrap();
         lines.flush(Duration::from_secs(5));
         fs::rename(&path, folder.path().join("log.1")).unwrap();

@@ -18,7 +18,7 @@ fn view(me: u32, count: u32, stake: impl Fn(u32) -> u64, cipher: Cipher) -> Clus
 }
 
 fn children(cluster: &ClusterNodes, shred: u8, leader: u32, fanout: usize) -> Result<Vec<SocketAddr>, Loopback> {
-    let children = cluster.retransmit_children(&mut Room::default(), &[[shred; 32]], &key(leader), fanout)?.concat();
+    let children = cluster.retransmit_children(&mut Scratch::default(), &[[shred; 32]], &key(leader), fanout)?.concat();
     Ok(cluster.addresses(&children).collect())
 }
 
@@ -87,7 +87,7 @@ fn nothing_is_drawn_behind_the_last_child() {
     let (cluster, leader) = (view(0, 30, |_| 1, Cipher::ChaCha8), key(99));
     let mut lasts = HashMap::new();
     for seed in (0..=255).map(|seed| [seed; 32]) {
-        let mut room = Room::default();
+        let mut room = Scratch::default();
         cluster.retransmit_children(&mut room, &[seed], &leader, 3).unwrap();
         let place = cluster.whole_order(seed, &leader).iter().position(|at| cluster.nodes[*at].0 == key(0));
         let drawn: usize = room.0.iter().flatten().map(|order| order.drawn.len()).sum();
@@ -103,7 +103,7 @@ fn many_shreds_at_once_have_the_children_that_each_has_alone() {
     let seeds: Vec<_> = (0..=100).map(|seed| [seed; 32]).collect();
     let alone: Vec<_> = (0..=100).map(|seed| children(&cluster, seed, 1, FANOUT).unwrap()).collect();
     assert!((10..90).contains(&alone.iter().filter(|children| children.is_empty()).count()));
-    let together = cluster.retransmit_children(&mut Room::default(), &seeds, &key(1), FANOUT).unwrap();
+    let together = cluster.retransmit_children(&mut Scratch::default(), &seeds, &key(1), FANOUT).unwrap();
     assert!(together.iter().map(|children| Vec::from_iter(cluster.addresses(children))).eq(alone));
 }
 

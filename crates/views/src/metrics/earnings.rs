@@ -1,10 +1,10 @@
 //! The metrics of the scheduler, of the block engine, and of what blocks have earned.
 
-use {crate::figures::Figures, tandem_admin::status::NodeStatus, tandem_telemetry::Page};
+use {crate::figures::Metrics, tandem_admin::status::NodeStatus, tandem_telemetry::Page};
 
 /// Adds all of them. The gauges of the block engine and of BAM are there only if these are configured.
-pub fn add(page: &mut Page, figures: &Figures, status: &NodeStatus) {
-    let total = figures.earnings.report().total;
+pub fn add(page: &mut Page, metrics: &Metrics, status: &NodeStatus) {
+    let total = metrics.earnings.report().total;
     let sources =
         [("signature_fees", total.signature_fees), ("priority_fees", total.priority_fees), ("tips", total.tips)];
     page.counters_by("earned_lamports", "Income of this machine's finalized blocks, by source", "source", &sources);
@@ -14,7 +14,7 @@ pub fn add(page: &mut Page, figures: &Figures, status: &NodeStatus) {
         total.builder_share,
     );
     page.counter("own_block_compute_units", "Compute units in this machine's finalized blocks", total.compute_units);
-    let scheduler = &figures.scheduler;
+    let scheduler = &metrics.scheduler;
     page.counters_by("bundles", "Bundles from the block engine, by outcome", "outcome", &scheduler.bundles.all());
     let help = "Transactions that were dropped before their execution, by reason";
     page.counters_by("scheduler_dropped", help, "reason", &scheduler.dropped.all());

@@ -4,7 +4,7 @@
 use {
     crate::{
         figures::{Production, Slots},
-        views::Views,
+        views::NodeState,
     },
     solana_account::ReadableAccount,
     tandem_admin::status::NodeStatus,
@@ -14,18 +14,18 @@ use {
 };
 
 /// Returns the metrics that are compatible with solana-exporter.
-pub fn page(views: &Views, status: &NodeStatus) -> Page {
+pub fn page(node_state: &NodeState, status: &NodeStatus) -> Page {
     let mut page = Page::new("solana");
-    let chain = views.chain.load();
-    node(&mut page, views, status);
+    let chain = node_state.chain.load();
+    node(&mut page, node_state, status);
     height(&mut page, &chain.finalized);
-    votes(&mut page, &chain.confirmed, views.vote_account.as_ref());
-    production(&mut page, &views.figures.production.load());
+    votes(&mut page, &chain.confirmed, node_state.vote_account.as_ref());
+    production(&mut page, &node_state.metrics.production.load());
     page
 }
 
-fn node(page: &mut Page, views: &Views, status: &NodeStatus) {
-    let first_block = views.history.first_block().unwrap_or_default();
+fn node(page: &mut Page, node_state: &NodeState, status: &NodeStatus) {
+    let first_block = node_state.history.first_block().unwrap_or_default();
     for (name, help, value) in [
         ("node_is_healthy", "1 when this node follows the tip of the cluster", u64::from(status.caught_up)),
         ("node_minimum_ledger_slot", "Lowest slot whose block can be asked for", first_block),

@@ -17,7 +17,7 @@ fn vote_transaction(payer: &Keypair, slot: Slot) -> VersionedTransaction {
 pub(crate) fn samples(me: &Keypair) -> Vec<CrdsData> {
     let (from, wallclock) = (me.pubkey(), UnixMillis(1_000));
     let proof = crate::duplicate_shred::DuplicateProof { shred1: vec![1], shred2: vec![2] };
-    let opaque = |body: Vec<u8>| Opaque { from, wallclock, body };
+    let opaque = |body: Vec<u8>| RetiredData { from, wallclock, body };
     let slots = EpochSlots { from, sets: vec![CompressedSlots::deflate(&[4, 5, 9]).unwrap()], wallclock };
     vec![
         CrdsData::Vote(3, Box::new(Vote::new(from, vote_transaction(me, 42), wallclock).unwrap())),

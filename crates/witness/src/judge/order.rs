@@ -3,13 +3,13 @@
 //! Only time can order two stores, between which an operator has switched. Each term is placed at the time when its
 //! first vote was sent, and no earlier than the previous term of its store.
 
-use {super::Released, std::collections::BTreeMap};
+use {super::ReleasedVote, std::collections::BTreeMap};
 
 /// Sorts one account's votes by vote store position. If any lacks one, it sorts by send time and returns false.
-pub fn by_promise(votes: &mut [Released]) -> bool {
+pub fn by_position(votes: &mut [ReleasedVote]) -> bool {
     let mut begins: BTreeMap<(u64, u64), u64> = BTreeMap::new();
     for vote in votes.iter() {
-        let Some(at) = vote.promise else {
+        let Some(at) = vote.position else {
             // The sort is stable, so one machine's votes with equal times keep their order.
             votes.sort_by_key(|vote| vote.unix_nanos);
             return false;
@@ -25,7 +25,7 @@ pub fn by_promise(votes: &mut [Released]) -> bool {
         before = Some((*store, *begin));
     }
     votes.sort_by_key(|vote| {
-        let at = vote.promise.map_or((0, 0, 0), |at| (at.store, at.term, at.revision));
+        let at = vote.position.map_or((0, 0, 0), |at| (at.store, at.term, at.revision));
         (begins.get(&(at.0, at.1)).copied(), at)
     });
     true

@@ -49,7 +49,7 @@ fn made(slot: u64, content: u8) -> Vec<Vec<u8>> {
 }
 
 fn judge(machines: &[Vec<(u64, RecordKind, Vec<u8>)>]) -> Verdict {
-    let mut judge = Judge::default();
+    let mut judge = Auditor::default();
     for machine in machines {
         judge.add_machine(
             machine
@@ -57,7 +57,7 @@ fn judge(machines: &[Vec<(u64, RecordKind, Vec<u8>)>]) -> Verdict {
                 .map(|(time, kind, bytes)| Record {
                     kind: *kind,
                     unix_nanos: *time,
-                    promise: None,
+                    position: None,
                     bytes: bytes.clone(),
                 })
                 .collect(),
@@ -167,12 +167,12 @@ fn a_log_survives_a_cut_at_any_byte() {
 
 /// Returns a release log record of a vote. `at` is (time, store, term, revision).
 fn placed(at: (u64, u64, u64, u64), bytes: Vec<u8>) -> Record {
-    let promise = Some(PromisedAt { store: at.1, term: at.2, revision: at.3 });
-    Record { kind: V, unix_nanos: at.0, promise, bytes }
+    let position = Some(RecordPosition { store: at.1, term: at.2, revision: at.3 });
+    Record { kind: V, unix_nanos: at.0, position, bytes }
 }
 
 fn judge_records(machines: Vec<Vec<Record>>) -> Verdict {
-    let mut judge = Judge::default();
+    let mut judge = Auditor::default();
     machines.into_iter().for_each(|machine| judge.add_machine(machine));
     judge.verdict()
 }
@@ -180,7 +180,7 @@ fn judge_records(machines: Vec<Vec<Record>>) -> Verdict {
 /// The first machine records slot 2, is paused, and sends it after the second has taken over and voted. That is late
 /// but legal. Its clock is also an hour ahead.
 #[test]
-fn promises_are_judged_in_the_order_they_were_made_and_not_in_that_of_clocks() {
+fn votes_are_judged_in_the_order_they_were_recorded_and_not_in_that_of_clocks() {
     let first = |late: u64| {
         let one = placed((3_600_001, 7, 1, 10), vote(1, 1, None, &[(1, 1)]));
         vec![one, placed((3_600_000 + late, 7, 1, 11), vote(2, 2, None, &[(1, 2), (2, 1)]))]
@@ -192,12 +192,13 @@ fn promises_are_judged_in_the_order_they_were_made_and_not_in_that_of_clocks() {
     let verdict = judge_records(vec![first(90), second.clone()]);
     assert!(verdict.clean() && verdict.ordered_by_clock == 0, "{verdict:?}");
     // Without vote store positions the votes are ordered by clock, and the verdict says so.
-    let forgets = |records: Vec<Record>| records.into_iter().map(|record| Record { promise: None, ..record }).collect();
+    let forgets =
+        |records: Vec<Record>| records.into_iter().map(|record| Record { position: None, ..record }).collect();
     let verdict = judge_records(vec![forgets(first(90)), forgets(second.clone())]);
     assert_eq!((verdict.ordered_by_clock, verdict.clean()), (4, false), "{verdict:?}");
     // A single vote without a position has the same effect.
     let mut mixed = second;
-    mixed[1].promise = None;
+    mixed[1].position = None;
     assert_eq!(judge_records(vec![first(90), mixed]).ordered_by_clock, 4);
 }
 

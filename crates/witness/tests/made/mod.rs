@@ -7,14 +7,14 @@ use {
         path::{Path, PathBuf},
     },
     tandem_entry::{Entry, create_ticks},
-    tandem_ledger::{Ledger, Options, Source},
+    tandem_ledger::{Blockstore, Options, Source},
     tandem_shred::{Cursor, Shred, Shredder},
     tandem_types::{BlockId, Hash, Keypair, Pubkey, Signature, Signer, UnixMillis, VersionedTransaction},
     tandem_wire::{
         crds::{CrdsData, CrdsValue, LowestSlot},
         gossip::Protocol,
     },
-    tandem_witness::{PromisedAt, RecordKind, ReleaseLog},
+    tandem_witness::{RecordKind, RecordPosition, ReleaseLog},
 };
 
 fn key() -> Keypair {
@@ -186,15 +186,15 @@ impl Folder {
         let path = self.path(name);
         let mut log = ReleaseLog::append(&path).expect("a log");
         for (time, (kind, bytes)) in (start..).zip(records) {
-            let promise = placed.then_some(PromisedAt { store: 1, term: 1, revision: time });
-            log.write(*kind, time, promise, bytes).expect("written");
+            let position = placed.then_some(RecordPosition { store: 1, term: 1, revision: time });
+            log.write(*kind, time, position, bytes).expect("written");
         }
         path
     }
 
     pub fn ledger(&self, name: &str, shreds: Vec<Shred>) -> PathBuf {
         let path = self.path(name);
-        let (mut ledger, _) = Ledger::open(&path, Options::default()).expect("a ledger");
+        let (mut ledger, _) = Blockstore::open(&path, Options::default()).expect("a ledger");
         ledger.insert(shreds, Source::Turbine, UnixMillis(1)).expect("inserted");
         path
     }

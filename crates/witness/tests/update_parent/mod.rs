@@ -6,9 +6,9 @@ use {
         made::{Folder, block_of_components, payloads},
     },
     tandem_entry::{Header, UpdateParent},
-    tandem_shred::{DATA_SHREDS_PER_SET, SET_DATA_BYTES, Shred, marked_block_id},
+    tandem_shred::{DATA_SHREDS_PER_SET, SET_DATA_BYTES, Shred, alpenglow_block_id},
     tandem_types::{BlockId, Hash},
-    tandem_witness::{Judge, RecordKind},
+    tandem_witness::{Auditor, RecordKind},
 };
 
 const SLOT: u64 = 8;
@@ -29,17 +29,17 @@ fn block(middle: &[Vec<u8>]) -> Vec<Shred> {
 
 fn notarize(shreds: &[Shred], parent: u64) -> Vec<u8> {
     let roots: Vec<Hash> = shreds.chunks(DATA_SHREDS_PER_SET).map(|set| set[0].merkle_root()).collect();
-    let block = marked_block_id(&roots, parent, id(parent));
+    let block = alpenglow_block_id(&roots, parent, id(parent));
     [&[1, 1][..], &SLOT.to_le_bytes(), &block.0.to_bytes(), &[0; 192], &1u16.to_le_bytes()].concat()
 }
 
 /// Returns why one machine's log is a violation, which must not depend on the order of its shreds.
 fn reasons(shreds: &[Shred], vote: Option<Vec<u8>>) -> Vec<String> {
     let mut records: Vec<_> = payloads(shreds).into_iter().map(|shred| (RecordKind::Shred, shred)).collect();
-    records.extend(vote.map(|vote| (RecordKind::Ballot, vote)));
+    records.extend(vote.map(|vote| (RecordKind::AlpenglowVote, vote)));
     let judge = |records: &[(RecordKind, Vec<u8>)]| -> Vec<String> {
         let folder = Folder::new();
-        let verdict = judged(Judge::default(), &[&folder.release_log("log", 1, true, records)]);
+        let verdict = judged(Auditor::default(), &[&folder.release_log("log", 1, true, records)]);
         assert_eq!((verdict.unreadable, verdict.violations()), (0, verdict.duplicate_blocks));
         verdict.findings.into_iter().map(|finding| finding.reason).collect()
     };

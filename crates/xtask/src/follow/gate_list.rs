@@ -11,7 +11,7 @@ use {
 
 /// One gate in agave's list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct ListedGate {
     /// The gate's module, such as `alpenglow` or `full_inflation::devnet_and_testnet`.
     pub name: String,
     pub id: String,
@@ -23,7 +23,7 @@ pub struct Listed {
 }
 
 /// Reads the gates, in agave's order, from the crate's source folder.
-pub fn read(source: &Path) -> Result<Vec<Listed>> {
+pub fn read(source: &Path) -> Result<Vec<ListedGate>> {
     let file = source.join("src/lib.rs");
     let text = fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))?;
     parse(&text).with_context(|| {
@@ -31,7 +31,7 @@ pub fn read(source: &Path) -> Result<Vec<Listed>> {
     })
 }
 
-fn parse(text: &str) -> Result<Vec<Listed>> {
+fn parse(text: &str) -> Result<Vec<ListedGate>> {
     let ids = ids(text);
     let fields = fields(text);
     let (_, list) = text.split_once("FEATURE_NAMES: LazyLock").context("there is no FEATURE_NAMES")?;
@@ -46,7 +46,7 @@ fn parse(text: &str) -> Result<Vec<Listed>> {
             .and_then(|(_, rest)| quoted(rest))
             .with_context(|| format!("{name} has no text"))?;
         let (simd, text) = split(&said);
-        gates.push(Listed {
+        gates.push(ListedGate {
             name: name.to_owned(),
             id: ids.get(name).with_context(|| format!("{name} has no id"))?.clone(),
             simd,
@@ -154,7 +154,7 @@ pub static FEATURE_NAMES: LazyLock<AHashMap<Pubkey, &'static str>> = LazyLock::n
 
     #[test]
     fn the_list_is_read_as_agave_writes_it() {
-        let gate = |name: &str, id: &str, simd, text: &str, has_field| Listed {
+        let gate = |name: &str, id: &str, simd, text: &str, has_field| ListedGate {
             name: name.into(),
             id: id.into(),
             simd,

@@ -4,7 +4,7 @@ use {
     super::{
         Releases,
         crates::{self, fetch_all, fetch_feature_set},
-        gate_list::{self, Listed},
+        gate_list::{self, ListedGate},
         readers::Readers,
         table::{self, Row},
     },
@@ -28,28 +28,28 @@ pub fn run(releases: &Releases) -> Result<()> {
 
 /// The differences between the feature gates of two releases.
 struct Changes<'a> {
-    new: Vec<&'a Listed>,
+    new: Vec<&'a ListedGate>,
     /// The old and the new entry of each gate whose id changed.
-    rekeyed: Vec<(&'a Listed, &'a Listed)>,
-    gone: Vec<&'a Listed>,
+    rekeyed: Vec<(&'a ListedGate, &'a ListedGate)>,
+    gone: Vec<&'a ListedGate>,
     /// The gates that are still listed, but whose rule now applies whether or not they are active.
-    always: Vec<&'a Listed>,
+    always: Vec<&'a ListedGate>,
 }
 
 impl<'a> Changes<'a> {
-    fn between([old, new]: &'a [Vec<Listed>; 2], [then, now]: &[Readers; 2]) -> Self {
-        let ids = |list: &'a [Listed]| list.iter().map(|gate| &*gate.id).collect::<BTreeSet<_>>();
+    fn between([old, new]: &'a [Vec<ListedGate>; 2], [then, now]: &[Readers; 2]) -> Self {
+        let ids = |list: &'a [ListedGate]| list.iter().map(|gate| &*gate.id).collect::<BTreeSet<_>>();
         let (before, after) = (ids(old), ids(new));
         let mut gone: Vec<_> = old.iter().filter(|gate| !after.contains(&*gate.id)).collect();
         let (mut came, mut rekeyed) = (Vec::new(), Vec::new());
         for gate in new.iter().filter(|gate| !before.contains(&*gate.id)) {
-            let is_it = |old: &&Listed| old.name == gate.name || old.simd.is_some() && old.simd == gate.simd;
+            let is_it = |old: &&ListedGate| old.name == gate.name || old.simd.is_some() && old.simd == gate.simd;
             match gone.iter().position(is_it) {
                 Some(index) => rekeyed.push((gone.remove(index), gate)),
                 None => came.push(gate),
             }
         }
-        let could_be_off = |gate: &&Listed| {
+        let could_be_off = |gate: &&ListedGate| {
             let had_field = old.iter().any(|old| old.id == gate.id && old.has_field);
             had_field && !gate.has_field || then.is_read(&gate.name) && !now.is_read(&gate.name)
         };
@@ -63,13 +63,14 @@ impl<'a> Changes<'a> {
             let lines = if lines.is_empty() { vec!["none".to_owned()] } else { lines };
             writeln!(said, "\n{title}\n  {}", lines.join("\n  ")).expect("invariant: a string takes all");
         };
-        let one = |gate: &Listed| {
+        let one = |gate: &ListedGate| {
             let simd = gate.simd.map_or(String::new(), |simd| format!(", SIMD-{simd:04}"));
             let field = if gate.has_field { "a field of the snapshot" } else { "no field" };
             format!("{} {}{simd}, {field}, read by {}: {}", gate.name, gate.id, now.who(&gate.name), gate.text)
         };
-        let rekeyed = |(old, new): &(&Listed, &Listed)| format!("{} (was {} {})", one(new), old.name, old.id);
-        let always = |gate: &&Listed| format!("{} {} (read by {} before)", gate.name, gate.id, then.who(&gate.name));
+        let rekeyed = |(old, new): &(&ListedGate, &ListedGate)| format!("{} (was {} {})", one(new), old.name, old.id);
+        let always =
+            |gate: &&ListedGate| format!("{} {} (read by {} before)", gate.name, gate.id, then.who(&gate.name));
         part("New", self.new.iter().copied().map(one).collect());
         part("Another id than before", self.rekeyed.iter().map(rekeyed).collect());
         part("Gone from the list", self.gone.iter().copied().map(one).collect());
@@ -81,7 +82,7 @@ impl<'a> Changes<'a> {
         let is_release = !release.contains('-');
         let rekeyed = self.rekeyed.iter().map(|(old, new)| if is_release { (*new, release) } else { (*old, last) });
         let with_rows = self.new.iter().map(|gate| (*gate, release)).chain(rekeyed);
-        let row = |(gate, release): (&Listed, &str)| {
+        let row = |(gate, release): (&ListedGate, &str)| {
             let row = Row::new(gate, release);
             match table.iter().find(|there| there.id == gate.id) {
                 Some(there) if row.is_of(there) => format!("{there} // already there"),
@@ -93,7 +94,7 @@ impl<'a> Changes<'a> {
             &format!("Rows for {}, until that release is the one followed", table::FILE),
             with_rows.map(row).collect(),
         );
-        let read = |gate: &Listed| now.part(&gate.name);
+        let read = |gate: &ListedGate| now.part(&gate.name);
         let rekeyed = self.rekeyed.iter().map(|(_, gate)| (if is_release { read(gate) } else { "without" }, *gate));
         // A rule of ours may keep reading its gate, because older ledgers need that.
         let settled = self.always.iter().filter(|gate| then.part(&gate.name) == "engine").map(|gate| ("always", *gate));
@@ -102,7 +103,7 @@ impl<'a> Changes<'a> {
         part(&format!("Lines for {}, with the newer engine", crate::gates::FILE), lines.collect());
         let gone = self.gone.iter().copied().chain(self.rekeyed.iter().map(|(gate, _)| *gate)).filter(|_| is_release);
         let minor = last.rsplit_once('.').map_or(last, |(minor, _)| minor);
-        let line = |gate: &Listed| format!("{minor} {} {}", gate.name, gate.id);
+        let line = |gate: &ListedGate| format!("{minor} {} {}", gate.name, gate.id);
         part("Lines for crates/bank/retired_gates.txt, with the newer engine", gone.map(line).collect());
         if !is_release && !self.rekeyed.is_empty() {
             said.push_str("\nA pre-release may have an id that is older than the last release's: ask a cluster which one it has.\n");
@@ -119,8 +120,8 @@ fn key(name: &str) -> String {
 mod tests {
     use super::*;
 
-    fn gate(name: &str, id: &str, simd: Option<u16>, has_field: bool) -> Listed {
-        Listed { name: name.into(), id: id.into(), simd, text: "text".into(), has_field }
+    fn gate(name: &str, id: &str, simd: Option<u16>, has_field: bool) -> ListedGate {
+        ListedGate { name: name.into(), id: id.into(), simd, text: "text".into(), has_field }
     }
 
     #[test]
@@ -141,7 +142,7 @@ mod tests {
         ];
         let (lists, readers) = ([old, new], [Readers::default(), Readers::default()]);
         let changes = Changes::between(&lists, &readers);
-        let names = |gates: &[&Listed]| gates.iter().map(|gate| gate.name.clone()).collect::<Vec<_>>();
+        let names = |gates: &[&ListedGate]| gates.iter().map(|gate| gate.name.clone()).collect::<Vec<_>>();
         assert_eq!(
             (names(&changes.new), names(&changes.gone), names(&changes.always)),
             (vec!["fresh".into()], vec!["dropped".into()], vec!["settled".into()])

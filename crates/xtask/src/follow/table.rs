@@ -1,7 +1,7 @@
 //! Reads and formats the rows of `LATER` in `crates/bank/src/gates.rs`.
 
 use {
-    super::gate_list::Listed,
+    super::gate_list::ListedGate,
     anyhow::{Context, Result},
     std::{fmt, fs, path::Path},
 };
@@ -22,7 +22,7 @@ pub struct Row {
 
 impl Row {
     /// Creates the row for a gate of a newer release, whose rules we do not have yet.
-    pub fn new(gate: &Listed, release: &str) -> Self {
+    pub fn new(gate: &ListedGate, release: &str) -> Self {
         // The first release of a minor version and its pre-releases are named by the minor version.
         let short = release.split('-').next().unwrap_or(release);
         let release = short.strip_suffix(".0").unwrap_or(short).to_owned();
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn a_row_says_from_which_release_a_gate_is() {
         let gate =
-            Listed { name: "second".into(), id: "Bbb1".into(), simd: None, text: String::new(), has_field: true };
+            ListedGate { name: "second".into(), id: "Bbb1".into(), simd: None, text: String::new(), has_field: true };
         let release = |release| Row::new(&gate, release).release;
         assert_eq!([release("4.5.0-alpha.4"), release("4.5.0"), release("4.4.1")], ["4.5", "4.5", "4.4.1"]);
         let there = Row { rules: "Ours".into(), ..Row::new(&gate, "4.4.1") };

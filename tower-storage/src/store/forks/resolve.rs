@@ -8,7 +8,7 @@ use {
 
 /// The chain that a user of the store gets.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Resolved {
+pub(super) struct ResolvedChain {
     /// The list as this user's claim would leave it. It is empty as long as nobody has named a chain.
     pub chains: Vec<ChainRecord>,
     /// The position of the user's chain in the list.
@@ -54,7 +54,12 @@ pub(super) fn current(chains: &[ChainRecord], heads: &[Option<HistoryHead>]) -> 
 }
 
 /// Picks the chain of `user`. `saw_later_chain` says that this machine has used keys with a suffix before.
-pub(super) fn resolve(user: User, view: &StoreView, heads: &[Option<HistoryHead>], saw_later_chain: bool) -> Resolved {
+pub(super) fn resolve(
+    user: User,
+    view: &StoreView,
+    heads: &[Option<HistoryHead>],
+    saw_later_chain: bool,
+) -> ResolvedChain {
     let mut chains = listed(view);
     let (own, is_validator) = match user {
         User::Validator(own) => (own, true),
@@ -64,7 +69,7 @@ pub(super) fn resolve(user: User, view: &StoreView, heads: &[Option<HistoryHead>
             if let Some(chain) = chains.get_mut(index) {
                 chain.is_unconfirmed = true;
             }
-            return Resolved { chains, index, undecided_import: None };
+            return ResolvedChain { chains, index, undecided_import: None };
         }
     };
     for chain in &mut chains {
@@ -101,5 +106,5 @@ pub(super) fn resolve(user: User, view: &StoreView, heads: &[Option<HistoryHead>
     chain.is_import_only &= !is_validator;
     chain.is_unconfirmed = matches!(user, User::Follower(_));
     let undecided_import = adopted_in_restart.filter(|head| Some(head.closed) < own.last).and_then(|head| head.newest);
-    Resolved { chains, index, undecided_import }
+    ResolvedChain { chains, index, undecided_import }
 }

@@ -1,15 +1,15 @@
-//! Opens stores and `Known` files in the exact format of version 5d4af12, which keyed chains by hard fork slot alone.
+//! Opens stores and `LastSeen` files in the exact format of version 5d4af12, which keyed chains by hard fork slot alone.
 
 use {
     super::tests::{BEFORE, RESTARTED},
     crate::{
-        FileKv, FileLook,
+        FileKv, FileKvReader,
         store::{
             tests::claim,
             vote_tests::{A, refused},
             *,
         },
-        testing::{FakePace, SharedKv, TestSigner, open, vote_account},
+        testing::{FakeClock, SharedKv, TestSigner, open, vote_account},
         tower::TowerSigner,
     },
     sha2::{Digest, Sha256},
@@ -53,7 +53,7 @@ pub(super) fn stored_by_5d4af12() -> SharedKv {
     kv
 }
 
-fn assert_both_chains_bind(open: impl Fn(u8) -> PromiseStore) {
+fn assert_both_chains_bind(open: impl Fn(u8) -> VoteStore) {
     for (node, chain, slot, watermark) in [(2, RESTARTED, 22, 21), (3, BEFORE, 30, 29), (4, RESTARTED, 22, 21)] {
         let mut store = open(node).in_chain(chain);
         assert_eq!(claim(&mut store).window.map(|window| window.watermark), Some(watermark));
@@ -87,16 +87,16 @@ fn a_file_store_of_5d4af12_opens_with_both_chains() {
     std::fs::write(folder.path().join("tower-store"), bytes).unwrap();
 
     let open = |kv: Box<dyn Kv>, node: u8| {
-        let opening = Opening {
+        let opening = VoteStoreConfig {
             genesis_hash: Hash::default(),
             identity: TestSigner::new().identity(),
             vote_account: Some(vote_account()),
             instance: InstanceId([node; 16]),
             limits: Limits { call_deadline: Duration::from_secs(5), write_timeout: Duration::from_secs(5) },
         };
-        PromiseStore::open(kv, Box::new(FakePace::default()), opening)
+        VoteStore::open(kv, Box::new(FakeClock::default()), opening)
     };
-    assert_eq!(open(Box::new(FileLook::new(folder.path())), 9).read().unwrap().last_vote(), Some(22));
+    assert_eq!(open(Box::new(FileKvReader::new(folder.path())), 9).read().unwrap().last_vote(), Some(22));
     assert_both_chains_bind(|node| open(Box::new(FileKv::open(folder.path()).unwrap()), node));
 }
 
@@ -106,7 +106,7 @@ fn a_known_file_of_5d4af12_still_detects_lost_votes_in_its_chain() {
         let text = format!(
             r#"{{"store_id":null,"revision":9,"term":2,"newest_vote":{newest_vote},"highest_watermark":21,"quarantine":null,"accepted":null,"fork":20}}"#
         );
-        let known = Known::decode(text.as_bytes()).unwrap();
+        let known = LastSeen::decode(text.as_bytes()).unwrap();
         assert_eq!(known.encode(), text.as_bytes(), "5d4af12 reads what this version writes");
         let mut store = open(&stored_by_5d4af12(), 2).in_chain(RESTARTED);
         store.remember(&known);

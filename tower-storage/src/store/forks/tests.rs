@@ -20,12 +20,12 @@ pub(super) const RESTARTED: ChainFork = ChainFork { last: Some(20), is_new: true
 /// A second restart at the same slot.
 const AGAIN: ChainFork = ChainFork { shred_version: Some(8), is_repeated: true, ..RESTARTED };
 
-fn voter(kv: &SharedKv, node: u8, chain: ChainFork) -> PromiseStore {
+fn voter(kv: &SharedKv, node: u8, chain: ChainFork) -> VoteStore {
     open(kv, node).in_chain(chain)
 }
 
 /// Returns an owner from before the hard fork, which has voted up to slot 30 and led slot 29.
-fn owner_before(kv: &SharedKv) -> PromiseStore {
+fn owner_before(kv: &SharedKv) -> VoteStore {
     let mut owner = voter(kv, 1, BEFORE);
     claim(&mut owner);
     owner.open_history(7).unwrap();
@@ -44,7 +44,7 @@ fn after_a_restart_of_the_cluster_nothing_binds_that_was_said_before() {
     assert_eq!((found.record(), found.last_vote(), found.window), (None, None, None));
     assert!(found.owner.is_some(), "who owns the identity is the same question");
     claim(&mut owner);
-    assert_eq!(owner.open_history(20), Ok(Recorded { closed: 20, newest: None, votes: vec![] }));
+    assert_eq!(owner.open_history(20), Ok(StoredHistory { closed: 20, newest: None, votes: vec![] }));
     assert!(owner.claim_leader_slot(21).is_ok() && owner.record_votes(decision(&[Skip { slot: 22 }], 20)).is_ok());
     assert!(before.record_votes(decision(&[Skip { slot: 31 }], 0)).is_err(), "fenced as by any claim");
 
@@ -109,25 +109,25 @@ fn a_store_that_has_lost_the_new_record_is_not_believed() {
     assert_eq!((known.fork, known.newest_vote), (Some(20), Some(22)));
     kv.0.lock().unwrap().memory.entries = backup;
     let mut again = voter(&kv, 2, RESTARTED);
-    again.remember(&Known { revision: 0, term: Term(0), ..known });
+    again.remember(&LastSeen { revision: 0, term: Term(0), ..known });
     assert!(matches!(again.read(), Err(StoreError::Quarantined { .. })));
 }
 
 /// Claims as a validator with `--require-tower`.
-fn insist(store: &mut PromiseStore) -> Result<(), ClaimError> {
+fn insist(store: &mut VoteStore) -> Result<(), ClaimError> {
     let found = store.read().unwrap();
     store.claim(ClaimRequest { require_tower: true, ..request(&found) }).map(drop)
 }
 
 /// Imports a history with this root and one skipped slot.
-fn import(mut tool: PromiseStore, root: Slot, slot: Slot) {
+fn import(mut tool: VoteStore, root: Slot, slot: Slot) {
     let found = tool.read().unwrap();
     tool.claim(ClaimRequest { host: IMPORT_HOST.into(), ..request(&found) }).unwrap();
     tool.import_votes(root, &[Skip { slot }]).unwrap();
     tool.release(UnixMillis(2)).unwrap();
 }
 
-fn skip(kv: &SharedKv, node: u8, chain: ChainFork, slot: Slot) -> PromiseStore {
+fn skip(kv: &SharedKv, node: u8, chain: ChainFork, slot: Slot) -> VoteStore {
     let mut owner = voter(kv, node, chain);
     claim(&mut owner);
     owner.open_history(20).unwrap();
@@ -135,13 +135,13 @@ fn skip(kv: &SharedKv, node: u8, chain: ChainFork, slot: Slot) -> PromiseStore {
     owner
 }
 
-fn assert_bound(validator: &mut PromiseStore, slot: Slot) {
+fn assert_bound(validator: &mut VoteStore, slot: Slot) {
     insist(validator).unwrap();
     assert!(validator.open_history(20).unwrap().votes.contains(&Skip { slot }));
     refused(validator, &[Notarize { slot, block: A }]);
 }
 
-fn assert_asks_for_chain(validator: &mut PromiseStore) {
+fn assert_asks_for_chain(validator: &mut VoteStore) {
     let error = validator.read().expect_err("the import must not be ignored").to_string();
     assert!(error.contains("vote-history import --hard-fork 20 --shred-version 7"), "{error}");
 }
@@ -164,7 +164,7 @@ fn drop_new_fields(kv: &SharedKv) {
 
 #[test]
 fn an_import_into_an_empty_store_binds_the_restarted_validator() {
-    let tools: [fn(PromiseStore) -> PromiseStore; 3] = [
+    let tools: [fn(VoteStore) -> VoteStore; 3] = [
         |tool| tool,
         |tool| tool.in_chain_of_validator(RESTARTED),
         |tool| tool.in_named_chain(ChainFork { is_new: false, is_repeated: true, ..RESTARTED }),

@@ -8,7 +8,7 @@ use {
             vote_tests::{A, beginner, decision, refused},
         },
         testing::{SharedKv, open},
-        votes::Contradicts,
+        votes::VoteViolation,
     },
     proptest::prelude::*,
     tandem_bls::Vote::{Finalize, Notarize, NotarizeFallback, Skip, SkipFallback},
@@ -23,12 +23,12 @@ fn file(root: Slot, votes: &[Vote]) -> VoteFile {
     VoteFile::History(history)
 }
 
-fn compare(store: &mut PromiseStore, file: &VoteFile) -> Comparison {
+fn compare(store: &mut VoteStore, file: &VoteFile) -> Comparison {
     let snapshot = store.read().unwrap();
     store.compare(&snapshot, file).unwrap()
 }
 
-fn export(store: &mut PromiseStore) -> VoteFile {
+fn export(store: &mut VoteStore) -> VoteFile {
     let snapshot = store.read().unwrap();
     store.vote_file(&snapshot).unwrap().unwrap()
 }
@@ -46,7 +46,7 @@ fn a_file_that_ends_earlier_can_add_a_finalize_vote() {
     claim(&mut next);
     next.merge(&copied, 104).unwrap();
     assert_eq!(next.open_history(0).unwrap().votes, [notarize, Finalize { slot: 100 }, Skip { slot: 103 }]);
-    assert!(matches!(refused(&mut next, &[SkipFallback { slot: 100 }]), Contradicts::Said { .. }));
+    assert!(matches!(refused(&mut next, &[SkipFallback { slot: 100 }]), VoteViolation::Said { .. }));
     assert!(next.claim_leader_slot(107).is_err() && next.claim_leader_slot(108).is_ok(), "the window may have blocks");
 }
 

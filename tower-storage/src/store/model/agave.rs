@@ -2,7 +2,7 @@
 //! the instance key, and reads and writes the tower only while that value is there. A failed call ends the process.
 
 use {
-    super::{judge::RECORDS, process::Who},
+    super::{judge::RECORDS, process::ProcessId},
     crate::{
         testing::{TestSigner, vote},
         tower::{StoredTower, TowerSigner},
@@ -50,8 +50,8 @@ impl Agave {
     }
 
     /// Returns the id of the current agave process.
-    pub fn who(&self) -> Who {
-        Who { node: AGAVE, life: self.life }
+    pub fn who(&self) -> ProcessId {
+        ProcessId { node: AGAVE, life: self.life }
     }
 
     /// Returns whether another agave process may start.
@@ -112,8 +112,8 @@ impl Agave {
 }
 
 /// Returns the tower with one more vote, and that vote's slot. It is cached, because signing dominates the run time.
-fn after(tower: &[u8]) -> Voted {
-    static KEPT: Mutex<BTreeMap<Vec<u8>, Voted>> = Mutex::new(BTreeMap::new());
+fn after(tower: &[u8]) -> NextTower {
+    static KEPT: Mutex<BTreeMap<Vec<u8>, NextTower>> = Mutex::new(BTreeMap::new());
     let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
     let vote = || {
         let signer = TestSigner::new();
@@ -125,7 +125,7 @@ fn after(tower: &[u8]) -> Voted {
     kept.entry(tower.to_vec()).or_insert_with(vote).clone()
 }
 
-type Voted = (Vec<u8>, Slot);
+type NextTower = (Vec<u8>, Slot);
 
 /// The node number of the agave node. Tandem's nodes count from 1.
 pub const AGAVE: u8 = 0;

@@ -1,11 +1,11 @@
 //! Limits the states that the model checker explores.
 
-use super::process::Deed;
+use super::process::Command;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Bound {
     /// The action budget of each node, over all its restarts.
-    pub nodes: Vec<Wishes>,
+    pub nodes: Vec<Budget>,
     /// The number of times that an agave 2.3 node may start beside the Tandem nodes.
     pub agaves: u8,
     /// The total number of lost replies, lost or delayed requests, and unreachable members.
@@ -14,7 +14,7 @@ pub struct Bound {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Wishes {
+pub struct Budget {
     /// The index of the node's identity. All identities share one vote account.
     pub identity: usize,
     pub claims: u8,
@@ -28,30 +28,30 @@ pub struct Wishes {
     pub hands_over: bool,
 }
 
-impl Wishes {
+impl Budget {
     /// Returns the commands that a node may run next, depending on whether it owns the identity.
-    pub fn possible(self, owns: bool) -> Vec<Deed> {
+    pub fn possible(self, owns: bool) -> Vec<Command> {
         let all = [
-            (Deed::TakeOver, self.claims, !owns && !self.hands_over),
-            (Deed::HandOver, self.claims, !owns && self.hands_over),
-            (Deed::Vote, self.votes, owns),
-            (Deed::Lead, self.slots, owns && !self.claims_ahead),
-            (Deed::LeadAndClaimAhead, self.slots, owns && self.claims_ahead),
-            (Deed::GiveBackAndRelease, self.releases, owns && self.claims_ahead),
-            (Deed::Release, self.releases, owns),
-            (Deed::Seal, self.seals, !owns),
+            (Command::TakeOver, self.claims, !owns && !self.hands_over),
+            (Command::HandOver, self.claims, !owns && self.hands_over),
+            (Command::Vote, self.votes, owns),
+            (Command::Lead, self.slots, owns && !self.claims_ahead),
+            (Command::LeadAndClaimAhead, self.slots, owns && self.claims_ahead),
+            (Command::GiveBackAndRelease, self.releases, owns && self.claims_ahead),
+            (Command::Release, self.releases, owns),
+            (Command::Seal, self.seals, !owns),
         ];
-        all.into_iter().filter(|(_, left, may)| *left > 0 && *may).map(|(deed, _, _)| deed).collect()
+        all.into_iter().filter(|(_, left, may)| *left > 0 && *may).map(|(command, _, _)| command).collect()
     }
 
     /// Returns the budget that is left after this command.
-    pub fn less(mut self, deed: Deed) -> Self {
-        match deed {
-            Deed::TakeOver | Deed::HandOver => self.claims -= 1,
-            Deed::Vote => self.votes -= 1,
-            Deed::Seal => self.seals -= 1,
-            Deed::Lead | Deed::LeadAndClaimAhead => self.slots -= 1,
-            Deed::Release | Deed::GiveBackAndRelease => self.releases -= 1,
+    pub fn less(mut self, command: Command) -> Self {
+        match command {
+            Command::TakeOver | Command::HandOver => self.claims -= 1,
+            Command::Vote => self.votes -= 1,
+            Command::Seal => self.seals -= 1,
+            Command::Lead | Command::LeadAndClaimAhead => self.slots -= 1,
+            Command::Release | Command::GiveBackAndRelease => self.releases -= 1,
         }
         self
     }

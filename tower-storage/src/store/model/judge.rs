@@ -3,7 +3,7 @@
 use {
     super::{
         agave::AGAVE,
-        process::{IDENTITIES, Outcome, Process, Who, signer},
+        process::{IDENTITIES, Outcome, Process, ProcessId, signer},
     },
     crate::{testing::vote_account, tower::TowerSigner},
     std::{array, collections::BTreeSet, sync::LazyLock},
@@ -11,7 +11,7 @@ use {
         agave_keys::{AgaveKeys, is_agave},
         keys::Keys,
         kv::Revision,
-        memory::Memory,
+        memory::MemoryKv,
         protocol::{Operation, ReadAll},
         records::{OwnerRecord, Record, WindowRecord},
     },
@@ -37,12 +37,12 @@ pub enum Breach {
 /// The process that sent a transaction, and its term at that time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Sender {
-    pub who: Who,
+    pub who: ProcessId,
     pub term: Option<Term>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Judge {
+pub struct Oracle {
     /// The process whose claim is current.
     holder: Option<Sender>,
     /// The slot of the newest vote that any process was allowed to sign.
@@ -58,7 +58,7 @@ pub struct Judge {
     found: BTreeSet<Breach>,
 }
 
-impl Judge {
+impl Oracle {
     /// Returns whether this invariant was broken.
     pub fn has_found(&self, breach: Breach) -> bool {
         self.found.contains(&breach)
@@ -76,7 +76,7 @@ impl Judge {
     }
 
     /// Checks a transaction that changed the store from `before` to `after`. `keys` is set if there is one identity.
-    pub fn write(&mut self, sender: Sender, before: &Memory, after: &Memory, keys: Option<&Keys>) {
+    pub fn write(&mut self, sender: Sender, before: &MemoryKv, after: &MemoryKv, keys: Option<&Keys>) {
         let changed = |key: &str| revision(before, key) != revision(after, key);
         let has_voted = RECORDS.towers().any(|key| changed(key));
         self.insist(!(self.is_sealed && has_voted), Breach::UsedAfterSeal);
@@ -103,13 +103,13 @@ impl Judge {
         }
     }
 
-    fn write_owner(&mut self, sender: Sender, before: &Memory, after: &Memory) {
+    fn write_owner(&mut self, sender: Sender, before: &MemoryKv, after: &MemoryKv) {
         let newest = |store| RECORDS.identities.iter().filter_map(|names| Some(owner(store, names)?.term)).max();
-        match speaker(after).filter(|(_, new)| Some(new.term) > newest(before)) {
+        match predecessor(after).filter(|(_, new)| Some(new.term) > newest(before)) {
             Some((_, new)) => self.holder = Some(Sender { term: Some(new.term), ..sender }),
             // Without a new term, the write must be a release.
             None => {
-                self.insist(speaker(after).is_none() && newest(after) == newest(before), Breach::TermNotGrown);
+                self.insist(predecessor(after).is_none() && newest(after) == newest(before), Breach::TermNotGrown);
                 self.insist(self.may_write(sender), Breach::WriteWithoutTerm);
                 self.holder = None;
             }
@@ -123,11 +123,11 @@ impl Judge {
     }
 
     /// Checks that a read of the store reports the real owner.
-    fn look(&mut self, store: &Memory, keys: &Keys) {
+    fn look(&mut self, store: &MemoryKv, keys: &Keys) {
         let look = ReadAll::new(keys);
         let view = look.interpret(&store.clone().apply(look.txn()));
         let is_named = view.is_ok_and(|view| match (self.holder, view.owner.map(|owner| owner.value)) {
-            (Some(Sender { who: Who { node: AGAVE, .. }, .. }), Some(owner)) => is_agave(&owner),
+            (Some(Sender { who: ProcessId { node: AGAVE, .. }, .. }), Some(owner)) => is_agave(&owner),
             (Some(holder), Some(owner)) => holder.term == Some(owner.term) && !owner.released && !is_agave(&owner),
             (None, owner) => owner.is_none_or(|owner| owner.released),
             (Some(_), None) => false,
@@ -151,8 +151,8 @@ impl Judge {
     }
 
     /// Checks the outcome of a process's command against the store's state at its last reply.
-    pub fn outcome(&mut self, who: Who, outcome: &Outcome, process: &Process, store: &Memory) {
-        let holds = |judge: &Self, term| judge.holder == Some(Sender { who, term: Some(term) });
+    pub fn outcome(&mut self, who: ProcessId, outcome: &Outcome, process: &Process, store: &MemoryKv) {
+        let holds = |oracle: &Self, term| oracle.holder == Some(Sender { who, term: Some(term) });
         let names = &RECORDS.identities[process.identity];
         match outcome {
             Outcome::Owns(term) => {
@@ -163,7 +163,7 @@ impl Judge {
                 self.insist(*exported == last_vote(store, &names.tower).unwrap_or(0), Breach::UsedAfterSeal);
                 self.is_sealed = true;
             }
-            Outcome::PromisedTowerVote { slot, at } => {
+            Outcome::RecordedTowerVote { slot, at } => {
                 let recorded = store.entries.get(&names.tower).cloned();
                 let is_written = recorded == process.tower().map(|tower| (tower, at.revision));
                 self.insist(is_written && holds(self, at.term), Breach::NotWritten);
@@ -218,36 +218,36 @@ pub fn keys(identity: usize, is_mirrored: bool) -> Keys {
     if is_mirrored { keys.mirror_agave(&identity) } else { keys }
 }
 
-fn value<'a>(store: &'a Memory, key: &str) -> Option<&'a [u8]> {
+fn value<'a>(store: &'a MemoryKv, key: &str) -> Option<&'a [u8]> {
     store.entries.get(key).map(|(value, _)| value.as_slice())
 }
 
-fn revision(store: &Memory, key: &str) -> Revision {
+fn revision(store: &MemoryKv, key: &str) -> Revision {
     store.entries.get(key).map_or(0, |(_, revision)| *revision)
 }
 
-fn owner(store: &Memory, names: &Names) -> Option<OwnerRecord> {
+fn owner(store: &MemoryKv, names: &Names) -> Option<OwnerRecord> {
     Some(OwnerRecord::decode(value(store, &names.owner)?).expect("only the product writes here"))
 }
 
 /// Returns the newest owner that has neither released nor lost the vote account to another identity.
-fn speaker(store: &Memory) -> Option<(&'static Names, OwnerRecord)> {
+fn predecessor(store: &MemoryKv) -> Option<(&'static Names, OwnerRecord)> {
     let owners = RECORDS.identities.iter().filter_map(|names| Some((names, owner(store, names)?)));
     owners.filter(|(_, owner)| !owner.released && owner.moved_to.is_none()).max_by_key(|(_, owner)| owner.term)
 }
 
-fn watermark(store: &Memory, names: &Names) -> Slot {
+fn watermark(store: &MemoryKv, names: &Names) -> Slot {
     let window = value(store, &names.window);
     window.map_or(0, |value| WindowRecord::decode(value).expect("only the product writes here").watermark)
 }
 
-fn last_vote(store: &Memory, key: &str) -> Option<Slot> {
+fn last_vote(store: &MemoryKv, key: &str) -> Option<Slot> {
     let tower = SavedTowerFile::decode(value(store, key)?).expect("only the product writes here");
     tower.tower.last_vote.last_slot()
 }
 
 /// Returns whether an owner after the first has voted, and whether it has led, under the current claim.
-pub fn second_owner_did(store: &Memory) -> [bool; 2] {
-    let Some((names, _)) = speaker(store).filter(|(_, owner)| owner.term > Term(1)) else { return [false; 2] };
+pub fn second_owner_did(store: &MemoryKv) -> [bool; 2] {
+    let Some((names, _)) = predecessor(store).filter(|(_, owner)| owner.term > Term(1)) else { return [false; 2] };
     [&names.tower, &names.window].map(|key| revision(store, key) > revision(store, &names.owner))
 }

@@ -2,13 +2,13 @@
 //! it is deterministic: running the call again with the replies so far yields its next request.
 
 use {
-    super::super::{PromiseStore, Tenure},
+    super::super::{OwnedTerm, VoteStore},
     crate::{
         decision::TowerVoteDecision,
         error::{ClaimError, RecordError, StoreError},
-        known::Known,
-        pace::Pace,
-        store::{Batch, ClaimRequest, LeaderSlotClaim, Limits, Opening, PromisedAt, RecordedBatch},
+        known::LastSeen,
+        pace::RetryClock,
+        store::{Batch, ClaimRequest, LeaderSlotClaim, Limits, RecordPosition, RecordedBatch, VoteStoreConfig},
         testing::{TestSigner, request, vote, vote_account},
         tower::TowerSigner,
     },
@@ -34,7 +34,7 @@ pub struct Runs(Mutex<HashMap<u64, Progress>>);
 
 /// A command that a modelled process runs, which takes one or several transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Deed {
+pub enum Command {
     /// Reads the store and claims based on that read, however stale it is by then.
     TakeOver,
     /// Takes over by a planned handover, so that the old owner's release completes its audit entry.
@@ -52,7 +52,7 @@ pub enum Deed {
 
 /// The id of a process in the model.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Who {
+pub struct ProcessId {
     pub node: u8,
     /// The number of times that this node has restarted.
     pub life: u8,
@@ -63,7 +63,7 @@ pub struct Process {
     /// The index of the process's identity among those that share the vote account.
     pub identity: usize,
     // The mutex only provides `Sync`. The store is copied and never changed.
-    store: Mutex<PromiseStore>,
+    store: Mutex<VoteStore>,
     /// The claim of a slot that is not begun yet. It may be begun at any time, until it is given back.
     pub unused: Option<LeaderSlotClaim>,
     /// A hash of all state that affects the process's behavior, which excludes error texts.
@@ -71,11 +71,11 @@ pub struct Process {
 }
 
 /// A point in the middle of a command, given by the store's replies so far.
-pub struct Place<'a> {
-    pub who: Who,
+pub struct CommandState<'a> {
+    pub who: ProcessId,
     /// The process as it was before the command.
     pub process: &'a Process,
-    pub deed: Deed,
+    pub command: Command,
     /// The first nonce of this command. No other command draws from its range.
     pub nonces: u64,
     pub answers: &'a [Arc<Answer>],
@@ -91,14 +91,14 @@ pub enum Progress {
 #[derive(PartialEq, Eq, Debug)]
 pub enum Outcome {
     Owns(Term),
-    PromisedTowerVote {
+    RecordedTowerVote {
         slot: Slot,
-        at: PromisedAt,
+        at: RecordPosition,
     },
     Leads {
         /// The first and the last of the claimed slots.
         slots: [Slot; 2],
-        at: PromisedAt,
+        at: RecordPosition,
     },
     /// The store is sealed, and the exported tower ends with this slot.
     Sealed(Slot),
@@ -110,8 +110,8 @@ pub enum Outcome {
 
 impl Process {
     /// Starts a process. `is_mirrored` is whether it mirrors agave's keys.
-    pub fn start(instance: InstanceId, identity: usize, known: Option<&Known>, is_mirrored: bool) -> Self {
-        let opening = Opening {
+    pub fn start(instance: InstanceId, identity: usize, known: Option<&LastSeen>, is_mirrored: bool) -> Self {
+        let opening = VoteStoreConfig {
             genesis_hash: BankHash::default(),
             identity: signer(identity).identity(),
             vote_account: Some(vote_account()),
@@ -119,7 +119,7 @@ impl Process {
             limits: LIMITS,
         };
         let tape = Tape::default();
-        let mut store = PromiseStore::open(Box::new(tape.clone()), Box::new(tape), opening);
+        let mut store = VoteStore::open(Box::new(tape.clone()), Box::new(tape), opening);
         if is_mirrored {
             store = store.mirror_agave();
         }
@@ -127,12 +127,12 @@ impl Process {
         Self::of(store, identity, None)
     }
 
-    fn of(store: PromiseStore, identity: usize, unused: Option<LeaderSlotClaim>) -> Self {
+    fn of(store: VoteStore, identity: usize, unused: Option<LeaderSlotClaim>) -> Self {
         let digest = digest(&store, unused.as_ref());
         Self { identity, store: Mutex::new(store), unused, digest }
     }
 
-    fn store(&self) -> MutexGuard<'_, PromiseStore> {
+    fn store(&self) -> MutexGuard<'_, VoteStore> {
         self.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -142,7 +142,7 @@ impl Process {
     }
 
     /// Returns the last-seen state that the process would find on disk after a crash.
-    pub fn known(&self) -> Known {
+    pub fn known(&self) -> LastSeen {
         self.store().known()
     }
 
@@ -154,21 +154,21 @@ impl Process {
 
 impl Runs {
     /// Runs the command from its start with the replies so far, until it ends or needs another reply.
-    pub fn run(&self, place: &Place) -> Progress {
-        let Place { who, process, deed, nonces, answers } = place;
+    pub fn run(&self, place: &CommandState) -> Progress {
+        let CommandState { who, process, command, nonces, answers } = place;
         let mut hasher = DefaultHasher::new();
-        (who, process.digest, deed, nonces, answers).hash(&mut hasher);
+        (who, process.digest, command, nonces, answers).hash(&mut hasher);
         let mut runs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         runs.entry(hasher.finish()).or_insert_with(|| run(place)).clone()
     }
 }
 
-fn run(Place { who, process, deed, nonces, answers }: &Place) -> Progress {
+fn run(CommandState { who, process, command, nonces, answers }: &CommandState) -> Progress {
     let recording = Recording { answers: answers.to_vec(), next_nonce: *nonces, ..Recording::default() };
     let tape = Tape(Arc::new(Mutex::new(recording)));
     let mut store = copy(&process.store(), Box::new(tape.clone()), Box::new(tape.clone()));
     let mut unused = process.unused.as_ref().map(LeaderSlotClaim::copy);
-    let outcome = perform(&mut store, &mut unused, *who, signer(process.identity), *deed);
+    let outcome = perform(&mut store, &mut unused, *who, signer(process.identity), *command);
     match tape.recording().asks.take() {
         // Everything that the process did after the unanswered request is discarded.
         Some(txn) => Progress::Asks(Arc::new(txn)),
@@ -191,15 +191,16 @@ impl Hash for Process {
 }
 
 fn perform(
-    store: &mut PromiseStore,
+    store: &mut VoteStore,
     unused: &mut Option<LeaderSlotClaim>,
-    who: Who,
+    who: ProcessId,
     signer: &TestSigner,
-    deed: Deed,
+    command: Command,
 ) -> Outcome {
-    match deed {
-        Deed::TakeOver | Deed::HandOver => {
-            let options = ClaimOptions { handover: (deed == Deed::HandOver).then(String::new), ..Default::default() };
+    match command {
+        Command::TakeOver | Command::HandOver => {
+            let options =
+                ClaimOptions { handover: (command == Command::HandOver).then(String::new), ..Default::default() };
             let claimed = match store.read() {
                 Ok(snapshot) => store.claim(ClaimRequest { options, ..request(&snapshot) }),
                 Err(StoreError::Quarantined { reason, .. }) => return Outcome::Doubts(reason),
@@ -215,27 +216,27 @@ fn perform(
                 Err(_refused_or_no_answer) => Outcome::Nothing,
             }
         }
-        Deed::Seal => match store.read().map(|snapshot| store.seal(&snapshot, UnixMillis(1))) {
+        Command::Seal => match store.read().map(|snapshot| store.seal(&snapshot, UnixMillis(1))) {
             Ok(Ok(claim)) => Outcome::Sealed(claim.facts().last_vote.unwrap_or(0)),
             Err(StoreError::Quarantined { reason, .. }) | Ok(Err(ClaimError::Quarantined { reason, .. })) => {
                 Outcome::Doubts(reason)
             }
             Ok(Err(_)) | Err(_) => Outcome::Nothing,
         },
-        Deed::Vote => {
+        Command::Vote => {
             let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
             // Each node is on a fork of its own: two votes for one slot contradict each other.
             let decision = vote(&tower, tower.last_slot().unwrap_or(0) + 1, who.node);
             match store.record(TowerVoteDecision { identity: signer.identity(), ..decision }, signer) {
-                Ok(promised) => Outcome::PromisedTowerVote { slot: promised.decision().slot, at: promised.at() },
+                Ok(recorded) => Outcome::RecordedTowerVote { slot: recorded.decision().slot, at: recorded.at() },
                 Err(error) => not_recorded(error),
             }
         }
-        Deed::Lead => match store.claim_leader_slot(store.watermark().unwrap_or(0) + 1) {
+        Command::Lead => match store.claim_leader_slot(store.watermark().unwrap_or(0) + 1) {
             Ok(claim) => Outcome::Leads { slots: [claim.slot(); 2], at: claim.at() },
             Err(error) => not_recorded(error),
         },
-        Deed::LeadAndClaimAhead => {
+        Command::LeadAndClaimAhead => {
             let next = store.watermark().unwrap_or(0) + 1;
             match store.record_batch(Batch { leader_slots: vec![next, next + 1], ..Batch::default() }) {
                 Ok(RecordedBatch { mut claims, .. }) => {
@@ -246,11 +247,11 @@ fn perform(
                 Err(error) => not_recorded(error),
             }
         }
-        Deed::GiveBackAndRelease => {
+        Command::GiveBackAndRelease => {
             unused.take().into_iter().for_each(|claim| store.give_back(claim));
-            perform(store, unused, who, signer, Deed::Release)
+            perform(store, unused, who, signer, Command::Release)
         }
-        Deed::Release => match store.release(UnixMillis(1)) {
+        Command::Release => match store.release(UnixMillis(1)) {
             Err(StoreError::Quarantined { reason, .. }) => Outcome::Doubts(reason),
             Ok(()) | Err(_) => Outcome::Nothing,
         },
@@ -265,20 +266,20 @@ fn not_recorded(error: RecordError) -> Outcome {
 }
 
 /// Copies a vote store onto another backend and clock. It lists every field, so that a new one cannot be forgotten.
-fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseStore {
-    let tenure = store.tenure.as_ref().map_err(String::clone).map(|tenure| Tenure {
-        held: tenure.held,
-        owner: tenure.owner.clone(),
-        log: tenure.log.clone(),
-        tower: tenure.tower.clone(),
-        base: tenure.base.clone(),
-        votes: tenure.votes.clone(),
-        history_at_claim: tenure.history_at_claim.clone(),
-        leader_slots: tenure.leader_slots.clone(),
+fn copy(store: &VoteStore, kv: Box<dyn Kv>, retry_clock: Box<dyn RetryClock>) -> VoteStore {
+    let owned_term = store.owned_term.as_ref().map_err(String::clone).map(|owned_term| OwnedTerm {
+        held: owned_term.held,
+        owner: owned_term.owner.clone(),
+        log: owned_term.log.clone(),
+        tower: owned_term.tower.clone(),
+        base: owned_term.base.clone(),
+        votes: owned_term.votes.clone(),
+        history_at_claim: owned_term.history_at_claim.clone(),
+        leader_slots: owned_term.leader_slots.clone(),
     });
-    PromiseStore {
+    VoteStore {
         kv,
-        pace,
+        retry_clock,
         keys: store.keys.clone(),
         identity: store.identity,
         vote_account: store.vote_account,
@@ -286,7 +287,7 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
         chain: store.chain.clone(),
         instance: store.instance,
         limits: store.limits,
-        knowledge: store.knowledge,
+        seen_revision: store.seen_revision,
         newest_term: store.newest_term,
         newest_vote: store.newest_vote,
         highest_watermark: store.highest_watermark,
@@ -294,7 +295,7 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
         accepted: store.accepted,
         // Only a claim uses this, and each command that claims reads first.
         seen: None,
-        tenure,
+        owned_term,
         // A process that knows of the fence releases nothing in this model.
         handed_over: None,
         // Each command has its own clock.
@@ -302,10 +303,11 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
     }
 }
 
-fn digest(store: &PromiseStore, unused: Option<&LeaderSlotClaim>) -> u64 {
+fn digest(store: &VoteStore, unused: Option<&LeaderSlotClaim>) -> u64 {
     let mut hasher = DefaultHasher::new();
     (&store.known().encode(), store.instance, unused.map(LeaderSlotClaim::slot)).hash(&mut hasher);
-    if let Ok(Tenure { held, owner, log, tower, base, votes, history_at_claim: _, leader_slots }) = &store.tenure {
+    if let Ok(OwnedTerm { held, owner, log, tower, base, votes, history_at_claim: _, leader_slots }) = &store.owned_term
+    {
         (
             format!("{held:?}{owner:?}{log:?}{base:?}{votes:?}{leader_slots:?}"),
             tower.as_ref().map(|tower| tower.bytes()),
@@ -351,7 +353,7 @@ impl Kv for Tape {
     }
 }
 
-impl Pace for Tape {
+impl RetryClock for Tape {
     fn now(&mut self) -> Duration {
         self.recording().now
     }

@@ -3,24 +3,24 @@
 use {
     super::{
         agave::Agave,
-        bound::{Bound, Wishes},
-        judge::{Judge, RECORDS, Sender, keys},
-        process::{Answer, Deed, Place, Process, Progress, Runs, Who},
+        bound::{Bound, Budget},
+        judge::{Oracle, RECORDS, Sender, keys},
+        process::{Answer, Command, CommandState, Process, ProcessId, Progress, Runs},
     },
-    crate::known::Known,
+    crate::known::LastSeen,
     stateright::{Model, Property},
     std::sync::Arc,
     tandem_fence::{
         keys::Keys,
         kv::{KvError, Op, Txn, TxnReply},
-        memory::Memory,
+        memory::MemoryKv,
     },
     tandem_types::InstanceId,
 };
 
 /// A planted bug, which shows that the properties can fail.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Plant {
+pub enum PlantedBug {
     Nothing,
     /// Transactions omit the compares of these keys.
     Ignores(&'static [&'static str]),
@@ -30,7 +30,7 @@ pub enum Plant {
 
 pub struct Protocol {
     bound: Bound,
-    plant: Plant,
+    plant: PlantedBug,
     /// Whether an owner may be cloned, as by a snapshot of a running virtual machine.
     copies: bool,
     /// The store keys, if all nodes have the same identity.
@@ -40,28 +40,28 @@ pub struct Protocol {
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct World {
-    pub store: Arc<Memory>,
+    pub store: Arc<MemoryKv>,
     pub nodes: Vec<Node>,
     pub agave: Agave,
     /// Requests that may still arrive, in whatever order.
-    late: Vec<Late>,
+    late: Vec<DelayedRequest>,
     faults: u8,
     crashes: u8,
-    pub judge: Judge,
+    pub oracle: Oracle,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Node {
-    pub who: Who,
+    pub who: ProcessId,
     /// Whether this node is a clone of another. The store can tell them apart only by their nonces.
     is_copy: bool,
     pub process: Arc<Process>,
-    doing: Option<Doing>,
-    left: Wishes,
+    doing: Option<RunningCommand>,
+    left: Budget,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Late {
+struct DelayedRequest {
     sender: Sender,
     txn: Arc<Txn>,
     /// The value that agave's instance key must have for the request to be applied.
@@ -70,8 +70,8 @@ struct Late {
 
 /// A command that a node has begun and not finished.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Doing {
-    deed: Deed,
+struct RunningCommand {
+    command: Command,
     /// The first nonce of this command.
     nonces: u64,
     answers: Vec<Arc<Answer>>,
@@ -82,9 +82,9 @@ struct Doing {
 pub enum Action {
     /// The node sends its next transaction, starting a new command if necessary. A pause needs no action, because other
     /// nodes can act between any two steps. The reply is handled at once, as that affects no other node.
-    Step { node: usize, deed: Deed, fate: Fate },
+    Step { node: usize, command: Command, delivery: CallOutcome },
     /// The agave node sends its next request, or the first one of a new process.
-    Agave { begins: bool, fate: Fate },
+    Agave { begins: bool, delivery: CallOutcome },
     /// A delayed request arrives.
     Arrives { nth: usize },
     /// The node is cloned. That happens only between commands, because within one both would have the same nonce.
@@ -94,7 +94,7 @@ pub enum Action {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum CallOutcome {
     Answered,
     /// The transaction is not applied, and the sender knows that.
     NotSent,
@@ -106,8 +106,8 @@ pub enum Fate {
 
 impl Protocol {
     /// Creates the model within `bound`, with an optional planted bug.
-    pub fn new(bound: Bound, plant: Plant) -> Self {
-        let is_alone = bound.nodes.iter().all(|wishes| wishes.identity == 0);
+    pub fn new(bound: Bound, plant: PlantedBug) -> Self {
+        let is_alone = bound.nodes.iter().all(|budget| budget.identity == 0);
         let keys = is_alone.then(|| keys(0, bound.agaves > 0));
         Self { bound, plant, copies: false, keys, runs: Runs::default() }
     }
@@ -119,120 +119,131 @@ impl Protocol {
 
     /// Applies the planted bug to a transaction that the vote store sends.
     fn port(&self, txn: Arc<Txn>) -> Arc<Txn> {
-        let Plant::Ignores(keys) = self.plant else { return txn };
+        let PlantedBug::Ignores(keys) = self.plant else { return txn };
         let mut txn = Txn::clone(&txn);
         txn.compares.retain(|compare| !keys.iter().any(|key| compare.key.contains(key)));
         Arc::new(txn)
     }
 
-    fn instance(&self, who: Who) -> InstanceId {
+    fn instance(&self, who: ProcessId) -> InstanceId {
         match self.plant {
-            Plant::Clones => InstanceId([1; 16]),
-            Plant::Nothing | Plant::Ignores(_) => InstanceId([who.node * 16 + who.life; 16]),
+            PlantedBug::Clones => InstanceId([1; 16]),
+            PlantedBug::Nothing | PlantedBug::Ignores(_) => InstanceId([who.node * 16 + who.life; 16]),
         }
     }
 
     /// Returns the start of a nonce range that is distinct for each command of each process.
     fn nonces(&self, node: &Node) -> u64 {
-        let Wishes { claims, votes, slots, releases, seals, .. } = node.left;
-        let deeds_left = u64::from(claims + votes + slots + releases + seals);
+        let Budget { claims, votes, slots, releases, seals, .. } = node.left;
+        let commands_left = u64::from(claims + votes + slots + releases + seals);
         match self.plant {
-            Plant::Clones => 0,
-            Plant::Nothing | Plant::Ignores(_) => {
+            PlantedBug::Clones => 0,
+            PlantedBug::Nothing | PlantedBug::Ignores(_) => {
                 let drawn_by = (u64::from(node.is_copy) << 40) + (u64::from(node.who.node) << 32);
-                drawn_by + (u64::from(node.who.life) << 24) + (deeds_left << 8)
+                drawn_by + (u64::from(node.who.life) << 24) + (commands_left << 8)
             }
         }
     }
 
     /// Returns the node's next request as it continues or begins this command.
-    fn next(&self, node: &Node, deed: Deed) -> Option<Doing> {
+    fn next(&self, node: &Node, command: Command) -> Option<RunningCommand> {
         if let Some(doing) = &node.doing {
-            return (doing.deed == deed).then(|| doing.clone());
+            return (doing.command == command).then(|| doing.clone());
         }
         let nonces = self.nonces(node);
-        match self.runs.run(&Place { who: node.who, process: &node.process, deed, nonces, answers: &[] }) {
-            Progress::Asks(txn) => Some(Doing { deed, nonces, answers: Vec::new(), asks: self.port(txn) }),
+        match self.runs.run(&CommandState { who: node.who, process: &node.process, command, nonces, answers: &[] }) {
+            Progress::Asks(txn) => Some(RunningCommand { command, nonces, answers: Vec::new(), asks: self.port(txn) }),
             Progress::Did(_, _) => None,
         }
     }
 
-    fn step(&self, world: &mut World, at: usize, deed: Deed, fate: Fate) -> Option<()> {
+    fn step(&self, world: &mut World, at: usize, command: Command, delivery: CallOutcome) -> Option<()> {
         let node = world.nodes.get(at)?.clone();
-        let mut doing = self.next(&node, deed)?;
+        let mut doing = self.next(&node, command)?;
         let sender = Sender { who: node.who, term: node.process.term() };
-        if deed == Deed::GiveBackAndRelease && node.doing.is_none() {
-            world.judge.gives_back(&node.process);
+        if command == Command::GiveBackAndRelease && node.doing.is_none() {
+            world.oracle.gives_back(&node.process);
         }
         let unknown = || KvError::Unknown { endpoint: String::new(), reason: String::new() };
-        let answer = match fate {
-            Fate::Answered => Ok(self.apply(world, sender, &doing.asks)),
-            Fate::NotSent => Err(KvError::Unavailable { endpoint: String::new(), reason: String::new() }),
-            Fate::AnswerLost => {
+        let answer = match delivery {
+            CallOutcome::Answered => Ok(self.apply(world, sender, &doing.asks)),
+            CallOutcome::NotSent => Err(KvError::Unavailable { endpoint: String::new(), reason: String::new() }),
+            CallOutcome::AnswerLost => {
                 self.apply(world, sender, &doing.asks);
                 Err(unknown())
             }
-            Fate::Delayed => {
-                world.late.push(Late { sender, txn: doing.asks.clone(), only_at: None });
+            CallOutcome::Delayed => {
+                world.late.push(DelayedRequest { sender, txn: doing.asks.clone(), only_at: None });
                 Err(unknown())
             }
         };
-        world.faults -= u8::from(fate != Fate::Answered);
+        world.faults -= u8::from(delivery != CallOutcome::Answered);
         doing.answers.push(Arc::new(answer));
-        let left = if node.doing.is_none() { node.left.less(deed) } else { node.left };
-        let Doing { nonces, answers, .. } = &doing;
-        let (process, doing) =
-            match self.runs.run(&Place { who: node.who, process: &node.process, deed, nonces: *nonces, answers }) {
-                Progress::Asks(txn) => (node.process, Some(Doing { asks: self.port(txn), ..doing })),
-                Progress::Did(process, outcome) => {
-                    world.judge.outcome(node.who, &outcome, &process, &world.store);
-                    (process, None)
-                }
-            };
+        let left = if node.doing.is_none() { node.left.less(command) } else { node.left };
+        let RunningCommand { nonces, answers, .. } = &doing;
+        let (process, doing) = match self.runs.run(&CommandState {
+            who: node.who,
+            process: &node.process,
+            command,
+            nonces: *nonces,
+            answers,
+        }) {
+            Progress::Asks(txn) => (node.process, Some(RunningCommand { asks: self.port(txn), ..doing })),
+            Progress::Did(process, outcome) => {
+                world.oracle.outcome(node.who, &outcome, &process, &world.store);
+                (process, None)
+            }
+        };
         world.nodes[at] = Node { process, doing, left, ..node };
         Some(())
     }
 
-    fn agave_step(&self, world: &mut World, begins: bool, fate: Fate) -> Option<()> {
+    fn agave_step(&self, world: &mut World, begins: bool, delivery: CallOutcome) -> Option<()> {
         let request = if begins { world.agave.begin() } else { world.agave.next()? };
         let sender = Sender { who: world.agave.who(), term: None };
         let is_allowed = world.allows(request.only_at);
-        let reply = match fate {
-            Fate::Answered | Fate::AnswerLost if is_allowed => Some(self.apply(world, sender, &request.txn)),
-            Fate::Delayed => {
-                world.late.push(Late { sender, txn: Arc::new(request.txn.clone()), only_at: request.only_at });
+        let reply = match delivery {
+            CallOutcome::Answered | CallOutcome::AnswerLost if is_allowed => {
+                Some(self.apply(world, sender, &request.txn))
+            }
+            CallOutcome::Delayed => {
+                world.late.push(DelayedRequest {
+                    sender,
+                    txn: Arc::new(request.txn.clone()),
+                    only_at: request.only_at,
+                });
                 None
             }
-            Fate::Answered | Fate::AnswerLost | Fate::NotSent => None,
+            CallOutcome::Answered | CallOutcome::AnswerLost | CallOutcome::NotSent => None,
         };
         // Any failure ends the agave process.
-        let reply = reply.filter(|_| fate == Fate::Answered);
+        let reply = reply.filter(|_| delivery == CallOutcome::Answered);
         world.agave.take(&request, reply.as_ref());
         if let Some(slot) = request.votes.filter(|_| reply.is_some()) {
-            world.judge.agave_voted(slot);
+            world.oracle.agave_voted(slot);
         }
-        world.faults -= u8::from(fate != Fate::Answered);
+        world.faults -= u8::from(delivery != CallOutcome::Answered);
         Some(())
     }
 
     fn apply(&self, world: &mut World, sender: Sender, txn: &Txn) -> TxnReply {
         let before = world.store.clone();
-        let mut after = Memory::clone(&before);
+        let mut after = MemoryKv::clone(&before);
         let reply = after.apply(txn);
         if after.revision != before.revision {
-            world.judge.write(sender, &before, &after, self.keys.as_ref());
+            world.oracle.write(sender, &before, &after, self.keys.as_ref());
             world.store = Arc::new(after);
         }
         reply
     }
 
-    fn start(&self, who: Who, identity: usize, known: Option<&Known>) -> Arc<Process> {
+    fn start(&self, who: ProcessId, identity: usize, known: Option<&LastSeen>) -> Arc<Process> {
         Arc::new(Process::start(self.instance(who), identity, known, self.bound.agaves > 0))
     }
 
     fn restart(&self, node: &mut Node, remembers: bool) {
         node.who.life += 1;
-        let known: Option<Known> = remembers.then(|| node.process.known());
+        let known: Option<LastSeen> = remembers.then(|| node.process.known());
         node.process = self.start(node.who, node.process.identity, known.as_ref());
         node.doing = None;
     }
@@ -243,24 +254,24 @@ impl Model for Protocol {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        let node = |(node, left): (u8, &Wishes)| {
-            let who = Who { node, life: 0 };
+        let node = |(node, left): (u8, &Budget)| {
+            let who = ProcessId { node, life: 0 };
             Node { who, is_copy: false, process: self.start(who, left.identity, None), doing: None, left: *left }
         };
         let Bound { nodes, agaves, faults, crashes } = &self.bound;
         vec![World {
-            store: Arc::new(Memory::new(1)),
+            store: Arc::new(MemoryKv::new(1)),
             nodes: (1..).zip(nodes).map(node).collect(),
             agave: Agave::new(*agaves),
             late: Vec::new(),
             faults: *faults,
             crashes: *crashes,
-            judge: Judge::default(),
+            oracle: Oracle::default(),
         }]
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
-        if world.judge.has_found_something() {
+        if world.oracle.has_found_something() {
             return;
         }
         for (at, node) in world.nodes.iter().enumerate() {
@@ -268,18 +279,18 @@ impl Model for Protocol {
             if may_be_copied && node.process.term().is_some() {
                 actions.push(Action::Copy { node: at });
             }
-            let deeds = match &node.doing {
-                Some(doing) => vec![doing.deed],
+            let commands = match &node.doing {
+                Some(doing) => vec![doing.command],
                 None => node.left.possible(node.process.term().is_some()),
             };
-            for deed in deeds {
+            for command in commands {
                 // The first transaction of a takeover only reads.
                 let writes = match &node.doing {
                     Some(doing) => writes(&doing.asks),
-                    None => !matches!(deed, Deed::TakeOver | Deed::HandOver | Deed::Seal),
+                    None => !matches!(command, Command::TakeOver | Command::HandOver | Command::Seal),
                 };
-                let fates = fates(world.faults, writes);
-                actions.extend(fates.iter().map(|fate| Action::Step { node: at, deed, fate: *fate }));
+                let outcomes = outcomes(world.faults, writes);
+                actions.extend(outcomes.iter().map(|delivery| Action::Step { node: at, command, delivery: *delivery }));
             }
             if world.crashes > 0 {
                 actions.extend([true, false].map(|remembers| Action::Crash { node: at, remembers }));
@@ -287,7 +298,9 @@ impl Model for Protocol {
         }
         let agave = [(true, world.agave.can_begin()), (false, world.agave.next().is_some())];
         for (begins, _) in agave.into_iter().filter(|(_, can)| *can) {
-            actions.extend(fates(world.faults, true).iter().map(|fate| Action::Agave { begins, fate: *fate }));
+            actions.extend(
+                outcomes(world.faults, true).iter().map(|delivery| Action::Agave { begins, delivery: *delivery }),
+            );
         }
         actions.extend((0..world.late.len()).map(|nth| Action::Arrives { nth }));
     }
@@ -295,10 +308,10 @@ impl Model for Protocol {
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
         let mut next = world.clone();
         match action {
-            Action::Step { node, deed, fate } => self.step(&mut next, node, deed, fate)?,
-            Action::Agave { begins, fate } => self.agave_step(&mut next, begins, fate)?,
+            Action::Step { node, command, delivery } => self.step(&mut next, node, command, delivery)?,
+            Action::Agave { begins, delivery } => self.agave_step(&mut next, begins, delivery)?,
             Action::Arrives { nth } => {
-                let Late { sender, txn, only_at } = next.late.remove(nth);
+                let DelayedRequest { sender, txn, only_at } = next.late.remove(nth);
                 if next.allows(only_at) {
                     self.apply(&mut next, sender, &txn);
                 }
@@ -306,7 +319,7 @@ impl Model for Protocol {
             Action::Copy { node } => {
                 let copy = Node { is_copy: true, ..next.nodes[node].clone() };
                 next.nodes.push(copy);
-                next.judge.has_copies = true;
+                next.oracle.has_copies = true;
             }
             Action::Crash { node, remembers } => {
                 next.crashes -= 1;
@@ -328,11 +341,11 @@ impl World {
     }
 }
 
-fn fates(faults_left: u8, writes: bool) -> &'static [Fate] {
+fn outcomes(faults_left: u8, writes: bool) -> &'static [CallOutcome] {
     match (faults_left, writes) {
-        (0, _) => &[Fate::Answered],
-        (_, false) => &[Fate::Answered, Fate::NotSent],
-        (_, true) => &[Fate::Answered, Fate::NotSent, Fate::AnswerLost, Fate::Delayed],
+        (0, _) => &[CallOutcome::Answered],
+        (_, false) => &[CallOutcome::Answered, CallOutcome::NotSent],
+        (_, true) => &[CallOutcome::Answered, CallOutcome::NotSent, CallOutcome::AnswerLost, CallOutcome::Delayed],
     }
 }
 
@@ -342,13 +355,13 @@ fn writes(txn: &Txn) -> bool {
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let deed = self.doing.as_ref().map(|doing| doing.deed);
-        write!(f, "{:?} owns {:?}, does {deed:?}", self.who, self.process.term())
+        let command = self.doing.as_ref().map(|doing| doing.command);
+        write!(f, "{:?} owns {:?}, does {command:?}", self.who, self.process.term())
     }
 }
 
 impl std::fmt::Debug for World {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:?}, {:?}", self.nodes, self.judge)
+        write!(f, "{:?}, {:?}", self.nodes, self.oracle)
     }
 }

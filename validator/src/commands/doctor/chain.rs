@@ -1,10 +1,10 @@
 //! Checks the vote account's identity and voter, the vote history and the clock against the cluster.
 
 use {
-    super::{Finding, Patient, etcd, features, files::KeysFound, running::Running},
+    super::{DoctorTarget, Finding, etcd, features, files::LocalKeys, running::RunningNode},
     crate::commands::{
         clock_offset::clock_offset_ms,
-        on_chain::{self, OnChain, VoteAccounts},
+        on_chain::{self, VoteAccountInfo, VoteAccounts},
         tower::freshness,
     },
     serde_json::{Value, json},
@@ -15,12 +15,12 @@ use {
 };
 
 /// Returns the state of `--vote-account` on chain or the finding that there is none, and `None` without that flag.
-pub fn read_vote_account(patient: &Patient<'_>, keys: &KeysFound) -> Option<Result<OnChain, Finding>> {
+pub fn read_vote_account(target: &DoctorTarget<'_>, keys: &LocalKeys) -> Option<Result<VoteAccountInfo, Finding>> {
     let address = keys.vote_account?;
     let fail = |fact: &str, failure: Failure, remedy: &str| {
         Finding::fail(format!("vote account {address}"), fact, failure.what, remedy)
     };
-    let accounts = on_chain::rpc(&patient.ledger, patient.url).and_then(|rpc| VoteAccounts::read(&rpc));
+    let accounts = on_chain::rpc(&target.ledger, target.url).and_then(|rpc| VoteAccounts::read(&rpc));
     Some(match accounts.map(|accounts| accounts.by_address(address)) {
         Ok(Ok(found)) => Ok(found),
         Ok(Err(failure)) => {
@@ -33,14 +33,14 @@ pub fn read_vote_account(patient: &Patient<'_>, keys: &KeysFound) -> Option<Resu
 
 /// Returns the vote account's identity, from the running node, the chain or the local keys, in that order.
 pub fn pair_identity(
-    patient: &Patient<'_>,
-    node: Option<&Running>,
-    keys: &KeysFound,
-    on_chain: Option<&OnChain>,
+    target: &DoctorTarget<'_>,
+    node: Option<&RunningNode>,
+    keys: &LocalKeys,
+    on_chain: Option<&VoteAccountInfo>,
     findings: &mut Vec<Finding>,
 ) -> Option<Pubkey> {
     let by_node = node.and_then(|node| node.status.pair_identity.as_ref()?.parse().ok());
-    let own = || keys.identity.filter(|_| !patient.run.no_check_vote_account && keys.vote_account.is_some());
+    let own = || keys.identity.filter(|_| !target.run.no_check_vote_account && keys.vote_account.is_some());
     // A secondary is given the primary's keypair to vote with.
     let by_voter = || keys.authorized_voters.first().copied();
     let found = by_node.or(on_chain.map(|found| found.node)).or_else(own).or_else(by_voter);
@@ -56,18 +56,18 @@ pub fn pair_identity(
 }
 
 /// Checks the failover hold, and compares the clock, feature gates, keys and stored votes with the chain.
-pub fn look(
-    patient: &Patient<'_>,
-    keys: &KeysFound,
+pub fn inspect(
+    target: &DoctorTarget<'_>,
+    keys: &LocalKeys,
     identity: Option<Pubkey>,
-    state: Option<Result<OnChain, Finding>>,
-    promised: Option<&StoreSnapshot>,
+    state: Option<Result<VoteAccountInfo, Finding>>,
+    recorded: Option<&StoreSnapshot>,
     findings: &mut Vec<Finding>,
 ) {
     if let Some(identity) = identity {
-        etcd::hold::look(patient, identity, findings);
+        etcd::hold::inspect(target, identity, findings);
     }
-    let rpc = match on_chain::rpc(&patient.ledger, patient.url) {
+    let rpc = match on_chain::rpc(&target.ledger, target.url) {
         Ok(rpc) => rpc,
         Err(failure) => {
             findings.push(Finding::warn(
@@ -79,13 +79,13 @@ pub fn look(
             return;
         }
     };
-    findings.push(clock(patient, &rpc));
-    findings.push(features::look(&rpc, &crate::config::features(&patient.run.features).unwrap_or_default()));
+    findings.push(clock(target, &rpc));
+    findings.push(features::inspect(&rpc, &crate::config::features(&target.run.features).unwrap_or_default()));
     let Some((vote_account, state)) = keys.vote_account.zip(state) else { return };
     match state {
         Ok(state) => {
-            findings.push(owner_of(patient, keys, &state));
-            findings.extend(promised.map(|promised| compare(patient, &state, promised)));
+            findings.push(owner_of(target, keys, &state));
+            findings.extend(recorded.map(|recorded| compare(target, &state, recorded)));
         }
         Err(finding) => findings.push(finding),
     }
@@ -103,9 +103,9 @@ pub fn look(
 }
 
 /// Compares the store with the chain. A running spare's own store is behind while the other machine votes.
-fn compare(patient: &Patient<'_>, state: &OnChain, stored: &StoreSnapshot) -> Finding {
+fn compare(target: &DoctorTarget<'_>, state: &VoteAccountInfo, stored: &StoreSnapshot) -> Finding {
     let is_spare = || {
-        on_chain::running(&patient.ledger).is_some_and(|node| {
+        on_chain::running(&target.ledger).is_some_and(|node| {
             let stands_by = node.role == "STANDBY" && node.pair_identity.as_ref() != Some(&node.identity);
             stands_by && node.quarantine.is_none() && node.store.starts_with("folder")
         })
@@ -116,10 +116,10 @@ fn compare(patient: &Patient<'_>, state: &OnChain, stored: &StoreSnapshot) -> Fi
     freshness(state, stored.last_vote())
 }
 
-fn owner_of(patient: &Patient<'_>, keys: &KeysFound, state: &OnChain) -> Finding {
+fn owner_of(target: &DoctorTarget<'_>, keys: &LocalKeys, state: &VoteAccountInfo) -> Finding {
     let subject = format!("vote account {}", state.vote_account);
     let fact = format!("its identity is {}", state.node);
-    let is_secondary = patient.run.no_check_vote_account || keys.authorized_voters.contains(&state.node);
+    let is_secondary = target.run.no_check_vote_account || keys.authorized_voters.contains(&state.node);
     match keys.identity {
         Some(own) if own != state.node && !is_secondary => Finding::fail(
             subject,
@@ -132,7 +132,7 @@ fn owner_of(patient: &Patient<'_>, keys: &KeysFound, state: &OnChain) -> Finding
 }
 
 /// Checks that this machine has the authorized voter's key, without which it could not vote after a takeover.
-fn authorized_voter(voter: Pubkey, keys: &KeysFound, identity: Option<Pubkey>) -> Finding {
+fn authorized_voter(voter: Pubkey, keys: &LocalKeys, identity: Option<Pubkey>) -> Finding {
     let subject = "authorized voter";
     let fact = format!("{voter} on chain");
     let here = keys.authorized_voters.contains(&voter) || keys.identity == Some(voter);
@@ -165,7 +165,7 @@ fn authorized_voter(voter: Pubkey, keys: &KeysFound, identity: Option<Pubkey>) -
 /// Checks that the vote account's BLS key is derived from the authorized voter. Returns `None` if a key is unknown.
 /// `solana create-vote-account` derives it from the identity even if it names another voter (solana-cli 4.4.0,
 /// vote.rs), and the cluster would then reject every Alpenglow vote.
-fn bls_key(voter: &Voter, vote_account: Pubkey, keys: &KeysFound) -> Option<Finding> {
+fn bls_key(voter: &Voter, vote_account: Pubkey, keys: &LocalKeys) -> Option<Finding> {
     let (on_chain, ours) = (voter.bls_key.as_ref()?, keys.bls_keys.get(&voter.key)?);
     let subject = "key for votes of Alpenglow";
     Some(if on_chain == ours {
@@ -198,10 +198,10 @@ fn voter_of(rpc: &RpcClient, vote_account: Pubkey) -> Option<Voter> {
 }
 
 /// Compares the local clock with the latest confirmed block's time, which has whole seconds.
-fn clock(patient: &Patient<'_>, rpc: &RpcClient) -> Finding {
+fn clock(target: &DoctorTarget<'_>, rpc: &RpcClient) -> Finding {
     // This is asked first, so that an old block is not blamed on the clock when the node catches up in between.
-    let is_caught_up = match patient.url {
-        None => on_chain::running(&patient.ledger).is_some_and(|status| status.caught_up),
+    let is_caught_up = match target.url {
+        None => on_chain::running(&target.ledger).is_some_and(|status| status.caught_up),
         Some(_) => rpc.call::<Value>("getHealth", json!([])).is_ok(),
     };
     let asked_at = wall_clock();
@@ -262,7 +262,7 @@ mod tests {
     fn a_vote_account_with_the_key_of_another_is_found() {
         let [identity, voter] = [1, 2].map(|seed| Keypair::new_from_array([seed; 32]));
         let bls_key = |key: &Keypair| bs58::encode(BlsSecretKey::derive(key).unwrap().public_key()).into_string();
-        let keys = KeysFound { bls_keys: [(voter.pubkey(), bls_key(&voter))].into(), ..KeysFound::default() };
+        let keys = LocalKeys { bls_keys: [(voter.pubkey(), bls_key(&voter))].into(), ..LocalKeys::default() };
         let found = |key: &Keypair, on_chain: Option<&Keypair>| {
             let voter = Voter { key: key.pubkey(), bls_key: on_chain.map(bls_key) };
             super::bls_key(&voter, Pubkey::default(), &keys).map(|finding| finding.verdict)

@@ -1,7 +1,7 @@
 //! Checks every disk that the validator writes to and etcd's quota, and names the folders that agave has left behind.
 
 use {
-    super::{Finding, Patient},
+    super::{DoctorTarget, Finding},
     crate::{commands::failover::date, config::tower_storage},
     std::{
         os::unix::fs::MetadataExt,
@@ -9,7 +9,7 @@ use {
     },
     tandem_admin::disks::{DiskUsage, ETCD, FORECAST_AFTER, Folders, LEFTOVER_REMEDY, Leftover},
     tandem_env::{
-        machine::{Space, disk_space, format_size, nearest_existing},
+        machine::{DiskSpace, disk_space, format_size, nearest_existing},
         unix_nanos,
     },
     tandem_node::config::TowerStorage,
@@ -17,8 +17,8 @@ use {
 };
 
 /// Checks the disks' free space. `reported` comes from the running validator, which alone knows their growth.
-pub fn look(patient: &Patient<'_>, reported: &[DiskUsage], findings: &mut Vec<Finding>) {
-    let folders = folders(patient, reported);
+pub fn inspect(target: &DoctorTarget<'_>, reported: &[DiskUsage], findings: &mut Vec<Finding>) {
+    let folders = folders(target, reported);
     let now_seconds = unix_nanos() / 1_000_000_000;
     let named = folders.named();
     let device = |path: &Path| nearest_existing(path).metadata().map(|found| found.dev()).ok();
@@ -27,7 +27,7 @@ pub fn look(patient: &Patient<'_>, reported: &[DiskUsage], findings: &mut Vec<Fi
             continue;
         }
         let subject = format!("disk of {}", path.display());
-        let Space { size_bytes, free_bytes } = match disk_space(path) {
+        let DiskSpace { size_bytes, free_bytes } = match disk_space(path) {
             Ok(space) => space,
             Err(error) => {
                 findings.push(Finding::warn(subject, "unknown", error, format!("df {}", path.display())));
@@ -69,8 +69,8 @@ pub fn look(patient: &Patient<'_>, reported: &[DiskUsage], findings: &mut Vec<Fi
 }
 
 /// The running validator's paths win over the flags, in which a path may be relative to another folder.
-fn folders(patient: &Patient<'_>, reported: &[DiskUsage]) -> Folders {
-    let (ledger, run) = (&patient.ledger, &patient.run);
+fn folders(target: &DoctorTarget<'_>, reported: &[DiskUsage]) -> Folders {
+    let (ledger, run) = (&target.ledger, &target.run);
     let used =
         |name: &str| reported.iter().find(|usage| usage.name == name).map(|usage| PathBuf::from(&usage.location));
     let file_store = match tower_storage(ledger, &run.store) {

@@ -4,7 +4,7 @@ pub mod hold;
 mod pre_vote;
 
 use {
-    super::{Finding, Patient, files},
+    super::{DoctorTarget, Finding, files},
     crate::{args::TowerStorageKind, config::tower_storage},
     std::time::Duration,
     tandem_etcd::{EtcdKv, EtcdOptions, Examination, MemberFacts, MemberStatus, STATUS_REFUSED},
@@ -12,8 +12,8 @@ use {
 };
 
 /// Checks etcd's members, quorum and latency, or warns that the vote store is a local folder.
-pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) {
-    if patient.run.store.tower_storage == TowerStorageKind::File {
+pub fn inspect(target: &DoctorTarget<'_>, findings: &mut Vec<Finding>) {
+    if target.run.store.tower_storage == TowerStorageKind::File {
         findings.push(Finding::warn(
             "tower store",
             "a folder on this machine",
@@ -22,7 +22,7 @@ pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) {
         ));
         return;
     }
-    let opened = tower_storage(&patient.ledger, &patient.run.store).map_err(|failure| (failure.what, failure.remedy));
+    let opened = tower_storage(&target.ledger, &target.run.store).map_err(|failure| (failure.what, failure.remedy));
     let options = match opened {
         Ok(TowerStorage::Etcd { options, .. }) => options,
         Ok(TowerStorage::File { .. }) => return,
@@ -74,7 +74,7 @@ fn cluster(all: &[Examination], flags: &str, findings: &mut Vec<Finding>) {
     // A member with an alarm refuses writes, and so has no measurement.
     let measured = good.iter().map(|facts| facts.transaction.p50_ms).filter(|ms| *ms > 0.0);
     findings.extend(measured.min_by(f64::total_cmp).map(round_trip));
-    findings.extend(pre_vote::look(all));
+    findings.extend(pre_vote::inspect(all));
 }
 
 /// Judges the time of a write at the fastest member, which is the one that the validator uses.

@@ -7,7 +7,7 @@ use {
 };
 
 /// Reads the cluster's feature accounts, and reports the gates that this version lacks.
-pub fn look(rpc: &RpcClient, settings: &tandem_types::FeatureSettings) -> Finding {
+pub fn inspect(rpc: &RpcClient, settings: &tandem_types::FeatureSettings) -> Finding {
     match Gates::ask(rpc, settings) {
         Ok(gates) if gates.accounts.is_empty() => {
             Finding::warn(SUBJECT, "not compared", "the node asked shows no feature accounts", ASK_ANOTHER)

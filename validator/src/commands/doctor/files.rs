@@ -1,7 +1,7 @@
 //! Checks the keypair files and the TLS certificates.
 
 use {
-    super::{Finding, Patient},
+    super::{DoctorTarget, Finding},
     crate::{
         args::TowerStorageKind,
         commands::{place::address, read_keypair},
@@ -15,7 +15,7 @@ use {
 
 /// The public keys that `doctor` could read from the validator's flags.
 #[derive(Default)]
-pub struct KeysFound {
+pub struct LocalKeys {
     pub identity: Option<Pubkey>,
     pub authorized_voters: Vec<Pubkey>,
     pub vote_account: Option<Pubkey>,
@@ -25,7 +25,7 @@ pub struct KeysFound {
     pub bls_keys: HashMap<Pubkey, String>,
 }
 
-impl KeysFound {
+impl LocalKeys {
     fn take(&mut self, key: &Keypair) -> Pubkey {
         let votes = BlsSecretKey::derive(key).map(|secret| bs58::encode(secret.public_key()).into_string());
         self.bls_keys.extend(votes.map(|votes| (key.pubkey(), votes)));
@@ -34,10 +34,10 @@ impl KeysFound {
 }
 
 /// Checks the key and certificate files, and returns the public keys that could be read.
-pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) -> KeysFound {
-    let run = &patient.run;
+pub fn inspect(target: &DoctorTarget<'_>, findings: &mut Vec<Finding>) -> LocalKeys {
+    let run = &target.run;
     let has_unread_key = run.identity.iter().chain(&run.authorized_voter).any(|path| tandem_identity::is_stream(path));
-    let mut keys = KeysFound { has_unread_key, ..KeysFound::default() };
+    let mut keys = LocalKeys { has_unread_key, ..LocalKeys::default() };
     match &run.identity {
         Some(path) => keys.identity = keypair("--identity", path, findings).map(|key| keys.take(&key)),
         None => findings.push(Finding::fail(
@@ -61,7 +61,7 @@ pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) -> KeysFound {
         }
     }
     if run.store.tower_storage == TowerStorageKind::Etcd {
-        certificates(patient, findings);
+        certificates(target, findings);
     }
     keys
 }
@@ -125,8 +125,8 @@ fn private(subject: &str, path: &Path, fact: &str) -> Finding {
     Finding::ok(subject, format!("{fact}, mode {mode:o}"))
 }
 
-fn certificates(patient: &Patient<'_>, findings: &mut Vec<Finding>) {
-    let store = &patient.run.store;
+fn certificates(target: &DoctorTarget<'_>, findings: &mut Vec<Finding>) {
+    let store = &target.run.store;
     for (flag, path) in [("--etcd-cacert-file", &store.etcd_cacert_file), ("--etcd-cert-file", &store.etcd_cert_file)] {
         match path {
             Some(path) => findings.push(certificate(flag, path)),

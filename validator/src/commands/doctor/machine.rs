@@ -1,7 +1,7 @@
 //! The machine: open files, socket buffers, ports.
 
 use {
-    super::{Finding, Patient},
+    super::{DoctorTarget, Finding},
     crate::config::{OPEN_SCANS, OPEN_SCANS_REMEDY, public_scan_address},
     rustix::process::{Resource, getrlimit},
     std::{
@@ -17,12 +17,12 @@ use {
 };
 
 /// Checks the socket buffers and the ports. `runs` says whether a validator is running.
-pub fn look(patient: &Patient<'_>, runs: bool, findings: &mut Vec<Finding>) {
+pub fn inspect(target: &DoctorTarget<'_>, runs: bool, findings: &mut Vec<Finding>) {
     findings.push(socket_buffers());
     if runs {
-        findings.push(port_check(Report::read(&patient.ledger)));
+        findings.push(port_check(Report::read(&target.ledger)));
     }
-    let run = &patient.run;
+    let run = &target.run;
     let bind = match crate::config::addresses(run) {
         Ok(addresses) => addresses,
         Err(Failure { what, remedy, .. }) => {

@@ -1,16 +1,16 @@
 //! Compares the machine's memory with what the accounts on its disk need.
 
 use {
-    super::{Finding, Patient},
+    super::{DoctorTarget, Finding},
     crate::config::read_cache,
     tandem_env::machine::{format_size, total_memory},
 };
 
 /// Returns nothing while the accounts are so few that their index has no files.
-pub fn look(patient: &Patient<'_>) -> Option<Finding> {
-    let folder = patient.run.accounts.first().cloned().unwrap_or_else(|| patient.ledger.join("accounts"));
+pub fn inspect(target: &DoctorTarget<'_>) -> Option<Finding> {
+    let folder = target.run.accounts.first().cloned().unwrap_or_else(|| target.ledger.join("accounts"));
     let index_bytes = Some(tandem_accounts::index_bytes(&folder)).filter(|bytes| *bytes > 0)?;
-    Some(judge(total_memory()?, index_bytes, read_cache::read(&patient.run).0))
+    Some(judge(total_memory()?, index_bytes, read_cache::read(&target.run).0))
 }
 
 /// Warns if index and cache take over half of the memory. Programs, unrooted blocks and the page cache need the rest.

@@ -1,11 +1,11 @@
 //! Checks the vote store's records of the pair's identity.
 
 use {
-    super::{Finding, Patient},
+    super::{DoctorTarget, Finding},
     crate::{
-        args::{TowerPlaceArgs, TowerStorageKind},
+        args::{StoreLocationArgs, TowerStorageKind},
         commands::{
-            place::{Access, Place, address},
+            place::{Access, StoreLocation, address},
             tower::{Chain, Source, describe, subject_of},
         },
     },
@@ -15,21 +15,21 @@ use {
 };
 
 /// Checks the stored owner and votes, and returns the store's snapshot if it has a usable record.
-pub fn look(patient: &Patient<'_>, identity: Pubkey, findings: &mut Vec<Finding>) -> Option<StoreSnapshot> {
-    let run = &patient.run.with_cluster_defaults();
+pub fn inspect(target: &DoctorTarget<'_>, identity: Pubkey, findings: &mut Vec<Finding>) -> Option<StoreSnapshot> {
+    let run = &target.run.with_cluster_defaults();
     let mut store = run.store.clone();
     if run.leave_etcd && store.tower_storage == TowerStorageKind::File {
-        store.tower.get_or_insert_with(|| patient.ledger.join("tower-store"));
+        store.tower.get_or_insert_with(|| target.ledger.join("tower-store"));
     }
     let genesis_hash = run.expected_genesis_hash.clone();
-    let args = TowerPlaceArgs { identity: None, genesis_hash, chain: Default::default(), store };
+    let args = StoreLocationArgs { identity: None, genesis_hash, chain: Default::default(), store };
     // The check of the key files reports an invalid `--vote-account`.
     let account = run.vote_account.as_deref().filter(|text| !tandem_identity::is_stream(text.as_ref()));
     let account = account.and_then(|text| address("--vote-account", text).ok());
-    let opened = Place::of(&patient.ledger, &args, identity)
-        .and_then(|place| Source::find(&patient.ledger, &args, place))
+    let opened = StoreLocation::of(&target.ledger, &args, identity)
+        .and_then(|place| Source::find(&target.ledger, &args, place))
         .and_then(|source| {
-            let store = source.open(Access::Look, account)?;
+            let store = source.open(Access::Read, account)?;
             // The doctor must see what the running validator sees, including an import that it refuses.
             Ok(if let Chain::Running(chain) = source.chain { store.in_chain(chain) } else { store })
         });

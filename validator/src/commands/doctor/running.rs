@@ -23,13 +23,13 @@ use {
         pair::{Level, describe_build},
         problem::{Problem, ProblemKind},
         socket_path,
-        status::{NextIdentity, NodeStatus, StandingReport, VoteFates},
+        status::{AdmissionReport, InclusionOutcomes, NextIdentity, NodeStatus},
     },
     tandem_env::exit::Failure,
     tandem_types::Signer,
 };
 
-pub struct Running {
+pub struct RunningNode {
     pub status: NodeStatus,
     pub pid: u32,
 }
@@ -49,7 +49,7 @@ pub fn bam_round_trip(subject: String, micros: u64) -> Finding {
 }
 
 /// Checks the admin socket and the validator's status. Returns `None` if no validator answers.
-pub fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
+pub fn inspect(ledger: &Path, findings: &mut Vec<Finding>) -> Option<RunningNode> {
     let path = socket_path(ledger);
     let subject = format!("admin socket {}", path.display());
     let Ok(found) = fs::metadata(&path) else {
@@ -71,7 +71,7 @@ pub fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
         ));
     }
     let asked = AdminClient::connect_within(ledger, Duration::from_secs(5)).and_then(|mut client| {
-        Ok(Running { status: client.call("tandemStatus", json!([]))?, pid: client.call("pid", json!([]))? })
+        Ok(RunningNode { status: client.call("tandemStatus", json!([]))?, pid: client.call("pid", json!([]))? })
     });
     match asked {
         Ok(running) => {
@@ -140,7 +140,7 @@ pub fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
 }
 
 /// Returns the running validator's flags, unless `given` has an identity. Changes to its working folder.
-pub fn flags(node: Option<&Running>, given: &RunArgs) -> Option<RunArgs> {
+pub fn flags(node: Option<&RunningNode>, given: &RunArgs) -> Option<RunArgs> {
     of_process(node.filter(|_| given.identity.is_none())?.pid)
 }
 
@@ -221,8 +221,8 @@ fn problem(problem: &Problem) -> Finding {
 }
 
 /// Reports how many of the latest slots have a vote of the account.
-fn arrival(recent: VoteFates) -> Option<Finding> {
-    let VoteFates { in_certificate, in_reward, lost } = recent;
+fn arrival(recent: InclusionOutcomes) -> Option<Finding> {
+    let InclusionOutcomes { in_certificate, in_reward, lost } = recent;
     let all = in_certificate + in_reward + lost;
     let fact = recent.summary();
     match (all, lost * 10 > all) {
@@ -248,7 +248,7 @@ fn rotation(next: &NextIdentity) -> Finding {
 }
 
 /// Checks the vote account's admission under Alpenglow. A validator that is left out of an epoch still keeps running.
-fn standing(standing: &StandingReport) -> Finding {
+fn standing(standing: &AdmissionReport) -> Finding {
     let subject = "votes count";
     let (Some(from), Some(reason), Some(remedy)) = (standing.uncounted_from, &standing.reason, &standing.remedy) else {
         return Finding::ok(

@@ -2,7 +2,7 @@
 
 use {
     super::{Source, date, print_json, source},
-    crate::args::{HoldArgs, HoldWish},
+    crate::args::{HoldAction, HoldArgs},
     serde_json::json,
     std::path::Path,
     tandem_env::{exit::Failure, wall_clock},
@@ -11,10 +11,10 @@ use {
 
 /// Sets, ends or shows the hold on automatic failover.
 pub fn hold(ledger: &Path, args: &HoldArgs) -> Result<(), Failure> {
-    let on = match args.wish {
-        HoldWish::On => Some(true),
-        HoldWish::Off => Some(false),
-        HoldWish::Show => None,
+    let on = match args.action {
+        HoldAction::On => Some(true),
+        HoldAction::Off => Some(false),
+        HoldAction::Show => None,
     };
     if args.lasts.is_some() && on != Some(true) {
         return Err(Failure::usage("--for goes with `failover hold on`"));
@@ -25,9 +25,9 @@ pub fn hold(ledger: &Path, args: &HoldArgs) -> Result<(), Failure> {
             let params = if on.is_some() { json!([on, args.reason, ms]) } else { json!([]) };
             client.call("tandemFailoverHold", params)?
         }
-        Source::Store(desk) => match on {
-            Some(on) => desk.set_hold(on, args.reason.clone(), args.lasts).map(Some)?,
-            None => desk.hold()?,
+        Source::Store(inspector) => match on {
+            Some(on) => inspector.set_hold(on, args.reason.clone(), args.lasts).map(Some)?,
+            None => inspector.hold()?,
         },
     };
     let held = hold.as_ref().is_some_and(|hold| hold.holds(wall_clock()));

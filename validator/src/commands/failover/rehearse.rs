@@ -17,7 +17,7 @@ pub fn rehearse(ledger: &Path, args: &RehearseArgs) -> Result<(), Failure> {
     }
     let report: RehearsalReport = match target {
         Source::Node(mut client) => client.call("tandemFailoverRehearse", json!([args.rounds]))?,
-        Source::Store(desk) => desk.rehearse(args.rounds)?,
+        Source::Store(inspector) => inspector.rehearse(args.rounds)?,
     };
     if args.format.json() {
         print_json(&report)?;

@@ -23,7 +23,7 @@ pub fn status(ledger: &Path, args: &StatusArgs) -> Result<(), Failure> {
             let node: NodeStatus = client.call("tandemStatus", json!([]))?;
             (Some(node), client.call::<StoreReport>("tandemFailoverStore", json!([])))
         }
-        Source::Store(desk) => (None, desk.view()),
+        Source::Store(inspector) => (None, inspector.view()),
     };
     if args.format.json() {
         let error = store.as_ref().err().map(ToString::to_string);
@@ -124,7 +124,7 @@ fn print_node(node: &NodeStatus) {
 pub fn history(ledger: &Path, args: &HistoryArgs) -> Result<(), Failure> {
     let report: HistoryReport = match source(ledger, &args.target)? {
         Source::Node(mut client) => client.call("tandemFailoverHistory", json!([]))?,
-        Source::Store(desk) => desk.history()?,
+        Source::Store(inspector) => inspector.history()?,
     };
     if args.format.json() {
         return print_json(&report);
@@ -169,7 +169,7 @@ pub fn recover(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
     }
     let report: RecoverReport = match source(ledger, &args.target)? {
         Source::Node(mut client) => client.call("tandemFailoverRecover", json!([]))?,
-        Source::Store(desk) => desk.recovery()?.advise(),
+        Source::Store(inspector) => inspector.recovery()?.advise(),
     };
     if args.format.json() {
         print_json(&report)?;

@@ -34,7 +34,7 @@ impl<A> Confirmation<A> {
     /// Takes the next key, or `None` if none was pressed. One wrong key cancels, and so does a long wait.
     pub fn answer(mut self, key: Option<char>, now: Instant) -> Answer<A> {
         match (key, self.code.chars().nth(self.typed)) {
-            _ if now.duration_since(self.asked_at) > PATIENCE => Answer::Cancelled,
+            _ if now.duration_since(self.asked_at) > TIMEOUT => Answer::Cancelled,
             (None, _) => Answer::Pending(self),
             (Some('\n' | '\r'), None) => Answer::Confirmed(self.action),
             (Some(key), Some(wanted)) if key == wanted => {
@@ -47,7 +47,7 @@ impl<A> Confirmation<A> {
 }
 
 /// The plan that is shown with a question is out of date after this time.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
@@ -73,7 +73,7 @@ mod tests {
         for keys in ["p\n", "y", "yes\n", "\n", "#", "#0\n", "x#\n", "0123456789\n"] {
             assert!(!confirms(keys, Duration::ZERO), "{keys:?}");
         }
-        assert!(!confirms("#\n", PATIENCE * 2));
+        assert!(!confirms("#\n", TIMEOUT * 2));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use {
     crate::commands::date,
     tandem_admin::{
         health::{self, Check, EtcdMember},
-        pair::{Level, MachineLine, PairReport, SlotLine, VoteFate, describe_build, in_plain_words},
+        pair::{InclusionOutcome, Level, MachineLine, PairReport, SlotLine, describe_build, in_plain_words},
     },
     tandem_types::UnixMillis,
 };
@@ -149,9 +149,9 @@ fn owner(line: &SlotLine) -> &str {
 
 fn vote(line: &SlotLine) -> char {
     match line.vote {
-        Some(VoteFate::Counted) => '+',
-        Some(VoteFate::Paid) => 'o',
-        Some(VoteFate::Lost) => 'X',
+        Some(InclusionOutcome::Counted) => '+',
+        Some(InclusionOutcome::Paid) => 'o',
+        Some(InclusionOutcome::Lost) => 'X',
         None => '.',
     }
 }

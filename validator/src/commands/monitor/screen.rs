@@ -25,14 +25,14 @@ use {
 
 /// Returns whether the validator answers `tandemPair`, the admin method that the screen needs.
 pub fn can_show(ledger: &Path) -> bool {
-    look(ledger).is_ok()
+    poll(ledger).is_ok()
 }
 
 /// Runs the screen until the user quits.
 pub fn show(ledger: &Path) -> Result<(), Failure> {
     let ledger = absolute(ledger).map_err(|error| Failure::usage(format!("--ledger: {error}")))?;
     // Connect before switching screens, so that a connection error stays visible.
-    let report = look(&ledger)?;
+    let report = poll(&ledger)?;
     let mut view = View { ledger, report, looked_at: Instant::now(), notice: Vec::new() };
     let mut terminal = Terminal::take()?;
     let mut size = terminal.size();
@@ -57,7 +57,7 @@ pub fn show(ledger: &Path) -> Result<(), Failure> {
             Some(question) => view.answer(question, key),
             None => view.press(key).map(|action| Confirmation::new(action, Instant::now())),
         };
-        view.look_again();
+        view.refresh();
     }
 }
 
@@ -95,8 +95,8 @@ struct View {
 }
 
 impl View {
-    fn look_again(&mut self) {
-        match look(&self.ledger) {
+    fn refresh(&mut self) {
+        match poll(&self.ledger) {
             Ok(report) => (self.report, self.looked_at) = (report, Instant::now()),
             Err(_) => {
                 let seconds = self.looked_at.elapsed().as_secs();
@@ -191,7 +191,7 @@ impl View {
     }
 }
 
-fn look(ledger: &Path) -> Result<PairReport, Failure> {
+fn poll(ledger: &Path) -> Result<PairReport, Failure> {
     AdminClient::connect_within(ledger, Duration::from_secs(3))?.call("tandemPair", json!([]))
 }
 

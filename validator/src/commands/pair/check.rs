@@ -26,7 +26,7 @@ use {
 /// Prints the findings for this machine and the pair, and fails if a check fails. It changes nothing.
 pub fn check(ledger: &Path, args: &DoctorArgs) -> Result<(), Failure> {
     let mut findings = doctor::examine(ledger, args)?;
-    match look(ledger, &mut findings) {
+    match inspect(ledger, &mut findings) {
         Ok(()) => {}
         Err(failure) => findings.push(Finding::fail(
             "pair",
@@ -38,7 +38,7 @@ pub fn check(ledger: &Path, args: &DoctorArgs) -> Result<(), Failure> {
     finding::report(&findings, args.format.json())
 }
 
-fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
+fn inspect(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
     let mut client = AdminClient::connect(ledger)?;
     let status: NodeStatus = client.call("tandemStatus", json!([]))?;
     let (mut others, mut here) = (BTreeMap::new(), None);
@@ -92,7 +92,7 @@ fn other(machine: &PresenceRecord, age_ms: i64) -> [Finding; 2] {
         Finding::warn(&subject, fact, "it has not caught up: it could not take over now", "wait; see its own log")
     };
     let subject = format!("clock of {}", machine.host);
-    let apart = if age_ms < 0 { -age_ms } else { (age_ms - SAID_EVERY_MS).max(0) };
+    let apart = if age_ms < 0 { -age_ms } else { (age_ms - PRESENCE_INTERVAL_MS).max(0) };
     let clock = if apart <= CLOCK_MS {
         Finding::ok(subject, "agrees with this one's")
     } else {
@@ -165,7 +165,7 @@ fn takeover(client: &mut AdminClient) -> Result<Finding, Failure> {
 
 const SAMPLES: u32 = 6;
 const SAMPLE_EVERY: Duration = Duration::from_millis(400);
-const SAID_EVERY_MS: i64 = 1_000;
+const PRESENCE_INTERVAL_MS: i64 = 1_000;
 /// The apparent clock offset that a busy machine and a slow store can explain.
 const CLOCK_MS: i64 = 500;
 

@@ -8,11 +8,11 @@ use {
     std::{path::Path, process::Command, sync::Arc, time::Duration},
     tandem_admin::{etcd_leader::follow_owner, status::NodeStatus},
     tandem_etcd::{EtcdKv, EtcdOptions},
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_lab::harness::{
         Ports, Signal,
         etcd::{self, Etcd},
-        pki::{Pair, Pki},
+        pki::{CertFiles, Pki},
         until,
     },
     tandem_pair::certs,
@@ -52,7 +52,7 @@ fn the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election(
     let own = (cluster.leader().unwrap() + 1) % 3;
     let mut options = EtcdOptions { leader_follows_owner: true, ..cluster.options() };
     options.endpoints.swap(0, own);
-    let owner = NodeStatus { role: "ACTIVE".into(), ..NodeStatus::starting(&Vault::new(Keypair::new())) };
+    let owner = NodeStatus { role: "ACTIVE".into(), ..NodeStatus::starting(&Keyring::new(Keypair::new())) };
     let owner = Arc::new(ArcSwap::from_pointee(owner));
     follow_owner(&EtcdKv::open(options).unwrap(), &owner).unwrap();
     until("the owner's member leads", LIMIT, &mut [], || {
@@ -82,7 +82,8 @@ fn the_certificate_of_an_etcd_member_cannot_write_keys() {
     certs::make(&CertsInitArgs { dir: dir.clone(), members, machines, days: 1, ca_days: 9, force: false }).unwrap();
     // A renewed certificate must be admitted too.
     certs::certs(&CertsCommand::Renew(CertsRenewArgs { dir: dir.clone(), names: Vec::new(), days: 2 })).unwrap();
-    let files = |name: &str| Pair { cert: dir.join(format!("{name}.pem")), key: dir.join(format!("{name}-key.pem")) };
+    let files =
+        |name: &str| CertFiles { cert: dir.join(format!("{name}.pem")), key: dir.join(format!("{name}-key.pem")) };
     let mut pki = Pki::create(folder.path()).unwrap();
     (pki.ca, pki.server, pki.client) = (files("etcd-ca").cert, files("etcd"), files("primary"));
     let more = flags_of(&["--client-cert-allowed", "--enable-grpc-gateway"]);

@@ -6,11 +6,11 @@ use {
     tandem_types::{Keypair, Signer},
 };
 
-struct Desk {
+struct Fixture {
     folder: tempfile::TempDir,
 }
 
-impl Desk {
+impl Fixture {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         for key in ["identity.json", "vote.json", "voter.json"] {
@@ -66,14 +66,14 @@ const ALL: &str = "--dir @/pair --primary 10.0.0.1 --secondary b.example --third
 
 #[test]
 fn each_machine_gets_what_it_needs_and_no_more() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     fs::write(
-        desk.path("start.sh"),
+        fixture.path("start.sh"),
         "exec agave-validator --identity old.json --ledger /mnt/ledger --log ~/log --entrypoint x:1 --rpc-port 8899 --private-rpc\n",
     )
     .unwrap();
-    init::init(&desk.args(&format!("{ALL} --flags @/start.sh")), None).unwrap();
-    let read = |name: &str| fs::read_to_string(desk.path(&format!("pair/{name}"))).unwrap();
+    init::init(&fixture.args(&format!("{ALL} --flags @/start.sh")), None).unwrap();
+    let read = |name: &str| fs::read_to_string(fixture.path(&format!("pair/{name}"))).unwrap();
     let [primary, secondary] = ["primary", "secondary"].map(|name| read(&format!("{name}/tandem/validator.toml")));
     assert!(primary.contains("https://10.0.0.1:2379,https://b.example:2379,https://10.0.0.3:2379"), "{primary}");
     assert!(secondary.contains("https://b.example:2379,https://10.0.0.1:2379,https://10.0.0.3:2379"), "{secondary}");
@@ -94,21 +94,21 @@ fn each_machine_gets_what_it_needs_and_no_more() {
     for file in ["primary/tandem/validator-key.pem", "secondary/etcd/member-key.pem", "third/etcd/etcd-ca.pem"] {
         assert!(read(file).contains("-----BEGIN"), "{file}");
     }
-    assert!(!desk.path("pair/third/tandem").exists() && !desk.path("pair/primary/etcd/etcd-ca-key.pem").exists());
+    assert!(!fixture.path("pair/third/tandem").exists() && !fixture.path("pair/primary/etcd/etcd-ca-key.pem").exists());
     assert_eq!(read("machines"), "primary root@10.0.0.1\nsecondary root@b.example\nthird root@10.0.0.3\n");
-    let again = init::init(&desk.args(ALL), None).expect_err("it is there");
+    let again = init::init(&fixture.args(ALL), None).expect_err("it is there");
     assert!(again.to_string().contains("pair replace NAME"), "{again}");
 }
 
 #[test]
 fn an_etcd_that_is_there_is_used_as_it_is() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     for file in ["ca.pem", "client.pem", "client-key.pem"] {
-        fs::write(desk.path(file), file).unwrap();
+        fs::write(fixture.path(file), file).unwrap();
     }
     let etcd = "--etcd-endpoint e1:2379,e2:2379 --etcd-cacert-file @/ca.pem --etcd-cert-file @/client.pem --etcd-key-file @/client-key.pem";
-    init::init(&desk.args(&format!("{} {etcd}", ALL.replace("--third 10.0.0.3", ""))), None).unwrap();
-    let pair = desk.path("pair");
+    init::init(&fixture.args(&format!("{} {etcd}", ALL.replace("--third 10.0.0.3", ""))), None).unwrap();
+    let pair = fixture.path("pair");
     assert!(!pair.join("third").exists() && !pair.join("certs").exists() && !pair.join("primary/etcd").exists());
     assert_eq!(fs::read_to_string(pair.join("secondary/tandem/validator-key.pem")).unwrap(), "client-key.pem");
     assert!(!fs::read_to_string(pair.join("primary/tandem/validator.toml")).unwrap().contains("follows-owner"));
@@ -116,7 +116,7 @@ fn an_etcd_that_is_there_is_used_as_it_is() {
 
 #[test]
 fn what_cannot_be_is_refused_before_anything_is_written() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     for (wrong, why) in [
         (ALL.replace("b.example", "10.0.0.1"), "not different machines"),
         (ALL.replace("b.example", "b;reboot"), "neither a host name nor an address"),
@@ -135,18 +135,18 @@ fn what_cannot_be_is_refused_before_anything_is_written() {
         (format!("{ALL} --cluster devnet -n entrypoint.testnet.solana.com:8001"), "two clusters"),
         (format!("{ALL} --metrics-port 8899"), "8899"),
     ] {
-        let refused = desk.init(&wrong, "").expect_err(why);
+        let refused = fixture.init(&wrong, "").expect_err(why);
         assert!(refused.to_string().contains(why), "{refused}");
     }
     // The value spans several lines, and is inside a TOML table.
-    fs::write(desk.path("own.toml"), "[net]\nentrypoint = [\n  \"x:1\",\n]\nrpc-port = 9\n").unwrap();
-    let args = desk.args(&format!("{} --flags @/own.toml", ALL.replace("@/pair", "@/other")));
+    fs::write(fixture.path("own.toml"), "[net]\nentrypoint = [\n  \"x:1\",\n]\nrpc-port = 9\n").unwrap();
+    let args = fixture.args(&format!("{} --flags @/own.toml", ALL.replace("@/pair", "@/other")));
     init::init(&args, None).unwrap();
-    fs::remove_dir_all(desk.path("other")).unwrap();
-    fs::write(desk.path("own.toml"), "rpc-prot = 8899\n").unwrap();
-    let refused = init::init(&desk.args(&format!("{ALL} --flags @/own.toml")), None).expect_err("a typing error");
+    fs::remove_dir_all(fixture.path("other")).unwrap();
+    fs::write(fixture.path("own.toml"), "rpc-prot = 8899\n").unwrap();
+    let refused = init::init(&fixture.args(&format!("{ALL} --flags @/own.toml")), None).expect_err("a typing error");
     assert!(refused.to_string().contains("rpc-port"), "{refused}");
-    let left: Vec<_> = fs::read_dir(desk.folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    let left: Vec<_> = fs::read_dir(fixture.folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(left.len(), 4, "{left:?}");
 }
 
@@ -163,68 +163,68 @@ fn only_a_source_without_the_full_rpc_api_gets_the_minimal_one() {
         ("flags", "FLAGS=--ledger /mnt/l --rpc-port 8899\n", false),
         ("tandem.conf", "ledger = \"/mnt/l\"\nrpc-port = 8899\n", false),
     ] {
-        let desk = Desk::new();
-        fs::write(desk.path(name), text).unwrap();
-        desk.init(&format!("{ALL} --flags @/{name}"), "").expect(text);
-        assert_eq!(desk.flags().map(|flags| flags.minimal_rpc_api), [is_minimal; 2], "{text}");
+        let fixture = Fixture::new();
+        fs::write(fixture.path(name), text).unwrap();
+        fixture.init(&format!("{ALL} --flags @/{name}"), "").expect(text);
+        assert_eq!(fixture.flags().map(|flags| flags.minimal_rpc_api), [is_minimal; 2], "{text}");
     }
 }
 
 #[test]
 fn keys_and_entrypoints_come_from_the_script() {
-    let desk = Desk::new();
-    desk.script(&format!("{KEYS} --authorized-voter voter.json -n a:1 -n b:2 -n c:3 --full-rpc-api --no-xdp"));
-    let report = desk.init(&format!("{HOSTS} --flags @/start.sh"), "").unwrap();
-    assert!(report.contains(&desk.address("identity.json")) && report.contains("dropped --no-xdp"), "{report}");
-    for (name, flags) in ["primary", "secondary"].into_iter().zip(desk.flags()) {
+    let fixture = Fixture::new();
+    fixture.script(&format!("{KEYS} --authorized-voter voter.json -n a:1 -n b:2 -n c:3 --full-rpc-api --no-xdp"));
+    let report = fixture.init(&format!("{HOSTS} --flags @/start.sh"), "").unwrap();
+    assert!(report.contains(&fixture.address("identity.json")) && report.contains("dropped --no-xdp"), "{report}");
+    for (name, flags) in ["primary", "secondary"].into_iter().zip(fixture.flags()) {
         assert_eq!(flags.entrypoint, ["a:1", "b:2", "c:3"]);
-        assert_eq!(flags.vote_account, Some(desk.address("vote.json")));
+        assert_eq!(flags.vote_account, Some(fixture.address("vote.json")));
         let voter = flags.authorized_voter.last().unwrap().strip_prefix("/etc").unwrap().display();
-        assert_eq!(desk.address(&format!("pair/{name}/{voter}")), desk.address("voter.json"));
+        assert_eq!(fixture.address(&format!("pair/{name}/{voter}")), fixture.address("voter.json"));
     }
     assert!(!report.contains("minimal-rpc-api"), "{report}");
 }
 
 #[test]
 fn an_authorized_voter_that_is_not_on_this_machine_is_left_to_do() {
-    let desk = Desk::new();
-    desk.script(&format!("{KEYS} -n a:1 --authorized-voter /nowhere/other.json"));
+    let fixture = Fixture::new();
+    fixture.script(&format!("{KEYS} -n a:1 --authorized-voter /nowhere/other.json"));
     let line = format!("{ALL} --flags @/start.sh");
     for answers in ["", "\n"] {
-        let report = desk.init(&line, answers).unwrap();
+        let report = fixture.init(&line, answers).unwrap();
         let left = report.split_once("Left to do").expect(&report).1;
         assert!(left.contains("/nowhere/other.json") && left.contains("--authorized-voter FILE"), "{left}");
-        validate::on_machine(&desk.path("pair/primary/tandem")).unwrap();
-        fs::remove_dir_all(desk.path("pair")).unwrap();
+        validate::on_machine(&fixture.path("pair/primary/tandem")).unwrap();
+        fs::remove_dir_all(fixture.path("pair")).unwrap();
     }
-    assert!(!desk.init(&line, "@voter.json\n").unwrap().contains("Left to do"));
-    assert_eq!(desk.address("pair/primary/tandem/authorized-voter-keypair-1.json"), desk.address("voter.json"));
+    assert!(!fixture.init(&line, "@voter.json\n").unwrap().contains("Left to do"));
+    assert_eq!(fixture.address("pair/primary/tandem/authorized-voter-keypair-1.json"), fixture.address("voter.json"));
 }
 
 #[test]
 fn a_script_that_cannot_work_is_refused() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     for (flags, why) in [
         ("--geyser-plugin-config geyser.json", "Geyser plugins are not supported"),
         ("--dynamic-port-range 8000-8003", "too small"),
         ("--known-validator nonsense", "nonsense"),
         ("-n entrypoint.devnet.solana.com:8001 --expected-genesis-hash 11111111111111111111111111111111", "devnet"),
     ] {
-        desk.script(&format!("{KEYS} -n a:1 {flags}"));
-        let refused = desk.init(&format!("{HOSTS} --flags @/start.sh"), "").expect_err(why);
-        assert!(refused.to_string().contains(why) && !desk.path("pair").exists(), "{refused}");
+        fixture.script(&format!("{KEYS} -n a:1 {flags}"));
+        let refused = fixture.init(&format!("{HOSTS} --flags @/start.sh"), "").expect_err(why);
+        assert!(refused.to_string().contains(why) && !fixture.path("pair").exists(), "{refused}");
     }
 }
 
 #[test]
 fn each_machine_gets_its_own_addresses() {
-    let desk = Desk::new();
-    desk.script(&format!(
+    let fixture = Fixture::new();
+    fixture.script(&format!(
         "{KEYS} -n a:1 --gossip-host 10.0.0.1 --bind-address 10.0.0.1 --public-tpu-address 10.0.0.1:9000 \
          --public-tvu-address 203.0.113.7:9001 --rpc-port 8899 --rpc-bind-address 192.168.1.5 --no-snapshot-fetch"
     ));
-    let report = desk.init(&format!("{HOSTS} --flags @/start.sh"), "").unwrap();
-    let [primary, secondary] = desk.flags();
+    let report = fixture.init(&format!("{HOSTS} --flags @/start.sh"), "").unwrap();
+    let [primary, secondary] = fixture.flags();
     for (flags, host) in [(&primary, "10.0.0.1"), (&secondary, "10.0.0.2")] {
         assert_eq!((flags.gossip_host.as_deref(), &*flags.bind_address[0]), (Some(host), host));
         assert_eq!(flags.public.public_tpu_address, Some(format!("{host}:9000")));
@@ -238,9 +238,9 @@ fn each_machine_gets_its_own_addresses() {
     }
 
     // The script is of a machine that does not become part of the pair.
-    fs::remove_dir_all(desk.path("pair")).unwrap();
-    desk.init(&format!("{HOSTS} --flags @/start.sh --voted-on 10.0.0.9"), "").unwrap();
-    let [primary, _] = desk.flags();
+    fs::remove_dir_all(fixture.path("pair")).unwrap();
+    fixture.init(&format!("{HOSTS} --flags @/start.sh --voted-on 10.0.0.9"), "").unwrap();
+    let [primary, _] = fixture.flags();
     assert!(primary.public.public_tvu_address.is_none() && !primary.fetch.no_snapshot_fetch);
 }
 
@@ -248,9 +248,9 @@ fn each_machine_gets_its_own_addresses() {
 fn a_public_cluster_is_filled_in_however_it_is_named() {
     let published = Cli::parse_from(["validator", "--cluster", "testnet"]).run.with_cluster_defaults();
     for how in ["--cluster testnet", "-n testnet", "-n entrypoint.testnet.solana.com:8001"] {
-        let desk = Desk::new();
-        desk.init(&format!("{HOSTS} --identity @/identity.json --vote-account @/vote.json {how}"), "").unwrap();
-        for flags in desk.flags() {
+        let fixture = Fixture::new();
+        fixture.init(&format!("{HOSTS} --identity @/identity.json --vote-account @/vote.json {how}"), "").unwrap();
+        for flags in fixture.flags() {
             assert_eq!(flags.entrypoint.len(), if how.contains(':') { 1 } else { 3 }, "{how}");
             assert_eq!(flags.expected_genesis_hash, published.expected_genesis_hash);
             assert_eq!(flags.fetch.known_validator, published.fetch.known_validator);
@@ -261,41 +261,41 @@ fn a_public_cluster_is_filled_in_however_it_is_named() {
 
 #[test]
 fn six_piped_answers_give_a_pair_that_keeps_a_handover() {
-    let desk = Desk::new();
-    let report = desk.init("--dir @/pair", SIX_ANSWERS).unwrap();
+    let fixture = Fixture::new();
+    let report = fixture.init("--dir @/pair", SIX_ANSWERS).unwrap();
     assert!(report.contains("warning: without a known validator"), "{report}");
-    for flags in desk.flags() {
+    for flags in fixture.flags() {
         assert_eq!((flags.failback, flags.on_identity_loss), (Failback::Sticky, OnLoss::Standby));
         assert_eq!(flags.on_restart, Some(OnRestart::Resume));
         assert_eq!((flags.failover, flags.limit_ledger_size), (FailoverMode::Off, Some(200_000_000)));
     }
-    assert!(!desk.path("pair/primary/wait-for-migration").exists());
+    assert!(!fixture.path("pair/primary/wait-for-migration").exists());
 }
 
 #[test]
 fn piped_answers_still_win_over_the_script() {
-    let desk = Desk::new();
-    desk.script("--identity voter.json --vote-account vote.json -n a:1");
-    desk.init("--dir @/pair --flags @/start.sh", SIX_ANSWERS).unwrap();
-    assert_eq!(desk.address("pair/primary/tandem/validator-keypair.json"), desk.address("identity.json"));
-    assert_eq!(desk.flags()[0].entrypoint, ["10.0.0.4:8001"]);
+    let fixture = Fixture::new();
+    fixture.script("--identity voter.json --vote-account vote.json -n a:1");
+    fixture.init("--dir @/pair --flags @/start.sh", SIX_ANSWERS).unwrap();
+    assert_eq!(fixture.address("pair/primary/tandem/validator-keypair.json"), fixture.address("identity.json"));
+    assert_eq!(fixture.flags()[0].entrypoint, ["10.0.0.4:8001"]);
 }
 
 #[test]
 fn a_wrong_answer_is_asked_again() {
-    let desk = Desk::new();
-    let known = desk.address("voter.json");
+    let fixture = Fixture::new();
+    let known = fixture.address("voter.json");
     let answers = format!(
         "10.0.0.256\n\n10.0.0.1\r\n10.0.0.1\n10.0.0.2\n10.0.0.3\n@none.json\n@identity.json\n@identity.json\n@vote.json\n\
          https://a.example\n10.0.0.4:8001\nperhaps\ny\n10.0.0.2\n10.0.0.9\nledger\n/data/ledger\ny\n-v\nubuntu\nx\n{known}"
     );
-    desk.init("--dir @/pair", &answers).unwrap();
-    let read = |name: &str| fs::read_to_string(desk.path(name)).unwrap();
+    fixture.init("--dir @/pair", &answers).unwrap();
+    let read = |name: &str| fs::read_to_string(fixture.path(name)).unwrap();
     assert_eq!(read("pair/machines"), "primary ubuntu@10.0.0.1\nsecondary ubuntu@10.0.0.2\nthird ubuntu@10.0.0.3\n");
-    let identity = desk.address("identity.json");
+    let identity = fixture.address("identity.json");
     assert_eq!(read("pair/old-validator"), format!("ubuntu@10.0.0.9\n{identity}\n/data/ledger\n\n"));
-    assert!(desk.path("pair/primary/wait-for-migration").exists());
-    for flags in desk.flags() {
+    assert!(fixture.path("pair/primary/wait-for-migration").exists());
+    for flags in fixture.flags() {
         assert_eq!((flags.failover, flags.fetch.known_validator), (FailoverMode::Auto, vec![known.clone()]));
     }
 }
@@ -305,10 +305,10 @@ fn disks_and_the_dashboard_come_from_flags_or_from_the_last_questions() {
     let flags = "--ledger /mnt/l --accounts /mnt/a --snapshots /mnt/s --dashboard-port 7800";
     let answers = format!("{SIX_ANSWERS}n\nn\n\n\nl\n/mnt/l\n/mnt/a\n/mnt/s\n80\n7800\n");
     for (line, answers) in [(format!("{ALL} {flags}"), ""), ("--dir @/pair".to_owned(), &answers)] {
-        let desk = Desk::new();
-        desk.init(&line, answers).unwrap();
+        let fixture = Fixture::new();
+        fixture.init(&line, answers).unwrap();
         for name in ["primary", "secondary"] {
-            let toml = fs::read_to_string(desk.path(&format!("pair/{name}/tandem/validator.toml"))).unwrap();
+            let toml = fs::read_to_string(fixture.path(&format!("pair/{name}/tandem/validator.toml"))).unwrap();
             for key in
                 ["ledger = \"/mnt/l\"", "accounts = [\"/mnt/a\"]", "snapshots = \"/mnt/s\"", "dashboard-port = 7800"]
             {
@@ -320,22 +320,22 @@ fn disks_and_the_dashboard_come_from_flags_or_from_the_last_questions() {
 
 #[test]
 fn stake_overrides_are_copied_and_printed_commands_can_be_pasted() {
-    let desk = Desk::new();
-    fs::write(desk.path("overrides.yaml"), "staked_map_id: {}\n").unwrap();
-    desk.script(&format!("{KEYS} -n a:1 --staked-nodes-overrides /home/sol/overrides.yaml"));
-    let args = PairInitArgs { dir: desk.path("my pair"), ..desk.args(&format!("{HOSTS} --flags @/start.sh")) };
+    let fixture = Fixture::new();
+    fs::write(fixture.path("overrides.yaml"), "staked_map_id: {}\n").unwrap();
+    fixture.script(&format!("{KEYS} -n a:1 --staked-nodes-overrides /home/sol/overrides.yaml"));
+    let args = PairInitArgs { dir: fixture.path("my pair"), ..fixture.args(&format!("{HOSTS} --flags @/start.sh")) };
     let report = init::create(&args, None, &mut Asker::piped("")).unwrap();
     assert!(report.contains("/my pair'/install") && !report.contains("pair/install"), "{report}");
-    let read = |name: &str| fs::read_to_string(desk.path(&format!("my pair/secondary/tandem/{name}"))).unwrap();
+    let read = |name: &str| fs::read_to_string(fixture.path(&format!("my pair/secondary/tandem/{name}"))).unwrap();
     assert!(read("validator.toml").contains("/etc/tandem/staked-nodes-overrides-1.yaml"));
     assert_eq!(read("staked-nodes-overrides-1.yaml"), "staked_map_id: {}\n");
 }
 
 #[test]
 fn a_complete_command_line_is_asked_nothing() {
-    let desk = Desk::new();
-    desk.init(ALL, "y\n\n\ny\n").unwrap();
-    assert!(!desk.path("pair/primary/wait-for-migration").exists());
+    let fixture = Fixture::new();
+    fixture.init(ALL, "y\n\n\ny\n").unwrap();
+    assert!(!fixture.path("pair/primary/wait-for-migration").exists());
 }
 
 #[test]
@@ -347,9 +347,9 @@ fn a_leading_tilde_is_the_home_folder() {
 
 #[test]
 fn an_edited_file_is_checked_as_a_start_would_check_it() {
-    let desk = Desk::new();
-    desk.init(ALL, "").unwrap();
-    let folder = desk.path("pair/secondary/tandem");
+    let fixture = Fixture::new();
+    fixture.init(ALL, "").unwrap();
+    let folder = fixture.path("pair/secondary/tandem");
     validate::on_machine(&folder).unwrap();
     let good = fs::read_to_string(folder.join("validator.toml")).unwrap();
     for (line, why) in [

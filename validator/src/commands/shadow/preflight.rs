@@ -1,7 +1,7 @@
 //! The checks before anything is downloaded: that the cluster answers, its feature gates, disk and memory.
 
 use {
-    super::resources::{self, Needs},
+    super::resources::{self, Requirements},
     crate::{
         args::{PublicCluster, ShadowArgs},
         commands::{
@@ -24,7 +24,7 @@ use {
 pub struct Preflight {
     folder: PathBuf,
     rpc: Option<RpcClient>,
-    patience: Duration,
+    timeout: Duration,
     /// The size to assume if no node reports the size of its snapshot.
     assumed_snapshot_bytes: Option<u64>,
     ignore_resources: bool,
@@ -37,7 +37,7 @@ impl Preflight {
         Ok(Self {
             folder: folder.to_owned(),
             rpc: args.rpc_url().map(client).transpose()?,
-            patience: args.stall_timeout.min(GOSSIP_PATIENCE),
+            timeout: args.stall_timeout.min(GOSSIP_TIMEOUT),
             assumed_snapshot_bytes: (args.cluster == Some(PublicCluster::MainnetBeta)).then_some(MAINNET_ARCHIVE_BYTES),
             ignore_resources: args.ignore_resource_checks,
         })
@@ -55,13 +55,13 @@ impl Preflight {
             failure.map_or(Ok(()), Err)
         };
         tracing::info!("looking for the cluster in gossip");
-        let survey = tandem_node::survey_cluster(config, self.patience)?;
+        let survey = tandem_node::survey_cluster(config, self.timeout)?;
         require(self.check_gossip(&survey), Status::TimedOut)?;
         tracing::info!("asking for the cluster's feature gates");
         require(self.check_gates(config, &survey), Status::CannotFollow)?;
 
         let snapshot_bytes = survey.snapshot_bytes.or(self.assumed_snapshot_bytes);
-        let needs = Needs::for_snapshot(snapshot_bytes.unwrap_or(0));
+        let needs = Requirements::for_snapshot(snapshot_bytes.unwrap_or(0));
         for (subject, available, needed) in [
             ("disk", resources::available_disk(&self.folder), needs.disk_bytes),
             ("memory", available_memory(), needs.memory_bytes),
@@ -75,7 +75,7 @@ impl Preflight {
 
     fn check_gossip(&self, survey: &Survey) -> Finding {
         if survey.nodes == 0 {
-            let fact = format!("no node answered within {} s", self.patience.as_secs());
+            let fact = format!("no node answered within {} s", self.timeout.as_secs());
             let remedy = "check --entrypoint, and that the firewall lets UDP reach --dynamic-port-range";
             return Finding::fail("gossip", fact, "there is no cluster to follow", remedy);
         }
@@ -141,7 +141,7 @@ fn judge_gates(gates: &Gates) -> Finding {
 }
 
 const GATES: &str = "feature gates";
-const GOSSIP_PATIENCE: Duration = Duration::from_secs(60);
+const GOSSIP_TIMEOUT: Duration = Duration::from_secs(60);
 const RPC_NODES_MAX: usize = 5;
 /// The size of a full snapshot archive of mainnet-beta according to agave's pull request 12372.
 const MAINNET_ARCHIVE_BYTES: u64 = 109_000_000_000;

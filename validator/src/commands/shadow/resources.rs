@@ -8,12 +8,12 @@ use {
 
 /// An estimate of what following a cluster takes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Needs {
+pub struct Requirements {
     pub disk_bytes: u64,
     pub memory_bytes: u64,
 }
 
-impl Needs {
+impl Requirements {
     /// Scales the estimates for mainnet-beta to the size of a snapshot. There, an archive of 109 GB unpacks to about
     /// 550 GB, and the node is expected to need about 50 GB of memory. One more archive's size is left for the ledger.
     pub fn for_snapshot(archive_bytes: u64) -> Self {
@@ -69,11 +69,11 @@ mod tests {
 
     #[test]
     fn a_small_machine_is_refused_for_a_snapshot_of_mainnet_size() {
-        let needs = Needs::for_snapshot(109_000_000_000);
+        let needs = Requirements::for_snapshot(109_000_000_000);
         assert_eq!(check("memory", Some(32 << 30), needs.memory_bytes, true).verdict, Verdict::Fail);
         assert_eq!(check("memory", Some(120 << 30), needs.memory_bytes, true).verdict, Verdict::Ok);
         assert_eq!(check("disk", Some(500 << 30), needs.disk_bytes, true).verdict, Verdict::Fail);
-        assert_eq!(Needs::for_snapshot(u64::MAX).disk_bytes, u64::MAX);
+        assert_eq!(Requirements::for_snapshot(u64::MAX).disk_bytes, u64::MAX);
     }
 
     #[test]

@@ -147,8 +147,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_with_an_unsupported_gate_is_told_from_other_refusals() {
-        let gate = tandem_bank::BeyondUs::Begins(Vec::new());
-        let failure = tandem_state::refused(&tandem_bank::RestoreError::BeyondUs(gate).into());
+        let gate = tandem_bank::UnsupportedChain::Begins(Vec::new());
+        let failure = tandem_state::refused(&tandem_bank::RestoreError::UnsupportedChain(gate).into());
         assert_eq!(outcome_of(&failure), Outcome::Unsupported);
     }
 }

@@ -24,10 +24,10 @@ use {
     tandem_types::{Keypair, Pubkey, Signer},
 };
 
-type Keyed = (Pubkey, Account);
+type KeyedAccount = (Pubkey, Account);
 
 /// Returns the standard accounts and those of the flags. Of two with one address, the later counts.
-pub fn read(args: &TestValidatorArgs, plan: &DevelopmentGenesis) -> Result<Vec<Keyed>, Failure> {
+pub fn read(args: &TestValidatorArgs, plan: &DevelopmentGenesis) -> Result<Vec<KeyedAccount>, Failure> {
     let mut accounts = standard_accounts(plan, mint(args)?);
     if let Some(url) = &args.url {
         accounts.extend(clone(url, args)?);
@@ -93,12 +93,12 @@ fn mint(args: &TestValidatorArgs) -> Result<Pubkey, Failure> {
     Ok(read_keypair(&keypair).unwrap_or_else(|_| Keypair::new()).pubkey())
 }
 
-fn account_file(file: &Path, address: Option<Pubkey>) -> Result<Keyed, String> {
+fn account_file(file: &Path, address: Option<Pubkey>) -> Result<KeyedAccount, String> {
     let bytes = read_file(file, 2 * ACCOUNT_BYTES_MAX).map_err(|error| error.to_string())?;
     parse_account_file(&bytes, address)
 }
 
-fn clone(url: &str, args: &TestValidatorArgs) -> Result<Vec<Keyed>, Failure> {
+fn clone(url: &str, args: &TestValidatorArgs) -> Result<Vec<KeyedAccount>, Failure> {
     let url = match url {
         "m" | "mainnet-beta" => PublicCluster::MainnetBeta.settings().rpc_url,
         "t" | "testnet" => PublicCluster::Testnet.settings().rpc_url,
@@ -107,7 +107,7 @@ fn clone(url: &str, args: &TestValidatorArgs) -> Result<Vec<Keyed>, Failure> {
         url => url,
     };
     let rpc = RpcClient::at(url).map_err(|cause| Failure::usage(format!("--url {url}: {cause}")))?;
-    let fetch = |address: Pubkey| -> Result<Option<Keyed>, Failure> {
+    let fetch = |address: Pubkey| -> Result<Option<KeyedAccount>, Failure> {
         let failed = |cause: String| Failure::failed(format!("cannot copy {address}: {cause}"));
         let params = json!([address.to_string(), { "encoding": "base64", "commitment": "confirmed" }]);
         let answer: Value = rpc.call("getAccountInfo", params).map_err(|error| failed(error.to_string()))?;

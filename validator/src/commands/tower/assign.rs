@@ -6,8 +6,8 @@ use {
         source::{Chain, Source},
     },
     crate::{
-        args::TowerPlaceArgs,
-        commands::place::{Access, Place, store_failure},
+        args::StoreLocationArgs,
+        commands::place::{Access, StoreLocation, store_failure},
     },
     std::path::Path,
     tandem_env::{exit::Failure, wall_clock},
@@ -15,8 +15,8 @@ use {
 };
 
 /// Records the chain that the flags name, under a claim of its own.
-pub fn assign(ledger: &Path, args: &TowerPlaceArgs, take_from_owner: bool) -> Result<(), Failure> {
-    let mut source = Source::find(ledger, args, Place::new(ledger, args)?)?;
+pub fn assign(ledger: &Path, args: &StoreLocationArgs, take_from_owner: bool) -> Result<(), Failure> {
+    let mut source = Source::find(ledger, args, StoreLocation::new(ledger, args)?)?;
     let Chain::Named(chain) = source.chain else {
         return Err(Failure::usage("no chain is named")
             .remedy("give --hard-fork SLOT --shred-version VERSION, or --hard-fork none"));
@@ -25,7 +25,7 @@ pub fn assign(ledger: &Path, args: &TowerPlaceArgs, take_from_owner: bool) -> Re
     source.chain = Chain::Named(ChainFork { is_repeated: false, ..chain });
     let flags = chain_flags(chain.last, chain.shred_version);
     // Opening a file store for writing would create it.
-    if source.open(Access::Look, None)?.read().map_err(|error| store_failure(&error))?.votes.is_none() {
+    if source.open(Access::Read, None)?.read().map_err(|error| store_failure(&error))?.votes.is_none() {
         return Err(Failure::refused(format!("the store has no vote history that can belong to `{flags}`"))
             .remedy("see its chains with `validator vote-history show`; to put votes into a chain, import them"));
     }

@@ -2,11 +2,11 @@
 
 use {
     super::{Source, named_identity, read_file, read_store, tower_of},
-    crate::{args::TowerDiffArgs, commands::place::Place},
+    crate::{args::TowerDiffArgs, commands::place::StoreLocation},
     serde_json::json,
     std::path::Path,
     tandem_env::exit::Failure,
-    tandem_tower_storage::{Relation, StoredTower, relation},
+    tandem_tower_storage::{StoredTower, TowerRelation, relation},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -23,8 +23,8 @@ pub fn diff(ledger: &Path, args: &TowerDiffArgs) -> Result<(), Failure> {
     }
     for (_, tower) in names.iter().zip(&mut towers).filter(|(name, _)| is_store(name)) {
         let place = match identity {
-            Some(identity) => Place::of(ledger, &args.place, identity)?,
-            None => Place::new(ledger, &args.place)?,
+            Some(identity) => StoreLocation::of(ledger, &args.place, identity)?,
+            None => StoreLocation::new(ledger, &args.place)?,
         };
         let source = Source::find(ledger, &args.place, place)?;
         *tower = Some(tower_of(&source.place, read_store(&source)?)?);
@@ -49,13 +49,15 @@ fn judge(
     let relation = relation(first.tower(), second.tower());
     let (word, verdict) = match &relation {
         // The same slots may still have been voted for with other hashes.
-        Relation::Same if first.last_vote().map(|vote| vote.hash) != second.last_vote().map(|vote| vote.hash) => {
+        TowerRelation::Same if first.last_vote().map(|vote| vote.hash) != second.last_vote().map(|vote| vote.hash) => {
             ("contradiction", "the last votes are for one slot and two different blocks".to_owned())
         }
-        Relation::Same => ("same", "the same votes".to_owned()),
-        Relation::Newer => ("newer", format!("{} can have grown out of {}", names[1], names[0])),
-        Relation::Older => ("older", format!("{} can have grown out of {}", names[0], names[1])),
-        Relation::Contradiction(why) => ("contradiction", format!("neither tower can follow from the other: {why}")),
+        TowerRelation::Same => ("same", "the same votes".to_owned()),
+        TowerRelation::Newer => ("newer", format!("{} can have grown out of {}", names[1], names[0])),
+        TowerRelation::Older => ("older", format!("{} can have grown out of {}", names[0], names[1])),
+        TowerRelation::Contradiction(why) => {
+            ("contradiction", format!("neither tower can follow from the other: {why}"))
+        }
     };
     let mut slots: Vec<Slot> =
         [first, second].iter().flat_map(|tower| &tower.tower().votes).map(|vote| vote.0).collect();

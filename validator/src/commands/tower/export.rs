@@ -5,7 +5,7 @@ use {
     crate::{
         args::{TowerExportArgs, TowerFormat, TowerStorageKind},
         commands::{
-            place::{Access, Place, address, store_failure},
+            place::{Access, StoreLocation, address, store_failure},
             read_keypair,
         },
     },
@@ -16,7 +16,7 @@ use {
         write_durably,
     },
     tandem_identity::signed_history,
-    tandem_tower_storage::{Comparison, PromiseStore, StoreSnapshot, VoteFile},
+    tandem_tower_storage::{Comparison, StoreSnapshot, VoteFile, VoteStore},
     tandem_types::{Keypair, Pubkey, Slot},
     tandem_wire::tower_file,
 };
@@ -31,13 +31,13 @@ struct Export {
 
 /// Runs `validator vote-history export`.
 pub fn export(ledger: &Path, args: &TowerExportArgs) -> Result<(), Failure> {
-    let source = Source::find(ledger, &args.place, Place::new(ledger, &args.place)?)?;
+    let source = Source::find(ledger, &args.place, StoreLocation::new(ledger, &args.place)?)?;
     let vote_account = args.vote_account.as_deref().map(|text| address("--vote-account", text)).transpose()?;
-    let mut store = source.open(Access::Look, vote_account)?;
+    let mut store = source.open(Access::Read, vote_account)?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     source.check_export(&mut store, &snapshot)?;
     let keypair = if snapshot.votes.is_some() { Some(signing_key(args)?) } else { None };
-    let encode = |store: &mut PromiseStore, snapshot: &StoreSnapshot| {
+    let encode = |store: &mut VoteStore, snapshot: &StoreSnapshot| {
         let file = store.vote_file(snapshot).map_err(|error| store_failure(&error))?;
         encode(file, snapshot, &source.place, (args.format, vote_account), keypair.as_ref())
     };
@@ -85,7 +85,7 @@ fn signing_key(args: &TowerExportArgs) -> Result<Keypair, Failure> {
 fn encode(
     file: Option<VoteFile>,
     snapshot: &StoreSnapshot,
-    place: &Place,
+    place: &StoreLocation,
     (format, vote_account): (TowerFormat, Option<Pubkey>),
     keypair: Option<&Keypair>,
 ) -> Result<Export, Failure> {
@@ -111,7 +111,7 @@ fn encode(
 
 /// Returns whether `path` is the file that the validator keeps in its ledger folder, and has no vote that the store
 /// lacks. A newer file from agave must not be lost.
-fn is_replaceable(path: &Path, own: &Path, store: &mut PromiseStore, snapshot: &StoreSnapshot) -> bool {
+fn is_replaceable(path: &Path, own: &Path, store: &mut VoteStore, snapshot: &StoreSnapshot) -> bool {
     let identity = Some(store.identity());
     let is_own =
         path.extension().is_some_and(|end| end == "bin") && path.canonicalize().ok() == own.canonicalize().ok();
@@ -144,7 +144,7 @@ mod tests {
             owner_revision: 0,
             tower: None,
             signed_by,
-            speaker: None,
+            predecessor: None,
             window: None,
             votes: None,
             has_earlier_chain: false,

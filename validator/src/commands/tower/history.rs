@@ -4,7 +4,7 @@ use {
     super::{Chain, Source, slot_or_none},
     crate::{
         args::TowerImportArgs,
-        commands::place::{Access, Place, address, store_failure},
+        commands::place::{Access, StoreLocation, address, store_failure},
     },
     serde_json::json,
     std::{
@@ -14,7 +14,7 @@ use {
     tandem_admin::status::ImportReport,
     tandem_bls::{HistoryError, VoteHistory, history_file_name},
     tandem_env::exit::Failure,
-    tandem_tower_storage::{Comparison, PromiseStore, StoreSnapshot, VoteFile, chain_flags},
+    tandem_tower_storage::{Comparison, StoreSnapshot, VoteFile, VoteStore, chain_flags},
     tandem_types::Pubkey,
 };
 
@@ -49,7 +49,7 @@ fn read_bytes(path: &Path, identity: Option<Pubkey>) -> Option<Vec<u8>> {
 /// Merges the votes into the store.
 pub fn import(ledger: &Path, args: &TowerImportArgs, history: &VoteHistory) -> Result<(), Failure> {
     let identity = history.node;
-    let source = Source::find_for_import(ledger, &args.place, Place::of(ledger, &args.place, identity)?)?;
+    let source = Source::find_for_import(ledger, &args.place, StoreLocation::of(ledger, &args.place, identity)?)?;
     let newest = history.newest();
     let ImportReport { is_written, term } = if source.is_in_use && !matches!(source.chain, Chain::Named(_)) {
         super::import::through_validator(ledger, &read_bytes(&args.file, Some(identity)).unwrap_or_default(), None)?
@@ -123,7 +123,7 @@ pub(super) fn contradiction(file: &Path, why: &str) -> Failure {
 }
 
 /// Claims the identity, merges the history and releases the identity. Returns the claim's term.
-pub(super) fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, history: &VoteHistory) -> Result<u64, Failure> {
+pub(super) fn write(store: &mut VoteStore, snapshot: &StoreSnapshot, history: &VoteHistory) -> Result<u64, Failure> {
     let reason = format!("import of a vote history whose last vote is {}", slot_or_none(history.newest()));
     let claim = super::import::claim(store, snapshot, history.newest().unwrap_or(0), reason)?;
     let imported = store.merge(&VoteFile::History(history.clone()), 0);

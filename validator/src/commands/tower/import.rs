@@ -4,7 +4,7 @@ use {
     super::{FileTower, Source, history, named_identity, read_file, slot_or_none},
     crate::{
         args::TowerImportArgs,
-        commands::place::{Access, Place, store_failure},
+        commands::place::{Access, StoreLocation, store_failure},
     },
     serde_json::json,
     std::path::Path,
@@ -15,8 +15,8 @@ use {
     },
     tandem_genesis::Genesis,
     tandem_tower_storage::{
-        Claim, ClaimError, ClaimRequest, IMPORT_HOST, PromiseStore, Record, RecordError, Relation, StoreSnapshot,
-        StoredTower, relation,
+        Claim, ClaimError, ClaimRequest, IMPORT_HOST, Record, RecordError, StoreSnapshot, StoredTower, TowerRelation,
+        VoteStore, relation,
     },
     tandem_types::{Slot, Term},
 };
@@ -28,7 +28,7 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
         return history::import(ledger, args, &history);
     }
     let file = read_file(&args.file, identity)?;
-    let place = Place::of(ledger, &args.place, file.identity)?;
+    let place = StoreLocation::of(ledger, &args.place, file.identity)?;
     let Source { place, is_in_use, .. } = Source::find_for_import(ledger, &args.place, place)?;
     if let Some(other) = file.genesis_hash.filter(|found| *found != place.genesis_hash) {
         return Err(Failure::refused(format!(
@@ -38,8 +38,8 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
         ))
         .remedy("name the ledger folder or the --genesis-hash of the cluster that the tower voted on"));
     }
-    believable(&file, args)?;
-    let mut store = place.open(if is_in_use { Access::Look } else { Access::Write }, file.vote_account)?;
+    check_watermark(&file, args)?;
+    let mut store = place.open(if is_in_use { Access::Read } else { Access::Write }, file.vote_account)?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     takes_towers(ledger, &place, &snapshot, args)?;
     let is_there = is_there(snapshot.tower.as_ref(), &file, args)?;
@@ -78,7 +78,12 @@ pub(super) fn through_validator(ledger: &Path, bytes: &[u8], watermark: Option<S
 const SENT_BYTES_MAX: usize = 32_000;
 
 /// Refuses a tower under Alpenglow, where it restricts no vote and would falsely suggest Tower BFT votes.
-fn takes_towers(ledger: &Path, place: &Place, snapshot: &StoreSnapshot, args: &TowerImportArgs) -> Result<(), Failure> {
+fn takes_towers(
+    ledger: &Path,
+    place: &StoreLocation,
+    snapshot: &StoreSnapshot,
+    args: &TowerImportArgs,
+) -> Result<(), Failure> {
     let genesis = Genesis::load(ledger).ok().filter(|genesis| genesis.hash == place.genesis_hash);
     let why = if matches!(snapshot.record(), Some(Record::Votes(_))) {
         "its votes in this store are Alpenglow votes"
@@ -93,7 +98,7 @@ fn takes_towers(ledger: &Path, place: &Place, snapshot: &StoreSnapshot, args: &T
 
 /// Refuses a watermark far beyond the last vote. It is unsigned and can never be lowered, so a wrong one would stop the
 /// identity's block production until that slot.
-fn believable(file: &FileTower, args: &TowerImportArgs) -> Result<(), Failure> {
+fn check_watermark(file: &FileTower, args: &TowerImportArgs) -> Result<(), Failure> {
     let newest = file.tower.last_slot().unwrap_or(0);
     let limit = newest.saturating_add(WATERMARK_AHEAD_MAX);
     let Some(watermark) = file.watermark.filter(|watermark| *watermark > limit) else { return Ok(()) };
@@ -114,15 +119,15 @@ fn is_there(stored: Option<&StoredTower>, file: &FileTower, args: &TowerImportAr
     let name = args.file.display();
     let (of_store, of_file) = (stored.last_slot(), file.tower.last_slot());
     match relation(stored.tower(), file.tower.tower()) {
-        Relation::Newer => Ok(false),
-        Relation::Same => Ok(true),
-        Relation::Older => Err(Failure::refused(format!(
+        TowerRelation::Newer => Ok(false),
+        TowerRelation::Same => Ok(true),
+        TowerRelation::Older => Err(Failure::refused(format!(
             "the last vote of {name} is {}, that of the store's tower {}",
             slot_or_none(of_file),
             slot_or_none(of_store)
         ))
         .remedy("keep the stored tower: an older one could violate its lockouts")),
-        Relation::Contradiction(why) => Err(Failure::refused(format!(
+        TowerRelation::Contradiction(why) => Err(Failure::refused(format!(
             "{name} and the store's tower cannot come from one voter: {why}"
         ))
         .remedy(
@@ -143,7 +148,7 @@ pub(super) fn may_claim(snapshot: &StoreSnapshot, take_from_owner: bool) -> Resu
 }
 
 pub(super) fn claim(
-    store: &mut PromiseStore,
+    store: &mut VoteStore,
     snapshot: &StoreSnapshot,
     slot: Slot,
     reason: String,
@@ -152,15 +157,15 @@ pub(super) fn claim(
     store.claim(request).map_err(claim_failure)
 }
 
-fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, file: &FileTower) -> Result<Term, Failure> {
+fn write(store: &mut VoteStore, snapshot: &StoreSnapshot, file: &FileTower) -> Result<Term, Failure> {
     let last_vote = file.tower.last_slot();
     let reason = format!("import of a tower whose last vote is {}", slot_or_none(last_vote));
     let claim = claim(store, snapshot, last_vote.unwrap_or(0), reason)?;
     // Compare again with the claim's tower, because a validator may have voted since the first read.
     let found = claim.tower.as_ref().map(|stored| relation(stored.tower(), file.tower.tower()));
     let imported = match found {
-        None | Some(Relation::Newer) => store.import(file.tower.clone()),
-        Some(Relation::Same | Relation::Older | Relation::Contradiction(_)) => Ok(false),
+        None | Some(TowerRelation::Newer) => store.import(file.tower.clone()),
+        Some(TowerRelation::Same | TowerRelation::Older | TowerRelation::Contradiction(_)) => Ok(false),
     };
     // The file's leader slots count as used here too: the watermark is raised as if each had been led.
     let known = claim.window.map_or(0, |window| window.watermark);

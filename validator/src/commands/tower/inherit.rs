@@ -5,7 +5,7 @@
 
 use {
     super::{Chain, Source, history, slot_or_none, source::last_stores},
-    crate::commands::place::{Access, Place, store_failure},
+    crate::commands::place::{Access, StoreLocation, store_failure},
     std::{
         fs::{File, TryLockError},
         path::Path,
@@ -13,7 +13,7 @@ use {
     tandem_bls::{VoteHistory, history_file_name},
     tandem_env::exit::Failure,
     tandem_node::config::{Config, TowerStorage},
-    tandem_tower_storage::{ChainFork, Comparison, PromiseStore},
+    tandem_tower_storage::{ChainFork, Comparison, VoteStore},
     tandem_types::{Pubkey, Signer},
     tandem_wire::tower_file,
     tracing::info,
@@ -34,19 +34,19 @@ pub fn inherit_vote_history(config: &Config) -> Result<(), Failure> {
 
 fn check(config: &Config, account: Pubkey, file: &Path) -> Result<(), Failure> {
     // The node fetches a missing genesis, and refuses a file store where etcd was used before.
-    let Ok(place) = Place::of_start(config) else { return Ok(()) };
+    let Ok(place) = StoreLocation::of_start(config) else { return Ok(()) };
     let is_file_store = matches!(config.tower_storage, TowerStorage::File { .. });
     if is_file_store && !config.leave_etcd && last_stores(&config.ledger)?.is_shared(&place.identity) {
         return Ok(());
     }
     let merges_now = !is_file_store || config.leave_etcd;
-    let access = if merges_now { Access::Write } else { Access::Look };
-    let read = |store: &mut PromiseStore| {
+    let access = if merges_now { Access::Write } else { Access::Read };
+    let read = |store: &mut VoteStore| {
         let snapshot = store.read().map_err(|error| store_failure(&error))?;
         store.inspect_history().map(|recorded| (snapshot, recorded)).map_err(|error| store_failure(&error))
     };
     let mut source = Source { place, chain: Chain::Unknown, is_in_use: false };
-    let mut store = source.open(Access::Look, Some(account))?;
+    let mut store = source.open(Access::Read, Some(account))?;
     let (_, last_used) = read(&mut store)?;
     let history = match history::read(file, Some(source.place.identity)) {
         Ok(Some(history)) => history,

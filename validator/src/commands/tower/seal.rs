@@ -3,13 +3,13 @@
 use {
     super::{Source, import::claim_failure},
     crate::{
-        args::{OutputFormat, TowerPlaceArgs},
-        commands::place::{Access, Place, store_failure},
+        args::{OutputFormat, StoreLocationArgs},
+        commands::place::{Access, StoreLocation, store_failure},
     },
     serde_json::json,
     std::path::Path,
     tandem_env::{exit::Failure, wall_clock},
-    tandem_tower_storage::{PromiseStore, StoreSnapshot},
+    tandem_tower_storage::{StoreSnapshot, VoteStore},
     tandem_types::Pubkey,
 };
 
@@ -18,7 +18,7 @@ pub fn seal(
     source: &Source,
     vote_account: Option<Pubkey>,
     take_from_owner: bool,
-) -> Result<(PromiseStore, StoreSnapshot), Failure> {
+) -> Result<(VoteStore, StoreSnapshot), Failure> {
     let (mut store, snapshot) = open(source, vote_account)?;
     if snapshot.is_sealed {
         return Ok((store, snapshot));
@@ -37,8 +37,8 @@ pub fn seal(
 }
 
 /// Runs `validator vote-history unseal`.
-pub fn unseal(ledger: &Path, args: &TowerPlaceArgs, format: OutputFormat) -> Result<(), Failure> {
-    let source = Source::find(ledger, args, Place::new(ledger, args)?)?;
+pub fn unseal(ledger: &Path, args: &StoreLocationArgs, format: OutputFormat) -> Result<(), Failure> {
+    let source = Source::find(ledger, args, StoreLocation::new(ledger, args)?)?;
     let identity = source.place.identity;
     // Opening a file store for writing would create it.
     let mut was_sealed = super::read_store(&source)?.is_sealed;
@@ -63,7 +63,7 @@ pub fn unseal(ledger: &Path, args: &TowerPlaceArgs, format: OutputFormat) -> Res
     Ok(())
 }
 
-fn open(source: &Source, vote_account: Option<Pubkey>) -> Result<(PromiseStore, StoreSnapshot), Failure> {
+fn open(source: &Source, vote_account: Option<Pubkey>) -> Result<(VoteStore, StoreSnapshot), Failure> {
     if source.is_in_use {
         return Err(Failure::refused("the validator in this ledger folder has its file store open")
             .remedy("stop it, and repeat this command"));

@@ -4,7 +4,7 @@ use {
     super::{Source, slot_or_none},
     crate::{
         args::TowerShowArgs,
-        commands::place::{Access, Place, store_failure},
+        commands::place::{Access, StoreLocation, store_failure},
     },
     serde_json::{Value, json},
     std::path::Path,
@@ -15,8 +15,8 @@ use {
 
 /// Prints the identity's owner, votes and watermark from the vote store.
 pub fn show(ledger: &Path, args: &TowerShowArgs) -> Result<(), Failure> {
-    let source = Source::find(ledger, &args.place, Place::new(ledger, &args.place)?)?;
-    let mut store = source.open(Access::Look, None)?;
+    let source = Source::find(ledger, &args.place, StoreLocation::new(ledger, &args.place)?)?;
+    let mut store = source.open(Access::Read, None)?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     let chains = store.chains().map_err(|error| store_failure(&error))?;
     let mut value = describe(&source.place, &snapshot);
@@ -53,7 +53,7 @@ fn print_chains(chains: &[StoredChain]) {
     }
 }
 
-fn describe(place: &Place, snapshot: &StoreSnapshot) -> Value {
+fn describe(place: &StoreLocation, snapshot: &StoreSnapshot) -> Value {
     let now_ms = wall_clock().0;
     let age_s = |ms: u64| now_ms.saturating_sub(ms) / 1_000;
     let owner = snapshot.owner.as_ref().map(|owner| {
@@ -91,7 +91,7 @@ fn describe(place: &Place, snapshot: &StoreSnapshot) -> Value {
         "tower": tower,
         "ballots": votes,
         "towerSignedBy": snapshot.signed_by.map(|signer| signer.to_string()),
-        "voteAccountSpeaksThrough": snapshot.speaker.map(|speaker| speaker.to_string()),
+        "voteAccountSpeaksThrough": snapshot.predecessor.map(|predecessor| predecessor.to_string()),
         "watermark": snapshot.window.map(|window| window.watermark),
         "intent": snapshot.intent.as_ref().map(|intent| json!({ "from": intent.from, "to": intent.to })),
         "revision": snapshot.revision,
@@ -142,10 +142,7 @@ fn print(value: &Value) {
         );
     }
     if !value["voteAccountSpeaksThrough"].is_null() {
-        println!(
-            "Moved:      the vote account belongs to identity {} now",
-            text(&value["voteAccountSpeaksThrough"])
-        );
+        println!("Moved:      the vote account belongs to identity {} now", text(&value["voteAccountSpeaksThrough"]));
     }
     let tower = &value["tower"];
     let votes = &value["ballots"];

@@ -3,19 +3,19 @@
 use {
     super::slot_or_none,
     crate::{
-        args::{TowerPlaceArgs, TowerStorageKind},
-        commands::place::{Access, Place, store_failure},
+        args::{StoreLocationArgs, TowerStorageKind},
+        commands::place::{Access, StoreLocation, store_failure},
     },
     std::path::Path,
     tandem_bls::VoteHistory,
     tandem_env::exit::Failure,
-    tandem_tower_storage::{ChainFork, LastRun, LastStores, PromiseStore, StoreSnapshot, StoredChain, chain_flags},
+    tandem_tower_storage::{ChainFork, LastRun, LastStores, StoreSnapshot, StoredChain, VoteStore, chain_flags},
     tandem_types::Pubkey,
 };
 
 /// An identity's vote history in one store and one chain.
 pub struct Source {
-    pub place: Place,
+    pub place: StoreLocation,
     pub chain: Chain,
     /// The validator that runs in the ledger folder holds the lock of this file store.
     pub is_in_use: bool,
@@ -35,12 +35,12 @@ pub enum Chain {
 
 impl Source {
     /// Resolves the store and the chain without creating or changing anything.
-    pub fn find(ledger: &Path, args: &TowerPlaceArgs, place: Place) -> Result<Self, Failure> {
+    pub fn find(ledger: &Path, args: &StoreLocationArgs, place: StoreLocation) -> Result<Self, Failure> {
         Self::resolve(ledger, args, place, Err)
     }
 
     /// Works like [`Self::find`], but only warns if the validator uses another store: an import prepares a move.
-    pub fn find_for_import(ledger: &Path, args: &TowerPlaceArgs, place: Place) -> Result<Self, Failure> {
+    pub fn find_for_import(ledger: &Path, args: &StoreLocationArgs, place: StoreLocation) -> Result<Self, Failure> {
         Self::resolve(ledger, args, place, |other: Failure| {
             let folder = ledger.join(DEFAULT_STORE);
             eprintln!(
@@ -54,8 +54,8 @@ impl Source {
 
     fn resolve(
         ledger: &Path,
-        args: &TowerPlaceArgs,
-        place: Place,
+        args: &StoreLocationArgs,
+        place: StoreLocation,
         on_other_store: impl FnOnce(Failure) -> Result<(), Failure>,
     ) -> Result<Self, Failure> {
         let named = args.chain.named().map_err(Failure::usage)?;
@@ -83,7 +83,7 @@ impl Source {
     }
 
     /// Opens the store in the chain, if that is certain, and otherwise in the one where the identity was last used.
-    pub fn open(&self, access: Access, vote_account: Option<Pubkey>) -> Result<PromiseStore, Failure> {
+    pub fn open(&self, access: Access, vote_account: Option<Pubkey>) -> Result<VoteStore, Failure> {
         let store = self.place.open(access, vote_account)?;
         Ok(match self.chain {
             Chain::Named(chain) => store.in_named_chain(chain),
@@ -93,14 +93,14 @@ impl Source {
     }
 
     /// Refuses an export that might give the votes of another chain than the one the identity votes in.
-    pub fn check_export(&self, store: &mut PromiseStore, snapshot: &StoreSnapshot) -> Result<(), Failure> {
+    pub fn check_export(&self, store: &mut VoteStore, snapshot: &StoreSnapshot) -> Result<(), Failure> {
         let chains = store.chains().map_err(|error| store_failure(&error))?;
         let is_owned = snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
         export_doubt(self.chain, &chains, is_owned).map_or(Ok(()), |cause| Err(name_the_chain(cause, &chains)))
     }
 
     /// Refuses an import whose chain is in doubt, or whose file is from before that chain began.
-    pub fn check_import(&self, store: &mut PromiseStore, history: &VoteHistory) -> Result<(), Failure> {
+    pub fn check_import(&self, store: &mut VoteStore, history: &VoteHistory) -> Result<(), Failure> {
         let chains = store.chains().map_err(|error| store_failure(&error))?;
         import_doubt(self.chain, &chains, history).map_or(Ok(()), |cause| Err(name_the_chain(&cause, &chains)))
     }
@@ -117,7 +117,7 @@ pub fn last_stores(ledger: &Path) -> Result<LastStores, Failure> {
 /// Refuses the default file store if the validator uses another store. `--tower DIR` is a deliberate choice.
 fn check_file_store(
     ledger: &Path,
-    args: &TowerPlaceArgs,
+    args: &StoreLocationArgs,
     (identity, uses_etcd): (&Pubkey, bool),
     last_run: Option<&LastRun>,
 ) -> Result<(), Failure> {
@@ -180,8 +180,8 @@ fn import_doubt(chain: Chain, chains: &[StoredChain], history: &VoteHistory) -> 
         Chain::Named(own) | Chain::Running(own) | Chain::Remembered(own) => own.last?,
     };
     // Agave starts with root 0 when it takes an identity over without a file, so only the operator can tell.
-    let is_vouched_for = matches!(chain, Chain::Named(_)) && history.newest() > Some(fork);
-    (history.root < fork && !is_vouched_for).then(|| {
+    let is_confirmed = matches!(chain, Chain::Named(_)) && history.newest() > Some(fork);
+    (history.root < fork && !is_confirmed).then(|| {
         format!(
             "the file has root {} and last vote {}, so it seems to be from before the hard fork at slot {fork}",
             history.root,

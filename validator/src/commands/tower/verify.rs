@@ -6,8 +6,8 @@ use {
         args::TowerVerifyArgs,
         commands::{
             finding::{self, Finding},
-            on_chain::{self, OnChain, VoteAccounts},
-            place::{Access, Place, address},
+            on_chain::{self, VoteAccountInfo, VoteAccounts},
+            place::{Access, StoreLocation, address},
         },
     },
     std::path::Path,
@@ -51,9 +51,9 @@ fn stored(
     args: &TowerVerifyArgs,
     findings: &mut Vec<Finding>,
 ) -> Result<Option<(Pubkey, Option<Slot>)>, Failure> {
-    let source = Source::find(ledger, &args.place, Place::new(ledger, &args.place)?)?;
+    let source = Source::find(ledger, &args.place, StoreLocation::new(ledger, &args.place)?)?;
     let place = &source.place;
-    let mut store = source.open(Access::Look, None)?;
+    let mut store = source.open(Access::Read, None)?;
     match store.read() {
         Ok(snapshot) => {
             if let Some(record) = snapshot.record() {
@@ -106,7 +106,7 @@ fn against_the_chain(
 }
 
 /// Checks that the record has the last on-chain vote. If not, it was lost, rolled back, or is not the one in use.
-pub fn freshness(state: &OnChain, recorded: Option<Slot>) -> Finding {
+pub fn freshness(state: &VoteAccountInfo, recorded: Option<Slot>) -> Finding {
     let (chain, ours) = (slot_or_none(state.last_vote), slot_or_none(recorded));
     let fact = format!("vote account {} last voted in slot {chain} on chain, {ours} on record", state.vote_account);
     if state.last_vote > recorded {

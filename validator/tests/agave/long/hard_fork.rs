@@ -39,7 +39,7 @@ fn a_mixed_cluster_finalizes_again_within_a_minute_of_a_restart() -> Result<(), 
         assert!(began.elapsed() < Duration::from_secs(60));
         for (node, before) in OURS.into_iter().zip(released) {
             let records = read_log(&cluster.node(node).release_log).unwrap();
-            let votes = records[before..].iter().filter(|record| record.kind == RecordKind::Ballot);
+            let votes = records[before..].iter().filter(|record| record.kind == RecordKind::AlpenglowVote);
             // A vote ends with the shred version that it was signed for.
             let versions = votes.map(|vote| u64::from(u16::from_le_bytes(*vote.bytes.last_chunk().unwrap())));
             assert_eq!(BTreeSet::from_iter(versions), BTreeSet::from([shred_version]), "{node}");

@@ -6,7 +6,7 @@ use {
     crate::{AGAVE, spec},
     serde_json::{Value, json},
     std::{collections::BTreeSet, fs, path::Path, process::Command},
-    tandem_admin::status::StandingReport,
+    tandem_admin::status::AdmissionReport,
     tandem_env::exit::Failure,
     tandem_lab::harness::{Cluster, NodeSpec, Process, Stake, http_get},
     tandem_types::Pubkey,
@@ -49,7 +49,7 @@ fn both_machines_warn_before_their_votes_stop_counting() -> Result<(), Failure> 
     cli(&cluster, "vote-authorize-voter-checked second-vote.json second-identity.json same-key-identity.json");
 
     // All machines are watched at once and their first warning is kept, because an epoch is over in half a minute.
-    let mut warnings: Vec<Option<StandingReport>> = vec![None; 2 * PAIRS.len()];
+    let mut warnings: Vec<Option<AdmissionReport>> = vec![None; 2 * PAIRS.len()];
     cluster.until("every machine says why its votes will not count", |cluster| {
         for (((_, reason, _), machine), warning) in machines().zip(&mut warnings).filter(|(_, it)| it.is_none()) {
             let standing = cluster.status(machine.as_str())?.standing;

@@ -36,7 +36,7 @@ fn import_and_export_move_an_identity_within_a_leader_window() -> Result<(), Fai
     let spec = spec.node(NodeSpec::standby(AGAVE, STAKED).agave()).node(NodeSpec::standby(TANDEM, STAKED).etcd());
     let mut cluster = spec.node(NodeSpec::standby(IN_PLACE, STAKED).flags("--require-tower").starts_later()).start()?;
     let file = cluster.node(AGAVE).ledger.join(format!("vote_history-{}.bin", cluster.pair_identity));
-    let _keeper = keep_copies(file, cluster.evidence_folder(STAKED));
+    let _copy_guard = keep_copies(file, cluster.evidence_folder(STAKED));
     cluster.text(AGAVE, "set-identity @staked-identity.json")?;
     cluster.wait_for_counted_vote(AGAVE, Slots(400))?;
 

@@ -48,7 +48,7 @@ fn the_identity_votes_on_with_agave_after_a_gate_that_tandem_lacks() -> Result<(
     cluster
         .text("primary", &format!("vote-history export --seal {store} --identity @validator-keypair.json {SPARE}/"))?;
     let file = cluster.node(SPARE).ledger.join(history_file_name(&cluster.pair_identity));
-    let _keeper = keep_copies(file, cluster.evidence_folder(PAIR));
+    let _copy_guard = keep_copies(file, cluster.evidence_folder(PAIR));
     let identity = cluster.key_path("validator-keypair").display().to_string();
     cluster.node_mut(SPARE).changes.insert("--identity", Some(identity));
     cluster.join(SPARE)?;

@@ -4,28 +4,28 @@
 use {
     super::{
         rows::Edit,
-        sets::{LAST_IN_SLOT, Position, Set, cut},
+        sets::{LAST_IN_SLOT, Position, RawFecSet, cut},
     },
     solana_instruction::{AccountMeta, Instruction},
     solana_transaction::Transaction,
     std::sync::Arc,
     tandem_bank::{Bank, BlockExecution, Verify},
     tandem_bls::{AggregateSignature, BlsSecretKey, Vote, bitmap},
-    tandem_entry::{Aggregate, Entry, Finalized, Footer, SlotVotes},
+    tandem_entry::{Aggregate, Entry, FinalCertificate, Footer, RewardCertificate},
     tandem_env::wall_clock,
     tandem_lab::peer::{
         blocks::{Builder, SOL, encode, header, transfer},
-        chain::Replayed,
+        chain::ReplayedBlock,
         serve::ServedBlock,
     },
-    tandem_shred::marked_block_id,
+    tandem_shred::alpenglow_block_id,
     tandem_types::{Block, Hash, Keypair, Pubkey, Signer, VersionedTransaction},
 };
 
 /// The content of a block. It begins with one transfer, and its footer has the newest finalization certificate.
 pub struct Draft<'a> {
     pub builder: Builder<'a>,
-    pub parent: &'a Replayed,
+    pub parent: &'a ReplayedBlock,
     pub bank: Arc<Bank>,
     pub footer: Footer,
     /// The entries before the footer and those after it. An entry whose hash is zero gets the right one.
@@ -36,8 +36,8 @@ pub struct Draft<'a> {
     execution: BlockExecution,
 }
 
-pub struct Written {
-    pub replayed: Replayed,
+pub struct BuiltBlock {
+    pub replayed: ReplayedBlock,
     /// The shreds to send, by FEC set.
     pub sent: Vec<Vec<Vec<u8>>>,
     pub served: ServedBlock,
@@ -46,7 +46,7 @@ pub struct Written {
 impl<'a> Draft<'a> {
     pub fn new(
         builder: Builder<'a>,
-        parent: &'a Replayed,
+        parent: &'a ReplayedBlock,
         finalized: Option<Block>,
         signers: &'a [(usize, BlsSecretKey); 2],
     ) -> Self {
@@ -56,7 +56,7 @@ impl<'a> Draft<'a> {
         let footer = Footer { time_ns: bank.nearest_time(wall_clock().0 * 1_000_000), ..Footer::default() };
         let mut draft =
             Self { builder, parent, bank, footer, entries: Vec::new(), ticks: vec![tick()], signers, execution };
-        draft.footer.finalized = finalized.map(|Block { slot, id: block }| Finalized {
+        draft.footer.finalized = finalized.map(|Block { slot, id: block }| FinalCertificate {
             slot,
             block,
             votes: draft.sign(Vote::Notarize { slot, block }, 2),
@@ -93,7 +93,7 @@ impl<'a> Draft<'a> {
         let mut sum = signatures.next().unwrap();
         signatures.for_each(|signature| sum.add(&signature));
         Aggregate {
-            signature: sum.to_short_bytes(),
+            signature: sum.to_compressed(),
             signers: bitmap(&Vec::from_iter(signers.iter().map(|it| it.0)), &[]),
         }
     }
@@ -102,13 +102,14 @@ impl<'a> Draft<'a> {
     pub fn reward_skip(&mut self, age: u64) -> &mut Aggregate {
         let slot = self.bank.slot() - age;
         let votes = self.sign(Vote::Skip { slot }, 1);
-        &mut self.footer.skipped.insert(SlotVotes { slot, votes }).votes
+        &mut self.footer.skipped.insert(RewardCertificate { slot, votes }).votes
     }
 
     /// Rewards the lab validator for a Notarize vote `age` slots ago, for a block that never had that slot.
     pub fn reward_notarize(&mut self, age: u64) {
         let (slot, block) = (self.bank.slot() - age, Default::default());
-        self.footer.notarized = Some((block, SlotVotes { slot, votes: self.sign(Vote::Notarize { slot, block }, 1) }));
+        self.footer.notarized =
+            Some((block, RewardCertificate { slot, votes: self.sign(Vote::Notarize { slot, block }, 1) }));
     }
 
     /// Brings the cost of the block to exactly `total`, with transactions of `payer`.
@@ -151,7 +152,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Applies a row's edit, and returns the signed block.
-    pub fn write(mut self, edit: Edit) -> Written {
+    pub fn write(mut self, edit: Edit) -> BuiltBlock {
         if let Edit::Content(edit) = edit {
             edit(&mut self);
         }
@@ -183,7 +184,7 @@ impl<'a> Draft<'a> {
         self.footer.bank_hash = self.bank.hash();
     }
 
-    fn seal(self, sets: &[Set]) -> Written {
+    fn seal(self, sets: &[RawFecSet]) -> BuiltBlock {
         let (slot, shred_version, parent) = (self.bank.slot(), self.builder.chain.shred_version, self.parent.block);
         let mut position = Position { slot, shred_version, first_index: 0, chained_root: self.parent.last_root };
         let (mut sent, mut served) =
@@ -199,11 +200,12 @@ impl<'a> Draft<'a> {
                 served.set_roots.push(root);
             }
         }
-        let block = Block { slot, id: marked_block_id(&served.set_roots, parent.slot, parent.id) };
+        let block = Block { slot, id: alpenglow_block_id(&served.set_roots, parent.slot, parent.id) };
         self.bank.set_block_id(block.id);
         let (bank, last_root, time_ns) = (self.bank, *served.set_roots.last().unwrap(), self.footer.time_ns);
-        let replayed = Replayed { block, bank, parent, last_root, time_ns, signatures: Vec::new(), discarded: None };
-        Written { replayed, sent, served }
+        let replayed =
+            ReplayedBlock { block, bank, parent, last_root, time_ns, signatures: Vec::new(), discarded: None };
+        BuiltBlock { replayed, sent, served }
     }
 }
 

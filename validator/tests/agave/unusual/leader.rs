@@ -5,18 +5,18 @@
 
 use {
     super::{
-        draft::{Draft, Written},
+        draft::{BuiltBlock, Draft},
         rows::{Edit, Row},
     },
     std::{
         sync::Arc,
         time::{Duration, Instant},
     },
-    tandem_bls::{BlsSecretKey, Certified, Vote},
+    tandem_bls::{BlsSecretKey, CertificateType, Vote},
     tandem_env::exit::Failure,
     tandem_lab::{
         harness::{ClusterSpec, LIMIT},
-        peer::{Peer, chain::Replayed, network::FirstVote, serve::BlockServer},
+        peer::{Peer, chain::ReplayedBlock, network::FirstVote, serve::BlockServer},
     },
     tandem_state::BlockRule,
     tandem_types::{Block, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
@@ -29,7 +29,7 @@ pub struct Leader<const N: usize> {
     /// The first slot that the lab validator has not decided.
     pub slot: Slot,
     /// The newest block that the lab validator votes for.
-    pub head: Arc<Replayed>,
+    pub head: Arc<ReplayedBlock>,
     /// The number of transactions in the finalized blocks of each client.
     pub transactions: [usize; N],
     finalized: Option<Block>,
@@ -81,17 +81,21 @@ impl<const N: usize> Leader<N> {
     }
 
     /// Sends a row's block, and returns it with the clients' votes. `patience` multiplies the time that they get.
-    pub fn send_row(&mut self, row: Row, patience: u32) -> Result<(Arc<Replayed>, [Option<FirstVote>; N]), Failure> {
+    pub fn send_row(
+        &mut self,
+        row: Row,
+        time_factor: u32,
+    ) -> Result<(Arc<ReplayedBlock>, [Option<FirstVote>; N]), Failure> {
         // agave checks chained roots on another thread, which must be done before the last set lets replay finish.
-        let patience = if row.rule == BlockRule::ChainedMerkleRoot { 10 } else { patience };
-        let (block, sets) = self.send_block(row.edit, patience * SET_PAUSE)?;
-        self.wait((10 + sets as u32) * patience * SET_PAUSE, |_| Ok(false))?;
+        let time_factor = if row.rule == BlockRule::ChainedMerkleRoot { 10 } else { time_factor };
+        let (block, sets) = self.send_block(row.edit, time_factor * SET_PAUSE)?;
+        self.wait((10 + sets as u32) * time_factor * SET_PAUSE, |_| Ok(false))?;
         self.release_votes()?;
         Ok((block, self.wait_for_votes(N, 5 * VOTE_TIMEOUT)?))
     }
 
     /// Decides the current slot. Without `finalizes` only a descendant or a fast certificate makes the block final.
-    pub fn decide(&mut self, block: Option<Arc<Replayed>>, finalizes: bool) {
+    pub fn decide(&mut self, block: Option<Arc<ReplayedBlock>>, finalizes: bool) {
         let slot = self.slot;
         self.slot += 1;
         let Some(block) = block else { return self.held_votes.push(Vote::Skip { slot }) };
@@ -121,14 +125,14 @@ impl<const N: usize> Leader<N> {
         self.peer.chain.leader(self.slot) == Some(self.peer.identity.pubkey())
     }
 
-    fn lead(&mut self) -> Result<Option<Arc<Replayed>>, Failure> {
+    fn lead(&mut self) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
         let (block, _) = self.send_block(Edit::None, SET_PAUSE)?;
         let vote = self.wait_for_votes(1, if Self::HAS_AGAVE { LIMIT } else { VOTE_TIMEOUT / 4 })?[0];
         Ok(Some(block).filter(|block| !Self::HAS_AGAVE || vote == Some(FirstVote::Notarize(block.block.id))))
     }
 
     /// Returns another leader's block if the first client votes for it.
-    fn follow(&mut self) -> Result<Option<Arc<Replayed>>, Failure> {
+    fn follow(&mut self) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
         let vote = self.wait_for_votes(1, if Self::HAS_AGAVE { LIMIT } else { VOTE_TIMEOUT })?[0];
         let Some(FirstVote::Notarize(id)) = vote else { return Ok(None) };
         let block = Block { slot: self.slot, id };
@@ -140,9 +144,9 @@ impl<const N: usize> Leader<N> {
     }
 
     /// Returns the block and its number of FEC sets. The pause after each set fixes their order of arrival.
-    fn send_block(&mut self, edit: Edit, pause: Duration) -> Result<(Arc<Replayed>, usize), Failure> {
+    fn send_block(&mut self, edit: Edit, pause: Duration) -> Result<(Arc<ReplayedBlock>, usize), Failure> {
         let draft = Draft::new(self.peer.builder(self.slot), &self.head, self.finalized, &self.signers);
-        let Written { replayed, sent, served } = draft.write(edit);
+        let BuiltBlock { replayed, sent, served } = draft.write(edit);
         for (index, set) in sent.iter().enumerate() {
             if index + 1 == sent.len() && !matches!(edit, Edit::None) {
                 self.wait(8 * pause, |_| Ok(false))?;
@@ -158,9 +162,9 @@ impl<const N: usize> Leader<N> {
     pub fn release_votes(&mut self) -> Result<(), Failure> {
         let (votes, began) = (std::mem::take(&mut self.held_votes), Instant::now());
         let has_effect = |peer: &Peer<N>, vote: &Vote| match (*vote, Self::HAS_AGAVE) {
-            (Vote::Skip { slot }, true) => peer.network.certificates.contains(&Certified::Skipped { slot }),
+            (Vote::Skip { slot }, true) => peer.network.certificates.contains(&CertificateType::Skipped { slot }),
             (Vote::Notarize { slot, block }, true) => {
-                peer.network.certificates.contains(&Certified::FinalizedFast { slot, block })
+                peer.network.certificates.contains(&CertificateType::FinalizedFast { slot, block })
             }
             _ => true,
         };

@@ -5,7 +5,7 @@ mod content;
 mod framing;
 
 use {
-    super::{draft::Draft, sets::Set},
+    super::{draft::Draft, sets::RawFecSet},
     tandem_state::BlockRule,
 };
 
@@ -36,7 +36,7 @@ pub enum Edit {
     None,
     Content(fn(&mut Draft<'_>)),
     Components(fn(&mut Vec<Vec<u8>>, &Draft<'_>)),
-    Sets(fn(&mut Vec<Set>)),
+    Sets(fn(&mut Vec<RawFecSet>)),
 }
 
 /// Returns every row.
@@ -103,7 +103,7 @@ impl Table {
         self.add(verdict, name, Edit::Components(edit));
     }
 
-    fn sets(&mut self, verdict: Verdict, name: &'static str, edit: fn(&mut Vec<Set>)) {
+    fn sets(&mut self, verdict: Verdict, name: &'static str, edit: fn(&mut Vec<RawFecSet>)) {
         self.add(verdict, name, Edit::Sets(edit));
     }
 }

@@ -9,7 +9,7 @@ use {
 
 /// A FEC set before it is encoded and signed.
 #[derive(Clone)]
-pub struct Set {
+pub struct RawFecSet {
     /// The bytes of each of the 32 data shreds.
     pub data: Vec<Vec<u8>>,
     /// The flags of the last data shred.
@@ -28,13 +28,13 @@ pub struct Set {
 }
 
 /// Cuts components into sets as an ordinary leader does.
-pub fn cut(components: &[Vec<u8>], parent_offset: u16) -> Vec<Set> {
+pub fn cut(components: &[Vec<u8>], parent_offset: u16) -> Vec<RawFecSet> {
     let mut sets = Vec::new();
     for component in components {
         for bytes in component.chunks(SET_DATA_BYTES) {
             let mut data = Vec::from_iter(bytes.chunks(SET_DATA_BYTES / 32).map(<[u8]>::to_vec));
             data.resize(32, Vec::new());
-            sets.push(Set {
+            sets.push(RawFecSet {
                 data,
                 flags: 0,
                 parent_offset,
@@ -62,7 +62,7 @@ pub struct Position {
     pub chained_root: Hash,
 }
 
-impl Set {
+impl RawFecSet {
     /// Returns the 64 signed shreds and their Merkle root.
     pub fn seal(&self, position: &Position, leader: &Keypair) -> (Vec<Vec<u8>>, Hash) {
         let mut shreds = Vec::from_iter((0..64).map(|place| self.up_to_chained_root(place, position)));

@@ -22,13 +22,13 @@ use {
 };
 
 pub struct Mirror {
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<MirroredChain>>,
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
 
 #[derive(Default)]
-pub struct Seen {
+pub struct MirroredChain {
     /// Holds the finalized blocks.
     pub blocks: BTreeMap<Slot, MirroredBlock>,
     pub cleared_banks: usize,
@@ -82,7 +82,7 @@ impl Mirror {
             from_slot: Some(bank.slot() + 1),
             ..Default::default()
         };
-        let (seen, (stop, stopped)) = (Arc::<Mutex<Seen>>::default(), oneshot::channel());
+        let (seen, (stop, stopped)) = (Arc::<Mutex<MirroredChain>>::default(), oneshot::channel());
         let shared = seen.clone();
         let follow = async move {
             let builder = GeyserGrpcClient::build_from_shared(format!("http://127.0.0.1:{port}")).unwrap();
@@ -104,13 +104,13 @@ impl Mirror {
     }
 
     /// Panics if the stream has ended or was wrong.
-    pub fn seen(&self) -> MutexGuard<'_, Seen> {
+    pub fn seen(&self) -> MutexGuard<'_, MirroredChain> {
         assert!(!self.thread.is_finished(), "the mirror has failed");
         self.seen.lock().unwrap()
     }
 
     /// Waits until `slot` is finalized in the stream, and compares every bank hash with those that `judge` has logged.
-    pub fn finish(self, cluster: &mut Cluster, judge: &str, slot: Slot) -> Result<Seen, Failure> {
+    pub fn finish(self, cluster: &mut Cluster, judge: &str, slot: Slot) -> Result<MirroredChain, Failure> {
         cluster.until("the stream reaches the slot", |_| Ok(self.seen().blocks.range(slot..).next().map(|_| ())))?;
         self.stop.send(()).unwrap();
         self.thread.join().unwrap();
@@ -123,7 +123,7 @@ impl Mirror {
 }
 
 impl State {
-    fn take(&mut self, update: UpdateOneof, seen: &mut Seen) {
+    fn take(&mut self, update: UpdateOneof, seen: &mut MirroredChain) {
         // A bank that was never created, or that is cleared, dead or finalized, must get no update.
         let banks = &mut self.banks;
         match update {

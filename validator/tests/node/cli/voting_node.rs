@@ -12,7 +12,7 @@ use {
     tandem_bls::{BlsSecretKey, Message, Vote},
     tandem_lab::harness::{self, Process, active},
     tandem_types::{Keypair, Signer},
-    tandem_witness::{PromisedAt, RecordKind, ReleaseLog},
+    tandem_witness::{RecordKind, RecordPosition, ReleaseLog},
 };
 
 fn start(bench: &Bench, flags: &str, log_filter: &str) -> Process {
@@ -143,7 +143,8 @@ fn the_audit_judges_alpenglow_votes_by_voter() {
         let mut log = ReleaseLog::append(&bench.path(name)).unwrap();
         for &vote in votes {
             let message = Message::Vote { vote, signature: secret.sign(vote, 1) }.write(1);
-            log.write(RecordKind::Ballot, 0, Some(PromisedAt { store: 1, term: 1, revision: 1 }), &message).unwrap();
+            log.write(RecordKind::AlpenglowVote, 0, Some(RecordPosition { store: 1, term: 1, revision: 1 }), &message)
+                .unwrap();
         }
     };
     let (shared, skip) = (Vote::Finalize { slot: 4 }, Vote::Skip { slot: 5 });

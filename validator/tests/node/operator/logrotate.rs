@@ -60,7 +60,7 @@ fn logrotate_takes_the_log_away_and_no_vote_is_missed() {
     for record in read_log(&bench.path("released")).unwrap() {
         match record.kind {
             RecordKind::Vote => panic!("this cluster runs Alpenglow"),
-            RecordKind::Ballot => votes.extend(notarized_slot(&record.bytes)),
+            RecordKind::AlpenglowVote => votes.extend(notarized_slot(&record.bytes)),
             RecordKind::Shred => _ = blocks.insert(Shred::parse_slice(&record.bytes).unwrap().slot()),
         }
     }

@@ -9,7 +9,7 @@ use {
     tandem_genesis::{ALPENGLOW, Genesis, gate_ids::TEST_GATE},
     tandem_lab::harness::etcd::Etcd,
     tandem_types::Pubkey,
-    tandem_witness::{Judge, RecordKind, Vote, read_log},
+    tandem_witness::{Auditor, RecordKind, Vote, read_log},
 };
 
 /// The wire tag of a Notarize vote.
@@ -61,8 +61,8 @@ fn ended_with_the_epoch(consensus: &str, gate: Pubkey, told: &str, status: i32) 
     assert_eq!(node.ends(Duration::from_secs(90)), Some(status), "{}", node.log());
     let slots = read_log(&bench.path("released")).unwrap().into_iter().filter_map(|record| match record.kind {
         RecordKind::Vote => Vote::from_transaction(&record.bytes).map(|vote| vote.slot),
-        RecordKind::Ballot if record.bytes[1] == NOTARIZE => slot_at(&record.bytes, 2),
-        RecordKind::Ballot => None,
+        RecordKind::AlpenglowVote if record.bytes[1] == NOTARIZE => slot_at(&record.bytes, 2),
+        RecordKind::AlpenglowVote => None,
         // The slot follows the signature and the variant byte.
         RecordKind::Shred => slot_at(&record.bytes, 65),
     });
@@ -87,7 +87,7 @@ fn one_validator_alone_makes_a_chain_of_alpenglow_and_goes_on_after_a_kill() {
     bench.make_genesis("ledger", "");
     let released = || read_log(&bench.path("released")).unwrap_or_default();
     let notarized = || {
-        let votes = released().into_iter().filter(|record| record.kind == RecordKind::Ballot);
+        let votes = released().into_iter().filter(|record| record.kind == RecordKind::AlpenglowVote);
         let notarized = votes.filter(|record| record.bytes[1] == NOTARIZE);
         notarized.map(|record| u64::from_le_bytes(*record.bytes[2..].first_chunk().unwrap())).collect::<BTreeSet<u64>>()
     };
@@ -96,7 +96,7 @@ fn one_validator_alone_makes_a_chain_of_alpenglow_and_goes_on_after_a_kill() {
         node.wait_until("it has voted for its own blocks", || notarized().len() >= blocks);
         node.kill();
     }
-    let mut judge = Judge::default();
+    let mut judge = Auditor::default();
     judge.add_machine(released());
     assert_eq!(judge.verdict().findings, vec![]);
     let (slots, last) = (notarized(), notarized().last().copied().unwrap());

@@ -12,7 +12,7 @@ use {
     tandem_identity::read_keypair_file,
     tandem_lab::harness::{
         etcd::Etcd,
-        pki::{Pair, Pki},
+        pki::{CertFiles, Pki},
     },
     tandem_tower_storage::FileKv,
     tandem_types::{Keypair, Signer},
@@ -286,7 +286,7 @@ fn an_etcd_that_is_not_there() {
     let address = mute.local_addr().unwrap().to_string();
     refuses(&bench, &start(&address), STORE_LOST, &[&address, " ms", "firewall"]);
     // This server's accept queue is full, so connection attempts get no reply.
-    let full = Dropping::new();
+    let full = FullListener::new();
     refuses(&bench, &start(&full.address), STORE_LOST, &[&full.address, " ms", "firewall"]);
     // Something else than etcd listens there.
     let chatty = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -309,7 +309,7 @@ fn an_etcd_that_does_not_trust_us_or_is_not_to_be_trusted() {
     let pki = cluster.plan().pki.clone().unwrap();
     let other = Pki::create(&bench.path("other")).unwrap();
     let endpoint = &cluster.endpoints[0];
-    let start = |ca: &Path, pair: &Pair| etcd_flags(endpoint, ca, pair);
+    let start = |ca: &Path, pair: &CertFiles| etcd_flags(endpoint, ca, pair);
     refuses(
         &bench,
         &start(&other.ca, &pki.client),
@@ -339,7 +339,7 @@ fn an_etcd_that_does_not_trust_us_or_is_not_to_be_trusted() {
     refuses(&bench, &start, REFUSED, &[endpoint, "tower", "failover recover"]);
 }
 
-fn etcd_flags(endpoint: &str, ca: &Path, pair: &Pair) -> String {
+fn etcd_flags(endpoint: &str, ca: &Path, pair: &CertFiles) -> String {
     let (ca, cert, key) = (ca.display(), pair.cert.display(), pair.key.display());
     format!(
         "--tower-storage etcd --etcd-endpoint {endpoint} --etcd-cacert-file {ca} --etcd-cert-file {cert} --etcd-key-file {key}"
@@ -368,13 +368,13 @@ fn write_tower(bench: &Bench, identity: &tandem_types::Pubkey, tower: &[u8]) {
 }
 
 /// A listener with a full accept queue, which silently drops connection attempts like a firewall.
-struct Dropping {
+struct FullListener {
     address: String,
     _socket: Socket,
     _waiting: Vec<Socket>,
 }
 
-impl Dropping {
+impl FullListener {
     fn new() -> Self {
         let tcp = || Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         let socket = tcp();

@@ -3,7 +3,7 @@
 //! The token programs and the programs of Light Protocol are real. The swap programs are those of `swap_program.rs`.
 
 use {
-    crate::{Account, BUDGET, account, market::Draws, program, signed, swap_program, token},
+    crate::{Account, BUDGET, account, market::SeededRng, program, signed, swap_program, token},
     base64::{Engine, engine::general_purpose::STANDARD},
     curve25519_dalek::edwards::CompressedEdwardsY,
     sha2::{Digest, Sha256},
@@ -16,7 +16,7 @@ struct Call(Key, Vec<(Key, bool)>, Vec<u8>);
 
 /// Makes the transactions of one run.
 pub struct Defi {
-    draws: Draws,
+    draws: SeededRng,
     /// The burst has only transactions that change 8 bytes in each of two accounts of 10 MiB.
     is_burst: bool,
 }
@@ -24,7 +24,7 @@ pub struct Defi {
 impl Defi {
     /// Returns a generator with a fixed seed, so that every run sends the same load.
     pub fn new(is_burst: bool) -> Self {
-        Self { draws: Draws(76), is_burst }
+        Self { draws: SeededRng(76), is_burst }
     }
 
     /// Returns the transaction with this number, and a line for `income.py` that lacks only its time and signature.
@@ -74,7 +74,7 @@ pub fn print_accounts() {
         println!("{key}:\n  balance: {lamports}\n  owner: {owner}\n  data: {data}\n  executable: {is_program}");
     };
     // Real accounts do not compress to nothing.
-    let mut draws = Draws(1);
+    let mut draws = SeededRng(1);
     let mut filled =
         |bytes: usize| Vec::from_iter((0..bytes).map(|at| if at % 8 < 2 { (draws.next() * 255.0) as u8 } else { 0 }));
     for (number, mib) in PROGRAM_MIB.into_iter().enumerate() {

@@ -20,7 +20,7 @@ pub enum Profile {
 /// Makes the transactions of one run.
 pub struct Market {
     profile: Profile,
-    draws: Draws,
+    draws: SeededRng,
     penniless: Vec<Account>,
     last: Vec<u8>,
     /// Has a line for each transaction that a block could take: time, signature, class, reward, and contended accounts.
@@ -57,7 +57,7 @@ impl Market {
     /// Returns a generator with a fixed seed, so that every run of a profile sends the same load.
     pub fn new(profile: Profile, funded_accounts: usize) -> Self {
         let penniless = (funded_accounts..funded_accounts + 2_000).map(account).collect();
-        Self { profile, draws: Draws(57), penniless, last: Vec::new(), arrivals: String::new() }
+        Self { profile, draws: SeededRng(57), penniless, last: Vec::new(), arrivals: String::new() }
     }
 
     /// Returns the transaction with this number, which is sent at the Unix time `now`.
@@ -132,9 +132,9 @@ impl Market {
 }
 
 /// Holds the state of a seeded generator.
-pub struct Draws(pub u64);
+pub struct SeededRng(pub u64);
 
-impl Draws {
+impl SeededRng {
     /// Returns a number above 0 and up to 1, by SplitMix64.
     pub fn next(&mut self) -> f64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);

@@ -12,7 +12,7 @@ use {
         disk::{
             Damage, Progress, StoreError, Usage,
             index::{Entry, Index, SHARDS, ShardFile, ShardId, ShardState},
-            record::{Place, record_bytes},
+            record::{Location, record_bytes},
         },
         owners::Owners,
     },
@@ -94,7 +94,7 @@ impl Checkpoint {
                 let added = input.list(|bytes: &[u8; 16]| {
                     let [tag, segment, offset, data_bytes] = words(bytes);
                     *live_bytes.entry(segment).or_insert(0) += record_bytes(data_bytes);
-                    Entry { tag, place: Place::from_raw([segment, offset]) }
+                    Entry { tag, location: Location::from_raw([segment, offset]) }
                 })?;
                 index.replace_many(shard, &[], &added);
                 continue;
@@ -102,9 +102,9 @@ impl Checkpoint {
             let id = ShardId { seed: index.seed(), shard, number: input.u64()? };
             let added = input.list(|bytes: &[u8; 12]| {
                 let [tag, segment, offset] = words(bytes);
-                Entry { tag, place: Place::from_raw([segment, offset]) }
+                Entry { tag, location: Location::from_raw([segment, offset]) }
             })?;
-            let removed = input.list(|bytes: &[u8; 8]| Place::from_raw(words(bytes)))?;
+            let removed = input.list(|bytes: &[u8; 8]| Location::from_raw(words(bytes)))?;
             shards.push(UnopenedShard { id, state: ShardState { file: None, added, removed } });
         }
         // The first format was written while commits went on, so its entries can lie in segments that it does not list.

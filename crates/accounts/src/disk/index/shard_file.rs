@@ -10,7 +10,7 @@
 
 use {
     super::{Entry, Seed},
-    crate::disk::{Damage, StoreError, record::Place, segment::start_writeback},
+    crate::disk::{Damage, StoreError, record::Location, segment::start_writeback},
     ahash::RandomState,
     memmap2::{Advice, Mmap},
     std::{
@@ -104,11 +104,11 @@ impl ShardFile {
         self.layout.entries
     }
 
-    pub(super) fn find(&self, tag: u32) -> Result<impl Iterator<Item = Place>, StoreError> {
+    pub(super) fn find(&self, tag: u32) -> Result<impl Iterator<Item = Location>, StoreError> {
         let (bucket, place_bits) = (self.layout.bucket_of(tag), self.layout.place_bits());
         let wanted = u64::from(tag) << place_bits >> place_bits;
         let matching = self.bucket(bucket)?.filter(move |packed| packed >> place_bits == wanted);
-        Ok(matching.map(move |packed| self.layout.unpack(bucket, packed).place))
+        Ok(matching.map(move |packed| self.layout.unpack(bucket, packed).location))
     }
 
     pub(super) fn entries(&self) -> Result<Vec<Entry>, StoreError> {
@@ -198,13 +198,13 @@ impl Layout {
         let low_bits = |bits: u32| packed & ((1 << bits) - 1);
         let tag = ((bucket as u64) << (u32::BITS - self.bucket_bits)) | (packed >> self.place_bits());
         let segment = self.segments[(low_bits(self.place_bits()) >> self.offset_bits) as usize];
-        Entry { tag: tag as u32, place: Place::from_raw([segment, low_bits(self.offset_bits) as u32]) }
+        Entry { tag: tag as u32, location: Location::from_raw([segment, low_bits(self.offset_bits) as u32]) }
     }
 }
 
 fn encode(id: ShardId, entries: &[Entry]) -> Vec<u8> {
     let (mut segments, mut positions, mut offsets) = (Vec::new(), HashMap::with_hasher(RandomState::new()), 0);
-    for [segment, offset] in entries.iter().map(|entry| entry.place.to_raw()) {
+    for [segment, offset] in entries.iter().map(|entry| entry.location.to_raw()) {
         offsets |= offset;
         positions.entry(segment).or_insert_with(|| {
             segments.push(segment);
@@ -224,7 +224,7 @@ fn encode(id: ShardId, entries: &[Entry]) -> Vec<u8> {
     for bucket in 0..layout.buckets() {
         let begin = bytes.len();
         while let Some(entry) = entries.next_if(|entry| layout.bucket_of(entry.tag) == bucket) {
-            let [segment, offset] = entry.place.to_raw();
+            let [segment, offset] = entry.location.to_raw();
             let packed =
                 (u64::from(entry.tag) << place_bits) | (positions[&segment] << offset_bits) | u64::from(offset);
             bytes.extend(packed.to_le_bytes());
@@ -263,8 +263,9 @@ mod tests {
     fn entries(count: usize, segments: u32, offset_max: u32) -> Vec<Entry> {
         let mut rng = StdRng::seed_from_u64(count as u64);
         let entry = |n| {
-            let place = Place::from_raw([u32::MAX - rng.random_range(0..segments), rng.random_range(0..=offset_max)]);
-            Entry { tag: [0, u32::MAX, 7, 7].get(n).copied().unwrap_or_else(|| rng.random()), place }
+            let location =
+                Location::from_raw([u32::MAX - rng.random_range(0..segments), rng.random_range(0..=offset_max)]);
+            Entry { tag: [0, u32::MAX, 7, 7].get(n).copied().unwrap_or_else(|| rng.random()), location }
         };
         let mut entries: Vec<Entry> = (0..count).map(entry).collect();
         entries.sort_unstable();
@@ -285,7 +286,7 @@ mod tests {
             assert_eq!(file.entries().unwrap(), entries);
             for tag in entries.iter().flat_map(|entry| [entry.tag, entry.tag ^ 1, entry.tag ^ (1 << 31)]) {
                 let same = entries[entries.partition_point(|entry| entry.tag < tag)..].iter();
-                let wanted = same.take_while(|entry| entry.tag == tag).map(|entry| entry.place);
+                let wanted = same.take_while(|entry| entry.tag == tag).map(|entry| entry.location);
                 assert!(file.find(tag).unwrap().eq(wanted), "{count} entries, tag {tag}");
             }
         }

@@ -8,7 +8,7 @@
 
 use {
     super::{Tags, entries},
-    crate::disk::{StoreError, index::Hashed},
+    crate::disk::{StoreError, index::KeyHash},
     memmap2::{Advice, Mmap},
     std::{
         cmp::Reverse,
@@ -79,8 +79,8 @@ impl Run {
         let (mut out, mut len) = (BufWriter::with_capacity(1 << 20, &file), 0);
         for number in 0.. {
             let mut page = [0; PAGE_BYTES];
-            let places = page.as_chunks_mut().0[..PAGE_ENTRIES].iter_mut();
-            let count = places.zip(entries.by_ref()).map(|(place, entry)| *place = entry.to_bytes()).count();
+            let locations = page.as_chunks_mut().0[..PAGE_ENTRIES].iter_mut();
+            let count = locations.zip(entries.by_ref()).map(|(location, entry)| *location = entry.to_bytes()).count();
             let checksum = checksum(id, number, &page);
             page[CHECKSUM_AT..].copy_from_slice(&checksum);
             out.write_all(&page).map_err(writing)?;
@@ -190,7 +190,7 @@ pub(super) fn find(
     changes: Vec<Entry>,
     tag: u64,
     count_max: usize,
-) -> Result<Option<(usize, Merged)>, StoreError> {
+) -> Result<Option<(usize, MergeIter)>, StoreError> {
     let range = |run: &Arc<Run>| Ok(run.partition_point(|it| it < tag)?..run.partition_point(|it| it <= tag)?);
     let ranges = runs.iter().map(range).collect::<Result<Vec<_>, StoreError>>()?;
     let count = changes.len() + ranges.iter().map(Range::len).sum::<usize>();
@@ -199,38 +199,39 @@ pub(super) fn find(
     }
     let mut sources = runs.iter().zip(ranges).map(|(run, range)| run.read(range)).collect::<Result<Vec<_>, _>>()?;
     sources.push(Box::new(changes.into_iter()));
-    Ok(Some((count, Merged::new(sources))))
+    Ok(Some((count, MergeIter::new(sources))))
 }
 
 pub(super) type Source = Box<dyn Iterator<Item = Entry>>;
 
 /// Merges sorted entries. It adds up the counts of each tag and address, and leaves out the sums of zero.
-pub(super) struct Merged {
+pub(super) struct MergeIter {
     sources: Vec<Source>,
     heads: BinaryHeap<Reverse<(Entry, usize)>>,
 }
 
-impl Merged {
+impl MergeIter {
     pub(super) fn new(mut sources: Vec<Source>) -> Self {
         let heads = sources.iter_mut().enumerate().filter_map(|(at, source)| Some(Reverse((source.next()?, at))));
         Self { heads: heads.collect(), sources }
     }
 }
 
-impl Iterator for Merged {
+impl Iterator for MergeIter {
     type Item = Entry;
 
     fn next(&mut self) -> Option<Entry> {
         loop {
             let mut sum = Entry { count: 0, ..self.heads.peek()?.0.0 };
             let (tag, address) = (sum.tag, sum.address);
-            while let Some(mut head) = self.heads.peek_mut().filter(|it| (it.0.0.tag, it.0.0.address) == (tag, address))
+            while let Some(mut header) =
+                self.heads.peek_mut().filter(|it| (it.0.0.tag, it.0.0.address) == (tag, address))
             {
-                let (entry, source) = &mut head.0;
+                let (entry, source) = &mut header.0;
                 sum.count += entry.count;
                 match self.sources[*source].next() {
                     Some(next) => *entry = next,
-                    None => drop(PeekMut::pop(head)),
+                    None => drop(PeekMut::pop(header)),
                 }
             }
             if sum.count != 0 {
@@ -248,7 +249,7 @@ pub(in crate::disk) struct RunBuilder {
 }
 
 impl RunBuilder {
-    pub(in crate::disk) fn add(&mut self, address: Hashed, tags: Tags) {
+    pub(in crate::disk) fn add(&mut self, address: KeyHash, tags: Tags) {
         self.entries.extend(entries(address, tags, 1));
     }
 

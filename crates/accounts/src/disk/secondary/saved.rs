@@ -8,11 +8,11 @@
 
 use {
     super::{
-        Secondary, State,
+        SecondaryIndex, State,
         run::{ENTRY_BYTES, Entry, Run},
     },
     crate::{
-        AccountIndex, IndexedBy, OwnerFilter,
+        AccountIndex, IndexKind, OwnerFilter,
         disk::{StoreError, folders::numbered_files, index::Seed},
     },
     std::{fs, path::Path, sync::Arc},
@@ -21,20 +21,20 @@ use {
 
 /// Holds the indexes as they were at a checkpoint's position in the log.
 #[derive(Default)]
-pub(in crate::disk) struct Saved {
+pub(in crate::disk) struct IndexSection {
     runs: Vec<Arc<Run>>,
     /// The section is empty if there is no complete index.
     pub(in crate::disk) section: Vec<u8>,
 }
 
-impl Saved {
+impl IndexSection {
     /// Makes the runs durable. This must come before the checkpoint that names them.
     pub(in crate::disk) fn keep(&self) -> Result<(), StoreError> {
         self.runs.iter().try_for_each(|run| run.keep())
     }
 }
 
-impl Secondary {
+impl SecondaryIndex {
     /// Opens the indexes that a checkpoint's section describes. `wanted` is `None` to take whichever it has.
     pub(in crate::disk) fn open(folder: &Path, seed: Seed, section: &[u8], wanted: Option<&AccountIndex>) -> Self {
         let parsed = parse(section).filter(|(known, ..)| wanted.is_none_or(|wanted| wanted == known));
@@ -54,10 +54,10 @@ impl Secondary {
     }
 
     /// Returns what a checkpoint has to say. The caller keeps commits out meanwhile.
-    pub(in crate::disk) fn save(&self) -> Saved {
+    pub(in crate::disk) fn save(&self) -> IndexSection {
         let state = self.read();
         if !state.is_complete || self.wanted.by.is_empty() {
-            return Saved::default();
+            return IndexSection::default();
         }
         let (OwnerFilter::Only(keys) | OwnerFilter::AllBut(keys)) = &self.wanted.keys;
         let kinds = self.wanted.by.iter().map(|by| 1 << *by as u8).sum();
@@ -68,11 +68,11 @@ impl Secondary {
         body.extend(state.runs.iter().flat_map(|run| [run.id, run.len as u64]).flat_map(u64::to_le_bytes));
         body.extend((state.changes.len() as u64).to_le_bytes());
         body.extend(state.changes.iter().flat_map(|change| Entry::of(change).to_bytes()));
-        Saved { runs: state.runs.clone(), section: [&checksum_of(&body)[..], &body].concat() }
+        IndexSection { runs: state.runs.clone(), section: [&checksum_of(&body)[..], &body].concat() }
     }
 
     /// Notes that the checkpoint with `saved` is durable, which frees the runs that only the last one named.
-    pub(in crate::disk) fn set_saved(&self, saved: Saved) {
+    pub(in crate::disk) fn set_saved(&self, saved: IndexSection) {
         let is_saved = |run: &Arc<Run>| saved.runs.iter().any(|other| Arc::ptr_eq(run, other));
         let mut state = self.write();
         state.needs_checkpoint &= !state.runs.iter().all(is_saved);
@@ -92,13 +92,13 @@ impl Secondary {
     }
 }
 
-type Parsed = (AccountIndex, Vec<(u64, usize)>, Vec<Entry>);
+type ParsedSection = (AccountIndex, Vec<(u64, usize)>, Vec<Entry>);
 
-fn parse(section: &[u8]) -> Option<Parsed> {
+fn parse(section: &[u8]) -> Option<ParsedSection> {
     let (checksum, body) = section.split_first_chunk()?;
     let body = body.strip_prefix(MAGIC).filter(|_| *checksum == checksum_of(body))?;
     let ([kinds, is_left_out], mut rest) = body.split_first_chunk()?;
-    let by = [IndexedBy::Program, IndexedBy::TokenOwner, IndexedBy::TokenMint];
+    let by = [IndexKind::Program, IndexKind::TokenOwner, IndexKind::TokenMint];
     let by = by.into_iter().filter(|by| kinds & 1 << *by as u8 != 0).collect();
     let keys = list(&mut rest)?.iter().copied().map(Pubkey::new_from_array).collect();
     let keys = if *is_left_out == 1 { OwnerFilter::AllBut(keys) } else { OwnerFilter::Only(keys) };

@@ -3,7 +3,7 @@
 use {
     super::{
         State, entries,
-        run::{Entry, Merged, Run, RunBuilder},
+        run::{Entry, MergeIter, Run, RunBuilder},
     },
     crate::{
         AccountRef, FrozenAccounts,
@@ -13,7 +13,7 @@ use {
     tandem_types::Pubkey,
 };
 
-type IsCancelled<'a> = &'a (dyn Fn() -> bool + Sync);
+type CancelCheck<'a> = &'a (dyn Fn() -> bool + Sync);
 
 impl DiskStore {
     /// Moves the changes from memory into a run if there are many. The caller holds `maintenance`, or loads the store.
@@ -33,7 +33,7 @@ impl DiskStore {
         Ok(())
     }
 
-    pub(in crate::disk) fn build_or_merge_secondary(&self, is_cancelled: IsCancelled<'_>) -> Result<(), StoreError> {
+    pub(in crate::disk) fn build_or_merge_secondary(&self, is_cancelled: CancelCheck<'_>) -> Result<(), StoreError> {
         self.ensure_writable()?;
         let _alone = self.secondary.upkeep.lock().expect(NO_PANIC);
         if !self.secondary.is_complete() {
@@ -50,7 +50,7 @@ impl DiskStore {
                 return Ok(());
             }
         };
-        let merged = Run::write(self.folders.main(), Merged::new(sources).take_while(|_| !is_cancelled()))?;
+        let merged = Run::write(self.folders.main(), MergeIter::new(sources).take_while(|_| !is_cancelled()))?;
         if is_cancelled() {
             return Ok(());
         }
@@ -64,7 +64,7 @@ impl DiskStore {
     }
 
     /// Indexes the accounts as they are at one moment. The changes since that moment are recorded as always.
-    fn build_secondary(&self, is_cancelled: IsCancelled<'_>) -> Result<(), StoreError> {
+    fn build_secondary(&self, is_cancelled: CancelCheck<'_>) -> Result<(), StoreError> {
         let (frozen, old_runs) = {
             let _no_flush_meanwhile = self.maintenance.lock().expect(NO_PANIC);
             let (mut writer, mut state) = (self.writer(), self.secondary.write());

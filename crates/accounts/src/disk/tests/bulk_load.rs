@@ -28,7 +28,7 @@ pub(super) fn random_chunks(seed: u64, slots: std::ops::Range<Slot>) -> Vec<Chun
     (0..30).map(chunk).collect()
 }
 
-pub(super) fn fill(store: &dyn RootedStore, chunks: &[Chunk]) -> Result<Filled, StoreError> {
+pub(super) fn fill(store: &dyn RootedStore, chunks: &[Chunk]) -> Result<LoadSummary, StoreError> {
     store.fill(&mut chunks.iter().map(|chunk| Box::new(chunk.clone()) as Box<dyn AccountChunk>))
 }
 
@@ -55,10 +55,10 @@ fn a_load_on_many_threads_gives_what_a_load_in_order_gives() {
     for seed in 0..12 {
         let (folder, model, chunks) = (TempDir::new().unwrap(), MemoryStore::default(), random_chunks(seed, 1..6));
         let options = StoreOptions { load_threads: [1, 3, 32][seed as usize % 3], ..options() };
-        let store = open(folder.path()).begin_beside(&options).unwrap();
+        let store = open(folder.path()).begin_replacement(&options).unwrap();
         let (loaded, wanted) = (fill(&store, &chunks).unwrap(), fill(&model, &chunks).unwrap());
         assert_eq!((loaded.totals, loaded.deleted), (wanted.totals, wanted.deleted), "seed {seed}");
-        store.take_place().unwrap();
+        store.install().unwrap();
         drop(store);
         let store = open(folder.path());
         assert_eq!(content(&store), expected(&model, &[]), "seed {seed}");
@@ -98,7 +98,7 @@ fn an_increment_on_a_later_root_gives_what_both_snapshots_give() {
         let folder = TempDir::new().unwrap();
         let store = open(folder.path());
         fill(&store, &full).unwrap();
-        store.take_place().unwrap();
+        store.install().unwrap();
         let changed = increment.iter().flat_map(|chunk| &chunk.1).step_by(2).map(|version| version.key);
         let account = AccountSharedData::new(7, 9, &owner(1));
         let accounts: Vec<_> =
@@ -115,7 +115,7 @@ fn an_increment_on_a_later_root_gives_what_both_snapshots_give() {
         let store = store.begin_increment(5, old_totals.lattice, old_totals.lamports).unwrap();
         fill(&store, &increment).unwrap();
         assert_eq!(content(&store), expected(&model, &[]), "seed {seed}");
-        store.take_place().unwrap();
+        store.install().unwrap();
         drop(store);
         let store = open(folder.path());
         assert_eq!(content(&store), expected(&model, &[]), "seed {seed}");

@@ -19,17 +19,17 @@ fn operate(operation: &str, folder: &Path) -> Result<(), StoreError> {
     let store = DiskStore::open(folder, &options(), &mut |_| {})?;
     match operation {
         "load" => {
-            let store = store.begin_beside(&options())?;
+            let store = store.begin_replacement(&options())?;
             fill(&store, &random_chunks(1, 100..106))?;
-            store.take_place()
+            store.install()
         }
         "increment" => {
             let before = totals(&store);
             let store = store.begin_increment(20, before.lattice, before.lamports)?;
             fill(&store, &random_chunks(2, 100..106))?;
-            store.take_place()
+            store.install()
         }
-        "merge" => store.tend().and_then(|()| store.write_checkpoint()),
+        "merge" => store.maintain().and_then(|()| store.write_checkpoint()),
         _ => Ok(()),
     }
 }
@@ -42,7 +42,7 @@ fn old_state(operation: &str) -> TempDir {
         let (accounts, notes) = random_batch(&mut rng, slot);
         store.commit(&Batch { slot, accounts: &accounts, notes: &notes }).unwrap();
         if slot == 25 {
-            store.tend().unwrap();
+            store.maintain().unwrap();
             store.write_checkpoint().unwrap();
         }
     }
@@ -62,11 +62,11 @@ fn first_format(store: &DiskStore) -> Vec<u8> {
     let mut shards = vec![Vec::new(); index::SHARDS];
     for (number, usage) in usage {
         bytes.extend(position(LogEnd { segment: number, at: usage.total }));
-        let segment = store.segment(Place::new(number, 0)).unwrap();
-        let walked = segment.walk(0, usage.total, |place, head, _| {
-            let key = store.index.hashed(&head.key);
-            let entry = [key.tag, number, place.to_raw()[1], head.data_bytes];
-            shards[key.shard].extend(store.index.holds(key, place)?.then_some(entry));
+        let segment = store.segment(Location::new(number, 0)).unwrap();
+        let walked = segment.walk(0, usage.total, |location, header, _| {
+            let key = store.index.hashed(&header.key);
+            let entry = [key.tag, number, location.to_raw()[1], header.data_bytes];
+            shards[key.shard].extend(store.index.holds(key, location)?.then_some(entry));
             Ok(())
         });
         assert_eq!(walked.unwrap().damage, None);

@@ -121,8 +121,8 @@ fn a_flipped_bit_or_a_truncation_in_any_file_is_reported_or_harmless() {
         for (name, bytes) in &good {
             // The first places are the key, the length and the kind of the first and of the last record.
             let fixed = [0, 88, 91, 96, 96 + 40].into_iter().chain([8, 5, 1].map(|back| bytes.len() - back));
-            let places: Vec<_> = fixed.chain((0..12).map(|_| rng.random_range(0..bytes.len()))).collect();
-            for at in places.into_iter().filter(|at| *at < bytes.len()) {
+            let locations: Vec<_> = fixed.chain((0..12).map(|_| rng.random_range(0..bytes.len()))).collect();
+            for at in locations.into_iter().filter(|at| *at < bytes.len()) {
                 let mut damaged = good.clone();
                 damaged.get_mut(name).unwrap()[at] ^= 1 << rng.random_range(0..8);
                 reported +=
@@ -171,7 +171,7 @@ fn a_write_that_a_kill_interrupted_is_left_by_a_check_and_removed_by_a_start() {
             let checked = DiskStore::open_read_only(folder.path(), &options(), &mut |_| {}).unwrap().unwrap();
             assert_eq!((checked.uncommitted_bytes(), &content(&checked)), (written, &state));
             assert!(matches!(checked.commit(&Batch::default()), Err(StoreError::ReadOnly { .. })));
-            assert!(matches!(checked.tend(), Err(StoreError::ReadOnly { .. })));
+            assert!(matches!(checked.maintain(), Err(StoreError::ReadOnly { .. })));
             drop(checked);
             assert!(files(folder.path()) == killed);
             assert_eq!(content(&open(folder.path())), state);

@@ -28,7 +28,8 @@ fn after_a_failed_sync_no_later_one_succeeds_and_a_start_goes_on_from_the_last_g
             let (accounts, notes) = random_batch(&mut rng, slot);
             let batch = Batch { slot, accounts: &accounts, notes: &notes };
             store.commit(&batch).and(model.commit(&batch)).unwrap();
-            let flush = || store.flush(&|_| {}).map(|()| synced = expected(&model, &notes)).and_then(|()| store.tend());
+            let flush =
+                || store.flush(&|_| {}).map(|()| synced = expected(&model, &notes)).and_then(|()| store.maintain());
             rng.random_ratio(1, 6).then(flush)?.err()
         });
         assert!(matches!(error, Some(error @ StoreError::Sync { .. }) if !error.is_full()), "seed {seed}");

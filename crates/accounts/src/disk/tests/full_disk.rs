@@ -19,7 +19,7 @@ fn a_full_disk_that_is_half_garbage_takes_roots_again_needs_root() {
         let options = StoreOptions { segment_bytes_min: 1 << 20, merge_changes_min: 512, ..options() };
         let open = || DiskStore::open(disk.0.path(), &options, &mut |_| {}).unwrap();
         let (store, model) = (open(), MemoryStore::default());
-        store.tend().unwrap();
+        store.maintain().unwrap();
         let mut commit = |slot: Slot| {
             let account = AccountSharedData::new(slot, 10_000, &owner(1));
             let version = |_| Version { key: key(rng.random_range(0..1_000)), account: account.clone(), slot };

@@ -2,7 +2,7 @@
 
 use {
     super::*,
-    index::{Entry, Hashed, SHARDS},
+    index::{Entry, KeyHash, SHARDS},
     rayon::prelude::*,
     std::{env, time::Instant},
 };
@@ -13,7 +13,7 @@ fn entry(shard: usize, number: u64, version: u32) -> Entry {
     let tag = ((mixed ^ (mixed >> 31)).wrapping_mul(0xD6E8_FEB8_6659_FD93) >> 32) as u32;
     Entry {
         tag,
-        place: Place::from_raw([1_000 + (number % 600) as u32 + 600 * version, (number / 600) as u32 * 65_536]),
+        location: Location::from_raw([1_000 + (number % 600) as u32 + 600 * version, (number / 600) as u32 * 65_536]),
     }
 }
 
@@ -51,7 +51,7 @@ fn the_index_alone() {
         }
         "merge" => {
             while (0..SHARDS).any(|shard| store.is_merge_due(shard)) {
-                timed("merge 64 shards", || store.tend().unwrap());
+                timed("merge 64 shards", || store.maintain().unwrap());
             }
         }
         step => {
@@ -62,8 +62,8 @@ fn the_index_alone() {
                 for _ in 0..1_000_000 {
                     let (shard, number) = (rng.random_range(0..SHARDS), rng.random_range(0..per_shard));
                     let wanted = entry(shard, number, u32::from(step == "look-changed" && number % 127 == 0));
-                    let found = store.index.candidates(Hashed { shard, tag: wanted.tag }).unwrap();
-                    assert!(found.iter().any(|place| place == wanted.place));
+                    let found = store.index.candidates(KeyHash { shard, tag: wanted.tag }).unwrap();
+                    assert!(found.iter().any(|location| location == wanted.location));
                 }
             });
             let status = fs::read_to_string("/proc/self/status").unwrap();

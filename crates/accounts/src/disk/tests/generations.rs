@@ -14,7 +14,7 @@ fn an_account_that_rests_is_copied_once_and_stays_in_the_read_cache() {
     let store = DiskStore::open(folder.path(), &options, &mut |_| {}).unwrap();
     for slot in 1..=300 {
         commit(&store, slot, (0..10).chain([100 + slot as u16]));
-        store.tend().unwrap();
+        store.maintain().unwrap();
     }
     let copied = store.write_stats().compaction_bytes / record::record_bytes(400);
     assert!((250..=300).contains(&copied), "{copied} records were copied for 300 resting accounts");
@@ -31,7 +31,7 @@ fn a_kill_between_a_move_and_its_checkpoint_loses_no_later_write() {
     let store = open(folder.path());
     commit(&store, 1, 0..16);
     commit(&store, 2, 0..12);
-    store.compact(&store.segment(Place::new(0, 0)).unwrap()).unwrap();
+    store.compact(&store.segment(Location::new(0, 0)).unwrap()).unwrap();
     commit(&store, 3, 11..14);
     let (before, cold) = (content(&store), store.writer().cold.clone().unwrap());
     assert_eq!(cold.bytes().unwrap(), record::HEAD_BYTES as u64 + 4 * record::record_bytes(400));

@@ -81,7 +81,7 @@ fn a_scratch_store_keeps_its_accounts_on_disk_and_names_no_file() {
     let options = StoreOptions { cache_bytes_max: 0, segment_bytes_min: 1 << 20, ..StoreOptions::default() };
     let store = DiskStore::scratch(folder.path(), &options).unwrap();
     fill(&store);
-    store.tend().unwrap();
+    store.maintain().unwrap();
     load_all(&store);
     assert_eq!((store.len(), store.read_cache_stats().misses, store.is_durable()), (40, 40, false));
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);

@@ -48,7 +48,7 @@ fn a_store_of_72aa4d92_keeps_both_generations_and_its_secondary_indexes() {
         assert_exact(&store);
         commit_with_token(&store, slot);
         notes = commit_with_token(&model, slot);
-        store.tend().unwrap();
+        store.maintain().unwrap();
     }
 }
 
@@ -65,7 +65,7 @@ fn a_store_of_dad03e48_keeps_its_accounts_and_its_index() {
 
     commit(&store, LAST_SLOT + 1);
     let notes = commit(&model, LAST_SLOT + 1);
-    store.tend().unwrap();
+    store.maintain().unwrap();
     drop(store);
     assert_eq!(content(&open(folder.path())), expected(&model, &notes));
 }
@@ -79,8 +79,8 @@ fn record() {
         commit_with_token(&store, slot);
         // This leaves entries in shard files, changes in the checkpoint, and records that only the log has.
         match slot {
-            7 => store.compact(&store.segment(Place::new(0, 0)).unwrap()).unwrap(),
-            8 => store.tend().unwrap(),
+            7 => store.compact(&store.segment(Location::new(0, 0)).unwrap()).unwrap(),
+            8 => store.maintain().unwrap(),
             10 => store.write_checkpoint().unwrap(),
             _ => {}
         }

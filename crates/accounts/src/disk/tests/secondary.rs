@@ -5,7 +5,7 @@ use {
         bulk_load::{Chunk, fill, totals},
         *,
     },
-    crate::{Accounts, Ancestors, IndexedBy::*, TOKEN_PROGRAMS, WriteCache},
+    crate::{Accounts, Ancestors, IndexKind::*, TOKEN_PROGRAMS, WriteCache},
     std::{
         collections::BTreeSet,
         env,
@@ -87,8 +87,8 @@ fn the_indexes_are_exact_through_merges_checkpoints_and_restarts() {
     for slot in 1..400 {
         commit(&store, &mut rng, slot);
         match rng.random_range(0..12) {
-            0 | 1 => store.tend().unwrap(),
-            2 => store.tend_secondary_indexes(&|| false).unwrap(),
+            0 | 1 => store.maintain().unwrap(),
+            2 => store.maintain_secondary_indexes(&|| false).unwrap(),
             3 => store.write_checkpoint().unwrap(),
             4 => {
                 drop(store);
@@ -98,7 +98,7 @@ fn the_indexes_are_exact_through_merges_checkpoints_and_restarts() {
             _ => {}
         }
     }
-    store.tend_secondary_indexes(&|| false).unwrap();
+    store.maintain_secondary_indexes(&|| false).unwrap();
     store.write_checkpoint().unwrap();
     assert_exact(&store);
     assert!((1..=3).contains(&run_files(folder.path()).len()), "merged runs are removed");
@@ -109,9 +109,9 @@ fn a_snapshot_and_an_increment_are_indexed_as_they_load() {
     let (folder, mut rng) = (TempDir::new().unwrap(), StdRng::seed_from_u64(1));
     let mut chunks = |slots: std::ops::Range<Slot>| Vec::from_iter(slots.map(|it| Chunk(it, versions(&mut rng, it))));
     let (full, between, increment) = (chunks(1..30), chunks(31..34), chunks(40..50));
-    let store = open_indexed(folder.path()).begin_beside(&indexed()).unwrap();
+    let store = open_indexed(folder.path()).begin_replacement(&indexed()).unwrap();
     fill(&store, &full).unwrap();
-    store.take_place().unwrap();
+    store.install().unwrap();
     assert_exact(&store);
     between
         .iter()
@@ -119,7 +119,7 @@ fn a_snapshot_and_an_increment_are_indexed_as_they_load() {
     let before = totals(&store);
     let store = store.begin_increment(30, before.lattice, before.lamports).unwrap();
     fill(&store, &increment).unwrap();
-    store.take_place().unwrap();
+    store.install().unwrap();
     drop(store);
     assert_exact(&open_indexed(folder.path()));
 }
@@ -131,17 +131,17 @@ fn a_later_flag_builds_the_indexes_while_roots_are_committed() {
     (1..30).for_each(|slot| commit(&store, &mut rng, slot));
     drop(store);
     let (store, rng) = (open_indexed(folder.path()), Mutex::new(rng));
-    store.tend_secondary_indexes(&|| true).unwrap();
+    store.maintain_secondary_indexes(&|| true).unwrap();
     assert!(store.write_stats().is_building_indexes && found(&store).iter().all(|(it, _)| it.is_none()));
     let commit_meanwhile = || {
         let mut rng = rng.lock().unwrap();
         if rng.random_ratio(1, 20) {
             commit(&store, &mut rng, 30);
-            store.tend().unwrap();
+            store.maintain().unwrap();
         }
         false
     };
-    store.tend_secondary_indexes(&commit_meanwhile).unwrap();
+    store.maintain_secondary_indexes(&commit_meanwhile).unwrap();
     assert_exact(&store);
     store.close().unwrap();
     drop(store);
@@ -161,7 +161,7 @@ fn a_damaged_index_gives_no_wrong_answer_and_is_built_again() {
     let (folder, mut rng) = (TempDir::new().unwrap(), StdRng::seed_from_u64(3));
     let store = open_indexed(folder.path());
     (1..30).for_each(|slot| commit(&store, &mut rng, slot));
-    store.tend().and_then(|()| store.write_checkpoint()).unwrap();
+    store.maintain().and_then(|()| store.write_checkpoint()).unwrap();
     drop(store);
     for round in 0..25 {
         let path = if round % 5 == 0 { folder.path().join("index") } else { run_files(folder.path()).remove(0) };
@@ -180,7 +180,7 @@ fn a_damaged_index_gives_no_wrong_answer_and_is_built_again() {
             assert!(candidates.is_none_or(|candidates| BTreeSet::from_iter(candidates) == all), "round {round}");
         }
         assert!(store.check().is_ok() && store.write_stats().is_building_indexes, "round {round}");
-        store.tend_secondary_indexes(&|| false).unwrap();
+        store.maintain_secondary_indexes(&|| false).unwrap();
         assert_exact(&store);
         store.close().unwrap();
     }
@@ -245,7 +245,7 @@ fn commit_for_ever() {
     thread::scope(|scope| {
         scope.spawn(|| {
             loop {
-                store.tend_secondary_indexes(&|| false).unwrap();
+                store.maintain_secondary_indexes(&|| false).unwrap();
             }
         });
         for slot in 1.. {
@@ -253,7 +253,7 @@ fn commit_for_ever() {
             match rng.random_range(0..8) {
                 0 => store.write_checkpoint().unwrap(),
                 1 => store.flush_secondary().unwrap(),
-                2 => store.tend().unwrap(),
+                2 => store.maintain().unwrap(),
                 _ => {}
             }
         }

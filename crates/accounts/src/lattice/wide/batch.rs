@@ -5,7 +5,7 @@
 
 use {
     super::{
-        BLOCK_BYTES, CHUNK_END, CHUNK_START, IV, LtHash, PARENT, ROOT, compress, is_faster, root_block, same, store,
+        BLOCK_BYTES, CHUNK_END, CHUNK_START, IV, LtHash, PARENT, ROOT, compress, is_faster, root_block, splat, store,
         transpose,
     },
     blake3::CHUNK_LEN,
@@ -40,7 +40,7 @@ impl Batch {
 
     #[target_feature(enable = "avx2")]
     fn empty() -> Self {
-        Self { queues: Default::default(), sums: vec![[same(0); 16]; LtHash::BYTES / BLOCK_BYTES] }
+        Self { queues: Default::default(), sums: vec![[splat(0); 16]; LtHash::BYTES / BLOCK_BYTES] }
     }
 
     /// Adds the hash of the concatenated parts, which must not all be empty.
@@ -79,7 +79,7 @@ impl Batch {
         }
         let mut hash = LtHash::identity();
         for (sums, counters) in self.sums.as_flattened().as_chunks().0.iter().zip(hash.0.as_chunks_mut().0) {
-            store(transpose(*sums).into_iter().fold(same(0), |sum, lane| _mm256_add_epi16(sum, lane)), counters);
+            store(transpose(*sums).into_iter().fold(splat(0), |sum, lane| _mm256_add_epi16(sum, lane)), counters);
         }
         hash
     }
@@ -93,10 +93,10 @@ impl Batch {
         let words_of = |block: usize| -> [[__m256i; 8]; 2] {
             array::from_fn(|half| transpose(array::from_fn(|lane| load(&halves[2 * (lane * blocks + block) + half]))))
         };
-        let (mut chained, mut flags) = (IV.map(|word| same(word)), CHUNK_START);
+        let (mut chained, mut flags) = (IV.map(|word| splat(word)), CHUNK_START);
         for block in 0..blocks - 1 {
             let words = words_of(block);
-            let state = compress(&chained, |at| words[at / 8][at % 8], same(0), same(BLOCK_BYTES as u32), flags);
+            let state = compress(&chained, |at| words[at / 8][at % 8], splat(0), splat(BLOCK_BYTES as u32), flags);
             chained.copy_from_slice(&state[..8]);
             flags = 0;
         }
@@ -104,7 +104,7 @@ impl Batch {
         let (words, lengths) = (words_of(blocks - 1), lanes(queue.last_block_bytes));
         let used = lanes(array::from_fn(|lane| if lane < queue.messages { u32::MAX } else { 0 }));
         for (counter, sums) in (0..).zip(&mut self.sums) {
-            let state = compress(&chained, |at| words[at / 8][at % 8], same(counter), lengths, flags);
+            let state = compress(&chained, |at| words[at / 8][at % 8], splat(counter), lengths, flags);
             for (sum, word) in sums.iter_mut().zip(state) {
                 *sum = _mm256_add_epi16(*sum, _mm256_and_si256(word, used));
             }

@@ -9,15 +9,15 @@ use {
         status::NodeStatus,
     },
     serde_json::json,
-    tandem_env::machine::Space,
+    tandem_env::machine::DiskSpace,
     tandem_fence::{
         hints::PresenceRecord,
-        protocol::{Pulse, Versioned},
+        protocol::{PairActivity, Versioned},
         records::{OwnerRecord, Preference},
     },
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_role::vote_log::{BlockSample, VoteLog},
-    tandem_types::{InstanceId, Keypair, Term, Tick, UnixMillis},
+    tandem_types::{InstanceId, Keypair, MonoTime, Term, UnixMillis},
 };
 
 struct Machine {
@@ -25,7 +25,7 @@ struct Machine {
     is_running: bool,
     watch: HealthWatch,
     votes: VoteLog,
-    read: Option<(Tick, Pulse)>,
+    read: Option<(MonoTime, PairActivity)>,
     health: Health,
     voter_keys: VoterKeys,
 }
@@ -59,14 +59,14 @@ impl Machine {
 impl Pair {
     fn healthy(hosts: [&str; 2]) -> Self {
         let machines = [Machine::start(hosts[0], "ACTIVE", 1), Machine::start(hosts[1], "STANDBY", 2)];
-        let space = Space { size_bytes: 2, free_bytes: 1 };
+        let space = DiskSpace { size_bytes: 2, free_bytes: 1 };
         let status = NodeStatus {
             vote_account: Some("V".into()),
             slots_behind: Some(0),
             caught_up: true,
             disks: vec![Trend::default().record(Default::default(), "ledger", String::new(), space)],
             etcd: Some(super::next_failure::etcd("+++")),
-            ..NodeStatus::starting(&Vault::new(Keypair::new()))
+            ..NodeStatus::starting(&Keyring::new(Keypair::new()))
         };
         let mut pair = Self { ms: 10_000, machines, owner: 0, term: 1, votes_land: true, etcd_answers: true, status };
         assert_eq!(pair.run(10), [Fine; 3], "{:#?}", pair.machines[0].health);
@@ -84,7 +84,7 @@ impl Pair {
 
     fn step(&mut self) {
         self.ms += 100;
-        let (now, slot, pulse) = (Tick::from_millis(self.ms), self.ms / 400, self.pulse());
+        let (now, slot, pulse) = (MonoTime::from_millis(self.ms), self.ms / 400, self.pulse());
         for (index, machine) in self.machines.iter_mut().enumerate().filter(|(_, machine)| machine.is_running) {
             (machine.record.at, machine.record.tip) = (UnixMillis(self.ms), slot);
             if self.ms.is_multiple_of(400) {
@@ -117,7 +117,7 @@ impl Pair {
     }
 
     /// Returns what etcd holds. A record outlives its machine by the 3 s of its lease.
-    fn pulse(&self) -> Pulse {
+    fn pulse(&self) -> PairActivity {
         let records = self.machines.iter().map(|machine| machine.record.clone());
         let value = OwnerRecord {
             term: Term(self.term),
@@ -138,7 +138,7 @@ impl Pair {
             handover: None,
         };
         let machines = records.filter(|record| record.at.0 + 3_000 > self.ms).collect();
-        Pulse { owner: Some(Versioned { value, mod_revision: 1 }), machines, ..Pulse::default() }
+        PairActivity { owner: Some(Versioned { value, mod_revision: 1 }), machines, ..PairActivity::default() }
     }
 
     fn set_role(&mut self, machine: usize, role: &str) {

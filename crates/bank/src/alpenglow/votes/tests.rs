@@ -4,7 +4,7 @@ use {
     super::*,
     crate::{
         BlockExecution,
-        tests::{assert_sum, finish, genesis_with, stake_account, vote_account},
+        tests::{assert_capitalization, finish, genesis_with, stake_account, vote_account},
     },
     solana_account::{AccountSharedData, WritableAccount},
     std::{
@@ -21,7 +21,7 @@ fn key(kind: u8, number: u16) -> Pubkey {
 /// Returns a frozen bank with `count` voters, whose accounts have a full history of credits.
 fn cluster(count: u16) -> (Arc<Bank>, BTreeSet<Pubkey>) {
     let voter = |number| {
-        let mut record = VoteRecord::read(&key(0, number), &vote_account(key(1, number))).unwrap();
+        let mut record = VoteUpdate::read(&key(0, number), &vote_account(key(1, number))).unwrap();
         (0..64).for_each(|epoch| record.earned(1, epoch + 1, 0));
         [(key(0, number), record.into_account()), (key(2, number), stake_account(key(0, number)))]
     };
@@ -56,7 +56,7 @@ fn the_votes_of_many_give_the_same_accounts_on_any_number_of_threads() {
             assert_eq!(bank.account(vote).as_ref(), bank.vote_accounts().get(vote).map(VoteAccount::account));
         }
         let hash = finish(&bank);
-        assert_sum(&bank);
+        assert_capitalization(&bank);
         start.forks().purge(1);
         hash
     });

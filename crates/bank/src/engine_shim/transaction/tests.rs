@@ -4,8 +4,8 @@ mod random;
 
 use {
     crate::{
-        Bank, DeadBlock, Fate, Mode, Verify,
-        tests::{SLOTS_PER_EPOCH, SOL, assert_sum, finish, lamports, new_key, payers, world_with},
+        Bank, DeadBlock, Mode, TxOutcome, Verify,
+        tests::{SLOTS_PER_EPOCH, SOL, assert_capitalization, finish, lamports, new_key, payers, world_with},
     },
     agave_feature_set::increase_tx_account_lock_limit::ID as LOCK_LIMIT_128,
     solana_account::AccountSharedData,
@@ -97,9 +97,9 @@ fn a_wide_transaction_prepared_after_the_boundary_is_refused_on_a_fork_before_it
     let (before, after) = (Bank::child(&start, SLOTS_PER_EPOCH - 1), Bank::child(&start, SLOTS_PER_EPOCH));
     let prepare = || after.prepare(version_1(&start, &transfers(65)), Verify::Signatures).unwrap();
     assert_eq!(before.prepare_again(prepare(), &after.prepared_by()).err(), Some(TransactionError::SanitizeFailure));
-    let fates = |bank: &Bank| bank.execute(&[prepare()], Mode::Leader(&[])).fates().collect::<Vec<_>>();
-    assert_eq!(fates(&before), [Fate::Never]);
-    assert!(matches!(fates(&after)[..], [Fate::Processed { .. }]));
+    let outcomes = |bank: &Bank| bank.execute(&[prepare()], Mode::Leader(&[])).outcomes().collect::<Vec<_>>();
+    assert_eq!(outcomes(&before), [TxOutcome::Invalid]);
+    assert!(matches!(outcomes(&after)[..], [TxOutcome::Processed { .. }]));
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn replay_orders_transactions_that_share_only_their_96th_account() {
     assert!(replayed.iter().all(|(_, info)| info.status.is_ok()));
     assert_eq!(lamports(&bank, &shared), SOL + 7);
     finish(&bank);
-    assert_sum(&bank);
+    assert_capitalization(&bank);
 }
 
 /// The addresses of 128 accounts alone take 4,096 bytes, so SIMD-0743 reaches its limit only with SIMD-0742.

@@ -32,7 +32,7 @@ fn an_allowed_gate_activates_once_and_other_pending_accounts_stay_untouched() {
     for slot in [SLOTS_PER_EPOCH, 2 * SLOTS_PER_EPOCH] {
         bank = child(&bank, slot, &[id(0)], &[]);
         assert_eq!([0, 1].map(|number| bank.feature(&id(number)).unwrap().activated_at), [Some(SLOTS_PER_EPOCH), None]);
-        assert_eq!(Vec::from_iter(bank.foreign_gates().iter().map(|gate| gate.id)), [id(1)]);
+        assert_eq!(Vec::from_iter(bank.unsupported_gates().iter().map(|gate| gate.id)), [id(1)]);
     }
 }
 
@@ -44,7 +44,7 @@ fn the_largest_active_gate_of_simd_0698_sets_the_block_limit_and_no_other_limit(
     assert_eq!(child(&start, SLOTS_PER_EPOCH - 1, &[], &bindings).block_limits(), start.block_limits());
     let first = child(&start, SLOTS_PER_EPOCH, &[], &bindings);
     assert_eq!((first.block_cost().limit, first.block_limits().account_cost), (80_000_000, 20_000_000));
-    assert_eq!(first.beyond_us(), None);
+    assert_eq!(first.unsupported_chain(), None);
     // A running node takes other settings in the middle of an epoch.
     for (bindings, limit) in [(&bindings[..], 80), (&bindings[1..], 60), (&[], 50)] {
         let next = child(&first, SLOTS_PER_EPOCH + 1, &[], bindings);

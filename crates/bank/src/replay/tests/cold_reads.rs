@@ -11,7 +11,7 @@ use {
         },
         time::{Duration, Instant},
     },
-    tandem_accounts::{Accounts, Batch, FrozenAccounts, Keys, MemoryStore, RootedStore, StoreError, Visit},
+    tandem_accounts::{Accounts, Batch, FrozenAccounts, Keys, MemoryStore, RootedStore, StoreError, Visitor},
     tandem_types::Slot,
 };
 
@@ -66,7 +66,7 @@ impl RootedStore for SlowDisk {
         self.store.keys_of(owner)
     }
 
-    fn for_each(&self, visit: &mut Visit<'_>) {
+    fn for_each(&self, visit: &mut Visitor<'_>) {
         self.store.for_each(visit);
     }
 

@@ -5,7 +5,7 @@ use {
         cold_reads::{SLEEP, SLEEPY, SlowDisk},
         *,
     },
-    crate::tests::{assert_sum, genesis_with, new_key, world_with},
+    crate::tests::{assert_capitalization, genesis_with, new_key, world_with},
     solana_account::AccountSharedData,
     solana_instruction::{AccountMeta, Instruction},
     solana_transaction::Transaction,
@@ -64,7 +64,7 @@ fn a_block_in_parts_has_the_hash_of_the_whole_while_idle_workers_hash_its_large_
         });
         assert!(signatures.iter().eq(txs.iter().map(|tx| &tx.signatures[0])) && hashing > Duration::ZERO);
         assert_eq!(finish(&bank), expected, "{threads} threads");
-        assert_sum(&bank);
+        assert_capitalization(&bank);
     }
 }
 

@@ -9,7 +9,7 @@ use {
     },
     crate::{
         Bank,
-        tests::{SOL, assert_sum, buffer, finish, lamports},
+        tests::{SOL, assert_capitalization, buffer, finish, lamports},
     },
     agave_feature_set::disable_sbpf_v0_v1_v2_deployment,
     solana_account::{AccountSharedData, WritableAccount},
@@ -374,7 +374,7 @@ fn a_program_may_use_the_tags_of_the_loader() {
 /// Freezes the bank, checks that no lamports were made or lost, and returns the units that the block used.
 fn finish_and_check(bank: &Bank) -> u64 {
     finish(bank);
-    assert_sum(bank);
+    assert_capitalization(bank);
     bank.block_cost().used
 }
 

@@ -12,10 +12,10 @@ fn history(slots: u64, signatures: usize) -> TempDir {
     let folder = TempDir::new().unwrap();
     fs::create_dir(folder.path().join(INDEX)).unwrap();
     for slot in 1..=slots {
-        let places = || (0..signatures).map(|index| place((slot, index)));
-        let mut signed = Vec::from_iter(places().map(|place| (mixed(place), place)));
+        let positions = || (0..signatures).map(|index| position((slot, index)));
+        let mut signed = Vec::from_iter(positions().map(|position| (mixed(position), position)));
         signed.sort_unstable();
-        let pairs = [(slot, 0)].into_iter().chain(signed).chain(places().take(9).map(|place| (7, place)));
+        let pairs = [(slot, 0)].into_iter().chain(signed).chain(positions().take(9).map(|position| (7, position)));
         Run::write(&folder.path().join(INDEX), (slot, slot), [1, signatures as u64, 9], pairs.map(Ok)).unwrap();
     }
     folder
@@ -27,7 +27,7 @@ fn merge_all(writer: &mut DiskWriter) {
     }
 }
 
-fn reads_for_an_unknown_signature(disk: &Disk) -> u64 {
+fn reads_for_an_unknown_signature(disk: &DiskHistory) -> u64 {
     let reads = || {
         let counters = fs::read_to_string("/proc/thread-self/io").unwrap();
         counters.lines().find_map(|line| line.strip_prefix("syscr: ")?.parse::<u64>().ok()).unwrap()
@@ -42,14 +42,14 @@ fn reads_for_an_unknown_signature(disk: &Disk) -> u64 {
 }
 
 #[track_caller]
-fn assert_answers(disk: &Disk, slots: u64, signatures: usize) {
+fn assert_answers(disk: &DiskHistory, slots: u64, signatures: usize) {
     assert_eq!(disk.slots(0..Slot::MAX, usize::MAX), Vec::from_iter(1..=slots));
-    for wanted in (1..=slots).step_by(7).map(|slot| place((slot, slot as usize * 31 % signatures))) {
+    for wanted in (1..=slots).step_by(7).map(|slot| position((slot, slot as usize * 31 % signatures))) {
         let key = mixed(wanted);
         assert_eq!(disk.pairs(Table::Signatures, (key, 0)..(key, u64::MAX), 8, End::Newest), [(key, wanted)]);
     }
-    let newest = disk.pairs(Table::Addresses, (7, 0)..(7, place((40, 1))), 3, End::Newest);
-    assert_eq!(newest, [(40, 0), (39, 8), (39, 7)].map(|at| (7, place(at))));
+    let newest = disk.pairs(Table::Addresses, (7, 0)..(7, position((40, 1))), 3, End::Newest);
+    assert_eq!(newest, [(40, 0), (39, 8), (39, 7)].map(|at| (7, position(at))));
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! Lists the flags of `agave-validator run` that Tandem ignores or refuses. The book's page is generated from this.
 
-use super::{Fate, Group};
+use super::{FlagOutcome, Group};
 
 /// The flags, grouped by reason. A name that ends in `=` takes one value, and one in `=+` takes several.
 pub const GROUPS: &[Group] = &[
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "these thread and queue sizes are automatic",
         flags: "accounts-db-background-threads= accounts-db-clean-threads= accounts-db-foreground-threads= accounts-db-hash-threads= \
              accounts-index-flush-threads= accountsdb-repl-threads= experimental-poh-pinned-cpu-core= \
@@ -18,7 +18,7 @@ pub const GROUPS: &[Group] = &[
              tvu-receive-threads= tvu-shred-sigverify-threads=",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "Tandem has its own accounts database",
         flags: "account-shrink-path=+ accounts-db-access-storages-method= accounts-db-account-storage-file-format= \
              accounts-db-ancient-append-vecs= \
@@ -33,14 +33,14 @@ pub const GROUPS: &[Group] = &[
              no-accounts-db-snapshots-direct-io no-skip-initial-accounts-db-clean",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "the blockstore does not use RocksDB",
         flags: "no-rocksdb-compaction rocksdb-compaction-interval-slots= rocksdb-fifo-shred-storage-size= rocksdb-ledger-compression= \
              rocksdb-max-compaction-jitter-slots= rocksdb-perf-sample-interval= rocksdb-shred-compaction= rpc-scan-and-fix-roots \
              wal-recovery-mode=",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "this is not configurable",
         flags: "block-production-method= block-verification-method= cuda \
              delay-leader-block-for-pending-fork enable-quic-servers experimental-retransmit-xdp-cpu-cores= \
@@ -50,118 +50,124 @@ pub const GROUPS: &[Group] = &[
              vote-use-quic= xdp-cpu-cores= xdp-interface= xdp-zero-copy",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "small socket buffers only cause a warning",
         flags: "no-os-network-limits-test",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "the vote account is checked unless --no-check-vote-account is given",
         flags: "check-vote-account=",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "these checks are not configurable",
         flags: "no-poh-speed-test no-wait-for-vote-to-start-leader skip-poh-verify \
              skip-preflight-health-check skip-seed-phrase-validation skip-startup-ledger-verification",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "these traces and statistics are not collected",
         flags: "contact-debug-interval= debug-key=+ disable-banking-trace enable-banking-trace= log-messages-bytes-limit= \
              no-os-cpu-stats-reporting no-os-disk-stats-reporting no-os-memory-stats-reporting no-os-network-stats-reporting",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "these JSON-RPC limits are fixed",
         flags: "health-check-slot-distance= rpc-pubsub-max-connections= rpc-pubsub-max-fragment-size= \
              rpc-pubsub-max-in-buffer-capacity= rpc-pubsub-max-out-buffer-capacity= rpc-pubsub-queue-capacity-items=",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "transactions are resent until they land or expire",
         flags: "rpc-send-batch-ms= rpc-send-batch-size= rpc-send-default-max-retries= rpc-send-leader-count= rpc-send-retry-ms= \
              rpc-send-service-max-retries= rpc-send-transaction-retry-pool-max-size=",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "transaction history always includes logs and inner instructions",
         flags: "enable-cpi-and-log-storage enable-extended-tx-metadata-storage",
     },
-    Group { fate: Fate::Unneeded, why: "transactions are received over QUIC only", flags: "tpu-enable-udp" },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
+        why: "transactions are received over QUIC only",
+        flags: "tpu-enable-udp",
+    },
+    Group {
+        treatment: FlagOutcome::Unneeded,
         why: "Jito has ended its relayer service",
         flags: "relayer-expected-heartbeat-interval-ms= relayer-max-failed-heartbeats= relayer-url= trust-relayer-packets",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "packets from a block engine are always verified",
         flags: "trust-block-engine-packets",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "all peers are treated alike",
         flags: "repair-whitelist=+ votor-peer-overrides=+",
     },
     Group {
-        fate: Fate::Refused { remedy: "remove the flag, or run agave-validator" },
+        treatment: FlagOutcome::Refused { remedy: "remove the flag, or run agave-validator" },
         why: "BigTable is not supported",
         flags: "enable-bigtable-ledger-upload enable-rpc-bigtable-ledger-storage",
     },
     Group {
-        fate: Fate::Unneeded,
+        treatment: FlagOutcome::Unneeded,
         why: "BigTable is not enabled",
         flags: "rpc-bigtable-app-profile-id= rpc-bigtable-instance-name= rpc-bigtable-max-message-size= \
              rpc-bigtable-timeout=",
     },
     Group {
-        fate: Fate::Refused { remedy: "remove the flag" },
+        treatment: FlagOutcome::Refused { remedy: "remove the flag" },
         why: "external schedulers and transaction filters are not supported",
         flags: "enable-scheduler-bindings filter-keys=",
     },
     Group {
-        fate: Fate::Refused { remedy: "restart the cluster with --wait-for-supermajority and a snapshot" },
+        treatment: FlagOutcome::Refused { remedy: "restart the cluster with --wait-for-supermajority and a snapshot" },
         why: "wen-restart is not supported",
         flags: "wen-restart= wen-restart-coordinator=",
     },
     Group {
-        fate: Fate::Refused { remedy: "start from a snapshot made by `validator ledger create-snapshot --hard-fork`" },
+        treatment: FlagOutcome::Refused {
+            remedy: "start from a snapshot made by `validator ledger create-snapshot --hard-fork`",
+        },
         why: "a hard fork cannot be added at startup",
         flags: "hard-fork=+",
     },
     Group {
-        fate: Fate::Refused { remedy: "remove the flag, and use a firewall" },
+        treatment: FlagOutcome::Refused { remedy: "remove the flag, and use a firewall" },
         why: "peers cannot be restricted",
         flags: "gossip-validator=+ repair-validator=+",
     },
     Group {
-        fate: Fate::Refused { remedy: "use --no-voting instead" },
+        treatment: FlagOutcome::Refused { remedy: "use --no-voting instead" },
         why: "ports are always announced",
         flags: "restricted-repair-only-mode",
     },
     Group {
-        fate: Fate::Refused { remedy: "use `validator ledger verify` instead" },
+        treatment: FlagOutcome::Refused { remedy: "use `validator ledger verify` instead" },
         why: "the node cannot halt at a slot",
         flags: "dev-halt-at-slot=",
     },
     Group {
-        fate: Fate::Refused { remedy: "use --adopt-chain-tower or `validator failover recover`" },
+        treatment: FlagOutcome::Refused { remedy: "use --adopt-chain-tower or `validator failover recover`" },
         why: "the node itself decides how long to wait after losing its vote history",
         flags: "wait-to-vote-slot=",
     },
     Group {
-        fate: Fate::Refused { remedy: "remove the flag" },
+        treatment: FlagOutcome::Refused { remedy: "remove the flag" },
         why: "accounts replication is not supported",
         flags: "accountsdb-repl-bind-address= accountsdb-repl-port= enable-accountsdb-repl",
     },
     Group {
-        fate: Fate::Refused { remedy: "remove the flag" },
+        treatment: FlagOutcome::Refused { remedy: "remove the flag" },
         why: "QUIC cannot be disabled",
         flags: "disable-quic-servers tpu-disable-quic",
     },
     Group {
-        fate: Fate::Refused { remedy: "give the faucet's keypair with --faucet-keypair" },
+        treatment: FlagOutcome::Refused { remedy: "give the faucet's keypair with --faucet-keypair" },
         why: "external faucets are not supported",
         flags: "rpc-faucet-address=",
     },

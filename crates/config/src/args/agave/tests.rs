@@ -1,7 +1,7 @@
 //! Checks that every flag of agave-validator parses, and that the book says how it is handled.
 
 use {
-    super::{Fate, Group, table::GROUPS},
+    super::{FlagOutcome, Group, table::GROUPS},
     crate::args::Cli,
     clap::{Parser, error::ErrorKind},
     std::{collections::BTreeSet, fmt::Write, fs, path::Path},
@@ -11,24 +11,24 @@ const FLAGS: &str = include_str!("flags.txt");
 const PAGE: &str = "../../docs/book/src/agave-flags.md";
 
 /// One agave flag, from a line of flags.txt.
-struct Known {
+struct AgaveFlag {
     name: &'static str,
     values: &'static str,
     is_alias: bool,
 }
 
-fn known() -> impl Iterator<Item = Known> {
+fn known() -> impl Iterator<Item = AgaveFlag> {
     FLAGS.lines().filter(|line| !line.starts_with('#')).map(|line| {
         let mut words = line.split(' ');
         let (name, values) = (words.next().expect("a name"), words.next().expect("how many values"));
-        Known { name, values, is_alias: words.next() == Some("=") }
+        AgaveFlag { name, values, is_alias: words.next() == Some("=") }
     })
 }
 
 #[test]
 fn every_flag_of_agave_validator_parses() {
     let mut seen = 0;
-    for Known { name, values, .. } in known() {
+    for AgaveFlag { name, values, .. } in known() {
         let value = match name {
             "use-snapshot-archives-at-startup" => "when-newest",
             "tower-storage" => "file",
@@ -125,12 +125,12 @@ fn page() -> String {
     }
     let flags = |group: &Group| group.flags().map(|(name, _)| format!("`--{name}`")).collect::<Vec<_>>().join(" ");
     page += "\n## Accepted and ignored\n\nThe log names them at each start.\n\n| why | flags |\n|---|---|\n";
-    for group in GROUPS.iter().filter(|group| group.fate == Fate::Unneeded) {
+    for group in GROUPS.iter().filter(|group| group.treatment == FlagOutcome::Unneeded) {
         writeln!(page, "| {} | {} |", group.why, flags(group)).expect("a string takes all");
     }
     page += "\n## Refused\n\nThe validator does not start with these flags.\n\n| why | what to do | flags |\n|---|---|---|\n";
     for group in GROUPS {
-        if let Fate::Refused { remedy } = group.fate {
+        if let FlagOutcome::Refused { remedy } = group.treatment {
             writeln!(page, "| {} | {remedy} | {} |", group.why, flags(group)).expect("a string takes all");
         }
     }

@@ -2,7 +2,7 @@
 
 use {
     super::{Shell, Value},
-    crate::flags_file::word::{Unknown, is_variable_name},
+    crate::flags_file::word::{UnknownValue, is_variable_name},
     brush_parser::{
         arithmetic,
         ast::{ArithmeticExpr, ArithmeticTarget, BinaryOperator},
@@ -10,7 +10,7 @@ use {
 };
 
 impl Shell {
-    pub(super) fn arithmetic(&mut self, raw: &str) -> Result<i64, Unknown> {
+    pub(super) fn arithmetic(&mut self, raw: &str) -> Result<i64, UnknownValue> {
         self.forget_assigned(raw);
         let text = self.single_text(raw)?;
         // Anything else is unsupported, and might keep the backtracking parser busy.

@@ -2,7 +2,7 @@
 
 use {
     super::{ARGUMENTS, Outcome, STEP, Shell, Value, state::EXPORT_ALL},
-    crate::flags_file::word::{Field, Unknown, Word, is_variable_name, shortened, text_of},
+    crate::flags_file::word::{Field, UnknownValue, Word, is_variable_name, shortened, text_of},
     brush_parser::ast::{
         Assignment, AssignmentName, AssignmentValue, CommandPrefixOrSuffixItem as Item, SimpleCommand,
     },
@@ -72,12 +72,12 @@ impl Shell {
         self.assigned_words(assignment).map_or_else(Value::Unknown, |words| Value::Words(words.into()))
     }
 
-    fn assigned_words(&mut self, assignment: &Assignment) -> Result<Vec<Word>, Unknown> {
+    fn assigned_words(&mut self, assignment: &Assignment) -> Result<Vec<Word>, UnknownValue> {
         let AssignmentName::VariableName(name) = &assignment.name else {
             return Err(self.place.unknown("assigning to one element of an array is not supported"));
         };
         let mut words = match (assignment.append, self.state.get(name, &self.place)) {
-            (true, _) => self.elements(name).map_err(|unknown| Unknown { program: None, ..unknown })?,
+            (true, _) => self.elements(name).map_err(|unknown| UnknownValue { program: None, ..unknown })?,
             (false, Value::Words(words)) => Some(words),
             (false, Value::Unset | Value::Inherited | Value::Unknown(_)) => None,
         }
@@ -99,7 +99,7 @@ impl Shell {
                         return Err(place.unknown("an array with keys is not supported"));
                     }
                     for field in self.fields(&word.value, &place) {
-                        words.push(field.map_err(|unknown| Unknown { program: None, ..unknown })?);
+                        words.push(field.map_err(|unknown| UnknownValue { program: None, ..unknown })?);
                     }
                 }
             }
@@ -305,9 +305,9 @@ impl Shell {
     }
 
     /// Makes all variables unknown, and says so because the validator's environment may be among them.
-    pub fn forget_all(&mut self, cause: &Unknown) -> Result<(), Failure> {
+    pub fn forget_all(&mut self, cause: &UnknownValue) -> Result<(), Failure> {
         self.spend(self.state.size())?;
-        self.state.forget_all(&Unknown { program: None, ..cause.clone() });
+        self.state.forget_all(&UnknownValue { program: None, ..cause.clone() });
         let note = "the variables that this line sets are not known; look for RUST_LOG and SOLANA_METRICS_CONFIG there";
         self.start.note(&cause.place, note.to_owned());
         Ok(())

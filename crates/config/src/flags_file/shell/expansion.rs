@@ -2,7 +2,7 @@
 
 use {
     super::{ARGUMENTS, DEPTH_MAX, STEP, Shell, Value, is_validator, syntax::pieces_of},
-    crate::flags_file::word::{Field, Place, Unknown, Word, is_variable_name, shortened},
+    crate::flags_file::word::{Field, Location, UnknownValue, Word, is_variable_name, shortened},
     brush_parser::word::{Parameter, ParameterExpr, ParameterTestType, SpecialParameter, WordPiece},
     std::rc::Rc,
 };
@@ -16,7 +16,7 @@ pub(super) enum Part {
     Split(String),
     /// The start of an array's element. All but the first one start a new word.
     Element {
-        place: Place,
+        place: Location,
         is_first: bool,
     },
 }
@@ -38,7 +38,7 @@ struct Lookup {
 
 impl Shell {
     /// Expands a word of a command to the words that the command gets.
-    pub(super) fn fields(&mut self, raw: &str, place: &Place) -> Vec<Field> {
+    pub(super) fn fields(&mut self, raw: &str, place: &Location) -> Vec<Field> {
         let outer = std::mem::replace(&mut self.place, place.clone());
         let words = self.parts(raw).and_then(|parts| self.split(raw, parts));
         self.place = outer;
@@ -49,7 +49,7 @@ impl Shell {
     }
 
     /// Expands a word that is not split, such as the value of an assignment.
-    pub(super) fn single_text(&mut self, raw: &str) -> Result<String, Unknown> {
+    pub(super) fn single_text(&mut self, raw: &str) -> Result<String, UnknownValue> {
         let parts = self.parts(raw).map_err(|unknown| with_program(unknown, raw))?;
         let texts = parts.iter().map(|part| match part {
             Part::Quoted(text) | Part::Literal(text) | Part::Split(text) => text.as_str(),
@@ -59,14 +59,14 @@ impl Shell {
         Ok(texts.collect())
     }
 
-    pub(super) fn parts(&mut self, raw: &str) -> Result<Vec<Part>, Unknown> {
+    pub(super) fn parts(&mut self, raw: &str) -> Result<Vec<Part>, UnknownValue> {
         let mut parts = Vec::new();
         self.expand(raw, Context::Unquoted, &mut parts)?;
         Ok(parts)
     }
 
     /// Returns a variable's elements, and takes one that the script does not set to be unset.
-    pub(super) fn elements(&mut self, name: &str) -> Result<Option<Rc<[Word]>>, Unknown> {
+    pub(super) fn elements(&mut self, name: &str) -> Result<Option<Rc<[Word]>>, UnknownValue> {
         match self.state.get(name, &self.place) {
             Value::Words(words) => Ok(Some(words)),
             Value::Unset => Ok(None),
@@ -82,11 +82,11 @@ impl Shell {
         }
     }
 
-    pub(super) fn charge(&mut self, cost: usize) -> Result<(), Unknown> {
+    pub(super) fn charge(&mut self, cost: usize) -> Result<(), UnknownValue> {
         self.spend(cost).map_err(|_| self.place.unknown("the script expands to too much text"))
     }
 
-    fn expand(&mut self, raw: &str, context: Context, parts: &mut Vec<Part>) -> Result<(), Unknown> {
+    fn expand(&mut self, raw: &str, context: Context, parts: &mut Vec<Part>) -> Result<(), UnknownValue> {
         self.charge(STEP + raw.len())?;
         let pieces = pieces_of(raw).filter(|_| self.depth < DEPTH_MAX).ok_or_else(|| self.unsupported(raw))?;
         self.depth += 1;
@@ -95,7 +95,13 @@ impl Shell {
         result
     }
 
-    fn piece(&mut self, raw: &str, piece: &WordPiece, context: Context, parts: &mut Vec<Part>) -> Result<(), Unknown> {
+    fn piece(
+        &mut self,
+        raw: &str,
+        piece: &WordPiece,
+        context: Context,
+        parts: &mut Vec<Part>,
+    ) -> Result<(), UnknownValue> {
         match piece {
             WordPiece::Text(text) if context == Context::Unquoted => parts.push(Part::Literal(text.clone())),
             WordPiece::Text(text) => parts.push(expanded(text, context)),
@@ -146,7 +152,7 @@ impl Shell {
         expression: &ParameterExpr,
         context: Context,
         parts: &mut Vec<Part>,
-    ) -> Result<(), Unknown> {
+    ) -> Result<(), UnknownValue> {
         let value = match expression {
             ParameterExpr::Parameter { parameter, indirect: false } => self.lookup(raw, parameter, false)?,
             ParameterExpr::IndicateErrorIfNullOrUnset { parameter, indirect: false, test_type, .. } => {
@@ -206,7 +212,7 @@ impl Shell {
     }
 
     /// Expands the `y` of `${X:-y}` or `${X:+y}`.
-    fn operand(&mut self, raw: Option<&str>, context: Context, parts: &mut Vec<Part>) -> Result<(), Unknown> {
+    fn operand(&mut self, raw: Option<&str>, context: Context, parts: &mut Vec<Part>) -> Result<(), UnknownValue> {
         match (raw.unwrap_or_default(), context) {
             ("", context) => parts.push(expanded("", context)),
             // Within double quotes these two characters follow other rules than the parser applies.
@@ -218,7 +224,7 @@ impl Shell {
     }
 
     /// Looks up a shell parameter. `has_default` says that the script expects it to be missing.
-    fn lookup(&mut self, raw: &str, parameter: &Parameter, has_default: bool) -> Result<Lookup, Unknown> {
+    fn lookup(&mut self, raw: &str, parameter: &Parameter, has_default: bool) -> Result<Lookup, UnknownValue> {
         let (name, index) = match parameter {
             Parameter::Named(name) => (name.as_str(), 0),
             Parameter::Positional(number) => (ARGUMENTS, (*number as usize).saturating_sub(1)),
@@ -250,7 +256,7 @@ impl Shell {
         Ok(Lookup { words: word.map(|word| [word].into()), is_list: false })
     }
 
-    fn lookup_all(&mut self, name: &str, concatenate: bool) -> Result<Lookup, Unknown> {
+    fn lookup_all(&mut self, name: &str, concatenate: bool) -> Result<Lookup, UnknownValue> {
         let words = self.elements(name)?.filter(|words| !words.is_empty());
         self.charge(words.iter().flat_map(|words| words.iter()).map(|word| STEP + word.text.len()).sum())?;
         let list = Lookup { words, is_list: true };
@@ -265,7 +271,7 @@ impl Shell {
         Lookup { words: Some([Word::new(text, &self.place)].into()), is_list: false }
     }
 
-    fn emit(&mut self, value: Lookup, context: Context, parts: &mut Vec<Part>) -> Result<(), Unknown> {
+    fn emit(&mut self, value: Lookup, context: Context, parts: &mut Vec<Part>) -> Result<(), UnknownValue> {
         if value.words.is_none() && !value.is_list {
             parts.push(expanded("", context));
         }
@@ -278,7 +284,7 @@ impl Shell {
     }
 
     /// Returns `$IFS`. Only white space is supported as a separator.
-    fn separators(&self) -> Result<String, Unknown> {
+    fn separators(&self) -> Result<String, UnknownValue> {
         match self.state.get("IFS", &self.place) {
             Value::Unset => Ok(" \t\n".to_owned()),
             value => {
@@ -290,7 +296,7 @@ impl Shell {
         }
     }
 
-    fn split(&mut self, raw: &str, parts: Vec<Part>) -> Result<Vec<Word>, Unknown> {
+    fn split(&mut self, raw: &str, parts: Vec<Part>) -> Result<Vec<Word>, UnknownValue> {
         let mut words = Vec::new();
         let mut place = self.place.clone();
         let mut current: Option<String> = None;
@@ -334,7 +340,7 @@ impl Shell {
         Ok(words)
     }
 
-    pub(super) fn unsupported(&self, raw: &str) -> Unknown {
+    pub(super) fn unsupported(&self, raw: &str) -> UnknownValue {
         self.place.unknown(format!("the expansion in `{}` is not supported", shortened(raw)))
     }
 }
@@ -369,11 +375,11 @@ fn known_output(command: &str) -> Option<&str> {
 }
 
 /// Marks an unknown word such as `"$BIN/agave-validator"` as the validator, because its folder changes no flag.
-fn with_program(unknown: Unknown, raw: &str) -> Unknown {
+fn with_program(unknown: UnknownValue, raw: &str) -> UnknownValue {
     if is_variable_name(raw.trim_matches(['"', '$', '{', '}'])) {
         return unknown;
     }
     let name = raw.trim_end_matches('"').rsplit_once('/').map(|(_, name)| name);
     let program = name.filter(|name| is_validator(name) && !name.contains([' ', '$']) && !raw.contains(" --"));
-    Unknown { program: program.map(Into::into), ..unknown }
+    UnknownValue { program: program.map(Into::into), ..unknown }
 }

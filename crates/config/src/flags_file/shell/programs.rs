@@ -8,7 +8,7 @@ use {
         firedancer,
         format::{is_shell, other_interpreter},
         start::{Launch, SkippedCommand},
-        word::{Field, HOME, Place, Unknown, Word, shortened, text_of, with_unix_lines},
+        word::{Field, HOME, Location, UnknownValue, Word, shortened, text_of, with_unix_lines},
     },
     std::{
         env,
@@ -32,7 +32,7 @@ pub fn is_validator(name: &str) -> bool {
 impl Shell {
     /// Follows a command that is no part of the shell. `is_service` says that it replaces the script or is a unit's
     /// `ExecStart=`, so that it must lead to the validator.
-    pub fn run_program(&mut self, fields: &[Field], place: &Place, is_service: bool) -> Outcome {
+    pub fn run_program(&mut self, fields: &[Field], place: &Location, is_service: bool) -> Outcome {
         self.place = place.clone();
         self.subshell(|shell| {
             let command = shell.without_wrappers(fields.to_vec())?;
@@ -41,7 +41,7 @@ impl Shell {
     }
 
     /// Reads a file that the script names, and returns its first line's place and its text.
-    pub fn open_file(&mut self, name: &Field) -> Result<(Place, String), Unknown> {
+    pub fn open_file(&mut self, name: &Field) -> Result<(Location, String), UnknownValue> {
         let name = name.clone().map_err(|_| self.place.unknown("the file's name is not known"))?.text;
         let script = self.place.file.as_deref().and_then(|file| path::absolute(file).ok()).unwrap_or_default();
         let mut path = PathBuf::from(&*name);
@@ -68,7 +68,7 @@ impl Shell {
         if is_guess {
             self.start.note(&self.place, format!("`{}` is taken to be {shown}", shortened(&name)));
         }
-        Ok((Place::new(&path, 1), with_unix_lines(&text)))
+        Ok((Location::new(&path, 1), with_unix_lines(&text)))
     }
 
     fn without_wrappers(&mut self, mut fields: Vec<Field>) -> Result<Vec<Field>, Failure> {
@@ -184,7 +184,7 @@ impl Shell {
 
     fn child_script(
         &mut self,
-        origin: &Place,
+        origin: &Location,
         text: &str,
         arguments: &[Field],
         is_service: bool,

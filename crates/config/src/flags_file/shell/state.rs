@@ -2,7 +2,7 @@
 
 use {
     super::STEP,
-    crate::flags_file::word::{Field, HOME, Place, Unknown, Word},
+    crate::flags_file::word::{Field, HOME, Location, UnknownValue, Word},
     std::{
         collections::{BTreeMap, BTreeSet},
         rc::Rc,
@@ -29,12 +29,12 @@ pub enum Value {
     Inherited,
     /// An array. A plain variable is an array of one word.
     Words(Rc<[Word]>),
-    Unknown(Unknown),
+    Unknown(UnknownValue),
 }
 
 impl Value {
     /// Returns the value of a plain variable with this text.
-    pub fn text(text: &str, place: &Place) -> Self {
+    pub fn text(text: &str, place: &Location) -> Self {
         Self::Words([Word::new(text, place)].into())
     }
 
@@ -52,14 +52,14 @@ impl Value {
     }
 
     /// Takes in the value from another path, and returns whether this one has changed.
-    fn merge(&mut self, other: &Self, name: &str, cause: &Place) -> bool {
+    fn merge(&mut self, other: &Self, name: &str, cause: &Location) -> bool {
         let texts = |words: &[Word]| words.iter().map(|word| word.text.clone()).collect::<Vec<_>>();
         let unknown = match (&*self, other) {
             (Self::Unknown(_), _) | (Self::Unset, Self::Unset) | (Self::Inherited, Self::Inherited) => return false,
             (Self::Words(own), Self::Words(other)) if Rc::ptr_eq(own, other) || texts(own) == texts(other) => {
                 return false;
             }
-            (_, Self::Unknown(unknown)) => Unknown { program: None, ..unknown.clone() },
+            (_, Self::Unknown(unknown)) => UnknownValue { program: None, ..unknown.clone() },
             _different => {
                 let subject = match name {
                     FOLDER => "the working folder".to_owned(),
@@ -78,7 +78,7 @@ pub struct Variable {
     pub value: Value,
     pub is_exported: bool,
     /// The script line that set the variable.
-    pub place: Place,
+    pub place: Location,
 }
 
 #[derive(Clone)]
@@ -92,7 +92,7 @@ pub struct State {
 
 impl State {
     /// Returns the state at the start of a script. Variables that it does not set have the value `others`.
-    pub fn new(others: Value, place: &Place) -> Self {
+    pub fn new(others: Value, place: &Location) -> Self {
         let mut state = Self { variables: BTreeMap::new(), others, is_reached: true };
         state.export("HOME", Value::text(HOME, place), place);
         state.export(FOLDER, Value::Inherited, place);
@@ -102,7 +102,7 @@ impl State {
     }
 
     /// Returns a variable's value. `place` is the line that uses it.
-    pub fn get(&self, name: &str, place: &Place) -> Value {
+    pub fn get(&self, name: &str, place: &Location) -> Value {
         if let Some(variable) = self.variables.get(name) {
             return variable.value.clone();
         }
@@ -119,19 +119,19 @@ impl State {
     }
 
     /// Assigns a variable, which stays exported if it was.
-    pub fn set(&mut self, name: &str, value: Value, place: &Place) {
+    pub fn set(&mut self, name: &str, value: Value, place: &Location) {
         let exports_all = self.variables.get(EXPORT_ALL).is_some_and(|option| !matches!(option.value, Value::Unset));
         let is_exported = exports_all || self.variables.get(name).is_some_and(|variable| variable.is_exported);
         self.variables.insert(name.to_owned(), Variable { value, is_exported, place: place.clone() });
     }
 
     /// Assigns a variable and exports it.
-    pub fn export(&mut self, name: &str, value: Value, place: &Place) {
+    pub fn export(&mut self, name: &str, value: Value, place: &Location) {
         self.variables.insert(name.to_owned(), Variable { value, is_exported: true, place: place.clone() });
     }
 
     /// Marks a variable as unset, even if the environment had it.
-    pub fn unset(&mut self, name: &str, place: &Place) {
+    pub fn unset(&mut self, name: &str, place: &Location) {
         let variable = Variable { value: Value::Unset, is_exported: false, place: place.clone() };
         self.variables.insert(name.to_owned(), variable);
     }
@@ -145,7 +145,7 @@ impl State {
     }
 
     /// Makes every variable unknown, after something that may have set any of them.
-    pub fn forget_all(&mut self, cause: &Unknown) {
+    pub fn forget_all(&mut self, cause: &UnknownValue) {
         self.others = Value::Unknown(cause.clone());
         for (name, variable) in &mut self.variables {
             if !["HOME", "IFS", ARGUMENTS, FOLDER, EXPORT_ALL].contains(&name.as_str()) {
@@ -155,7 +155,7 @@ impl State {
     }
 
     /// Keeps only what a script gets from the process that starts it.
-    pub fn enter_process(&mut self, arguments: Value, place: &Place) {
+    pub fn enter_process(&mut self, arguments: Value, place: &Location) {
         let is_array = |value: &Value| matches!(value, Value::Words(words) if words.len() != 1);
         self.variables
             .retain(|name, variable| variable.is_exported && name != EXPORT_ALL && !is_array(&variable.value));
@@ -164,7 +164,7 @@ impl State {
     }
 
     /// Changes the working folder as `cd` does.
-    pub fn change_folder(&mut self, target: &Field, place: &Place) {
+    pub fn change_folder(&mut self, target: &Field, place: &Location) {
         let folder = match (target, self.get(FOLDER, place)) {
             (Err(unknown), _) => Value::Unknown(unknown.clone()),
             (Ok(word), _) if word.text.starts_with('/') || word.text.starts_with(HOME) => {
@@ -180,7 +180,7 @@ impl State {
 
     /// Takes in another path that leads to the same point, and returns whether this state has changed. `cause` is the
     /// line at which the two have parted.
-    pub fn merge(&mut self, other: &Self, cause: &Place) -> bool {
+    pub fn merge(&mut self, other: &Self, cause: &Location) -> bool {
         if !other.is_reached {
             return false;
         }

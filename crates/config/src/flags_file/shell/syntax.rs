@@ -1,7 +1,7 @@
 //! Parses a script with brush-parser, within limits that keep the recursive, backtracking parser fast.
 
 use {
-    crate::flags_file::word::{Place, shortened},
+    crate::flags_file::word::{Location, shortened},
     brush_parser::{
         ParseError, ParserOptions, SourceInfo, Token, TokenLocation, TokenizerError,
         ast::{self, CompoundList},
@@ -21,8 +21,8 @@ const WORD_DEPTH_MAX: usize = 6;
 pub struct Script {
     pub commands: Vec<CompoundList>,
     /// The lines that start with a flag although no command continues into them.
-    pub lost_lines: Vec<Place>,
-    origin: Place,
+    pub lost_lines: Vec<Location>,
+    origin: Location,
     /// False for the argument of `eval` or `bash -c`, all of which counts as the line of `origin`.
     is_file: bool,
     /// The end index and the line of each word. The syntax tree has no lines for the elements of an array.
@@ -31,12 +31,12 @@ pub struct Script {
 
 impl Script {
     /// Returns a script without commands.
-    pub fn empty(origin: &Place) -> Self {
+    pub fn empty(origin: &Location) -> Self {
         Self { commands: Vec::new(), lost_lines: Vec::new(), origin: origin.clone(), is_file: false, words: Vec::new() }
     }
 
     /// Parses a script. One that is too large or has a syntax error is refused with its line.
-    pub fn parse(origin: &Place, text: &str, is_file: bool) -> Result<Self, Failure> {
+    pub fn parse(origin: &Location, text: &str, is_file: bool) -> Result<Self, Failure> {
         let mut script = Self { is_file, ..Self::empty(origin) };
         let last_line = text.lines().count().max(1);
         if text.len() > BYTES_MAX {
@@ -70,22 +70,22 @@ impl Script {
     }
 
     /// Returns the line in which a word starts.
-    pub fn line_of(&self, word: &ast::Word) -> Place {
+    pub fn line_of(&self, word: &ast::Word) -> Location {
         self.place(word.loc.as_ref().map_or(1, |location| line_of(&word.value, location)))
     }
 
     /// Returns the line in which a command or an assignment starts.
-    pub fn first_line(&self, location: &TokenLocation) -> Place {
+    pub fn first_line(&self, location: &TokenLocation) -> Location {
         self.nth_word(location, 0)
     }
 
     /// Returns the line of one word of a command or an assignment.
-    pub fn nth_word(&self, location: &TokenLocation, index: usize) -> Place {
+    pub fn nth_word(&self, location: &TokenLocation, index: usize) -> Location {
         let first = self.words.partition_point(|(end, _)| *end <= location.start.index);
         self.place(self.words.get(first + index).map_or(location.start.line, |(_, line)| *line))
     }
 
-    fn place(&self, line: usize) -> Place {
+    fn place(&self, line: usize) -> Location {
         if self.is_file { self.origin.at(line) } else { self.origin.clone() }
     }
 

@@ -32,7 +32,7 @@ const WRAPPERS: [(&str, &str, usize); 24] = [
 
 /// Describes how a wrapper such as `sudo` or `taskset` changes the command that it starts.
 #[derive(Default)]
-pub struct Wrapped<'a> {
+pub struct WrappedCommand<'a> {
     pub command: &'a [Field],
     /// The `NAME=VALUE` words of `env` and `sudo`.
     pub variables: Vec<&'a Field>,
@@ -45,10 +45,10 @@ pub struct Wrapped<'a> {
 }
 
 /// Returns `None` unless `program` is a wrapper with a command.
-pub fn unwrap_command<'a>(program: &str, mut words: &'a [Field]) -> Option<Wrapped<'a>> {
+pub fn unwrap_command<'a>(program: &str, mut words: &'a [Field]) -> Option<WrappedCommand<'a>> {
     let (_, with_value, mut operands) = *WRAPPERS.iter().find(|(name, ..)| *name == program)?;
     let changes_user = ["chpst", "doas", "gosu", "runuser", "setpriv", "sudo"].contains(&program);
-    let mut wrapped = Wrapped { changes_user, drops_variables: changes_user, ..Wrapped::default() };
+    let mut wrapped = WrappedCommand { changes_user, drops_variables: changes_user, ..WrappedCommand::default() };
     loop {
         let (field, rest) = words.split_first()?;
         let text = text_of(field);
@@ -78,7 +78,7 @@ pub fn unwrap_command<'a>(program: &str, mut words: &'a [Field]) -> Option<Wrapp
             operands -= 1;
             words = rest;
         } else {
-            return Some(Wrapped { command: words, ..wrapped });
+            return Some(WrappedCommand { command: words, ..wrapped });
         }
     }
 }

@@ -4,8 +4,8 @@ use {
     super::syntax::{Directive, directives},
     crate::flags_file::{
         machine::is_same_file,
-        start::{Open, Start},
-        word::{Field, HOME, Place, Word, with_unix_lines},
+        start::{ReadFile, Start},
+        word::{Field, HOME, Location, Word, with_unix_lines},
     },
     std::{
         collections::BTreeMap,
@@ -39,15 +39,15 @@ pub struct Unit {
 
 impl Unit {
     /// Reads the directives of a unit and of its drop-ins, in the order in which systemd applies them.
-    pub fn load(origin: &Place, text: &str, open: Open, start: &mut Start) -> Result<Self, Failure> {
+    pub fn load(origin: &Location, text: &str, open: ReadFile, start: &mut Start) -> Result<Self, Failure> {
         let file = origin.file.as_deref().and_then(|file| path::absolute(file).ok()).unwrap_or_default();
         let file_name = file.file_name().unwrap_or_default().to_string_lossy();
         let name = file_name.strip_suffix(".service");
-        let too_large = |place: &Place| place.refuse(format!("the unit has more than {BYTES_MAX} bytes"));
+        let too_large = |place: &Location| place.refuse(format!("the unit has more than {BYTES_MAX} bytes"));
         let mut bytes_left = BYTES_MAX.checked_sub(text.len()).ok_or_else(|| too_large(origin))?;
         let mut all = directives(origin, text, &mut start.lost_lines);
         for drop_in in name.map_or(Ok(Vec::new()), |name| drop_ins(&file, name, origin))? {
-            let place = Place::new(&drop_in, 1);
+            let place = Location::new(&drop_in, 1);
             let text = open(&drop_in).map_err(|error| place.refuse(format!("the drop-in cannot be read: {error}")))?;
             bytes_left = bytes_left.checked_sub(text.len()).ok_or_else(|| too_large(&place))?;
             all.extend(directives(&place, &with_unix_lines(&text), &mut start.lost_lines));
@@ -76,7 +76,7 @@ impl Unit {
     }
 
     /// Replaces the specifiers in a text, such as `%i`.
-    pub fn resolve(&self, text: &str, place: &Place) -> Field {
+    pub fn resolve(&self, text: &str, place: &Location) -> Field {
         let (mut resolved, mut letters) = (String::new(), text.chars());
         while let Some(letter) = letters.next() {
             match (letter == '%').then(|| letters.next()).flatten() {
@@ -124,7 +124,7 @@ pub fn home_of(user: &str) -> Option<String> {
 }
 
 /// Lists the drop-ins in the order in which they apply. A copy of a unit has only those that lie beside it.
-fn drop_ins(file: &Path, name: &str, origin: &Place) -> Result<Vec<PathBuf>, Failure> {
+fn drop_ins(file: &Path, name: &str, origin: &Location) -> Result<Vec<PathBuf>, Failure> {
     let system = SYSTEM_FOLDERS.map(Path::new);
     let installed: Vec<PathBuf> =
         system.iter().map(|folder| folder.join(format!("{name}.service"))).filter(|unit| unit.exists()).collect();

@@ -1,12 +1,12 @@
 //! The lines and words of a unit file (systemd.syntax(7)).
 
-use {crate::flags_file::word::Place, std::iter::Peekable, tandem_env::exit::Failure};
+use {crate::flags_file::word::Location, std::iter::Peekable, tandem_env::exit::Failure};
 
 /// One `Key=value` of the `[Service]` section.
 pub struct Directive {
     pub key: String,
     pub value: String,
-    origin: Place,
+    origin: Location,
     /// The offset in `value` at which each of its lines starts, with that line's number.
     lines: Vec<(usize, usize)>,
 }
@@ -15,13 +15,13 @@ pub struct Directive {
 #[derive(Clone)]
 pub struct RawWord {
     pub text: String,
-    pub place: Place,
+    pub place: Location,
     /// True for a bare `;`, which separates two commands.
     pub is_separator: bool,
 }
 
 /// Returns the directives, and adds the lines that start with a flag and that systemd ignores to `lost_lines`.
-pub fn directives(origin: &Place, text: &str, lost_lines: &mut Vec<Place>) -> Vec<Directive> {
+pub fn directives(origin: &Location, text: &str, lost_lines: &mut Vec<Location>) -> Vec<Directive> {
     let (mut directives, mut is_service) = (Vec::new(), true);
     // A comment is passed over even within a continued line, and never continues itself.
     let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with(['#', ';'])).peekable();
@@ -56,7 +56,7 @@ pub fn directives(origin: &Place, text: &str, lost_lines: &mut Vec<Place>) -> Ve
 
 impl Directive {
     /// Returns the line in which the directive starts.
-    pub fn place(&self) -> Place {
+    pub fn place(&self) -> Location {
         self.origin.clone()
     }
 

@@ -2,9 +2,9 @@
 
 use {
     crate::{
-        Keeper, MissedVote, OwnerInfo, PromisePort, PromiseSetup, PromiseShell, StoreRequest, StoreSetup, StoreWorker,
-        VoteRequestId, VoterInput, When,
-        orders::{PromiseInput, StoreCommand, VoteRequest},
+        Durability, LastSeenStorage, MissedVote, OwnerInfo, StoreRequest, StoreSetup, StoreWorker, VoteRequestId,
+        VoterInput, VotingDriver, VotingIo, VotingSetup,
+        orders::{StoreCommand, VoteRequest, VotingInput},
     },
     std::{
         sync::{Arc, Mutex},
@@ -14,26 +14,27 @@ use {
     tandem_env::exit::Failure,
     tandem_fence::{
         kv::{Kv, KvError, Revision, Txn, TxnReply},
-        memory::Memory,
+        memory::MemoryKv,
         records::Preference,
     },
-    tandem_identity::{SignedTowerVote, SignedVotes, Vault, VoteSigner},
+    tandem_identity::{Keyring, SignedTowerVote, SignedVotes, VoteSigner},
     tandem_role::event::{Event as RoleEvent, ReadId},
     tandem_tower_storage::{
-        Cast, Claim, Known, LeaderSlotClaim, Limits, Opening, PromiseStore, RecordError, SystemPace,
+        Claim, LastSeen, LeaderSlotClaim, Limits, ProposedVote, RecordError, SystemRetryClock, VoteStore,
+        VoteStoreConfig,
     },
-    tandem_types::{Hash, InstanceId, Keypair, Pubkey, Signer, Slot, Term, Tick, UnixMillis},
+    tandem_types::{Hash, InstanceId, Keypair, MonoTime, Pubkey, Signer, Slot, Term, UnixMillis},
 };
 
 pub struct Rig {
-    shell: PromiseShell<Port>,
+    driver: VotingDriver<TestIo>,
     worker: StoreWorker,
     store: Store,
     number: u8,
 }
 
 #[derive(Clone)]
-struct Store(Arc<Mutex<Memory>>);
+struct Store(Arc<Mutex<MemoryKv>>);
 
 impl Kv for Store {
     fn txn(&mut self, txn: &Txn, _: Duration) -> Result<TxnReply, KvError> {
@@ -46,14 +47,14 @@ impl Kv for Store {
     }
 }
 
-impl Keeper for Store {
-    fn keep(&mut self, _: &Known, _: When) -> Result<(), Failure> {
+impl LastSeenStorage for Store {
+    fn keep(&mut self, _: &LastSeen, _: Durability) -> Result<(), Failure> {
         Ok(())
     }
 }
 
 #[derive(Default)]
-struct Port {
+struct TestIo {
     events: Vec<String>,
     request: Option<StoreRequest>,
     claims: Vec<LeaderSlotClaim>,
@@ -68,7 +69,7 @@ fn voter() -> Keypair {
 impl Rig {
     /// Returns the first owner of a new store.
     pub fn owner() -> Self {
-        Self::claim(Store(Arc::new(Mutex::new(Memory::new(1)))), 1, None)
+        Self::claim(Store(Arc::new(Mutex::new(MemoryKv::new(1)))), 1, None)
     }
 
     /// Returns another machine that has taken the identity over.
@@ -82,21 +83,21 @@ impl Rig {
     }
 
     fn claim(store: Store, number: u8, handover: Option<String>) -> Self {
-        let vault = Arc::new(Vault::new(Keypair::new_from_array([1; 32])));
-        let identity = vault.hold_identity(Keypair::new_from_array([3; 32]));
-        vault.add_voter(voter());
+        let keyring = Arc::new(Keyring::new(Keypair::new_from_array([1; 32])));
+        let identity = keyring.hold_identity(Keypair::new_from_array([3; 32]));
+        keyring.add_voter(voter());
         let (vote_account, instance, kv) = (Pubkey::new_from_array([9; 32]), InstanceId([number; 16]), store.clone());
         let open = move |identity: &Pubkey| {
             let limits = Limits { call_deadline: Duration::from_secs(1), write_timeout: Duration::from_secs(1) };
             let vote_account = Some(vote_account);
             let opening =
-                Opening { genesis_hash: Hash::default(), identity: *identity, vote_account, instance, limits };
-            let store = PromiseStore::open(Box::new(kv.clone()), Box::new(SystemPace::start()), opening);
-            Ok((store, Box::new(kv.clone()) as Box<dyn Keeper>))
+                VoteStoreConfig { genesis_hash: Hash::default(), identity: *identity, vote_account, instance, limits };
+            let store = VoteStore::open(Box::new(kv.clone()), Box::new(SystemRetryClock::start()), opening);
+            Ok((store, Box::new(kv.clone()) as Box<dyn LastSeenStorage>))
         };
         let (host, version, preference) = (String::new(), String::new(), Preference::Primary);
         let setup = StoreSetup {
-            keys: vault.vote_keys(),
+            keys: keyring.vote_keys(),
             open: Box::new(open),
             owner: OwnerInfo { instance, host, version, preference, require_tower: false },
             vote_account: Some(vote_account),
@@ -104,13 +105,13 @@ impl Rig {
             wall_clock: || UnixMillis(0),
         };
         let worker = StoreWorker::new(setup).unwrap();
-        let setup = PromiseSetup { keys: vault.vote_keys(), vote_account: Some(vote_account), shred_version: 0 };
-        let mut rig = Self { shell: PromiseShell::new(Port::default(), setup), worker, store, number };
-        rig.tell(PromiseInput::Store(StoreCommand::Read { read: ReadId(0) }));
+        let setup = VotingSetup { keys: keyring.vote_keys(), vote_account: Some(vote_account), shred_version: 0 };
+        let mut rig = Self { driver: VotingDriver::new(TestIo::default(), setup), worker, store, number };
+        rig.notify_monitor(VotingInput::Store(StoreCommand::Read { read: ReadId(0) }));
         rig.finish_all();
-        let (owner_revision, term_seen) = rig.shell.port.owner_seen;
+        let (owner_revision, term_seen) = rig.driver.io.owner_seen;
         let (previous_host, reason, term) = (None, String::new(), term_seen.next());
-        rig.tell(PromiseInput::Store(StoreCommand::Claim {
+        rig.notify_monitor(VotingInput::Store(StoreCommand::Claim {
             options: tandem_fence::protocol::ClaimOptions { handover, ..Default::default() },
             owner_revision,
             term_seen,
@@ -118,27 +119,32 @@ impl Rig {
             reason,
             slot: 0,
         }));
-        rig.tell(PromiseInput::OpenHistory { term, floor: 0 });
-        rig.tell(PromiseInput::Store(StoreCommand::Resume { permit: vault.unlock(term) }));
+        rig.notify_monitor(VotingInput::OpenHistory { term, floor: 0 });
+        rig.notify_monitor(VotingInput::Store(StoreCommand::Resume { permit: keyring.unlock(term) }));
         rig.finish_all();
         rig
     }
 
-    pub fn tell(&mut self, input: PromiseInput) {
-        self.shell.take(input).unwrap();
-        self.shell.submit_next().unwrap();
+    pub fn notify_monitor(&mut self, input: VotingInput) {
+        self.driver.take(input).unwrap();
+        self.driver.submit_next().unwrap();
     }
 
     /// Asks to record Skip votes for these slots.
     pub fn skip(&mut self, id: Option<u64>, slots: &[Slot]) {
-        let votes = slots.iter().map(|slot| Cast { vote: Vote::Skip { slot: *slot }, parent: None }).collect();
-        self.tell(PromiseInput::Votes(VoteRequest { id: id.map(VoteRequestId), votes, root: 0, frozen_at: None }));
+        let votes = slots.iter().map(|slot| ProposedVote { vote: Vote::Skip { slot: *slot }, parent: None }).collect();
+        self.notify_monitor(VotingInput::Votes(VoteRequest {
+            id: id.map(VoteRequestId),
+            votes,
+            root: 0,
+            frozen_at: None,
+        }));
     }
 
     /// Lets the store perform the request in flight, and returns what has happened since the last call.
     pub fn finish_request(&mut self) -> Vec<String> {
-        let result = self.worker.perform(self.shell.port.request.take().expect("a request in flight")).unwrap();
-        self.tell(PromiseInput::Completed(Box::new(result)));
+        let result = self.worker.perform(self.driver.io.request.take().expect("a request in flight")).unwrap();
+        self.notify_monitor(VotingInput::Completed(Box::new(result)));
         self.events()
     }
 
@@ -151,11 +157,11 @@ impl Rig {
     }
 
     pub fn events(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.shell.port.events)
+        std::mem::take(&mut self.driver.io.events)
     }
 
     pub fn is_idle(&self) -> bool {
-        self.shell.port.request.is_none()
+        self.driver.io.request.is_none()
     }
 
     pub fn revision(&self) -> Revision {
@@ -164,20 +170,20 @@ impl Rig {
 
     /// Takes the newest claim that the producer was given.
     pub fn pop_claim(&mut self) -> LeaderSlotClaim {
-        self.shell.port.claims.pop().unwrap()
+        self.driver.io.claims.pop().unwrap()
     }
 }
 
-impl Port {
+impl TestIo {
     fn note(&mut self, event: impl Into<String>) -> Result<(), Failure> {
         self.events.push(event.into());
         Ok(())
     }
 }
 
-impl PromisePort for Port {
-    fn now(&mut self) -> Tick {
-        Tick::ZERO
+impl VotingIo for TestIo {
+    fn now(&mut self) -> MonoTime {
+        MonoTime::ZERO
     }
 
     fn submit(&mut self, request: StoreRequest) -> Result<(), Failure> {
@@ -202,7 +208,7 @@ impl PromisePort for Port {
         self.note(format!("sent {slots:?}"))
     }
 
-    fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
         match event {
             RoleEvent::VoteReleased => self.note("released"),
             RoleEvent::VoteUnreleased { .. } => self.note("unreleased"),
@@ -220,7 +226,7 @@ impl PromisePort for Port {
         Ok(())
     }
 
-    fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
+    fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
         let VoterInput::Answered { id, recorded } = input else { return Ok(()) };
         self.note(format!("{} {}", if recorded { "recorded" } else { "refused" }, id.0))
     }
@@ -237,5 +243,5 @@ impl PromisePort for Port {
 
     fn missed(&mut self, _: MissedVote<'_>) {}
 
-    fn vote_took(&mut self, _: Tick, _: Tick, _: Duration) {}
+    fn vote_took(&mut self, _: MonoTime, _: MonoTime, _: Duration) {}
 }

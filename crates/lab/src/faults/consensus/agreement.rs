@@ -15,17 +15,17 @@ use {
 #[derive(Default)]
 pub(super) struct Agreement {
     compared_until: Slot,
-    promised: Vec<(Slot, Hash)>,
+    must_keep: Vec<(Slot, Hash)>,
 }
 
 /// One node's finalized chain: the bank hash of each block, and its parent slot, blockhash and signatures.
-type Finalized = BTreeMap<Slot, (Hash, Value)>;
+type FinalizedChain = BTreeMap<Slot, (Hash, Value)>;
 
 impl Agreement {
     /// Notes a node's newest finalized block, which has to stay in the chain.
     pub(super) fn remember(&mut self, client: &Node) -> Result<(), Failure> {
         let slot = client.finalized_slot()?;
-        self.promised.extend(client.bank_hashes().get(&slot).map(|hash| (slot, *hash)));
+        self.must_keep.extend(client.bank_hashes().get(&slot).map(|hash| (slot, *hash)));
         Ok(())
     }
 
@@ -44,14 +44,14 @@ impl Agreement {
         }
         if let Some((_, chain)) = chains.first() {
             row.blocks_compared += chain.range(self.compared_until + 1..).count() as u64;
-            self.promised.retain(|(slot, _)| *slot > last);
-            self.promised.extend(chain.get(&last).map(|(hash, _)| (last, *hash)));
+            self.must_keep.retain(|(slot, _)| *slot > last);
+            self.must_keep.extend(chain.get(&last).map(|(hash, _)| (last, *hash)));
         }
         self.compared_until = last;
         Ok(())
     }
 
-    fn difference(&self, chains: &[(&str, Finalized)], last: Slot) -> Option<String> {
+    fn difference(&self, chains: &[(&str, FinalizedChain)], last: Slot) -> Option<String> {
         let ((first_name, first), others) = chains.split_first()?;
         for (name, chain) in others {
             if let Some(slot) = first.keys().chain(chain.keys()).find(|slot| first.get(slot) != chain.get(slot)) {
@@ -60,7 +60,7 @@ impl Agreement {
             }
         }
         let is_lost = |(slot, hash): &&(Slot, Hash)| *slot <= last && first.get(slot).is_none_or(|it| it.0 != *hash);
-        let (slot, hash) = self.promised.iter().find(is_lost)?;
+        let (slot, hash) = self.must_keep.iter().find(is_lost)?;
         Some(format!("slot {slot} was finalized with bank hash {hash}, and is no longer in the chain"))
     }
 }
@@ -75,9 +75,9 @@ pub(super) fn lowest_finalized(cluster: &Cluster) -> Result<Slot, Failure> {
 }
 
 /// Reads a node's chain by following the parents from its root, so that no block can be left out.
-fn finalized(client: &Node, first: Slot, last: Slot) -> Result<Finalized, Failure> {
+fn finalized(client: &Node, first: Slot, last: Slot) -> Result<FinalizedChain, Failure> {
     let options = json!({ "commitment": "finalized", "transactionDetails": "signatures", "rewards": false });
-    let (mut slot, mut chain) = (client.finalized_slot()?, Finalized::new());
+    let (mut slot, mut chain) = (client.finalized_slot()?, FinalizedChain::new());
     let hashes = client.bank_hashes();
     while slot >= first {
         let block = until(&format!("{} serves block {slot}", client.name), Duration::from_secs(10), &mut [], || {
@@ -102,7 +102,7 @@ mod tests {
     fn another_bank_hash_another_slot_and_a_lost_block_are_differences() {
         let hash = |byte| Hash::new_from_array([byte; 32]);
         let chain = |blocks: &[(Slot, u8)]| blocks.iter().map(|(slot, it)| (*slot, (hash(*it), Value::Null))).collect();
-        let agreement = Agreement { compared_until: 4, promised: vec![(4, hash(1)), (10, hash(9))] };
+        let agreement = Agreement { compared_until: 4, must_keep: vec![(4, hash(1)), (10, hash(9))] };
         let differ = |one, other| agreement.difference(&[("a", chain(one)), ("b", chain(other))], 9).is_some();
         assert!(!differ(&[(4, 1), (9, 2)], &[(4, 1), (9, 2)]));
         assert!(differ(&[(4, 1), (9, 2)], &[(4, 1), (9, 3)]));

@@ -3,11 +3,11 @@
 use {
     super::{
         Outcome,
-        mixed::{AGAVE, EPOCH_SLOTS, Mixed, RPC_EVERY, SMALL, TANDEM, tip},
+        mixed::{AGAVE, EPOCH_SLOTS, MixedCluster, RPC_EVERY, SMALL, TANDEM, tip},
     },
     crate::{
         harness::Signal,
-        peer::{Peer, blocks::Built, chain::Replayed, network::FirstVote},
+        peer::{Peer, blocks::BuiltBlock, chain::ReplayedBlock, network::FirstVote},
     },
     serde_json::json,
     std::{
@@ -41,7 +41,7 @@ pub(super) struct Split {
 }
 
 /// Lets each client's version win once, at another place in the window in each of three rounds.
-pub(super) fn duplicate_block(mixed: &mut Mixed, round: usize) -> Result<Outcome, Failure> {
+pub(super) fn duplicate_block(mixed: &mut MixedCluster, round: usize) -> Result<Outcome, Failure> {
     let (mut took, mut evidence) = (Duration::ZERO, Vec::new());
     for winner in [AGAVE, TANDEM] {
         let split = split(mixed, [1, 0, 3][round % 3], winner, |_, _, _| {})?;
@@ -58,7 +58,7 @@ pub(super) fn duplicate_block(mixed: &mut Mixed, round: usize) -> Result<Outcome
 }
 
 /// Sends only part of a block: it stops inside an FEC set, after the transactions, or one shred before the end.
-pub(super) fn partial_block(mixed: &mut Mixed, round: usize) -> Result<Outcome, Failure> {
+pub(super) fn partial_block(mixed: &mut MixedCluster, round: usize) -> Result<Outcome, Failure> {
     let (position, sent) = [(1, 64), (0, 48), (3, 127)][round % 3];
     for _ in 0..TRIES_MAX {
         let Some((slot, parent)) = lead_until(mixed, position)? else { continue };
@@ -92,7 +92,7 @@ pub(super) fn partial_block(mixed: &mut Mixed, round: usize) -> Result<Outcome, 
 /// Sends two versions of the block at `position` in a window, until the clients vote for the ones they got. The small
 /// node gets the version of the client `winner`. `also_send` is called with each client and its block.
 pub(super) fn split(
-    mixed: &mut Mixed,
+    mixed: &mut MixedCluster,
     position: u64,
     winner: usize,
     also_send: impl Fn(&Peer<3>, usize, Block),
@@ -123,21 +123,21 @@ pub(super) fn split(
 }
 
 /// Returns the index of the version that agave has finalized, or `None` if it skipped the slot.
-pub(super) fn finalized_version(mixed: &Mixed, split: &Split) -> Result<Option<usize>, Failure> {
+pub(super) fn finalized_version(mixed: &MixedCluster, split: &Split) -> Result<Option<usize>, Failure> {
     let slot = split.versions[AGAVE].block.slot;
     let frozen = mixed.peer.clients()[AGAVE].bank_hashes().get(&slot).copied();
     let index = split.versions.iter().position(|version| Some(version.bank_hash) == frozen);
     Ok(if is_finalized(mixed, slot)? { index } else { None })
 }
 
-fn is_finalized(mixed: &Mixed, slot: Slot) -> Result<bool, Failure> {
+fn is_finalized(mixed: &MixedCluster, slot: Slot) -> Result<bool, Failure> {
     let slots = mixed.peer.clients()[AGAVE].rpc().call::<Vec<Slot>>("getBlocks", json!([slot, slot]));
     Ok(slots.map_err(Failure::failed)? == [slot])
 }
 
 /// Checks that no client publishes a duplicate-block proof for an Alpenglow slot, and that Tandem accepts the lab
 /// validator's proof only in the epoch in which Alpenglow began.
-fn check_proofs(mixed: &mut Mixed, split: &Split) -> Result<&'static str, Failure> {
+fn check_proofs(mixed: &mut MixedCluster, split: &Split) -> Result<&'static str, Failure> {
     let accepted = |peer: &Peer<3>| peer.clients()[TANDEM].counter("tandem_duplicate_proofs_seen_total");
     let (slot, before, now) = (split.versions[AGAVE].block.slot, accepted(&mixed.peer)?, tip(&mixed.peer));
     let [shred1, shred2] = split.versions.each_ref().map(|version| version.last_shred().to_vec());
@@ -162,10 +162,10 @@ fn check_proofs(mixed: &mut Mixed, split: &Split) -> Result<&'static str, Failur
 
 /// Leads the next window honestly up to `position`, and returns that slot and its parent. Returns `None` if a client
 /// on a busy machine timed out before.
-fn lead_until(mixed: &mut Mixed, position: u64) -> Result<Option<(Slot, Arc<Replayed>)>, Failure> {
+fn lead_until(mixed: &mut MixedCluster, position: u64) -> Result<Option<(Slot, Arc<ReplayedBlock>)>, Failure> {
     let (first, mut parent) = mixed.next_window()?;
     for slot in first..first + position {
-        let Built { replayed, sets } = mixed.peer.builder(slot).plain(&parent)?;
+        let BuiltBlock { replayed, sets } = mixed.peer.builder(slot).plain(&parent)?;
         parent = Arc::new(replayed);
         mixed.peer.chain.blocks.insert(slot, parent.clone());
         send_until_voted(&mut mixed.peer, &[AGAVE, TANDEM, SMALL], slot, &sets.concat())?;
@@ -191,11 +191,11 @@ fn send_until_voted(peer: &mut Peer<3>, clients: &[usize], slot: Slot, shreds: &
 }
 
 /// Builds a version and drops its banks, which makes room for another. The chain replays it if it gets a certificate.
-fn build(peer: &mut Peer<3>, slot: Slot, parent: &Replayed, has_child: bool) -> Result<Version, Failure> {
+fn build(peer: &mut Peer<3>, slot: Slot, parent: &ReplayedBlock, has_child: bool) -> Result<Version, Failure> {
     let first = peer.builder(slot).plain(parent)?;
     let child = has_child.then(|| peer.builder(slot + 1).plain(&first.replayed)).transpose()?;
     let mut shreds = Vec::new();
-    for Built { replayed, sets } in child.iter().chain([&first]) {
+    for BuiltBlock { replayed, sets } in child.iter().chain([&first]) {
         let parsed: Result<Vec<_>, _> = sets.iter().flatten().map(|payload| Shred::parse_slice(payload)).collect();
         peer.chain.insert_block(&parsed.map_err(Failure::failed)?);
         replayed.bank.forks().purge(replayed.block.slot);

@@ -16,7 +16,7 @@ use {
     },
     crate::{
         harness::{ClusterSpec, Stake},
-        peer::{Peer, chain::Replayed, network::FirstVote},
+        peer::{Peer, chain::ReplayedBlock, network::FirstVote},
         program,
     },
     std::{
@@ -24,19 +24,19 @@ use {
         sync::Arc,
         time::{Duration, Instant},
     },
-    tandem_bls::Certified,
+    tandem_bls::CertificateType,
     tandem_env::exit::Failure,
     tandem_types::{Block, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
 };
 
-pub(super) struct Mixed {
+pub(super) struct MixedCluster {
     pub peer: Peer<3>,
     pub agreement: Agreement,
     /// agave ignores a voter for a while after a conflicting vote.
     pub banned_until: Instant,
 }
 
-impl Mixed {
+impl MixedCluster {
     /// Starts the cluster and waits until all clients vote for the same blocks.
     pub(super) fn start(folder: PathBuf) -> Result<Self, Failure> {
         // No two stakes are equal, so the leader schedule does not depend on the keys.
@@ -85,7 +85,7 @@ impl Mixed {
     }
 
     /// Waits for ParentReady of a window that the lab validator leads. Returns its first slot and the parent.
-    pub(super) fn next_window(&mut self) -> Result<(Slot, Arc<Replayed>), Failure> {
+    pub(super) fn next_window(&mut self) -> Result<(Slot, Arc<ReplayedBlock>), Failure> {
         // A window that is ready already may be about to time out.
         let begun = self.until("the certificates are read", Duration::ZERO, |peer| Ok(Some(tip(peer) + 1)))?;
         self.until("the lab validator leads", Duration::ZERO, |peer| {
@@ -96,7 +96,7 @@ impl Mixed {
             {
                 return Ok(None);
             }
-            let is_skipped = |slot| peer.network.certificates.contains(&Certified::Skipped { slot });
+            let is_skipped = |slot| peer.network.certificates.contains(&CertificateType::Skipped { slot });
             let parent = certified_blocks(peer).max().filter(|parent| (parent.slot + 1..first).all(is_skipped));
             let Some(parent) = parent else { return Ok(None) };
             Ok(peer.chain.replay(parent)?.map(|parent| (first, parent)))
@@ -120,10 +120,10 @@ pub(super) fn tip(peer: &Peer<3>) -> Slot {
 
 fn certified_blocks(peer: &Peer<3>) -> impl Iterator<Item = Block> {
     peer.network.certificates.iter().filter_map(|certified| match *certified {
-        Certified::Notarized { slot, block }
-        | Certified::NotarizedFallback { slot, block }
-        | Certified::FinalizedFast { slot, block } => Some(Block { slot, id: block }),
-        Certified::Finalized { .. } | Certified::Skipped { .. } => None,
+        CertificateType::Notarized { slot, block }
+        | CertificateType::NotarizedFallback { slot, block }
+        | CertificateType::FinalizedFast { slot, block } => Some(Block { slot, id: block }),
+        CertificateType::Finalized { .. } | CertificateType::Skipped { .. } => None,
     })
 }
 

@@ -4,18 +4,18 @@ use {
     super::{
         Outcome,
         leader::{finalized_version, split},
-        mixed::{AGAVE, Mixed, TANDEM, tip},
+        mixed::{AGAVE, MixedCluster, TANDEM, tip},
     },
     crate::peer::{Peer, network::FirstVote},
     serde_json::{Value, json},
     std::time::{Duration, Instant},
-    tandem_bls::{Certified, Vote},
+    tandem_bls::{CertificateType, Vote},
     tandem_env::exit::Failure,
     tandem_types::{Block, BlockId, Hash, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Slot},
 };
 
 /// Votes for slots just beyond the pool's range, in unknown epochs, and at the end of the range of a slot number.
-pub(super) fn future_votes(mixed: &mut Mixed, _round: usize) -> Result<Outcome, Failure> {
+pub(super) fn future_votes(mixed: &mut MixedCluster, _round: usize) -> Result<Outcome, Failure> {
     wait_for_end_of_ban(mixed)?;
     let started = Instant::now();
     let counter = ("vote_too_far_in_future", r#"tandem_alpenglow_refused_total{reason="ahead"}"#);
@@ -33,7 +33,7 @@ pub(super) fn future_votes(mixed: &mut Mixed, _round: usize) -> Result<Outcome, 
 
 /// Sends different votes to the clients, first on their blocks and then on two versions of its own. Last it sends
 /// conflicting votes to each of them.
-pub(super) fn double_votes(mixed: &mut Mixed, round: usize) -> Result<Outcome, Failure> {
+pub(super) fn double_votes(mixed: &mut MixedCluster, round: usize) -> Result<Outcome, Failure> {
     wait_for_end_of_ban(mixed)?;
     let winner = [AGAVE, TANDEM][round % 2];
     let first = tip(&mixed.peer) + 1;
@@ -55,10 +55,10 @@ pub(super) fn double_votes(mixed: &mut Mixed, round: usize) -> Result<Outcome, F
     mixed.converge(slot | (WINDOW - 1))?;
     let took = split.sent_at.elapsed();
     // The honest votes for this version have 43 % of the stake, so its certificate contains the lab validator's.
-    if !mixed.peer.network.certificates.contains(&Certified::Notarized { slot, block: id }) {
+    if !mixed.peer.network.certificates.contains(&CertificateType::Notarized { slot, block: id }) {
         return Err(Failure::failed(format!("slot {slot}: no client counted the lab validator's vote")));
     }
-    let fate = match finalized_version(mixed, &split)? {
+    let outcome = match finalized_version(mixed, &split)? {
         Some(client) => format!("{}'s was finalized", mixed.peer.clients()[client].name),
         None => "the slot was skipped".to_owned(),
     };
@@ -71,7 +71,7 @@ pub(super) fn double_votes(mixed: &mut Mixed, round: usize) -> Result<Outcome, F
     mixed.banned_until = Instant::now() + BAN;
     mixed.converge(tip(&mixed.peer) + WINDOW)?;
     let evidence = format!(
-        "slot {slot}: the double vote notarized one of two versions, {fate}; votes refused as conflicting: {refused}"
+        "slot {slot}: the double vote notarized one of two versions, {outcome}; votes refused as conflicting: {refused}"
     );
     Ok(Outcome { took, evidence })
 }
@@ -84,7 +84,7 @@ fn support(peer: &Peer<3>, client: usize, Block { slot, id }: Block) {
 /// Sends the votes that `votes` makes for the current tip, until a counter has grown in every client. Returns the
 /// growth as text.
 fn send_until_counted(
-    mixed: &mut Mixed,
+    mixed: &mut MixedCluster,
     (agave_field, tandem_series): (&str, &str),
     votes: fn(Slot) -> Vec<Vote>,
 ) -> Result<String, Failure> {
@@ -104,7 +104,7 @@ fn send_until_counted(
     })
 }
 
-fn wait_for_end_of_ban(mixed: &mut Mixed) -> Result<(), Failure> {
+fn wait_for_end_of_ban(mixed: &mut MixedCluster) -> Result<(), Failure> {
     let end = mixed.banned_until;
     mixed.until("agave's ban ends", Duration::ZERO, |_| Ok((Instant::now() >= end).then_some(())))
 }

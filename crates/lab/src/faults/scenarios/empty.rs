@@ -25,7 +25,7 @@ use {
         exit::{Failure, Status},
         unix_nanos,
     },
-    tandem_witness::{RecordKind, read_log, skipped_slot, slot_of_ballot},
+    tandem_witness::{RecordKind, read_log, skipped_slot, slot_of_vote},
 };
 
 /// The time for which a node that must not vote is watched. It exceeds every timer that could delay its claim.
@@ -63,7 +63,7 @@ pub fn ledger(lab: &mut Lab) -> Result<Round, Failure> {
 /// Returns the confirmed blocks up to slot `until` that the primary has voted to skip since the time `since`.
 fn skipped_blocks(lab: &Lab, since: u64, until: u64) -> Result<Vec<u64>, Failure> {
     let released = read_log(&lab.cluster.nodes[PRIMARY].release_log).map_err(Failure::failed)?;
-    let said = released.iter().filter(|record| record.kind == RecordKind::Ballot && record.unix_nanos >= since);
+    let said = released.iter().filter(|record| record.kind == RecordKind::AlpenglowVote && record.unix_nanos >= since);
     let skipped: BTreeSet<u64> = said.filter_map(|record| skipped_slot(&record.bytes)).collect();
     let Some(first) = skipped.first().filter(|first| **first <= until) else { return Ok(Vec::new()) };
     let range = json!([first, until, { "commitment": "confirmed" }]);
@@ -116,8 +116,8 @@ fn last_signed_vote(lab: &Lab) -> Result<Option<u64>, Failure> {
     let mut newest = None;
     for machine in [PRIMARY, SECONDARY] {
         let released = read_log(&lab.cluster.nodes[machine].release_log).map_err(Failure::failed)?;
-        let votes = released.iter().filter(|record| record.kind == RecordKind::Ballot);
-        newest = newest.max(votes.filter_map(|record| slot_of_ballot(&record.bytes)).max());
+        let votes = released.iter().filter(|record| record.kind == RecordKind::AlpenglowVote);
+        newest = newest.max(votes.filter_map(|record| slot_of_vote(&record.bytes)).max());
     }
     Ok(newest)
 }
@@ -134,7 +134,7 @@ fn stays_silent(lab: &mut Lab) -> Result<(), Failure> {
         }
         interrupt::pause(Duration::from_millis(50))?;
     }
-    if !lab.says(PRIMARY, "failover recover") && !lab.says(PRIMARY, "earlier votes may be unknown") {
+    if !lab.has_logged(PRIMARY, "failover recover") && !lab.has_logged(PRIMARY, "earlier votes may be unknown") {
         return Err(Failure::failed("it does not say why it does not vote, and what to do"));
     }
     Ok(())

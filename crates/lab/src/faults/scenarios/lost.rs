@@ -1,7 +1,7 @@
 //! The scenarios in which the vote store loses records, because etcd is wiped or restored from a backup.
 
 use {
-    super::store::patient,
+    super::store::extend_write_timeout,
     crate::{
         faults::{
             lab::{CATCH_UP, END, Lab, until},
@@ -26,7 +26,7 @@ use {
 };
 
 /// A check of the pair after etcd's data was replaced. It gets the slot of the owner's last vote before that.
-type Judge = fn(&mut Lab, Option<u64>) -> Result<Round, Failure>;
+type PairCheck = fn(&mut Lab, Option<u64>) -> Result<Round, Failure>;
 
 /// The number of times that the simulated supervisor restarts the owner.
 const RESTARTS: u32 = 3;
@@ -96,10 +96,10 @@ fn give_up(lab: &mut Lab, index: usize, tower_stays: bool) -> Result<(), Failure
     lab.cluster.wait_for(index, "believe its store", CATCH_UP, |status| status.quarantine.is_none()).map(drop)
 }
 
-fn from_backup(lab: &mut Lab, judge: Judge) -> Result<Round, Failure> {
+fn from_backup(lab: &mut Lab, judge: PairCheck) -> Result<Round, Failure> {
     let backup = lab.dir.join("backup.db");
     let _ = fs::remove_file(&backup);
-    patient(lab)?;
+    extend_write_timeout(lab)?;
     lab.etcd.ctl(Some(0), &["snapshot".as_ref(), "save".as_ref(), backup.as_os_str()])?;
     // The backup lacks these votes.
     for _ in 0..3 {
@@ -126,13 +126,13 @@ fn from_backup(lab: &mut Lab, judge: Judge) -> Result<Round, Failure> {
 
 /// Wipes etcd's data. Neither machine may vote.
 pub fn wiped(lab: &mut Lab) -> Result<Round, Failure> {
-    patient(lab)?;
+    extend_write_timeout(lab)?;
     with_other_data(lab, |_| Ok(()), refuses_to_vote)
 }
 
 /// Wipes etcd's data, and restarts the owner after every exit, as `Restart=always` does. It must never vote.
 pub fn wiped_restart_always(lab: &mut Lab) -> Result<Round, Failure> {
-    patient(lab)?;
+    extend_write_timeout(lab)?;
     with_other_data(
         lab,
         |_| Ok(()),
@@ -183,7 +183,7 @@ fn stays_silent(lab: &mut Lab, index: usize) -> Result<(), Failure> {
 fn with_other_data(
     lab: &mut Lab,
     make: impl FnOnce(&mut Lab) -> Result<(), Failure>,
-    judge: Judge,
+    judge: PairCheck,
 ) -> Result<Round, Failure> {
     (0..usize::from(MEMBERS)).for_each(|member| lab.etcd.kill(member));
     let last_vote = lab.cluster.status(PRIMARY)?.last_vote;

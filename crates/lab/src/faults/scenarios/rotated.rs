@@ -44,7 +44,7 @@ pub fn asleep(lab: &mut Lab) -> Result<Round, Failure> {
     lab.cluster.signal(PRIMARY, Signal::CONT);
     lab.cluster.gone(PRIMARY, &[Status::Fenced], END)?;
     let why = format!("its vote account belongs to identity {new} now");
-    if !lab.says(PRIMARY, &why) {
+    if !lab.has_logged(PRIMARY, &why) {
         return Err(Failure::failed(format!("the old identity's machine does not say: {why}")));
     }
     lab.wait_vote(SECONDARY, CATCH_UP)?;

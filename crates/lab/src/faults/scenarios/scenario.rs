@@ -15,7 +15,7 @@ pub struct Scenario {
     pub what: &'static str,
     /// The downtime that the scenario aims for.
     pub target: Target,
-    pub needs: &'static [Need],
+    pub needs: &'static [Requirement],
     pub setup: Setup,
     /// Whether the scenario leaves the cluster unusable, so that the next round needs a new one.
     pub ruins: bool,
@@ -57,7 +57,7 @@ pub const SAFE_ONLY: Target = Target::Text("SAFE; takes nothing");
 pub const RESUME_TIME_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Need {
+pub enum Requirement {
     Network,
     Program(&'static str),
     SmallDisk,

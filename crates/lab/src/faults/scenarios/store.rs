@@ -33,7 +33,7 @@ const FILLER_BYTES: u64 = 100_000;
 /// Kills etcd's leader. The owner must keep voting.
 pub fn leader_killed(lab: &mut Lab) -> Result<Round, Failure> {
     let leader = lab.etcd.leader()?;
-    goes_on(lab, |lab| {
+    owner_survives(lab, |lab| {
         lab.etcd.kill(leader);
         Ok(())
     })
@@ -42,7 +42,7 @@ pub fn leader_killed(lab: &mut Lab) -> Result<Round, Failure> {
 /// Kills an etcd follower. The owner must keep voting.
 pub fn member_killed(lab: &mut Lab) -> Result<Round, Failure> {
     let follower = (lab.etcd.leader()? + 1) % usize::from(MEMBERS);
-    goes_on(lab, |lab| {
+    owner_survives(lab, |lab| {
         lab.etcd.kill(follower);
         Ok(())
     })
@@ -50,7 +50,7 @@ pub fn member_killed(lab: &mut Lab) -> Result<Round, Failure> {
 
 /// Takes etcd's quorum away for less than the write timeout. The owner must resume voting.
 pub fn quorum_lost_short(lab: &mut Lab) -> Result<Round, Failure> {
-    goes_on(lab, |lab| {
+    owner_survives(lab, |lab| {
         lab.etcd.kill(0);
         lab.etcd.kill(1);
         // The write timeout does not grow with distance, but the handshakes and the election of the members do.
@@ -77,7 +77,7 @@ pub fn quorum_lost_long(lab: &mut Lab) -> Result<Round, Failure> {
 
 /// Raises etcd's NOSPACE alarm, and disarms it within the write timeout. The owner must resume voting.
 pub fn no_space(lab: &mut Lab) -> Result<Round, Failure> {
-    goes_on(lab, |lab| {
+    owner_survives(lab, |lab| {
         let pki = &lab.pki;
         let mut alarm = Command::new("curl");
         alarm.args(["-sS", "--fail", "--max-time", "5", "--cacert"]).arg(&pki.ca);
@@ -98,11 +98,11 @@ pub fn no_space(lab: &mut Lab) -> Result<Round, Failure> {
 
 /// Fills etcd past its quota. The owner's write may cross it, which etcd then applies but reports as failed.
 pub fn quota_crossed(lab: &mut Lab) -> Result<Round, Failure> {
-    patient(lab)?;
+    extend_write_timeout(lab)?;
     let size = database_bytes(lab)?;
     let quota = size + 4 * FILLER_BYTES;
     lab.etcd.restart_with(&["--quota-backend-bytes".to_owned(), quota.to_string()])?;
-    let crossed = goes_on(lab, |lab| {
+    let crossed = owner_survives(lab, |lab| {
         let filler = "x".repeat(usize::try_from(FILLER_BYTES).unwrap_or_default());
         let mut number = 0;
         until("etcd has no space left", CATCH_UP, || {
@@ -134,7 +134,7 @@ fn database_bytes(lab: &Lab) -> Result<u64, Failure> {
 
 /// Compacts and defragments etcd. The owner must keep voting.
 pub fn compaction(lab: &mut Lab) -> Result<Round, Failure> {
-    goes_on(lab, |lab| compact(lab))
+    owner_survives(lab, |lab| compact(lab))
 }
 
 /// Compacts etcd to its newest revision, and defragments every member.
@@ -150,7 +150,7 @@ fn compact(lab: &Lab) -> Result<(), Failure> {
 }
 
 /// Injects `fault`, and checks that the owner votes again in time without exiting or losing the identity.
-fn goes_on(lab: &mut Lab, fault: impl FnOnce(&mut Lab) -> Result<(), Failure>) -> Result<Round, Failure> {
+fn owner_survives(lab: &mut Lab, fault: impl FnOnce(&mut Lab) -> Result<(), Failure>) -> Result<Round, Failure> {
     let before = lab.cluster.status(PRIMARY)?;
     let since = unix_nanos();
     let started = Instant::now();
@@ -168,7 +168,7 @@ fn goes_on(lab: &mut Lab, fault: impl FnOnce(&mut Lab) -> Result<(), Failure>) -
 }
 
 /// Restarts the owner with a write timeout of two minutes, so that it survives while etcd's data is changed.
-pub(super) fn patient(lab: &mut Lab) -> Result<(), Failure> {
+pub(super) fn extend_write_timeout(lab: &mut Lab) -> Result<(), Failure> {
     lab.end(PRIMARY)?;
     lab.cluster.nodes[PRIMARY].changes.insert("--etcd-write-timeout", Some("120000".to_owned()));
     lab.cluster.start(PRIMARY)?;

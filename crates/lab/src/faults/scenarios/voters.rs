@@ -79,7 +79,7 @@ pub fn rotated(lab: &mut Lab) -> Result<Round, Failure> {
     }
     lab.cluster.start(PRIMARY)?;
     lab.cluster.wait_for(PRIMARY, "caught up", CATCH_UP, standing_by)?;
-    until("it says which key is missing", END, || lab.says(PRIMARY, "no key given to this node may vote"))?;
+    until("it says which key is missing", END, || lab.has_logged(PRIMARY, "no key given to this node may vote"))?;
     let started = Instant::now();
     while started.elapsed() < Duration::from_secs(5) {
         if lab.cluster.status(PRIMARY)?.term.is_some() {

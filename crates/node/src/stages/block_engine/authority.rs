@@ -4,9 +4,9 @@ use {
     crate::topology::Shared,
     std::sync::{Arc, Mutex, PoisonError},
     tandem_block_engine::{Authority, Login},
-    tandem_env::Seen,
+    tandem_env::SeenPause,
     tandem_identity::{EngineKeys, Permit},
-    tandem_types::{Pubkey, Signature, Tick},
+    tandem_types::{MonoTime, Pubkey, Signature},
 };
 
 pub(super) struct SessionAuthority {
@@ -14,15 +14,15 @@ pub(super) struct SessionAuthority {
     keys: EngineKeys,
     owner: Arc<(Pubkey, Permit)>,
     /// Holds the pauses of the process that were noticed, and the time at which the last one was.
-    pauses: Mutex<(Seen, Tick)>,
+    pauses: Mutex<(SeenPause, MonoTime)>,
 }
 
 impl SessionAuthority {
-    pub(super) fn new(shared: Shared, keys: EngineKeys, owner: Arc<(Pubkey, Permit)>, now: Tick) -> Self {
+    pub(super) fn new(shared: Shared, keys: EngineKeys, owner: Arc<(Pubkey, Permit)>, now: MonoTime) -> Self {
         // The login gate has dealt with the earlier pauses.
-        let mut seen = Seen::default();
-        shared.views.pulse.slept(now, &mut seen);
-        Self { shared, keys, owner, pauses: Mutex::new((seen, Tick::ZERO)) }
+        let mut seen = SeenPause::default();
+        shared.node_state.pulse.slept(now, &mut seen);
+        Self { shared, keys, owner, pauses: Mutex::new((seen, MonoTime::ZERO)) }
     }
 }
 
@@ -34,7 +34,7 @@ impl Authority for SessionAuthority {
     fn is_owner(&self) -> bool {
         let (now, permit) = (self.shared.clock.now(), &self.owner.1);
         let (seen, paused_at) = &mut *self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.shared.views.pulse.slept(now, seen) {
+        if self.shared.node_state.pulse.slept(now, seen) {
             *paused_at = now;
         }
         let write = self.shared.leading.newest_write.load_full();

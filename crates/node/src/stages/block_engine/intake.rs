@@ -3,14 +3,14 @@
 use {
     crate::{
         stages::tpu::verify_each,
-        topology::{BlockEngineOut, Shared, Supplied, VerifiedBatch, VerifiedTransaction},
+        topology::{BlockEngineOut, Shared, SupplierInput, VerifiedBatch, VerifiedTransaction},
     },
     rayon::{ThreadPool, prelude::*},
     tandem_block_engine::{
         Session,
         bam::{Batch, Refusal},
     },
-    tandem_entry::TOGETHER,
+    tandem_entry::VERIFY_BATCH_SIZE,
 };
 
 pub(super) struct Intake<'a> {
@@ -22,7 +22,7 @@ pub(super) struct Intake<'a> {
 
 impl Intake<'_> {
     pub(super) fn take_packets(&self, packets: &[Vec<u8>]) {
-        let (counters, mut taken) = (&self.shared.views.counters, 0);
+        let (counters, mut taken) = (&self.shared.node_state.counters, 0);
         for verified in packets.chunks(PACKETS_AT_ONCE).flat_map(|packets| self.verify(packets.iter())).flatten() {
             taken += 1;
             self.out.transactions.offer(verified);
@@ -32,14 +32,14 @@ impl Intake<'_> {
     }
 
     pub(super) fn take_bundles(&self, bundles: &[Vec<Vec<u8>>]) {
-        let (is_near, counts) = (self.leads_soon(), &self.shared.views.figures.scheduler.bundles);
+        let (is_near, counts) = (self.leads_soon(), &self.shared.node_state.metrics.scheduler.bundles);
         if !is_near {
             return bundles.iter().for_each(|_| counts.add("not_leader"));
         }
         for bundles in bundles.chunks(PACKETS_AT_ONCE) {
             for bundle in self.verifiers.install(|| bundles.par_iter().map(|it| verify_bundle(it)).collect::<Vec<_>>())
             {
-                match bundle.map(|bundle| self.out.bundles.offer(Supplied::Bundle(self.generation, bundle))) {
+                match bundle.map(|bundle| self.out.bundles.offer(SupplierInput::Bundle(self.generation, bundle))) {
                     None => counts.add("invalid"),
                     Some(false) => counts.add("queue_full"),
                     Some(true) => {}
@@ -55,25 +55,27 @@ impl Intake<'_> {
         if batches.is_empty() {
             return false;
         }
-        self.shared.views.counters.add("bam_batches", batches.len() as u64);
+        self.shared.node_state.counters.add("bam_batches", batches.len() as u64);
         let mut verified = self.verify(batches.iter().flat_map(|batch| batch.packets.iter().flatten())).into_iter();
         for Batch { last_slot, is_atomic, packets, reply } in batches {
             let transactions = packets.and_then(|packets| check_batch(verified.by_ref().take(packets.len()).collect()));
-            self.out
-                .bundles
-                .offer(Supplied::Batch(self.generation, VerifiedBatch { last_slot, is_atomic, transactions, reply }));
+            self.out.bundles.offer(SupplierInput::Batch(
+                self.generation,
+                VerifiedBatch { last_slot, is_atomic, transactions, reply },
+            ));
         }
         true
     }
 
     fn verify<'a>(&self, packets: impl Iterator<Item = &'a Vec<u8>>) -> Vec<Option<VerifiedTransaction>> {
         let packets = Vec::from_iter(packets.map(Vec::as_slice));
-        self.verifiers
-            .install(|| packets.par_chunks(TOGETHER).flat_map_iter(|some| verify_each(some, |_, _| true)).collect())
+        self.verifiers.install(|| {
+            packets.par_chunks(VERIFY_BATCH_SIZE).flat_map_iter(|some| verify_each(some, |_, _| true)).collect()
+        })
     }
 
     fn leads_soon(&self) -> bool {
-        let (bank, owner) = (self.shared.views.chain.load().processed.clone(), self.shared.leading.owner.load());
+        let (bank, owner) = (self.shared.node_state.chain.load().processed.clone(), self.shared.leading.owner.load());
         let mut leaders = (1..=BUNDLE_SLOTS_AHEAD).filter_map(|ahead| bank.leader_at(bank.slot() + ahead));
         owner.as_ref().is_some_and(|owner| leaders.any(|leader| leader.identity == owner.0))
     }

@@ -12,14 +12,15 @@ use {
     tandem_accounts::{Pin, WriteWatch},
     tandem_bank::Bank,
     tandem_chain::{ChainEvent, ChainView},
-    tandem_env::{Owes, exit::Failure},
+    tandem_env::{ReplySender, exit::Failure},
     tandem_types::{BlockKey, Slot},
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
 /// The writer of the node's commitment levels under either consensus. It ignores blocks whose bank it does not hold.
+#[doc(alias("AggregateCommitmentService", "OptimisticallyConfirmedBankTracker"))]
 pub struct Publisher {
-    views: Arc<Views>,
+    node_state: Arc<NodeState>,
     stream: StreamTap,
     /// The frozen banks from the root on.
     banks: HashMap<BlockKey, Arc<Bank>>,
@@ -36,11 +37,11 @@ pub struct Publisher {
 impl Publisher {
     /// Creates a publisher that starts at the frozen bank `root`.
     pub fn new(shared: &Shared, root: Arc<Bank>) -> Self {
-        let (views, stream) = (shared.views.clone(), shared.stream.clone());
+        let (node_state, stream) = (shared.node_state.clone(), shared.stream.clone());
         let chain = BTreeMap::from([(root.slot(), root.clone())]);
         let watch = root.forks().records_transactions().then(|| root.forks().accounts().watch_writes());
         let banks = HashMap::from([(key_of(&root), root)]);
-        let mut publisher = Self { views, stream, banks, chain, news: Vec::new(), watch, pins: Vec::new() };
+        let mut publisher = Self { node_state, stream, banks, chain, news: Vec::new(), watch, pins: Vec::new() };
         publisher.pin_published();
         publisher
     }
@@ -80,11 +81,11 @@ impl Publisher {
         &mut self,
         key: BlockKey,
         majority: Option<Slot>,
-        replay: &Owes<ReplayInput>,
+        replay: &ReplySender<ReplayInput>,
     ) -> Result<(), Failure> {
         let Some(bank) = self.bank(&key) else { return Ok(()) };
         // Collect the ancestors down to the last root for `finalize`, before replay squashes them.
-        let (mut ancestor, before) = (Some(bank), self.views.root.load(Relaxed));
+        let (mut ancestor, before) = (Some(bank), self.node_state.root.load(Relaxed));
         let mut roots = Vec::new();
         while let Some(bank) = ancestor.filter(|bank| !self.chain.contains_key(&bank.slot())) {
             ancestor = bank.parent();
@@ -92,7 +93,7 @@ impl Publisher {
             self.chain.insert(bank.slot(), bank);
         }
         self.banks.retain(|known, _| known.slot >= key.slot);
-        self.views.root.store(key.slot, Relaxed);
+        self.node_state.root.store(key.slot, Relaxed);
         // The view moves first, so that the root passes no pinned bank unless a request is still reading it.
         if let Some(majority) = majority {
             self.finalize(majority);
@@ -109,7 +110,7 @@ impl Publisher {
         else {
             return;
         };
-        if slot > self.views.chain.load().finalized.slot() {
+        if slot > self.node_state.chain.load().finalized.slot() {
             self.publish(|view| view.finalized = bank.clone());
             self.stream.send(|| Input::Finalized(key_of(&bank)));
         }
@@ -117,15 +118,15 @@ impl Publisher {
     }
 
     /// Sends subscribers the events that were queued since the last call.
-    pub fn spread_news(&mut self) {
+    pub fn flush_events(&mut self) {
         for event in self.news.drain(..) {
-            let _nobody_listens = self.views.events.send(event);
+            let _nobody_listens = self.node_state.events.send(event);
         }
     }
 
     /// Applies `change` to the published banks, and keeps finalized <= confirmed <= processed.
     pub(in crate::stages) fn publish(&mut self, change: impl FnOnce(&mut ChainView)) {
-        let chain = &self.views.chain;
+        let chain = &self.node_state.chain;
         let mut view = (**chain.load()).clone();
         change(&mut view);
         if view.confirmed.slot() < view.finalized.slot() {
@@ -142,7 +143,7 @@ impl Publisher {
     /// rooted banks that will be finalized next.
     fn pin_published(&mut self) {
         let Some(watch) = &self.watch else { return };
-        let view = self.views.chain.load();
+        let view = self.node_state.chain.load();
         let rooted = self.chain.range(view.finalized.slot()..).map(|(_, bank)| bank).rev().take(ROOTS_PINNED_MAX);
         self.pins = rooted.chain([&view.finalized, &view.confirmed, &view.processed]).map(|bank| bank.pin()).collect();
         watch.advance(view.finalized.slot());

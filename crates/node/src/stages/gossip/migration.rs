@@ -1,6 +1,6 @@
 //! Decides when gossip stops carrying duplicate-block proofs and EpochSlots, which only Tower BFT needs.
 
-use {tandem_bank::Bank, tandem_gossip::Publication, tandem_views::Views};
+use {tandem_bank::Bank, tandem_gossip::Publication, tandem_views::NodeState};
 
 /// Returns true if `root` is in a later epoch than the last block of Tower BFT, or than an Alpenglow genesis.
 pub(super) fn is_over(root: &Bank) -> bool {
@@ -9,10 +9,10 @@ pub(super) fn is_over(root: &Bank) -> bool {
 
 /// Returns true for a proof about an Alpenglow block, of which agave publishes none (window_service.rs, v4.4.0), and
 /// for EpochSlots once agave drops them.
-pub(super) fn is_retired(views: &Views, publication: &Publication) -> bool {
+pub(super) fn is_retired(node_state: &NodeState, publication: &Publication) -> bool {
     match publication {
-        Publication::DuplicateShred { .. } => views.chain.load().processed.is_alpenglow(),
-        Publication::EpochSlots(_) => is_over(&views.chain.load().finalized),
+        Publication::DuplicateShred { .. } => node_state.chain.load().processed.is_alpenglow(),
+        Publication::EpochSlots(_) => is_over(&node_state.chain.load().finalized),
         _other => false,
     }
 }

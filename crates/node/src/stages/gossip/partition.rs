@@ -3,17 +3,17 @@
 use {
     std::time::Duration,
     tandem_admin::problem::ProblemKind,
-    tandem_types::{Slot, Tick},
+    tandem_types::{MonoTime, Slot},
     tandem_views::Problems,
 };
 
 /// Remembers the root, and since when it has not advanced.
 #[derive(Default)]
-pub struct PartitionWatch(Option<(Slot, Tick)>);
+pub struct PartitionWatch(Option<(Slot, MonoTime)>);
 
 impl PartitionWatch {
     /// Raises or clears the problem. A root that advances proves that enough stake is reached, whatever gossip shows.
-    pub fn update(&mut self, now: Tick, root: Slot, unreachable_percent: f64, problems: &Problems) {
+    pub fn update(&mut self, now: MonoTime, root: Slot, unreachable_percent: f64, problems: &Problems) {
         let since = self.0.filter(|(known, _)| *known == root).map_or(now, |(_, since)| since);
         self.0 = Some((root, since));
         let stalled = now.since(since);
@@ -40,7 +40,7 @@ mod tests {
     fn the_problem_needs_both_silent_stake_and_a_root_that_stands_still() {
         let (mut watch, problems) = (PartitionWatch::default(), Problems::default());
         let mut is_raised = |second: u64, root, percent| {
-            watch.update(Tick::from_millis(second * 1_000), root, percent, &problems);
+            watch.update(MonoTime::from_millis(second * 1_000), root, percent, &problems);
             problems.get(ProblemKind::StakeUnreachable).is_some()
         };
         assert!(!is_raised(100, 7, 90.0) && !is_raised(119, 7, 43.0));

@@ -1,32 +1,32 @@
 //! Limits the rate of warnings about conditions that stall a node without an error.
 
-use {std::time::Duration, tandem_types::Tick};
+use {std::time::Duration, tandem_types::MonoTime};
 
 #[derive(Default)]
-pub struct Trouble {
+pub struct WarningTimer {
     /// The time of the next warning, or `None` while the condition is absent.
-    due: Option<Tick>,
+    due: Option<MonoTime>,
 }
 
-impl Trouble {
+impl WarningTimer {
     /// Returns whether the warning should be logged now. The caller polls this regularly.
-    pub fn is_to_be_told(&mut self, now: Tick, all_is_well: bool) -> bool {
+    pub fn should_warn(&mut self, now: MonoTime, all_is_well: bool) -> bool {
         if all_is_well {
             self.due = None;
             return false;
         }
-        let due = *self.due.get_or_insert(now + SAY_AFTER);
+        let due = *self.due.get_or_insert(now + WARN_AFTER);
         if due > now {
             return false;
         }
-        self.due = Some(now + SAY_AGAIN_AFTER);
+        self.due = Some(now + WARN_AGAIN_AFTER);
         true
     }
 }
 
 /// The delay before the first warning. A starting node finds peers within a few seconds.
-const SAY_AFTER: Duration = Duration::from_secs(20);
-const SAY_AGAIN_AFTER: Duration = Duration::from_secs(60);
+const WARN_AFTER: Duration = Duration::from_secs(20);
+const WARN_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
@@ -34,14 +34,14 @@ mod tests {
 
     #[test]
     fn it_is_told_after_a_while_and_then_each_minute_until_it_is_over() {
-        let mut trouble = Trouble::default();
-        let told = |trouble: &mut Trouble, is_well: &dyn Fn(u64) -> bool| -> Vec<u64> {
+        let mut trouble = WarningTimer::default();
+        let told = |trouble: &mut WarningTimer, is_well: &dyn Fn(u64) -> bool| -> Vec<u64> {
             (0..150)
-                .filter(|second| trouble.is_to_be_told(Tick::from_millis(second * 1_000), is_well(*second)))
+                .filter(|second| trouble.should_warn(MonoTime::from_millis(second * 1_000), is_well(*second)))
                 .collect()
         };
         assert_eq!(told(&mut trouble, &|_| false), [20, 80, 140]);
-        let mut trouble = Trouble::default();
+        let mut trouble = WarningTimer::default();
         assert_eq!(told(&mut trouble, &|second| (10..50).contains(&second)), [70, 130]);
     }
 }

@@ -15,15 +15,15 @@ struct Case {
 }
 
 impl Case {
-    fn new() -> (Self, HistoryStage, tandem_ledger::Ledger) {
-        let (mut world, _, ledger) = world();
+    fn new() -> (Self, HistoryStage, tandem_ledger::Blockstore) {
+        let (mut world, _, blockstore) = world();
         let folder = world.folder.path().join("history");
         let writer = DiskWriter::open(&folder, 0).expect("a folder");
         let history = History::since(&world.root, 1 << 20, Some(writer.disk().clone()));
-        Arc::get_mut(&mut world.shared.views).expect("nobody else has it").history = Arc::new(history);
+        Arc::get_mut(&mut world.shared.node_state).expect("nobody else has it").history = Arc::new(history);
         let stage = HistoryStage::new(world.shared.clone(), writer);
         let tip = world.root.clone();
-        (Self { world, folder, tip }, stage, ledger)
+        (Self { world, folder, tip }, stage, blockstore)
     }
 
     /// Adds the next block and roots it.
@@ -55,18 +55,18 @@ fn a_disk_that_refuses_costs_nothing_but_time() {
 
     fs::remove_file(&blocks).expect("removed");
     fs::rename(&away, &blocks).expect("renamed");
-    while stage.step(Tick::from_millis(3_000)).expect("no failure") == Progress::Busy {}
+    while stage.step(MonoTime::from_millis(3_000)).expect("no failure") == Progress::Busy {}
     assert_eq!(case.world.count("history_blocks_written"), 3);
     assert_eq!(case.kept(), [0, 1, 2]);
 }
 
 #[test]
 fn it_goes_back_as_far_as_the_ledger_and_its_end_is_written_before_the_stage_ends() {
-    let (mut case, mut stage, mut ledger) = Case::new();
+    let (mut case, mut stage, mut blockstore) = Case::new();
     (0..5).for_each(|_| case.block());
     settle(&mut stage);
-    ledger.purge_below(3).expect("purged");
-    while stage.step(Tick::from_millis(60_000)).expect("no failure") == Progress::Busy {}
+    blockstore.purge_below(3).expect("purged");
+    while stage.step(MonoTime::from_millis(60_000)).expect("no failure") == Progress::Busy {}
     case.block();
     stage.stop();
     assert_eq!(case.kept(), [3, 4, 5, 6]);

@@ -14,7 +14,7 @@ mod tips;
 
 use {
     super::{
-        execute::{self, Done, Job, Target},
+        execute::{self, Job, JobResult, Target},
         pool::TransactionPool,
         schedule::params_of,
     },
@@ -49,9 +49,9 @@ use {
         scheduler::{Pause, Queue},
     },
     tandem_role::event::Event as RoleEvent,
-    tandem_shred::Shredded,
+    tandem_shred::ShredBatch,
     tandem_state::{BlockInProgress, EndError},
-    tandem_types::{Block, Hash, Slot, Tick},
+    tandem_types::{Block, Hash, MonoTime, Slot},
     timeline::Timeline,
     tips::BlockTips,
 };
@@ -60,7 +60,7 @@ pub struct BlockBuilder {
     pub shared: Shared,
     pub(super) out: ProducerOut,
     pub(super) pool: TransactionPool,
-    pub(super) workers: Workers<Job, Done>,
+    pub(super) workers: Workers<Job, JobResult>,
     /// The block events that are queued for the leader driver.
     pub news: Vec<Event>,
     /// A block may be built on these banks. Under Alpenglow they are the root's and those above it.
@@ -70,7 +70,7 @@ pub struct BlockBuilder {
     pub(super) pacer: Option<Pacer>,
     /// Holds our last block and the Merkle root of its last FEC set, because the blockstore may not have them yet.
     last: Option<(Block, Hash)>,
-    open: Option<Open>,
+    open: Option<OpenBlock>,
     /// These transactions were executed in a block that was given up, and wait to be scheduled again.
     discarded: VecDeque<TransactionRecord>,
     handover: QueueHandover,
@@ -79,11 +79,11 @@ pub struct BlockBuilder {
     unchecked_batches: VecDeque<VerifiedBatch>,
 }
 
-struct Open {
+struct OpenBlock {
     making: BlockInProgress,
     target: Arc<Target>,
     signer: BlockSigner,
-    begun_at: Tick,
+    begun_at: MonoTime,
     tips: BlockTips,
     bam: BlockBam,
     timeline: Timeline,
@@ -96,12 +96,12 @@ struct Open {
 impl BlockBuilder {
     /// Creates a builder that can build on `root`. `bell` rings when a worker is done.
     pub fn new(shared: Shared, out: ProducerOut, bell: &Doorbell, root: Arc<Bank>) -> io::Result<Self> {
-        let crew = execute::crew(shared.threads.block_production);
+        let pool_config = execute::pool_config(shared.threads.block_production);
         Ok(Self {
-            pool: TransactionPool::new(crew, shared.leading.tips.as_ref(), shared.views.clone()),
+            pool: TransactionPool::new(pool_config, shared.leading.tips.as_ref(), shared.node_state.clone()),
             shared,
             out,
-            workers: Workers::start(crew, bell, Job::run)?,
+            workers: Workers::start(pool_config, bell, Job::run)?,
             news: Vec::new(),
             banks: BTreeMap::from([(root.slot(), root)]),
             tip: None,
@@ -116,8 +116,8 @@ impl BlockBuilder {
     }
 
     /// Adds a frozen bank that a block may be built on.
-    pub fn learn(&mut self, bank: Arc<Bank>) {
-        self.banks = self.banks.split_off(&self.shared.views.root.load(Relaxed));
+    pub fn add_frozen(&mut self, bank: Arc<Bank>) {
+        self.banks = self.banks.split_off(&self.shared.node_state.root.load(Relaxed));
         self.news.push(Event::Frozen(block_of(&bank)));
         self.banks.insert(bank.slot(), bank);
         self.expire();
@@ -137,11 +137,11 @@ impl BlockBuilder {
         self.shared.leading.bell.ring();
         self.handover.begin();
         self.pool.clear(Queue::Bundles);
-        self.shared.views.figures.problems.clear(ProblemKind::TipCrankFailed);
+        self.shared.node_state.metrics.problems.clear(ProblemKind::TipCrankFailed);
     }
 
     /// Keeps the certificates for the footer of the block in production.
-    pub fn hear(&mut self, slot: Slot, footer: Box<Footer>) {
+    pub fn set_certificates(&mut self, slot: Slot, footer: Box<Footer>) {
         if let Some(open) = self.open.as_mut().filter(|open| open.signer.slot() == slot) {
             open.votes = Some(footer);
         }
@@ -156,7 +156,7 @@ impl BlockBuilder {
 
     /// Advances the block in production: takes results back, adds due ticks, hands out batches and cuts shreds. Under
     /// Alpenglow `deadline` is the block's end.
-    pub fn produce(&mut self, now: Tick, deadline: Option<Tick>) -> Result<Progress, Failure> {
+    pub fn produce(&mut self, now: MonoTime, deadline: Option<MonoTime>) -> Result<Progress, Failure> {
         while let Some(done) = self.workers.take() {
             self.take_back(now, done);
         }
@@ -199,7 +199,7 @@ impl BlockBuilder {
     /// Begins a block. `is_optimistic` says that `ParentReady` has not named `parent` yet.
     pub(super) fn open_block(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         parent: Block,
         signer: BlockSigner,
         is_optimistic: bool,
@@ -224,22 +224,22 @@ impl BlockBuilder {
         self.pool.begin_block(&bank, 0);
         match &mut self.pacer {
             Some(pacer) => pacer.begin_block(now, params_of(&bank), bank.max_tick_height(), &mut ticks),
-            None if is_optimistic => self.shared.views.counters.add("leader_early_starts", 1),
-            None => self.out.ballots.send(VotorInput::OwnBegun(slot))?,
+            None if is_optimistic => self.shared.node_state.counters.add("leader_early_starts", 1),
+            None => self.out.votor.send(VotorInput::OwnBegun(slot))?,
         }
         let timeline = Timeline::new(self.shared.threads.block_production, slot_time(&bank));
         let (target, (tips, bam)) = (Target::new(bank), Default::default());
         self.open =
-            Some(Open { making, target, signer, begun_at: now, tips, bam, timeline, is_optimistic, votes: None });
+            Some(OpenBlock { making, target, signer, begun_at: now, tips, bam, timeline, is_optimistic, votes: None });
         self.add_ticks(now, &ticks);
         // Send the block's header, or the ticks of the skipped slots before it.
         self.cut(now)
     }
 
     /// Ends an Alpenglow block with its footer.
-    pub(super) fn end_block(&mut self, now: Tick, slot: Slot) -> Result<(), Failure> {
+    pub(super) fn end_block(&mut self, now: MonoTime, slot: Slot) -> Result<(), Failure> {
         self.seal(now);
-        let Some(Open { making, signer, votes, .. }) = &mut self.open else { return Ok(()) };
+        let Some(OpenBlock { making, signer, votes, .. }) = &mut self.open else { return Ok(()) };
         let plain = Footer { time_ns: unix_nanos(), agent: AGENT.into(), ..Footer::default() };
         let footer = votes.take().map_or(plain.clone(), |votes| Footer {
             time_ns: plain.time_ns,
@@ -250,7 +250,7 @@ impl BlockBuilder {
         let made = match making.end(footer, &mut sign) {
             Err(EndError::Footer(error)) => {
                 tracing::warn!(slot, "own block's footer omits its certificates: {error}");
-                self.shared.views.counters.add("footers_refused", 1);
+                self.shared.node_state.counters.add("footers_refused", 1);
                 making.end(plain, &mut sign)
             }
             made => made,
@@ -260,17 +260,17 @@ impl BlockBuilder {
     }
 
     /// Ends the partly sent block with a last FEC set, so that receivers stop repairing it.
-    pub(super) fn abort_block(&mut self, now: Tick) -> Result<(), Failure> {
-        let Some(Open { making, signer, .. }) = &mut self.open else { return Ok(()) };
+    pub(super) fn abort_block(&mut self, now: MonoTime) -> Result<(), Failure> {
+        let Some(OpenBlock { making, signer, .. }) = &mut self.open else { return Ok(()) };
         let made = making.abort(&mut |set, root: &Hash| signer.sign_shred_root(set, root));
         self.send_or_lose(now, made)
     }
 
     /// Gives up the block in production without signing more of it, and schedules its ordinary transactions again.
-    pub(super) fn drop_block(&mut self, now: Tick) -> Result<(), Failure> {
+    pub(super) fn drop_block(&mut self, now: MonoTime) -> Result<(), Failure> {
         self.call_back(now);
         // The bank must be dropped before replay learns that the block is abandoned.
-        let Some(Open { making, target, signer, tips, .. }) = self.open.take() else { return Ok(()) };
+        let Some(OpenBlock { making, target, signer, tips, .. }) = self.open.take() else { return Ok(()) };
         self.end_bundles_after(making.bank(), signer.slot());
         self.shared.stream.dead(signer.slot(), Some(making.bank()), "its leader has given it up");
         let (slot, records) = (signer.slot(), making.discard());
@@ -285,14 +285,14 @@ impl BlockBuilder {
     /// Returns whether this version has all rules for a block of `slot` on `parent`, and tells the role stage if not.
     /// Replay has not met new rules yet if nobody else has made a block under them.
     fn has_rules_for(&self, parent: &Bank, slot: Slot) -> Result<bool, Failure> {
-        let Some(beyond) = parent.beyond_us_at(slot) else { return Ok(true) };
-        let reason = parting::because(&self.shared.views, format!("slot {slot} cannot be made"), &beyond);
+        let Some(beyond) = parent.unsupported_at(slot) else { return Ok(true) };
+        let reason = parting::exit_reason(&self.shared.node_state, format!("slot {slot} cannot be made"), &beyond);
         self.out.role.answer(RoleInput::Event(RoleEvent::CannotFollow { reason }))?;
         Ok(false)
     }
 
     /// Adds the PoH hashes and ticks of Tower BFT that are due, and leaves room for the entries that the workers have.
-    fn pace(&mut self, now: Tick) -> Pace {
+    fn pace(&mut self, now: MonoTime) -> Pace {
         if self.pacer.as_ref().is_some_and(|pacer| pacer.room_after(now, HASHES_A_SLICE) < self.workers.out() as u64) {
             self.wait_for_workers(now);
         }
@@ -303,23 +303,24 @@ impl BlockBuilder {
         pace
     }
 
-    fn add_ticks(&mut self, now: Tick, ticks: &[PacedTick]) {
+    fn add_ticks(&mut self, now: MonoTime, ticks: &[PacedTick]) {
         self.open.iter_mut().for_each(|open| open.making.add_ticks(now, ticks));
     }
 
-    fn cut(&mut self, now: Tick) -> Result<(), Failure> {
-        let Some(Open { making, signer, .. }) = &mut self.open else { return Ok(()) };
+    fn cut(&mut self, now: MonoTime) -> Result<(), Failure> {
+        let Some(OpenBlock { making, signer, .. }) = &mut self.open else { return Ok(()) };
         let made = making.cut(now, &mut |set, root: &Hash| signer.sign_shred_root(set, root));
         self.send_or_lose(now, made)
     }
 
     /// Sends shreds. If a signature was refused, nobody can get the whole block, so it is given up here too.
-    fn send_or_lose(&mut self, now: Tick, made: Result<Vec<Shredded>, impl Display>) -> Result<(), Failure> {
+    fn send_or_lose(&mut self, now: MonoTime, made: Result<Vec<ShredBatch>, impl Display>) -> Result<(), Failure> {
         let Some(open) = &mut self.open else { return Ok(()) };
         let (slot, at) = (open.signer.slot(), open.signer.at());
         match made {
             Ok(shreds) => {
-                let send = |Shredded { data, code, .. }| self.out.shreds.send(ShredInput::Own { slot, at, data, code });
+                let send =
+                    |ShredBatch { data, code, .. }| self.out.shreds.send(ShredInput::Own { slot, at, data, code });
                 // No subscriber may see a transaction before the cluster can.
                 shreds.into_iter().try_for_each(send).map(|()| self.shared.stream.executed(open.making.take_run()))
             }
@@ -332,11 +333,11 @@ impl BlockBuilder {
 
     /// Counts a leader slot that gets no block, and keeps the cause for the log line of its window.
     pub(super) fn count_lost(&self, slot: Slot, why: &'static str) {
-        self.shared.views.figures.leader_slots_lost.add(why);
-        self.shared.views.figures.leader_slots.missed(slot, why);
+        self.shared.node_state.metrics.leader_slots_lost.add(why);
+        self.shared.node_state.metrics.leader_slots.missed(slot, why);
     }
 
-    fn lose(&mut self, now: Tick, slot: Slot, why: &'static str) -> Result<(), Failure> {
+    fn lose(&mut self, now: MonoTime, slot: Slot, why: &'static str) -> Result<(), Failure> {
         self.count_lost(slot, why);
         self.news.push(Event::Broken { slot });
         self.drop_block(now)
@@ -344,7 +345,7 @@ impl BlockBuilder {
 
     /// Hands a block whose last shreds are sent to replay, as if it had come over the network.
     fn finish(&mut self) -> Result<(), Failure> {
-        let Some(Open { making, target, begun_at, mut tips, bam, timeline, .. }) = self.open.take() else {
+        let Some(OpenBlock { making, target, begun_at, mut tips, bam, timeline, .. }) = self.open.take() else {
             return Ok(());
         };
         assert_eq!(target.seal(), 0, "all that is committed is in the block");
@@ -356,10 +357,10 @@ impl BlockBuilder {
         self.end_bundles_after(&bank, bank.slot());
         self.report_block(&bank, (&mut tips, &bam), timeline.describe(accounts), records.len());
         self.last = Some((block_of(&bank), last_root));
-        self.shared.views.counters.add("blocks_produced", 1);
-        self.shared.views.figures.leader_slots.made(bank.slot());
-        self.shared.views.figures.build.took(self.shared.clock.now().since(begun_at));
-        self.learn(bank.clone());
+        self.shared.node_state.counters.add("blocks_produced", 1);
+        self.shared.node_state.metrics.leader_slots.made(bank.slot());
+        self.shared.node_state.metrics.build.took(self.shared.clock.now().since(begun_at));
+        self.add_frozen(bank.clone());
         self.out.replay.send(ReplayInput::OwnFrozen { bank, records })
     }
 
@@ -367,13 +368,13 @@ impl BlockBuilder {
     /// id. A node that has the parent from a snapshot has no shreds of it, and takes the id too.
     fn last_root(&self, parent: &Bank) -> Option<Hash> {
         let own = self.last.filter(|(own, _)| *own == block_of(parent)).map(|(_, root)| root);
-        let stored = || self.shared.views.ledger.block_id(parent.slot()).filter(|_| parent.is_alpenglow());
+        let stored = || self.shared.node_state.blockstore.block_id(parent.slot()).filter(|_| parent.is_alpenglow());
         own.or_else(|| stored().or(parent.block_id()).map(|id| id.0))
     }
 }
 
 /// Returns the bank that arriving transactions are checked against: the block in production, or else the newest one.
-fn working_bank<'a>(open: Option<&'a Open>, banks: &'a BTreeMap<Slot, Arc<Bank>>) -> Option<&'a Arc<Bank>> {
+fn working_bank<'a>(open: Option<&'a OpenBlock>, banks: &'a BTreeMap<Slot, Arc<Bank>>) -> Option<&'a Arc<Bank>> {
     open.map(|open| open.making.bank()).or_else(|| banks.values().next_back())
 }
 

@@ -2,7 +2,7 @@
 
 use {
     super::pool::{Completion, Work, WorkBatch},
-    crate::workers::{Crew, worker_number},
+    crate::workers::{PoolConfig, worker_number},
     solana_svm_transaction::svm_message::SVMMessage,
     solana_transaction_error::TransactionError,
     std::{
@@ -13,15 +13,15 @@ use {
         },
         time::Instant,
     },
-    tandem_bank::{Bank, Fate, Mode, PreparedBy, PreparedTx},
+    tandem_bank::{Bank, Mode, PrepareToken, PreparedTx, TxOutcome},
     tandem_producer::scheduler::Outcome,
-    tandem_state::Executed,
+    tandem_state::CommittedBatch,
     tandem_types::Pubkey,
 };
 
 /// Describes the workers. A second batch may wait for each, because the stage cuts shreds meanwhile.
-pub fn crew(threads: usize) -> Crew {
-    Crew { name: "execute", threads, room: 2 * threads }
+pub fn pool_config(threads: usize) -> PoolConfig {
+    PoolConfig { name: "execute", threads, room: 2 * threads }
 }
 
 /// Shows the block in production to the workers.
@@ -73,28 +73,29 @@ impl Target {
 }
 
 /// Holds a batch that conflicts with no other batch in flight.
+#[doc(alias("Consumer", "ConsumeWorker"))]
 pub struct Job {
     pub target: Arc<Target>,
     pub batch: WorkBatch,
 }
 
-pub struct Done {
+pub struct JobResult {
     pub completion: Completion,
     /// This is `None` if the batch has not committed.
-    pub executed: Option<Executed>,
+    pub executed: Option<CommittedBatch>,
     pub worker: usize,
     pub ran: Range<Instant>,
 }
 
 impl Job {
     /// Runs the batch. A unit of which one transaction cannot be prepared any more is dropped whole.
-    pub fn run(self) -> Done {
+    pub fn run(self) -> JobResult {
         let began = Instant::now();
         let (completion, executed) = self.execute();
-        Done { completion, executed, worker: worker_number(), ran: began..Instant::now() }
+        JobResult { completion, executed, worker: worker_number(), ran: began..Instant::now() }
     }
 
-    fn execute(self) -> (Completion, Option<Executed>) {
+    fn execute(self) -> (Completion, Option<CommittedBatch>) {
         let (Target { bank, is_closed, .. }, WorkBatch { id, queue, mut units }) = (&*self.target, self.batch);
         let (first_unit, is_atomic) = ((units[0].id, units[0].transactions.len()), units[0].is_atomic);
         let mut outcomes = vec![Outcome::Retry; units.len()];
@@ -116,7 +117,7 @@ impl Job {
             }
         }
         let mode = if is_atomic { Mode::Bundle(&costs) } else { Mode::Leader(&costs) };
-        let (executed, fates) = match Executed::of(bank, txs, mode, || self.target.begin_commit()) {
+        let (executed, vote_inclusion) = match CommittedBatch::of(bank, txs, mode, || self.target.begin_commit()) {
             Ok(committed) => committed,
             Err(txs) => {
                 let mut late = txs.into_iter().zip(costs);
@@ -128,18 +129,18 @@ impl Job {
                 return (completion, None);
             }
         };
-        let mut results = fates.into_iter().zip(costs);
+        let mut results = vote_inclusion.into_iter().zip(costs);
         for (position, transactions, mut work) in members {
             let mut used = 0;
             // All transactions of a unit have the same outcome.
-            for ((fate, left), asked) in results.by_ref().take(transactions) {
-                completion.outcomes[position] = match fate {
-                    Fate::Processed { cost } => {
+            for ((outcome, left), asked) in results.by_ref().take(transactions) {
+                completion.outcomes[position] = match outcome {
+                    TxOutcome::Processed { cost } => {
                         used += cost;
                         Outcome::Committed { cost: used }
                     }
-                    Fate::Never => Outcome::Dropped,
-                    Fate::Later => {
+                    TxOutcome::Invalid => Outcome::Dropped,
+                    TxOutcome::Retryable => {
                         work.transactions.extend(left);
                         work.costs.push(asked);
                         Outcome::NextBlock
@@ -171,7 +172,7 @@ const LIGHT_BYTES_MAX: u64 = 256 << 10;
 
 /// Refuses a transaction whose lookup tables name other accounts on this fork than they did on its arrival. The
 /// scheduler has locked the old accounts, and only those were checked for the tip payment program.
-fn prepare_again(bank: &Bank, tx: PreparedTx, by: &PreparedBy) -> Result<PreparedTx, TransactionError> {
+fn prepare_again(bank: &Bank, tx: PreparedTx, by: &PrepareToken) -> Result<PreparedTx, TransactionError> {
     let has_lookups = !tx.message().message_address_table_lookups().is_empty();
     let keys: Option<Vec<Pubkey>> = has_lookups.then(|| tx.account_keys().iter().copied().collect());
     let tx = bank.prepare_again(tx, by)?;
@@ -193,7 +194,7 @@ mod tests {
     fn what_did_not_get_into_a_block_is_there_for_the_next() {
         let (world, _readers, _ledger) = world();
         let (root, payer, mut pool) =
-            (&world.root, leader(), TransactionPool::new(crew(2), None, world.shared.views.clone()));
+            (&world.root, leader(), TransactionPool::new(pool_config(2), None, world.shared.node_state.clone()));
         let call = |number| {
             let call = Instruction::new_with_bytes(Pubkey::new_from_array([7; 32]), &[number], Vec::new());
             let blockhash = root.last_blockhash();
@@ -205,7 +206,7 @@ mod tests {
             pool.begin_block(&target.bank, 0);
             let batch = pool.next_batch(&[Queue::Transactions], u64::MAX).ok()?;
             before(&target);
-            let Done { completion, .. } = Job { target: target.clone(), batch }.run();
+            let JobResult { completion, .. } = Job { target: target.clone(), batch }.run();
             let outcomes = completion.outcomes.clone();
             pool.complete(completion, 1);
             pool.end_block();

@@ -6,22 +6,23 @@ mod flow;
 mod payers;
 
 use {
-    crate::{topology::VerifiedTransaction, workers::Crew},
+    crate::{topology::VerifiedTransaction, workers::PoolConfig},
     ahash::AHashMap,
     flow::FlowCounts,
     payers::Payers,
     std::{iter::successors, sync::Arc},
     tandem_admin::earnings::BusyAccount,
-    tandem_bank::{Bank, PreparedBy, PreparedTx, RequestedCost},
+    tandem_bank::{Bank, PrepareToken, PreparedTx, RequestedCost},
     tandem_block_engine::bam::Reply,
     tandem_producer::scheduler::{
-        BatchId, BlockLimits, DropReason, Dropped, Outcome, Pause, Queue, Scheduler, SchedulerConfig, Unit,
+        BatchId, BlockLimits, DropReason, DroppedUnit, Outcome, Pause, Queue, Scheduler, SchedulerConfig, Unit,
     },
     tandem_tips::TipPrograms,
     tandem_types::{Pubkey, Slot},
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
+#[doc(alias = "TransactionStateContainer")]
 pub struct TransactionPool {
     scheduler: Scheduler,
     waiting: AHashMap<u64, Work>,
@@ -39,7 +40,7 @@ pub struct TransactionPool {
     expired_bundles: u64,
     /// A block has room for this many chains of transactions that each reach the limit of copied bytes.
     heavy_chains: u64,
-    views: Arc<Views>,
+    node_state: Arc<NodeState>,
 }
 
 /// Holds the transactions of one unit. They are prepared and costed when they arrive, and never copied.
@@ -48,7 +49,7 @@ pub struct Work {
     pub queue: Queue,
     pub transactions: Vec<PreparedTx>,
     pub costs: Vec<RequestedCost>,
-    pub prepared_by: PreparedBy,
+    pub prepared_by: PrepareToken,
     /// Names the payer and the fee of an ordinary transaction.
     pub fee: Option<(Pubkey, u64)>,
     pub priority: u64,
@@ -78,21 +79,21 @@ pub struct Completion {
 
 impl TransactionPool {
     /// Creates an empty pool that hands its batches to `crew`.
-    pub fn new(crew: Crew, tips: Option<&TipPrograms>, views: Arc<Views>) -> Self {
+    pub fn new(pool_config: PoolConfig, tips: Option<&TipPrograms>, node_state: Arc<NodeState>) -> Self {
         let scheduler = Scheduler::new(SchedulerConfig {
             transactions_max: 100_000,
             votes_max: 4_000,
             bundled_transactions_max: 2_000,
             bam_transactions_max: 10_000,
-            batches_in_flight_max: crew.room,
-            workers: crew.threads,
+            batches_in_flight_max: pool_config.room,
+            workers: pool_config.threads,
             batch_units_max: 64,
             batch_cost_max: BATCH_COST_MAX,
             tip_payment_program: tips.map(|programs| programs.config.payment_program),
         });
         let (waiting, payers, replies, flow) = Default::default();
         let tip_accounts = Vec::from_iter(tips.into_iter().flat_map(|programs| programs.tip_accounts));
-        let heavy_chains = (crew.threads as u64 / 2).clamp(1, HEAVY_CHAINS_MAX);
+        let heavy_chains = (pool_config.threads as u64 / 2).clamp(1, HEAVY_CHAINS_MAX);
         Self {
             scheduler,
             waiting,
@@ -105,7 +106,7 @@ impl TransactionPool {
             next_id: 0,
             expired_bundles: 0,
             heavy_chains,
-            views,
+            node_state,
         }
     }
 
@@ -156,7 +157,7 @@ impl TransactionPool {
         self.remove_processed(bank);
         self.retry_deferred(bank);
         self.schedule(|scheduler, dropped| scheduler.expire(bank.block_height(), dropped));
-        self.views.figures.scheduler.set_waiting(self.scheduler.waiting(Queue::Transactions));
+        self.node_state.metrics.scheduler.set_waiting(self.scheduler.waiting(Queue::Transactions));
     }
 
     /// Works like `Scheduler::priority_floor`.
@@ -247,10 +248,10 @@ impl TransactionPool {
     }
 
     /// Calls the scheduler, and forgets and counts what it has dropped.
-    fn schedule<T>(&mut self, call: impl FnOnce(&mut Scheduler, &mut Vec<Dropped>) -> T) -> T {
+    fn schedule<T>(&mut self, call: impl FnOnce(&mut Scheduler, &mut Vec<DroppedUnit>) -> T) -> T {
         let mut dropped = Vec::new();
         let result = call(&mut self.scheduler, &mut dropped);
-        for Dropped { id, reason } in dropped {
+        for DroppedUnit { id, reason } in dropped {
             let label = match reason {
                 DropReason::Duplicate => "duplicate",
                 DropReason::QueueFull => "queue_full",
@@ -265,10 +266,10 @@ impl TransactionPool {
             let work = self.take(id);
             self.flow.lose(label, work.transactions.len());
             match work.queue {
-                Queue::Transactions | Queue::Votes => self.views.figures.scheduler.dropped.add(label),
+                Queue::Transactions | Queue::Votes => self.node_state.metrics.scheduler.dropped.add(label),
                 Queue::Bundles => {
                     self.expired_bundles += u64::from(reason == DropReason::Expired);
-                    self.views.figures.scheduler.bundles.add(label);
+                    self.node_state.metrics.scheduler.bundles.add(label);
                 }
                 Queue::Bam => self.refuse_dropped(id, reason),
                 Queue::TipCrank => {}

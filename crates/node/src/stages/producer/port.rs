@@ -8,40 +8,40 @@ use {
     crate::{reasons, stages::votor::block_of, topology::RoleInput},
     std::time::Duration,
     tandem_env::exit::Failure,
-    tandem_failover::{LeadPort, orders::PromiseInput},
+    tandem_failover::{LeaderIo, orders::VotingInput},
     tandem_identity::BlockSigner,
     tandem_producer::{
-        BlockParams, Why,
-        alpenglow::Ready,
+        AbandonReason, BlockParams,
+        alpenglow::ReadyParent,
         pacer::Pacer,
-        tower::{Reset, Run},
+        tower::{LeaderRange, Reset},
     },
-    tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Tick},
+    tandem_types::{Block, Hash, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot},
 };
 
-impl LeadPort for BlockBuilder {
-    fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure> {
-        self.out.promise.send(input)
+impl LeaderIo for BlockBuilder {
+    fn send_to_voting(&mut self, input: VotingInput) -> Result<(), Failure> {
+        self.out.voting.send(input)
     }
 
     fn is_free(&self, slot: Slot) -> bool {
-        !self.shared.views.ledger.has_shreds(slot)
+        !self.shared.node_state.blockstore.has_shreds(slot)
     }
 
-    fn begin(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
+    fn begin(&mut self, now: MonoTime, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
         self.open_block(now, parent, signer, false)
     }
 
-    fn give_up(&mut self, now: Tick, slot: Slot, why: Why) -> Result<(), Failure> {
+    fn give_up(&mut self, now: MonoTime, slot: Slot, why: AbandonReason) -> Result<(), Failure> {
         self.count_lost(slot, reasons::of_slot(why));
-        if !matches!(why, Why::Exists | Why::Slept) {
+        if !matches!(why, AbandonReason::Exists | AbandonReason::Slept) {
             self.abort_block(now)?;
         }
         self.drop_block(now)
     }
 
-    fn missed(&mut self, slot: Slot, why: Why) {
-        self.shared.views.counters.add("leader_slots_missed", 1);
+    fn missed(&mut self, slot: Slot, why: AbandonReason) {
+        self.shared.node_state.counters.add("leader_slots_missed", 1);
         self.count_lost(slot, reasons::of_slot(why));
     }
 
@@ -50,10 +50,10 @@ impl LeadPort for BlockBuilder {
         self.out.role.answer(RoleInput::ProducerHalted)
     }
 
-    fn ready(&self, identity: Option<&Pubkey>, first: Slot, parent: Block) -> Ready {
-        let bank = self.shared.views.chain.load().processed.clone();
+    fn ready(&self, identity: Option<&Pubkey>, first: Slot, parent: Block) -> ReadyParent {
+        let bank = self.shared.node_state.chain.load().processed.clone();
         let leader = bank.leader_at(first).map(|leader| leader.identity);
-        Ready {
+        ReadyParent {
             first,
             parent,
             is_frozen: self.banks.get(&parent.slot).is_some_and(|bank| bank.block_id() == Some(parent.id)),
@@ -72,7 +72,7 @@ impl LeadPort for BlockBuilder {
         self.frozen_bank(parent).is_some_and(|bank| bank.is_alpenglow() && bank.allows_update_parent(slot))
     }
 
-    fn begin_early(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
+    fn begin_early(&mut self, now: MonoTime, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
         self.open_block(now, parent, signer, true)
     }
 
@@ -80,11 +80,11 @@ impl LeadPort for BlockBuilder {
         self.settle_parent()
     }
 
-    fn update_parent(&mut self, now: Tick, parent: Block) -> Result<(), Failure> {
+    fn update_parent(&mut self, now: MonoTime, parent: Block) -> Result<(), Failure> {
         self.switch_parent(now, parent)
     }
 
-    fn end(&mut self, now: Tick, slot: Slot) -> Result<(), Failure> {
+    fn end(&mut self, now: MonoTime, slot: Slot) -> Result<(), Failure> {
         self.end_block(now, slot)
     }
 
@@ -103,13 +103,13 @@ impl LeadPort for BlockBuilder {
         })
     }
 
-    fn run(&self, identity: Option<&Pubkey>, parent: Slot, from: Slot) -> Run {
+    fn run(&self, identity: Option<&Pubkey>, parent: Slot, from: Slot) -> LeaderRange {
         let bank = self.banks.get(&parent);
         let (mine, others_slot_before) = bank.map_or((None, None), |bank| leader_run(bank, identity, from));
-        Run { parent, from, mine, others_slot_before }
+        LeaderRange { parent, from, mine, others_slot_before }
     }
 
-    fn anchor(&mut self, at: Tick, blockhash: Hash, tick_height: u64, params: BlockParams) {
+    fn anchor(&mut self, at: MonoTime, blockhash: Hash, tick_height: u64, params: BlockParams) {
         self.pacer = Some(Pacer::new(at, blockhash, tick_height, params));
     }
 }

@@ -11,7 +11,7 @@ use {
     solana_transaction::{Instruction, Transaction},
     tandem_bank::Verify,
     tandem_env::wall_clock,
-    tandem_ledger::{Ledger, Source},
+    tandem_ledger::{Blockstore, Source},
     tandem_shred::Shred,
     tandem_state::replay_block,
     tandem_types::{Pubkey, Signer},
@@ -19,7 +19,7 @@ use {
 
 impl ProducerStage {
     /// Steps the stage until it and its workers are idle.
-    fn settle(&mut self, now: Tick) {
+    fn settle(&mut self, now: MonoTime) {
         while self.step(now).expect("no failure") == Progress::Busy || self.builder.workers.out() > 0 {
             std::thread::yield_now();
         }
@@ -27,16 +27,17 @@ impl ProducerStage {
 }
 
 /// Asserts that replaying `shreds` on slot 0 gives the bank hash and block id of the produced bank `made`.
-fn assert_followed(world: &World, ledger: &mut Ledger, shreds: Vec<Shred>, made: &Bank) {
+fn assert_followed(world: &World, blockstore: &mut Blockstore, shreds: Vec<Shred>, made: &Bank) {
     world.root.forks().purge(made.slot());
-    ledger.insert(shreds, Source::Turbine, wall_clock()).expect("a disk");
-    let replayed = replay_block(&world.root, made.slot(), &world.shared.views.ledger).expect("a good block").bank;
+    blockstore.insert(shreds, Source::Turbine, wall_clock()).expect("a disk");
+    let replayed =
+        replay_block(&world.root, made.slot(), &world.shared.node_state.blockstore).expect("a good block").bank;
     assert_eq!((replayed.hash(), replayed.block_id()), (made.hash(), made.block_id()));
 }
 
 impl World {
     /// Sends transactions and steps the stage once, so that its workers have a batch in flight.
-    fn occupy(&self, stage: &mut ProducerStage, now: Tick) {
+    fn occupy(&self, stage: &mut ProducerStage, now: MonoTime) {
         self.send_asking(1_000, ARRIVALS_PER_STEP as u32);
         stage.step(now).expect("no failure");
         assert!(stage.builder.workers.out() > 0);
@@ -62,7 +63,7 @@ impl World {
             let ask = Instruction::new_with_bytes(COMPUTE_BUDGET, &data, Vec::new());
             let (payer, blockhash) = (leader(), self.root.last_blockhash());
             let transaction = Transaction::new_signed_with_payer(&[ask], Some(&payer.pubkey()), &[&payer], blockhash);
-            self.writers.transactions.waits().send(self.verified(transaction)).expect("a reader");
+            self.writers.transactions.blocking().send(self.verified(transaction)).expect("a reader");
         }
     }
 }

@@ -1,12 +1,14 @@
 //! Raises a problem while the store is too slow for votes to be rewarded.
 
-use {std::time::Duration, tandem_admin::problem::ProblemKind, tandem_views::Problems, tandem_votor::PAID_AFTER};
+use {
+    std::time::Duration, tandem_admin::problem::ProblemKind, tandem_views::Problems, tandem_votor::NUM_SLOTS_FOR_REWARD,
+};
 
 /// Compares the owner's usual write time with the time that a vote has. `latency` is `None` on a standby.
 pub(super) fn judge(problems: &Problems, latency: Option<Duration>, slot_time: Duration) {
     // A vote may wait for one write and then needs its own. It must reach the leader before the block that rewards it
     // begins, and its own block takes one slot.
-    let limit = slot_time * (PAID_AFTER as u32 - 1) / 2;
+    let limit = slot_time * (NUM_SLOTS_FOR_REWARD as u32 - 1) / 2;
     match latency.filter(|latency| *latency > limit) {
         Some(latency) => problems.raise(
             ProblemKind::StoreSlow,

@@ -7,7 +7,7 @@ use {
     crate::{
         stages::testing::{
             VOTE, World, leader, port, received, settle,
-            store::{TestKv, TestMemory, VotePath},
+            store::{TestKv, TestLastSeen, VotePath},
             world,
         },
         topology::Readers,
@@ -15,12 +15,12 @@ use {
     std::{sync::Arc, time::Duration},
     tandem_env::exit::Status,
     tandem_failover::{
-        Keeper, OpenStore, OwnerInfo, VoteRequestId, When,
-        orders::{StoreCommand, Vouch},
+        Durability, LastSeenStorage, OpenStore, OwnerInfo, VoteRequestId,
+        orders::{RecoveryOverride, StoreCommand},
     },
     tandem_fence::records::Preference,
-    tandem_role::event::{ReadId, RefusedKind},
-    tandem_tower_storage::{FileKv, Limits, Opening, PromiseStore, SystemPace},
+    tandem_role::event::{ReadId, RefusalKind},
+    tandem_tower_storage::{FileKv, Limits, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, Signer, Term},
     tandem_vote::{Decision, DecisionId, DecisionKind, TowerState},
     tandem_wire::contact_info::ContactInfo,
@@ -32,7 +32,7 @@ struct Case {
     stage: VotePath,
     world: World,
     kv: TestKv,
-    memory: TestMemory,
+    memory: TestLastSeen,
     leader_port: UdpPort,
     voter: Rx<VoterInput>,
     role: Rx<RoleInput>,
@@ -48,19 +48,21 @@ const OTHER: u8 = 2;
 impl Case {
     /// Creates a fixture whose vote store is open, but which does not own the identity.
     fn new() -> Self {
-        Self::over(|kv, memory| Box::new(move |_| Ok((kv.open(THIS), Box::new(memory.clone()) as Box<dyn Keeper>))))
+        Self::over(|kv, memory| {
+            Box::new(move |_| Ok((kv.open(THIS), Box::new(memory.clone()) as Box<dyn LastSeenStorage>)))
+        })
     }
 
-    fn over(open: impl FnOnce(TestKv, TestMemory) -> OpenStore) -> Self {
+    fn over(open: impl FnOnce(TestKv, TestLastSeen) -> OpenStore) -> Self {
         let (world, readers, _ledger) = world();
-        let views = &world.shared.views;
-        world.vault.hold_identity(leader());
+        let node_state = &world.shared.node_state;
+        world.keyring.hold_identity(leader());
         let leader_port = port();
-        let mut contact = ContactInfo::clone(&views.contact.load());
+        let mut contact = ContactInfo::clone(&node_state.contact.load());
         contact.set_socket(SocketTag::TpuVote, leader_port.local_addr()).expect("a socket");
-        views.contact.store(Arc::new(contact));
+        node_state.contact.store(Arc::new(contact));
         let kv = TestKv::new(&world);
-        let memory = TestMemory::default();
+        let memory = TestLastSeen::default();
         let open = open(kv.clone(), memory.clone());
         let owner = OwnerInfo {
             instance: InstanceId([THIS; 16]),
@@ -69,8 +71,8 @@ impl Case {
             preference: Preference::Primary,
             require_tower: false,
         };
-        let Readers { promise, store, voter, role, producer, gossip, .. } = readers;
-        let stage = VotePath::new(&world, (promise, store), open, owner);
+        let Readers { voting, store, voter, role, producer, gossip, .. } = readers;
+        let stage = VotePath::new(&world, (voting, store), open, owner);
         let tower = TowerState::default();
         Self { stage, world, kv, memory, leader_port, voter, role, producer, gossip, tower, decided: 0 }
     }
@@ -94,18 +96,18 @@ impl Case {
             slot: 0,
         });
         let Some(RoleInput::Claimed(claim)) = case.role.pop() else { panic!("claimed") };
-        let permit = case.world.vault.unlock(claim.term);
+        let permit = case.world.keyring.unlock(claim.term);
         case.store(StoreCommand::Resume { permit });
         case
     }
 
-    fn tell(&mut self, input: PromiseInput) {
-        self.world.writers.promise.waits().send(input).expect("a reader");
+    fn send(&mut self, input: VotingInput) {
+        self.world.writers.voting.blocking().send(input).expect("a reader");
         settle(&mut self.stage);
     }
 
     fn store(&mut self, command: StoreCommand) {
-        self.tell(PromiseInput::Store(command));
+        self.send(VotingInput::Store(command));
     }
 
     fn role_event(&self) -> RoleEvent {
@@ -133,7 +135,7 @@ impl Case {
 
     fn decide(&mut self, slot: Slot) {
         let decision = self.decision(slot);
-        self.tell(input(&decision));
+        self.send(input(&decision));
     }
 
     /// Asserts that the voter got exactly one answer, and returns whether the vote was recorded.
@@ -162,20 +164,20 @@ impl Case {
     }
 }
 
-fn input(decision: &Decision) -> PromiseInput {
-    PromiseInput::TowerVote { decision: Box::new(decision.clone()), frozen_at: None }
+fn input(decision: &Decision) -> VotingInput {
+    VotingInput::TowerVote { decision: Box::new(decision.clone()), frozen_at: None }
 }
 
 #[test]
 fn a_recorded_vote_is_released_once() {
     let mut case = Case::active();
     let first = case.decision(1);
-    case.tell(input(&first));
+    case.send(input(&first));
     assert!(case.answer());
     assert!(matches!(case.role_event(), RoleEvent::Recorded { slot: 1 }));
     assert_eq!((case.released(), case.logged()), (vec![1], 1));
     // Repeating the decision sends no second vote.
-    case.tell(input(&first));
+    case.send(input(&first));
     assert!(!case.answer());
     assert_eq!((case.released(), case.logged()), (vec![], 1));
     case.tower = first.tower;
@@ -184,8 +186,8 @@ fn a_recorded_vote_is_released_once() {
     assert_eq!((case.released(), case.logged(), case.world.count("votes_released")), (vec![2], 2, 2));
     // Each entry has its position in the vote store, so that the logs of several machines can be ordered.
     let log = read_log(&case.world.release_log()).expect("a log");
-    let promises: Vec<_> = log.iter().map(|record| record.promise.expect("its place")).collect();
-    let [first, second] = promises[..] else { panic!("two votes") };
+    let positions: Vec<_> = log.iter().map(|record| record.position.expect("its place")).collect();
+    let [first, second] = positions[..] else { panic!("two votes") };
     assert_eq!((first.term, first.store), (second.term, second.store));
     assert!(first.revision < second.revision && first.term > 0);
 }
@@ -196,9 +198,9 @@ fn of_two_decisions_that_contradict_each_other_the_later_is_refused() {
     let recorded = case.decision(1);
     // This tower lacks the previous vote, as if the voter had lost its state.
     let amnesiac = case.decision(2);
-    let promise = case.world.writers.promise.waits();
-    promise.send(input(&recorded)).expect("a reader");
-    promise.send(input(&amnesiac)).expect("a reader");
+    let voting = case.world.writers.voting.blocking();
+    voting.send(input(&recorded)).expect("a reader");
+    voting.send(input(&amnesiac)).expect("a reader");
     settle(&mut case.stage);
     assert!(matches!(case.voter.pop(), Some(VoterInput::Answered { id: VoteRequestId(1), recorded: true })));
     assert!(matches!(case.voter.pop(), Some(VoterInput::Answered { id: VoteRequestId(2), recorded: false })));
@@ -215,7 +217,7 @@ fn a_fenced_record_ends_signing_before_the_role_stage_has_heard_of_it() {
     let writes = case.kv.writes();
     case.decide(2);
     assert!(!case.answer());
-    case.tell(PromiseInput::ClaimSlot(3));
+    case.send(VotingInput::ClaimSlot(3));
     assert!(matches!(case.producer.pop(), Some(ProducerInput::SlotRefused(3))));
     assert_eq!((case.kv.writes(), case.world.votes_missed()), (writes, vec![("fenced", 1), ("not_owner", 1)]));
     assert_eq!((case.released(), case.logged()), (vec![], 0));
@@ -228,7 +230,7 @@ fn a_fenced_record_ends_signing_before_the_role_stage_has_heard_of_it() {
 fn a_fenced_slot_claim_ends_signing_as_well() {
     let mut case = Case::active();
     let _other = case.kv.claimed_by(OTHER);
-    case.tell(PromiseInput::ClaimSlot(3));
+    case.send(VotingInput::ClaimSlot(3));
     assert!(matches!(case.producer.pop(), Some(ProducerInput::SlotRefused(3))));
     let writes = case.kv.writes();
     case.decide(1);
@@ -255,26 +257,26 @@ fn a_quarantine_is_durable_before_anything_else_is_done_and_ends_by_a_persons_wo
     let mut case = Case::active();
     let kept = |case: &Case| case.memory.kept().last().cloned().expect("something was kept");
     let (first, when) = case.memory.kept()[0].clone();
-    assert!(when == When::Now && first.store_id == Some(77), "the first read of a store: {first:?}");
+    assert!(when == Durability::Now && first.store_id == Some(77), "the first read of a store: {first:?}");
     case.kv.replace();
     case.store(StoreCommand::Read { read: ReadId(2) });
     assert!(matches!(case.role_event(), RoleEvent::StoreQuarantined { .. }));
     let (known, when) = kept(&case);
-    assert!(when == When::Now && known.quarantine.is_some(), "{known:?}");
+    assert!(when == Durability::Now && known.quarantine.is_some(), "{known:?}");
 
     // No override makes an empty store count as the old one. It may be used without the tower after the slot passes.
-    let vouch = |case: &mut Case, vouch| {
+    let recovery_override = |case: &mut Case, recovery_override| {
         let (reply, answer) = std::sync::mpsc::channel();
         let reply = Box::new(move |done: Result<_, _>| reply.send(done.is_ok()).expect("the asker waits"));
-        case.store(StoreCommand::Vouch { vouch, reply });
+        case.store(StoreCommand::RecoveryOverride { recovery_override, reply });
         answer.try_recv().expect("answered")
     };
-    assert!(!vouch(&mut case, Vouch::Store));
+    assert!(!recovery_override(&mut case, RecoveryOverride::Store));
     assert_eq!(kept(&case).0.quarantine, known.quarantine);
-    assert!(vouch(&mut case, Vouch::NoTower { slot: 600, voted_since: None }));
-    assert!(matches!(case.role_event(), RoleEvent::StoreVouched { tower_forgotten: true }));
+    assert!(recovery_override(&mut case, RecoveryOverride::NoTower { slot: 600, voted_since: None }));
+    assert!(matches!(case.role_event(), RoleEvent::StoreRecovered { tower_forgotten: true }));
     let (known, when) = kept(&case);
-    assert_eq!((when, known.quarantine, known.accepted), (When::Now, None, Some(600)));
+    assert_eq!((when, known.quarantine, known.accepted), (Durability::Now, None, Some(600)));
 }
 
 #[test]
@@ -290,7 +292,7 @@ fn a_store_that_does_not_answer_releases_nothing_whether_the_write_happened_or_n
         let writes = case.kv.writes();
         case.decide(2);
         assert!(!case.answer());
-        case.tell(PromiseInput::ClaimSlot(3));
+        case.send(VotingInput::ClaimSlot(3));
         assert!(matches!(case.producer.pop(), Some(ProducerInput::SlotRefused(3))));
         assert_eq!((case.kv.writes(), case.released(), case.logged()), (writes, vec![], 0));
     }
@@ -319,7 +321,7 @@ fn while_halted_decisions_and_slots_are_refused() {
     let writes = case.kv.writes();
     case.decide(1);
     assert!(!case.answer());
-    case.tell(PromiseInput::ClaimSlot(1));
+    case.send(VotingInput::ClaimSlot(1));
     assert!(matches!(case.producer.pop(), Some(ProducerInput::SlotRefused(1))));
     assert_eq!((case.kv.writes(), case.released()), (writes, vec![]));
     // A node that was never allowed to sign is no different.
@@ -332,8 +334,8 @@ fn while_halted_decisions_and_slots_are_refused() {
 #[test]
 fn keys_locked_during_the_commit_release_nothing_though_it_is_recorded() {
     let mut case = Case::active();
-    let vault = case.world.vault.clone();
-    case.kv.before_next_write(move || vault.lock());
+    let keyring = case.world.keyring.clone();
+    case.kv.before_next_write(move || keyring.lock());
     case.decide(1);
     assert!(case.answer(), "the tower has it, so the voter must count it");
     assert!(matches!(case.role_event(), RoleEvent::Recorded { slot: 1 }));
@@ -343,18 +345,18 @@ fn keys_locked_during_the_commit_release_nothing_though_it_is_recorded() {
 #[test]
 fn a_slot_is_claimed_once_and_never_below_the_watermark() {
     let mut case = Case::active();
-    case.tell(PromiseInput::ClaimSlot(5));
+    case.send(VotingInput::ClaimSlot(5));
     let Some(ProducerInput::SlotClaimed(claim)) = case.producer.pop() else { panic!("ours") };
     assert_eq!((claim.slot(), claim.term()), (5, Term(1)));
     for slot in [5, 4] {
-        case.tell(PromiseInput::ClaimSlot(slot));
+        case.send(VotingInput::ClaimSlot(slot));
         assert!(matches!(case.producer.pop(), Some(ProducerInput::SlotRefused(refused)) if refused == slot));
     }
     assert!(case.role.is_empty(), "a slot that is taken is no reason to stop");
 }
 
 #[test]
-fn released_means_no_promise_any_more() {
+fn nothing_is_recorded_after_a_release() {
     let mut case = Case::active();
     case.store(StoreCommand::Release { reason: "test".into() });
     assert!(matches!(case.role_event(), RoleEvent::Released));
@@ -374,15 +376,15 @@ fn folder_for_all_but(stranger: Pubkey) -> Case {
                 return Err(Failure::refused("the store is another's").remedy("give it its own"));
             }
             let limits = Limits { call_deadline: Duration::from_secs(1), write_timeout: Duration::from_secs(1) };
-            let opening = Opening {
+            let opening = VoteStoreConfig {
                 genesis_hash: Hash::default(),
                 identity: *identity,
                 vote_account: Some(VOTE),
                 instance: InstanceId([THIS; 16]),
                 limits,
             };
-            let store = PromiseStore::open(Box::new(kv), Box::new(SystemPace::start()), opening);
-            Ok((store, Box::new(memory.clone()) as Box<dyn Keeper>))
+            let store = VoteStore::open(Box::new(kv), Box::new(SystemRetryClock::start()), opening);
+            Ok((store, Box::new(memory.clone()) as Box<dyn LastSeenStorage>))
         })
     })
 }
@@ -408,7 +410,7 @@ fn a_store_is_let_go_and_given_back_before_another_is_opened() {
     // A refusal does not stop the stage, and the previous store can be opened again.
     case.store(StoreCommand::Open { identity: stranger });
     let RoleEvent::StoreNotOpened { identity, kind, reason } = case.role_event() else { panic!("it is refused") };
-    assert_eq!((identity, kind), (stranger, RefusedKind::WrongStore));
+    assert_eq!((identity, kind), (stranger, RefusalKind::WrongStore));
     assert!(reason.contains("another's") && reason.contains("its own"), "{reason}");
     case.store(StoreCommand::Read { read: ReadId(3) });
     assert!(matches!(case.role_event(), RoleEvent::StoreUnavailable { .. }));

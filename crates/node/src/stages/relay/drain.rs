@@ -9,24 +9,24 @@ use {
     crate::{stage::ExitLatch, topology::Shared},
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
     tandem_env::exit::{Failure, Status},
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 /// Decides when the peers have moved, from the number of packets that they have sent to this machine.
 pub(super) struct Drain {
-    started_at: Tick,
-    active_at: Tick,
+    started_at: MonoTime,
+    active_at: MonoTime,
     received: u64,
 }
 
 impl Drain {
     /// Starts the drain period at `now`.
-    pub fn new(now: Tick) -> Self {
+    pub fn new(now: MonoTime) -> Self {
         Self { started_at: now, active_at: now, received: 0 }
     }
 
     /// Silence during the pair's leader window proves nothing, because Turbine sends a leader none of its own shreds.
-    pub fn is_over(&mut self, now: Tick, received: u64, is_own_window: bool) -> bool {
+    pub fn is_over(&mut self, now: MonoTime, received: u64, is_own_window: bool) -> bool {
         if received != self.received || is_own_window {
             (self.active_at, self.received) = (now, received);
         }
@@ -37,7 +37,7 @@ impl Drain {
 /// Blocks while the stages forward to the new owner, for 6 s at most. Returns at once if the node exits for another
 /// reason than a takeover, and as soon as no machine is subscribed.
 pub fn drain(shared: &Shared, exit: &ExitLatch, reason: &Failure) {
-    let Shared { views, relay, clock, .. } = shared;
+    let Shared { node_state, relay, clock, .. } = shared;
     if reason.status != Status::Fenced || !relay.has_subscriber() {
         return;
     }
@@ -45,10 +45,10 @@ pub fn drain(shared: &Shared, exit: &ExitLatch, reason: &Failure) {
     relay.0.draining.store(true, Relaxed);
     let mut drain = Drain::new(clock.now());
     while relay.has_subscriber() && exit.wait(CHECK_EVERY).is_none() {
-        let shreds = views.counters.all().get("shreds_received").copied().unwrap_or(0);
-        let received = shreds + views.counters.alpenglow.received.load(Relaxed);
-        let bank = views.chain.load().processed.clone();
-        let is_own_window = bank.leader_at(bank.slot() + 1).is_some_and(|leader| is_own_leader(views, &leader));
+        let shreds = node_state.counters.all().get("shreds_received").copied().unwrap_or(0);
+        let received = shreds + node_state.counters.alpenglow.received.load(Relaxed);
+        let bank = node_state.chain.load().processed.clone();
+        let is_own_window = bank.leader_at(bank.slot() + 1).is_some_and(|leader| is_own_leader(node_state, &leader));
         if drain.is_over(clock.now(), received, is_own_window) {
             break;
         }

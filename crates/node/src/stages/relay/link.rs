@@ -22,7 +22,7 @@ use {
     tandem_failover::orders::FailoverInput,
     tandem_net::TpuPacket,
     tandem_types::InstanceId,
-    tandem_views::Views,
+    tandem_views::NodeState,
     tokio::{
         io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, split},
         sync::broadcast::{
@@ -37,7 +37,7 @@ use {
 pub struct RelayLink {
     hello: Hello,
     relay: Relay,
-    views: Arc<Views>,
+    node_state: Arc<NodeState>,
     out: RelayOut,
 }
 
@@ -52,7 +52,7 @@ struct Subscription {
 impl RelayLink {
     /// `hello` describes this process.
     pub fn new(shared: &Shared, out: RelayOut, hello: Hello) -> Self {
-        Self { hello, relay: shared.relay.clone(), views: shared.views.clone(), out }
+        Self { hello, relay: shared.relay.clone(), node_state: shared.node_state.clone(), out }
     }
 
     /// Exchanges the first frames, and returns that of the other process. Fails unless the other end is another
@@ -84,7 +84,7 @@ impl RelayLink {
 
     /// Hands what the other machine relays to the stages until the connection fails. Returns the reason.
     pub async fn subscribe(&self, peer: InstanceId, stream: impl AsyncRead + AsyncWrite) -> io::Error {
-        self.views.counters.add("relay_connections", 1);
+        self.node_state.counters.add("relay_connections", 1);
         let (input, mut output) = split(stream);
         let mut input = BufReader::with_capacity(BATCH_BYTES, input);
         let Err(error) = tokio::select! {
@@ -134,7 +134,7 @@ impl RelayLink {
                 }
                 Some(Frame::Hello(_)) | None => "relay_frames_ignored",
             };
-            self.views.counters.add(counter, 1);
+            self.node_state.counters.add(counter, 1);
         }
     }
 
@@ -160,9 +160,9 @@ impl RelayLink {
             };
             dropped += fill(&mut batch, messages, BATCH_BYTES) + fill(&mut batch, shreds, BATCH_BYTES);
             dropped += transactions.as_mut().map_or(0, |queue| fill(&mut batch, queue, UNSENT_BYTES_MAX as usize));
-            self.views.counters.add("relay_frames_dropped", dropped);
+            self.node_state.counters.add("relay_frames_dropped", dropped);
             write(output, &batch).await?;
-            self.views.counters.add("relay_bytes_sent", batch.len() as u64);
+            self.node_state.counters.add("relay_bytes_sent", batch.len() as u64);
             batch.clear();
         }
     }

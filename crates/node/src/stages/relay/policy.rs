@@ -7,20 +7,20 @@
 use {
     std::time::Duration,
     tandem_epoch::SlotLeader,
-    tandem_types::{Slot, Tick},
-    tandem_views::Views,
+    tandem_types::{MonoTime, Slot},
+    tandem_views::NodeState,
 };
 
 /// Tracks whether this node owns the identity, and when that last changed.
 #[derive(Default)]
 pub struct Ownership {
     is_owner: bool,
-    changed_at: Option<Tick>,
+    changed_at: Option<MonoTime>,
 }
 
 impl Ownership {
     /// Records the present state. Returns true if it differs from the last one.
-    pub fn update(&mut self, now: Tick, is_owner: bool) -> bool {
+    pub fn update(&mut self, now: MonoTime, is_owner: bool) -> bool {
         let has_changed = is_owner != self.is_owner;
         if has_changed {
             *self = Self { is_owner, changed_at: Some(now) };
@@ -29,23 +29,23 @@ impl Ownership {
     }
 
     /// Returns true if this node took over so recently that peers may still send to the old owner.
-    pub fn is_new_owner(&self, now: Tick) -> bool {
+    pub fn is_new_owner(&self, now: MonoTime) -> bool {
         self.is_owner && self.is_recent(now)
     }
 
-    fn is_recent(&self, now: Tick) -> bool {
+    fn is_recent(&self, now: MonoTime) -> bool {
         self.changed_at.is_some_and(|at| now < at + PEERS_MOVE_WITHIN)
     }
 }
 
 /// Returns true if the pair leads this slot. A standby runs under another identity and knows it by the vote account.
-pub fn is_own_leader(views: &Views, leader: &SlotLeader) -> bool {
-    Some(leader.vote) == views.vote_account || leader.identity == **views.identity.load()
+pub fn is_own_leader(node_state: &NodeState, leader: &SlotLeader) -> bool {
+    Some(leader.vote) == node_state.vote_account || leader.identity == **node_state.identity.load()
 }
 
 /// Returns true if all votes and shreds are to be relayed. `tip` is the newest replayed slot, and `leads` says whether
 /// the pair leads a slot.
-pub fn relays_everything(ownership: &Ownership, now: Tick, tip: Slot, leads: impl Fn(Slot) -> bool) -> bool {
+pub fn relays_everything(ownership: &Ownership, now: MonoTime, tip: Slot, leads: impl Fn(Slot) -> bool) -> bool {
     match ownership.is_owner {
         true => (tip.saturating_add(1)..=tip.saturating_add(SLOTS_BEFORE_WINDOW)).any(leads),
         false => ownership.is_recent(now),

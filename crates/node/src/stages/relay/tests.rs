@@ -6,7 +6,7 @@ use {
     },
     std::{io::ErrorKind, time::Duration},
     tandem_failover::orders::FailoverInput,
-    tandem_types::{Hash, InstanceId, Tick},
+    tandem_types::{Hash, InstanceId, MonoTime},
     tokio::{
         io::{AsyncWriteExt, duplex},
         time::sleep,
@@ -136,7 +136,7 @@ async fn other_votes_and_shreds_are_relayed_only_on_demand_and_certificates_only
     let (relay, block) = (owner.relay(), owner.world.block(1));
     let shreds = [block.data.clone(), block.code].concat();
     let offer = || {
-        relay.certificate(Certified::Skipped { slot: 3 }, &[1]);
+        relay.certificate(CertificateType::Skipped { slot: 3 }, &[1]);
         relay.vote(VOTER, &[2], true);
         relay.vote(VOTER, &[3], false);
         relay.turbine_shreds(&shreds);
@@ -149,8 +149,8 @@ async fn other_votes_and_shreds_are_relayed_only_on_demand_and_certificates_only
     relay.set_everything(true);
     offer();
     assert_eq!(standby.received().await, (vec![2, 3], block.data.len()), "heartbeats keep an idle link open");
-    relay.note_received(Certified::Skipped { slot: 4 });
-    relay.certificate(Certified::Skipped { slot: 4 }, &[4]);
+    relay.note_received(CertificateType::Skipped { slot: 4 });
+    relay.certificate(CertificateType::Skipped { slot: 4 }, &[4]);
     assert_eq!(standby.received().await, (vec![], 0), "a certificate is not sent back");
 }
 
@@ -208,7 +208,7 @@ async fn an_older_version_is_sent_no_transaction() {
 
 #[test]
 fn everything_is_relayed_before_a_leader_window_and_after_a_step_down() {
-    let at = Tick::from_millis;
+    let at = MonoTime::from_millis;
     let relays =
         |ownership: &Ownership, ms, tip| relays_everything(ownership, at(ms), tip, |slot| (100..104).contains(&slot));
     let mut ownership = Ownership::default();
@@ -224,8 +224,10 @@ fn everything_is_relayed_before_a_leader_window_and_after_a_step_down() {
 #[test]
 fn the_old_owner_stops_when_nothing_arrives_any_more_and_after_six_seconds_at_most() {
     let ends_at = |received: fn(u64) -> u64, own_window_until: u64| {
-        let mut drain = Drain::new(Tick::ZERO);
-        (0..10_000).step_by(50).find(|ms| drain.is_over(Tick::from_millis(*ms), received(*ms), *ms < own_window_until))
+        let mut drain = Drain::new(MonoTime::ZERO);
+        (0..10_000)
+            .step_by(50)
+            .find(|ms| drain.is_over(MonoTime::from_millis(*ms), received(*ms), *ms < own_window_until))
     };
     assert_eq!(ends_at(|ms| ms.min(1_000), 0), Some(1_600));
     assert_eq!(ends_at(|ms| ms.min(1_000), 2_050), Some(2_600));

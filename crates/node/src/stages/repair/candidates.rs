@@ -5,13 +5,13 @@
 //! candidate therefore stays in memory, and replaces the blockstore's version only once it is certified.
 
 use {
-    super::versions::{Standing, TURBINE_AND_REPAIR, Versions, standing},
+    super::versions::{LocalState, TURBINE_AND_REPAIR, Versions, standing},
     std::collections::BTreeMap,
     tandem_entry::Header,
-    tandem_ledger::LedgerReader,
+    tandem_ledger::BlockstoreReader,
     tandem_repair::{BlockFetcher, Effect, Packet},
-    tandem_shred::{DATA_SHREDS_PER_SET, Shred, marked_block_id},
-    tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
+    tandem_shred::{DATA_SHREDS_PER_SET, Shred, alpenglow_block_id},
+    tandem_types::{Block, Hash, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
 pub(super) struct Candidates {
@@ -24,7 +24,7 @@ pub(super) struct Candidates {
 
 enum State {
     Missing {
-        since: Tick,
+        since: MonoTime,
     },
     Received {
         parent: Block,
@@ -39,7 +39,7 @@ impl Candidates {
     }
 
     /// Notes a block that Votor lacks. Votor needs no parent in the first slot of a window.
-    pub(super) fn add(&mut self, now: Tick, block: Block) {
+    pub(super) fn add(&mut self, now: MonoTime, block: Block) {
         if !block.slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) {
             self.wanted.entry(block).or_insert(State::Missing { since: now });
         }
@@ -57,20 +57,20 @@ impl Candidates {
 
     /// Starts to fetch the candidates that ordinary repair cannot bring. Calls `report` with each received block and
     /// its parent, and again next time if that returns false.
-    pub(super) fn look(
+    pub(super) fn poll(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         replayed: Slot,
-        ledger: &LedgerReader,
+        blockstore: &BlockstoreReader,
         versions: &Versions,
         mut report: impl FnMut(Block, Block) -> bool,
     ) {
         for (block, state) in self.wanted.iter_mut().filter(|(block, _)| !versions.is_agreed(**block)) {
             if let State::Missing { since } = *state {
-                match standing(ledger, *block, replayed, now.since(since) >= TURBINE_AND_REPAIR) {
-                    Standing::Here { parent } => *state = State::Received { parent },
-                    Standing::Other => self.fetcher.want(now, block.slot, block.id),
-                    Standing::Underway => {}
+                match standing(blockstore, *block, replayed, now.since(since) >= TURBINE_AND_REPAIR) {
+                    LocalState::Here { parent } => *state = State::Received { parent },
+                    LocalState::Other => self.fetcher.want(now, block.slot, block.id),
+                    LocalState::Underway => {}
                 }
             }
             if matches!(*state, State::Received { parent } if report(*block, parent)) {
@@ -109,7 +109,7 @@ impl Candidates {
 fn parent_of(block: Block, shreds: &[Shred]) -> Option<Block> {
     let Header { parent: slot, parent_id: id } = Header::find(shreds.first()?.data())?;
     let roots: Vec<Hash> = shreds.iter().step_by(DATA_SHREDS_PER_SET).map(Shred::merkle_root).collect();
-    (marked_block_id(&roots, slot, id) == block.id).then_some(Block { slot, id })
+    (alpenglow_block_id(&roots, slot, id) == block.id).then_some(Block { slot, id })
 }
 
 /// A candidate needs votes of 20 % of the stake, so a slot has five at most. The oldest is dropped first.

@@ -22,7 +22,7 @@ use {
 
 /// The repair state of a slot for which the blockstore has shreds.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Known {
+pub(super) struct SlotState {
     pub parent: Slot,
     pub received: u32,
     pub missing: Vec<u32>,
@@ -32,14 +32,14 @@ pub(super) struct Known {
     pub age: Duration,
 }
 
-impl Known {
+impl SlotState {
     /// Returns the state of a slot that needs no repair.
     pub fn complete(parent: Slot, age: Duration) -> Self {
         Self { parent, received: 0, missing: Vec::new(), last_known: true, complete: true, age }
     }
 }
 
-pub(super) struct Outlook<'a> {
+pub(super) struct PlanInputs<'a> {
     pub root: Slot,
     /// The slot the cluster has reached.
     pub tip: Slot,
@@ -50,7 +50,7 @@ pub(super) struct Outlook<'a> {
     pub wanted: &'a BTreeSet<Slot>,
 }
 
-impl Outlook<'_> {
+impl PlanInputs<'_> {
     /// Shortens the waits for Turbine, for a node that Turbine may not reach: a certified slot is requested at once,
     /// and the next slots as soon as a block is overdue.
     pub fn eager(self) -> Self {
@@ -61,8 +61,8 @@ impl Outlook<'_> {
 
 /// Returns the slots and shreds to repair. `can_ask` says whether a slot's shreds could be verified.
 pub(super) fn gaps(
-    outlook: &Outlook<'_>,
-    known: &BTreeMap<Slot, Known>,
+    outlook: &PlanInputs<'_>,
+    known: &BTreeMap<Slot, SlotState>,
     can_ask: impl Fn(Slot) -> bool,
 ) -> Vec<SlotGap> {
     let root = outlook.root;
@@ -120,7 +120,7 @@ pub(super) fn gaps(
     }
     if outlook.quiet_for >= QUIET_AFTER {
         let next = known.last_key_value().map_or(end, |(newest, _)| end.max(*newest));
-        for slot in feelers(next).chain(sweep(next, outlook.quiet_for)) {
+        for slot in probe_slots(next).chain(sweep(next, outlook.quiet_for)) {
             gaps.entry(slot).or_insert_with(|| nothing_of(slot));
         }
     }
@@ -134,23 +134,23 @@ pub(super) fn gaps(
 }
 
 /// Returns the highest slot with shreds up to the cluster's tip. One leader's shreds beyond the tip prove nothing.
-pub(super) fn newest_upto(known: &BTreeMap<Slot, Known>, tip: Slot) -> Option<Slot> {
+pub(super) fn newest_upto(known: &BTreeMap<Slot, SlotState>, tip: Slot) -> Option<Slot> {
     known.range(..=tip).next_back().map(|(slot, _)| *slot)
 }
 
 /// Returns the slots to probe when no shreds arrive: the next two leader windows, then at doubling distances.
-fn feelers(from: Slot) -> impl Iterator<Item = Slot> {
-    let far = (FEELERS_NEAR.ilog2() + 1..=FEELERS_FAR.ilog2()).map(|power| 1 << power);
-    (1..=FEELERS_NEAR).chain(far).map(move |ahead| from.saturating_add(ahead))
+fn probe_slots(from: Slot) -> impl Iterator<Item = Slot> {
+    let far = (PROBE_NEAR.ilog2() + 1..=PROBE_FAR.ilog2()).map(|power| 1 << power);
+    (1..=PROBE_NEAR).chain(far).map(move |ahead| from.saturating_add(ahead))
 }
 
 /// Returns further slots to probe in rotation, so that a short chain behind a run of skipped slots is found too. One
-/// page of slots rotates near `from`, and another up to `FEELERS_FAR`.
+/// page of slots rotates near `from`, and another up to `PROBE_FAR`.
 fn sweep(from: Slot, quiet_for: Duration) -> impl Iterator<Item = Slot> {
     let turn = (quiet_for.saturating_sub(QUIET_AFTER).as_millis() / SWEEP_PAGE_TIME.as_millis()) as u64;
-    let pages = turn.checked_sub(1).map(|turn| [turn % SWEEP_NEAR_PAGES, turn % (FEELERS_FAR / SWEEP_PAGE)]);
+    let pages = turn.checked_sub(1).map(|turn| [turn % SWEEP_NEAR_PAGES, turn % (PROBE_FAR / SWEEP_PAGE)]);
     let distances = pages.into_iter().flatten().flat_map(|page| page * SWEEP_PAGE..(page + 1) * SWEEP_PAGE);
-    distances.map(move |distance| from.saturating_add(FEELERS_NEAR + 1 + distance))
+    distances.map(move |distance| from.saturating_add(PROBE_NEAR + 1 + distance))
 }
 
 fn nothing_of(slot: Slot) -> SlotGap {
@@ -172,9 +172,9 @@ const GAPS_MAX: usize = 1_024;
 const QUIET_AFTER: Duration = Duration::from_secs(1);
 /// A little longer than a slot of 200 ms.
 const EAGER_QUIET_AFTER: Duration = Duration::from_millis(250);
-const FEELERS_NEAR: u64 = 8;
+const PROBE_NEAR: u64 = 8;
 /// The furthest probe, in slots (about 15 minutes). A node further behind relies on gossip or on a new snapshot.
-const FEELERS_FAR: u64 = 4_096;
+const PROBE_FAR: u64 = 4_096;
 const SWEEP_PAGE: u64 = 16;
 const SWEEP_PAGE_TIME: Duration = Duration::from_millis(500);
 const SWEEP_NEAR_PAGES: u64 = 4;
@@ -192,7 +192,7 @@ mod tests {
             .map(|word| {
                 let (slot, rest) = word.split_once('<').unwrap();
                 let parent = rest.trim_end_matches(['!', '?', '*']).parse().unwrap();
-                let mut state = Known { received: 40, ..Known::complete(parent, Duration::MAX) };
+                let mut state = SlotState { received: 40, ..SlotState::complete(parent, Duration::MAX) };
                 if rest.contains('!') {
                     (state.complete, state.missing) = (false, vec![3]);
                 }
@@ -206,7 +206,7 @@ mod tests {
             })
             .collect();
         let wanted = wanted.iter().copied().collect();
-        let outlook = Outlook { root, tip, behind_for: Duration::ZERO, quiet_for: Duration::ZERO, wanted: &wanted };
+        let outlook = PlanInputs { root, tip, behind_for: Duration::ZERO, quiet_for: Duration::ZERO, wanted: &wanted };
         let plan = gaps(&outlook, &known, |slot| slot < 1000);
         assert_eq!(text(&plan), expected);
     }
@@ -267,10 +267,10 @@ mod tests {
     /// An unstaked node whose Turbine parents are offline gets no shreds, so it must repair even a small gap.
     #[test]
     fn the_last_few_slots_are_asked_for_when_turbine_does_not_bring_them() {
-        let known = BTreeMap::from([(11, Known::complete(10, Duration::MAX))]);
+        let known = BTreeMap::from([(11, SlotState::complete(10, Duration::MAX))]);
         let plan = |tip, ms| {
             let (behind_for, quiet_for) = (Duration::from_millis(ms), Duration::ZERO);
-            let outlook = Outlook { root: 10, tip, behind_for, quiet_for, wanted: &NOTHING };
+            let outlook = PlanInputs { root: 10, tip, behind_for, quiet_for, wanted: &NOTHING };
             text(&gaps(&outlook, &known, |_| true))
         };
         assert_eq!(plan(13, 190), "");
@@ -282,9 +282,9 @@ mod tests {
     #[test]
     fn where_all_is_quiet_it_is_asked_what_comes_next() {
         let plan = |known: &[Slot], tip, seconds| {
-            let known = known.iter().map(|slot| (*slot, Known::complete(slot - 1, Duration::MAX))).collect();
+            let known = known.iter().map(|slot| (*slot, SlotState::complete(slot - 1, Duration::MAX))).collect();
             let quiet_for = Duration::from_secs(seconds);
-            let outlook = Outlook { root: 0, tip, behind_for: Duration::ZERO, quiet_for, wanted: &NOTHING };
+            let outlook = PlanInputs { root: 0, tip, behind_for: Duration::ZERO, quiet_for, wanted: &NOTHING };
             text(&gaps(&outlook, &known, |slot| slot < 200))
         };
         assert_eq!(plan(&[], 0, 0), "");
@@ -296,10 +296,10 @@ mod tests {
     /// The cluster stands at slots 20 to 23, after skipping 12 to 19. No feeler from slot 11 meets those four.
     #[test]
     fn every_slot_behind_a_run_of_skipped_ones_is_asked_for_in_time() {
-        let known = BTreeMap::from([(11, Known::complete(0, Duration::MAX))]);
+        let known = BTreeMap::from([(11, SlotState::complete(0, Duration::MAX))]);
         let asked_within = |ms: u64| -> BTreeSet<Slot> {
             let plan = |quiet_for| {
-                let outlook = Outlook { root: 0, tip: 11, behind_for: Duration::ZERO, quiet_for, wanted: &NOTHING };
+                let outlook = PlanInputs { root: 0, tip: 11, behind_for: Duration::ZERO, quiet_for, wanted: &NOTHING };
                 gaps(&outlook, &known, |_| true)
             };
             let plans = (0..=ms).step_by(250).map(Duration::from_millis).map(plan);
@@ -307,15 +307,15 @@ mod tests {
         };
         assert!(asked_within(1_500).is_superset(&(12..=23).collect()));
         assert!(asked_within(3_000).is_superset(&(12..=83).collect()));
-        assert!(asked_within(130_000).is_superset(&(12..=11 + FEELERS_FAR).collect()));
+        assert!(asked_within(130_000).is_superset(&(12..=11 + PROBE_FAR).collect()));
     }
 
     #[test]
     fn a_new_owner_does_not_wait_for_turbine() {
-        let known = BTreeMap::from([(11, Known::complete(10, Duration::MAX))]);
+        let known = BTreeMap::from([(11, SlotState::complete(10, Duration::MAX))]);
         let plans = |tip, quiet_ms| {
             let (behind_for, quiet_for) = (Duration::ZERO, Duration::from_millis(quiet_ms));
-            let outlook = || Outlook { root: 10, tip, behind_for, quiet_for, wanted: &NOTHING };
+            let outlook = || PlanInputs { root: 10, tip, behind_for, quiet_for, wanted: &NOTHING };
             [outlook(), outlook().eager()].map(|outlook| text(&gaps(&outlook, &known, |slot| slot < 15)))
         };
         assert_eq!(plans(13, 0), ["", "12? 13?^"]);
@@ -328,7 +328,7 @@ mod tests {
     #[test]
     fn not_more_than_a_window_ahead() {
         let (behind_for, quiet_for) = (Duration::ZERO, Duration::ZERO);
-        let outlook = |tip| Outlook { root: 10, tip, behind_for, quiet_for, wanted: &NOTHING };
+        let outlook = |tip| PlanInputs { root: 10, tip, behind_for, quiet_for, wanted: &NOTHING };
         let plan = |tip| gaps(&outlook(tip), &BTreeMap::new(), |_| true);
         assert_eq!(plan(900).len() as u64, AHEAD_MAX + 1);
         assert_eq!(plan(900).last().map(|gap| (gap.slot, gap.orphan)), Some((900, true)));
@@ -336,10 +336,11 @@ mod tests {
 
     #[test]
     fn the_lowest_holes_come_first() {
-        let state = Known { complete: false, missing: (0..400).collect(), ..Known::complete(10, Duration::MAX) };
-        let known = (11..20).map(|slot| (slot, Known { parent: slot - 1, ..state.clone() })).collect();
+        let state =
+            SlotState { complete: false, missing: (0..400).collect(), ..SlotState::complete(10, Duration::MAX) };
+        let known = (11..20).map(|slot| (slot, SlotState { parent: slot - 1, ..state.clone() })).collect();
         let (behind_for, quiet_for) = (Duration::ZERO, Duration::ZERO);
-        let outlook = Outlook { root: 10, tip: 20, behind_for, quiet_for, wanted: &NOTHING };
+        let outlook = PlanInputs { root: 10, tip: 20, behind_for, quiet_for, wanted: &NOTHING };
         let plan = gaps(&outlook, &known, |_| true);
         let holes: Vec<usize> = plan.iter().map(|gap| gap.missing.len()).collect();
         assert_eq!(holes, [400, 400, 400, 400, 400, 48, 0, 0, 0]);

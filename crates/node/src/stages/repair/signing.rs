@@ -3,7 +3,7 @@
 use {
     crate::{
         stages::signer::NodeSigner,
-        workers::{Crew, Workers, cores},
+        workers::{PoolConfig, Workers, cores},
     },
     std::{io, net::SocketAddr},
     tandem_env::Doorbell,
@@ -11,7 +11,7 @@ use {
     tandem_repair::Request,
 };
 
-pub(super) struct Signing {
+pub(super) struct RequestSigner {
     port: UdpPort,
     /// Each job returns the number of requests that it has sent.
     pub(super) workers: Workers<Job, u64>,
@@ -23,11 +23,11 @@ pub(super) struct Job {
     port: UdpPort,
 }
 
-impl Signing {
+impl RequestSigner {
     /// Starts a worker for every two cores, and at most four.
     pub fn start(port: UdpPort, bell: &Doorbell) -> io::Result<Self> {
-        let crew = Crew { name: "repair-sign", threads: (cores() / 2).clamp(1, 4), room: JOBS_MAX };
-        Ok(Self { port, workers: Workers::start(crew, bell, Job::run)? })
+        let pool_config = PoolConfig { name: "repair-sign", threads: (cores() / 2).clamp(1, 4), room: JOBS_MAX };
+        Ok(Self { port, workers: Workers::start(pool_config, bell, Job::run)? })
     }
 
     /// Has the requests signed and sent. Returns how many requests have left since the last call.

@@ -1,16 +1,16 @@
 //! Reads the blockstore for the repair server and for the plan of the client.
 
 use {
-    super::plan::Known,
+    super::plan::SlotState,
     std::{collections::BTreeMap, time::Duration},
-    tandem_ledger::LedgerReader,
+    tandem_ledger::BlockstoreReader,
     tandem_repair::ShredSource,
     tandem_shred::BlockTree,
     tandem_state::block_tree,
     tandem_types::{Slot, UnixMillis},
 };
 
-pub(super) struct Source<'a>(pub &'a LedgerReader);
+pub(super) struct Source<'a>(pub &'a BlockstoreReader);
 
 impl ShredSource for Source<'_> {
     fn shred(&mut self, slot: Slot, index: u64) -> Option<Vec<u8>> {
@@ -32,40 +32,40 @@ impl ShredSource for Source<'_> {
 }
 
 /// Caches what the plan needs of a complete slot.
-pub(super) struct Whole {
+pub(super) struct CompleteSlot {
     parent: Slot,
     first_shred_at: UnixMillis,
 }
 
 /// Returns what the blockstore has of a slot, without the list of its missing shreds.
 pub(super) fn look_at(
-    ledger: &LedgerReader,
+    blockstore: &BlockstoreReader,
     slot: Slot,
     wall: UnixMillis,
-    complete: &mut BTreeMap<Slot, Whole>,
-) -> Option<Known> {
+    complete: &mut BTreeMap<Slot, CompleteSlot>,
+) -> Option<SlotState> {
     let age_of = |at: UnixMillis| Duration::from_millis(wall.0.saturating_sub(at.0));
-    let is_complete = ledger.is_complete(slot);
+    let is_complete = blockstore.is_complete(slot);
     if is_complete && let Some(whole) = complete.get(&slot) {
-        return Some(Known::complete(whole.parent, age_of(whole.first_shred_at)));
+        return Some(SlotState::complete(whole.parent, age_of(whole.first_shred_at)));
     }
-    let meta = ledger.slot_meta(slot)?;
+    let meta = blockstore.slot_meta(slot)?;
     let (parent, age) = (meta.parent?, age_of(meta.first_shred_at));
     if is_complete {
-        complete.insert(slot, Whole { parent, first_shred_at: meta.first_shred_at });
-        return Some(Known::complete(parent, age));
+        complete.insert(slot, CompleteSlot { parent, first_shred_at: meta.first_shred_at });
+        return Some(SlotState::complete(parent, age));
     }
     complete.remove(&slot);
     // A dead block needs no more shreds. Another version is repaired after the cluster confirms it (`Dump`).
-    if ledger.is_dead(slot) {
-        return Some(Known::complete(parent, age));
+    if blockstore.is_dead(slot) {
+        return Some(SlotState::complete(parent, age));
     }
     // A block that we are producing needs no repair. An older one that a previous run left unfinished does.
-    if ledger.is_own(slot) && age < OWN_BLOCK_AGE {
-        return Some(Known::complete(parent, age));
+    if blockstore.is_own(slot) && age < OWN_BLOCK_AGE {
+        return Some(SlotState::complete(parent, age));
     }
     let last_known = meta.last_index.is_some();
-    Some(Known { parent, received: meta.received, missing: Vec::new(), last_known, complete: false, age })
+    Some(SlotState { parent, received: meta.received, missing: Vec::new(), last_known, complete: false, age })
 }
 
 const OWN_BLOCK_AGE: Duration = Duration::from_secs(2);

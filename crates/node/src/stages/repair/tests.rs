@@ -2,11 +2,11 @@ use {
     super::*,
     crate::{
         stages::testing::{VOTE, World, leader, port, world},
-        topology::{Disagreed, Readers, RepairOut},
+        topology::{DivergentBlock, Readers, RepairOut},
     },
     std::convert::Infallible,
     tandem_entry::Header,
-    tandem_ledger::{Ledger, Source as From},
+    tandem_ledger::{Blockstore, Source as From},
     tandem_shred::{Cursor, Shredder},
     tandem_state::block_tree,
     tandem_types::{BlockId, BlockKey, Hash, Keypair, Pubkey, Signature, Signer},
@@ -17,7 +17,7 @@ use {
 struct Node {
     stage: RepairStage,
     world: World,
-    ledger: Ledger,
+    blockstore: Blockstore,
     shreds: Rx<ShredInput>,
     replay: Rx<ReplayInput>,
     votor: Rx<VotorInput>,
@@ -27,9 +27,9 @@ struct Node {
 
 impl Node {
     fn new(key: Keypair) -> Self {
-        let (world, readers, ledger) = world();
-        world.vault.stand_by_as(key);
-        let Readers { repair_packets, serve_repair_packets, repair, shreds, replay, ballots: votor, .. } = readers;
+        let (world, readers, blockstore) = world();
+        world.keyring.stand_by_as(key);
+        let Readers { repair_packets, serve_repair_packets, repair, shreds, replay, votor, .. } = readers;
         let links = RepairLinks { answers: repair_packets, requests: serve_repair_packets, inbox: repair };
         let (client, server) = (port(), port());
         let ports = RepairPorts { client: client.clone(), server: server.clone() };
@@ -42,11 +42,11 @@ impl Node {
             [[1; 32], [2; 32], [3; 32]],
         );
         let stage = stage.expect("threads");
-        Self { stage, world, ledger, shreds, replay, votor, client, server }
+        Self { stage, world, blockstore, shreds, replay, votor, client, server }
     }
 
     fn identity(&self) -> Pubkey {
-        self.world.vault.node().pubkey()
+        self.world.keyring.node().pubkey()
     }
 
     fn knows(&self, other: &Node) {
@@ -56,26 +56,26 @@ impl Node {
     }
 
     /// Moves the sockets' packets into the links, as the receiver threads would, and steps the stage.
-    fn step(&mut self, now: Tick) {
+    fn step(&mut self, now: MonoTime) {
         let writers = &self.world.writers;
         for (port, link) in [(&self.client, &writers.repair_packets), (&self.server, &writers.serve_repair_packets)] {
             let socket = port.socket().expect("a handle");
             socket.set_nonblocking(true).expect("a mode");
             let mut buffer = [0; 2048];
             while let Ok((size, from)) = socket.recv_from(&mut buffer) {
-                link.drops().offer(Packet { from, bytes: buffer[..size].to_vec() });
+                link.lossy().offer(Packet { from, bytes: buffer[..size].to_vec() });
             }
         }
         while self.stage.step(now).expect("no failure") == Progress::Busy {}
         while let Some(sent) = self.stage.signing.workers.wait() {
-            self.world.shared.views.counters.add("repair_requests_sent", sent);
+            self.world.shared.node_state.counters.add("repair_requests_sent", sent);
         }
     }
 
     /// Inserts the repaired shreds into the blockstore, as the shred stage would.
     fn keep(&mut self) {
         while let Some(ShredInput::Repaired(shred)) = self.shreds.pop() {
-            self.ledger.insert(vec![shred], From::Repair, wall_clock()).expect("a disk");
+            self.blockstore.insert(vec![shred], From::Repair, wall_clock()).expect("a disk");
         }
     }
 }
@@ -86,15 +86,16 @@ fn a_late_node_gets_the_blocks_it_missed_from_another() {
     let slots = [1, 2, 5, 6, 7, 8, 9];
     for (parent, slot) in std::iter::once(0).chain(slots).zip(slots) {
         let block = has.world.shred(slot, parent, has.world.root_id(), &has.world.entries(&has.world.root, slot), true);
-        has.ledger.insert(block.data, From::Turbine, wall_clock()).expect("a disk");
+        has.blockstore.insert(block.data, From::Turbine, wall_clock()).expect("a disk");
     }
     has.knows(&lacks);
     lacks.knows(&has);
     // All it knows is that the cluster votes for slot 9.
     let voted = [(VOTE, BlockKey::new(9, Hash::default()))];
-    lacks.world.shared.views.saw_votes(Tick::ZERO, &lacks.world.root, &voted);
-    let mut now = Tick::from_millis(1_000);
-    let missing = |node: &Node| slots.iter().filter(|slot| !node.world.shared.views.ledger.is_complete(**slot)).count();
+    lacks.world.shared.node_state.saw_votes(MonoTime::ZERO, &lacks.world.root, &voted);
+    let mut now = MonoTime::from_millis(1_000);
+    let missing =
+        |node: &Node| slots.iter().filter(|slot| !node.world.shared.node_state.blockstore.is_complete(**slot)).count();
     for _ in 0..400 {
         now = now + Duration::from_millis(10);
         lacks.step(now);
@@ -105,9 +106,9 @@ fn a_late_node_gets_the_blocks_it_missed_from_another() {
         }
     }
     assert_eq!(missing(&lacks), 0);
-    let (asked, came) = (lacks.world.count("repair_requests_sent"), lacks.world.count("repair_shreds"));
-    assert!(came >= 7 * 32 && asked < 2 * came, "{asked} questions for {came} shreds");
-    assert!(!lacks.world.shared.views.ledger.has_shreds(3), "what never was cannot be had");
+    let (asked, received) = (lacks.world.count("repair_requests_sent"), lacks.world.count("repair_shreds"));
+    assert!(received >= 7 * 32 && asked < 2 * received, "{asked} questions for {received} shreds");
+    assert!(!lacks.world.shared.node_state.blockstore.has_shreds(3), "what never was cannot be had");
 }
 
 /// A halted cluster sends no shreds, but still serves its blocks by repair.
@@ -117,23 +118,23 @@ fn a_node_that_hears_nothing_asks_what_there_is() {
     for slot in 1..=3 {
         let block =
             has.world.shred(slot, slot - 1, has.world.root_id(), &has.world.entries(&has.world.root, slot), true);
-        has.ledger.insert(block.data, From::Turbine, wall_clock()).expect("a disk");
+        has.blockstore.insert(block.data, From::Turbine, wall_clock()).expect("a disk");
     }
     has.knows(&lacks);
     lacks.knows(&has);
-    let is_asked = |node: &Node| node.world.shared.views.others_asked.load(Relaxed);
-    let mut now = Tick::ZERO;
+    let is_asked = |node: &Node| node.world.shared.node_state.others_asked.load(Relaxed);
+    let mut now = MonoTime::ZERO;
     for _ in 0..600 {
         now = now + Duration::from_millis(10);
         lacks.step(now);
         has.step(now);
         lacks.keep();
-        assert!(now >= Tick::from_millis(1_000) || !is_asked(&lacks), "who is sent everything asks for nothing");
-        if lacks.world.shared.views.ledger.is_complete(3) {
+        assert!(now >= MonoTime::from_millis(1_000) || !is_asked(&lacks), "who is sent everything asks for nothing");
+        if lacks.world.shared.node_state.blockstore.is_complete(3) {
             break;
         }
     }
-    assert!(lacks.world.shared.views.ledger.is_complete(3) && is_asked(&lacks));
+    assert!(lacks.world.shared.node_state.blockstore.is_complete(3) && is_asked(&lacks));
 }
 
 #[test]
@@ -142,8 +143,8 @@ fn nothing_more_is_asked_for_of_a_dead_block() {
     let block = has.world.block(1);
     has.knows(&lacks);
     lacks.knows(&has);
-    lacks.ledger.insert(block.data[..20].to_vec(), From::Turbine, wall_clock()).expect("a disk");
-    let mut now = Tick::from_millis(1_000);
+    lacks.blockstore.insert(block.data[..20].to_vec(), From::Turbine, wall_clock()).expect("a disk");
+    let mut now = MonoTime::from_millis(1_000);
     // The serving node has only this block, so every response belongs to it.
     let mut answered = |lacks: &mut Node| {
         let before = has.world.count("repair_answers_sent");
@@ -155,7 +156,7 @@ fn nothing_more_is_asked_for_of_a_dead_block() {
         has.world.count("repair_answers_sent") - before
     };
     assert!(answered(&mut lacks) > 0, "twelve shreds are missing");
-    lacks.ledger.mark_dead(1).expect("a disk");
+    lacks.blockstore.mark_dead(1).expect("a disk");
     answered(&mut lacks);
     assert_eq!(answered(&mut lacks), 0);
 }
@@ -182,15 +183,15 @@ fn who_has_the_wrong_one_of_two_blocks_gets_the_other_by_its_id() {
     has.knows(&lacks);
     lacks.knows(&has);
     let [right, wrong] = [1, 2].map(|fill| version(&has, fill));
-    has.ledger.insert(right.clone(), From::Turbine, wall_clock()).expect("a disk");
-    lacks.ledger.insert(wrong, From::Turbine, wall_clock()).expect("a disk");
-    let id = |node: &Node| block_tree(&node.world.shared.views.ledger, 1).expect("a whole block").id();
+    has.blockstore.insert(right.clone(), From::Turbine, wall_clock()).expect("a disk");
+    lacks.blockstore.insert(wrong, From::Turbine, wall_clock()).expect("a disk");
+    let id = |node: &Node| block_tree(&node.world.shared.node_state.blockstore, 1).expect("a whole block").id();
     let (right_id, wrong_id) = (id(&has), id(&lacks));
     assert_ne!(right_id, wrong_id);
-    let mut now = Tick::from_millis(1_000);
+    let mut now = MonoTime::from_millis(1_000);
     let mut fetched = |lacks: &mut Node, id: BlockId, is_final: bool| {
         let told = RepairInput::Certified { block: Block { slot: 1, id }, is_final };
-        assert!(lacks.world.writers.repair.drops().offer(told));
+        assert!(lacks.world.writers.repair.lossy().offer(told));
         (0..200).find_map(|_| {
             now = now + Duration::from_millis(10);
             lacks.step(now);
@@ -210,22 +211,23 @@ fn who_has_the_wrong_one_of_two_blocks_gets_the_other_by_its_id() {
 fn a_block_that_was_agreed_on_says_which_parent_counts() {
     let (mut has, mut lacks) = (Node::new(leader()), Node::new(Keypair::new_from_array([51; 32])));
     let [right, wrong] = [1, 2].map(|fill| version(&has, fill));
-    has.ledger.insert(right, From::Turbine, wall_clock()).expect("a disk");
-    let id = |node: &Node, slot| block_tree(&node.world.shared.views.ledger, slot).expect("a whole block").id();
+    has.blockstore.insert(right, From::Turbine, wall_clock()).expect("a disk");
+    let id =
+        |node: &Node, slot| block_tree(&node.world.shared.node_state.blockstore, slot).expect("a whole block").id();
     let parent = Block { slot: 1, id: id(&has, 1) };
     let child = block_on(&has, (1, parent.id), 3);
     for shreds in [wrong, child] {
-        lacks.ledger.insert(shreds, From::Turbine, wall_clock()).expect("a disk");
+        lacks.blockstore.insert(shreds, From::Turbine, wall_clock()).expect("a disk");
     }
-    let (ledger, now) = (&lacks.world.shared.views.ledger, Tick::from_millis(1_000));
+    let (blockstore, now) = (&lacks.world.shared.node_state.blockstore, MonoTime::from_millis(1_000));
     let mut versions = Versions::default();
-    versions.agree(now, Block { slot: 1, id: id(&lacks, 1) }, Why::Certified);
-    assert_eq!(versions.look(now, 0, 0, ledger), []);
-    versions.agree(now, Block { slot: 2, id: id(&lacks, 2) }, Why::Certified);
-    assert_eq!(versions.look(now, 0, 0, ledger), [parent], "nobody has to say more");
-    assert!(!versions.came(now, Block { slot: 1, id: id(&lacks, 1) }), "that one was overruled");
-    assert!(versions.came(now, parent));
-    assert_eq!(versions.look(now, 0, 0, ledger), [], "it is about to take its place");
+    versions.agree(now, Block { slot: 1, id: id(&lacks, 1) }, Evidence::Certified);
+    assert_eq!(versions.poll(now, 0, 0, blockstore), []);
+    versions.agree(now, Block { slot: 2, id: id(&lacks, 2) }, Evidence::Certified);
+    assert_eq!(versions.poll(now, 0, 0, blockstore), [parent], "nobody has to say more");
+    assert!(!versions.received(now, Block { slot: 1, id: id(&lacks, 1) }), "that one was overruled");
+    assert!(versions.received(now, parent));
+    assert_eq!(versions.poll(now, 0, 0, blockstore), [], "it is about to take its place");
 }
 
 /// The cluster may use rules that this version lacks, and the node must not stall while it holds the identity.
@@ -233,22 +235,22 @@ fn a_block_that_was_agreed_on_says_which_parent_counts() {
 fn a_block_that_the_cluster_agreed_on_and_that_stays_dead_here_is_told_once_it_was_tried_enough() {
     let mut node = Node::new(leader());
     let shreds = block_on(&node, (0, node.world.root_id()), 1);
-    node.ledger.insert(shreds, From::Turbine, wall_clock()).expect("a disk");
-    node.ledger.mark_dead(1).expect("a disk");
-    let ledger = &node.world.shared.views.ledger;
-    let block = Block { slot: 1, id: block_tree(ledger, 1).expect("a whole block").id() };
-    for why in [Why::Certified, Why::Final] {
-        let told = |is_last| (why == Why::Final).then_some(Disagreed { block, is_last });
-        let (mut versions, mut now) = (Versions::default(), Tick::from_millis(1_000));
+    node.blockstore.insert(shreds, From::Turbine, wall_clock()).expect("a disk");
+    node.blockstore.mark_dead(1).expect("a disk");
+    let blockstore = &node.world.shared.node_state.blockstore;
+    let block = Block { slot: 1, id: block_tree(blockstore, 1).expect("a whole block").id() };
+    for why in [Evidence::Certified, Evidence::Final] {
+        let told = |is_last| (why == Evidence::Final).then_some(DivergentBlock { block, is_last });
+        let (mut versions, mut now) = (Versions::default(), MonoTime::from_millis(1_000));
         versions.agree(now, block, why);
         for fetched in 0..10 {
-            assert_eq!(versions.look(now, 0, 0, ledger), [block]);
-            assert_eq!(versions.disagreed(now, 0, ledger), told(false).filter(|_| fetched >= 2));
-            assert!(versions.came(now, block));
+            assert_eq!(versions.poll(now, 0, 0, blockstore), [block]);
+            assert_eq!(versions.disagreed(now, 0, blockstore), told(false).filter(|_| fetched >= 2));
+            assert!(versions.received(now, block));
             now = now + Duration::from_secs(3);
         }
-        assert_eq!(versions.look(now, 0, 0, ledger), []);
-        assert_eq!(versions.disagreed(now, 0, ledger), told(true));
+        assert_eq!(versions.poll(now, 0, 0, blockstore), []);
+        assert_eq!(versions.disagreed(now, 0, blockstore), told(true));
     }
 }
 
@@ -258,13 +260,14 @@ fn a_block_that_is_safe_to_notarize_is_fetched_and_replaces_ours_only_when_certi
     has.knows(&lacks);
     lacks.knows(&has);
     let [theirs, ours] = [1, 2].map(|fill| version(&has, fill));
-    has.ledger.insert(theirs.clone(), From::Turbine, wall_clock()).expect("a disk");
-    lacks.ledger.insert(ours, From::Turbine, wall_clock()).expect("a disk");
-    let block = Block { slot: 1, id: block_tree(&has.world.shared.views.ledger, 1).expect("a whole block").id() };
+    has.blockstore.insert(theirs.clone(), From::Turbine, wall_clock()).expect("a disk");
+    lacks.blockstore.insert(ours, From::Turbine, wall_clock()).expect("a disk");
+    let block =
+        Block { slot: 1, id: block_tree(&has.world.shared.node_state.blockstore, 1).expect("a whole block").id() };
     for node in [&has, &lacks] {
-        assert!(node.world.writers.repair.drops().offer(RepairInput::Candidate(block)));
+        assert!(node.world.writers.repair.lossy().offer(RepairInput::Candidate(block)));
     }
-    for now in (1_000..3_000).step_by(10).map(Tick::from_millis) {
+    for now in (1_000..3_000).step_by(10).map(MonoTime::from_millis) {
         lacks.step(now);
         has.step(now);
     }
@@ -274,8 +277,8 @@ fn a_block_that_is_safe_to_notarize_is_fetched_and_replaces_ours_only_when_certi
         assert!(node.votor.pop().is_none() && node.replay.pop().is_none());
     }
     // The other node no longer answers, so the shreds must be those of the first fetch.
-    assert!(lacks.world.writers.repair.drops().offer(RepairInput::Certified { block, is_final: false }));
-    lacks.step(Tick::from_millis(3_100));
+    assert!(lacks.world.writers.repair.lossy().offer(RepairInput::Certified { block, is_final: false }));
+    lacks.step(MonoTime::from_millis(3_100));
     assert!(matches!(lacks.replay.pop(), Some(ReplayInput::Version { shreds, .. }) if shreds == theirs));
 }
 
@@ -288,11 +291,12 @@ fn a_fec_set_may_have_several_signatures_if_each_is_the_leaders() {
         lacks.knows(&has);
         let mut shreds = block.clone();
         shreds[5] = Shred::parse([&signature[..], &shreds[5].payload()[64..]].concat()).expect("a shred");
-        has.ledger.insert(shreds, From::Turbine, wall_clock()).expect("a disk");
-        lacks.ledger.insert(version(&has, 2), From::Turbine, wall_clock()).expect("a disk");
-        let block = Block { slot: 1, id: block_tree(&has.world.shared.views.ledger, 1).expect("a whole block").id() };
-        assert!(lacks.world.writers.repair.drops().offer(RepairInput::Certified { block, is_final: true }));
-        (1_000..3_000).step_by(10).map(Tick::from_millis).any(|now| {
+        has.blockstore.insert(shreds, From::Turbine, wall_clock()).expect("a disk");
+        lacks.blockstore.insert(version(&has, 2), From::Turbine, wall_clock()).expect("a disk");
+        let block =
+            Block { slot: 1, id: block_tree(&has.world.shared.node_state.blockstore, 1).expect("a whole block").id() };
+        assert!(lacks.world.writers.repair.lossy().offer(RepairInput::Certified { block, is_final: true }));
+        (1_000..3_000).step_by(10).map(MonoTime::from_millis).any(|now| {
             lacks.step(now);
             has.step(now);
             lacks.replay.pop().is_some()
@@ -310,18 +314,18 @@ fn a_fec_set_may_have_several_signatures_if_each_is_the_leaders() {
 #[test]
 fn a_dead_block_is_reported_as_finalized_only_when_a_descendant_is() {
     let mut node = Node::new(leader());
-    let ledger = node.world.shared.views.ledger.clone();
+    let blockstore = node.world.shared.node_state.blockstore.clone();
     let mut chain = vec![Block { slot: 0, id: node.world.root_id() }];
     for slot in 1..=3 {
         let shreds = block_on(&node, (slot - 1, chain[chain.len() - 1].id), 1);
-        node.ledger.insert(shreds, From::Turbine, wall_clock()).expect("a disk");
-        chain.push(Block { slot, id: block_tree(&ledger, slot).expect("a whole block").id() });
+        node.blockstore.insert(shreds, From::Turbine, wall_clock()).expect("a disk");
+        chain.push(Block { slot, id: block_tree(&blockstore, slot).expect("a whole block").id() });
     }
-    node.ledger.mark_dead(1).expect("a disk");
+    node.blockstore.mark_dead(1).expect("a disk");
     let mut versions = Versions::default();
-    for (why, expected) in [(Why::Certified, None), (Why::Final, Some(chain[1]))] {
-        versions.agree(Tick::ZERO, chain[3], why);
-        versions.look(Tick::ZERO, 0, 0, &ledger);
-        assert_eq!(versions.finalized_dead(0, &ledger), expected);
+    for (why, expected) in [(Evidence::Certified, None), (Evidence::Final, Some(chain[1]))] {
+        versions.agree(MonoTime::ZERO, chain[3], why);
+        versions.poll(MonoTime::ZERO, 0, 0, &blockstore);
+        assert_eq!(versions.finalized_dead(0, &blockstore), expected);
     }
 }

@@ -4,22 +4,22 @@
 //! cannot replay the descendants of the right one, and stalls.
 
 use {
-    crate::topology::Disagreed,
+    crate::topology::DivergentBlock,
     std::{collections::BTreeMap, time::Duration},
-    tandem_ledger::LedgerReader,
+    tandem_ledger::BlockstoreReader,
     tandem_state::block_tree,
-    tandem_types::{BlockId, Slot, Tick},
+    tandem_types::{BlockId, MonoTime, Slot},
     tandem_votor::Block,
 };
 
 /// The certified block version of each slot above the root.
 #[derive(Default)]
-pub(super) struct Versions(BTreeMap<Slot, Agreed>);
+pub(super) struct Versions(BTreeMap<Slot, CertifiedBlock>);
 
-struct Agreed {
+struct CertifiedBlock {
     id: BlockId,
-    why: Why,
-    since: Tick,
+    why: Evidence,
+    since: MonoTime,
     /// The block's parent, once the block is complete in the blockstore.
     parent: Option<Block>,
     /// The number of times that the block was fetched by its id.
@@ -28,7 +28,7 @@ struct Agreed {
 
 /// The strength of the evidence for a block. Two blocks of a slot can be certified, but only one can be finalized.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Why {
+pub(super) enum Evidence {
     Certified,
     /// A descendant is certified. A node that catches up sees no certificates for the older blocks themselves.
     BuiltOn,
@@ -37,7 +37,7 @@ pub(super) enum Why {
 }
 
 /// The state of a certified block in the blockstore.
-pub(super) enum Standing {
+pub(super) enum LocalState {
     Here {
         parent: Block,
     },
@@ -49,11 +49,11 @@ pub(super) enum Standing {
 
 impl Versions {
     /// Records evidence for a block. It replaces another version of the slot only if its evidence is stronger.
-    pub fn agree(&mut self, now: Tick, block: Block, why: Why) {
-        let new = || Agreed { id: block.id, why, since: now, parent: None, fetched: 0 };
+    pub fn agree(&mut self, now: MonoTime, block: Block, why: Evidence) {
+        let new = || CertifiedBlock { id: block.id, why, since: now, parent: None, fetched: 0 };
         let known = self.0.entry(block.slot).or_insert_with(new);
         if known.id == block.id {
-            if why == Why::Final && known.why != Why::Final {
+            if why == Evidence::Final && known.why != Evidence::Final {
                 // The next poll passes this on to the parent. Replay gets time to execute the block under a waiver.
                 (known.parent, known.fetched) = (None, known.fetched.min(FETCHES_ENOUGH));
             }
@@ -70,45 +70,47 @@ impl Versions {
 
     /// Returns true if the block or a descendant has a finalization certificate.
     pub fn is_final(&self, block: Block) -> bool {
-        self.0.get(&block.slot).is_some_and(|agreed| agreed.id == block.id && agreed.why == Why::Final)
+        self.0.get(&block.slot).is_some_and(|agreed| agreed.id == block.id && agreed.why == Evidence::Final)
     }
 
     /// Returns the newest finalized slot above the root, or 0.
     pub fn finalized(&self) -> Slot {
-        self.0.iter().rfind(|(_, agreed)| agreed.why == Why::Final).map_or(0, |(slot, _)| *slot)
+        self.0.iter().rfind(|(_, agreed)| agreed.why == Evidence::Final).map_or(0, |(slot, _)| *slot)
     }
 
     /// Returns the blocks to fetch by id. `replayed` is the newest replayed slot.
-    pub fn look(&mut self, now: Tick, root: Slot, replayed: Slot, ledger: &LedgerReader) -> Vec<Block> {
+    pub fn poll(&mut self, now: MonoTime, root: Slot, replayed: Slot, blockstore: &BlockstoreReader) -> Vec<Block> {
         self.0 = self.0.split_off(&root.saturating_add(1));
-        let is_open = |(_, agreed): &(&Slot, &Agreed)| agreed.parent.is_none();
+        let is_open = |(_, agreed): &(&Slot, &CertifiedBlock)| agreed.parent.is_none();
         let mut open: Vec<Slot> = self.0.iter().filter(is_open).map(|(slot, _)| *slot).collect();
         let mut lacking = Vec::new();
         for _ in 0..LOOKS_MAX {
             let Some(slot) = open.pop() else { break };
             let Some(agreed) = self.0.get_mut(&slot) else { continue };
             let is_late = now.since(agreed.since) >= TURBINE_AND_REPAIR;
-            match standing(ledger, Block { slot, id: agreed.id }, replayed, is_late) {
-                Standing::Here { parent } => {
+            match standing(blockstore, Block { slot, id: agreed.id }, replayed, is_late) {
+                LocalState::Here { parent } => {
                     agreed.parent = Some(parent);
                     if parent.slot > root {
-                        let why = agreed.why.max(Why::BuiltOn);
+                        let why = agreed.why.max(Evidence::BuiltOn);
                         self.agree(now, parent, why);
                         open.extend(self.0.get_key_value(&parent.slot).filter(is_open).map(|(slot, _)| *slot));
                     }
                 }
                 // Admission may drop every shred of a block for its form, and ordinary repair then never brings one.
-                Standing::Underway if is_late && agreed.why == Why::Final && slot <= replayed + UNSEEN_AHEAD_MAX => {
-                    lacking.extend(ledger.slot_meta(slot).and_then(|meta| meta.parent).is_none().then_some(slot));
+                LocalState::Underway
+                    if is_late && agreed.why == Evidence::Final && slot <= replayed + UNSEEN_AHEAD_MAX =>
+                {
+                    lacking.extend(blockstore.slot_meta(slot).and_then(|meta| meta.parent).is_none().then_some(slot));
                 }
-                Standing::Underway => {}
-                Standing::Other => lacking.push(slot),
+                LocalState::Underway => {}
+                LocalState::Other => lacking.push(slot),
             }
         }
-        lacking.extend(self.0.keys().filter(|slot| self.is_wrongly_dead(**slot, root, ledger)));
+        lacking.extend(self.0.keys().filter(|slot| self.is_wrongly_dead(**slot, root, blockstore)));
         let fetchable = lacking.into_iter().filter_map(|slot| Some((slot, self.0.get(&slot)?)));
         // A block that was just fetched needs time to replace the stored version.
-        let is_due = |agreed: &Agreed| agreed.fetched == 0 || now.since(agreed.since) >= TURBINE_AND_REPAIR;
+        let is_due = |agreed: &CertifiedBlock| agreed.fetched == 0 || now.since(agreed.since) >= TURBINE_AND_REPAIR;
         fetchable
             .filter(|(_, agreed)| agreed.fetched < FETCHES_MAX && is_due(agreed))
             .map(|(slot, agreed)| Block { slot, id: agreed.id })
@@ -117,38 +119,40 @@ impl Versions {
 
     /// Returns a block that the cluster has built on or finalized, and that is still dead here after being refetched. A
     /// block that is only certified does not count, because the cluster may still abandon it.
-    pub fn disagreed(&self, now: Tick, root: Slot, ledger: &LedgerReader) -> Option<Disagreed> {
-        let is_settled = |agreed: &Agreed| agreed.why > Why::Certified && agreed.fetched >= FETCHES_ENOUGH;
+    pub fn disagreed(&self, now: MonoTime, root: Slot, blockstore: &BlockstoreReader) -> Option<DivergentBlock> {
+        let is_settled = |agreed: &CertifiedBlock| agreed.why > Evidence::Certified && agreed.fetched >= FETCHES_ENOUGH;
         let mut settled = self.0.iter().filter(|(_, agreed)| is_settled(agreed));
-        let is_last = |agreed: &Agreed| {
-            agreed.why == Why::Final && agreed.fetched >= FETCHES_MAX && now.since(agreed.since) >= TURBINE_AND_REPAIR
+        let is_last = |agreed: &CertifiedBlock| {
+            agreed.why == Evidence::Final
+                && agreed.fetched >= FETCHES_MAX
+                && now.since(agreed.since) >= TURBINE_AND_REPAIR
         };
         let (slot, agreed) = settled.find(|(slot, agreed)| match agreed.parent {
-            Some(_) => self.is_wrongly_dead(**slot, root, ledger),
+            Some(_) => self.is_wrongly_dead(**slot, root, blockstore),
             // This version cannot read from the block the parent that its id covers.
-            None => is_last(agreed) && ledger.is_dead(**slot),
+            None => is_last(agreed) && blockstore.is_dead(**slot),
         })?;
-        Some(Disagreed { block: Block { slot: *slot, id: agreed.id }, is_last: is_last(agreed) })
+        Some(DivergentBlock { block: Block { slot: *slot, id: agreed.id }, is_last: is_last(agreed) })
     }
 
     /// Returns the oldest finalized block that is complete in the blockstore, and dead on the right parent.
-    pub fn finalized_dead(&self, root: Slot, ledger: &LedgerReader) -> Option<Block> {
-        let finalized = self.0.iter().filter(|(_, agreed)| agreed.why == Why::Final);
+    pub fn finalized_dead(&self, root: Slot, blockstore: &BlockstoreReader) -> Option<Block> {
+        let finalized = self.0.iter().filter(|(_, agreed)| agreed.why == Evidence::Final);
         let mut blocks = finalized.map(|(slot, agreed)| Block { slot: *slot, id: agreed.id });
-        blocks.find(|block| self.is_wrongly_dead(block.slot, root, ledger))
+        blocks.find(|block| self.is_wrongly_dead(block.slot, root, blockstore))
     }
 
     /// Returns whether a certified block is dead although its correct parent is replayed. It may have been executed on
     /// another version of the parent, in this run or an earlier one.
-    fn is_wrongly_dead(&self, slot: Slot, root: Slot, ledger: &LedgerReader) -> bool {
+    fn is_wrongly_dead(&self, slot: Slot, root: Slot, blockstore: &BlockstoreReader) -> bool {
         let Some(parent) = self.0.get(&slot).and_then(|agreed| agreed.parent) else { return false };
         let is_right = || self.0.get(&parent.slot).is_some_and(|agreed| agreed.parent.is_some());
-        let is_executed = || !ledger.is_dead(parent.slot) && ledger.bank_hash(parent.slot).is_some();
-        ledger.is_dead(slot) && (parent.slot <= root || is_right() && is_executed())
+        let is_executed = || !blockstore.is_dead(parent.slot) && blockstore.bank_hash(parent.slot).is_some();
+        blockstore.is_dead(slot) && (parent.slot <= root || is_right() && is_executed())
     }
 
     /// Counts a completed fetch. Returns whether the block is still the cluster's version and should replace ours.
-    pub fn came(&mut self, now: Tick, Block { slot, id }: Block) -> bool {
+    pub fn received(&mut self, now: MonoTime, Block { slot, id }: Block) -> bool {
         let Some(agreed) = self.0.get_mut(&slot).filter(|agreed| agreed.id == id) else { return false };
         (agreed.fetched, agreed.since, agreed.parent) = (agreed.fetched + 1, now, None);
         if agreed.fetched == FETCHES_MAX {
@@ -163,17 +167,21 @@ impl Versions {
     }
 }
 
-pub(super) fn standing(ledger: &LedgerReader, block: Block, replayed: Slot, is_late: bool) -> Standing {
-    let Some(tree) = block_tree(ledger, block.slot) else {
+pub(super) fn standing(blockstore: &BlockstoreReader, block: Block, replayed: Slot, is_late: bool) -> LocalState {
+    let Some(tree) = block_tree(blockstore, block.slot) else {
         // Many blocks are late during a catch-up, so only the next one to replay counts.
         let is_next = || {
-            let parent = ledger.slot_meta(block.slot).and_then(|meta| meta.parent);
+            let parent = blockstore.slot_meta(block.slot).and_then(|meta| meta.parent);
             parent.is_some_and(|parent| parent <= replayed)
         };
-        return if ledger.is_dead(block.slot) || is_late && is_next() { Standing::Other } else { Standing::Underway };
+        return if blockstore.is_dead(block.slot) || is_late && is_next() {
+            LocalState::Other
+        } else {
+            LocalState::Underway
+        };
     };
     let (slot, id) = tree.parent();
-    if tree.id() == block.id { Standing::Here { parent: Block { slot, id } } } else { Standing::Other }
+    if tree.id() == block.id { LocalState::Here { parent: Block { slot, id } } } else { LocalState::Other }
 }
 
 /// The time for Turbine and repair to complete a block. After it, the stored shreds may be of another version.

@@ -8,10 +8,10 @@ use {
         sync::{Arc, atomic::Ordering::Relaxed},
     },
     tandem_bank::Bank,
-    tandem_bls::{AggregateSignature, Certified, Vote},
-    tandem_entry::{Aggregate, Finalized, Footer},
+    tandem_bls::{AggregateSignature, CertificateType, Vote},
+    tandem_entry::{Aggregate, FinalCertificate, Footer},
     tandem_env::exit::Failure,
-    tandem_ledger::LedgerReader,
+    tandem_ledger::BlockstoreReader,
     tandem_role::event::Event as RoleEvent,
     tandem_state::block_tree,
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Slot},
@@ -20,30 +20,30 @@ use {
 
 impl ReplayStage {
     /// Verifies a complete block's finalization certificate before replay, so that a lagging node learns the tip.
-    pub(super) fn hear_certificate(&self, progress: &tandem_ledger::Progress) {
-        let views = &self.shared.views;
+    pub(super) fn read_certificate(&self, progress: &tandem_ledger::Progress) {
+        let node_state = &self.shared.node_state;
         let Some((_, root)) = self.frozen.first_key_value().filter(|(_, root)| root.is_alpenglow()) else { return };
-        let Some(said) = finalization_in(&views.ledger, progress) else { return };
-        if said.slot <= views.cluster_tip.load(Relaxed) {
+        let Some(said) = finalization_in(&node_state.blockstore, progress) else { return };
+        if said.slot <= node_state.cluster_tip.load(Relaxed) {
             return;
         }
-        match root.finalizers_of(&said, views.shred_version) {
+        match root.finalizers_of(&said, node_state.shred_version) {
             Ok(voters) => {
-                let Finalized { slot, block, .. } = said;
+                let FinalCertificate { slot, block, .. } = said;
                 let votes = [Vote::Notarize { slot, block }, Vote::Finalize { slot }];
-                if views.saw_certified(slot, &votes, voters.iter()) {
-                    self.tell_twin(slot);
+                if node_state.saw_certified(slot, &votes, voters.iter()) {
+                    self.report_twin(slot);
                 }
                 let key = BlockKey::new(said.slot, Hash::default());
                 let votes: Vec<(Pubkey, BlockKey)> =
                     voters.into_iter().map(|vote_account| (vote_account, key)).collect();
-                views.saw_votes(self.shared.clock.now(), root, &votes);
+                node_state.saw_votes(self.shared.clock.now(), root, &votes);
                 // The certificate may be dropped, because the next block brings a newer one.
                 self.out.certificates.offer(VotorInput::Certificates(proofs(&said)));
             }
             Err(error) => {
                 tracing::debug!(slot = progress.slot, "the footer's certificate is invalid: {error}");
-                views.counters.add("certificates_refused", 1);
+                node_state.counters.add("certificates_refused", 1);
             }
         }
     }
@@ -54,16 +54,17 @@ impl ReplayStage {
     /// while replay is behind the blockstore, and then one certificate stands in for those of up to 64 footers.
     pub(super) fn finalized_id(&mut self, parent: &Bank, slot: Slot) -> Option<BlockId> {
         self.finalized = self.finalized.split_off(&slot);
-        let views = &self.shared.views;
+        let node_state = &self.shared.node_state;
         if self.finalized.is_empty() && parent.is_alpenglow() {
-            let ledger = &views.ledger;
-            let child = |slot: &Slot| ledger.next_slots(*slot).into_iter().filter(|it| ledger.is_complete(*it)).max();
+            let blockstore = &node_state.blockstore;
+            let child =
+                |slot: &Slot| blockstore.next_slots(*slot).into_iter().filter(|it| blockstore.is_complete(*it)).max();
             let last = successors(Some(slot), child).take(BLOCKS_AHEAD_MAX).skip(BLOCKS_AHEAD_MIN).last()?;
-            let said = finalization_in(ledger, &ledger.progress(last)?).filter(|said| said.slot > slot)?;
-            parent.finalizers_of(&said, views.shred_version).ok()?;
+            let said = finalization_in(blockstore, &blockstore.progress(last)?).filter(|said| said.slot > slot)?;
+            parent.finalizers_of(&said, node_state.shred_version).ok()?;
             // A block's id covers the id of its parent.
             let (mut next, mut id) = (said.slot, said.block);
-            while let Some(tree) = block_tree(ledger, next).filter(|tree| next >= slot && tree.id() == id) {
+            while let Some(tree) = block_tree(blockstore, next).filter(|tree| next >= slot && tree.id() == id) {
                 self.finalized.insert(next, id);
                 (next, id) = Some(tree.parent()).filter(|(parent, _)| *parent < next)?;
             }
@@ -73,47 +74,50 @@ impl ReplayStage {
 
     /// Offers a frozen Alpenglow bank to the producer as a parent, and checks whether it rewards a vote of our account
     /// that a twin cast eight slots earlier.
-    pub(super) fn tell_frozen_votes(&self, bank: &Arc<Bank>) -> Result<(), Failure> {
+    pub(super) fn report_frozen(&self, bank: &Arc<Bank>) -> Result<(), Failure> {
         if !bank.is_alpenglow() {
             return Ok(());
         }
-        let views = &self.shared.views;
-        let own = views.vote_account.and_then(|account| bank.vote_accounts().get(&account).cloned());
+        let node_state = &self.shared.node_state;
+        let own = node_state.vote_account.and_then(|account| bank.vote_accounts().get(&account).cloned());
         let voted = own.and_then(|account| account.state().last_voted_slot());
-        if let Some(slot) = voted.filter(|slot| views.own_votes.is_foreign(*slot, |_| true)) {
-            self.tell_twin(slot);
+        if let Some(slot) = voted.filter(|slot| node_state.own_votes.is_foreign(*slot, |_| true)) {
+            self.report_twin(slot);
         }
         self.out.producer.answer(ProducerInput::Frozen(bank.clone()))
     }
 
     /// Reports a twin's vote for `slot` to the role stage, if this node owns the identity.
-    fn tell_twin(&self, slot: Slot) {
-        if self.shared.views.speaker.is_owner() {
+    fn report_twin(&self, slot: Slot) {
+        if self.shared.node_state.gossip_identity.is_owner() {
             self.out.role.offer(RoleInput::Event(RoleEvent::VoteElsewhere { slot, voter_stopped: false }));
         }
     }
 }
 
 /// Returns the unverified finalization certificate in the footer of a complete block.
-fn finalization_in(ledger: &LedgerReader, progress: &tandem_ledger::Progress) -> Option<Finalized> {
+fn finalization_in(blockstore: &BlockstoreReader, progress: &tandem_ledger::Progress) -> Option<FinalCertificate> {
     progress.complete?;
     // Only the tick comes after the footer.
-    let end = ledger.components(progress.slot, progress.components.saturating_sub(2));
+    let end = blockstore.components(progress.slot, progress.components.saturating_sub(2));
     Footer::find(&end.first()?.bytes)?.finalized
 }
 
 /// Converts a footer's verified finalization into certificates for Votor.
-fn proofs(said: &Finalized) -> Vec<Certificate<AggregateSignature>> {
-    let Finalized { slot, block, votes, notarized } = said;
+fn proofs(said: &FinalCertificate) -> Vec<Certificate<AggregateSignature>> {
+    let FinalCertificate { slot, block, votes, notarized } = said;
     let proof = |proves, votes: &Aggregate| {
-        let signature = AggregateSignature::of_verified_short(votes.signature)?;
+        let signature = AggregateSignature::of_verified_compressed(votes.signature)?;
         Some(Certificate { proves, signature, signers: votes.signers.clone().into() })
     };
     let (slot, block) = (*slot, *block);
     let proofs = match notarized {
-        None => vec![proof(Certified::FinalizedFast { slot, block }, votes)],
+        None => vec![proof(CertificateType::FinalizedFast { slot, block }, votes)],
         Some(notarized) => {
-            vec![proof(Certified::Notarized { slot, block }, notarized), proof(Certified::Finalized { slot }, votes)]
+            vec![
+                proof(CertificateType::Notarized { slot, block }, notarized),
+                proof(CertificateType::Finalized { slot }, votes),
+            ]
         }
     };
     proofs.into_iter().flatten().collect()

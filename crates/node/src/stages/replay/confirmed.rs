@@ -6,7 +6,7 @@
 use {
     super::ReplayStage,
     std::collections::BTreeMap,
-    tandem_ledger::LedgerReader,
+    tandem_ledger::BlockstoreReader,
     tandem_replay::Event,
     tandem_types::{BlockId, Hash, Slot},
 };
@@ -14,11 +14,11 @@ use {
 impl ReplayStage {
     /// Looks for such a block if replay has frozen nothing since the last call.
     pub(super) fn replace_block_under_confirmed(&mut self, is_stalled: bool) {
-        let (root, ledger) = (self.machine.root(), &self.shared.views.ledger);
+        let (root, blockstore) = (self.machine.root(), &self.shared.node_state.blockstore);
         self.confirmed = self.confirmed.split_off(&root);
         if is_stalled
             && self.todo.is_empty()
-            && let Some((slot, id)) = wrong_block(ledger, root, &self.confirmed)
+            && let Some((slot, id)) = wrong_block(blockstore, root, &self.confirmed)
         {
             self.handle(Event::BuiltOn { slot, id: id.0 });
         }
@@ -27,17 +27,17 @@ impl ReplayStage {
 
 /// Follows the chain down from the newest confirmed block. Returns the first slot whose block here is not the one that
 /// its child is chained to, or else the lowest dead one, with the id that the cluster's block has.
-fn wrong_block(ledger: &LedgerReader, root: Slot, confirmed: &BTreeMap<Slot, Hash>) -> Option<(Slot, BlockId)> {
-    let mut slot = confirmed.keys().rev().copied().find(|slot| ledger.is_complete(*slot))?;
+fn wrong_block(blockstore: &BlockstoreReader, root: Slot, confirmed: &BTreeMap<Slot, Hash>) -> Option<(Slot, BlockId)> {
+    let mut slot = confirmed.keys().rev().copied().find(|slot| blockstore.is_complete(*slot))?;
     let (mut confirmed_above, mut lowest_dead) = (0, None);
     loop {
         confirmed_above += usize::from(confirmed.contains_key(&slot));
-        let (parent, id) = (ledger.slot_meta(slot)?.parent?, ledger.parent_block_id(slot)?);
+        let (parent, id) = (blockstore.slot_meta(slot)?.parent?, blockstore.parent_block_id(slot)?);
         if parent <= root {
             return lowest_dead;
         }
         let proven = (confirmed_above >= CONFIRMED_ABOVE_MIN).then_some((parent, id));
-        match (ledger.block_id(parent), ledger.is_dead(parent)) {
+        match (blockstore.block_id(parent), blockstore.is_dead(parent)) {
             (Some(ours), is_dead) if ours == id => lowest_dead = if is_dead { proven } else { lowest_dead },
             (Some(_), _) | (None, true) => return proven,
             // Repair is still fetching this block.

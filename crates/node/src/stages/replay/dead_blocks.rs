@@ -12,34 +12,34 @@ use {
     tandem_chain::ChainEvent,
     tandem_env::exit::Failure,
     tandem_replay::Event,
-    tandem_state::{BlockRule, Building, Dead, FormFault, StateFault, Waiver},
-    tandem_types::{Block, BlockId, Hash, Slot, Tick},
+    tandem_state::{BlockRule, DeadReason, FormFault, ReplayingBlock, StateFault, Waiver},
+    tandem_types::{Block, BlockId, Hash, MonoTime, Slot},
 };
 
 /// The dead blocks above the root, and the rules that were waived lately.
 #[derive(Default)]
 pub(super) struct DeadBlocks {
     /// The reason why each block has failed in this process.
-    pub reasons: BTreeMap<Slot, Dead>,
+    pub reasons: BTreeMap<Slot, DeadReason>,
     pub waivers: BTreeMap<Slot, Waiver>,
     /// The time at which each rule was last waived.
-    waived_at: BTreeMap<BlockRule, Tick>,
+    waived_at: BTreeMap<BlockRule, MonoTime>,
 }
 
 impl DeadBlocks {
     /// Returns true if the block has failed for a reason that no waiver removes.
     pub fn is_beyond_waiver(&self, slot: Slot) -> bool {
-        self.reasons.get(&slot).is_some_and(|dead| !matches!(dead, Dead::Form(_)))
+        self.reasons.get(&slot).is_some_and(|dead| !matches!(dead, DeadReason::Form(_)))
     }
 }
 
 impl ReplayStage {
     /// Logs, counts and publishes that a block is dead, and returns the reason.
-    pub(super) fn report_dead(&mut self, slot: Slot, dead: Dead) -> String {
+    pub(super) fn report_dead(&mut self, slot: Slot, dead: DeadReason) -> String {
         let reason = dead.to_string();
-        self.shared.probe.dead(self.building.get(&slot), &dead, &self.shared.views.ledger);
-        if let Dead::State(StateFault::BankHash { said, .. }) = dead
-            && let Some(bank) = self.building.get(&slot).map(Building::bank).cloned()
+        self.shared.probe.dead(self.building.get(&slot), &dead, &self.shared.node_state.blockstore);
+        if let DeadReason::State(StateFault::BankHash { said, .. }) = dead
+            && let Some(bank) = self.building.get(&slot).map(ReplayingBlock::bank).cloned()
         {
             self.note_boundary(&bank);
             self.adopt_activations(slot, said);
@@ -47,9 +47,9 @@ impl ReplayStage {
         // A block that was dropped in the meantime is not reported.
         if self.machine.is_unfinished(slot) {
             tracing::warn!(slot, reason, "block is dead");
-            self.shared.views.counters.add("blocks_dead", 1);
-            self.shared.stream.dead(slot, self.building.get(&slot).map(Building::bank), &reason);
-            let _nobody_listens = self.shared.views.events.send(ChainEvent::Dead { slot, reason: reason.clone() });
+            self.shared.node_state.counters.add("blocks_dead", 1);
+            self.shared.stream.dead(slot, self.building.get(&slot).map(ReplayingBlock::bank), &reason);
+            let _nobody_listens = self.shared.node_state.events.send(ChainEvent::Dead { slot, reason: reason.clone() });
             self.dead.reasons.insert(slot, dead);
         }
         reason
@@ -57,7 +57,8 @@ impl ReplayStage {
 
     /// Returns true if the block's faults of form are waived, as they are for a block that an earlier run has rooted.
     pub(super) fn has_waiver(&self, slot: Slot) -> bool {
-        self.dead.waivers.contains_key(&slot) || slot <= self.rooted_before && self.shared.views.ledger.is_root(slot)
+        self.dead.waivers.contains_key(&slot)
+            || slot <= self.rooted_before && self.shared.node_state.blockstore.is_root(slot)
     }
 
     /// Executes a finalized block of Alpenglow again, with its faults of form waived.
@@ -65,7 +66,12 @@ impl ReplayStage {
         self.dead.waivers.insert(slot, Waiver::BlockId(id));
         if self.machine.is_dead(slot) && !self.dead.is_beyond_waiver(slot) {
             self.handle(Event::Revived { slot });
-            self.shared.views.ledger.progress(slot).into_iter().for_each(|progress| self.take_progress(progress));
+            self.shared
+                .node_state
+                .blockstore
+                .progress(slot)
+                .into_iter()
+                .for_each(|progress| self.take_progress(progress));
         }
     }
 
@@ -79,7 +85,7 @@ impl ReplayStage {
     /// or else the block id that confirmed blocks descend from. A bank hash does not tell a well-formed version from a
     /// malformed one, so the first fetch gets no waiver.
     pub(super) fn waive_refetched(&mut self, slot: Slot, wanted: Hash) {
-        if self.machine.times_dumped(slot) > 1 && matches!(self.dead.reasons.get(&slot), Some(Dead::Form(_))) {
+        if self.machine.times_dumped(slot) > 1 && matches!(self.dead.reasons.get(&slot), Some(DeadReason::Form(_))) {
             let is_bank_hash = self.confirmed.get(&slot) == Some(&wanted);
             let waiver = if is_bank_hash { Waiver::BankHash(wanted) } else { Waiver::BlockId(BlockId(wanted)) };
             self.dead.waivers.insert(slot, waiver);
@@ -89,14 +95,14 @@ impl ReplayStage {
     /// Keeps Votor from notarizing a block that was frozen under a waiver, and pages the operator.
     pub(super) fn report_waived(&mut self, bank: &Bank, fault: &FormFault) -> Result<(), Failure> {
         if let Some(parent) = bank.parent().filter(|_| bank.is_alpenglow()) {
-            self.out.ballots.send(VotorInput::Malformed { block: block_of(bank), parent: block_of(&parent) })?;
+            self.out.votor.send(VotorInput::Malformed { block: block_of(bank), parent: block_of(&parent) })?;
         }
         let (slot, rule, leader) = (bank.slot(), fault.rule(), bank.leader().identity);
         tracing::error!(slot, rule = rule.name(), %leader, "following a block that breaks a rule: {fault}");
-        self.shared.views.counters.add("blocks_with_waived_rule", 1);
+        self.shared.node_state.counters.add("blocks_with_waived_rule", 1);
         self.dead.waived_at.insert(rule, self.shared.clock.now());
         let names = Vec::from_iter(self.dead.waived_at.keys().map(|rule| rule.name())).join(", ");
-        self.shared.views.figures.problems.raise(
+        self.shared.node_state.metrics.problems.raise(
             ProblemKind::BlockRuleWaived,
             format!("the cluster accepts blocks that break this version's rule {names}, last in slot {slot}: {fault}"),
             "the node follows the chain and needs no restart; report the rule and the slot, and upgrade".to_owned(),
@@ -105,12 +111,12 @@ impl ReplayStage {
     }
 
     /// Forgets the rooted slots, and ends the page when no rule has been waived for a while.
-    pub(super) fn prune_dead_blocks(&mut self, now: Tick) {
+    pub(super) fn prune_dead_blocks(&mut self, now: MonoTime) {
         let (dead, above_root) = (&mut self.dead, self.machine.root() + 1);
         (dead.reasons, dead.waivers) = (dead.reasons.split_off(&above_root), dead.waivers.split_off(&above_root));
         dead.waived_at.retain(|_, at| now < *at + PAGE_LASTS);
         if dead.waived_at.is_empty() {
-            self.shared.views.figures.problems.clear(ProblemKind::BlockRuleWaived);
+            self.shared.node_state.metrics.problems.clear(ProblemKind::BlockRuleWaived);
         }
     }
 }

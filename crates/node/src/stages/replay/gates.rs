@@ -7,21 +7,21 @@ use {
     tandem_admin::problem::ProblemKind,
     tandem_bank::{Bank, GateAccount},
     tandem_types::AGAVE_RELEASE,
-    tandem_views::{Problems, Views},
+    tandem_views::{NodeState, Problems},
     tandem_wire::contact_info::Version,
 };
 
-pub(super) struct Outlook {
+pub(super) struct GateForecast {
     /// Lists the gates on chain that this version lacks.
     pub foreign: Vec<GateAccount>,
     /// Is the percentage of the stake whose release may know gates that ours does not, if that is more than half.
     newer_percent: Option<u128>,
 }
 
-impl Outlook {
+impl GateForecast {
     /// Reads the feature accounts of `root`, and the versions that its validators announce.
-    pub fn of(views: &Views, root: &Bank) -> Self {
-        let (peers, stakes) = (views.peers.load(), root.epoch_stakes(root.epoch()));
+    pub fn of(node_state: &NodeState, root: &Bank) -> Self {
+        let (peers, stakes) = (node_state.peers.load(), root.epoch_stakes(root.epoch()));
         let ours = Version::of_release(AGAVE_RELEASE).unwrap_or_default();
         let our_set = tandem_epoch::release_feature_set();
         // An older release has another feature set too, but no gate that we lack.
@@ -33,7 +33,7 @@ impl Outlook {
                 (newer.map(|(_, stake)| u128::from(*stake)).sum::<u128>(), stakes.total_stake().into());
             (2 * newer > total).then(|| 100 * newer / total)
         });
-        Self { foreign: root.foreign_gates(), newer_percent }
+        Self { foreign: root.unsupported_gates(), newer_percent }
     }
 
     /// Lists the missing gates that the cluster really has. The text is empty if there are none.

@@ -1,7 +1,7 @@
 //! Takes over our own blocks from the producer, which has already executed them.
 
 use {
-    super::{ReplayStage, tell_arrived},
+    super::{ReplayStage, report_arrived},
     std::sync::Arc,
     tandem_bank::Bank,
     tandem_chain::TransactionRecord,
@@ -22,7 +22,7 @@ impl ReplayStage {
             return Ok(());
         }
         let signatures = || records.iter().map(|record| record.info.signature).collect();
-        tell_arrived(&self.shared.views.arrivals, slot, signatures);
+        report_arrived(&self.shared.node_state.arrivals, slot, signatures);
         // The producer has streamed the entries.
         self.publish(bank, records, Default::default())
     }

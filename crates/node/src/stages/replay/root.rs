@@ -5,7 +5,7 @@
 use {
     super::{
         ReplayStage, UNROOTED_MAX,
-        snapshots::{self, Due},
+        snapshots::{self, SnapshotKind},
     },
     crate::topology::ShredInput,
     std::sync::{Arc, atomic::Ordering::Relaxed},
@@ -20,12 +20,12 @@ use {
 pub(super) struct Roots {
     /// The newest requested root whose write has not begun.
     wanted: Option<BlockKey>,
-    writing: Option<Writing>,
+    writing: Option<PendingRoot>,
 }
 
-struct Writing {
+struct PendingRoot {
     bank: Arc<Bank>,
-    snapshot: Option<Due>,
+    snapshot: Option<SnapshotKind>,
     /// Whether the root has been sent to the root stage.
     is_out: bool,
     /// Whether the write failed on a full disk. The root and all later blocks stay in memory until a retry succeeds.
@@ -45,7 +45,7 @@ impl Roots {
 
     /// Returns whether `slot` is the root that is being written, or one of its ancestors still in memory.
     pub fn is_writing(&self, slot: Slot) -> bool {
-        self.writing.as_ref().is_some_and(|writing| line_of(&writing.bank).any(|bank| bank.slot() == slot))
+        self.writing.as_ref().is_some_and(|writing| ancestry(&writing.bank).any(|bank| bank.slot() == slot))
     }
 }
 
@@ -68,8 +68,8 @@ impl ReplayStage {
                     blocks_in_memory = self.frozen.len(),
                     "the accounts of a new root cannot be written: {error}. After {UNROOTED_MAX} blocks, or sooner if they are large, this node stops voting until the write succeeds"
                 );
-                self.shared.views.counters.add("roots_not_written", 1);
-                self.roots.writing = Some(Writing { is_out: false, is_stuck: true, ..writing });
+                self.shared.node_state.counters.add("roots_not_written", 1);
+                self.roots.writing = Some(PendingRoot { is_out: false, is_stuck: true, ..writing });
                 return Ok(());
             }
             Err(error) => return Err(Failure::caused(Status::Failed, &error)),
@@ -79,7 +79,7 @@ impl ReplayStage {
         }
         self.forks.finish_root(&writing.bank);
         if let Some(due) = writing.snapshot {
-            snapshots::order(&self.shared.views, &self.out.snapshots, &writing.bank, due);
+            snapshots::order(&self.shared.node_state, &self.out.snapshots, &writing.bank, due);
         }
         self.write_next_root()
     }
@@ -98,20 +98,20 @@ impl ReplayStage {
             tracing::warn!(root = %key, "the new root has no frozen bank");
             return Ok(());
         };
-        let is_writing = self.shared.views.is_writing_snapshot.load(Relaxed);
+        let is_writing = self.shared.node_state.is_writing_snapshot.load(Relaxed);
         // A snapshot is taken while its block is the root, so that block becomes an intermediate root.
         let due = self.snapshots.and_then(|intervals| intervals.due_on(&bank, old_root, is_writing));
         let (bank, snapshot) = due.map_or((bank, None), |(on_the_way, due)| (on_the_way, Some(due)));
         self.roots.wanted = Some(key).filter(|key| key.slot > bank.slot());
         self.leave_other_forks(&bank);
-        self.tell_rooted(old_root, &bank)?;
-        self.roots.writing = Some(Writing { bank, snapshot, is_out: false, is_stuck: false });
+        self.report_rooted(old_root, &bank)?;
+        self.roots.writing = Some(PendingRoot { bank, snapshot, is_out: false, is_stuck: false });
         self.order_root()
     }
 
     /// Drops the banks that do not descend from `root` at once, even if effects for them are still queued.
     fn leave_other_forks(&mut self, root: &Bank) {
-        self.forks.keep_line_of(root, |slot| {
+        self.forks.prune_other_forks(root, |slot| {
             self.frozen.remove(&slot);
             self.building.remove(&slot);
         });
@@ -120,20 +120,20 @@ impl ReplayStage {
     }
 
     /// Reports new roots to the history and blockstore before the accounts are written, as a restart then skips them.
-    fn tell_rooted(&self, old_root: Slot, root: &Arc<Bank>) -> Result<(), Failure> {
-        let mut banks: Vec<_> = line_of(root).take_while(|bank| bank.slot() > old_root).collect();
+    fn report_rooted(&self, old_root: Slot, root: &Arc<Bank>) -> Result<(), Failure> {
+        let mut banks: Vec<_> = ancestry(root).take_while(|bank| bank.slot() > old_root).collect();
         banks.reverse();
         let chain: Vec<(Slot, UnixTimestamp)> =
             banks.iter().map(|bank| (bank.slot(), bank.clock().unix_timestamp)).collect();
-        let views = &self.shared.views;
-        views.history.root(&chain);
-        tandem_views::note_rooted(views, old_root, &banks);
-        banks.iter().try_for_each(|bank| self.tell_shreds(ShredInput::Root(bank.slot())))
+        let node_state = &self.shared.node_state;
+        node_state.history.root(&chain);
+        tandem_views::note_rooted(node_state, old_root, &banks);
+        banks.iter().try_for_each(|bank| self.send_to_shreds(ShredInput::Root(bank.slot())))
     }
 }
 
 /// Iterates over `bank` and its ancestors, down to the last written root.
-fn line_of(bank: &Arc<Bank>) -> impl Iterator<Item = Arc<Bank>> + use<> {
+fn ancestry(bank: &Arc<Bank>) -> impl Iterator<Item = Arc<Bank>> + use<> {
     std::iter::successors(Some(bank.clone()), |bank| bank.parent())
 }
 

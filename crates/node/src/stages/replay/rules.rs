@@ -2,35 +2,39 @@
 //! releases its identity and exits, because it would compute other bank hashes and vote for a fork of its own.
 
 use {
-    super::{ReplayStage, gates::Outlook},
+    super::{ReplayStage, gates::GateForecast},
     crate::{
         parting,
-        topology::{Disagreed, RoleInput},
+        topology::{DivergentBlock, RoleInput},
     },
     std::{collections::BTreeSet, fmt::Display, sync::atomic::Ordering::Relaxed, time::Duration},
     tandem_bank::{Bank, UnknownActivations},
     tandem_role::event::Event,
-    tandem_state::{Dead, StateFault},
-    tandem_types::{AGAVE_RELEASE, FeatureSettings, Hash, Pubkey, Slot, Tick},
+    tandem_state::{DeadReason, StateFault},
+    tandem_types::{AGAVE_RELEASE, FeatureSettings, Hash, MonoTime, Pubkey, Slot},
 };
 
 #[derive(Default)]
 pub(super) struct Rules {
     /// The reason why replay has stopped for good, if it has.
-    pub(super) parted: Option<String>,
+    pub(super) halt_reason: Option<String>,
     /// The last block that began an epoch while unknown gates were pending, if its bank hash is in doubt.
     boundary: Option<(Slot, UnknownActivations)>,
     told: BTreeSet<Pubkey>,
-    next_look: Tick,
+    next_poll: MonoTime,
 }
 
 impl ReplayStage {
     /// Returns whether this version has the rules to execute `slot`. If not, replay stops and the node exits.
     pub(super) fn follows(&mut self, parent: &Bank, slot: Slot) -> bool {
-        match parent.beyond_us_at(slot) {
+        match parent.unsupported_at(slot) {
             None => true,
             Some(beyond) => {
-                self.part(parting::because(&self.shared.views, format!("slot {slot} cannot be executed"), &beyond));
+                self.halt(parting::exit_reason(
+                    &self.shared.node_state,
+                    format!("slot {slot} cannot be executed"),
+                    &beyond,
+                ));
                 false
             }
         }
@@ -60,7 +64,7 @@ impl ReplayStage {
 
     /// Stops replay for a certified block that stays dead. An earlier failure may be due to a wrong parent, so only one
     /// since the last replacement of a block counts, unless this was the last fetch.
-    pub(super) fn take_disagreed(&mut self, Disagreed { block, is_last }: Disagreed) {
+    pub(super) fn take_disagreed(&mut self, DivergentBlock { block, is_last }: DivergentBlock) {
         if self.dead.is_beyond_waiver(block.slot) || is_last {
             self.disagree(block.slot, block.id);
         }
@@ -69,13 +73,13 @@ impl ReplayStage {
     /// Stops replay with a diagnosis, because our result for a slot differs from the cluster's even after refetching.
     pub(super) fn disagree(&mut self, slot: Slot, wanted: impl Display) {
         self.shared.probe.gave_up(slot, &wanted);
-        let views = self.shared.views.clone();
+        let node_state = self.shared.node_state.clone();
         let mut said =
             format!("this node's result for slot {slot} differs from the cluster's ({wanted}), whatever it fetches");
         if let Some(reason) = self.dead.reasons.get(&slot) {
             said += &format!("; it is dead here, because {reason}");
         }
-        if let Some(Dead::State(StateFault::BankHash { said: hash, .. })) = self.dead.reasons.get(&slot)
+        if let Some(DeadReason::State(StateFault::BankHash { said: hash, .. })) = self.dead.reasons.get(&slot)
             && let Some(gates) = self.activations_for(slot, *hash)
         {
             let gates = Vec::from_iter(gates.iter().map(ToString::to_string)).join(", ");
@@ -89,44 +93,44 @@ impl ReplayStage {
             said +=
                 &format!("; one of the new feature gates [{settings}] may have other rules than this node was told");
         }
-        let names = Outlook::of(&views, &views.chain.load().finalized).missing_names();
+        let names = GateForecast::of(&node_state, &node_state.chain.load().finalized).missing_names();
         if !names.is_empty() {
             said += &format!("; a feature was pending that this version does not have ({names})");
-            views.lacks_rules.store(true, Relaxed);
-            return self.part(said + ": run a newer version");
+            node_state.lacks_rules.store(true, Relaxed);
+            return self.halt(said + ": run a newer version");
         }
-        self.part(format!(
+        self.halt(format!(
             "{said}: this version has the rules of agave {AGAVE_RELEASE}, and a cluster that runs an older release has others. If yours does not, compare the bank hashes in the log with another node's, and report the difference"
         ));
     }
 
     /// Stops replay and drops its queued effects, so that no wrong mark in the blockstore misleads an upgraded version.
-    pub(super) fn part(&mut self, reason: String) {
+    pub(super) fn halt(&mut self, reason: String) {
         self.todo.clear();
-        self.rules.parted.get_or_insert(reason);
-        self.rules.next_look = Tick::ZERO;
+        self.rules.halt_reason.get_or_insert(reason);
+        self.rules.next_poll = MonoTime::ZERO;
     }
 
     /// Asks the role stage to exit, once a second because its link may be full. Returns the time of the next request.
-    pub(super) fn say_parted(&mut self, now: Tick, reason: String) -> Tick {
+    pub(super) fn request_exit(&mut self, now: MonoTime, reason: String) -> MonoTime {
         while self.inbox.pop().is_some() {}
-        if now >= self.rules.next_look {
-            self.rules.next_look = now + SAY_EVERY;
+        if now >= self.rules.next_poll {
+            self.rules.next_poll = now + SAY_EVERY;
             self.out.role.offer(RoleInput::Event(Event::CannotFollow { reason }));
         }
-        self.rules.next_look
+        self.rules.next_poll
     }
 
     /// Checks periodically for unsupported feature gates, and logs each once when it appears on chain.
-    pub(super) fn look_ahead(&mut self, now: Tick) {
-        if now < self.rules.next_look {
+    pub(super) fn check_pending_gates(&mut self, now: MonoTime) {
+        if now < self.rules.next_poll {
             return;
         }
-        self.rules.next_look = now + LOOK_AHEAD_EVERY;
-        let root = self.shared.views.chain.load().finalized.clone();
-        self.judge_standing(&root);
-        let outlook = Outlook::of(&self.shared.views, &root);
-        outlook.report(&self.shared.views.figures.problems, &root);
+        self.rules.next_poll = now + LOOK_AHEAD_EVERY;
+        let root = self.shared.node_state.chain.load().finalized.clone();
+        self.check_standing(&root);
+        let outlook = GateForecast::of(&self.shared.node_state, &root);
+        outlook.report(&self.shared.node_state.metrics.problems, &root);
         for gate in outlook.foreign {
             if !self.rules.told.insert(gate.id) {
                 continue;
@@ -135,7 +139,7 @@ impl ReplayStage {
             let slot = root.epoch_schedule().get_first_slot_in_epoch(epoch);
             if gate.is_alpenglow() {
                 tracing::error!(feature = %gate, epoch, "the cluster goes over to Alpenglow with the next epoch: this version will end there and release its identity; let agave vote through the change, and start from a later snapshot");
-            } else if gate.ends_us() {
+            } else if gate.forces_exit() {
                 tracing::error!(feature = %gate, epoch, slot, "a feature begins with the next epoch whose rules this version does not have: it will end there and release its identity; upgrade both machines first");
             } else {
                 tracing::warn!(feature = %gate, epoch, "a feature waits for the next epoch that this version does not have: compare with `solana feature status` of the newest release, and see `validator doctor`");

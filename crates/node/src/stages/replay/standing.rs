@@ -4,18 +4,19 @@
 use {
     super::ReplayStage,
     std::sync::Arc,
-    tandem_admin::status::{NextIdentity, StandingReport, TicketFailure},
-    tandem_bank::{Bank, Standing},
-    tandem_epoch::Uncounted,
+    tandem_admin::status::{AdmissionReport, NextIdentity, TicketFailure},
+    tandem_bank::{Bank, EpochAdmission},
+    tandem_epoch::ExclusionReason,
     tandem_types::Pubkey,
 };
 
 impl ReplayStage {
-    pub(super) fn judge_standing(&self, root: &Bank) {
-        let views = &self.shared.views;
-        let Some(vote_account) = views.vote_account.filter(|_| root.is_alpenglow()) else { return };
-        let report = StandingReport { recent: views.figures.fates.recent(), ..report(root, &vote_account) };
-        let before = views.standing.swap(Some(Arc::new(report.clone())));
+    pub(super) fn check_standing(&self, root: &Bank) {
+        let node_state = &self.shared.node_state;
+        let Some(vote_account) = node_state.vote_account.filter(|_| root.is_alpenglow()) else { return };
+        let report =
+            AdmissionReport { recent: node_state.metrics.vote_inclusion.recent(), ..report(root, &vote_account) };
+        let before = node_state.standing.swap(Some(Arc::new(report.clone())));
         let was = before.as_ref().and_then(|before| before.uncounted_from);
         if let Some(next) = report
             .next_identity
@@ -36,14 +37,14 @@ impl ReplayStage {
     }
 }
 
-fn report(root: &Bank, vote_account: &Pubkey) -> StandingReport {
+fn report(root: &Bank, vote_account: &Pubkey) -> AdmissionReport {
     let all = root.standing(vote_account);
     let stakes = root.epoch_stakes(root.epoch());
-    let uncounted_from = all.iter().find(|of| of.obstacle.is_some()).map(|of| of.epoch);
+    let uncounted_from = all.iter().find(|of| of.exclusion.is_some()).map(|of| of.epoch);
     let (reason, remedy) = uncounted_from.and_then(|_| Some(explain(all.last()?, vote_account))).unzip();
-    StandingReport {
+    AdmissionReport {
         epoch: root.epoch(),
-        counts: all.first().is_some_and(|now| now.obstacle.is_none()),
+        counts: all.first().is_some_and(|now| now.exclusion.is_none()),
         stake_lamports: stakes.as_ref().map_or(0, |stakes| stakes.vote_account_stake(vote_account)),
         voters: stakes.map_or(0, |stakes| stakes.vote_accounts().len()),
         uncounted_from,
@@ -52,29 +53,29 @@ fn report(root: &Bank, vote_account: &Pubkey) -> StandingReport {
         next_identity: root
             .next_identity(vote_account)
             .map(|(from_epoch, identity)| NextIdentity { identity: identity.to_string(), from_epoch }),
-        next_failure: all.last().and_then(|next| as_agave_says(next.obstacle?)),
-        ..StandingReport::default()
+        next_failure: all.last().and_then(|next| ticket_failure(next.exclusion?)),
+        ..AdmissionReport::default()
     }
 }
 
 /// Returns why the votes do not count, and a remedy. Past epoch stakes record no cause and cannot change, so this uses
 /// what the `next` computation of stakes would find.
-fn explain(next: &Standing, vote_account: &Pubkey) -> (String, String) {
+fn explain(next: &EpochAdmission, vote_account: &Pubkey) -> (String, String) {
     let sol = |lamports: u64| lamports as f64 / 1e9;
-    match next.obstacle {
+    match next.exclusion {
         None => (
             "when the stakes of that epoch were taken, the vote account had none, no BLS key, or too little for its ticket".to_owned(),
             format!("nothing to do: the account now qualifies, and its votes count from epoch {} on at the latest", next.epoch),
         ),
-        Some(Uncounted::NoStake) => (
+        Some(ExclusionReason::NoStake) => (
             "no stake is delegated to the vote account".to_owned(),
             format!("solana delegate-stake STAKE_ACCOUNT {vote_account}"),
         ),
-        Some(Uncounted::NoKey) => (
+        Some(ExclusionReason::NoKey) => (
             "the vote account has no BLS key, so nobody can check its votes".to_owned(),
             format!("solana vote-authorize-voter-checked {vote_account} VOTER_KEYPAIR VOTER_KEYPAIR"),
         ),
-        Some(Uncounted::Balance { has, needs }) => (
+        Some(ExclusionReason::Balance { has, needs }) => (
             format!(
                 "the vote account has {} SOL, and needs {} for its rent and one epoch's ticket: each epoch takes another",
                 sol(has),
@@ -82,11 +83,11 @@ fn explain(next: &Standing, vote_account: &Pubkey) -> (String, String) {
             ),
             format!("solana transfer {vote_account} {}", sol(needs - has)),
         ),
-        Some(Uncounted::SharedNode(other)) => (
+        Some(ExclusionReason::SharedNode(other)) => (
             format!("vote account {other} names the same identity, and then neither counts"),
             format!("solana vote-update-validator {other} OTHER_IDENTITY_KEYPAIR WITHDRAWER_KEYPAIR"),
         ),
-        Some(Uncounted::SharedKey(other)) => (
+        Some(ExclusionReason::SharedKey(other)) => (
             format!("vote account {other} has the same BLS key, and then neither counts"),
             format!("solana vote-authorize-voter-checked {other} VOTER_KEYPAIR OTHER_VOTER_KEYPAIR"),
         ),
@@ -94,12 +95,12 @@ fn explain(next: &Standing, vote_account: &Pubkey) -> (String, String) {
 }
 
 /// Converts the cause to agave's admission ticket error, or returns `None` if agave has no equivalent.
-fn as_agave_says(obstacle: Uncounted) -> Option<TicketFailure> {
-    match obstacle {
-        Uncounted::NoStake => Some(TicketFailure::VoteAccountNotFound),
-        Uncounted::NoKey => Some(TicketFailure::NoBlsPubkey),
-        Uncounted::Balance { has, needs } => Some(TicketFailure::InsufficientFundsInVoteAccount(has, needs)),
-        Uncounted::SharedNode(_) | Uncounted::SharedKey(_) => None,
+fn ticket_failure(exclusion: ExclusionReason) -> Option<TicketFailure> {
+    match exclusion {
+        ExclusionReason::NoStake => Some(TicketFailure::VoteAccountNotFound),
+        ExclusionReason::NoKey => Some(TicketFailure::NoBlsPubkey),
+        ExclusionReason::Balance { has, needs } => Some(TicketFailure::InsufficientFundsInVoteAccount(has, needs)),
+        ExclusionReason::SharedNode(_) | ExclusionReason::SharedKey(_) => None,
     }
 }
 
@@ -110,11 +111,11 @@ mod tests {
     #[test]
     fn who_is_out_already_is_told_what_helps_the_next_epoch() {
         let account = Pubkey::new_from_array([7; 32]);
-        let said = |obstacle| explain(&Standing { epoch: 9, obstacle }, &account);
-        let poor = said(Some(Uncounted::Balance { has: 700_000_000, needs: 1_500_000_000 }));
+        let said = |exclusion| explain(&EpochAdmission { epoch: 9, exclusion }, &account);
+        let poor = said(Some(ExclusionReason::Balance { has: 700_000_000, needs: 1_500_000_000 }));
         assert!(poor.0.contains("has 0.7 SOL") && poor.1 == format!("solana transfer {account} 0.8"), "{poor:?}");
         assert!(said(None).1.contains("count from epoch 9 on"), "{:?}", said(None));
-        let keyless = said(Some(Uncounted::NoKey));
+        let keyless = said(Some(ExclusionReason::NoKey));
         assert!(keyless.1.starts_with(&format!("solana vote-authorize-voter-checked {account} ")), "{keyless:?}");
     }
 }

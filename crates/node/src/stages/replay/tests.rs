@@ -12,15 +12,15 @@ use {
             roots::RootStage,
             testing::{VOTE, World, leader, settle, world, world_of},
         },
-        topology::{ProducerInput, Readers, ReplayOut, RoleInput, RootsOut, SnapshotOrder},
+        topology::{ProducerInput, Readers, ReplayOut, RoleInput, RootsOut, SnapshotRequest},
     },
     solana_transaction::Transaction,
     std::{cell::RefCell, sync::atomic::Ordering::Relaxed},
     tandem_entry::{Entry, create_ticks},
     tandem_env::wall_clock,
-    tandem_ledger::{Ledger, Source},
+    tandem_ledger::{Blockstore, Source},
     tandem_role::event::Event as RoleEvent,
-    tandem_shred::Shredded,
+    tandem_shred::ShredBatch,
     tandem_types::{BlockId, Hash, Pubkey, Signer, Term, VersionedTransaction},
     tandem_views::{Production, Slots},
     tandem_wire::vote_tx,
@@ -29,13 +29,13 @@ use {
 /// A fixture with a blockstore to fill, and the readers of the replay stage's output links.
 struct Case {
     world: World,
-    ledger: Ledger,
+    blockstore: Blockstore,
     inbox: Option<Rx<ReplayInput>>,
     shreds: Rx<ShredInput>,
     vote: Rx<ChainInput>,
     repair: Rx<RepairInput>,
     role: Rx<RoleInput>,
-    orders: Rx<SnapshotOrder>,
+    orders: Rx<SnapshotRequest>,
     roots: RefCell<RootStage>,
     snapshots: Option<Intervals>,
     /// The readers of the links to Votor and the producer, without which the stage fails under Alpenglow.
@@ -47,15 +47,15 @@ impl Case {
         Self::of(world())
     }
 
-    fn of((world, readers, ledger): (World, Readers, Ledger)) -> Self {
-        let Readers { replay, shreds, vote, repair, role, snapshots: orders, roots, ballots: votes, producer, .. } =
+    fn of((world, readers, blockstore): (World, Readers, Blockstore)) -> Self {
+        let Readers { replay, shreds, vote, repair, role, snapshots: orders, roots, votor: votes, producer, .. } =
             readers;
-        let (forks, views) = (world.root.forks().clone(), world.shared.views.clone());
-        let durable = Arc::new(DurablePoint::new(forks, views, ledger.syncer(), Default::default(), u64::MAX));
+        let (forks, node_state) = (world.root.forks().clone(), world.shared.node_state.clone());
+        let durable = Arc::new(DurablePoint::new(forks, node_state, blockstore.syncer(), Default::default(), u64::MAX));
         let roots = RefCell::new(RootStage { orders: roots, out: RootsOut::of(&world.writers), durable });
         Self {
             world,
-            ledger,
+            blockstore,
             inbox: Some(replay),
             shreds,
             vote,
@@ -68,8 +68,8 @@ impl Case {
         }
     }
 
-    fn insert(&mut self, block: &Shredded) {
-        self.ledger.insert(block.data.clone(), Source::Turbine, wall_clock()).expect("a disk");
+    fn insert(&mut self, block: &ShredBatch) {
+        self.blockstore.insert(block.data.clone(), Source::Turbine, wall_clock()).expect("a disk");
     }
 
     /// Inserts a chain of blocks on slot 0 into the blockstore, and returns their block ids.
@@ -107,8 +107,8 @@ impl Case {
         stage
     }
 
-    fn tell(&self, stage: &mut ReplayStage, input: ReplayInput) {
-        self.world.writers.replay.waits().send(input).expect("a reader");
+    fn send(&self, stage: &mut ReplayStage, input: ReplayInput) {
+        self.world.writers.replay.blocking().send(input).expect("a reader");
         self.write_roots(stage);
     }
 
@@ -148,7 +148,7 @@ fn a_ledger_is_replayed_from_its_root() {
     assert_eq!(frozen[0].block_id(), Some(ids[0]));
     assert_eq!(frozen[1].parent_hash(), frozen[0].hash());
     assert_eq!(case.facts(), ["frozen 1", "frozen 3"]);
-    assert_eq!(case.world.shared.views.history.block(3).map(|block| block.parent), Some(1));
+    assert_eq!(case.world.shared.node_state.history.block(3).map(|block| block.parent), Some(1));
     assert_eq!(stage.frozen.keys().copied().collect::<Vec<_>>(), [0, 1, 3]);
 }
 
@@ -160,7 +160,7 @@ fn blocks_that_break_a_rule_are_dead_and_told_why() {
         ("ticks that do not follow", true, "do not follow"),
     ] {
         let mut case = Case::new();
-        let mut events = case.world.shared.views.events.subscribe();
+        let mut events = case.world.shared.node_state.events.subscribe();
         let mut entries = case.world.entries(&case.world.root, 1);
         let mut chained = case.world.root_id();
         match why {
@@ -186,11 +186,11 @@ fn a_block_marked_dead_in_the_ledger_is_not_executed_whatever_it_holds() {
     let mut case = Case::new();
     let one = case.world.block(1);
     case.insert(&one);
-    case.ledger.mark_dead(1).expect("a disk");
+    case.blockstore.mark_dead(1).expect("a disk");
     // The dead mark is checked at start-up and with each progress message.
     let mut stage = case.run();
     let progress = tandem_ledger::Progress { slot: 1, parent: 0, components: 1, complete: Some(31) };
-    case.tell(&mut stage, ReplayInput::Progress(progress));
+    case.send(&mut stage, ReplayInput::Progress(progress));
     assert_eq!(case.facts(), ["dead 1"]);
     assert!(case.frozen().is_empty());
 }
@@ -204,14 +204,14 @@ fn another_version_that_the_cluster_agreed_on_takes_the_place_of_ours() {
     case.frozen();
     case.facts();
     let agreed = BlockKey::new(1, Hash::new_from_array([7; 32]));
-    case.tell(&mut stage, ReplayInput::DuplicateConfirmed(agreed));
+    case.send(&mut stage, ReplayInput::DuplicateConfirmed(agreed));
     assert!(matches!(case.vote.pop(), Some(ChainInput::Purged(1))));
     assert_eq!(case.facts(), ["dump 1"]);
     assert!(matches!(case.repair.pop(), Some(RepairInput::Wanted(1))));
     assert!(!stage.frozen.contains_key(&1));
     // It can be executed once more: the old bank is gone.
     let progress = tandem_ledger::Progress { slot: 1, parent: 0, components: 1, complete: Some(31) };
-    case.tell(&mut stage, ReplayInput::Progress(progress));
+    case.send(&mut stage, ReplayInput::Progress(progress));
     assert!(case.facts().contains(&"frozen 1".to_owned()));
 }
 
@@ -224,17 +224,17 @@ fn our_own_block_comes_frozen_and_only_if_it_was_begun() {
     bank.freeze();
     bank.set_block_id(BlockId(Hash::new_from_array([3; 32])));
     let frozen = |bank: &Arc<Bank>| ReplayInput::OwnFrozen { bank: bank.clone(), records: Vec::new() };
-    case.tell(&mut stage, frozen(&bank));
+    case.send(&mut stage, frozen(&bank));
     assert!(case.vote.is_empty(), "nobody said that this block is ours");
-    case.tell(&mut stage, ReplayInput::OwnBegun { slot: 1, parent: 0 });
+    case.send(&mut stage, ReplayInput::OwnBegun { slot: 1, parent: 0 });
     // Our shreds come back through the blockstore, and are not executed.
     let block = case.world.block(1);
     case.insert(&block);
     let progress = tandem_ledger::Progress { slot: 1, parent: 0, components: 1, complete: Some(31) };
-    case.tell(&mut stage, ReplayInput::Progress(progress));
-    case.tell(&mut stage, frozen(&bank));
+    case.send(&mut stage, ReplayInput::Progress(progress));
+    case.send(&mut stage, frozen(&bank));
     assert_eq!(case.frozen().len(), 1);
-    case.tell(&mut stage, frozen(&bank));
+    case.send(&mut stage, frozen(&bank));
     assert!(case.vote.is_empty(), "once");
 }
 
@@ -243,15 +243,15 @@ fn our_own_block_comes_frozen_and_only_if_it_was_begun() {
 fn a_block_of_ours_that_was_given_up_leaves_room_for_the_one_the_cluster_has() {
     let mut case = Case::new();
     let mut stage = case.run();
-    case.tell(&mut stage, ReplayInput::OwnBegun { slot: 1, parent: 0 });
+    case.send(&mut stage, ReplayInput::OwnBegun { slot: 1, parent: 0 });
     drop(Bank::child(&case.world.root, 1));
-    case.tell(&mut stage, ReplayInput::OwnAbandoned { slot: 1 });
-    case.tell(&mut stage, ReplayInput::DuplicateConfirmed(BlockKey::new(1, Hash::new_from_array([7; 32]))));
+    case.send(&mut stage, ReplayInput::OwnAbandoned { slot: 1 });
+    case.send(&mut stage, ReplayInput::DuplicateConfirmed(BlockKey::new(1, Hash::new_from_array([7; 32]))));
     assert_eq!(case.facts(), ["dead 1", "dump 1"]);
     let block = case.world.block(1);
     case.insert(&block);
     let progress = tandem_ledger::Progress { slot: 1, parent: 0, components: 1, complete: Some(31) };
-    case.tell(&mut stage, ReplayInput::Progress(progress));
+    case.send(&mut stage, ReplayInput::Progress(progress));
     assert!(case.facts().contains(&"frozen 1".to_owned()));
 }
 
@@ -260,10 +260,10 @@ fn a_node_whose_own_past_comes_out_differently_stops() {
     let mut case = Case::new();
     let block = case.world.block(1);
     case.insert(&block);
-    case.ledger.set_bank_hash(1, Hash::new_from_array([8; 32])).expect("a disk");
-    case.ledger.mark_root(1).expect("a disk");
+    case.blockstore.set_bank_hash(1, Hash::new_from_array([8; 32])).expect("a disk");
+    case.blockstore.mark_root(1).expect("a disk");
     let mut stage = case.start();
-    let failure = (0..100).find_map(|_| stage.step(Tick::ZERO).err()).expect("it must not go on");
+    let failure = (0..100).find_map(|_| stage.step(MonoTime::ZERO).err()).expect("it must not go on");
     assert!(failure.to_string().contains("slot 1 of this node's own ledger"), "{failure}");
     assert!(case.vote.is_empty(), "and nobody votes on it");
 }
@@ -271,8 +271,8 @@ fn a_node_whose_own_past_comes_out_differently_stops() {
 #[test]
 fn subscribers_hear_of_a_transaction_before_it_is_executed() {
     let mut case = Case::new();
-    let views = case.world.shared.views.clone();
-    let (mut arrivals, mut events) = (views.arrivals.subscribe(), views.events.subscribe());
+    let node_state = case.world.shared.node_state.clone();
+    let (mut arrivals, mut events) = (node_state.arrivals.subscribe(), node_state.events.subscribe());
     let (payer, blockhash) = (leader(), case.world.root.last_blockhash());
     let transaction = Transaction::new_signed_with_payer(&[], Some(&payer.pubkey()), &[&payer], blockhash);
     let signature = transaction.signatures[0];
@@ -283,7 +283,7 @@ fn subscribers_hear_of_a_transaction_before_it_is_executed() {
     case.run();
     assert_eq!(
         *arrivals.try_recv().expect("it arrived"),
-        tandem_chain::Arrived { slot: 1, signatures: vec![signature] }
+        tandem_chain::ReceivedSignatures { slot: 1, signatures: vec![signature] }
     );
     assert!(matches!(events.try_recv(), Ok(ChainEvent::Created { slot: 1, parent: 0, root: 0 })));
     assert!(matches!(events.try_recv(), Ok(ChainEvent::Frozen(bank)) if bank.slot() == 1));
@@ -300,7 +300,7 @@ fn transactions_are_kept_only_where_somebody_can_ask_for_them() {
         entries.extend(create_ticks(case.world.entries(&case.world.root, 1).len() as u64, 0, entries[0].hash));
         case.insert(&case.world.shred(1, 0, case.world.root_id(), &entries, true));
         case.run();
-        let block = case.world.shared.views.history.block(1).expect("it is frozen");
+        let block = case.world.shared.node_state.history.block(1).expect("it is frozen");
         assert_eq!((block.transaction_count, block.transactions.len()), (1, usize::from(can_ask)));
     }
 }
@@ -319,10 +319,10 @@ fn a_vote_of_ours_in_a_block_that_this_process_did_not_release_is_told_while_it_
         case.world.root.forks().record_transactions(true);
         let vote = vote(&case.world);
         if is_owner {
-            case.world.vault.unlock(Term(1));
+            case.world.keyring.unlock(Term(1));
         }
         if is_ours {
-            case.world.shared.views.own_tower_votes.releases(0, vote.signatures[0]);
+            case.world.shared.node_state.own_tower_votes.note_sent(0, vote.signatures[0]);
         }
         // The block contains the vote whether it succeeds or fails.
         let mut entries = vec![Entry::after(&case.world.root.last_blockhash(), 1, vec![vote])];
@@ -348,9 +348,9 @@ fn the_version_that_the_cluster_agreed_on_takes_the_place_of_ours() {
     let other = case.world.shred(1, 0, case.world.root_id(), &case.world.entries(&case.world.root, 1), true).data;
     let version = |id| ReplayInput::Version { block: Block { slot: 1, id }, shreds: other.clone() };
     let ours = stage.frozen[&1].block_id().expect("it was executed from shreds");
-    case.tell(&mut stage, version(ours));
+    case.send(&mut stage, version(ours));
     assert!(case.facts().is_empty(), "that one is here");
-    case.tell(&mut stage, version(BlockId::default()));
+    case.send(&mut stage, version(BlockId::default()));
     assert_eq!(case.facts(), ["replace 1"]);
     assert_eq!(stage.frozen.keys().copied().collect::<Vec<_>>(), [0], "slot 2 waits for its parent");
     let purged = std::iter::from_fn(|| case.vote.pop()).filter(|input| matches!(input, ChainInput::Purged(1))).count();

@@ -5,11 +5,11 @@ use {super::ReplayStage, tandem_bank::ReplayTimings, tandem_types::Slot};
 impl ReplayStage {
     /// Adds a block to the metrics, and logs it at the debug level.
     pub(super) fn report_timings(&mut self, slot: Slot, transactions: usize, timings: &ReplayTimings) {
-        let (views, misses) = (&self.shared.views, self.forks.accounts().rooted().read_cache_stats().misses);
+        let (node_state, misses) = (&self.shared.node_state, self.forks.accounts().rooted().read_cache_stats().misses);
         let cold_reads = misses - std::mem::replace(&mut self.cold_reads, misses);
         let named = timings.named();
-        views.figures.replay_parts.iter().zip(named).for_each(|(histogram, (_, time))| histogram.took(time));
-        views.counters.add("replay_copied_bytes", timings.copied_bytes);
+        node_state.metrics.replay_parts.iter().zip(named).for_each(|(histogram, (_, time))| histogram.took(time));
+        node_state.counters.add("replay_copied_bytes", timings.copied_bytes);
         self.shared.probe.worked(slot, timings.unattended);
         let micros = || named.map(|(name, time)| format!("{name}_us={}", time.as_micros())).join(" ");
         tracing::debug!(slot, transactions, cold_reads, copied_bytes = timings.copied_bytes, "replayed {}", micros());

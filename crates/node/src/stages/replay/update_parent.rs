@@ -3,7 +3,7 @@
 use {
     super::ReplayStage,
     tandem_replay::Event,
-    tandem_state::{Dead, FormFault, StateFault},
+    tandem_state::{DeadReason, FormFault, StateFault},
     tandem_types::Slot,
 };
 
@@ -11,11 +11,11 @@ impl ReplayStage {
     /// Tells the replay machine of the slot's UpdateParent marker, or that the marker makes the block dead. Returns
     /// true if the ledger has a valid marker. Calling it again for the same marker changes nothing.
     pub(super) fn follow_update_parent(&mut self, slot: Slot) -> bool {
-        let ledger = &self.shared.views.ledger;
+        let blockstore = &self.shared.node_state.blockstore;
         let root = self.machine.root();
-        let update = ledger.parent_update(slot);
-        let fault = ledger.check_parent_update(slot).err().filter(|_| !self.has_waiver(slot));
-        let dead: Dead = match (update, fault) {
+        let update = blockstore.parent_update(slot);
+        let fault = blockstore.check_parent_update(slot).err().filter(|_| !self.has_waiver(slot));
+        let dead: DeadReason = match (update, fault) {
             (_, Some(error)) => FormFault::UpdateParent(error).into(),
             (None, None) => return false,
             (Some(update), None) if update.marker.parent < root => {
@@ -26,7 +26,7 @@ impl ReplayStage {
                 return true;
             }
         };
-        let old_parent = update.map(|update| update.old_parent).or_else(|| Some(ledger.progress(slot)?.parent));
+        let old_parent = update.map(|update| update.old_parent).or_else(|| Some(blockstore.progress(slot)?.parent));
         if let Some(parent) = old_parent {
             self.handle(Event::Seen { slot, parent });
         }
@@ -40,6 +40,6 @@ impl ReplayStage {
     /// Logs and counts the restart of a block whose marker the replay machine has accepted.
     pub(super) fn report_restart(&self, slot: Slot, parent: Slot) {
         tracing::info!(slot, parent, "the block has an UpdateParent marker: replay starts at it, on the new parent");
-        self.shared.views.counters.add("blocks_with_update_parent", 1);
+        self.shared.node_state.counters.add("blocks_with_update_parent", 1);
     }
 }

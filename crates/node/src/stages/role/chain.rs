@@ -7,22 +7,22 @@ use {
     tandem_admin::health::VoterKeys,
     tandem_bank::Bank,
     tandem_bls::BlsSecretKey,
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_role::{
-        event::{Candidate, ChainStatus, LeaderSchedule, OwnerSign},
-        joining::{Cluster, Joining, Sight, Start},
+        event::{Candidate, ChainStatus, LeaderSchedule, OwnerHeartbeat},
+        joining::{CatchUp, Cluster, ClusterSample, Start},
     },
-    tandem_types::{BlockKey, Hash, Keypair, Pubkey, Signer, Slot, Tick},
-    tandem_views::Views,
+    tandem_types::{BlockKey, Hash, Keypair, MonoTime, Pubkey, Signer, Slot},
+    tandem_views::NodeState,
 };
 
 pub struct ChainWatch {
-    joining: Joining,
+    joining: CatchUp,
     /// The slot of the cluster restart, or 0. Votes up to this slot are ignored.
     first: Slot,
     awaited: Option<Supermajority>,
     last: Option<ChainStatus>,
-    last_at: Tick,
+    last_at: MonoTime,
 }
 
 /// The interval at which an unchanged status is repeated, because the role machine's deadlines may depend on it.
@@ -37,77 +37,78 @@ impl ChainWatch {
             Cluster::Joined | Cluster::Begun | Cluster::Unsaid => None,
         };
         Self {
-            joining: Joining::new(start),
+            joining: CatchUp::new(start),
             first: restarted.unwrap_or(0),
             awaited: restarted.map(Supermajority::at),
             last: None,
-            last_at: Tick::ZERO,
+            last_at: MonoTime::ZERO,
         }
     }
 
     /// Returns the chain's status for the role machine, or `None` if it is unchanged and was returned recently.
     pub fn look(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         shared: &Shared,
-        vault: &Vault,
+        keyring: &Keyring,
         adopted_vote: Option<BlockKey>,
-        owner: Option<OwnerSign>,
+        owner: Option<OwnerHeartbeat>,
     ) -> Option<ChainStatus> {
-        let views = &shared.views;
-        let chain = views.chain.load();
+        let node_state = &shared.node_state;
+        let chain = node_state.chain.load();
         let bank = chain.processed.clone();
-        let (others, own) = (views.others_tip.load(Relaxed), views.own_vote_seen.load(Relaxed));
-        let holds = |part, of| views.vote_account.is_some_and(|account| holds_share(&bank, &account, part, of));
+        let (others, own) = (node_state.others_tip.load(Relaxed), node_state.own_vote_seen.load(Relaxed));
+        let holds = |part, of| node_state.vote_account.is_some_and(|account| holds_share(&bank, &account, part, of));
         let awaits_others = self.awaited.as_mut().is_some_and(|awaited| awaited.is_awaited(now, shared));
-        let sight = Sight {
+        let facts = ClusterSample {
             tip: bank.slot(),
-            root: views.root.load(Relaxed),
+            root: node_state.root.load(Relaxed),
             confirmed: chain.confirmed.slot(),
             // A standby has the owner's votes to follow as well.
             cluster_tip: others.max(own),
             others_heard: others > 0,
-            newest_shred: views.ledger.highest_slot().unwrap_or_default(),
+            newest_shred: node_state.blockstore.highest_slot().unwrap_or_default(),
             // Peers that wait for the same restart serve no repair requests, and cannot be ahead.
-            others_asked: awaits_others || views.others_asked.load(Relaxed),
-            has_certificate: views.has_certificate.load(Relaxed),
+            others_asked: awaits_others || node_state.others_asked.load(Relaxed),
+            has_certificate: node_state.has_certificate.load(Relaxed),
             under_alpenglow: bank.is_alpenglow(),
-            has_peers: !views.peers.load().is_empty(),
+            has_peers: !node_state.peers.load().is_empty(),
             holds_third: holds(1, 3),
         };
-        let judgement = self.joining.look(now, &sight);
-        let candidate = candidate(shared, vault, None);
+        let assessment = self.joining.look(now, &facts);
+        let candidate = candidate(shared, keyring, None);
         let is_own = |slot: &Slot| bank.leader_at(*slot).map(|leader| leader.identity) == candidate.node_at_tip;
         // This scan is cheap, because it runs only when the cluster begins.
-        let own_block = || views.ledger.slots_from(self.first).filter(is_own).last();
+        let own_block = || node_state.blockstore.slots_from(self.first).filter(is_own).last();
         let status = ChainStatus {
-            own_block: judgement.begins.then(own_block).flatten(),
+            own_block: assessment.begins.then(own_block).flatten(),
             schedule: LeaderSchedule {
                 own_slots: (0..64).filter(|bit| is_own(&(bank.slot() + 1 + bit))).map(|bit| 1 << bit).sum(),
                 slot_time: Duration::from_nanos(u64::try_from(bank.ns_per_slot()).unwrap_or(u64::MAX)),
             },
             candidate,
             owner,
-            tip: sight.tip,
-            slots_behind: judgement.slots_behind,
-            is_silent: judgement.is_silent,
-            is_deaf: judgement.is_deaf,
-            begins: judgement.begins,
+            tip: facts.tip,
+            slots_behind: assessment.slots_behind,
+            is_silent: assessment.is_silent,
+            is_deaf: assessment.is_deaf,
+            begins: assessment.begins,
             awaits_others,
-            arrives: judgement.arrives,
+            arrives: assessment.arrives,
             under_alpenglow: bank.is_alpenglow(),
             is_indispensable: bank.is_alpenglow() && holds(2, 5),
-            root_advancing: judgement.root_advancing,
-            stands_still: judgement.stands_still,
-            is_halted: judgement.is_halted,
-            root_needs_us: judgement.root_needs_us,
-            own_vote_on_chain: views
+            root_advancing: assessment.root_advancing,
+            stands_still: assessment.stands_still,
+            is_halted: assessment.is_halted,
+            root_needs_us: assessment.root_needs_us,
+            own_vote_on_chain: node_state
                 .vote_account
                 .and_then(|account| bank.vote_accounts().get(&account)?.state().last_voted_slot())
                 .filter(|slot| *slot > self.first || self.first == 0),
-            own_vote_in_gossip: Some(views.own_vote_seen.load(Relaxed)).filter(|slot| *slot > self.first),
+            own_vote_in_gossip: Some(node_state.own_vote_seen.load(Relaxed)).filter(|slot| *slot > self.first),
             last_vote_replayed: adopted_vote.is_none_or(|block| {
-                block == BlockKey::new(0, bank.genesis_hash()) || hash_of(views, &bank, block.slot) == Some(block.hash)
+                block == BlockKey::new(0, bank.genesis_hash())
+                    || hash_of(node_state, &bank, block.slot) == Some(block.hash)
             }),
         };
         if self.last == Some(status) && now.since(self.last_at) < REPEAT_EVERY {
@@ -120,25 +121,25 @@ impl ChainWatch {
 }
 
 /// Returns the bank hash of `slot` from the blockstore, or from the SlotHashes sysvar if it predates our snapshot.
-pub fn hash_of(views: &Views, bank: &Bank, slot: Slot) -> Option<Hash> {
-    views.ledger.bank_hash(slot).or_else(|| bank.slot_hash(slot))
+pub fn hash_of(node_state: &NodeState, bank: &Bank, slot: Slot) -> Option<Hash> {
+    node_state.blockstore.bank_hash(slot).or_else(|| bank.slot_hash(slot))
 }
 
 /// The identity that a `set-identity` request, real or planned, would give this node.
 #[derive(Clone, Copy)]
-pub enum Brought<'a> {
+pub enum OfferedKey<'a> {
     Key(&'a Keypair),
     /// The public key of a keypair that is not on this node yet.
     Name(&'a Pubkey),
 }
 
 /// Returns the vote account's identity on chain, and whether this node could sign its votes given the key `with`.
-pub fn candidate(shared: &Shared, vault: &Vault, with: Option<Brought<'_>>) -> Candidate {
-    let views = &shared.views;
-    let chain = views.chain.load();
+pub fn candidate(shared: &Shared, keyring: &Keyring, with: Option<OfferedKey<'_>>) -> Candidate {
+    let node_state = &shared.node_state;
+    let chain = node_state.chain.load();
     let (root, tip) = (&chain.finalized, &chain.processed);
-    let account = views.vote_account;
-    let may_vote_in = |slot| account.is_some_and(|it| may_vote(tip, slot, &it, tip.bls_key(&it, slot), vault, with));
+    let account = node_state.vote_account;
+    let may_vote_in = |slot| account.is_some_and(|it| may_vote(tip, slot, &it, tip.bls_key(&it, slot), keyring, with));
     let authorized_voter_held = may_vote_in(tip.slot());
     let epoch_end = tip.epoch_schedule().get_last_slot_in_epoch(tip.epoch());
     Candidate {
@@ -153,16 +154,16 @@ pub fn candidate(shared: &Shared, vault: &Vault, with: Option<Brought<'_>>) -> C
 
 /// Returns the first epoch in which this node could not vote for `identity`. A new voter takes effect two epochs after
 /// its transaction, so no later epoch can have another one.
-pub fn voter_keys(shared: &Shared, vault: &Vault, identity: &Pubkey) -> VoterKeys {
-    let tip = shared.views.chain.load().processed.clone();
+pub fn voter_keys(shared: &Shared, keyring: &Keyring, identity: &Pubkey) -> VoterKeys {
+    let tip = shared.node_state.chain.load().processed.clone();
     let accounts = tip.vote_accounts();
-    let found = shared.views.vote_account.and_then(|account| Some((account, accounts.get(&account)?.state())));
+    let found = shared.node_state.vote_account.and_then(|account| Some((account, accounts.get(&account)?.state())));
     let Some((account, state)) = found else { return VoterKeys::Unknown };
     let is_missing = |epoch: &u64| {
         let slot = tip.epoch_schedule().get_first_slot_in_epoch(*epoch);
         // The stakes of a later epoch will be taken with the BLS key that the account has now.
         let bls_key = tip.bls_key(&account, slot).or(state.bls_pubkey.filter(|_| tip.is_alpenglow()));
-        !may_vote(&tip, slot, &account, bls_key, vault, Some(Brought::Name(identity)))
+        !may_vote(&tip, slot, &account, bls_key, keyring, Some(OfferedKey::Name(identity)))
     };
     (tip.epoch()..=tip.epoch() + 2).find(is_missing).map_or(VoterKeys::Held, |epoch| VoterKeys::Missing {
         epoch,
@@ -176,24 +177,24 @@ fn may_vote(
     slot: Slot,
     account: &Pubkey,
     bls_key: Option<[u8; 48]>,
-    vault: &Vault,
-    with: Option<Brought<'_>>,
+    keyring: &Keyring,
+    with: Option<OfferedKey<'_>>,
 ) -> bool {
     let (accounts, epoch) = (tip.vote_accounts(), tip.epoch_schedule().get_epoch(slot));
     let voter = accounts.get(account).and_then(|account| account.state().authorized_voter(epoch));
-    let is_voter = |brought: Brought<'_>| match brought {
-        Brought::Key(key) => voter == Some(&key.pubkey()),
-        Brought::Name(name) => voter == Some(name),
+    let is_voter = |brought: OfferedKey<'_>| match brought {
+        OfferedKey::Key(key) => voter == Some(&key.pubkey()),
+        OfferedKey::Name(name) => voter == Some(name),
     };
     let Some(counted) = bls_key else {
-        return with.is_some_and(is_voter) || voter.is_some_and(|voter| vault.holds_voter(voter));
+        return with.is_some_and(is_voter) || voter.is_some_and(|voter| keyring.holds_voter(voter));
     };
     let fits = |brought| match brought {
-        Brought::Key(key) => BlsSecretKey::derive(key).is_some_and(|secret| secret.public_key() == counted),
+        OfferedKey::Key(key) => BlsSecretKey::derive(key).is_some_and(|secret| secret.public_key() == counted),
         // Most vote accounts derive their BLS key from the authorized voter.
-        Brought::Name(_) => is_voter(brought),
+        OfferedKey::Name(_) => is_voter(brought),
     };
-    with.is_some_and(fits) || vault.holds_bls_key(&counted)
+    with.is_some_and(fits) || keyring.holds_bls_key(&counted)
 }
 
 /// Returns whether the vote account holds at least the fraction `part / of` of the epoch's stake.

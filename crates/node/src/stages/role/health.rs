@@ -11,7 +11,7 @@ use {
     },
     tandem_bank::Bank,
     tandem_role::vote_log::{BlockSample, Votes},
-    tandem_types::{Pubkey, Slot, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot},
 };
 
 #[derive(Default)]
@@ -25,16 +25,16 @@ pub(super) struct HealthSampler {
 }
 
 impl RoleStage {
-    pub(super) fn add_health(&mut self, now: Tick, node: &mut NodeStatus) {
-        let store = if node.store.starts_with("etcd") { StoreView::Etcd(self.shell.pulse()) } else { StoreView::File };
-        let (here, has_stake) = (self.shell.presence(now, &self.wires), self.health.has_stake);
-        let votes = self.shell.votes();
-        let (shared, watch) = (&self.wires.shared, &mut self.health.watch);
-        let voter_keys = match self.shell.machine().identity().filter(|_| node.caught_up) {
-            Some(identity) => chain::voter_keys(shared, &self.wires.vault, &identity),
+    pub(super) fn add_health(&mut self, now: MonoTime, node: &mut NodeStatus) {
+        let store = if node.store.starts_with("etcd") { StoreView::Etcd(self.driver.pulse()) } else { StoreView::File };
+        let (here, has_stake) = (self.driver.presence(now, &self.io), self.health.has_stake);
+        let votes = self.driver.votes();
+        let (shared, watch) = (&self.io.shared, &mut self.health.watch);
+        let voter_keys = match self.driver.machine().identity().filter(|_| node.caught_up) {
+            Some(identity) => chain::voter_keys(shared, &self.io.keyring, &identity),
             None => VoterKeys::Unknown,
         };
-        let inputs = &shared.views.figures.health_inputs;
+        let inputs = &shared.node_state.metrics.health_inputs;
         let deliveries = inputs.deliveries.load().to_vec();
         node.health = watch.observe(Observation { now, node, here, store, has_stake, votes, voter_keys, deliveries });
         (node.absent_machines, node.owner) = (watch.absent_machines(), watch.owner());
@@ -44,18 +44,18 @@ impl RoleStage {
 
     /// Returns the outcome of this node's votes as the owner, as the health verdict sees it.
     pub(super) fn owner_votes(&self) -> Votes {
-        let since = self.shell.machine().term().and_then(|term| self.health.watch.owner_since(term.0));
-        since.map_or_else(Votes::default, |since| self.shell.votes().summary(since))
+        let since = self.driver.machine().term().and_then(|term| self.health.watch.owner_since(term.0));
+        since.map_or_else(Votes::default, |since| self.driver.votes().summary(since))
     }
 
     /// Samples the newest confirmed and finalized blocks. A block that only this node has seen proves nothing.
-    pub(super) fn sample_chain(&mut self, now: Tick) {
-        let views = &self.wires.shared.views;
-        let Some(account) = &views.vote_account else { return };
-        let chain = views.chain.load();
-        let is_admitted = views.standing.load().as_deref().is_none_or(|standing| standing.counts);
+    pub(super) fn sample_chain(&mut self, now: MonoTime) {
+        let node_state = &self.io.shared.node_state;
+        let Some(account) = &node_state.vote_account else { return };
+        let chain = node_state.chain.load();
+        let is_admitted = node_state.standing.load().as_deref().is_none_or(|standing| standing.counts);
         if let Some(block) = self.health.sample_votes(now, &chain.confirmed, account, is_admitted) {
-            self.shell.note_block(block);
+            self.driver.note_block(block);
         }
         self.health.sample_leader_slots(&chain.finalized, account);
     }
@@ -63,7 +63,7 @@ impl RoleStage {
 
 impl HealthSampler {
     /// Returns the sample of a confirmed block that is new and says something about votes.
-    fn sample_votes(&mut self, now: Tick, bank: &Bank, account: &Pubkey, is_admitted: bool) -> Option<BlockSample> {
+    fn sample_votes(&mut self, now: MonoTime, bank: &Bank, account: &Pubkey, is_admitted: bool) -> Option<BlockSample> {
         let slot = bank.slot();
         if self.confirmed.is_some_and(|(sampled, _)| slot <= sampled) {
             return None;

@@ -3,7 +3,7 @@
 use {
     super::{
         RoleStage,
-        chain::{self, Brought},
+        chain::{self, OfferedKey},
     },
     std::time::Duration,
     tandem_admin::problem::ProblemKind,
@@ -12,27 +12,27 @@ use {
     tandem_fence::hints::HoldRecord,
     tandem_producer::block_source::Service,
     tandem_role::event::RoleState,
-    tandem_types::{Tick, UnixMillis},
-    tandem_views::Views,
+    tandem_types::{MonoTime, UnixMillis},
+    tandem_views::NodeState,
 };
 
 /// A former owner reports its lost votes for this long, so that an alert can name the machine that needs repair.
 const REPORTED_FOR: Duration = Duration::from_secs(600);
 
 /// Returns true if the chain shows that this node, as the owner, loses its votes or blocks.
-pub fn is_failing_as_owner(views: &Views) -> bool {
-    let has = |kind| views.figures.problems.get(kind).is_some();
+pub fn is_failing_as_owner(node_state: &NodeState) -> bool {
+    let has = |kind| node_state.metrics.problems.get(kind).is_some();
     (has(ProblemKind::VotesNotLanding) || has(ProblemKind::LeaderSlotsLost))
-        && views.status.load().role == RoleState::Active.to_string()
+        && node_state.status.load().role == RoleState::Active.to_string()
 }
 
 impl RoleStage {
-    pub(super) fn check_problems(&mut self, now: Tick) {
+    pub(super) fn check_problems(&mut self, now: MonoTime) {
         self.check_votes(now);
-        let views = &self.wires.shared.views;
-        let problems = &views.figures.problems;
+        let node_state = &self.io.shared.node_state;
+        let problems = &node_state.metrics.problems;
         let wall = wall_clock();
-        match self.shell.hold(wall) {
+        match self.driver.hold(wall) {
             Some(hold) => problems.raise(
                 ProblemKind::FailoverHeld,
                 describe_hold(hold, wall),
@@ -40,7 +40,7 @@ impl RoleStage {
             ),
             None => problems.clear(ProblemKind::FailoverHeld),
         }
-        if self.shell.is_held_back_by_budget(now, wall) {
+        if self.driver.is_held_back_by_budget(now, wall) {
             problems.raise(
                 ProblemKind::PromotionBudgetSpent,
                 "this standby should take over, but has used up its automatic promotions for this hour".into(),
@@ -50,34 +50,27 @@ impl RoleStage {
             problems.clear(ProblemKind::PromotionBudgetSpent);
         }
         let all = problems.all();
-        let identity = self.shell.machine().identity();
-        let by_hand = chain::candidate(&self.wires.shared, &self.wires.vault, identity.as_ref().map(Brought::Name));
+        let identity = self.driver.machine().identity();
+        let by_hand = chain::candidate(&self.io.shared, &self.io.keyring, identity.as_ref().map(OfferedKey::Name));
         let fitness = Fitness {
             problems: all.iter().map(|problem| format!("{}; {}", problem.what, problem.remedy)).collect(),
             is_unfit: all.iter().any(|problem| problem.prevents_duty),
-            asks_for_handover: is_failing_as_owner(views),
-            tip_flags: self.wires.shared.leading.tip_flags(),
-            bam_round_trip_us: self.wires.shared.leading.status(Service::Bam).and_then(|bam| bam.round_trip_us),
-            has_multicast_route: self
-                .wires
-                .shared
-                .leading
-                .multicast
-                .load()
-                .as_deref()
-                .map(|routes| routes.own.is_some()),
+            asks_for_handover: is_failing_as_owner(node_state),
+            tip_flags: self.io.shared.leading.tip_flags(),
+            bam_round_trip_us: self.io.shared.leading.status(Service::Bam).and_then(|bam| bam.round_trip_us),
+            has_multicast_route: self.io.shared.leading.multicast.load().as_deref().map(|routes| routes.own.is_some()),
             problem_kinds: all.iter().map(|problem| problem.kind.clone()).collect(),
-            objection: self.shell.takeover_objection(&by_hand, &self.wires),
+            objection: self.driver.takeover_objection(&by_hand, &self.io),
             commit: self.commit.map(str::to_owned),
             started_at: self.started_at,
             health: self.health.watch.shared(),
         };
-        self.shell.set_fitness(fitness);
+        self.driver.set_fitness(fitness);
     }
 
-    fn check_votes(&mut self, now: Tick) {
-        let problems = &self.wires.shared.views.figures.problems;
-        let is_active = self.shell.machine().role() == RoleState::Active;
+    fn check_votes(&mut self, now: MonoTime) {
+        let problems = &self.io.shared.node_state.metrics.problems;
+        let is_active = self.driver.machine().role() == RoleState::Active;
         let votes = self.owner_votes();
         if is_active && votes.are_lost {
             self.lost_votes_at = Some(now);

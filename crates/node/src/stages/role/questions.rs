@@ -3,29 +3,29 @@
 use {
     super::{
         RoleStage,
-        chain::{self, Brought},
+        chain::{self, OfferedKey},
     },
-    tandem_admin::desk::{self, Question, report},
+    tandem_admin::desk::{self, FailoverRequest, report},
     tandem_env::exit::Failure,
-    tandem_failover::orders::{PromiseInput, StoreCommand},
+    tandem_failover::orders::{StoreCommand, VotingInput},
 };
 
 impl RoleStage {
     /// Answers a request of `validator failover`. The reply is dropped if the client has disconnected.
-    pub(super) fn question(&self, question: Question) -> Result<(), Failure> {
-        let machine = self.shell.machine();
+    pub(super) fn question(&self, question: FailoverRequest) -> Result<(), Failure> {
+        let machine = self.driver.machine();
         match question {
-            Question::Plan { identity, facts, known_vote, reply } => {
-                let brought = identity.as_ref().map(Brought::Name);
-                let candidate = chain::candidate(&self.wires.shared, &self.wires.vault, brought);
+            FailoverRequest::Plan { identity, facts, known_vote, reply } => {
+                let brought = identity.as_ref().map(OfferedKey::Name);
+                let candidate = chain::candidate(&self.io.shared, &self.io.keyring, brought);
                 let identity = identity.or(machine.identity()).or(candidate.vote_account_node).unwrap_or_default();
                 let plan = machine.plan(&identity, &candidate, &facts, known_vote);
                 let mut report = report::PlanReport::of(identity, &plan);
-                if !self.wires.vault.knows_identity(&identity) {
+                if !self.io.keyring.knows_identity(&identity) {
                     let note = "take the identity's keypair from the command, because it is not on this node";
                     report.steps.insert(0, report::Step::note(note));
                 }
-                let standing = self.wires.shared.views.standing.load();
+                let standing = self.io.shared.node_state.standing.load();
                 let uncounted = standing.as_ref().filter(|standing| !standing.counts);
                 report.warnings.extend(uncounted.map(|standing| {
                     let reason = standing.reason.as_deref().unwrap_or("the cause is no longer known");
@@ -37,7 +37,7 @@ impl RoleStage {
                 }));
                 drop(reply.send(report));
             }
-            Question::Vouch { vouch, reply } => {
+            FailoverRequest::RecoveryOverride { recovery_override, reply } => {
                 if let Some(term) = machine.term() {
                     let refused = Failure::refused(format!(
                         "this node owns the identity (term {term}): there is nothing to recover"
@@ -45,11 +45,11 @@ impl RoleStage {
                     drop(reply.send(Err(refused.remedy("run it on the machine that stands by"))));
                     return Ok(());
                 }
-                let reply = Box::new(move |done: Result<_, _>| drop(reply.send(done.map_err(desk::not_vouched))));
-                let vouch = PromiseInput::Store(StoreCommand::Vouch { vouch, reply });
-                return self.wires.out.promise.send(vouch);
+                let reply = Box::new(move |done: Result<_, _>| drop(reply.send(done.map_err(desk::recovery_failure))));
+                let recovery_override = VotingInput::Store(StoreCommand::RecoveryOverride { recovery_override, reply });
+                return self.io.out.voting.send(recovery_override);
             }
-            Question::Recovery { reply } => drop(reply.send(machine.recovery())),
+            FailoverRequest::Recovery { reply } => drop(reply.send(machine.recovery())),
         }
         Ok(())
     }

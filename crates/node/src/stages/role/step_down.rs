@@ -9,11 +9,11 @@ use {
     tandem_admin::{AdminError, status::HandoverReport},
     tandem_env::exit::{Failure, Status},
     tandem_failover::{
-        FileCommand, IdentityFlags, Written,
-        orders::{PromiseInput, StoreCommand},
+        FileCommand, FileWriteReport, IdentityFlags,
+        orders::{StoreCommand, VotingInput},
     },
     tandem_role::event::RoleState,
-    tandem_types::{Keypair, NUM_CONSECUTIVE_LEADER_SLOTS, Signer, Tick},
+    tandem_types::{Keypair, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Signer},
 };
 
 /// The `set-identity` requests that wait before or after the role machine's part.
@@ -22,7 +22,7 @@ pub(super) struct StepDowns {
     /// The store is etcd, so the votes are safe without the file.
     pub is_shared: bool,
     /// Waits for the last slot of a leader window, at most until that time.
-    deferred: Option<(Request, Tick)>,
+    deferred: Option<(Request, MonoTime)>,
     answers: Vec<Answer>,
 }
 
@@ -35,11 +35,11 @@ pub(super) struct Request {
 struct Answer {
     report: HandoverReport,
     reply: Reply,
-    coming: Receiver<Written>,
-    written: Option<Written>,
+    coming: Receiver<FileWriteReport>,
+    written: Option<FileWriteReport>,
     /// A cluster that needs this identity's votes does not pass the window, so the wait for that ends at this time.
-    until: Tick,
-    since: Tick,
+    until: MonoTime,
+    since: MonoTime,
 }
 
 const LAST_IN_WINDOW: u64 = NUM_CONSECUTIVE_LEADER_SLOTS - 1;
@@ -48,9 +48,9 @@ const WAIT_SLOTS_MAX: u32 = 8;
 
 impl RoleStage {
     /// Passes the request to the role machine, unless it would end the owner's leader window early.
-    pub(super) fn receive_set_identity(&mut self, now: Tick, request: Request) -> Result<(), Failure> {
+    pub(super) fn receive_set_identity(&mut self, now: MonoTime, request: Request) -> Result<(), Failure> {
         let until = self.end_of_wait(now);
-        let waits = self.is_inside_window() && self.shell.machine().identity() != Some(request.keypair.pubkey());
+        let waits = self.is_inside_window() && self.driver.machine().identity() != Some(request.keypair.pubkey());
         let Some(step_downs) = &mut self.step_downs else { return self.set_identity(now, request) };
         match step_downs.deferred.take() {
             None if waits => step_downs.deferred = Some((request, until)),
@@ -63,7 +63,7 @@ impl RoleStage {
     }
 
     /// Answers a successful request. If the node stands by now, the answer waits for the file.
-    pub(super) fn confirm(&mut self, now: Tick, report: HandoverReport, reply: Reply) -> Result<(), Failure> {
+    pub(super) fn confirm(&mut self, now: MonoTime, report: HandoverReport, reply: Reply) -> Result<(), Failure> {
         let until = self.end_of_wait(now);
         let Some(step_downs) = self.step_downs.as_mut().filter(|_| report.role == RoleState::Standby.to_string())
         else {
@@ -74,12 +74,12 @@ impl RoleStage {
         let (done, coming) = bounded(1);
         step_downs.answers.push(Answer { report, reply, coming, written: None, until, since: now });
         let write = FileCommand::Write(Box::new(move |written| drop(done.send(written))));
-        self.wires.out.promise.send(PromiseInput::Store(StoreCommand::File(write)))
+        self.io.out.voting.send(VotingInput::Store(StoreCommand::File(write)))
     }
 
     /// Continues the requests whose wait has ended.
-    pub(super) fn poll_step_downs(&mut self, now: Tick) -> Result<(), Failure> {
-        let (is_inside_window, tip) = (self.is_inside_window(), self.shell.chain_status().tip);
+    pub(super) fn poll_step_downs(&mut self, now: MonoTime) -> Result<(), Failure> {
+        let (is_inside_window, tip) = (self.is_inside_window(), self.driver.chain_status().tip);
         let Some(step_downs) = &mut self.step_downs else { return Ok(()) };
         let is_due = |answer: &mut Answer| {
             match answer.coming.try_recv() {
@@ -102,19 +102,19 @@ impl RoleStage {
 
     /// Returns whether this node makes a block now that is not the last one of its window.
     fn is_inside_window(&self) -> bool {
-        let chain = self.shell.chain_status();
-        self.shell.machine().role() == RoleState::Active
+        let chain = self.driver.chain_status();
+        self.driver.machine().role() == RoleState::Active
             && chain.schedule.own_slots & 1 == 1
             && (chain.tip + 1) % NUM_CONSECUTIVE_LEADER_SLOTS != LAST_IN_WINDOW
     }
 
-    fn end_of_wait(&self, now: Tick) -> Tick {
-        now + self.shell.chain_status().schedule.slot_time.saturating_mul(WAIT_SLOTS_MAX)
+    fn end_of_wait(&self, now: MonoTime) -> MonoTime {
+        now + self.driver.chain_status().schedule.slot_time.saturating_mul(WAIT_SLOTS_MAX)
     }
 }
 
 impl Answer {
-    fn send(self, now: Tick, is_shared: bool) {
+    fn send(self, now: MonoTime, is_shared: bool) {
         let Self { mut report, reply, written, since, .. } = self;
         report.ms += now.since(since).as_secs_f64() * 1e3;
         let answer = match written.map_or(Ok(None), |written| written.file) {

@@ -4,39 +4,39 @@ use {
     crate::topology::Shared,
     std::{collections::BTreeMap, sync::Arc, time::Duration},
     tandem_admin::status::AwaitedStake,
-    tandem_types::{Pubkey, Slot, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot},
 };
 
 pub struct Supermajority {
     /// The slot at which the cluster restarts.
     slot: Slot,
     is_here: bool,
-    next_look: Tick,
-    next_word: Tick,
+    next_poll: MonoTime,
+    next_word: MonoTime,
 }
 
 impl Supermajority {
     /// Starts waiting for a cluster that restarts at `slot`.
     pub fn at(slot: Slot) -> Self {
-        Self { slot, is_here: false, next_look: Tick::ZERO, next_word: Tick::ZERO }
+        Self { slot, is_here: false, next_poll: MonoTime::ZERO, next_word: MonoTime::ZERO }
     }
 
     /// Returns whether the node must still wait for 80 % of the stake to appear in gossip. Once false, it stays false.
-    pub fn is_awaited(&mut self, now: Tick, shared: &Shared) -> bool {
-        if self.is_here || now < self.next_look {
+    pub fn is_awaited(&mut self, now: MonoTime, shared: &Shared) -> bool {
+        if self.is_here || now < self.next_poll {
             return !self.is_here;
         }
-        self.next_look = now + LOOK_EVERY;
-        let Census { here, all, missing } = Census::take(shared);
+        self.next_poll = now + POLL_EVERY;
+        let GossipStake { here, all, missing } = GossipStake::take(shared);
         let percent = if all == 0 { 0.0 } else { here as f64 * 100.0 / all as f64 };
         self.is_here = here * 100 >= all * u128::from(SUPERMAJORITY_PERCENT) && all > 0;
         let slot = self.slot;
         if self.is_here {
-            shared.views.awaited_stake.store(None);
+            shared.node_state.awaited_stake.store(None);
             tracing::info!(slot, "{percent:.1} % of the stake is here: the cluster begins after slot {slot}");
             return false;
         }
-        shared.views.awaited_stake.store(Some(Arc::new(AwaitedStake { slot, percent })));
+        shared.node_state.awaited_stake.store(Some(Arc::new(AwaitedStake { slot, percent })));
         if now >= self.next_word {
             self.next_word = now + SAY_EVERY;
             let name =
@@ -53,24 +53,24 @@ impl Supermajority {
 }
 
 /// The stake whose nodes are in gossip with our shred version, and the stake that is missing.
-struct Census {
+struct GossipStake {
     here: u128,
     all: u128,
     /// The stake and identity of each absent node, largest first.
     missing: Vec<(u64, Pubkey)>,
 }
 
-impl Census {
+impl GossipStake {
     fn take(shared: &Shared) -> Self {
-        let views = &shared.views;
-        let (peers, own) = (views.peers.load(), **views.identity.load());
+        let node_state = &shared.node_state;
+        let (peers, own) = (node_state.peers.load(), **node_state.identity.load());
         let mut nodes = BTreeMap::<Pubkey, u64>::new();
-        for (_, stake, account) in views.chain.load().processed.vote_accounts().iter() {
+        for (_, stake, account) in node_state.chain.load().processed.vote_accounts().iter() {
             let sum = nodes.entry(*account.node()).or_default();
             *sum = sum.saturating_add(stake);
         }
         let is_here = |node: &Pubkey| {
-            *node == own || peers.get(node).is_some_and(|peer| peer.shred_version == views.shred_version)
+            *node == own || peers.get(node).is_some_and(|peer| peer.shred_version == node_state.shred_version)
         };
         let all = nodes.values().map(|stake| u128::from(*stake)).sum();
         let mut missing: Vec<(u64, Pubkey)> = nodes
@@ -86,6 +86,6 @@ impl Census {
 
 /// The stake to wait for (solana-core 4.4.0 validator.rs: WAIT_FOR_SUPERMAJORITY_THRESHOLD_PERCENT).
 const SUPERMAJORITY_PERCENT: u8 = 80;
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_EVERY: Duration = Duration::from_millis(500);
 const SAY_EVERY: Duration = Duration::from_secs(10);
 const NAMED_MAX: usize = 5;

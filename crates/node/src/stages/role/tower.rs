@@ -6,14 +6,14 @@ use {
     tandem_bank::Bank,
     tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{BlockKey, Hash, Pubkey, Slot},
-    tandem_vote::{Adopted, LastVote, Lockout, TowerState, VoteTime},
+    tandem_vote::{AdoptedTower, LastVote, Lockout, TowerState, VoteTime},
 };
 
 /// Converts a tower from the vote store for the voter. `bank` must descend from `root`.
-pub fn adopted(stored: &StoredTower, bank: &Bank, root: Slot) -> Adopted {
+pub fn adopted(stored: &StoredTower, bank: &Bank, root: Slot) -> AdoptedTower {
     let tower = state_of(stored.tower());
     let rooted = rooted(&tower, bank, root);
-    Adopted {
+    AdoptedTower {
         tower,
         last_vote: stored.last_vote().map(|last| LastVote {
             block: BlockKey::new(last.slot, last.hash),
@@ -33,13 +33,13 @@ pub fn from_chain(
     root: Slot,
     vote_account: Option<Pubkey>,
     hash_of: impl Fn(Slot) -> Option<Hash>,
-) -> Result<(Adopted, Tower), String> {
+) -> Result<(AdoptedTower, Tower), String> {
     let accounts = bank.vote_accounts();
     let account = vote_account.and_then(|key| accounts.get(&key)).ok_or("the vote account does not exist")?;
     let state = account.state();
     let votes: Vec<(Slot, u32)> = state.votes.iter().map(|vote| (vote.slot, vote.confirmation_count)).collect();
-    let promised = Tower { votes, root: state.root };
-    let tower = state_of(&promised);
+    let recorded = Tower { votes, root: state.root };
+    let tower = state_of(&recorded);
     let last_vote = match tower.last_voted_slot() {
         None => None,
         Some(slot) => {
@@ -51,7 +51,7 @@ pub fn from_chain(
     let last_timestamp = Some(VoteTime { slot: state.last_timestamp.slot, unix: state.last_timestamp.timestamp })
         .filter(|time| time.slot > 0);
     let rooted = rooted(&tower, bank, root);
-    Ok((Adopted { tower, last_vote, last_timestamp, rooted, outlived: None }, promised))
+    Ok((AdoptedTower { tower, last_vote, last_timestamp, rooted, outlived: None }, recorded))
 }
 
 fn state_of(tower: &Tower) -> TowerState {

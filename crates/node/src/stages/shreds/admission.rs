@@ -8,10 +8,11 @@ use {
     tandem_epoch::gate_ids::STRICTER_SHREDS,
     tandem_shred::{Policy, Shred, ShredHeader, SlotRules, VerifiedRoots, max_slot, peek},
     tandem_types::Slot,
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
-pub(super) struct Admission {
+#[doc(alias = "sigverify_shreds")]
+pub(super) struct ShredVerifier {
     pool: Arc<ThreadPool>,
     verified: RwLock<VerifiedRoots>,
     policy: Policy,
@@ -22,7 +23,7 @@ pub(super) struct Admission {
 /// The reason for dropping a shred, as the name of its counter.
 type Refusal = &'static str;
 
-impl Admission {
+impl ShredVerifier {
     /// Creates a verifier that uses `pool` for large batches.
     pub fn new(pool: Arc<ThreadPool>) -> Self {
         let policy = Policy { root: 0, max_slot: 0, shred_version: 0, rules: Vec::new() };
@@ -30,11 +31,11 @@ impl Admission {
     }
 
     /// Recomputes the shred filter if the root or the bank has changed.
-    pub fn look(&mut self, views: &Views, bank: &Bank) {
-        let root = views.root.load(Relaxed);
+    pub fn poll(&mut self, node_state: &NodeState, bank: &Bank) {
+        let root = node_state.root.load(Relaxed);
         if self.made_of != Some((root, bank.slot())) {
             self.made_of = Some((root, bank.slot()));
-            self.policy = policy(root, views.shred_version, bank);
+            self.policy = policy(root, node_state.shred_version, bank);
         }
     }
 
@@ -44,21 +45,21 @@ impl Admission {
     }
 
     /// Parses Turbine packets, and returns the shreds that pass the filter and have the leader's signature.
-    pub fn admit(&self, views: &Views, bank: &Bank, packets: Vec<Vec<u8>>) -> Vec<Shred> {
-        self.genuine(views, bank, packets, |packet| {
+    pub fn admit(&self, node_state: &NodeState, bank: &Bank, packets: Vec<Vec<u8>>) -> Vec<Shred> {
+        self.genuine(node_state, bank, packets, |packet| {
             peek(&packet).filter(|header| self.is_wanted(header)).and_then(|_| Shred::parse(packet).ok())
         })
     }
 
     /// Returns the repaired or relayed shreds that pass the filter and have the leader's signature.
-    pub fn verify(&self, views: &Views, bank: &Bank, shreds: Vec<Shred>) -> Vec<Shred> {
-        self.genuine(views, bank, shreds, |shred| self.is_wanted(shred.header()).then_some(shred))
+    pub fn verify(&self, node_state: &NodeState, bank: &Bank, shreds: Vec<Shred>) -> Vec<Shred> {
+        self.genuine(node_state, bank, shreds, |shred| self.is_wanted(shred.header()).then_some(shred))
     }
 
     /// Returns the wanted and correctly signed shreds in their original order, and counts the rest.
     fn genuine<T: Send>(
         &self,
-        views: &Views,
+        node_state: &NodeState,
         bank: &Bank,
         came: Vec<T>,
         wanted: impl Fn(T) -> Option<Shred> + Sync,
@@ -69,7 +70,7 @@ impl Admission {
         } else {
             came.into_iter().map(judge).collect()
         };
-        judged.into_iter().filter_map(|judged| judged.inspect_err(|why| views.counters.add(why, 1)).ok()).collect()
+        judged.into_iter().filter_map(|judged| judged.inspect_err(|why| node_state.counters.add(why, 1)).ok()).collect()
     }
 
     /// Returns whether the header passes the filter. Slot 0 never does, because it comes from the genesis.

@@ -9,13 +9,13 @@ use {
 };
 
 #[derive(Default)]
-pub(super) struct Ahead {
+pub(super) struct ChildrenCache {
     /// The tracked slots, in the order in which they were first seen.
-    slots: VecDeque<Coming>,
+    slots: VecDeque<SlotChildren>,
 }
 
 /// The precomputed Turbine children for one slot. Data and coding shreds share the same indices.
-struct Coming {
+struct SlotChildren {
     slot: Slot,
     /// The end index of the highest FEC set from which a shred has arrived.
     came: u32,
@@ -25,7 +25,7 @@ struct Coming {
     children: AHashMap<ShredId, Vec<usize>>,
 }
 
-impl Ahead {
+impl ChildrenCache {
     /// Notes a shred's arrival, and returns its Turbine children if they were precomputed.
     pub(super) fn take(&mut self, shred: &Shred) -> Option<Vec<usize>> {
         let coming = self.coming(shred.slot());
@@ -41,8 +41,8 @@ impl Ahead {
     /// Returns a few shred ids of one slot that are likely to arrive next. Each id is returned once.
     pub(super) fn next(&mut self) -> Option<(Slot, Vec<ShredId>)> {
         let is_due =
-            |coming: &&mut Coming| !coming.has_ended && coming.next < coming.came.saturating_add(INDICES_AHEAD);
-        let Coming { slot, next, .. } = self.slots.iter_mut().find(is_due)?;
+            |coming: &&mut SlotChildren| !coming.has_ended && coming.next < coming.came.saturating_add(INDICES_AHEAD);
+        let SlotChildren { slot, next, .. } = self.slots.iter_mut().find(is_due)?;
         let (slot, indices) = (*slot, *next..next.saturating_add(INDICES_A_TIME));
         *next = indices.end;
         let both = |index| [ShredKind::Data, ShredKind::Code].map(|kind| ShredId { slot, index, kind });
@@ -63,10 +63,10 @@ impl Ahead {
         }
     }
 
-    fn coming(&mut self, slot: Slot) -> &mut Coming {
+    fn coming(&mut self, slot: Slot) -> &mut SlotChildren {
         let at = self.slots.iter().rposition(|coming| coming.slot == slot).unwrap_or_else(|| {
             self.slots.drain(..self.slots.len().saturating_sub(SLOTS_MAX - 1));
-            self.slots.push_back(Coming { slot, came: 0, next: 0, has_ended: false, children: AHashMap::new() });
+            self.slots.push_back(SlotChildren { slot, came: 0, next: 0, has_ended: false, children: AHashMap::new() });
             self.slots.len() - 1
         });
         &mut self.slots[at]
@@ -85,7 +85,7 @@ const SLOTS_MAX: usize = 8;
 mod tests {
     use {super::*, crate::stages::testing::world};
 
-    fn wanted(ahead: &mut Ahead) -> Vec<(Slot, u32)> {
+    fn wanted(ahead: &mut ChildrenCache) -> Vec<(Slot, u32)> {
         let ids = std::iter::from_fn(|| ahead.next()).flat_map(|(_, ids)| ids);
         ids.filter(|id| id.kind == ShredKind::Code).map(|id| (id.slot, id.index)).collect()
     }
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn two_sets_ahead_and_the_next_blocks_first_until_a_block_ends() {
-        let ((world, ..), mut ahead) = (world(), Ahead::default());
+        let ((world, ..), mut ahead) = (world(), ChildrenCache::default());
         let first = |slot, last| world.shred(slot, 0, world.root_id(), &world.entries(&world.root, 1), last);
         assert_eq!(wanted(&mut ahead), []);
         ahead.take(&first(1, false).code[3]);

@@ -9,7 +9,7 @@ use {
         topology::{Readers, ShredsOut},
     },
     tandem_net::UdpPort,
-    tandem_shred::Shredded,
+    tandem_shred::ShredBatch,
     tandem_types::{BlockKey, Hash, Keypair, Pubkey, Signer},
     tandem_wire::contact_info::{ContactInfo, SocketTag, Version},
     tandem_witness::read_log,
@@ -31,7 +31,7 @@ impl Case {
         Self::of(world())
     }
 
-    fn of((world, readers, ledger): (World, Readers, Ledger)) -> Self {
+    fn of((world, readers, blockstore): (World, Readers, Blockstore)) -> Self {
         let peer = port();
         let mut contact = ContactInfo::new(Pubkey::new_from_array([41; 32]), 1, 1, Version::default());
         contact.set_socket(SocketTag::Tvu, peer.local_addr()).expect("a socket");
@@ -43,53 +43,53 @@ impl Case {
             (tvu_packets, shreds),
             &world.bells.shreds,
             (port(), port()),
-            ledger,
+            blockstore,
             AddressRule::Any,
         )
         .expect("threads");
         Self { stage, world, peer, replay, producer, vote, gossip }
     }
 
-    fn tell(&mut self, input: ShredInput) {
-        self.world.writers.shreds.waits().send(input).expect("a reader");
+    fn send(&mut self, input: ShredInput) {
+        self.world.writers.shreds.blocking().send(input).expect("a reader");
         settle(&mut self.stage);
     }
 
     fn turbine(&mut self, shreds: &[Shred]) {
         let from = self.peer.local_addr();
         for shred in shreds {
-            self.world.writers.tvu_packets.drops().offer(Packet { from, bytes: shred.payload().to_vec() });
+            self.world.writers.tvu_packets.lossy().offer(Packet { from, bytes: shred.payload().to_vec() });
         }
         settle(&mut self.stage);
     }
 
     /// Gives this node another identity, so that it no longer is the leader.
     fn follow(&self) {
-        self.world.vault.stand_by_as(Keypair::new_from_array([42; 32]));
+        self.world.keyring.stand_by_as(Keypair::new_from_array([42; 32]));
     }
 
     fn is_complete(&self, slot: Slot) -> bool {
-        self.world.shared.views.ledger.is_complete(slot)
+        self.world.shared.node_state.blockstore.is_complete(slot)
     }
 }
 
-const PROMISED: PromisedAt = PromisedAt { store_id: 7, term: tandem_types::Term(3), revision: 40 };
+const POSITION: RecordPosition = RecordPosition { store_id: 7, term: tandem_types::Term(3), revision: 40 };
 
-fn own(slot: Slot, shreds: &Shredded) -> ShredInput {
-    ShredInput::Own { slot, at: PROMISED, data: shreds.data.clone(), code: shreds.code.clone() }
+fn own(slot: Slot, shreds: &ShredBatch) -> ShredInput {
+    ShredInput::Own { slot, at: POSITION, data: shreds.data.clone(), code: shreds.code.clone() }
 }
 
 #[test]
 fn our_shreds_are_kept_and_logged_and_each_goes_to_its_receiver() {
     let mut case = Case::new();
     let block = case.world.block(1);
-    case.tell(own(1, &block));
-    assert!(case.is_complete(1) && case.world.shared.views.ledger.is_own(1));
+    case.send(own(1, &block));
+    assert!(case.is_complete(1) && case.world.shared.node_state.blockstore.is_own(1));
     let shreds = block.data.len() + block.code.len();
     let log = read_log(&case.world.release_log()).expect("a log");
     assert_eq!(log.len(), shreds);
-    let at = tandem_witness::PromisedAt { store: 7, term: 3, revision: 40 };
-    assert!(log.iter().all(|record| record.promise == Some(at)), "each says under which claim it was signed");
+    let at = tandem_witness::RecordPosition { store: 7, term: 3, revision: 40 };
+    assert!(log.iter().all(|record| record.position == Some(at)), "each says under which claim it was signed");
     assert_eq!(received(&case.peer), shreds);
     let Some(ReplayInput::Progress(progress)) = case.replay.pop() else { panic!("replay must hear of it") };
     assert_eq!((progress.slot, progress.parent), (1, 0));
@@ -102,8 +102,8 @@ fn nothing_of_ours_leaves_where_another_version_is_known() {
     let other = case.world.shred(1, 0, case.world.root_id(), &case.world.entries(&case.world.root, 1)[..2], false);
     case.turbine(&other.data[..1]);
     received(&case.peer);
-    case.tell(own(1, &case.world.block(1)));
-    case.tell(own(1, &case.world.block(1)));
+    case.send(own(1, &case.world.block(1)));
+    case.send(own(1, &case.world.block(1)));
     assert!(matches!(case.producer.pop(), Some(ProducerInput::OwnRefused(1))));
     assert!(case.producer.is_empty(), "said once");
     assert!(read_log(&case.world.release_log()).expect("a log").is_empty());
@@ -124,7 +124,7 @@ fn what_the_leader_signed_is_kept_recovered_and_sent_on_once() {
     assert_eq!(received(&case.peer) as u64, sent);
     assert!(sent > 0 && sent < 64, "{sent} of 64");
     assert_eq!(case.world.count("shreds_kept"), 32);
-    let tip = &case.world.shared.views.cluster_tip;
+    let tip = &case.world.shared.node_state.cluster_tip;
     assert_eq!(tip.load(std::sync::atomic::Ordering::Relaxed), 0, "a leader's shreds are one peer's word");
 }
 
@@ -154,7 +154,10 @@ fn forged_foreign_and_genesis_shreds_are_not_kept() {
     assert_eq!(case.world.count("shreds_bad_signature"), 32);
     case.turbine(&case.world.shred(0, 0, case.world.root_id(), &entries, true).data);
     assert_eq!(case.world.count("shreds_discarded"), 32);
-    assert!(!case.world.shared.views.ledger.has_shreds(0) && !case.world.shared.views.ledger.has_shreds(1));
+    assert!(
+        !case.world.shared.node_state.blockstore.has_shreds(0)
+            && !case.world.shared.node_state.blockstore.has_shreds(1)
+    );
     assert_eq!(received(&case.peer), 0);
 }
 
@@ -169,7 +172,8 @@ fn two_versions_become_a_proof_in_gossip() {
     let Some(GossipCommand::Publish(Publication::DuplicateShred { slot: 1, proof })) = case.gossip.pop() else {
         panic!("the cluster must hear of it");
     };
-    let holds = crate::stages::gossip::proves(&proof, 1, case.world.genesis.shred_version, &leader().pubkey(), true);
+    let holds =
+        crate::stages::gossip::proves_duplicate(&proof, 1, case.world.genesis.shred_version, &leader().pubkey(), true);
     assert!(holds, "others must be able to believe it");
     assert!(case.vote.is_empty() && case.gossip.is_empty(), "said once");
 }
@@ -194,10 +198,10 @@ fn a_block_whose_sets_are_not_chained_is_counted_and_left_to_replay() {
     for slot in [20, 40] {
         let block = block_of_two_versions(&case.world, slot);
         case.turbine(&block);
-        let ledger = &case.world.shared.views.ledger;
-        assert!(ledger.is_complete(slot), "nothing of slot {slot} is asked for again");
-        assert!(!ledger.is_dead(slot), "slot {slot}");
-        assert_eq!(ledger.shred_form(slot).and_then(|form| form.unchained_set), Some(32));
+        let blockstore = &case.world.shared.node_state.blockstore;
+        assert!(blockstore.is_complete(slot), "nothing of slot {slot} is asked for again");
+        assert!(!blockstore.is_dead(slot), "slot {slot}");
+        assert_eq!(blockstore.shred_form(slot).and_then(|form| form.unchained_set), Some(32));
     }
     assert_eq!(case.world.count("shred_chains_broken"), 2);
     assert!(case.vote.is_empty() && case.gossip.is_empty(), "it is no proof of two versions");
@@ -206,14 +210,14 @@ fn a_block_whose_sets_are_not_chained_is_counted_and_left_to_replay() {
 #[test]
 fn how_long_others_blocks_took_is_counted_and_not_ours() {
     let mut case = Case::new();
-    case.tell(own(1, &case.world.block(1)));
-    case.tell(ShredInput::Frozen { key: BlockKey::new(1, Hash::default()), at: case.world.shared.clock.now() });
+    case.send(own(1, &case.world.block(1)));
+    case.send(ShredInput::Frozen { key: BlockKey::new(1, Hash::default()), at: case.world.shared.clock.now() });
     case.follow();
     case.turbine(&case.world.block(2).data);
     let at = case.world.shared.clock.now() + Duration::from_millis(200);
-    case.tell(ShredInput::Frozen { key: BlockKey::new(2, Hash::default()), at });
-    let figures = &case.world.shared.views.figures;
-    let (shreds, replay) = (figures.shreds.read(), figures.replay.read());
+    case.send(ShredInput::Frozen { key: BlockKey::new(2, Hash::default()), at });
+    let metrics = &case.world.shared.node_state.metrics;
+    let (shreds, replay) = (metrics.shreds.read(), metrics.replay.read());
     assert_eq!((shreds.count(), replay.count()), (1, 1));
     assert!(replay.sum >= 0.2, "{replay:?}");
 }
@@ -223,19 +227,19 @@ fn after_a_dump_the_other_version_is_taken_from_repair() {
     let mut case = Case::new();
     case.follow();
     case.turbine(&case.world.block(1).data);
-    case.tell(ShredInput::Frozen { key: BlockKey::new(1, Hash::new_from_array([5; 32])), at: Tick::ZERO });
-    case.tell(ShredInput::Dump(1));
-    let ledger = case.world.shared.views.ledger.clone();
-    assert!(!ledger.has_shreds(1) && ledger.bank_hash(1).is_none());
+    case.send(ShredInput::Frozen { key: BlockKey::new(1, Hash::new_from_array([5; 32])), at: MonoTime::ZERO });
+    case.send(ShredInput::Dump(1));
+    let blockstore = case.world.shared.node_state.blockstore.clone();
+    assert!(!blockstore.has_shreds(1) && blockstore.bank_hash(1).is_none());
     let entries = case.world.entries(&case.world.root, 1);
     let other = case.world.shred(1, 0, case.world.root_id(), &entries[..2], true);
     for shred in &other.data {
-        case.tell(ShredInput::Repaired(shred.clone()));
+        case.send(ShredInput::Repaired(shred.clone()));
     }
-    assert_eq!(ledger.block(1).expect("complete").expect("entries").len(), 2);
+    assert_eq!(blockstore.block(1).expect("complete").expect("entries").len(), 2);
     let retransmitted = case.world.count("shreds_retransmitted");
     assert_eq!(case.world.count("repair_shreds_repeated"), 0);
-    case.tell(ShredInput::Repaired(other.data[0].clone()));
+    case.send(ShredInput::Repaired(other.data[0].clone()));
     assert_eq!(case.world.count("repair_shreds_repeated"), 1);
     assert_eq!(case.world.count("shreds_retransmitted"), retransmitted, "repair is between two nodes");
 }
@@ -244,7 +248,7 @@ fn after_a_dump_the_other_version_is_taken_from_repair() {
 fn replay_hears_the_newest_word_of_a_slot_even_if_its_link_was_full() {
     let mut case = Case::new();
     case.follow();
-    while case.world.writers.replay.drops().offer(ReplayInput::OwnAbandoned { slot: 9 }) {}
+    while case.world.writers.replay.lossy().offer(ReplayInput::OwnAbandoned { slot: 9 }) {}
     let entries = case.world.entries(&case.world.root, 1);
     let first = case.world.shred(1, 0, case.world.root_id(), &entries[..2], false);
     case.turbine(&first.data);
@@ -259,7 +263,7 @@ fn replay_hears_the_newest_word_of_a_slot_even_if_its_link_was_full() {
 fn a_root_that_the_ledger_knows_is_not_marked_again() {
     let mut case = Case::new();
     for slot in [1, 2, 1, 2, 3] {
-        case.tell(ShredInput::Root(slot));
+        case.send(ShredInput::Root(slot));
     }
-    assert_eq!(case.world.shared.views.ledger.roots_from(0, 10), [1, 2, 3]);
+    assert_eq!(case.world.shared.node_state.blockstore.roots_from(0, 10), [1, 2, 3]);
 }

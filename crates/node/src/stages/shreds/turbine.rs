@@ -5,11 +5,11 @@
 //! Workers do not send from the TVU port, which is safe because no receiver checks the source.
 
 use {
-    super::ahead::Ahead,
+    super::ahead::ChildrenCache,
     crate::{
-        leading::LeadingState,
+        leading::LeaderContext,
         multicast,
-        workers::{Crew, Workers},
+        workers::{PoolConfig, Workers},
     },
     agave_feature_set::switch_to_chacha8_turbine,
     std::{
@@ -26,12 +26,13 @@ use {
     tandem_net::UdpPort,
     tandem_producer::block_source::Service,
     tandem_shred::{Shred, ShredId},
-    tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Room},
-    tandem_types::{Epoch, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Signature, Slot, Tick},
-    tandem_views::Views,
+    tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Scratch},
+    tandem_types::{Epoch, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Signature, Slot},
+    tandem_views::NodeState,
     tandem_wire::contact_info::{ContactInfo, SocketTag},
 };
 
+#[doc(alias("RetransmitStage", "BroadcastStage"))]
 pub(super) struct Turbine {
     port: UdpPort,
     /// Each worker sends from a sibling of this socket.
@@ -45,26 +46,26 @@ pub(super) struct Turbine {
     peers: Arc<PubkeyMap<ContactInfo>>,
     own_tvu: Option<SocketAddr>,
     /// The time at which the clusters are built anew, because their nodes without stake have changed.
-    rebuild_at: Option<Tick>,
+    rebuild_at: Option<MonoTime>,
     /// The number of rebuilds of `clusters`. Each rebuild invalidates the precomputed node indexes.
     changes: u64,
-    workers: Workers<Job, Option<Drawn>>,
+    workers: Workers<Job, Option<ChildrenBatch>>,
     /// The number of workers that may precompute Turbine children at once.
     spare: usize,
-    ahead: Ahead,
+    ahead: ChildrenCache,
 }
 
 /// A retransmit worker's job, which covers shreds of a single slot.
 enum Job {
-    Send(Sending, UdpPort),
-    DrawAhead { ids: Vec<ShredId>, tree: Tree, changes: u64 },
+    Send(RetransmitJob, UdpPort),
+    Precompute { ids: Vec<ShredId>, tree: Tree, changes: u64 },
 }
 
-struct Sending {
+struct RetransmitJob {
     /// The shreds, each with its Turbine children if those were precomputed.
     shreds: Vec<(Shred, Option<Vec<usize>>)>,
     tree: Tree,
-    views: Arc<Views>,
+    node_state: Arc<NodeState>,
 }
 
 /// The inputs from which the Turbine trees of a slot's shreds are computed.
@@ -73,7 +74,7 @@ struct Tree {
     cluster: Arc<ClusterNodes>,
 }
 
-struct Drawn {
+struct ChildrenBatch {
     children: Vec<(ShredId, Vec<usize>)>,
     changes: u64,
 }
@@ -86,8 +87,8 @@ impl Turbine {
         bell: &Doorbell,
         threads: usize,
     ) -> io::Result<Self> {
-        let crew = Crew { name: "turbine", threads, room: JOBS_A_WORKER * threads };
-        let workers = Workers::start(crew, bell, Job::run)?;
+        let pool_config = PoolConfig { name: "turbine", threads, room: JOBS_A_WORKER * threads };
+        let workers = Workers::start(pool_config, bell, Job::run)?;
         Ok(Self {
             port,
             worker_port,
@@ -101,15 +102,16 @@ impl Turbine {
             changes: 0,
             workers,
             spare: (threads - 1).max(1),
-            ahead: Ahead::default(),
+            ahead: ChildrenCache::default(),
         })
     }
 
     /// Applies the contacts that have changed. A new address counts at once. Nodes without stake that come or go change
     /// the order of all trees, so a large cluster takes them in together, as agave does.
-    pub fn look(&mut self, now: Tick, views: &Views) {
-        let (me, own_tvu) = (views.speaker.key().pubkey(), views.contact.load().socket(SocketTag::Tvu));
-        let before = std::mem::replace(&mut self.peers, views.peers.load_full());
+    pub fn poll(&mut self, now: MonoTime, node_state: &NodeState) {
+        let (me, own_tvu) =
+            (node_state.gossip_identity.key().pubkey(), node_state.contact.load().socket(SocketTag::Tvu));
+        let before = std::mem::replace(&mut self.peers, node_state.peers.load_full());
         if !Arc::ptr_eq(&before, &self.peers) {
             for node in self.peers.changed_since(&before).filter(|node| **node != me) {
                 let tvu = self.peers.get(node).and_then(|peer| peer.socket(SocketTag::Tvu));
@@ -129,12 +131,12 @@ impl Turbine {
     }
 
     /// Sends verified shreds to our Turbine children. Shreds of our own leader slots are skipped.
-    pub fn retransmit(&mut self, views: &Arc<Views>, bank: &Bank, shreds: &[Shred]) {
+    pub fn retransmit(&mut self, node_state: &Arc<NodeState>, bank: &Bank, shreds: &[Shred]) {
         for some in shreds.chunk_by(|one, next| one.slot() == next.slot()).flat_map(|all| all.chunks(SHREDS_A_JOB)) {
             let Some(tree) = self.tree(bank, some[0].slot()) else { continue };
             self.take_back();
             let shreds = some.iter().map(|shred| self.prepare(shred)).collect();
-            let job = Sending { shreds, tree, views: views.clone() };
+            let job = RetransmitJob { shreds, tree, node_state: node_state.clone() };
             if job.work() >= WORK_MIN && self.workers.has_room() {
                 self.workers.give(Job::Send(job, self.worker_port.clone()))
             } else {
@@ -144,20 +146,20 @@ impl Turbine {
     }
 
     /// Lets idle workers precompute the Turbine children of upcoming shreds. A small cluster gains nothing from it.
-    pub fn draw_ahead(&mut self, bank: &Bank) {
+    pub fn precompute(&mut self, bank: &Bank) {
         self.take_back();
         while self.workers.out() < self.spare
             && let Some((slot, ids)) = self.ahead.next()
         {
             if let Some(tree) = self.tree(bank, slot).filter(|tree| tree.cluster.nodes().len() >= AHEAD_NODES_MIN) {
-                self.workers.give(Job::DrawAhead { ids, tree, changes: self.changes });
+                self.workers.give(Job::Precompute { ids, tree, changes: self.changes });
             }
         }
     }
 
     /// Sends shreds of one block of ours, which are stored and logged, to the roots of their trees. The next leader,
     /// the operator's receivers, the block engine or BAM, and DoubleZero get all of them.
-    pub fn broadcast(&mut self, views: &Views, leading: &LeadingState, bank: &Bank, shreds: &[Shred]) {
+    pub fn broadcast(&mut self, node_state: &NodeState, leading: &LeaderContext, bank: &Bank, shreds: &[Shred]) {
         let mut out: Vec<(SocketAddr, &Shred)> = Vec::new();
         let mut copies = Vec::new();
         let next_leader = shreds.first().and_then(|shred| self.next_leader(bank, shred.slot()));
@@ -174,13 +176,19 @@ impl Turbine {
             out.extend(peer.map(|to| (to, shred)));
             copies.extend(receivers.iter().filter(|to| Some(**to) != peer).map(|to| (*to, shred)));
         }
-        views.counters.add("shreds_broadcast", send(&self.port, out.into_iter()));
-        self.send_copies(views, copies);
+        node_state.counters.add("shreds_broadcast", send(&self.port, out.into_iter()));
+        self.send_copies(node_state, copies);
     }
 
     /// Sends verified shreds of other leaders to the operator's receivers. The block engine and DoubleZero get those of
     /// whose tree this node is the root, and BAM gets those of the window before ours.
-    pub fn copy_retransmitted(&mut self, views: &Views, leading: &LeadingState, bank: &Bank, shreds: &[Shred]) {
+    pub fn copy_retransmitted(
+        &mut self,
+        node_state: &NodeState,
+        leading: &LeaderContext,
+        bank: &Bank,
+        shreds: &[Shred],
+    ) {
         let (receivers, supplier) = (leading.retransmit_shred_receivers.load(), leading.supplier.load());
         let of =
             |service| supplier.iter().filter(move |it| it.service == service).flat_map(|it| &it.terms.shred_receivers);
@@ -189,7 +197,7 @@ impl Turbine {
         if receivers.is_empty() && as_root.is_empty() && bam.is_empty() {
             return;
         }
-        let (mut copies, mut room) = (Vec::new(), Room::default());
+        let (mut copies, mut room) = (Vec::new(), Scratch::default());
         for shred in shreds {
             let Some(Tree { leader, cluster }) = self.tree(bank, shred.slot()) else { continue };
             let is_root = !as_root.is_empty() && cluster.is_root(&mut room, shred.id().seed(&leader), &leader);
@@ -199,16 +207,16 @@ impl Turbine {
             let more = as_root.iter().filter(|_| is_root).chain(bam.iter().filter(|_| precedes_ours)).copied();
             copies.extend(receivers.iter().chain(more.filter(|to| !receivers.contains(to))).map(|to| (*to, shred)));
         }
-        self.send_copies(views, copies);
+        self.send_copies(node_state, copies);
     }
 
-    fn send_copies(&mut self, views: &Views, copies: Vec<(SocketAddr, &Shred)>) {
+    fn send_copies(&mut self, node_state: &NodeState, copies: Vec<(SocketAddr, &Shred)>) {
         let (groups, hosts): (Vec<_>, Vec<_>) = copies.into_iter().partition(|(to, _)| to.ip().is_multicast());
         if !groups.is_empty() && self.multicast_port.is_none() {
             self.multicast_port = multicast::sender().ok();
         }
         let to_groups = self.multicast_port.as_ref().map_or(0, |port| send(port, groups.into_iter()));
-        views.counters.add("shreds_copied", to_groups + send(&self.port, hosts.into_iter()));
+        node_state.counters.add("shreds_copied", to_groups + send(&self.port, hosts.into_iter()));
     }
 
     /// Returns the Turbine address of the leader of the window after that of `slot`, unless that is this node.
@@ -267,24 +275,24 @@ impl Turbine {
 }
 
 impl Job {
-    fn run(self) -> Option<Drawn> {
+    fn run(self) -> Option<ChildrenBatch> {
         match self {
             Self::Send(sending, port) => {
                 thread_local!(static OWN_PORT: OnceCell<UdpPort> = const { OnceCell::new() });
                 OWN_PORT.with(|own| sending.run(own.get_or_init(|| port.sibling().unwrap_or(port))));
                 None
             }
-            Self::DrawAhead { ids, tree, changes } => {
+            Self::Precompute { ids, tree, changes } => {
                 let children = tree.children(ids.iter().copied());
-                Some(Drawn { children: ids.into_iter().zip(children).collect(), changes })
+                Some(ChildrenBatch { children: ids.into_iter().zip(children).collect(), changes })
             }
         }
     }
 }
 
-impl Sending {
+impl RetransmitJob {
     fn run(self, port: &UdpPort) {
-        let Self { shreds, tree, views } = self;
+        let Self { shreds, tree, node_state } = self;
         let send = |shreds: &mut dyn Iterator<Item = (&Shred, &Vec<usize>)>| {
             let mut datagrams: Vec<(SocketAddr, &[u8])> = Vec::new();
             for (shred, children) in shreds {
@@ -297,9 +305,9 @@ impl Sending {
         let mut sent = send(&mut ahead.iter().filter_map(|(shred, children)| Some((shred, children.as_ref()?))));
         let drawn = tree.children(late.iter().map(|(shred, _)| shred.id()));
         sent += send(&mut late.iter().map(|(shred, _)| shred).zip(&drawn));
-        views.counters.add("shreds_retransmitted", sent);
-        views.counters.add("shreds_drawn_ahead", ahead.len() as u64);
-        views.counters.add("shreds_through_turbine", shreds.len() as u64);
+        node_state.counters.add("shreds_retransmitted", sent);
+        node_state.counters.add("shreds_drawn_ahead", ahead.len() as u64);
+        node_state.counters.add("shreds_through_turbine", shreds.len() as u64);
     }
 
     /// Returns an upper bound on the job's cost, in steps of the weighted shuffle.
@@ -313,7 +321,7 @@ impl Sending {
 
 impl Tree {
     fn children(&self, ids: impl Iterator<Item = ShredId>) -> Vec<Vec<usize>> {
-        thread_local!(static ROOM: RefCell<Room> = RefCell::default());
+        thread_local!(static ROOM: RefCell<Scratch> = RefCell::default());
         let Self { leader, cluster } = self;
         let seeds: Vec<_> = ids.map(|id| id.seed(leader)).collect();
         ROOM.with_borrow_mut(|room| cluster.retransmit_children(room, &seeds, leader, FANOUT)).unwrap_or_default()

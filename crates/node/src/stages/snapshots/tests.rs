@@ -14,7 +14,7 @@ use {
 /// A fixture with a rooted chain and the snapshot stage's links.
 struct Case {
     world: World,
-    inbox: Option<Rx<SnapshotOrder>>,
+    inbox: Option<Rx<SnapshotRequest>>,
     gossip: Rx<GossipCommand>,
     root: Arc<Bank>,
     exit: ExitLatch,
@@ -31,9 +31,9 @@ impl Case {
         self.world.folder.path().join("archives")
     }
 
-    fn start(&mut self, began_with: Option<Vouched>) -> SnapshotStage {
+    fn start(&mut self, began_with: Option<TrustedArchives>) -> SnapshotStage {
         let kept = |count| NonZeroUsize::new(count).expect("not 0");
-        let how = WriteSnapshots {
+        let how = SnapshotConfig {
             intervals: Intervals { full: NonZeroU64::MAX, incremental: None },
             retention: Retention { full_max: kept(1), incremental_max: kept(2) },
             compression: Compression::Zstd,
@@ -48,13 +48,13 @@ impl Case {
     }
 
     /// Roots the next slot, and has the stage write a snapshot of it.
-    fn write(&mut self, stage: &mut SnapshotStage, due: Due) {
+    fn write(&mut self, stage: &mut SnapshotStage, due: SnapshotKind) {
         let bank = Bank::child(&self.root, self.root.slot() + 1);
         self.world.entries(&self.root, bank.slot()).iter().for_each(|entry| bank.register_tick(&entry.hash));
         bank.freeze();
         bank.forks().set_root(&bank).expect("memory");
         self.root = bank;
-        assert!(self.world.writers.snapshots.drops().offer(SnapshotOrder { root: RootView::of(&self.root), due }));
+        assert!(self.world.writers.snapshots.lossy().offer(SnapshotRequest { root: RootView::of(&self.root), due }));
         settle(stage);
     }
 
@@ -81,28 +81,28 @@ fn what_is_written_can_be_started_from_and_is_told_to_the_cluster() {
     let mut case = Case::new();
     case.root.forks().remember_deletions(0, &[]).expect("memory");
     let mut stage = case.start(None);
-    case.write(&mut stage, Due::Incremental);
+    case.write(&mut stage, SnapshotKind::Incremental);
     assert_eq!((case.told(), case.count()), (None, 0), "there is nothing to stand on");
-    case.write(&mut stage, Due::Full);
+    case.write(&mut stage, SnapshotKind::Full);
     assert_eq!(case.told(), Some((2, vec![])));
     for slot in 3..=5 {
-        case.write(&mut stage, Due::Incremental);
+        case.write(&mut stage, SnapshotKind::Incremental);
         assert_eq!(case.told(), Some((2, vec![slot])));
     }
     assert_eq!(case.count(), 3, "one of the increments is too many");
     let first = first_bank(Some(&case.folder()), &case.world.genesis, Slot::MAX, None)
         .unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!((first.bank.hash(), first.full), (case.root.hash(), Some(2)));
-    case.write(&mut stage, Due::Full);
+    case.write(&mut stage, SnapshotKind::Full);
     assert_eq!((case.told(), case.count()), (Some((6, vec![])), 1));
 }
 
 #[test]
-fn a_restart_vouches_for_what_this_node_made_and_for_nothing_else() {
+fn a_restart_trusts_only_the_archives_that_this_node_made() {
     let mut case = Case::new();
     case.root.forks().remember_deletions(0, &[]).expect("memory");
     let mut stage = case.start(None);
-    case.write(&mut stage, Due::Full);
+    case.write(&mut stage, SnapshotKind::Full);
     let foreign = format!("snapshot-900-{}.tar.zst", Hash::new_from_array([9; 32]));
     std::fs::write(case.folder().join(foreign), b"from somewhere").expect("a disk");
     std::fs::write(case.folder().join("tmp-snapshot-archive-7.tar"), b"half").expect("a disk");
@@ -114,11 +114,11 @@ fn a_restart_vouches_for_what_this_node_made_and_for_nothing_else() {
     let mut stage = case.start(None);
     settle(&mut stage);
     assert_eq!((case.told(), case.count()), (Some((1, vec![])), 2));
-    case.write(&mut stage, Due::Incremental);
+    case.write(&mut stage, SnapshotKind::Incremental);
     assert_eq!((case.told(), case.count()), (Some((1, vec![2])), 3));
     // The hashes are published again under a new identity.
     let other = tandem_types::Pubkey::new_from_array([5; 32]);
-    case.world.shared.views.identity.store(Arc::new(other));
+    case.world.shared.node_state.identity.store(Arc::new(other));
     settle(&mut stage);
     assert_eq!(case.told(), Some((1, vec![2])));
     settle(&mut stage);
@@ -130,7 +130,7 @@ fn the_nodes_end_does_not_wait_for_an_archive() {
     let mut case = Case::new();
     let mut stage = case.start(None);
     case.exit.stop_stages();
-    case.write(&mut stage, Due::Full);
+    case.write(&mut stage, SnapshotKind::Full);
     assert_eq!((case.told(), case.count()), (None, 0));
 }
 
@@ -141,12 +141,14 @@ fn an_owner_with_a_ready_standby_writes_only_every_fourth_full_snapshot() {
     let mut stage = case.start(None);
     stage.how.intervals.full = NonZeroU64::MIN;
     stage.has_ready_standby = Box::new(|| true);
-    let written = [Due::Full, Due::Incremental, Due::Full, Due::Full, Due::Full].map(|due| {
-        case.write(&mut stage, due);
-        stage.vouched.map(|vouched| (vouched.full.slot, vouched.incremental.is_some()))
-    });
+    let written =
+        [SnapshotKind::Full, SnapshotKind::Incremental, SnapshotKind::Full, SnapshotKind::Full, SnapshotKind::Full]
+            .map(|due| {
+                case.write(&mut stage, due);
+                stage.trusted.map(|trusted| (trusted.full.slot, trusted.incremental.is_some()))
+            });
     assert_eq!(written, [1, 1, 1, 1, 5].map(|slot| Some((slot, false))));
     stage.has_ready_standby = Box::new(|| false);
-    case.write(&mut stage, Due::Incremental);
+    case.write(&mut stage, SnapshotKind::Incremental);
     assert_eq!(case.told(), Some((5, vec![6])));
 }

@@ -7,13 +7,13 @@ use {
     std::sync::{Arc, atomic::Ordering::Relaxed},
     tandem_bls::{Vote, VoteHistory},
     tandem_state::block_tree,
-    tandem_tower_storage::{Comparison, PromiseStore, StoreError, StoreSnapshot, StoredTower, VoteFile},
+    tandem_tower_storage::{Comparison, StoreError, StoreSnapshot, StoredTower, VoteFile, VoteStore},
     tandem_types::{Hash, Slot},
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
-pub struct Judge {
-    pub views: Arc<Views>,
+pub struct FileChecker {
+    pub node_state: Arc<NodeState>,
     pub is_alpenglow: bool,
     /// The slot of the last hard fork under Alpenglow, where the vote history begins anew.
     pub hard_fork: Option<Slot>,
@@ -32,19 +32,19 @@ pub(super) enum Verdict {
 /// No voter of this chain is this far ahead of a third of its stake.
 const SLOTS_AHEAD_MAX: Slot = 64;
 
-impl Judge {
+impl FileChecker {
     /// Returns the identity's newest vote that the cluster has shown.
     pub(super) fn vote_on_chain(&self) -> Option<Slot> {
-        let bank = self.views.chain.load().processed.clone();
-        let account = self.views.vote_account;
+        let bank = self.node_state.chain.load().processed.clone();
+        let account = self.node_state.vote_account;
         let landed = account.and_then(|account| bank.vote_accounts().get(&account)?.state().last_voted_slot());
-        landed.max(Some(self.views.own_vote_seen.load(Relaxed))).filter(|slot| *slot > self.hard_fork.unwrap_or(0))
+        landed.max(Some(self.node_state.own_vote_seen.load(Relaxed))).filter(|slot| *slot > self.hard_fork.unwrap_or(0))
     }
 
     /// Verifies the bytes of a file and compares its votes with the store, of which `snapshot` is the latest read.
     pub(super) fn verdict(
         &self,
-        store: &mut PromiseStore,
+        store: &mut VoteStore,
         snapshot: &StoreSnapshot,
         bytes: Vec<u8>,
     ) -> Result<Verdict, StoreError> {
@@ -81,9 +81,9 @@ impl Judge {
     }
 
     fn sign_of_other_chain(&self, file: &VoteFile) -> Option<String> {
-        let views = &self.views;
-        let bank = views.chain.load().processed.clone();
-        let (last_vote, others) = (file.last_vote()?, views.others_tip.load(Relaxed));
+        let node_state = &self.node_state;
+        let bank = node_state.chain.load().processed.clone();
+        let (last_vote, others) = (file.last_vote()?, node_state.others_tip.load(Relaxed));
         let tip = others.max(bank.slot());
         if others > 0 && last_vote > tip.saturating_add(SLOTS_AHEAD_MAX) {
             return Some(format!("its last vote is for slot {last_vote}, and the cluster is at slot {tip}"));
@@ -91,7 +91,7 @@ impl Judge {
         match file {
             VoteFile::Tower(tower) => {
                 let vote = tower.last_vote().filter(|vote| vote.hash != Hash::default())?;
-                let own = hash_of(views, &bank, vote.slot).filter(|own| *own != vote.hash)?;
+                let own = hash_of(node_state, &bank, vote.slot).filter(|own| *own != vote.hash)?;
                 Some(format!("it votes for bank hash {} in slot {}, which has {own} here", vote.hash, vote.slot))
             }
             VoteFile::History(history) => self.misplaced_root(history).or_else(|| self.unknown_blocks(history)),
@@ -101,17 +101,17 @@ impl Judge {
     fn misplaced_root(&self, history: &VoteHistory) -> Option<String> {
         let (fork, root) = (self.hard_fork?, history.root);
         // No chain that restarts at the fork has a later root before this node has seen one.
-        let is_from_before = root < fork || root > fork && self.views.root.load(Relaxed) <= fork;
+        let is_from_before = root < fork || root > fork && self.node_state.root.load(Relaxed) <= fork;
         is_from_before.then(|| format!("its root {root} does not fit the hard fork at slot {fork}"))
     }
 
     /// One unknown block may be a leader's duplicate, so a single known block is enough to accept the file.
     fn unknown_blocks(&self, history: &VoteHistory) -> Option<String> {
-        let ledger = &self.views.ledger;
+        let blockstore = &self.node_state.blockstore;
         let mut unknown = None;
         for vote in history.votes.values().flatten() {
             let Vote::Notarize { slot, block } = *vote else { continue };
-            match ledger.bank_hash(slot).and_then(|_| block_tree(ledger, slot)) {
+            match blockstore.bank_hash(slot).and_then(|_| block_tree(blockstore, slot)) {
                 Some(tree) if tree.id() == block => return None,
                 Some(_) => unknown = Some(slot),
                 None => {}

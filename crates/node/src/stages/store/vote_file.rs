@@ -8,7 +8,7 @@
 //! vote that this machine has sent. The rules are in docs/failover.md, section 6.
 
 use {
-    super::judge::{Judge, Verdict},
+    super::judge::{FileChecker, Verdict},
     std::{
         fs, io,
         path::{Path, PathBuf},
@@ -19,10 +19,10 @@ use {
         exit::{Failure, Status},
         sync_folder, wall_clock, write_durably,
     },
-    tandem_failover::{FileCommand, VoteFiles, Written},
+    tandem_failover::{FileCommand, FileWriteReport, VoteFiles},
     tandem_identity::VoteKeys,
     tandem_role::event::FileFacts,
-    tandem_tower_storage::{ClaimRequest, Comparison, IMPORT_HOST, PromiseStore, StoreSnapshot, VoteFile},
+    tandem_tower_storage::{ClaimRequest, Comparison, IMPORT_HOST, StoreSnapshot, VoteFile, VoteStore},
     tandem_types::{InstanceId, Pubkey, Slot, Term},
     tandem_wire::tower_file,
 };
@@ -31,7 +31,7 @@ pub struct FileSetup {
     pub ledger: PathBuf,
     /// The folder of `--tower DIR`, where agave keeps its tower file.
     pub tower_folder: Option<PathBuf>,
-    pub judge: Judge,
+    pub judge: FileChecker,
     pub keys: VoteKeys,
     pub instance: InstanceId,
     /// The store is etcd.
@@ -46,7 +46,7 @@ pub struct FileSetup {
 pub struct LedgerFiles {
     setup: FileSetup,
     identity: Option<Pubkey>,
-    duty: Duty,
+    duty: PendingWrite,
     has_claimed: bool,
     last_leader_slot: Option<Slot>,
     /// The last note in the log, which a standby would otherwise repeat every second.
@@ -58,7 +58,7 @@ pub struct LedgerFiles {
 
 /// Whether this machine has votes that no file has yet.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Duty {
+enum PendingWrite {
     None,
     /// An earlier run died as the owner. A file that is there now came later, so it stays.
     WriteIfAbsent,
@@ -73,7 +73,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(1);
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 impl VoteFiles for LedgerFiles {
-    fn inspect(&mut self, store: &mut PromiseStore, snapshot: &StoreSnapshot) -> FileFacts {
+    fn inspect(&mut self, store: &mut VoteStore, snapshot: &StoreSnapshot) -> FileFacts {
         if store.term().is_some() && !self.has_other_owner(snapshot) {
             return FileFacts::Nothing;
         }
@@ -95,7 +95,7 @@ impl VoteFiles for LedgerFiles {
         self.paths(identity, self.setup.judge.is_alpenglow).iter().any(|path| path.exists())
     }
 
-    fn claimed(&mut self, store: &mut PromiseStore, tip: Slot) -> Result<Option<StoreSnapshot>, String> {
+    fn claimed(&mut self, store: &mut VoteStore, tip: Slot) -> Result<Option<StoreSnapshot>, String> {
         self.identity = Some(store.identity());
         let mut merged = None;
         for path in self.paths(&store.identity(), self.setup.judge.is_alpenglow) {
@@ -114,7 +114,7 @@ impl VoteFiles for LedgerFiles {
                 other => other?,
             }
         }
-        (self.duty, self.has_claimed, self.has_stray_file) = (Duty::Write, true, false);
+        (self.duty, self.has_claimed, self.has_stray_file) = (PendingWrite::Write, true, false);
         Ok(merged)
     }
 
@@ -132,7 +132,7 @@ impl VoteFiles for LedgerFiles {
         }
     }
 
-    fn stopped_voting(&mut self, store: &mut PromiseStore) {
+    fn stopped_voting(&mut self, store: &mut VoteStore) {
         self.last_leader_slot = store.watermark();
         // With etcd another machine may vote at once, and a machine that has exited could not remove the file then.
         if !self.setup.is_shared
@@ -142,17 +142,17 @@ impl VoteFiles for LedgerFiles {
         }
     }
 
-    fn command(&mut self, store: &mut PromiseStore, command: FileCommand) -> Box<dyn FnOnce() + Send> {
+    fn command(&mut self, store: &mut VoteStore, command: FileCommand) -> Box<dyn FnOnce() + Send> {
         match command {
             FileCommand::Write(reply) => {
-                let file = if self.setup.is_shared && self.duty == Duty::None {
+                let file = if self.setup.is_shared && self.duty == PendingWrite::None {
                     Ok(None)
                 } else if store.term().is_some() && !store.read().is_ok_and(|read| self.has_other_owner(&read)) {
                     Err("it has claimed the identity again".to_owned())
                 } else {
                     self.write(store)
                 };
-                let written = Written { file, last_leader_slot: self.last_leader_slot.take() };
+                let written = FileWriteReport { file, last_leader_slot: self.last_leader_slot.take() };
                 Box::new(move || reply(written))
             }
             FileCommand::Import { bytes, watermark, reply } => {
@@ -169,7 +169,7 @@ impl LedgerFiles {
         Self {
             setup,
             identity: None,
-            duty: Duty::None,
+            duty: PendingWrite::None,
             has_claimed: false,
             last_leader_slot: None,
             noted: String::new(),
@@ -198,19 +198,19 @@ impl LedgerFiles {
     fn update_duty(&mut self, identity: Pubkey, snapshot: &StoreSnapshot) {
         if self.identity.replace(identity) != Some(identity) {
             let has_died = snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
-            self.duty = if has_died { Duty::WriteIfAbsent } else { Duty::None };
+            self.duty = if has_died { PendingWrite::WriteIfAbsent } else { PendingWrite::None };
         }
         if snapshot.is_sealed
             || self.has_other_owner(snapshot)
             || self.setup.judge.vote_on_chain() > closed_or_voted(snapshot)
         {
-            self.duty = Duty::None;
+            self.duty = PendingWrite::None;
         }
     }
 
     /// Returns the file at `path` if a claim has to merge it, or the objection to it. Removes an outdated file that
     /// has nothing to add.
-    fn examine(&mut self, store: &mut PromiseStore, path: &Path) -> Result<Option<VoteFile>, FileFacts> {
+    fn examine(&mut self, store: &mut VoteStore, path: &Path) -> Result<Option<VoteFile>, FileFacts> {
         let bytes = match read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             other => other,
@@ -256,16 +256,18 @@ impl LedgerFiles {
     }
 
     /// Writes the file if that is this machine's duty. Returns the path of the file that is there afterwards.
-    fn write(&mut self, store: &mut PromiseStore) -> Result<Option<PathBuf>, String> {
+    fn write(&mut self, store: &mut VoteStore) -> Result<Option<PathBuf>, String> {
         let snapshot = match store.read() {
-            Err(_) if self.duty == Duty::None => return Ok(None),
+            Err(_) if self.duty == PendingWrite::None => return Ok(None),
             other => other.map_err(|error| format!("the votes cannot be read for agave's file: {error}"))?,
         };
         self.update_duty(store.identity(), &snapshot);
         let file = store.vote_file(&snapshot).map_err(|error| error.to_string())?;
         let Some(file) = file else { return Ok(None) };
         let paths = self.paths(&store.identity(), matches!(file, VoteFile::History(_)));
-        let is_due = |path: &&PathBuf| self.duty == Duty::Write || self.duty == Duty::WriteIfAbsent && !path.exists();
+        let is_due = |path: &&PathBuf| {
+            self.duty == PendingWrite::Write || self.duty == PendingWrite::WriteIfAbsent && !path.exists()
+        };
         for path in paths.iter().filter(is_due) {
             let bytes = match &file {
                 VoteFile::History(history) => self.setup.keys.sign_history(history),
@@ -284,14 +286,14 @@ impl LedgerFiles {
             }
             tracing::info!("wrote {}: last vote {}", path.display(), file.last_vote().unwrap_or(0));
         }
-        self.duty = Duty::None;
+        self.duty = PendingWrite::None;
         Ok(paths.into_iter().find(|path| path.is_file()))
     }
 
     /// Merges a file under a claim of its own, as `vote-history import` does when no validator runs.
     fn import(
         &mut self,
-        store: &mut PromiseStore,
+        store: &mut VoteStore,
         bytes: Vec<u8>,
         watermark: Option<Slot>,
     ) -> Result<(Comparison, Term), Failure> {

@@ -13,30 +13,30 @@ use {
     },
     tandem_admin::problem::ProblemKind,
     tandem_env::exit::{Failure, Status},
-    tandem_ledger::LedgerSyncer,
-    tandem_types::{BlockId, Slot, Tick},
-    tandem_views::Views,
+    tandem_ledger::BlockstoreSyncer,
+    tandem_types::{BlockId, MonoTime, Slot},
+    tandem_views::NodeState,
 };
 
 pub struct VotedBlocks {
-    views: Arc<Views>,
-    ledger: LedgerSyncer,
+    node_state: Arc<NodeState>,
+    blockstore: BlockstoreSyncer,
     /// The id tells the versions of a duplicate block apart.
     synced: BTreeSet<(Slot, Option<BlockId>)>,
-    awaited: Option<Awaited>,
+    awaited: Option<MissingBlock>,
 }
 
 /// Describes a block that an earlier run has voted for, and that is not replayed here yet.
-struct Awaited {
+struct MissingBlock {
     slot: Slot,
     tip: Slot,
-    tip_moved_at: Tick,
+    tip_moved_at: MonoTime,
 }
 
 impl VotedBlocks {
     /// Begins without a synced block.
-    pub fn new(views: Arc<Views>, ledger: LedgerSyncer) -> Self {
-        Self { views, ledger, synced: BTreeSet::new(), awaited: None }
+    pub fn new(node_state: Arc<NodeState>, blockstore: BlockstoreSyncer) -> Self {
+        Self { node_state, blockstore, synced: BTreeSet::new(), awaited: None }
     }
 
     /// Syncs these blocks and their recent ancestors, if the cluster depends on this voter.
@@ -44,31 +44,31 @@ impl VotedBlocks {
         if slots.is_empty() || !self.is_indispensable() {
             return Ok(());
         }
-        let (ledger, durable) = (&self.views.ledger, self.views.figures.durable_slot.load(Relaxed));
+        let (blockstore, durable) = (&self.node_state.blockstore, self.node_state.metrics.durable_slot.load(Relaxed));
         self.synced = self.synced.split_off(&(durable, None));
         let (mut unsynced, deadline) = (Vec::new(), Instant::now() + OWN_SHREDS_WAIT_MAX);
         for slot in slots.iter().copied().filter(|slot| *slot > durable) {
             // The last shreds of our own block may still be on their way to the blockstore.
-            while !ledger.is_complete(slot) && Instant::now() < deadline {
+            while !blockstore.is_complete(slot) && Instant::now() < deadline {
                 thread::sleep(Duration::from_micros(200));
             }
-            let chain = std::iter::successors(Some(slot), |slot| Some(ledger.progress(*slot)?.parent));
-            let is_new = |slot: &Slot| *slot > durable && self.synced.insert((*slot, ledger.block_id(*slot)));
+            let chain = std::iter::successors(Some(slot), |slot| Some(blockstore.progress(*slot)?.parent));
+            let is_new = |slot: &Slot| *slot > durable && self.synced.insert((*slot, blockstore.block_id(*slot)));
             unsynced.extend(chain.take(ANCESTORS_MAX).take_while(is_new));
         }
-        self.views.counters.add("blocks_synced_before_vote", unsynced.len() as u64);
-        self.ledger.sync_shreds(unsynced).map_err(|error| Failure::caused(Status::Failed, &error))
+        self.node_state.counters.add("blocks_synced_before_vote", unsynced.len() as u64);
+        self.blockstore.sync_shreds(unsynced).map_err(|error| Failure::caused(Status::Failed, &error))
     }
 
     /// Notes that the vote history has a vote for the block of `slot`.
-    pub(super) fn expect(&mut self, slot: Slot, now: Tick) {
-        self.awaited = Some(Awaited { slot, tip: 0, tip_moved_at: now });
+    pub(super) fn expect(&mut self, slot: Slot, now: MonoTime) {
+        self.awaited = Some(MissingBlock { slot, tip: 0, tip_moved_at: now });
     }
 
     /// Raises the problem while replay stands still below that block.
-    pub(super) fn look_for_missing(&mut self, now: Tick) {
+    pub(super) fn look_for_missing(&mut self, now: MonoTime) {
         let Some(awaited) = &mut self.awaited else { return };
-        let (tip, problems) = (self.views.chain.load().processed.slot(), &self.views.figures.problems);
+        let (tip, problems) = (self.node_state.chain.load().processed.slot(), &self.node_state.metrics.problems);
         if tip >= awaited.slot {
             self.awaited = None;
             problems.clear(ProblemKind::VotedBlocksMissing);
@@ -86,8 +86,8 @@ impl VotedBlocks {
     }
 
     fn is_indispensable(&self) -> bool {
-        let bank = self.views.chain.load().processed.clone();
-        let Some((vote_account, stakes)) = self.views.vote_account.zip(bank.epoch_stakes(bank.epoch())) else {
+        let bank = self.node_state.chain.load().processed.clone();
+        let Some((vote_account, stakes)) = self.node_state.vote_account.zip(bank.epoch_stakes(bank.epoch())) else {
             return false;
         };
         let (own, total) = (u128::from(stakes.vote_account_stake(&vote_account)), u128::from(stakes.total_stake()));

@@ -5,10 +5,10 @@ use {
     crate::{
         stage::{Progress, Stage},
         stages::{
-            promise::{PromiseStage, VoteSenders},
+            promise::{VoteSenders, VotingStage},
             store::StoreStage,
         },
-        topology::{PromiseOut, StoreOut},
+        topology::{StoreOut, VotingOut},
     },
     std::{
         collections::VecDeque,
@@ -16,28 +16,30 @@ use {
         time::Duration,
     },
     tandem_env::{Rx, exit::Failure, wall_clock},
-    tandem_failover::{Keeper, OpenStore, OwnerInfo, StoreRequest, StoreSetup, When, orders::PromiseInput},
+    tandem_failover::{
+        Durability, LastSeenStorage, OpenStore, OwnerInfo, StoreRequest, StoreSetup, orders::VotingInput,
+    },
     tandem_fence::{
         Keys,
         kv::{Kv, KvError, Op, Txn, TxnReply},
-        memory::Memory,
+        memory::MemoryKv,
         records::{Nonce, OwnerRecord, Preference, Record},
     },
-    tandem_tower_storage::{Claim, ClaimRequest, Known, Limits, Opening, Pace, PromiseStore},
-    tandem_types::{Hash, InstanceId, Signer, Term, Tick, UnixMillis},
+    tandem_tower_storage::{Claim, ClaimRequest, LastSeen, Limits, RetryClock, VoteStore, VoteStoreConfig},
+    tandem_types::{Hash, InstanceId, MonoTime, Signer, Term, UnixMillis},
 };
 
 /// A hook that runs just before a write reaches the store.
-pub type Before = Box<dyn FnOnce() + Send>;
+pub type WriteHook = Box<dyn FnOnce() + Send>;
 
 #[derive(Clone)]
-pub struct TestKv(Arc<Mutex<Inside>>);
+pub struct TestKv(Arc<Mutex<State>>);
 
-struct Inside {
-    memory: Memory,
+struct State {
+    memory: MemoryKv,
     /// The injected fault. `Some` loses every reply, and `Some(true)` still applies the transaction.
     silent: Option<bool>,
-    before: VecDeque<Before>,
+    before: VecDeque<WriteHook>,
     writes: usize,
     genesis_hash: Hash,
 }
@@ -45,8 +47,8 @@ struct Inside {
 impl TestKv {
     /// Creates an empty store for the cluster of `world`.
     pub fn new(world: &World) -> Self {
-        let inside = Inside {
-            memory: Memory::new(77),
+        let inside = State {
+            memory: MemoryKv::new(77),
             silent: None,
             before: VecDeque::new(),
             writes: 0,
@@ -55,7 +57,7 @@ impl TestKv {
         Self(Arc::new(Mutex::new(inside)))
     }
 
-    fn inside<T>(&self, look: impl FnOnce(&mut Inside) -> T) -> T {
+    fn inside<T>(&self, look: impl FnOnce(&mut State) -> T) -> T {
         look(&mut self.0.lock().expect("not poisoned"))
     }
 
@@ -71,7 +73,7 @@ impl TestKv {
 
     /// Replaces the store with an empty one that has another id.
     pub fn replace(&self) {
-        self.inside(|inside| inside.memory = Memory { revision: 99, ..Memory::new(78) });
+        self.inside(|inside| inside.memory = MemoryKv { revision: 99, ..MemoryKv::new(78) });
     }
 
     /// Returns the number of write transactions attempted so far.
@@ -92,24 +94,24 @@ impl TestKv {
     }
 
     /// Opens the leader's vote store as machine number `node`.
-    pub fn open(&self, node: u8) -> PromiseStore {
-        let opening = Opening {
+    pub fn open(&self, node: u8) -> VoteStore {
+        let opening = VoteStoreConfig {
             genesis_hash: self.inside(|inside| inside.genesis_hash),
             identity: leader().pubkey(),
             vote_account: Some(VOTE),
             instance: InstanceId([node; 16]),
             limits: Limits { call_deadline: Duration::from_millis(500), write_timeout: Duration::from_secs(5) },
         };
-        PromiseStore::open(Box::new(self.clone()), Box::new(PausesOnly::default()), opening)
+        VoteStore::open(Box::new(self.clone()), Box::new(FakeClock::default()), opening)
     }
 
     /// Claims the identity for machine `node` regardless of its owner, and returns that machine's vote store.
-    pub fn claimed_by(&self, node: u8) -> PromiseStore {
+    pub fn claimed_by(&self, node: u8) -> VoteStore {
         self.claim(node).0
     }
 
     /// Claims the identity for machine `node`, and returns its vote store and the claim's result.
-    pub fn claim(&self, node: u8) -> (PromiseStore, Claim) {
+    pub fn claim(&self, node: u8) -> (VoteStore, Claim) {
         let mut store = self.open(node);
         let seen = store.read().expect("the store answers");
         let request = ClaimRequest {
@@ -133,43 +135,43 @@ impl TestKv {
 
 /// The voting stage and the store stage, stepped together.
 pub struct VotePath {
-    promise: PromiseStage,
+    voting: VotingStage,
     store: StoreStage,
 }
 
 impl VotePath {
     /// Starts both stages for the leader's identity. `links` are their input links.
-    pub fn new(world: &World, links: (Rx<PromiseInput>, Rx<StoreRequest>), open: OpenStore, owner: OwnerInfo) -> Self {
-        let (keys, vote_account) = (world.vault.vote_keys(), world.shared.views.vote_account);
+    pub fn new(world: &World, links: (Rx<VotingInput>, Rx<StoreRequest>), open: OpenStore, owner: OwnerInfo) -> Self {
+        let (keys, vote_account) = (world.keyring.vote_keys(), world.shared.node_state.vote_account);
         let identity = Some(leader().pubkey());
         let setup = StoreSetup { keys: keys.clone(), open, owner, vote_account, identity, wall_clock };
         let store = StoreStage::new(StoreOut::of(&world.writers), links.1, setup).expect("an open store");
         let senders = VoteSenders { tower: port(), alpenglow: None };
-        let promise = PromiseStage::new(world.shared.clone(), PromiseOut::of(&world.writers), links.0, senders, keys);
-        Self { promise, store }
+        let voting = VotingStage::new(world.shared.clone(), VotingOut::of(&world.writers), links.0, senders, keys);
+        Self { voting, store }
     }
 }
 
 impl Stage for VotePath {
-    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
-        self.promise.step(now)?;
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
+        self.voting.step(now)?;
         self.store.step(now)
     }
 }
 
-/// A `Keeper` that records each save for a test to inspect.
+/// A `LastSeenStorage` that records each save for a test to inspect.
 #[derive(Clone, Default)]
-pub struct TestMemory(Arc<Mutex<Vec<(Known, When)>>>);
+pub struct TestLastSeen(Arc<Mutex<Vec<(LastSeen, Durability)>>>);
 
-impl TestMemory {
+impl TestLastSeen {
     /// Returns every saved state with its urgency, oldest first.
-    pub fn kept(&self) -> Vec<(Known, When)> {
+    pub fn kept(&self) -> Vec<(LastSeen, Durability)> {
         self.0.lock().expect("not poisoned").clone()
     }
 }
 
-impl Keeper for TestMemory {
-    fn keep(&mut self, known: &Known, when: When) -> Result<(), Failure> {
+impl LastSeenStorage for TestLastSeen {
+    fn keep(&mut self, known: &LastSeen, when: Durability) -> Result<(), Failure> {
         self.0.lock().expect("not poisoned").push((known.clone(), when));
         Ok(())
     }
@@ -203,9 +205,9 @@ impl Kv for TestKv {
 
 /// A fake clock that advances only when the vote store pauses.
 #[derive(Default)]
-struct PausesOnly(Duration);
+struct FakeClock(Duration);
 
-impl Pace for PausesOnly {
+impl RetryClock for FakeClock {
     fn now(&mut self) -> Duration {
         self.0
     }

@@ -11,12 +11,12 @@ use {
     tandem_bank::Bank,
     tandem_chain::{ChainView, History},
     tandem_env::MonotonicClock,
-    tandem_genesis::{Beginning, DevelopmentGenesis, Genesis, ValidatorSpec},
-    tandem_identity::Vault,
-    tandem_ledger::{Ledger, LedgerReader, Options},
+    tandem_genesis::{DevelopmentGenesis, Genesis, NewClusterMarker, ValidatorSpec},
+    tandem_identity::Keyring,
+    tandem_ledger::{Blockstore, BlockstoreReader, Options},
     tandem_net::{UdpOptions, UdpPort},
     tandem_types::{Keypair, Pubkey, Signer},
-    tandem_views::{Views, VoteNews},
+    tandem_views::{NodeState, VoteNotifier},
     tandem_wire::contact_info::{ContactInfo, Version},
     tempfile::TempDir,
     tokio::sync::broadcast,
@@ -26,7 +26,7 @@ pub struct World {
     pub genesis: Genesis,
     pub root: Arc<Bank>,
     pub shared: Shared,
-    pub vault: Arc<Vault>,
+    pub keyring: Arc<Keyring>,
     pub writers: Writers,
     pub bells: Bells,
     pub folder: TempDir,
@@ -40,7 +40,7 @@ pub fn leader() -> Keypair {
 }
 
 /// Creates a test cluster from a one-validator genesis that `change` has modified.
-pub fn world_of(change: impl FnOnce(&mut DevelopmentGenesis)) -> (World, Readers, Ledger) {
+pub fn world_of(change: impl FnOnce(&mut DevelopmentGenesis)) -> (World, Readers, Blockstore) {
     let identity = leader().pubkey();
     let spec = ValidatorSpec {
         identity,
@@ -60,28 +60,34 @@ pub fn world_of(change: impl FnOnce(&mut DevelopmentGenesis)) -> (World, Readers
     root.set_block_id(slot_zero.block_id);
     root.freeze();
     let folder = TempDir::new().expect("a folder");
-    let (ledger, reader) = Ledger::open(&folder.path().join("ledger"), Options::default()).expect("a ledger");
+    let (blockstore, reader) = Blockstore::open(&folder.path().join("ledger"), Options::default()).expect("a ledger");
     let bells = Bells::default();
     let (writers, readers) = topology::build(&bells);
-    let vault = Arc::new(Vault::new(leader()));
-    let shared = shared(&genesis, &root, &vault, reader, &folder);
-    (World { genesis, root, shared, vault, writers, bells, folder }, readers, ledger)
+    let keyring = Arc::new(Keyring::new(leader()));
+    let shared = shared(&genesis, &root, &keyring, reader, &folder);
+    (World { genesis, root, shared, keyring, writers, bells, folder }, readers, blockstore)
 }
 
 impl World {
     /// Replaces the contacts that gossip has published.
     pub fn set_peers(&self, contacts: impl IntoIterator<Item = ContactInfo>) {
         self.shared
-            .views
+            .node_state
             .peers
             .store(Arc::new(contacts.into_iter().map(|contact| (contact.pubkey, contact)).collect()));
     }
 }
 
-fn shared(genesis: &Genesis, root: &Arc<Bank>, vault: &Arc<Vault>, ledger: LedgerReader, folder: &TempDir) -> Shared {
+fn shared(
+    genesis: &Genesis,
+    root: &Arc<Bank>,
+    keyring: &Arc<Keyring>,
+    blockstore: BlockstoreReader,
+    folder: &TempDir,
+) -> Shared {
     let view = ChainView { processed: root.clone(), confirmed: root.clone(), finalized: root.clone() };
     let contact = ContactInfo::new(leader().pubkey(), 1, genesis.shred_version, Version::default());
-    let views = Views {
+    let node_state = NodeState {
         chain: Arc::new(ArcSwap::from_pointee(view)),
         root: Default::default(),
         cluster_tip: Default::default(),
@@ -96,13 +102,13 @@ fn shared(genesis: &Genesis, root: &Arc<Bank>, vault: &Arc<Vault>, ledger: Ledge
         awaited_stake: Default::default(),
         contact: Arc::new(ArcSwap::from_pointee(contact)),
         identity: Arc::new(ArcSwap::from_pointee(leader().pubkey())),
-        status: Arc::new(ArcSwap::from_pointee(NodeStatus::starting(vault))),
-        ledger,
+        status: Arc::new(ArcSwap::from_pointee(NodeStatus::starting(keyring))),
+        blockstore,
         history: Arc::new(History::new(1 << 20)),
         events: broadcast::Sender::new(16),
         arrivals: broadcast::Sender::new(16),
-        votes: VoteNews::new(16),
-        speaker: vault.speaker(),
+        votes: VoteNotifier::new(16),
+        gossip_identity: keyring.gossip_identity(),
         genesis_hash: genesis.hash,
         shred_version: genesis.shred_version,
         vote_account: Some(VOTE),
@@ -110,15 +116,16 @@ fn shared(genesis: &Genesis, root: &Arc<Bank>, vault: &Arc<Vault>, ledger: Ledge
         is_writing_snapshot: Default::default(),
         pulse: Default::default(),
         vote_path: Default::default(),
-        figures: Default::default(),
+        metrics: Default::default(),
         standing: Default::default(),
         lacks_rules: Default::default(),
         is_restarting: Default::default(),
     };
-    let release = ReleaseRecorder::open(Some(&folder.path().join("released")), Beginning::default()).expect("a log");
+    let release =
+        ReleaseRecorder::open(Some(&folder.path().join("released")), NewClusterMarker::default()).expect("a log");
     Shared {
         leading: Default::default(),
-        views: Arc::new(views),
+        node_state: Arc::new(node_state),
         release: Arc::new(release),
         clock: MonotonicClock::start(),
         probe: Default::default(),

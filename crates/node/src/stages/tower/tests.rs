@@ -12,7 +12,7 @@ use {
     tandem_chain::ChainEvent,
     tandem_failover::{Takeover, VoteRequestId},
     tandem_types::{BlockId, Hash, Signer, Term},
-    tandem_vote::{Adopted, DecisionId, LastVote, OurVote, TowerState},
+    tandem_vote::{AdoptedTower, DecisionId, LastVote, OurVote, TowerState},
     tokio::sync::broadcast,
 };
 
@@ -23,7 +23,7 @@ struct Case {
     observer: Observer,
     tip: Arc<Bank>,
     landed: TowerState,
-    promise: Rx<PromiseInput>,
+    voting: Rx<VotingInput>,
     role: Rx<RoleInput>,
     replay: Rx<ReplayInput>,
     producer: Rx<ProducerInput>,
@@ -33,7 +33,7 @@ struct Case {
 impl Case {
     fn new() -> Self {
         let (world, readers, _ledger) = world();
-        let Readers { vote, voter, promise, role, replay, producer, .. } = readers;
+        let Readers { vote, voter, voting, role, replay, producer, .. } = readers;
         let config = tandem_vote::Config { vote_account: VOTE, identity: leader().pubkey() };
         let (observer, tip) = (Observer::new(Some(VOTE)), world.root.clone());
         let stage = TowerStage::new(
@@ -43,38 +43,38 @@ impl Case {
             config,
             tip.clone(),
         );
-        let events = world.shared.views.events.subscribe();
+        let events = world.shared.node_state.events.subscribe();
         let landed = TowerState::default();
-        Self { stage, world, observer, tip, landed, promise, role, replay, producer, events }
+        Self { stage, world, observer, tip, landed, voting, role, replay, producer, events }
     }
 
     fn active() -> Self {
         let mut case = Self::new();
-        case.prepare(Adopted::default());
-        case.tell_voter(VoterInput::Activate);
+        case.prepare(AdoptedTower::default());
+        case.send_to_voter(VoterInput::Activate);
         case
     }
 
-    fn tell(&mut self, input: ChainInput) {
-        self.world.writers.vote.waits().send(input).expect("a reader");
+    fn send(&mut self, input: ChainInput) {
+        self.world.writers.vote.blocking().send(input).expect("a reader");
         settle(&mut self.stage);
     }
 
-    fn tell_voter(&mut self, input: VoterInput) {
-        self.world.writers.voter.waits().send(input).expect("a reader");
+    fn send_to_voter(&mut self, input: VoterInput) {
+        self.world.writers.voter.blocking().send(input).expect("a reader");
         settle(&mut self.stage);
     }
 
     fn answer(&mut self, id: DecisionId, recorded: bool) {
-        self.tell_voter(VoterInput::Answered { id: VoteRequestId(id.0), recorded });
+        self.send_to_voter(VoterInput::Answered { id: VoteRequestId(id.0), recorded });
     }
 
     /// Offers a tower to adopt. Returns its last voted block, whether that is replayed, and when its lockouts end.
-    fn prepare(&mut self, adopted: Adopted) -> (Option<BlockKey>, bool, Slot) {
+    fn prepare(&mut self, adopted: AdoptedTower) -> (Option<BlockKey>, bool, Slot) {
         let takeover = Takeover { term: Term(3), identity: leader().pubkey(), outlives: None, tower: adopted };
-        self.tell_voter(VoterInput::Prepare(Box::new(takeover)));
+        self.send_to_voter(VoterInput::Prepare(Box::new(takeover)));
         let Some(RoleInput::Prepared(prepared)) = self.role.pop() else { panic!("the role stage waits for this") };
-        let Prepared { term, last_vote, block, last_vote_replayed, free_from } = prepared;
+        let PreparedHistory { term, last_vote, block, last_vote_replayed, free_from } = prepared;
         assert_eq!((term, last_vote), (Term(3), block.map(|block| block.slot)));
         (block, last_vote_replayed, free_from)
     }
@@ -91,15 +91,15 @@ impl Case {
         block.our_landed = Some(OurVote { tower, timestamp: None });
         let key = block.key;
         self.tip = bank.clone();
-        let (wires, now) = (&mut self.stage.wires, Now { tick: Tick::from_millis(1_000), wall: wall_clock() });
-        wires.publisher.add(bank);
-        self.stage.shell.frozen(now, block, Tick::ZERO, wires).and_then(|()| wires.spread_news()).expect("readers");
+        let (io, now) = (&mut self.stage.io, ClockReadings { tick: MonoTime::from_millis(1_000), wall: wall_clock() });
+        io.publisher.add(bank);
+        self.stage.driver.frozen(now, block, MonoTime::ZERO, io).and_then(|()| io.flush_events()).expect("readers");
         key
     }
 
     fn decided(&self) -> Option<Decision> {
-        match self.promise.pop()? {
-            PromiseInput::TowerVote { decision, .. } => Some(*decision),
+        match self.voting.pop()? {
+            VotingInput::TowerVote { decision, .. } => Some(*decision),
             _other => panic!("votes only"),
         }
     }
@@ -111,7 +111,7 @@ impl Case {
 
     /// Returns the published finalized, confirmed and processed slots.
     fn view(&self) -> [Slot; 3] {
-        let view = self.world.shared.views.chain.load();
+        let view = self.world.shared.node_state.chain.load();
         [view.finalized.slot(), view.confirmed.slot(), view.processed.slot()]
     }
 }
@@ -123,22 +123,22 @@ fn a_tower_is_looked_at_first_and_used_from_activate_on() {
     assert_eq!(case.decided(), None, "standing by");
     let tower = TowerState::default().after_vote(1);
     let last = |block| Some(LastVote { block, block_id: Hash::default(), timestamp: None });
-    let here = Adopted { tower: tower.clone(), last_vote: last(one), ..Adopted::default() };
+    let here = AdoptedTower { tower: tower.clone(), last_vote: last(one), ..AdoptedTower::default() };
     // A vote on our fork causes no wait. A vote for slot 1 with one confirmation locks out other forks through slot 3.
     assert_eq!(case.prepare(here.clone()), (Some(one), true, 0));
     let elsewhere = BlockKey::new(1, Hash::new_from_array([7; 32]));
-    assert_eq!(case.prepare(Adopted { last_vote: last(elsewhere), ..here.clone() }), (Some(elsewhere), false, 4));
-    assert_eq!(case.prepare(Adopted::default()), (None, true, 0));
+    assert_eq!(case.prepare(AdoptedTower { last_vote: last(elsewhere), ..here.clone() }), (Some(elsewhere), false, 4));
+    assert_eq!(case.prepare(AdoptedTower::default()), (None, true, 0));
 
     case.prepare(here);
     case.freeze(2);
     assert_eq!(case.decided(), None, "prepared is not active");
-    case.tell_voter(VoterInput::Activate);
+    case.send_to_voter(VoterInput::Activate);
     let decision = case.decided().expect("active");
     assert_eq!((decision.slot, &decision.tower), (2, &tower.after_vote(2)), "on top of the tower that was prepared");
     // A second `Activate` does not restore the prepared tower.
     case.record(&decision);
-    case.tell_voter(VoterInput::Activate);
+    case.send_to_voter(VoterInput::Activate);
     case.freeze(3);
     assert_eq!(case.decided().expect("active").tower, decision.tower.after_vote(3));
 }
@@ -149,20 +149,20 @@ fn after_standing_down_nothing_is_decided_until_a_tower_is_prepared_again() {
     let one = case.freeze(1);
     let first = case.decided().expect("active");
     case.record(&first);
-    case.tell_voter(VoterInput::StandDown);
+    case.send_to_voter(VoterInput::StandDown);
     case.freeze(2);
-    case.tell_voter(VoterInput::Activate);
+    case.send_to_voter(VoterInput::Activate);
     case.freeze(3);
     assert_eq!(case.decided(), None, "the tower of the time before is not used again");
     // Standing down also discards the prepared tower.
     let last_vote = Some(LastVote { block: one, block_id: first.block_id, timestamp: None });
-    let tower = Adopted { tower: first.tower, last_vote, ..Adopted::default() };
+    let tower = AdoptedTower { tower: first.tower, last_vote, ..AdoptedTower::default() };
     case.prepare(tower.clone());
-    case.tell_voter(VoterInput::StandDown);
-    case.tell_voter(VoterInput::Activate);
+    case.send_to_voter(VoterInput::StandDown);
+    case.send_to_voter(VoterInput::Activate);
     assert_eq!(case.decided(), None);
     case.prepare(tower);
-    case.tell_voter(VoterInput::Activate);
+    case.send_to_voter(VoterInput::Activate);
     assert_eq!(case.decided().map(|decision| decision.slot), Some(3));
 }
 
@@ -207,7 +207,7 @@ fn what_is_published_is_in_order_and_finalization_follows_the_root() {
     // A slot is rooted below 31 votes, and finalized once a block shows that the cluster has rooted it too.
     assert_eq!(roots, (1..=9).collect::<Vec<_>>());
     assert_eq!(case.view(), [8, 39, 40]);
-    assert_eq!(case.world.shared.views.root.load(Relaxed), 9);
+    assert_eq!(case.world.shared.node_state.root.load(Relaxed), 9);
 }
 
 #[test]
@@ -221,12 +221,12 @@ fn no_reader_ever_sees_the_view_the_wrong_way_round() {
         })
         .collect();
     let root = case.world.root.clone();
-    case.stage.wires.publisher.publish(|view| view.processed = root.clone());
-    case.stage.wires.publisher.publish(|view| view.confirmed = banks[1].clone());
+    case.stage.io.publisher.publish(|view| view.processed = root.clone());
+    case.stage.io.publisher.publish(|view| view.confirmed = banks[1].clone());
     assert_eq!(case.view(), [0, 2, 2]);
-    case.stage.wires.publisher.publish(|view| view.finalized = banks[2].clone());
+    case.stage.io.publisher.publish(|view| view.finalized = banks[2].clone());
     assert_eq!(case.view(), [3, 3, 3]);
-    case.stage.wires.publisher.publish(|view| view.processed = banks[0].clone());
+    case.stage.io.publisher.publish(|view| view.processed = banks[0].clone());
     assert_eq!(case.view(), [3, 3, 3], "a fork choice that goes back does not take back what is final");
 }
 
@@ -246,19 +246,19 @@ fn the_producer_builds_on_the_newest_block_and_listeners_hear_of_it() {
 fn an_absurd_vote_of_ours_is_not_remembered() {
     let mut case = Case::active();
     let seen = BlockKey::new(u64::MAX - 1, Hash::new_from_array([5; 32]));
-    case.tell(ChainInput::SeenVotes(vec![(VOTE, seen)]));
-    assert_eq!(case.world.shared.views.own_vote_seen.load(Relaxed), 0);
+    case.send(ChainInput::SeenVotes(vec![(VOTE, seen)]));
+    assert_eq!(case.world.shared.node_state.own_vote_seen.load(Relaxed), 0);
 }
 
 #[test]
 fn a_vote_of_ours_that_the_tower_does_not_know_stops_voting_and_is_told() {
     let mut case = Case::active();
     let seen = BlockKey::new(5, Hash::new_from_array([5; 32]));
-    case.tell(ChainInput::SeenVotes(vec![(VOTE, seen)]));
+    case.send(ChainInput::SeenVotes(vec![(VOTE, seen)]));
     let Some(RoleInput::Event(RoleEvent::VoteElsewhere { slot: 5, voter_stopped: true })) = case.role.pop() else {
         panic!("the role stage must hear of it")
     };
     case.freeze(1);
     assert_eq!(case.decided(), None);
-    assert_eq!(case.world.shared.views.own_vote_seen.load(Relaxed), 5);
+    assert_eq!(case.world.shared.node_state.own_vote_seen.load(Relaxed), 5);
 }

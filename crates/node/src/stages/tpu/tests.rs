@@ -47,7 +47,7 @@ fn the_vote_port_takes_votes_and_the_voter_hears_of_those_that_count() {
     ];
     for transaction in &sent {
         let bytes = wincode::serialize(transaction).expect("bytes");
-        world.writers.vote_packets.drops().offer(Packet { from: ([127, 0, 0, 1], 9).into(), bytes });
+        world.writers.vote_packets.lossy().offer(Packet { from: ([127, 0, 0, 1], 9).into(), bytes });
     }
     settle(&mut stage);
     let Some(ChainInput::SeenVotes(seen)) = voter.pop() else { panic!("no vote was seen") };
@@ -57,7 +57,7 @@ fn the_vote_port_takes_votes_and_the_voter_hears_of_those_that_count() {
     assert!(taken.iter().all(|taken| taken.is_vote));
     assert_eq!(world.count("vote_port_repeated"), 1);
     assert_eq!(world.count("vote_port_refused"), 2);
-    assert_eq!(world.shared.views.cluster_tip.load(std::sync::atomic::Ordering::Relaxed), 2);
+    assert_eq!(world.shared.node_state.cluster_tip.load(std::sync::atomic::Ordering::Relaxed), 2);
 }
 
 #[test]
@@ -70,21 +70,21 @@ fn a_node_that_was_away_for_epochs_hears_how_far_the_others_are() {
     let far = schedule.get_first_slot_in_epoch(5);
     assert!(world.root.leader_at(far).is_none(), "what is made there cannot be verified yet");
     let bytes = wincode::serialize(&vote(&leader(), &leader(), far)).expect("bytes");
-    world.writers.vote_packets.drops().offer(Packet { from: ([127, 0, 0, 1], 9).into(), bytes });
+    world.writers.vote_packets.lossy().offer(Packet { from: ([127, 0, 0, 1], 9).into(), bytes });
     settle(&mut stage);
-    assert_eq!(world.shared.views.cluster_tip.load(std::sync::atomic::Ordering::Relaxed), far);
+    assert_eq!(world.shared.node_state.cluster_tip.load(std::sync::atomic::Ordering::Relaxed), far);
 }
 
 #[test]
-fn an_owner_is_told_of_votes_that_it_did_not_release() {
+fn an_owner_detects_votes_that_it_did_not_release() {
     let (world, readers, _ledger) = world();
     let Readers { tpu_packets, vote_packets, role, .. } = readers;
     let mut stage =
         TpuStage::new(world.shared.clone(), TpuOut::of(&world.writers), tpu_packets, vote_packets).expect("threads");
-    let views = &world.shared.views;
+    let node_state = &world.shared.node_state;
     let mut arrives = |transaction: &VersionedTransaction| {
         let bytes = wincode::serialize(transaction).expect("bytes");
-        world.writers.vote_packets.drops().offer(Packet { from: ([127, 0, 0, 1], 9).into(), bytes });
+        world.writers.vote_packets.lossy().offer(Packet { from: ([127, 0, 0, 1], 9).into(), bytes });
         settle(&mut stage);
         match role.pop() {
             Some(RoleInput::Event(Event::VoteElsewhere { slot, voter_stopped: false })) => Some(slot),
@@ -94,10 +94,10 @@ fn an_owner_is_told_of_votes_that_it_did_not_release() {
     };
     let stranger = Keypair::new_from_array([77; 32]);
     assert_eq!(arrives(&vote(&leader(), &leader(), 2)), None, "a standby sees the owner's votes all the time");
-    world.vault.hold_identity(leader());
-    world.vault.unlock(tandem_types::Term(1));
+    world.keyring.hold_identity(leader());
+    world.keyring.unlock(tandem_types::Term(1));
     let ours = vote(&leader(), &leader(), 3);
-    views.own_tower_votes.releases(3, ours.signatures[0]);
+    node_state.own_tower_votes.note_sent(3, ours.signatures[0]);
     assert_eq!(arrives(&ours), None);
     // The twin's vote for a slot that we voted for as well, signed with the same keys.
     assert_eq!(arrives(&vote(&stranger, &leader(), 3)), Some(3));
@@ -108,23 +108,23 @@ fn an_owner_is_told_of_votes_that_it_did_not_release() {
 #[test]
 fn bytes_behind_a_transaction_and_bad_signatures_are_refused() {
     let mut bytes = wincode::serialize(&transfer()).expect("bytes");
-    let opened = open_transaction(&bytes).expect("a good one");
+    let opened = verify_transaction(&bytes).expect("a good one");
     assert!(!opened.is_vote && opened.transaction == transfer());
     bytes.push(0);
-    assert!(open_transaction(&bytes).is_none());
+    assert!(verify_transaction(&bytes).is_none());
     bytes.pop();
     bytes[10] ^= 1;
-    assert!(open_transaction(&bytes).is_none());
-    assert!(open_transaction(&[]).is_none());
+    assert!(verify_transaction(&bytes).is_none());
+    assert!(verify_transaction(&[]).is_none());
 }
 
 #[test]
 fn what_is_sent_again_after_two_seconds_is_new_however_quiet_it_was() {
     for looks_every_ms in [10, 700, 1_100, 2_000] {
-        let mut seen = Seen::new(8);
+        let mut seen = Deduper::new(8);
         assert!(seen.is_new(b"lost"));
         for ms in (0..2_000).step_by(looks_every_ms).chain([2_000]) {
-            seen.age(Tick::from_millis(ms));
+            seen.age(MonoTime::from_millis(ms));
             assert!(ms > 1_000 || !seen.is_new(b"lost"), "a copy that came by another way");
         }
         assert!(seen.is_new(b"lost"), "looked at every {looks_every_ms} ms");
@@ -133,7 +133,7 @@ fn what_is_sent_again_after_two_seconds_is_new_however_quiet_it_was() {
 
 #[test]
 fn what_was_seen_is_bounded() {
-    let mut seen = Seen::new(8);
+    let mut seen = Deduper::new(8);
     for n in 0u32..100 {
         assert!(seen.is_new(&n.to_le_bytes()) && !seen.is_new(&n.to_le_bytes()));
         assert!(seen.newer.len() + seen.older.len() <= 8);
@@ -153,9 +153,9 @@ fn every_way_in_leads_to_the_owner_and_only_staked_senders_at_the_tpu_port_are_f
     let stage = TpuStage::new(world.shared.clone(), TpuOut::of(&world.writers), tpu_packets, vote_packets);
     let mut stage = stage.expect("threads").with_forwarded(tpu_forwards_packets, relayed_transactions);
     let (leading, writers, mut lamports) = (&world.shared.leading, &world.writers, 0..);
-    world.vault.hold_identity(leader());
+    world.keyring.hold_identity(leader());
     for [is_owner, has_overrides, is_staked] in (0..8).map(|bits| [1, 2, 4].map(|bit| bits & bit > 0)) {
-        leading.owner.store(is_owner.then(|| (leader().pubkey(), world.vault.unlock(tandem_types::Term(1))).into()));
+        leading.owner.store(is_owner.then(|| (leader().pubkey(), world.keyring.unlock(tandem_types::Term(1))).into()));
         let overrides = has_overrides.then_some((VOTE, 1)).into_iter().collect();
         leading.change(tandem_admin::leading::Setting::StakeOverrides(overrides)).expect("valid");
         for (port, link) in [
@@ -163,7 +163,7 @@ fn every_way_in_leads_to_the_owner_and_only_staked_senders_at_the_tpu_port_are_f
             (Port::Forwards, &writers.tpu_forwards_packets),
             (Port::Relay, &writers.relayed_transactions),
         ] {
-            link.drops().offer(packet(lamports.next().expect("endless"), is_staked));
+            link.lossy().offer(packet(lamports.next().expect("endless"), is_staked));
             settle(&mut stage);
             let to_owner = (!is_owner && port != Port::Relay).then_some(Destination::Identity);
             let to_leader = (has_overrides && is_staked && port != Port::Forwards).then_some(Destination::Leader);
@@ -180,7 +180,7 @@ fn a_busy_producer_loses_nothing_and_a_full_queue_spares_the_signatures_of_cheap
     let Readers { tpu_packets, vote_packets, transactions, .. } = readers;
     let mut stage =
         TpuStage::new(world.shared.clone(), TpuOut::of(&world.writers), tpu_packets, vote_packets).expect("threads");
-    let waiting = || open_transaction(&packet(0, true).bytes).expect("a good one");
+    let waiting = || verify_transaction(&packet(0, true).bytes).expect("a good one");
     let VerifiedTransaction { transaction, bytes, message_hash, is_vote } = waiting();
     while stage.out.transactions.fill_percent() < PRODUCER_FILL_PERCENT_MAX {
         stage.out.transactions.offer(VerifiedTransaction {
@@ -190,7 +190,7 @@ fn a_busy_producer_loses_nothing_and_a_full_queue_spares_the_signatures_of_cheap
             is_vote,
         });
     }
-    world.writers.tpu_packets.drops().offer(packet(1, true));
+    world.writers.tpu_packets.lossy().offer(packet(1, true));
     settle(&mut stage);
     assert_eq!(world.count("tpu_received"), 0);
     while transactions.pop().is_some() {}
@@ -198,7 +198,7 @@ fn a_busy_producer_loses_nothing_and_a_full_queue_spares_the_signatures_of_cheap
     let priority = priority_of(&world.root, transaction);
     for (floor, taken) in [(priority, 2), (priority + 1, 0)] {
         world.shared.leading.priority_floor.store(floor, Relaxed);
-        world.writers.tpu_packets.drops().offer(packet(floor, true));
+        world.writers.tpu_packets.lossy().offer(packet(floor, true));
         settle(&mut stage);
         assert_eq!(std::iter::from_fn(|| transactions.pop()).count(), taken);
     }

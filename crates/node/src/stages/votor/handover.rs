@@ -7,41 +7,41 @@ use {
         topology::Shared,
     },
     std::time::Duration,
-    tandem_types::{Pubkey, Slot, Tick},
-    tandem_views::Views,
+    tandem_types::{MonoTime, Pubkey, Slot},
+    tandem_views::NodeState,
 };
 
 #[derive(Default)]
 pub struct HandoverWatch {
     ownership: Ownership,
     /// When this node took over, until the first vote arrives directly.
-    waiting_since: Option<Tick>,
-    next_check: Tick,
+    waiting_since: Option<MonoTime>,
+    next_check: MonoTime,
 }
 
 impl HandoverWatch {
     /// Notices a change of ownership at once, and an approaching leader window within a fraction of a slot.
-    pub fn update(&mut self, now: Tick, shared: &Shared) {
-        let views = &shared.views;
-        let is_owner = views.speaker.is_owner();
+    pub fn update(&mut self, now: MonoTime, shared: &Shared) {
+        let node_state = &shared.node_state;
+        let is_owner = node_state.gossip_identity.is_owner();
         if self.ownership.update(now, is_owner) {
             self.waiting_since = is_owner.then_some(now);
         } else if now < self.next_check {
             return;
         }
         self.next_check = now + CHECK_EVERY;
-        let bank = views.chain.load().processed.clone();
-        let leads = |slot: Slot| bank.leader_at(slot).is_some_and(|leader| is_own_leader(views, &leader));
+        let bank = node_state.chain.load().processed.clone();
+        let leads = |slot: Slot| bank.leader_at(slot).is_some_and(|leader| is_own_leader(node_state, &leader));
         shared.relay.set_everything(relays_everything(&self.ownership, now, bank.slot(), leads));
     }
 
     /// Records that another validator has sent a vote to this machine over its own connection.
-    pub fn direct_vote(&mut self, now: Tick, views: &Views, voter: &Pubkey) {
+    pub fn direct_vote(&mut self, now: MonoTime, node_state: &NodeState, voter: &Pubkey) {
         if let Some(since) = self.waiting_since.take() {
             let ms = now.as_millis().saturating_sub(since.as_millis());
             tracing::info!(ms, %voter, "the first vote since the identity switch has arrived directly");
-            views.counters.add("switch_first_votes", 1);
-            views.counters.add("switch_first_vote_wait_ms", ms);
+            node_state.counters.add("switch_first_votes", 1);
+            node_state.counters.add("switch_first_vote_wait_ms", ms);
         }
     }
 }

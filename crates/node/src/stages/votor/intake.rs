@@ -2,7 +2,7 @@
 
 mod votes;
 
-pub use votes::Counted;
+pub use votes::CountedVotes;
 
 use {
     super::{
@@ -20,19 +20,19 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::Bank,
-    tandem_bls::{AggregateError, AggregateSignature, Certificate, Certified, Message, MessageError, Vote},
+    tandem_bls::{AggregateError, AggregateSignature, Certificate, CertificateType, Message, MessageError, Vote},
     tandem_env::Rx,
     tandem_epoch::CertificateError,
     tandem_net::{DatagramPeers, PeerDatagram},
-    tandem_types::{BlockKey, Hash, Pubkey, Slot, Tick},
-    tandem_votor::{Certificate as Proof, Event, PAID_AFTER, earns},
+    tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot},
+    tandem_votor::{Certificate as Proof, Event, NUM_SLOTS_FOR_REWARD, earns_reward},
 };
 
 pub struct Intake {
     shared: Shared,
     peers: DatagramPeers,
     /// The certificates verified from the root on. Every voter rebroadcasts them, and those copies are skipped.
-    proven: HashSet<Certified>,
+    proven: HashSet<CertificateType>,
     /// The newest slot for which another machine cast a vote of our vote account.
     own: Option<Slot>,
     pub verifier: VoteVerifier,
@@ -44,7 +44,7 @@ pub struct Intake {
 }
 
 /// The reason for dropping a message. Only the last one bans the sender, which may just be ahead or behind otherwise.
-enum Refused {
+enum DropReason {
     Message(MessageError),
     /// The sender is not in the validator set of that slot's epoch.
     NoVoter,
@@ -52,7 +52,7 @@ enum Refused {
     Ahead,
     /// The stakes of that slot's epoch are not known here yet.
     Epoch,
-    Untrue(CertificateError),
+    Invalid(CertificateError),
 }
 
 impl Intake {
@@ -85,9 +85,9 @@ impl Intake {
     /// Reads a batch of messages, and returns the verified votes and certificates. Returns `None` if it had no work.
     pub fn read(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         root: &Bank,
-        counted: Counted<'_>,
+        counted: CountedVotes<'_>,
         packets: &Rx<PeerDatagram>,
     ) -> Option<Vec<Event<AggregateSignature>>> {
         self.handover.update(now, &self.shared);
@@ -96,7 +96,7 @@ impl Intake {
             let Some(datagram) = self.verifier.has_room().then(|| packets.pop()).flatten() else { break };
             has_read = true;
             if self.banned_at.get(&datagram.peer).is_some_and(|at| datagram.received_at < *at) {
-                self.shared.views.counters.add("votes_of_banned_peers", 1);
+                self.shared.node_state.counters.add("votes_of_banned_peers", 1);
                 continue;
             }
             match self.take(now, (root, counted), &datagram) {
@@ -120,7 +120,7 @@ impl Intake {
                 events = self.take_verified(now, counted, verified);
             }
             if let dropped @ 1.. = self.verifier.dispatch(now, counted.pool.finalized()) {
-                self.shared.views.counters.add("votes_dropped_unverified", dropped as u64);
+                self.shared.node_state.counters.add("votes_dropped_unverified", dropped as u64);
             }
         }
         has_read.then_some(events)
@@ -128,19 +128,20 @@ impl Intake {
 
     fn take(
         &mut self,
-        now: Tick,
-        (root, counted): (&Bank, Counted<'_>),
+        now: MonoTime,
+        (root, counted): (&Bank, CountedVotes<'_>),
         datagram: &PeerDatagram,
-    ) -> Result<Option<Event<AggregateSignature>>, Refused> {
-        let message = Message::read(&datagram.bytes, self.shared.views.shred_version).map_err(Refused::Message)?;
-        self.shared.views.figures.alpenglow_received.add(kind(&message));
+    ) -> Result<Option<Event<AggregateSignature>>, DropReason> {
+        let message =
+            Message::read(&datagram.bytes, self.shared.node_state.shred_version).map_err(DropReason::Message)?;
+        self.shared.node_state.metrics.alpenglow_received.add(kind(&message));
         match message {
             Message::Certificate(certificate) => self.take_certificate(now, root, certificate),
             Message::Vote { vote, signature } => {
                 let pending = self.attribute(root, &datagram.peer, vote, signature)?;
                 // A vote of our own account that arrives directly is a twin's, so it is not relayed.
                 if !pending.is_own {
-                    self.handover.direct_vote(now, &self.shared.views, &datagram.peer);
+                    self.handover.direct_vote(now, &self.shared.node_state, &datagram.peer);
                     self.shared.relay.vote(datagram.peer, &datagram.bytes, pending.is_paid);
                 }
                 self.queue(now, counted, vote, PendingVote { received_at: Some(datagram.received_at), ..pending });
@@ -153,25 +154,25 @@ impl Intake {
     /// reach the cluster, because that machine also forwards its own votes and the certificates that it built of them.
     fn take_relayed(
         &mut self,
-        now: Tick,
-        (root, counted): (&Bank, Counted<'_>),
+        now: MonoTime,
+        (root, counted): (&Bank, CountedVotes<'_>),
         relayed: &RelayedMessage,
-    ) -> Result<Option<Event<AggregateSignature>>, Refused> {
-        let shred_version = self.shared.views.shred_version;
-        match Message::read(&relayed.bytes, shred_version).map_err(Refused::Message)? {
+    ) -> Result<Option<Event<AggregateSignature>>, DropReason> {
+        let shred_version = self.shared.node_state.shred_version;
+        match Message::read(&relayed.bytes, shred_version).map_err(DropReason::Message)? {
             Message::Certificate(certificate) => {
                 let proves = certificate.proves;
                 is_near(root, proves.slot())?;
                 if self.proven.contains(&proves) || self.shared.relay.was_exchanged(proves) {
                     return Ok(None);
                 }
-                let ranks = root.ranks(proves.slot()).map_err(|_| Refused::Epoch)?;
-                ranks.certifiers(proves, certificate.votes(), shred_version).map_err(Refused::Untrue)?;
+                let ranks = root.ranks(proves.slot()).map_err(|_| DropReason::Epoch)?;
+                ranks.verify_certificate(proves, certificate.votes(), shred_version).map_err(DropReason::Invalid)?;
                 self.shared.relay.note_received(proves);
                 Ok(event_of(certificate))
             }
             Message::Vote { vote, signature } => {
-                let voter = relayed.voter.ok_or(Refused::NoVoter)?;
+                let voter = relayed.voter.ok_or(DropReason::NoVoter)?;
                 let pending = self.attribute(root, &voter, vote, signature)?;
                 self.queue(now, counted, vote, PendingVote { is_own: false, ..pending });
                 Ok(None)
@@ -180,66 +181,74 @@ impl Intake {
     }
 
     /// Looks up the rank, BLS key and stake of the identity `node`, against which its vote is verified.
-    fn attribute(&self, root: &Bank, node: &Pubkey, vote: Vote, signature: [u8; 192]) -> Result<PendingVote, Refused> {
-        let is_paid = self.pays(root, vote);
+    fn attribute(
+        &self,
+        root: &Bank,
+        node: &Pubkey,
+        vote: Vote,
+        signature: [u8; 192],
+    ) -> Result<PendingVote, DropReason> {
+        let is_paid = self.is_rewarded_by_us(root, vote);
         if !is_paid || !is_late(root, vote) {
             is_near(root, vote.slot())?;
         }
-        let ranks = root.ranks(vote.slot()).map_err(|_| Refused::Epoch)?;
-        let rank = ranks.rank_of(node).ok_or(Refused::NoVoter)?;
+        let ranks = root.ranks(vote.slot()).map_err(|_| DropReason::Epoch)?;
+        let rank = ranks.rank_of(node).ok_or(DropReason::NoVoter)?;
         let voter = &ranks.voters()[rank];
-        let is_own = Some(voter.vote) == self.shared.views.vote_account;
+        let is_own = Some(voter.vote) == self.shared.node_state.vote_account;
         let stakes = Stakes { voter: voter.stake, total: ranks.total_stake() };
         Ok(PendingVote { rank, node: *node, key: voter.key, stakes, signature, received_at: None, is_own, is_paid })
     }
 
     /// Forwards a vote that this machine has sent, so that a block of the other machine can reward it after a handover.
     pub fn relay_own_vote(&self, root: &Bank, vote: Vote, signature: [u8; 192]) {
-        let Shared { views, relay, .. } = &self.shared;
+        let Shared { node_state, relay, .. } = &self.shared;
         if relay.has_subscriber() {
-            let bytes = Message::Vote { vote, signature }.write(views.shred_version);
-            relay.vote(**views.identity.load(), &bytes, self.pays(root, vote));
+            let bytes = Message::Vote { vote, signature }.write(node_state.shred_version);
+            relay.vote(**node_state.identity.load(), &bytes, self.is_rewarded_by_us(root, vote));
         }
     }
 
     /// Returns true if a block of the pair will reward this vote, whichever machine produces it.
-    pub fn pays(&self, root: &Bank, vote: Vote) -> bool {
-        let payer = root.leader_at(vote.slot().saturating_add(PAID_AFTER)).filter(|_| earns(vote));
-        payer.is_some_and(|leader| is_own_leader(&self.shared.views, &leader))
+    pub fn is_rewarded_by_us(&self, root: &Bank, vote: Vote) -> bool {
+        let payer = root.leader_at(vote.slot().saturating_add(NUM_SLOTS_FOR_REWARD)).filter(|_| earns_reward(vote));
+        payer.is_some_and(|leader| is_own_leader(&self.shared.node_state, &leader))
     }
 
     fn take_certificate(
         &mut self,
-        now: Tick,
+        now: MonoTime,
         root: &Bank,
         certificate: Certificate,
-    ) -> Result<Option<Event<AggregateSignature>>, Refused> {
+    ) -> Result<Option<Event<AggregateSignature>>, DropReason> {
         let proves = certificate.proves;
         let slot = proves.slot();
         is_near(root, slot)?;
         if self.proven.contains(&proves) {
             return Ok(None);
         }
-        let views = &self.shared.views;
-        let ranks = root.ranks(slot).map_err(|_| Refused::Epoch)?;
-        let voters = ranks.certifiers(proves, certificate.votes(), views.shred_version).map_err(Refused::Untrue)?;
+        let node_state = &self.shared.node_state;
+        let ranks = root.ranks(slot).map_err(|_| DropReason::Epoch)?;
+        let voters = ranks
+            .verify_certificate(proves, certificate.votes(), node_state.shred_version)
+            .map_err(DropReason::Invalid)?;
         self.proven.insert(proves);
-        views.has_certificate.store(true, Relaxed);
+        node_state.has_certificate.store(true, Relaxed);
         let (first, fallback) = proves.votes();
         let votes: Vec<Vote> = std::iter::once(first).chain(fallback).collect();
-        if views.saw_certified(slot, &votes, voters.iter().map(|voter| &voter.vote)) {
+        if node_state.saw_certified(slot, &votes, voters.iter().map(|voter| &voter.vote)) {
             self.own = self.own.max(Some(slot));
         }
         if has_block(proves) {
             let key = BlockKey::new(slot, Hash::default());
-            views.saw_votes(now, root, &voters.iter().map(|voter| (voter.vote, key)).collect::<Vec<_>>());
+            node_state.saw_votes(now, root, &voters.iter().map(|voter| (voter.vote, key)).collect::<Vec<_>>());
         }
         Ok(event_of(certificate))
     }
 
-    fn refuse(&mut self, sender: Option<Pubkey>, refused: &Refused) {
-        self.shared.views.figures.alpenglow_refused.add(reason(refused));
-        if let (Refused::Untrue(error), Some(sender)) = (refused, sender) {
+    fn refuse(&mut self, sender: Option<Pubkey>, refused: &DropReason) {
+        self.shared.node_state.metrics.alpenglow_refused.add(reason(refused));
+        if let (DropReason::Invalid(error), Some(sender)) = (refused, sender) {
             tracing::info!(peer = %sender, "a peer sent an invalid vote or certificate ({error}), and is temporarily banned");
             self.peers.ban(&sender);
             self.banned_at.insert(sender, Instant::now());
@@ -256,21 +265,23 @@ fn event_of(certificate: Certificate) -> Option<Event<AggregateSignature>> {
 
 /// Returns whether the vote is for a slot below the root that an upcoming block can still reward.
 fn is_late(root: &Bank, vote: Vote) -> bool {
-    (root.slot()..root.slot() + PAID_AFTER).contains(&vote.slot().saturating_add(PAID_AFTER))
+    (root.slot()..root.slot() + NUM_SLOTS_FOR_REWARD).contains(&vote.slot().saturating_add(NUM_SLOTS_FOR_REWARD))
 }
 
-fn is_near(root: &Bank, slot: Slot) -> Result<(), Refused> {
+fn is_near(root: &Bank, slot: Slot) -> Result<(), DropReason> {
     if slot < root.slot() {
-        return Err(Refused::Old);
+        return Err(DropReason::Old);
     }
-    if slot > root.slot() + SLOTS_AHEAD_MAX { Err(Refused::Ahead) } else { Ok(()) }
+    if slot > root.slot() + SLOTS_AHEAD_MAX { Err(DropReason::Ahead) } else { Ok(()) }
 }
 
 /// Returns whether this kind of certificate implies that its signers have a block for the slot.
-fn has_block(proves: Certified) -> bool {
+fn has_block(proves: CertificateType) -> bool {
     match proves {
-        Certified::Notarized { .. } | Certified::Finalized { .. } | Certified::FinalizedFast { .. } => true,
-        Certified::NotarizedFallback { .. } | Certified::Skipped { .. } => false,
+        CertificateType::Notarized { .. }
+        | CertificateType::Finalized { .. }
+        | CertificateType::FinalizedFast { .. } => true,
+        CertificateType::NotarizedFallback { .. } | CertificateType::Skipped { .. } => false,
     }
 }
 /// Returns the message's value of the metric label `kind`.
@@ -284,29 +295,29 @@ fn kind(message: &Message) -> &'static str {
             Vote::SkipFallback { .. } => "skip_fallback",
         },
         Message::Certificate(certificate) => match certificate.proves {
-            Certified::Notarized { .. } => "notarized",
-            Certified::NotarizedFallback { .. } => "notarized_fallback",
-            Certified::FinalizedFast { .. } => "finalized_fast",
-            Certified::Finalized { .. } => "finalized",
-            Certified::Skipped { .. } => "skipped",
+            CertificateType::Notarized { .. } => "notarized",
+            CertificateType::NotarizedFallback { .. } => "notarized_fallback",
+            CertificateType::FinalizedFast { .. } => "finalized_fast",
+            CertificateType::Finalized { .. } => "finalized",
+            CertificateType::Skipped { .. } => "skipped",
         },
     }
 }
 
-fn reason(refused: &Refused) -> &'static str {
+fn reason(refused: &DropReason) -> &'static str {
     match refused {
-        Refused::Message(MessageError::Version(_)) => "version",
-        Refused::Message(MessageError::Kind(_)) => "kind",
-        Refused::Message(MessageError::Migration) => "migration",
-        Refused::Message(MessageError::ShredVersion(_)) => "shred_version",
-        Refused::Message(MessageError::Length) => "length",
-        Refused::NoVoter => "no_voter",
-        Refused::Old => "old",
-        Refused::Ahead => "ahead",
-        Refused::Epoch => "epoch",
-        Refused::Untrue(CertificateError::Aggregate(AggregateError::Signers)) => "signers",
-        Refused::Untrue(CertificateError::Aggregate(AggregateError::Signature)) => "signature",
-        Refused::Untrue(CertificateError::Stake) => "stake",
+        DropReason::Message(MessageError::Version(_)) => "version",
+        DropReason::Message(MessageError::Kind(_)) => "kind",
+        DropReason::Message(MessageError::Migration) => "migration",
+        DropReason::Message(MessageError::ShredVersion(_)) => "shred_version",
+        DropReason::Message(MessageError::Length) => "length",
+        DropReason::NoVoter => "no_voter",
+        DropReason::Old => "old",
+        DropReason::Ahead => "ahead",
+        DropReason::Epoch => "epoch",
+        DropReason::Invalid(CertificateError::Aggregate(AggregateError::Signers)) => "signers",
+        DropReason::Invalid(CertificateError::Aggregate(AggregateError::Signature)) => "signature",
+        DropReason::Invalid(CertificateError::Stake) => "stake",
     }
 }
 

@@ -12,7 +12,7 @@
 mod tests;
 
 use {
-    crate::workers::{Crew, Workers, cores},
+    crate::workers::{PoolConfig, Workers, cores},
     std::{
         collections::{BTreeSet, HashMap, HashSet},
         io,
@@ -20,9 +20,10 @@ use {
     },
     tandem_bls::{AggregateSignature, BlsPublicKey, Vote, verify_each, verify_sum},
     tandem_env::{Doorbell, random_seed},
-    tandem_types::{Pubkey, Slot, Tick},
+    tandem_types::{MonoTime, Pubkey, Slot},
 };
 
+#[doc(alias = "bls_sigverify")]
 pub struct VoteVerifier {
     shred_version: u16,
     /// Holds the lanes `FAST` and `SLOW`.
@@ -30,7 +31,7 @@ pub struct VoteVerifier {
     batches: HashMap<BatchKey, Batch>,
     /// Maps a slot to the vote that all voters have cast so far, apart from Finalize, or to `None` if they differ.
     agreed: HashMap<Slot, Option<Vote>>,
-    isolated_until: HashMap<Pubkey, Tick>,
+    isolated_until: HashMap<Pubkey, MonoTime>,
     waiting: usize,
 }
 
@@ -56,7 +57,7 @@ pub struct Stakes {
     pub total: u64,
 }
 
-pub enum Verified {
+pub enum VerifyResult {
     /// The aggregate signature is valid, which proves nothing about any part of it. The votes are sorted by rank.
     Aggregate(Vote, Vec<PendingVote>, Box<AggregateSignature>),
     /// Each vote comes with its signature if that is valid.
@@ -64,8 +65,8 @@ pub enum Verified {
 }
 
 struct Lane {
-    workers: Workers<Job, (BatchKey, Verified)>,
-    due: BTreeSet<(Tick, BatchKey)>,
+    workers: Workers<Job, (BatchKey, VerifyResult)>,
+    due: BTreeSet<(MonoTime, BatchKey)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -78,14 +79,14 @@ struct BatchKey {
 struct Batch {
     waiting: Vec<PendingVote>,
     /// Says in which lane and at what time the waiting votes are due.
-    due: Option<(usize, Tick)>,
+    due: Option<(usize, MonoTime)>,
     /// Holds by rank the signatures that are waiting or with a worker.
     unverified: HashMap<usize, [u8; 192]>,
     /// Holds every voter that has sent this vote, verified or not. `stake` is their sum.
     ranks: HashSet<usize>,
     stake: u64,
     has_own_vote: bool,
-    heard_at: Tick,
+    heard_at: MonoTime,
 }
 
 struct Job {
@@ -105,7 +106,7 @@ impl VoteVerifier {
     /// Starts the workers, which ring `bell` after each batch.
     pub fn start(shred_version: u16, bell: &Doorbell) -> io::Result<Self> {
         let lane = |name, threads| {
-            let workers = Workers::start(Crew { name, threads, room: threads }, bell, Job::run)?;
+            let workers = Workers::start(PoolConfig { name, threads, room: threads }, bell, Job::run)?;
             io::Result::Ok(Lane { workers, due: BTreeSet::new() })
         };
         Ok(Self {
@@ -130,13 +131,13 @@ impl VoteVerifier {
     }
 
     /// Returns when `dispatch` has work, unless the bell rings earlier.
-    pub fn next_deadline(&self) -> Option<Tick> {
+    pub fn next_deadline(&self) -> Option<MonoTime> {
         self.lanes.iter().filter_map(Lane::next_deadline).min()
     }
 
     /// Queues a vote. Returns false if the same signature is already queued. With `may_aggregate` false, the vote is
     /// verified individually.
-    pub fn add(&mut self, now: Tick, vote: Vote, pending: PendingVote, may_aggregate: bool) -> bool {
+    pub fn add(&mut self, now: MonoTime, vote: Vote, pending: PendingVote, may_aggregate: bool) -> bool {
         let PendingVote { rank, stakes, is_own, .. } = pending;
         let queued = |is_isolated| self.batches.get(&BatchKey { vote, is_isolated })?.unverified.get(&rank);
         let queued = [false, true].map(queued);
@@ -155,18 +156,18 @@ impl VoteVerifier {
     }
 
     /// Counts the stake of this node's own vote, because the waiting votes may complete a certificate with it.
-    pub fn count_own(&mut self, now: Tick, vote: Vote, rank: usize, stakes: Stakes) {
+    pub fn count_own(&mut self, now: MonoTime, vote: Vote, rank: usize, stakes: Stakes) {
         self.count(now, (BatchKey { vote, is_isolated: false }, rank), stakes, now + GATHER_FOR);
     }
 
     /// Keeps the votes of `node` out of the other voters' batches for an hour. They still count.
-    pub fn isolate(&mut self, now: Tick, node: Pubkey) {
+    pub fn isolate(&mut self, now: MonoTime, node: Pubkey) {
         self.isolated_until.insert(node, now + ISOLATED_FOR);
     }
 
     /// Gives the workers the batches that are due, the most urgent first. Returns how many votes it has dropped from
     /// the slow lane, whose backlog must not use up the room of the other votes.
-    pub fn dispatch(&mut self, now: Tick, finalized: Slot) -> usize {
+    pub fn dispatch(&mut self, now: MonoTime, finalized: Slot) -> usize {
         for lane in [FAST, SLOW] {
             while self.lanes[lane].next_deadline().is_some_and(|due| due <= now)
                 && let Some((_, key)) = self.lanes[lane].due.pop_first()
@@ -187,20 +188,20 @@ impl VoteVerifier {
     }
 
     /// Returns a batch that a worker has finished.
-    pub fn take(&mut self) -> Option<Verified> {
+    pub fn take(&mut self) -> Option<VerifyResult> {
         let (key, verified) = self.lanes.iter_mut().find_map(|lane| lane.workers.take())?;
         if let Some(batch) = self.batches.get_mut(&key) {
             let remove = |pending: &PendingVote| _ = batch.unverified.remove(&pending.rank);
             match &verified {
-                Verified::Aggregate(_, votes, _) => votes.iter().for_each(remove),
-                Verified::Individual(_, votes) => votes.iter().map(|(pending, _)| pending).for_each(remove),
+                VerifyResult::Aggregate(_, votes, _) => votes.iter().for_each(remove),
+                VerifyResult::Individual(_, votes) => votes.iter().map(|(pending, _)| pending).for_each(remove),
             }
         }
         Some(verified)
     }
 
     /// Drops the batches that have had no vote for a while, and ends isolations that have expired.
-    pub fn prune(&mut self, now: Tick) {
+    pub fn prune(&mut self, now: MonoTime) {
         let is_busy = |batch: &Batch| batch.due.is_some() || !batch.unverified.is_empty();
         self.batches.retain(|_, batch| is_busy(batch) || now < batch.heard_at + KEPT_FOR);
         let slots: HashSet<Slot> = self.batches.keys().map(|key| key.vote.slot()).collect();
@@ -209,7 +210,7 @@ impl VoteVerifier {
     }
 
     /// Adds the voter's stake to the batch, and makes the batch due by `latest`.
-    fn count(&mut self, now: Tick, (key, rank): (BatchKey, usize), stakes: Stakes, latest: Tick) {
+    fn count(&mut self, now: MonoTime, (key, rank): (BatchKey, usize), stakes: Stakes, latest: MonoTime) {
         let is_disputed = !key.is_isolated && !matches!(key.vote, Vote::Finalize { .. }) && {
             let agreed = self.agreed.entry(key.vote.slot()).or_insert(Some(key.vote));
             agreed.take_if(|agreed| *agreed != key.vote);
@@ -227,7 +228,7 @@ impl VoteVerifier {
         // Skip and Notarize votes also decide together, which neither batch shows. So a large voter does not wait.
         let is_large = is_disputed && share(stakes.voter, LARGE_VOTER_PARTS, stakes.total) > 0;
         let due = match share(batch.stake, 5, stakes.total) != share(before, 5, stakes.total) {
-            true => Tick::ZERO,
+            true => MonoTime::ZERO,
             false if is_large => now,
             false => latest,
         };
@@ -253,13 +254,13 @@ impl VoteVerifier {
 }
 
 impl Lane {
-    fn next_deadline(&self) -> Option<Tick> {
+    fn next_deadline(&self) -> Option<MonoTime> {
         self.due.first().filter(|_| self.workers.has_room()).map(|(due, _)| *due)
     }
 }
 
 impl Job {
-    fn run(self) -> (BatchKey, Verified) {
+    fn run(self) -> (BatchKey, VerifyResult) {
         let Self { key: key @ BatchKey { vote, is_isolated }, shred_version, mut votes } = self;
         votes.sort_by_cached_key(|pending| pending.rank);
         let signed: Vec<_> = votes.iter().map(|pending| (pending.key, pending.signature)).collect();
@@ -267,14 +268,14 @@ impl Job {
             && votes.len() > 1
             && let Some(aggregate) = verify_sum(vote, shred_version, &signed)
         {
-            return (key, Verified::Aggregate(vote, votes, Box::new(aggregate)));
+            return (key, VerifyResult::Aggregate(vote, votes, Box::new(aggregate)));
         }
         let results = votes.into_iter().zip(verify_each(vote, shred_version, &signed, random_seed));
         let with_signature = |(pending, is_valid): (PendingVote, bool)| {
             let signature = is_valid.then_some(pending.signature).and_then(AggregateSignature::of_verified);
             (pending, signature)
         };
-        (key, Verified::Individual(vote, results.map(with_signature).collect()))
+        (key, VerifyResult::Individual(vote, results.map(with_signature).collect()))
     }
 }
 

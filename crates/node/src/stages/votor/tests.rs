@@ -9,16 +9,16 @@ use {
     },
     solana_bls_signatures::{Keypair, Signature},
     std::sync::atomic::Ordering::Relaxed,
-    tandem_bls::{Certificate, Certified, Message},
+    tandem_bls::{Certificate, CertificateType, Message},
     tandem_entry::Footer,
     tandem_failover::{
         Takeover,
-        orders::{PromiseInput, VoteRequest},
+        orders::{VoteRequest, VotingInput},
     },
     tandem_genesis::{DevelopmentGenesis, ValidatorSpec},
     tandem_net::TpuIdentity,
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{Cast, Recorded},
+    tandem_tower_storage::{ProposedVote, StoredHistory},
     tandem_types::{BlockId, Hash, Pubkey, Signer, Slot, Term},
     tokio::runtime::Runtime,
 };
@@ -28,7 +28,7 @@ struct Case {
     world: World,
     stage: VotorStage,
     voter: Rx<ChainInput>,
-    promise: Rx<PromiseInput>,
+    voting: Rx<VotingInput>,
     role: Rx<RoleInput>,
     producer: Rx<ProducerInput>,
     _runtime: Runtime,
@@ -52,42 +52,41 @@ impl Case {
         let sender =
             DatagramSender::spawn(runtime.handle(), socket, &TpuIdentity::new(&leader()), Arc::default()).unwrap();
         let (links, ports) = (
-            VotorLinks { packets: readers.ballot_packets, blocks: readers.ballots, voter: readers.voter },
+            VotorLinks { packets: readers.votor_packets, blocks: readers.votor, voter: readers.voter },
             VotorPorts { peers: DatagramPeers::default(), sender },
         );
-        let stage =
-            VotorStage::new(world.shared.clone(), out, links, ports, &world.bells.ballots, &world.root).unwrap();
+        let stage = VotorStage::new(world.shared.clone(), out, links, ports, &world.bells.votor, &world.root).unwrap();
         let stage = stage.with_relayed(readers.relayed);
-        let Readers { vote: voter, promise, role, producer, .. } = readers;
-        Self { world, stage, voter, promise, role, producer, _runtime: runtime }
+        let Readers { vote: voter, voting, role, producer, .. } = readers;
+        Self { world, stage, voter, voting, role, producer, _runtime: runtime }
     }
 
-    fn tell_voter(&mut self, input: VoterInput) {
-        self.world.writers.voter.waits().send(input).expect("a reader");
+    fn send_to_voter(&mut self, input: VoterInput) {
+        self.world.writers.voter.blocking().send(input).expect("a reader");
         settle(&mut self.stage);
     }
 
-    fn tell(&mut self, input: VotorInput) {
-        self.world.writers.ballots.waits().send(input).expect("a reader");
+    fn send(&mut self, input: VotorInput) {
+        self.world.writers.votor.blocking().send(input).expect("a reader");
         settle(&mut self.stage);
     }
 
     fn sends(&mut self, bytes: Vec<u8>) {
         let datagram = PeerDatagram::new(leader().pubkey(), bytes.into());
-        self.world.writers.ballot_packets.drops().offer(datagram);
+        self.world.writers.votor_packets.lossy().offer(datagram);
         settle(&mut self.stage);
     }
 
     fn votes(&mut self, vote: Vote) {
-        let version = self.world.shared.views.shred_version;
+        let version = self.world.shared.node_state.shred_version;
         let pair = Keypair::derive_from_signer(&leader(), b"alpenglow").unwrap();
         let signature = Signature::from(pair.sign(&vote.signed_bytes(version))).0;
         self.sends(Message::Vote { vote, signature }.write(version));
     }
 
     /// Sends the stage a certificate that the first voter has signed and `change` has modified.
-    fn certifies(&mut self, proves: Certified, change: impl FnOnce(&mut Certificate)) {
-        let version = self.world.shared.views.shred_version;
+    fn certifies(&mut self, proves: CertificateType, change: impl FnOnce(&mut Certificate)) {
+        let version = self.world.shared.node_state.shred_version;
         let pair = Keypair::derive_from_signer(&leader(), b"alpenglow").unwrap();
         let signature = Signature::from(pair.sign(&proves.votes().0.signed_bytes(version))).0;
         let mut certificate = Certificate { proves, signature, signers: vec![0, 1, 0, 1] };
@@ -96,7 +95,7 @@ impl Case {
     }
 
     fn refused(&self) -> Vec<(&'static str, u64)> {
-        let all = self.world.shared.views.figures.alpenglow_refused.all();
+        let all = self.world.shared.node_state.metrics.alpenglow_refused.all();
         all.into_iter().filter(|(_, count)| *count > 0).collect()
     }
 
@@ -112,7 +111,7 @@ impl Case {
 
     /// Returns the footer that the stage would give to a block of ours in `slot`.
     fn footer(&mut self, slot: Slot) -> Footer {
-        self.tell(VotorInput::OwnBegun(slot));
+        self.send(VotorInput::OwnBegun(slot));
         let answer = std::iter::from_fn(|| self.producer.pop()).find_map(|input| match input {
             ProducerInput::Votes { slot: for_slot, footer } if for_slot == slot => Some(*footer),
             _other => None,
@@ -121,7 +120,7 @@ impl Case {
     }
 
     fn tip(&self) -> Slot {
-        self.world.shared.views.cluster_tip.load(Relaxed)
+        self.world.shared.node_state.cluster_tip.load(Relaxed)
     }
 }
 
@@ -139,12 +138,12 @@ const BLOCK: BlockId = BlockId(Hash::new_from_array([7; 32]));
 #[test]
 fn a_true_certificate_says_how_far_the_cluster_is() {
     let mut case = Case::new();
-    case.certifies(Certified::Skipped { slot: 9 }, |_| {});
+    case.certifies(CertificateType::Skipped { slot: 9 }, |_| {});
     assert_eq!(case.tip(), 0, "nobody has a block there");
-    case.certifies(Certified::Notarized { slot: 5, block: BLOCK }, |_| {});
+    case.certifies(CertificateType::Notarized { slot: 5, block: BLOCK }, |_| {});
     assert_eq!(case.tip(), 5);
-    case.certifies(Certified::FinalizedFast { slot: 6, block: BLOCK }, |_| {});
-    case.certifies(Certified::FinalizedFast { slot: 6, block: BLOCK }, |_| {});
+    case.certifies(CertificateType::FinalizedFast { slot: 6, block: BLOCK }, |_| {});
+    case.certifies(CertificateType::FinalizedFast { slot: 6, block: BLOCK }, |_| {});
     assert_eq!((case.tip(), case.refused()), (6, vec![]));
 }
 
@@ -156,13 +155,13 @@ fn a_certificate_with_our_vote_says_that_somebody_votes_for_us() {
         let told = std::iter::from_fn(|| case.role.pop());
         told.filter(|told| matches!(told, RoleInput::Event(RoleEvent::VoteElsewhere { .. }))).count()
     };
-    let seen = |case: &Case| case.world.shared.views.own_vote_seen.load(Relaxed);
-    case.certifies(Certified::Notarized { slot: 5, block: BLOCK }, |_| {});
+    let seen = |case: &Case| case.world.shared.node_state.own_vote_seen.load(Relaxed);
+    case.certifies(CertificateType::Notarized { slot: 5, block: BLOCK }, |_| {});
     assert_eq!((seen(&case), told(&case)), (5, 1));
-    case.world.shared.views.own_votes.releases(Vote::Notarize { slot: 6, block: BLOCK });
-    case.certifies(Certified::FinalizedFast { slot: 6, block: BLOCK }, |_| {});
+    case.world.shared.node_state.own_votes.note_sent(Vote::Notarize { slot: 6, block: BLOCK });
+    case.certifies(CertificateType::FinalizedFast { slot: 6, block: BLOCK }, |_| {});
     assert_eq!((seen(&case), told(&case)), (5, 0), "that was this process");
-    case.certifies(Certified::Finalized { slot: 6 }, |_| {});
+    case.certifies(CertificateType::Finalized { slot: 6 }, |_| {});
     assert_eq!((seen(&case), told(&case)), (6, 1), "it had not said that");
 }
 
@@ -170,23 +169,24 @@ fn a_certificate_with_our_vote_says_that_somebody_votes_for_us() {
 fn a_block_is_final_by_one_certificate_or_by_two_in_any_order() {
     let mut case = Case::new();
     let (slot, block) = (5, BLOCK);
-    case.certifies(Certified::Notarized { slot, block }, |_| {});
+    case.certifies(CertificateType::Notarized { slot, block }, |_| {});
     assert!(case.finals().is_empty());
-    case.certifies(Certified::Finalized { slot }, |_| {});
+    case.certifies(CertificateType::Finalized { slot }, |_| {});
     assert_eq!(case.finals(), [5]);
-    case.certifies(Certified::Finalized { slot: 6 }, |_| {});
-    case.certifies(Certified::NotarizedFallback { slot: 6, block }, |_| {});
+    case.certifies(CertificateType::Finalized { slot: 6 }, |_| {});
+    case.certifies(CertificateType::NotarizedFallback { slot: 6, block }, |_| {});
     assert!(case.finals().is_empty());
-    case.certifies(Certified::Notarized { slot: 6, block }, |_| {});
-    case.certifies(Certified::FinalizedFast { slot: 7, block }, |_| {});
+    case.certifies(CertificateType::Notarized { slot: 6, block }, |_| {});
+    case.certifies(CertificateType::FinalizedFast { slot: 7, block }, |_| {});
     assert_eq!(case.finals(), [6, 7]);
 }
 
 #[test]
 fn what_is_not_true_is_counted_by_reason() {
     let mut case = Case::new();
-    let (near, far) = (Certified::Finalized { slot: 5 }, Certified::Finalized { slot: SLOTS_AHEAD_MAX + 1 });
-    case.certifies(near, |certificate| certificate.proves = Certified::Finalized { slot: 6 });
+    let (near, far) =
+        (CertificateType::Finalized { slot: 5 }, CertificateType::Finalized { slot: SLOTS_AHEAD_MAX + 1 });
+    case.certifies(near, |certificate| certificate.proves = CertificateType::Finalized { slot: 6 });
     case.certifies(near, |certificate| certificate.signers = vec![0, 1, 0, 0]);
     case.certifies(near, |certificate| certificate.signers = vec![0, 2, 0, 1]);
     case.certifies(far, |_| {});
@@ -200,13 +200,13 @@ fn what_is_not_true_is_counted_by_reason() {
 #[test]
 fn votes_are_checked_and_those_of_the_stake_make_a_block_final() {
     let mut case = Case::new();
-    let version = case.world.shared.views.shred_version;
+    let version = case.world.shared.node_state.shred_version;
     let vote = Vote::Notarize { slot: 5, block: BLOCK };
     let pair = Keypair::derive_from_signer(&leader(), b"alpenglow").unwrap();
     let signature = Signature::from(pair.sign(&vote.signed_bytes(version))).0;
     let message = Message::Vote { vote, signature }.write(version);
     let stranger = PeerDatagram::new(Pubkey::new_from_array([99; 32]), message.clone().into());
-    case.world.writers.ballot_packets.drops().offer(stranger);
+    case.world.writers.votor_packets.lossy().offer(stranger);
     case.sends(Message::Vote { vote, signature: [0; 192] }.write(version));
     assert_eq!(case.refused(), [("no_voter", 1), ("signature", 1)]);
     assert!(case.finals().is_empty());
@@ -227,14 +227,14 @@ fn what_comes_when_its_slot_is_decided_is_not_checked() {
         plan.validators.push(ValidatorSpec { identity: other, vote, stake, stake_lamports: 1 << 36, ..first });
         plan.validators[1].bls = Some(tandem_genesis::bls_pubkey(&tandem_types::Keypair::new()).unwrap());
     });
-    case.certifies(Certified::FinalizedFast { slot: 5, block: BLOCK }, |_| {});
-    let version = case.world.shared.views.shred_version;
+    case.certifies(CertificateType::FinalizedFast { slot: 5, block: BLOCK }, |_| {});
+    let version = case.world.shared.node_state.shred_version;
     let lies = |case: &mut Case, slot| {
         let bytes = Message::Vote { vote: Vote::Finalize { slot }, signature: [0; 192] }.write(version);
-        case.world.writers.ballot_packets.drops().offer(PeerDatagram::new(other, bytes.into()));
+        case.world.writers.votor_packets.lossy().offer(PeerDatagram::new(other, bytes.into()));
         settle(&mut case.stage);
         // The vote reaches no threshold, so its batch waits for a while.
-        case.stage.step(Tick::from_millis(1_100)).expect("no failure");
+        case.stage.step(MonoTime::from_millis(1_100)).expect("no failure");
         settle(&mut case.stage);
         case.refused()
     };
@@ -252,8 +252,8 @@ fn our_own_block_names_the_last_final_one_and_who_is_paid() {
 
     case.votes(Vote::Skip { slot: 1 });
     case.votes(Vote::Notarize { slot: 2, block: BLOCK });
-    case.certifies(Certified::Notarized { slot: 3, block: BLOCK }, |_| {});
-    case.certifies(Certified::Finalized { slot: 3 }, |_| {});
+    case.certifies(CertificateType::Notarized { slot: 3, block: BLOCK }, |_| {});
+    case.certifies(CertificateType::Finalized { slot: 3 }, |_| {});
     // This vote is too late for consensus, but still earns a reward.
     case.votes(Vote::Notarize { slot: 3, block: BLOCK });
     let footers = [9, 10, 11, 12].map(|slot| case.footer(slot));
@@ -261,9 +261,9 @@ fn our_own_block_names_the_last_final_one_and_who_is_paid() {
     assert_eq!(paid, [(true, false), (false, true), (false, true), (false, false)]);
     case.votes(Vote::Skip { slot: UNPAID_MAX });
     case.votes(Vote::Skip { slot: UNPAID_MAX + 1 });
-    let is_kept = [UNPAID_MAX, UNPAID_MAX + 1].map(|slot| case.footer(slot + PAID_AFTER).skipped.is_some());
+    let is_kept = [UNPAID_MAX, UNPAID_MAX + 1].map(|slot| case.footer(slot + NUM_SLOTS_FOR_REWARD).skipped.is_some());
     assert_eq!(is_kept, [true, false], "nobody fills our memory with slots that are far away");
-    let version = case.world.shared.views.shred_version;
+    let version = case.world.shared.node_state.shred_version;
     for (footer, slot) in footers.into_iter().zip(9..) {
         let finalized = footer.finalized.as_ref().expect("slot 3 is final");
         assert_eq!((finalized.slot, finalized.block, finalized.notarized.is_some()), (3, BLOCK, true));
@@ -281,33 +281,33 @@ fn a_voter_reads_its_record_and_votes_when_it_may() {
     bank.set_block_id(BLOCK);
     bank.freeze();
     let (block, parent) = (block_of(&bank), block_of(&case.world.root));
-    case.tell(VotorInput::Frozen { block, parent, at: Tick::ZERO });
-    assert!(case.promise.pop().is_none(), "it follows, and says nothing");
+    case.send(VotorInput::Frozen { block, parent, at: MonoTime::ZERO });
+    assert!(case.voting.pop().is_none(), "it follows, and says nothing");
 
     let takeover =
         Takeover { term: Term(3), identity: leader().pubkey(), outlives: Some(50), tower: Default::default() };
-    case.tell_voter(VoterInput::Prepare(Box::new(takeover)));
-    let Some(PromiseInput::OpenHistory { term: Term(3), floor }) = case.promise.pop() else { panic!("the record") };
+    case.send_to_voter(VoterInput::Prepare(Box::new(takeover)));
+    let Some(VotingInput::OpenHistory { term: Term(3), floor }) = case.voting.pop() else { panic!("the record") };
     assert!(floor >= 50, "what the last owner may have said is not said again");
     // A vote history exists, so the floor does not apply.
-    let recorded = Recorded { closed: 0, newest: None, votes: vec![] };
-    case.tell_voter(VoterInput::HistoryOpened { term: Term(2), recorded: recorded.clone() });
+    let recorded = StoredHistory { closed: 0, newest: None, votes: vec![] };
+    case.send_to_voter(VoterInput::HistoryOpened { term: Term(2), recorded: recorded.clone() });
     assert!(case.role.pop().is_none(), "an answer to an older claim");
-    case.tell_voter(VoterInput::HistoryOpened { term: Term(3), recorded });
+    case.send_to_voter(VoterInput::HistoryOpened { term: Term(3), recorded });
     assert!(matches!(case.role.pop(), Some(RoleInput::Prepared(prepared)) if prepared.last_vote_replayed));
-    assert!(case.promise.pop().is_none());
+    assert!(case.voting.pop().is_none());
 
-    case.tell_voter(VoterInput::Activate);
-    let Some(PromiseInput::Votes(VoteRequest { id: Some(id), votes, root: 0, .. })) = case.promise.pop() else {
+    case.send_to_voter(VoterInput::Activate);
+    let Some(VotingInput::Votes(VoteRequest { id: Some(id), votes, root: 0, .. })) = case.voting.pop() else {
         panic!("a vote")
     };
     let parent = Some((0, case.world.root.block_id().unwrap()));
-    assert_eq!(votes, [Cast { vote: Vote::Notarize { slot: 1, block: BLOCK }, parent }]);
-    case.tell_voter(VoterInput::Answered { id, recorded: false });
+    assert_eq!(votes, [ProposedVote { vote: Vote::Notarize { slot: 1, block: BLOCK }, parent }]);
+    case.send_to_voter(VoterInput::Answered { id, recorded: false });
     let told = |case: &Case| matches!(case.role.pop(), Some(RoleInput::Event(RoleEvent::TowerQuarantined { .. })));
     assert!(told(&case), "an owner that votes no more is none");
-    case.tell_voter(VoterInput::Answered { id, recorded: false });
+    case.send_to_voter(VoterInput::Answered { id, recorded: false });
     assert!(!told(&case), "said once");
-    case.tell_voter(VoterInput::Activate);
-    assert!(case.promise.pop().is_none(), "its term is over");
+    case.send_to_voter(VoterInput::Activate);
+    assert!(case.voting.pop().is_none(), "its term is over");
 }

@@ -9,7 +9,7 @@ use {
     tandem_bank::Bank,
     tandem_net::datagram_client::Voters,
     tandem_types::{Epoch, Pubkey, Slot},
-    tandem_votor::{self as votor, Block, PAID_AFTER, Stakes},
+    tandem_votor::{self as votor, Block, NUM_SLOTS_FOR_REWARD, Stakes},
     tandem_wire::contact_info::SocketTag,
 };
 
@@ -34,7 +34,7 @@ pub fn senders(root: &Bank) -> HashSet<Pubkey> {
     let epoch_of = |slot| root.epoch_schedule().get_epoch(slot);
     let (slot, epoch) = (root.slot(), root.epoch());
     let next = epoch_of(slot + SLOTS_AHEAD_MAX).min(epoch + 1);
-    let epochs = BTreeSet::from([epoch_of(slot.saturating_sub(PAID_AFTER)), epoch, next]);
+    let epochs = BTreeSet::from([epoch_of(slot.saturating_sub(NUM_SLOTS_FOR_REWARD)), epoch, next]);
     let stakes = epochs.into_iter().filter_map(|epoch| root.epoch_stakes(epoch));
     stakes.flat_map(|stakes| stakes.staked_nodes().keys().copied().collect::<Vec<_>>()).collect()
 }
@@ -42,11 +42,11 @@ pub fn senders(root: &Bank) -> HashSet<Pubkey> {
 /// Returns the voters' addresses to connect to. It returns none if we are unstaked, because they would refuse us, or if
 /// we are an old owner about to exit, because that would use up the new owner's rate limit.
 pub fn voters(shared: &Shared, senders: &HashSet<Pubkey>) -> Voters {
-    let views = &shared.views;
-    if shared.relay.is_draining() || !senders.contains(&**views.identity.load()) {
+    let node_state = &shared.node_state;
+    if shared.relay.is_draining() || !senders.contains(&**node_state.identity.load()) {
         return Voters::new();
     }
-    let peers = views.peers.load();
+    let peers = node_state.peers.load();
     let staked = senders.iter().filter_map(|sender| peers.get(sender));
     staked.filter_map(|peer| Some((peer.pubkey, peer.socket(SocketTag::Alpenglow)?))).collect()
 }

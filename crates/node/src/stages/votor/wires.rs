@@ -2,25 +2,25 @@
 
 use {
     crate::topology::{ChainInput, ProducerInput, RepairInput, RoleInput, Shared, VotorOut},
-    tandem_bls::{AggregateSignature, Certificate as SentCertificate, Certified, Message},
+    tandem_bls::{AggregateSignature, Certificate as SentCertificate, CertificateType, Message},
     tandem_env::exit::Failure,
     tandem_failover::{
-        VotorPort,
-        orders::{Prepared, PromiseInput},
+        VotorIo,
+        orders::{PreparedHistory, VotingInput},
     },
     tandem_net::{DatagramSender, datagram_client::Voters},
     tandem_role::event::Event as RoleEvent,
     tandem_types::Slot,
-    tandem_votor::{Block, Certificate, Ignored},
+    tandem_votor::{Block, Certificate, IgnoreReason},
 };
 
-pub struct Wires {
+pub struct StageIo {
     pub shared: Shared,
     out: VotorOut,
     sender: DatagramSender,
 }
 
-impl Wires {
+impl StageIo {
     /// Creates the Votor stage's I/O. `sender` broadcasts to the other voters.
     pub fn new(shared: Shared, out: VotorOut, sender: DatagramSender) -> Self {
         Self { shared, out, sender }
@@ -42,27 +42,27 @@ impl Wires {
     }
 }
 
-impl VotorPort for Wires {
-    fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure> {
-        self.out.promise.answer(input)
+impl VotorIo for StageIo {
+    fn send_to_voting(&mut self, input: VotingInput) -> Result<(), Failure> {
+        self.out.voting.answer(input)
     }
 
-    fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure> {
+    fn prepared(&mut self, prepared: PreparedHistory) -> Result<(), Failure> {
         self.out.role.answer(RoleInput::Prepared(prepared))
     }
 
-    fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
         self.out.role.answer(RoleInput::Event(event))
     }
 
-    fn pass_on(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure> {
+    fn broadcast_certificate(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure> {
         let Certificate { proves, signature, signers } = certificate;
         if let Some(block) = certified(*proves) {
             self.out.repair.offer(RepairInput::Certified { block, is_final: false });
         }
         let (signature, signers) = (signature.to_bytes(), signers.to_vec());
         let message = Message::Certificate(SentCertificate { proves: *proves, signature, signers });
-        let bytes = message.write(self.shared.views.shred_version);
+        let bytes = message.write(self.shared.node_state.shred_version);
         self.shared.relay.certificate(*proves, &bytes);
         if !self.shared.relay.is_draining() {
             self.sender.send_certificate(bytes);
@@ -87,20 +87,20 @@ impl VotorPort for Wires {
         Ok(())
     }
 
-    fn ignored(&mut self, what: &Ignored) {
+    fn ignored(&mut self, what: &IgnoreReason) {
         tracing::trace!(?what, "the voter ignored");
-        self.shared.views.counters.add("voter_ignored", 1);
-        let is_conflicting = matches!(what, Ignored::Contradiction { .. });
-        self.shared.views.counters.add("conflicting_votes_received", is_conflicting.into());
+        self.shared.node_state.counters.add("voter_ignored", 1);
+        let is_conflicting = matches!(what, IgnoreReason::Contradiction { .. });
+        self.shared.node_state.counters.add("conflicting_votes_received", is_conflicting.into());
     }
 }
 
 /// Returns the block that a certificate names, or `None` if it names only a slot.
-fn certified(proves: Certified) -> Option<Block> {
+fn certified(proves: CertificateType) -> Option<Block> {
     match proves {
-        Certified::Notarized { slot, block }
-        | Certified::NotarizedFallback { slot, block }
-        | Certified::FinalizedFast { slot, block } => Some(Block { slot, id: block }),
-        Certified::Finalized { .. } | Certified::Skipped { .. } => None,
+        CertificateType::Notarized { slot, block }
+        | CertificateType::NotarizedFallback { slot, block }
+        | CertificateType::FinalizedFast { slot, block } => Some(Block { slot, id: block }),
+        CertificateType::Finalized { .. } | CertificateType::Skipped { .. } => None,
     }
 }

@@ -16,20 +16,20 @@ use {
         time::{Duration, Instant},
     },
     tandem_admin::{
-        desk::{Desk, report::HistoryEntry, terms::SlotCounts},
-        earnings::{BlockEarnings, EarningsTotal, EpochBlocks, Records},
+        desk::{StoreInspector, report::HistoryEntry, terms::SlotCounts},
+        earnings::{BlockEarnings, EarningsFolder, EarningsTotal, EpochBlocks},
     },
     tandem_env::wall_clock,
     tandem_types::{Epoch, Slot},
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
 /// Builds the report on request, and keeps it for a moment so that many viewers cost no more than one.
 pub struct EpochView {
-    views: Weak<Views>,
+    node_state: Weak<NodeState>,
     sampler: Arc<Sampler>,
     ledger: PathBuf,
-    desk: Option<Arc<Desk>>,
+    inspector: Option<Arc<StoreInspector>>,
     /// The store's history as it was last read. It stays while the store does not answer.
     claims: Vec<HistoryEntry>,
     /// The last answer, and the time until which it is reused.
@@ -75,8 +75,13 @@ struct EpochEarnings {
 
 impl EpochView {
     /// `desk` is `None` if the vote store is not etcd.
-    pub fn new(views: Weak<Views>, sampler: Arc<Sampler>, ledger: PathBuf, desk: Option<Arc<Desk>>) -> Self {
-        Self { views, sampler, ledger, desk, claims: Vec::new(), cached: None }
+    pub fn new(
+        node_state: Weak<NodeState>,
+        sampler: Arc<Sampler>,
+        ledger: PathBuf,
+        inspector: Option<Arc<StoreInspector>>,
+    ) -> Self {
+        Self { node_state, sampler, ledger, inspector, claims: Vec::new(), cached: None }
     }
 
     /// Returns the report as JSON, or `None` once the node has stopped. It may wait for the disk and for etcd.
@@ -84,11 +89,12 @@ impl EpochView {
         if let Some((json, _)) = self.cached.as_ref().filter(|(_, until)| Instant::now() < *until) {
             return Some(json.clone());
         }
-        if let Some(Ok(history)) = self.desk.as_ref().map(|desk| desk.history()) {
+        if let Some(Ok(history)) = self.inspector.as_ref().map(|inspector| inspector.history()) {
             self.claims = history.entries;
         }
-        let (views, started) = (self.views.upgrade()?, Instant::now());
-        let json = Bytes::from(serde_json::to_vec(&self.report(&views)).expect("invariant: all its keys are texts"));
+        let (node_state, started) = (self.node_state.upgrade()?, Instant::now());
+        let json =
+            Bytes::from(serde_json::to_vec(&self.report(&node_state)).expect("invariant: all its keys are texts"));
         // A validator with very many blocks refreshes less often, so that viewers take a small share of one core.
         let fresh_for = (started.elapsed() * 20).clamp(Duration::from_secs(1), Duration::from_secs(20));
         self.cached = Some((json.clone(), Instant::now() + fresh_for));
@@ -97,14 +103,14 @@ impl EpochView {
 
     /// Returns the details of one block as JSON, if they are recorded. It waits for the disk.
     pub fn block_json(&self, slot: Slot) -> Option<Bytes> {
-        let (block, is_this_machine) = Records::find(&self.ledger, slot).ok()??;
+        let (block, is_this_machine) = EarningsFolder::find(&self.ledger, slot).ok()??;
         Some(block.report(is_this_machine).to_string().into())
     }
 
-    fn report(&self, views: &Views) -> EpochReport {
-        let (recorded, banks) = (self.sampler.recorded(), views.chain.load_full());
+    fn report(&self, node_state: &NodeState) -> EpochReport {
+        let (recorded, banks) = (self.sampler.recorded(), node_state.chain.load_full());
         let (bank, epoch) = (&banks.finalized, banks.finalized.epoch());
-        let identity = views.vote_account.and_then(|account| bank.identity_of(&account));
+        let identity = node_state.vote_account.and_then(|account| bank.identity_of(&account));
         let (leader_slots, leader_slots_from) = chain::past_leader_slots(bank, identity.as_ref());
         let records = SlotRecords { votes: &recorded.votes, leader_slots: &leader_slots, leader_slots_from };
         let first_slot = bank.epoch_schedule().get_first_slot_in_epoch(epoch);
@@ -119,7 +125,7 @@ impl EpochView {
         EpochReport {
             at_unix_ms: wall_clock().0,
             cluster: Cluster::from_bank(bank),
-            validator: views.vote_account.and_then(|account| Validator::from_bank(bank, &account)),
+            validator: node_state.vote_account.and_then(|account| Validator::from_bank(bank, &account)),
             epoch,
             first_slot,
             slots_in_epoch: bank.epoch_schedule().get_slots_in_epoch(epoch),
@@ -166,14 +172,14 @@ mod tests {
     #[test]
     fn the_report_reads_the_bank_and_the_blocks_of_earlier_runs() {
         let (world, _readers, _ledger) = world();
-        let (views, ledger) = (&world.shared.views, world.folder.path());
+        let (node_state, ledger) = (&world.shared.node_state, world.folder.path());
         for slot in 0..100 {
             let block = BlockEarnings { slot, is_finalized: true, tips: 2, ..BlockEarnings::default() };
             let detail = tandem_admin::earnings::BlockDetail { earnings: block, ..Default::default() };
-            Records::both(ledger)[0].append(&detail).unwrap();
+            EarningsFolder::both(ledger)[0].append(&detail).unwrap();
         }
-        let view = EpochView::new(Arc::downgrade(views), Arc::default(), ledger.to_owned(), None);
-        let report = view.report(views);
+        let view = EpochView::new(Arc::downgrade(node_state), Arc::default(), ledger.to_owned(), None);
+        let report = view.report(node_state);
         let validator = report.validator.unwrap();
         assert_eq!((validator.identity, validator.identity_lamports), (leader().pubkey().to_string(), 1 << 40));
         assert_eq!((report.cluster.name, report.cluster.stake_lamports), (None, validator.stake_lamports));

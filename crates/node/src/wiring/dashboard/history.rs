@@ -133,12 +133,12 @@ const LATE_VOTE_SLOTS: u64 = 16;
 
 #[cfg(test)]
 mod tests {
-    use {super::*, crate::wiring::dashboard::votes::tests::lines, tandem_admin::pair::VoteFate};
+    use {super::*, crate::wiring::dashboard::votes::tests::lines, tandem_admin::pair::InclusionOutcome};
 
     fn votes(seen: Range<Slot>, missed: Range<Slot>) -> VoteOutcomes {
         let mut votes = VoteOutcomes::default();
-        votes.record(&lines(seen, Some(VoteFate::Paid)), false);
-        votes.record(&lines(missed, Some(VoteFate::Lost)), false);
+        votes.record(&lines(seen, Some(InclusionOutcome::Paid)), false);
+        votes.record(&lines(missed, Some(InclusionOutcome::Lost)), false);
         votes
     }
 

@@ -12,14 +12,14 @@ use {
     tandem_env::wall_clock,
     tandem_telemetry::Histogram,
     tandem_types::Slot,
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
 #[derive(Default)]
-pub struct Sampler(Mutex<Recorded>);
+pub struct Sampler(Mutex<Recording>);
 
 #[derive(Clone, Default)]
-pub struct Recorded {
+pub struct Recording {
     pub votes: VoteOutcomes,
     pub samples: VecDeque<Sample>,
     last: Option<Counters>,
@@ -58,33 +58,33 @@ struct Timings {
 
 impl Sampler {
     /// Copies the newest vote outcomes, and adds a sample if one is due.
-    pub fn sample(&self, views: &Views, store: &Store) {
-        let (lines, chain) = (views.figures.strip.newest(), views.chain.load_full());
+    pub fn sample(&self, node_state: &NodeState, store: &Store) {
+        let (lines, chain) = (node_state.metrics.recent_slots.newest(), node_state.chain.load_full());
         let counters = Counters {
             at: Instant::now(),
-            is_caught_up: views.status.load().caught_up,
+            is_caught_up: node_state.status.load().caught_up,
             tip: chain.processed.slot(),
             transactions: chain.finalized.transaction_count(),
-            vote_writes: Timings::default().plus(&views.figures.record),
+            vote_writes: Timings::default().plus(&node_state.metrics.record),
             etcd_requests: store
                 .with_endpoints(|all| all.iter().fold(Timings::default(), |sum, member| sum.plus(member.answers))),
         };
         let mut recorded = self.lock();
-        recorded.votes.record(&lines, views.vote_account.is_some() && !chain.finalized.is_alpenglow());
+        recorded.votes.record(&lines, node_state.vote_account.is_some() && !chain.finalized.is_alpenglow());
         recorded.add(counters);
     }
 
     /// Returns a copy, so that a slow reader never delays the sampling.
-    pub fn recorded(&self) -> Recorded {
+    pub fn recorded(&self) -> Recording {
         self.lock().clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Recorded> {
+    fn lock(&self) -> MutexGuard<'_, Recording> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Recorded {
+impl Recording {
     /// Returns the mean slot time in milliseconds, once enough slots have passed to measure it.
     pub fn slot_ms(&self) -> Option<f64> {
         let paces = self.samples.iter().filter_map(|sample| sample.pace);
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn samples_hold_rates_and_ignore_the_time_of_catching_up() {
-        let (start, mut recorded) = (Instant::now(), Recorded::default());
+        let (start, mut recorded) = (Instant::now(), Recording::default());
         let counters = |second: u64| Counters {
             at: start + Duration::from_secs(second),
             is_caught_up: second >= 4,

@@ -9,15 +9,15 @@ use {
         time::Duration,
     },
     tandem_admin::{
-        desk::{Desk, report::HistoryEntry},
+        desk::{StoreInspector, report::HistoryEntry},
         status::NodeStatus,
     },
     tandem_env::{exit::Failure, write_durably},
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
 pub struct TermReporter {
-    desk: Arc<Desk>,
+    inspector: Arc<StoreInspector>,
     sampler: Arc<Sampler>,
     /// Holds the term that this machine owns and the id of its boot, so that the next process can tell what happened.
     file: PathBuf,
@@ -30,17 +30,17 @@ pub struct TermReporter {
 
 impl TermReporter {
     /// Reads what the last process on this ledger has left.
-    pub fn new(desk: Arc<Desk>, sampler: Arc<Sampler>, ledger: &Path) -> Self {
+    pub fn new(inspector: Arc<StoreInspector>, sampler: Arc<Sampler>, ledger: &Path) -> Self {
         let file = ledger.join("owned-term");
         let ended = fs::read_to_string(&file).ok().and_then(|text| explain_end(&text, &boot_id()));
-        Self { desk, sampler, file, owned: None, ended: ended.into_iter().collect(), reported: 0 }
+        Self { inspector, sampler, file, owned: None, ended: ended.into_iter().collect(), reported: 0 }
     }
 
     /// Runs until the node stops. etcd is asked only while a report is outstanding.
-    pub async fn run(mut self, views: Weak<Views>) {
-        while let Some(views) = views.upgrade() {
+    pub async fn run(mut self, node_state: Weak<NodeState>) {
+        while let Some(node_state) = node_state.upgrade() {
             let step = tokio::task::spawn_blocking(move || {
-                if let Err(failure) = self.step(&views) {
+                if let Err(failure) = self.step(&node_state) {
                     tracing::debug!("the history of terms cannot be completed now: {failure}");
                 }
                 self
@@ -51,23 +51,26 @@ impl TermReporter {
         }
     }
 
-    fn step(&mut self, views: &Views) -> Result<(), Failure> {
-        let status = views.status.load_full();
+    fn step(&mut self, node_state: &NodeState) -> Result<(), Failure> {
+        let status = node_state.status.load_full();
         self.note_own_term(&status)?;
         // The release of a term may still be on its way while the node steps down.
         let is_unreported = status.owner.as_ref().is_some_and(|owner| owner.term > self.reported && status.caught_up);
         if status.is_stepping_down() || self.ended.is_empty() && !is_unreported {
             return Ok(());
         }
-        let entries = self.desk.history()?.entries;
+        let entries = self.inspector.history()?.entries;
         while let Some((term, what)) = self.ended.last() {
             let is_open = |entry: &HistoryEntry| entry.released_at_unix_ms.is_none() && entry.failure.is_none();
-            if entries.iter().any(|entry| entry.term == Some(*term) && entry.host == self.desk.host && is_open(entry)) {
-                self.desk.store_failure(*term, what)?;
+            if entries
+                .iter()
+                .any(|entry| entry.term == Some(*term) && entry.host == self.inspector.host && is_open(entry))
+            {
+                self.inspector.store_failure(*term, what)?;
             }
             self.ended.pop();
         }
-        if is_unreported { self.store_costs(views, &entries) } else { Ok(()) }
+        if is_unreported { self.store_costs(node_state, &entries) } else { Ok(()) }
     }
 
     fn note_own_term(&mut self, status: &NodeStatus) -> Result<(), Failure> {
@@ -82,9 +85,9 @@ impl TermReporter {
         write_durably(&self.file, format!("{term} {}\n", boot_id()).as_bytes()).map_err(Failure::failed)
     }
 
-    fn store_costs(&mut self, views: &Views, entries: &[HistoryEntry]) -> Result<(), Failure> {
-        let (recorded, bank) = (self.sampler.recorded(), views.chain.load().finalized.clone());
-        let identity = views.vote_account.and_then(|account| bank.identity_of(&account));
+    fn store_costs(&mut self, node_state: &NodeState, entries: &[HistoryEntry]) -> Result<(), Failure> {
+        let (recorded, bank) = (self.sampler.recorded(), node_state.chain.load().finalized.clone());
+        let identity = node_state.vote_account.and_then(|account| bank.identity_of(&account));
         let (leader_slots, leader_slots_from) = chain::past_leader_slots(&bank, identity.as_ref());
         let records = SlotRecords { votes: &recorded.votes, leader_slots: &leader_slots, leader_slots_from };
         for handover in records.handovers(entries).iter().take_while(|handover| handover.is_cost_final) {
@@ -92,7 +95,7 @@ impl TermReporter {
             // A process that has started after the claim leaves the count to one that has seen it.
             let is_seen = !matches!(recorded.votes.at(handover.slot), super::votes::VoteOutcome::Unseen);
             if let Some(cost) = handover.cost.filter(|_| !is_stored && is_seen) {
-                self.desk.store_cost(handover.term, &cost)?;
+                self.inspector.store_cost(handover.term, &cost)?;
             }
             self.reported = self.reported.max(handover.term);
         }

@@ -2,7 +2,7 @@
 
 use {
     std::collections::VecDeque,
-    tandem_admin::pair::{SlotLine, VoteFate},
+    tandem_admin::pair::{InclusionOutcome, SlotLine},
     tandem_types::Slot,
 };
 
@@ -31,8 +31,8 @@ impl VoteOutcomes {
         for line in lines {
             let is_overdue = votes_by_tower && line.has_block && line.slot.saturating_add(DECIDED_AFTER) <= newest;
             let outcome = match line.vote {
-                Some(VoteFate::Counted | VoteFate::Paid) => VoteOutcome::Landed,
-                Some(VoteFate::Lost) => VoteOutcome::Missed,
+                Some(InclusionOutcome::Counted | InclusionOutcome::Paid) => VoteOutcome::Landed,
+                Some(InclusionOutcome::Lost) => VoteOutcome::Missed,
                 None if is_overdue => VoteOutcome::Missed,
                 None => VoteOutcome::Undecided,
             };
@@ -78,7 +78,7 @@ pub mod tests {
     use {super::*, std::ops::Range};
 
     /// Returns slots that all have a block and the same outcome.
-    pub fn lines(slots: Range<Slot>, vote: Option<VoteFate>) -> Vec<SlotLine> {
+    pub fn lines(slots: Range<Slot>, vote: Option<InclusionOutcome>) -> Vec<SlotLine> {
         slots.map(|slot| SlotLine { slot, owner: None, leads: false, has_block: true, vote }).collect()
     }
 
@@ -86,8 +86,8 @@ pub mod tests {
     fn slots_that_were_never_reported_are_unseen() {
         let mut votes = VoteOutcomes::default();
         votes.record(&lines(10..12, None), false);
-        votes.record(&lines(11..12, Some(VoteFate::Paid)), false);
-        votes.record(&lines(13..14, Some(VoteFate::Lost)), false);
+        votes.record(&lines(11..12, Some(InclusionOutcome::Paid)), false);
+        votes.record(&lines(13..14, Some(InclusionOutcome::Lost)), false);
         use VoteOutcome::*;
         assert_eq!(
             Vec::from_iter((9..15).map(|slot| votes.at(slot))),
@@ -108,7 +108,7 @@ pub mod tests {
     fn memory_is_bounded() {
         let mut votes = VoteOutcomes::default();
         for slot in [0, 900_000, 1_800_000, 1 << 60] {
-            votes.record(&lines(slot..slot + 1, Some(VoteFate::Counted)), false);
+            votes.record(&lines(slot..slot + 1, Some(InclusionOutcome::Counted)), false);
             assert!(votes.outcomes.capacity() <= SLOTS_MAX);
             assert_eq!(votes.at(slot), VoteOutcome::Landed);
         }

@@ -2,7 +2,7 @@
 
 use {
     super::*,
-    crate::config::{Fetch, Keys, Network, PortRange, PubsubConfig, Roles},
+    crate::config::{FailoverConfig, FetchOptions, Keys, Network, PortRange, PubsubConfig},
     std::net::Ipv4Addr,
     tandem_etcd::EtcdOptions,
     tandem_role::{
@@ -12,7 +12,7 @@ use {
 };
 
 /// Returns the `--identity` key and the initial keyring of a node with this role and vote store.
-fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -> (Pubkey, Vault) {
+fn keyring(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -> (Pubkey, Keyring) {
     let identity = Keypair::new();
     let pubkey = identity.pubkey();
     let config = Config {
@@ -66,13 +66,13 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
         account_index: Default::default(),
         ledger_shreds_max: None,
         transaction_history: false,
-        fetch: Fetch::default(),
+        fetch: FetchOptions::default(),
         tower_storage,
         leave_etcd: false,
         portable_crypto: false,
         may_restart: false,
         features: Default::default(),
-        roles: Roles {
+        roles: FailoverConfig {
             host: "machine:ledger".into(),
             failback: Failback::Preferred,
             on_restart: OnRestart::ByRole,
@@ -92,7 +92,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
         warnings: Vec::new(),
     };
     let role = Role { configured, identity: Some(pubkey) };
-    (pubkey, vault_of(&config, role).expect("a keyring"))
+    (pubkey, keyring_of(&config, role).expect("a keyring"))
 }
 
 fn folder() -> TowerStorage {
@@ -101,23 +101,23 @@ fn folder() -> TowerStorage {
 
 #[test]
 fn a_voter_alone_on_its_store_is_in_gossip_and_turbine_from_the_start() {
-    let (identity, vault) = vault(Primary, folder());
-    assert_eq!(vault.node().pubkey(), identity);
-    assert!(!vault.is_unlocked(), "which gives it no right to vote or lead");
-    assert_ne!(vault.standby(), identity, "and it can still step down to another key");
+    let (identity, keyring) = keyring(Primary, folder());
+    assert_eq!(keyring.node().pubkey(), identity);
+    assert!(!keyring.is_unlocked(), "which gives it no right to vote or lead");
+    assert_ne!(keyring.standby(), identity, "and it can still step down to another key");
 }
 
 #[test]
 fn a_primary_of_a_pair_stands_by_under_a_throw_away_key() {
     let options = EtcdOptions::new(vec!["http://127.0.0.1:2379".to_owned()]);
-    let (identity, vault) = vault(Primary, TowerStorage::Etcd { options, mirror_agave_keys: false });
-    assert_ne!(vault.node().pubkey(), identity);
-    assert_eq!(vault.identity(), Some(identity));
+    let (identity, keyring) = keyring(Primary, TowerStorage::Etcd { options, mirror_agave_keys: false });
+    assert_ne!(keyring.node().pubkey(), identity);
+    assert_eq!(keyring.identity(), Some(identity));
 }
 
 #[test]
 fn a_secondary_stands_by_under_its_own_key() {
-    let (own, vault) = vault(Secondary, folder());
-    assert_eq!(vault.node().pubkey(), own);
-    assert_eq!(vault.identity(), None);
+    let (own, keyring) = keyring(Secondary, folder());
+    assert_eq!(keyring.node().pubkey(), own);
+    assert_eq!(keyring.identity(), None);
 }

@@ -15,13 +15,13 @@ use {
         UdpOptions, UdpPort,
         buffers::{BufferSizes, SYSCTL_COMMAND, kernel_drops},
     },
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
 /// Logs the buffer sizes of `port`, and raises a problem if the kernel granted less than the node asked for.
-pub fn report_sizes(port: &UdpPort, views: &Views) {
+pub fn report_sizes(port: &UdpPort, node_state: &NodeState) {
     match BufferSizes::read(port, &UdpOptions::big()) {
-        Ok(sizes) if sizes.is_too_small() => views.figures.problems.raise(
+        Ok(sizes) if sizes.is_too_small() => node_state.metrics.problems.raise(
             ProblemKind::SmallSocketBuffers,
             format!("{sizes}, so bursts of packets can be lost"),
             format!("run `{SYSCTL_COMMAND}`, keep both settings in /etc/sysctl.d, and restart the validator"),
@@ -32,13 +32,17 @@ pub fn report_sizes(port: &UdpPort, views: &Views) {
 }
 
 /// Starts a thread that adds the kernel's drops on `ports` to the `udp_dropped_kernel` counter until `stop` is set.
-pub fn count_drops(ports: Vec<UdpPort>, views: Arc<Views>, stop: Arc<AtomicBool>) -> io::Result<JoinHandle<()>> {
+pub fn count_drops(
+    ports: Vec<UdpPort>,
+    node_state: Arc<NodeState>,
+    stop: Arc<AtomicBool>,
+) -> io::Result<JoinHandle<()>> {
     thread::Builder::new().name("udp-drops".to_owned()).spawn(move || {
         let mut counted = vec![0u32; ports.len()];
         while !stop.load(Ordering::Relaxed) {
             for (port, counted) in ports.iter().zip(&mut counted) {
                 let drops = kernel_drops(port).unwrap_or(*counted);
-                views.counters.add("udp_dropped_kernel", u64::from(drops.wrapping_sub(*counted)));
+                node_state.counters.add("udp_dropped_kernel", u64::from(drops.wrapping_sub(*counted)));
                 *counted = drops;
             }
             thread::sleep(POLL);

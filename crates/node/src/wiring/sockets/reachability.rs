@@ -19,7 +19,7 @@ use {
         Arrivals,
         port_check::{Outcome, PortCheck, Report, UdpTarget, Verdict},
     },
-    tandem_views::Views,
+    tandem_views::NodeState,
     tandem_wire::contact_info::{ContactInfo, SocketTag},
 };
 
@@ -45,11 +45,16 @@ impl Settings {
 }
 
 /// Starts the check in the background. Nothing joins the thread, because it may be waiting for a silent prober.
-pub fn spawn(settings: Settings, ports: Vec<InboundPort>, views: &Arc<Views>, stop: Arc<AtomicBool>) -> io::Result<()> {
+pub fn spawn(
+    settings: Settings,
+    ports: Vec<InboundPort>,
+    node_state: &Arc<NodeState>,
+    stop: Arc<AtomicBool>,
+) -> io::Result<()> {
     let _absent_on_first_start = Report::remove(&settings.ledger);
-    let views = Arc::downgrade(views);
+    let node_state = Arc::downgrade(node_state);
     let mut checker =
-        Checker { settings, ports, views, stop, own_outsets: Vec::new(), round: 0, last: None, tcp: None };
+        Checker { settings, ports, node_state, stop, own_outsets: Vec::new(), round: 0, last: None, tcp: None };
     if !checker.settings.network.check_ports {
         checker.publish(Verdict::NotChecked, "--no-port-check is set".to_owned());
         return Ok(());
@@ -61,7 +66,7 @@ struct Checker {
     settings: Settings,
     ports: Vec<InboundPort>,
     /// The reference is weak so that this thread does not keep the state of a stopped node alive.
-    views: Weak<Views>,
+    node_state: Weak<NodeState>,
     stop: Arc<AtomicBool>,
     /// The start times in this node's latest contact records. Each change of identity makes a new record.
     own_outsets: Vec<u64>,
@@ -132,8 +137,8 @@ impl Checker {
     }
 
     fn remember_own_contact(&mut self) {
-        let Some(views) = self.views.upgrade() else { return };
-        let outset = views.contact.load().outset;
+        let Some(node_state) = self.node_state.upgrade() else { return };
+        let outset = node_state.contact.load().outset;
         if !self.own_outsets.contains(&outset) {
             self.own_outsets.insert(0, outset);
             self.own_outsets.truncate(OWN_CONTACTS_MAX);
@@ -142,8 +147,8 @@ impl Checker {
 
     /// Collects the input of one round, and the names of the ports that cannot be probed.
     fn prepare(&self) -> Option<(PortCheck, Vec<String>)> {
-        let views = self.views.upgrade()?;
-        let contact = views.contact.load_full();
+        let node_state = self.node_state.upgrade()?;
+        let contact = node_state.contact.load_full();
         let announced = contact.gossip()?;
         let (mut targets, mut skipped, mut shreds) = (Vec::new(), Vec::new(), None);
         for InboundPort { local, tag, purpose } in &self.ports {
@@ -162,7 +167,7 @@ impl Checker {
             }
         }
 
-        let known = views.peers.load_full();
+        let known = node_state.peers.load_full();
         // Gossip still lists the identities that this process had before a handover.
         let others = known.values().filter(|peer| !self.own_outsets.contains(&peer.outset));
         let mut others: Vec<(&ContactInfo, SocketAddr)> =
@@ -171,7 +176,7 @@ impl Checker {
         let same_address = same_address.max_by_key(|(_, gossip)| *gossip == announced);
         let same_address = same_address.map(|(peer, gossip)| (peer.pubkey.to_string(), gossip.port()));
         // Anybody can join gossip and give false answers, so peers with stake are asked first.
-        let bank = views.chain.load().processed.clone();
+        let bank = node_state.chain.load().processed.clone();
         let stakes = bank.epoch_stakes(bank.epoch());
         let stake = |peer: &ContactInfo| stakes.as_ref().and_then(|stakes| stakes.node_stake(&peer.pubkey));
         others.sort_by_cached_key(|(peer, gossip)| (gossip.ip() == announced.ip(), Reverse(stake(peer))));
@@ -272,24 +277,24 @@ impl Checker {
 
     /// Raises the problem with a description and a remedy, or clears it.
     fn set_problem(&self, kind: ProblemKind, problem: Option<(String, String)>) {
-        let Some(views) = self.views.upgrade() else { return };
+        let Some(node_state) = self.node_state.upgrade() else { return };
         match problem {
-            Some((what, remedy)) => views.figures.problems.raise(kind, what, remedy),
-            None => views.figures.problems.clear(kind),
+            Some((what, remedy)) => node_state.metrics.problems.raise(kind, what, remedy),
+            None => node_state.metrics.problems.clear(kind),
         }
     }
 
     /// Counts a finished round and publishes its result.
     fn finish(&mut self, verdict: Verdict, text: String) {
         // The sockets of a stopping node are no longer read, and its ledger folder may have a new owner.
-        let Some(views) = self.views.upgrade().filter(|_| !self.stop.load(Ordering::Relaxed)) else { return };
+        let Some(node_state) = self.node_state.upgrade().filter(|_| !self.stop.load(Ordering::Relaxed)) else { return };
         let counter = match verdict {
             Verdict::Open | Verdict::TcpClosed => "port_checks_passed",
             Verdict::Unreachable => "port_checks_failed",
             Verdict::NotChecked => "port_checks_inconclusive",
         };
         self.publish(verdict, text);
-        views.counters.add(counter, 1);
+        node_state.counters.add(counter, 1);
     }
 
     /// Stores the report for `doctor`, and logs it if it differs from the previous one.

@@ -14,14 +14,14 @@ use {
     tandem_env::exit::Failure,
     tandem_genesis::Genesis,
     tandem_snapshot::{ArchiveName, Kind},
-    tandem_state::Kept,
+    tandem_state::StoredState,
     tandem_types::Slot,
 };
 
 pub struct StartAccounts<'a> {
     config: &'a Config,
     startup: &'a Startup,
-    open: RefCell<Option<Kept>>,
+    open: RefCell<Option<StoredState>>,
     preload: RefCell<Option<Preload>>,
     /// The last full archive whose download has begun.
     last_download: Cell<Option<ArchiveName>>,
@@ -44,13 +44,13 @@ impl<'a> StartAccounts<'a> {
     }
 
     /// Hands out the accounts. Whoever had them before must have dropped them.
-    pub fn take(&self) -> Result<Kept, Failure> {
+    pub fn take(&self) -> Result<StoredState, Failure> {
         self.full_archive_ended();
         let Config { accounts, other_accounts, account_index, read_cache_bytes, .. } = self.config;
         let open = || {
             self.startup.begin("opening the accounts");
             let report = |progress| self.report(progress);
-            Kept::open((accounts, other_accounts), Some(account_index.clone()), *read_cache_bytes, &report)
+            StoredState::open((accounts, other_accounts), Some(account_index.clone()), *read_cache_bytes, &report)
         };
         self.open.take().map_or_else(open, Ok)
     }

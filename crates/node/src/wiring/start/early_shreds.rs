@@ -7,20 +7,24 @@ use {
         thread,
     },
     tandem_bootstrap::Spool,
-    tandem_env::{Waits, exit::Failure},
+    tandem_env::{BlockingSender, exit::Failure},
     tandem_shred::Shred,
-    tandem_views::Views,
+    tandem_views::NodeState,
 };
 
 /// Starts a thread that ends after the last shred, or with the shred stage.
-pub fn store_early_shreds(spool: Option<Spool>, views: &Arc<Views>, stage: Waits<ShredInput>) -> Result<(), Failure> {
+pub fn store_early_shreds(
+    spool: Option<Spool>,
+    node_state: &Arc<NodeState>,
+    stage: BlockingSender<ShredInput>,
+) -> Result<(), Failure> {
     let Some(spool) = spool else { return Ok(()) };
-    let views = views.clone();
+    let node_state = node_state.clone();
     let run = move || {
         let shreds = spool.into_packets().filter_map(|packet| Shred::parse(packet).ok());
-        let mut wanted = shreds.filter(|shred| shred.slot() > views.root.load(Relaxed));
+        let mut wanted = shreds.filter(|shred| shred.slot() > node_state.root.load(Relaxed));
         let _the_node_is_ending = wanted.try_for_each(|shred| {
-            views.counters.add("shreds_from_load", 1);
+            node_state.counters.add("shreds_from_load", 1);
             stage.send(ShredInput::Relayed(shred))
         });
     };

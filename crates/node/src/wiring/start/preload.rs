@@ -17,7 +17,7 @@ use {
     },
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
-    tandem_state::{Kept, streamed_bank},
+    tandem_state::{StoredState, streamed_bank},
 };
 
 pub struct Preload {
@@ -35,7 +35,7 @@ struct GrowingFile {
 
 impl Preload {
     /// Starts to load the partial download `part`, which will have `bytes`, in place of the accounts in `kept`.
-    pub fn start(kept: Kept, genesis: Genesis, (part, target): (&Path, &Path), bytes: u64) -> io::Result<Self> {
+    pub fn start(kept: StoredState, genesis: Genesis, (part, target): (&Path, &Path), bytes: u64) -> io::Result<Self> {
         let has_ended = Arc::new(AtomicBool::new(false));
         let (content, path) =
             (GrowingFile { file: File::open(part)?, has_ended: has_ended.clone() }, target.to_owned());

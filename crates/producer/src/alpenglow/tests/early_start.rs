@@ -7,12 +7,12 @@ fn optimistic(first: Slot) -> Event {
 }
 
 fn unfrozen(first: Slot, parent: Slot) -> Event {
-    Event::ParentReady(Ready { is_frozen: false, ..plain(first, parent) })
+    Event::ParentReady(ReadyParent { is_frozen: false, ..plain(first, parent) })
 }
 
 fn in_previous_window() -> Run {
     let mut run = allowed();
-    run.at(0, Event::ParentReady(Ready { is_mine: false, ..plain(4, 3) }), "");
+    run.at(0, Event::ParentReady(ReadyParent { is_mine: false, ..plain(4, 3) }), "");
     run
 }
 
@@ -50,7 +50,7 @@ fn another_ready_parent_updates_the_block_once_without_a_new_claim() {
 
     let mut run = started_early();
     let other_version = Block { slot: 7, id: id(77) };
-    run.at(100, Event::ParentReady(Ready { parent: other_version, ..plain(8, 7) }), "update 8 to 7");
+    run.at(100, Event::ParentReady(ReadyParent { parent: other_version, ..plain(8, 7) }), "update 8 to 7");
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn only_our_next_window_starts_early() {
     allowed().at(0, optimistic(8), "");
     let mut run = in_previous_window();
     run.at(0, optimistic(12), "");
-    run.at(0, Event::OptimisticParent(Ready { is_mine: false, ..plain(8, 7) }), "");
+    run.at(0, Event::OptimisticParent(ReadyParent { is_mine: false, ..plain(8, 7) }), "");
     run.at(0, Event::Halt(Halt::AfterSlot), "halted");
     run.at(0, optimistic(8), "");
 }

@@ -10,7 +10,7 @@ proptest! {
     fn never_starts_what_it_may_not(steps in proptest::collection::vec((0u64..60, event()), 1..200)) {
         let mut window = Leader::tower(WindowConfig { claim_lead: Duration::from_millis(15) });
         let (mut now, mut allowed) = (0, true);
-        window.handle(Tick::ZERO, Event::Allow, &mut Vec::new());
+        window.handle(MonoTime::ZERO, Event::Allow, &mut Vec::new());
         let (mut requested, mut granted) = (BTreeSet::new(), BTreeSet::new());
         let mut started = None;
         let mut open = None;
@@ -33,7 +33,7 @@ proptest! {
                     Some((parent, from)) => {
                         let ahead = |slot: Slot| from + slot % 4;
                         let mine = run.mine.map(|(first, last)| (ahead(first), ahead(first) + last % 6));
-                        Event::Run(super::super::Run { parent, from, mine, others_slot_before: None })
+                        Event::Run(super::super::LeaderRange { parent, from, mine, others_slot_before: None })
                     }
                     None => Event::Run(run),
                 }
@@ -71,7 +71,7 @@ proptest! {
                 open = None;
             }
             let mut out = Vec::new();
-            window.handle(Tick::from_millis(now), event, &mut out);
+            window.handle(MonoTime::from_millis(now), event, &mut out);
             for effect in out {
                 match effect {
                     Effect::ClaimSlot { slot } => {
@@ -109,7 +109,7 @@ proptest! {
             parent = told_parent.or(parent);
             prop_assert_eq!(window.producing(), open);
             if let Some(due) = window.next_deadline() {
-                prop_assert!(due > Tick::from_millis(now));
+                prop_assert!(due > MonoTime::from_millis(now));
             }
         }
     }
@@ -129,7 +129,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => slot().prop_map(|slot| Event::BlockExists { slot }),
         1 => Just(Event::Slept),
         4 => (slot(), slot(), proptest::option::of((slot(), slot()))).prop_map(|(parent, from, mine)| {
-            Event::Run(super::super::Run { parent, from, mine, others_slot_before: None })
+            Event::Run(super::super::LeaderRange { parent, from, mine, others_slot_before: None })
         }),
         4 => slot().prop_map(finished),
         1 => slot().prop_map(|slot| Event::Broken { slot }),

@@ -51,7 +51,7 @@ fn a_standby_behind_the_owner_catches_up_before_it_asks() {
 }
 
 #[test]
-fn without_any_patience_the_owner_is_not_asked() {
+fn with_a_zero_timeout_the_owner_is_not_asked() {
     check(
         "node secondary unasked
          chain tip=100
@@ -62,7 +62,7 @@ fn without_any_patience_the_owner_is_not_asked() {
 }
 
 #[test]
-fn an_owner_that_lets_go_before_we_know_that_our_wish_is_written() {
+fn an_owner_that_releases_before_we_know_that_our_intent_is_written() {
     secondary(
         "set-identity                                        => read
          store owner=alpha term=1 rev=5 tower=98             => intent alpha term=1 rev=5 2000ms
@@ -315,7 +315,7 @@ fn a_quarantine_after_the_claim_gives_the_identity_back() {
 }
 
 #[test]
-fn the_last_vote_is_replayed_first_or_outwaited() {
+fn the_last_vote_is_replayed_first_or_its_lockout_expires() {
     let until_recovered = "set-identity                => read
          store owner=alpha:released term=1 rev=5 tower=103 => claim over term=1 rev=5
          claimed term=2 tower=103                  => STANDBY->ACQUIRED; adopt Store

@@ -8,8 +8,8 @@ use {
     crate::{
         auto::{Condition, Observation},
         event::{
-            Candidate, ChainStatus, ClaimFacts, Effect, Event, LeaderSchedule, NodeIdentity, OwnerSign, ReadId,
-            RefusedKind, RequestId, SetIdentity, StoreCall,
+            Candidate, ChainStatus, ClaimFacts, Effect, Event, LeaderSchedule, NodeIdentity, OwnerHeartbeat, ReadId,
+            RefusalKind, RequestId, SetIdentity, StoreCall,
         },
         machine::Machine,
         policy::Reason,
@@ -17,7 +17,7 @@ use {
     node::machine,
     std::{collections::BTreeSet, time::Duration},
     tandem_fence::{hints::ReleaseCause, records::IntentRecord},
-    tandem_types::{InstanceId, Pubkey, Term, Tick},
+    tandem_types::{InstanceId, MonoTime, Pubkey, Term},
     told::{report_text, slot, text},
     words::Words,
 };
@@ -53,7 +53,7 @@ pub fn check(case: &str) {
 #[derive(Default)]
 struct Harness {
     machine: Option<Machine>,
-    now: Tick,
+    now: MonoTime,
     read: ReadId,
     requests: u64,
     opens_by_hand: bool,
@@ -199,7 +199,7 @@ impl Harness {
                 }
                 if let Some(slot) = words.number("last") {
                     return Some(
-                        known.believes_last_vote(slot).map_or_else(|_| "not believed".into(), |()| "believed".into()),
+                        known.check_last_vote(slot).map_or_else(|_| "not believed".into(), |()| "believed".into()),
                     );
                 }
                 let since = known.voted_since.map_or(String::new(), |slot| format!(", voted since {slot}"));
@@ -225,7 +225,7 @@ impl Harness {
         match name {
             "at" => {
                 let ms: u64 = words.flags[0].parse().expect("milliseconds");
-                let at = Tick::from_millis(ms);
+                let at = MonoTime::from_millis(ms);
                 assert!(at >= self.now, "time goes on");
                 self.now = at;
                 Event::Timer
@@ -250,7 +250,7 @@ impl Harness {
                 awaits_others: words.has("awaits-others"),
                 last_vote_replayed: words.has("replayed"),
                 candidate: candidate(words),
-                owner: words.number("owner-at").map(|tip| OwnerSign {
+                owner: words.number("owner-at").map(|tip| OwnerHeartbeat {
                     term: Term(words.number("term").unwrap_or(1)),
                     tip,
                     finalizes: words.has("finalizes"),
@@ -262,11 +262,11 @@ impl Harness {
             "intent-unavailable" => Event::StoreUnavailable { call: StoreCall::Intent, reason: "refused".into() },
             "claim-unavailable" => Event::StoreUnavailable { call: StoreCall::Claim, reason: "refused".into() },
             "store-quarantined" => Event::StoreQuarantined { reason: "went back in time".into() },
-            "vouched" => Event::StoreVouched { tower_forgotten: words.has("tower-forgotten") },
+            "vouched" => Event::StoreRecovered { tower_forgotten: words.has("tower-forgotten") },
             "opened" => Event::StoreOpened { identity: if words.has("another") { other_key() } else { identity() } },
             "not-opened" => Event::StoreNotOpened {
                 identity: if words.has("another") { other_key() } else { identity() },
-                kind: RefusedKind::WrongStore,
+                kind: RefusalKind::WrongStore,
                 reason: "of another identity".into(),
             },
             "owner-changed" => Event::OwnerChanged(words.owner().map(Box::new)),

@@ -27,14 +27,14 @@ fn the_store_of_another_identity_is_read_only_when_it_is_open() {
 
 #[test]
 fn what_is_refused_opens_nothing_or_turns_back() {
-    for (wish, refused) in [
+    for (requested, refused) in [
         ("set-identity junk", "WrongVoteAccount"),
         ("set-identity junk account-of=another no-voter", "NoAuthorizedVoter"),
         ("set-identity account-of=another", "WrongVoteAccount"),
     ] {
         check(&format!(
             "{ROTATED}
-             {wish}                             => refuse 1 {refused}"
+             {requested}                             => refuse 1 {refused}"
         ));
     }
     check(&format!(

@@ -193,7 +193,7 @@ fn an_owner_with_a_folder_ends_when_a_twin_votes() {
 }
 
 #[test]
-fn an_owner_with_a_shared_store_tells_of_a_twin_and_stops_when_that_is_ahead() {
+fn an_owner_with_a_shared_store_reports_a_twin_and_stops_when_that_is_ahead() {
     let ours = "store owner=me term=1 rev=5 tower=101";
     owner(
         "",
@@ -289,7 +289,7 @@ fn an_identity_that_was_never_heard_of_listens_before_it_speaks() {
 
 /// Under Alpenglow the slots that may have lost votes are passed over, so the owner only waits to detect a twin.
 #[test]
-fn under_alpenglow_a_lost_record_is_outwaited_in_moments() {
+fn under_alpenglow_a_lost_record_needs_only_a_short_wait() {
     let before = "node primary adopts listens
          chain tip=100 vote=98 ballots          => read
          store owner=none                       => claim over term=0 rev=0

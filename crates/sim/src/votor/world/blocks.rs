@@ -34,10 +34,10 @@ impl World {
         let epoch = block.slot / EPOCH + 1;
         if epoch > self.nodes[at].epoch {
             self.nodes[at].epoch = epoch;
-            self.tell(at, Event::Epoch(self.cluster.epoch(epoch)));
+            self.send_to_votor(at, Event::Epoch(self.cluster.epoch(epoch)));
         }
         if block.slot > self.nodes[at].disk.root.slot {
-            self.tell(at, Event::Frozen(block));
+            self.send_to_votor(at, Event::Frozen(block));
         }
         let blocks = &self.nodes[at].disk.blocks;
         let children = blocks.iter().filter(|(_, parent)| **parent == block).map(|(child, _)| *child);

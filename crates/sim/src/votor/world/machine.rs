@@ -1,11 +1,11 @@
 //! Feeds events to a node's Votor and performs its effects. Votes pass through the vote store before they are sent.
 
 use {
-    super::{Message, Own, SILENCE, What, World},
+    super::{Message, Own, SILENCE, SimEvent, World},
     crate::votor::token::{Token, sign},
     std::time::Duration,
     tandem_bls::Vote,
-    tandem_votor::{Effect, Event, Ignored, Record, RecordId, Voter},
+    tandem_votor::{AdoptedHistory, Effect, Event, IgnoreReason, RecordId, Voter},
 };
 
 impl World {
@@ -24,9 +24,9 @@ impl World {
         let (root, floor) = (node.disk.root.slot.min(node.disk.closed), node.disk.floor.max(node.disk.closed));
         let votes = node.disk.record.get_or_insert_default().iter();
         let votes = votes.filter(|vote| vote.slot() >= root).copied().collect();
-        let record = Record { votes, floor };
+        let record = AdoptedHistory { votes, floor };
         node.is_active = true;
-        self.tell(at, Event::Adopt(record));
+        self.send_to_votor(at, Event::Adopt(record));
     }
 
     /// Refuses a write because the term has ended. A new term begins later, with the votes that are stored by then.
@@ -36,21 +36,21 @@ impl World {
         node.writes.clear();
         node.written.clear();
         node.is_active = false;
-        self.tell(at, Event::Refused(id));
+        self.send_to_votor(at, Event::Refused(id));
         let claim = Duration::from_millis(self.rng.between(20, 2_000));
         self.own_after(at, claim, Own::Adopt);
     }
 
     pub(super) fn write(&mut self, at: usize, votes: Vec<Vote>) {
         let node = &mut self.nodes[at];
-        votes.iter().for_each(|vote| self.judge.recorded(node.voter, *vote));
+        votes.iter().for_each(|vote| self.oracle.recorded(node.voter, *vote));
         node.disk.record.get_or_insert_default().extend(votes);
     }
 
     pub(super) fn release(&mut self, at: usize, vote: Vote) {
         let node = &self.nodes[at];
         let voter = node.voter;
-        self.judge.released(voter, vote, node.disk.floor);
+        self.oracle.released(voter, vote, node.disk.floor);
         self.count(match vote {
             Vote::Notarize { .. } => "notarize",
             Vote::Finalize { .. } => "finalize",
@@ -61,7 +61,7 @@ impl World {
         self.broadcast(at, &Message::Vote { voter, vote, token: sign(voter, vote) });
     }
 
-    pub(super) fn tell(&mut self, at: usize, event: Event<Token>) {
+    pub(super) fn send_to_votor(&mut self, at: usize, event: Event<Token>) {
         if let Some(log) = &mut self.log {
             log.push(format!("{:>6} ms  node {at}  <- {event:?}", self.now.as_millis()));
         }
@@ -82,21 +82,21 @@ impl World {
                 Effect::Record { id, votes, root } => {
                     let node = &mut self.nodes[at];
                     for proposal in &votes {
-                        self.judge.proposed(node.voter, *proposal, node.disk.closed);
+                        self.oracle.proposed(node.voter, *proposal, node.disk.closed);
                     }
                     node.disk.closed = node.disk.closed.max(root);
                     if !node.is_active {
-                        self.judge.fail("V2", format!("node {at} decides {votes:?} without a term"));
+                        self.oracle.fail("V2", format!("node {at} decides {votes:?} without a term"));
                     }
                     node.writes.insert(id, votes.into_iter().map(|proposal| proposal.vote).collect());
                     let commit = self.now + Duration::from_micros(self.rng.between(500, 9_000));
                     node.last_write = node.last_write.max(commit);
-                    let (life, commit) = (node.life, node.last_write);
-                    self.at(commit, What::Own { node: at, life, what: Own::Write(id) });
+                    let (process, commit) = (node.process, node.last_write);
+                    self.at(commit, SimEvent::LocalEvent { node: at, process, what: Own::Write(id) });
                 }
                 Effect::Repeat(vote) => self.release(at, vote),
                 Effect::Certificate(certificate) => {
-                    self.judge.certified(&certificate);
+                    self.oracle.certified(&certificate);
                     self.broadcast(at, &Message::Certificate(certificate));
                 }
                 Effect::Fetch(block) => self.ask_for(at, block),
@@ -105,22 +105,24 @@ impl World {
                         self.own_after(at, Duration::ZERO, Own::Lead { slot, tries: 20 });
                     }
                 }
-                Effect::Finalized(block) => self.judge.finalized(at, block),
+                Effect::Finalized(block) => self.oracle.finalized(at, block),
                 Effect::Root(block) => {
                     self.trace = (self.trace ^ block.slot ^ at as u64).wrapping_mul(0x0100_0000_01b3).rotate_left(9);
                     self.nodes[at].disk.root = block;
                     self.count("roots");
                 }
-                Effect::Fault(fault) => self.judge.fail("no fault", format!("node {at}: {fault}")),
-                Effect::Ignored(Ignored::Contradiction { rank, vote }) => {
+                Effect::Fault(fault) => self.oracle.fail("no fault", format!("node {at}: {fault}")),
+                Effect::Ignored(IgnoreReason::Contradiction { rank, vote }) => {
                     let voter = self.cluster.voter(rank, vote.slot());
                     self.count("contradictions refused");
                     if self.plan.twin != Some(voter) {
-                        self.judge.fail("V1", format!("node {at} refuses {vote:?} of voter {voter}"));
+                        self.oracle.fail("V1", format!("node {at} refuses {vote:?} of voter {voter}"));
                     }
                 }
-                Effect::Ignored(ignored @ (Ignored::UnknownRank(_) | Ignored::UnknownBlock(_))) if is_judged => {
-                    self.judge.fail("answers are true", format!("node {at}: {ignored:?}"));
+                Effect::Ignored(ignored @ (IgnoreReason::UnknownRank(_) | IgnoreReason::UnknownBlock(_)))
+                    if is_judged =>
+                {
+                    self.oracle.fail("answers are true", format!("node {at}: {ignored:?}"));
                 }
                 Effect::Ignored(_) => {}
             }
@@ -132,8 +134,8 @@ impl World {
         let Some(deadline) = node.machine.as_ref().map(Voter::next_deadline) else { return };
         if node.wake.is_none_or(|wake| deadline < wake) {
             node.wake = Some(deadline);
-            let life = node.life;
-            self.at(deadline, What::Own { node: at, life, what: Own::Timer });
+            let process = node.process;
+            self.at(deadline, SimEvent::LocalEvent { node: at, process, what: Own::Timer });
         }
     }
 }

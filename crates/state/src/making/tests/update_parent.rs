@@ -8,7 +8,7 @@ fn empty_block(parent: &Arc<Bank>, slot: Slot) -> Arc<Bank> {
     making.finish().0
 }
 
-fn update(making: &mut BlockInProgress, parent: &Arc<Bank>) -> Result<Vec<Shredded>, UpdateError<Infallible>> {
+fn update(making: &mut BlockInProgress, parent: &Arc<Bank>) -> Result<Vec<ShredBatch>, UpdateError<Infallible>> {
     making.update_parent(parent, &mut Vec::<TransactionRecord>::new(), &mut sign)
 }
 
@@ -56,7 +56,7 @@ fn no_marker_is_made_that_followers_would_refuse() {
 fn a_block_near_the_shred_limit_is_aborted_instead() {
     let genesis = start();
     let mut making = BlockInProgress::begin(&empty_block(&genesis, 3), 4, Hash::default()).unwrap();
-    making.cut(Tick::ZERO, &mut sign).unwrap();
+    making.cut(MonoTime::ZERO, &mut sign).unwrap();
     making.cursor.next_index = making.data_shreds().1 - 64;
     assert!(matches!(update(&mut making, &genesis), Err(UpdateError::ShredLimit { .. })));
     assert_eq!(making.bank().parent_slot(), 3);

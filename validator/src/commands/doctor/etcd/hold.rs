@@ -5,7 +5,7 @@ use {
     crate::{
         commands::{
             date,
-            doctor::{Patient, running::problem_subject},
+            doctor::{DoctorTarget, running::problem_subject},
             finding::Finding,
             place::genesis_hash,
         },
@@ -25,16 +25,16 @@ use {
 };
 
 /// Reports the hold, in place of what the running node says of it. Other findings name a store that cannot be read.
-pub fn look(patient: &Patient<'_>, identity: Pubkey, findings: &mut Vec<Finding>) {
-    let Some(finding) = read(patient, identity) else { return };
+pub fn inspect(target: &DoctorTarget<'_>, identity: Pubkey, findings: &mut Vec<Finding>) {
+    let Some(finding) = read(target, identity) else { return };
     findings.retain(|other| other.subject != finding.subject);
     findings.push(finding);
 }
 
-fn read(patient: &Patient<'_>, identity: Pubkey) -> Option<Finding> {
-    let run = patient.run.with_cluster_defaults();
-    let TowerStorage::Etcd { options, .. } = tower_storage(&patient.ledger, &run.store).ok()? else { return None };
-    let keys = Keys::new(&genesis_hash(&patient.ledger, run.expected_genesis_hash.as_deref()).ok()?, &identity);
+fn read(target: &DoctorTarget<'_>, identity: Pubkey) -> Option<Finding> {
+    let run = target.run.with_cluster_defaults();
+    let TowerStorage::Etcd { options, .. } = tower_storage(&target.ledger, &run.store).ok()? else { return None };
+    let keys = Keys::new(&genesis_hash(&target.ledger, run.expected_genesis_hash.as_deref()).ok()?, &identity);
     let get = Txn { then: vec![Op::Get { key: keys.hold() }], ..Txn::default() };
     let reply = EtcdKv::open(options).ok()?.txn(&get, CALL_DEADLINE).ok()?;
     let entry = reply.reads.iter().flatten().next();

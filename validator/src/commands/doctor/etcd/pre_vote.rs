@@ -7,7 +7,7 @@ use {
 };
 
 /// Returns a finding for each endpoint of a cluster of several members whose process runs on this machine.
-pub fn look(all: &[Examination]) -> Vec<Finding> {
+pub fn inspect(all: &[Examination]) -> Vec<Finding> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let processes: Vec<Settings> = processes.filter_map(|entry| Settings::of_process(&entry.path())).collect();
     let judged = all.iter().filter_map(|examination| {
@@ -96,7 +96,7 @@ mod tests {
         for (flag, verdict) in [("--pre-vote=false", Verdict::Warn), ("--pre-vote", Verdict::Ok)] {
             cluster.restart_with(&[flag.to_owned()]).unwrap();
             let all = EtcdKv::open(cluster.options()).unwrap().examine(Duration::from_secs(10));
-            let verdicts: Vec<Verdict> = look(&all).iter().map(|finding| finding.verdict).collect();
+            let verdicts: Vec<Verdict> = inspect(&all).iter().map(|finding| finding.verdict).collect();
             assert_eq!(verdicts, [verdict; 2], "{all:?}");
         }
     }

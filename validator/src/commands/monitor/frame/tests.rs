@@ -3,7 +3,7 @@
 use {
     super::*,
     tandem_admin::{health::Health, pair::Headline, status::NodeStatus},
-    tandem_identity::Vault,
+    tandem_identity::Keyring,
     tandem_types::Keypair,
 };
 
@@ -31,7 +31,7 @@ fn report() -> PairReport {
         owner: Some(if slot < 180 { "tandem-a" } else { "tandem-b" }.to_owned()),
         leads: slot % 20 < 4,
         has_block: slot % 20 != 3,
-        vote: (slot < 192).then_some(if slot == 180 { VoteFate::Lost } else { VoteFate::Counted }),
+        vote: (slot < 192).then_some(if slot == 180 { InclusionOutcome::Lost } else { InclusionOutcome::Counted }),
     });
     let check = |name: &str, level, text: &str| {
         let remedy = (level != Level::Fine).then(|| "start it".to_owned());
@@ -50,7 +50,7 @@ fn report() -> PairReport {
         headline: health.headline(),
         health,
         machines: vec![machine("tandem-b", true, "ACTIVE"), machine("tandem-a", false, "STANDBY")],
-        node: NodeStatus::starting(&Vault::new(Keypair::new())),
+        node: NodeStatus::starting(&Keyring::new(Keypair::new())),
         store: None,
         store_error: None,
         events: Vec::new(),

@@ -7,7 +7,7 @@ use {
 
 /// Names each figure, and says how much it may grow from the second third of the run to the last. The block cache is
 /// not judged, because it fills up to a limit that a run of this length does not reach.
-const FIGURES: [(&str, Option<Growth>); 9] = [
+const METRICS: [(&str, Option<Growth>); 9] = [
     ("memory in MB", None),
     ("block cache in MB", None),
     ("program cache in MB", Some(Growth { percent: 0, noise: 2 })),
@@ -27,7 +27,7 @@ struct Growth {
 
 #[derive(Default)]
 pub struct Resources {
-    samples: Vec<[u64; FIGURES.len()]>,
+    samples: Vec<[u64; METRICS.len()]>,
     processor_ms: u64,
 }
 
@@ -56,14 +56,14 @@ impl Resources {
             handover.as_millis() as u64,
         ];
         self.samples.push(sample);
-        Vec::from_iter(FIGURES.iter().zip(sample).map(|((name, _), value)| format!("{name} {value}"))).join(", ")
+        Vec::from_iter(METRICS.iter().zip(sample).map(|((name, _), value)| format!("{name} {value}"))).join(", ")
     }
 
     /// Prints the medians of each third of the run, and returns the metrics that grew too much in the last one.
     pub fn report_growth(&self) -> Vec<String> {
         let mut grown = Vec::new();
         println!("| median of the secondary | first third | second | last |");
-        for (at, (name, allowed)) in FIGURES.into_iter().enumerate() {
+        for (at, (name, allowed)) in METRICS.into_iter().enumerate() {
             let [first, second, last] = [0, 1, 2].map(|third| {
                 let samples = &self.samples[self.samples.len() * third / 3..self.samples.len() * (third + 1) / 3];
                 let mut values = Vec::from_iter(samples.iter().map(|sample| sample[at]));

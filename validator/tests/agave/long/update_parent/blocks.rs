@@ -5,10 +5,10 @@ use {
     crate::unusual::sets::{AT_FLAGS, DATA_COMPLETE, append_proofs},
     tandem_entry::{Entry, Footer},
     tandem_lab::peer::{
-        blocks::{Builder, Built, encode, header, transfer},
-        chain::{MARKER_START, Replayed},
+        blocks::{Builder, BuiltBlock, encode, header, transfer},
+        chain::{MARKER_START, ReplayedBlock},
     },
-    tandem_shred::{DATA_SHREDS_PER_SET, SET_DATA_BYTES, Shred, Shredded},
+    tandem_shred::{DATA_SHREDS_PER_SET, SET_DATA_BYTES, Shred, ShredBatch},
     tandem_types::{Block, BlockId, Hash, Keypair, Signer},
 };
 
@@ -105,15 +105,15 @@ impl Delivery {
 /// The blocks that a block with a marker can name.
 pub struct Parents<'a> {
     /// The newest notarized block, which ParentReady names.
-    pub ready: &'a Replayed,
+    pub ready: &'a ReplayedBlock,
     /// A child of `ready` that both clients replayed before its slot was skipped.
-    pub skipped: &'a Replayed,
+    pub skipped: &'a ReplayedBlock,
     /// A finalized block that is well below the root of both clients.
-    pub below_root: &'a Replayed,
+    pub below_root: &'a ReplayedBlock,
 }
 
 /// Returns the shreds to send before the pause and those to send after it.
-pub fn split(built: &Built, marker_set: usize, delivery: Delivery) -> [Vec<Vec<u8>>; 2] {
+pub fn split(built: &BuiltBlock, marker_set: usize, delivery: Delivery) -> [Vec<Vec<u8>>; 2] {
     let (before, rest) = built.sets.split_at(marker_set);
     match delivery {
         Delivery::InOrder => [before.concat(), rest.concat()],
@@ -127,7 +127,7 @@ pub fn with_marker(
     builder: &Builder<'_>,
     kind: Kind,
     Parents { ready, skipped, below_root }: &Parents<'_>,
-) -> (Built, usize) {
+) -> (BuiltBlock, usize) {
     use Kind::*;
     let unknown = |slot| Block { slot, id: BlockId(Hash::new_from_array(Keypair::new().pubkey().to_bytes())) };
     let (old, old_block) = match kind {
@@ -173,14 +173,15 @@ pub fn with_marker(
         }
         _ => (vec![header, prefix, marker, entries, footer], 2),
     };
-    let flag =
-        |index, set: &Shredded| (kind == MarkerInsideSet && index == 1).then(|| flag_first_shred(set, builder.leader));
+    let flag = |index, set: &ShredBatch| {
+        (kind == MarkerInsideSet && index == 1).then(|| flag_first_shred(set, builder.leader))
+    };
     (builder.shred(body, &components, (old_block.slot, old.last_root), flag).unwrap(), marker_set)
 }
 
 /// Sets the data-complete flag on the first shred of a single FEC set, which the shredder never does, and signs the
 /// set again. Returns its data shreds and its new Merkle root.
-fn flag_first_shred(set: &Shredded, leader: &Keypair) -> (Vec<Vec<u8>>, Hash) {
+fn flag_first_shred(set: &ShredBatch, leader: &Keypair) -> (Vec<Vec<u8>>, Hash) {
     const SIGNATURE_BYTES: usize = 64;
     const PROOF_BYTES: usize = 6 * 20;
 

@@ -11,11 +11,11 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_bls::{Certified, Vote},
+    tandem_bls::{CertificateType, Vote},
     tandem_env::exit::Failure,
     tandem_lab::{
         harness::Signal,
-        peer::{Peer, chain::Replayed, network::FirstVote},
+        peer::{Peer, chain::ReplayedBlock, network::FirstVote},
     },
     tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
 };
@@ -38,7 +38,7 @@ impl Attempt {
 pub struct Driver {
     pub peer: Peer<2>,
     /// The blocks that have a notarization certificate, in order. Each is the parent of the next.
-    pub notarized: Vec<Arc<Replayed>>,
+    pub notarized: Vec<Arc<ReplayedBlock>>,
     pub attempts: Vec<Attempt>,
     pub cases: VecDeque<Case>,
     /// The lab validator ends its windows with two versions of a block, of which agave's wins.
@@ -75,14 +75,14 @@ impl Driver {
     }
 
     /// Returns the blocks with a marker that the client made and that have a fast finalization certificate.
-    pub fn finalized_with_marker(&self, client: usize) -> Vec<&Replayed> {
+    pub fn finalized_with_marker(&self, client: usize) -> Vec<&ReplayedBlock> {
         let is_leader = |slot| self.peer.chain.leader(slot) == Some(self.peer.clients()[client].identity);
         let blocks = self.notarized.iter().map(Arc::as_ref).filter(|replayed| replayed.discarded.is_some());
         blocks.filter(|replayed| is_leader(replayed.block.slot) && self.is_fast_finalized(replayed.block)).collect()
     }
 
     pub fn is_fast_finalized(&self, Block { slot, id }: Block) -> bool {
-        self.peer.network.certificates.contains(&Certified::FinalizedFast { slot, block: id })
+        self.peer.network.certificates.contains(&CertificateType::FinalizedFast { slot, block: id })
     }
 
     /// Finalizes agave's blocks with agave alone, because Tandem starts to vote only when it sees the root advance.
@@ -129,7 +129,7 @@ impl Driver {
     }
 
     /// Returns a client's block in `slot`, if both clients vote for it and the lab validator has replayed it.
-    pub fn follow(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, Failure> {
+    pub fn follow(&mut self, slot: Slot) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
         let [Some(FirstVote::Notarize(agave)), Some(FirstVote::Notarize(tandem))] =
             self.wait_for_votes(slot, VOTE_TIMEOUT)?
         else {
@@ -150,7 +150,7 @@ impl Driver {
     }
 
     /// Sends the lab validator's block for `slot`. Returns it if it is valid and both clients vote for it.
-    fn lead(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, Failure> {
+    fn lead(&mut self, slot: Slot) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
         let ready = self.notarized.last().unwrap().clone();
         let builder = self.peer.builder(slot);
         let (case, (built, marker_set)) = match self.case_for(slot, &ready) {
@@ -178,7 +178,7 @@ impl Driver {
     }
 
     /// Sends each client its own version of a block. Returns agave's version if agave votes for it.
-    fn lead_twice(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, Failure> {
+    fn lead_twice(&mut self, slot: Slot) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
         let (ready, builder) = (self.notarized.last().unwrap().clone(), self.peer.builder(slot));
         let loser = builder.plain(&ready)?;
         ready.bank.forks().purge(slot);
@@ -198,7 +198,7 @@ impl Driver {
     }
 
     /// Returns the next case if it belongs in `slot` and the chain has the parents that it needs.
-    fn case_for<'a>(&'a self, slot: Slot, ready: &'a Replayed) -> Option<(Case, Parents<'a>)> {
+    fn case_for<'a>(&'a self, slot: Slot, ready: &'a ReplayedBlock) -> Option<(Case, Parents<'a>)> {
         let case = *self.cases.front()?;
         let below_root = self.notarized.iter().rev().nth(BELOW_ROOT_DEPTH)?;
         let skipped = match (case.kind, slot % WINDOW) {
@@ -233,13 +233,13 @@ impl Driver {
     }
 
     /// Votes for `block`, or to skip the slot, until a client sends the certificate.
-    pub fn certify(&mut self, slot: Slot, block: Option<Arc<Replayed>>) -> Result<(), Failure> {
+    pub fn certify(&mut self, slot: Slot, block: Option<Arc<ReplayedBlock>>) -> Result<(), Failure> {
         let (vote, certificates) = match block.as_ref().map(|replayed| replayed.block.id) {
             Some(block) => (
                 Vote::Notarize { slot, block },
-                vec![Certified::Notarized { slot, block }, Certified::FinalizedFast { slot, block }],
+                vec![CertificateType::Notarized { slot, block }, CertificateType::FinalizedFast { slot, block }],
             ),
-            None => (Vote::Skip { slot }, vec![Certified::Skipped { slot }]),
+            None => (Vote::Skip { slot }, vec![CertificateType::Skipped { slot }]),
         };
         let is_certified = |peer: &Peer<2>| certificates.iter().any(|it| peer.network.certificates.contains(it));
         let started = Instant::now();
@@ -277,7 +277,7 @@ impl Driver {
 }
 
 /// Replays the one block that a client has made in `slot`, once it is complete.
-fn replay_slot(peer: &mut Peer<2>, slot: Slot) -> Result<Option<Arc<Replayed>>, Failure> {
+fn replay_slot(peer: &mut Peer<2>, slot: Slot) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
     let block = peer.chain.complete.keys().rfind(|block| block.slot == slot).copied();
     block.map_or(Ok(None), |block| peer.chain.replay(block))
 }

@@ -43,7 +43,7 @@ fn each_client_repairs_a_block_with_a_marker_by_its_id_and_replays_it_after_a_re
                 driver.run_window(windows.next().unwrap(), false)?;
             }
         }
-        assert!(driver.wait(PATIENCE, has_it)?, "{name} has not replaced its version of slot {slot}");
+        assert!(driver.wait(TIMEOUT, has_it)?, "{name} has not replaced its version of slot {slot}");
         println!("slot {slot}: {name} has fetched the version with the marker from the other client");
     }
     assert!(driver.peer.clients()[1].read_log().contains("a block was fetched by its id"));
@@ -95,7 +95,7 @@ fn send_two_versions(driver: &mut Driver, slot: Slot, victim: usize) -> Result<b
     }
     driver.wait(Duration::from_millis(300), |peer| peer.network.votes(slot)[0].is_some())?;
     driver.peer.clients()[1].signal(Signal::CONT);
-    let votes = driver.wait_for_votes(slot, PATIENCE)?;
+    let votes = driver.wait_for_votes(slot, TIMEOUT)?;
     let is_split = votes == versions.map(|version| Some(FirstVote::Notarize(version.replayed.block.id)));
     println!("slot {slot}: the votes for two versions are {votes:?}");
     let block = Arc::new(marked.replayed);
@@ -109,4 +109,4 @@ fn send_two_versions(driver: &mut Driver, slot: Slot, victim: usize) -> Result<b
     Ok(is_split)
 }
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,7 +6,7 @@ use {
     std::{collections::BTreeMap, time::Duration},
     tandem_lab::{
         harness::{Node, until},
-        peer::{chain::Replayed, network::FirstVote},
+        peer::{chain::ReplayedBlock, network::FirstVote},
     },
     tandem_types::{Hash, Slot},
 };
@@ -97,7 +97,7 @@ fn check_split_votes(driver: &Driver, logs: &[Log; 2]) -> Vec<String> {
 }
 
 /// Checks that the client's finalized block has the new parent and exactly the transactions after the marker.
-fn check_get_block(client: &Node, replayed: &Replayed) -> Result<(), String> {
+fn check_get_block(client: &Node, replayed: &ReplayedBlock) -> Result<(), String> {
     let slot = replayed.block.slot;
     let options = json!({ "commitment": "finalized", "transactionDetails": "signatures", "rewards": false });
     let block = until(&format!("{} has block {slot}", client.name), Duration::from_secs(30), &mut [], || {

@@ -5,7 +5,7 @@ use {
     crate::unusual::draft::{Draft, tick},
     solana_instruction::Instruction,
     tandem_bls::{Vote, bitmap},
-    tandem_entry::{Finalized, Footer},
+    tandem_entry::{FinalCertificate, Footer},
     tandem_lab::peer::blocks::transfer,
     tandem_types::{Hash, Keypair, Pubkey, Signature},
 };
@@ -74,7 +74,7 @@ pub(super) fn footer_certificates(table: &mut Table) {
     });
 }
 
-fn finalization(draft: &mut Draft<'_>, edit: fn(&Draft<'_>, Vote, &mut Finalized)) {
+fn finalization(draft: &mut Draft<'_>, edit: fn(&Draft<'_>, Vote, &mut FinalCertificate)) {
     let mut finalized = draft.footer.finalized.take().unwrap();
     edit(draft, Vote::Notarize { slot: finalized.slot, block: finalized.block }, &mut finalized);
     draft.footer.finalized = Some(finalized);

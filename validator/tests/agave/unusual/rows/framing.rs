@@ -18,7 +18,7 @@ pub(super) fn fec_set(table: &mut Table) {
     });
     table.sets(Strict, "data after a shred that is not full", |sets| sets[1].data[1] = sets[1].data[0].split_off(9));
     table.sets(Strict, "a batch goes on after a set that is not full", |sets| {
-        sets.insert(1, Set { flags: 0, ..sets[1].clone() });
+        sets.insert(1, RawFecSet { flags: 0, ..sets[1].clone() });
         sets[2].data[0] = sets[1].data[0].split_off(9);
     });
     table.sets(Strict, "two chained roots in one set", |sets| {
@@ -29,8 +29,12 @@ pub(super) fn fec_set(table: &mut Table) {
     table.sets(Valid, "every set is resigned", |sets| sets.iter_mut().for_each(|set| set.is_resigned = true));
     table.sets(Valid, "padding that is not zero", |sets| sets[1].before_coding = |it| it[9][500] = 7);
     table.sets(Valid, "reference ticks that fall", |sets| sets[0].before_coding = |it| it[0][AT_FLAGS] |= 63);
-    table.sets(Valid, "a coding shred beyond the last set", |sets| sets.push(Set { sent: 40..41, ..sets[1].clone() }));
-    table.sets(Incomplete, "a data shred beyond the last set", |sets| sets.push(Set { sent: 0..1, ..sets[1].clone() }));
+    table.sets(Valid, "a coding shred beyond the last set", |sets| {
+        sets.push(RawFecSet { sent: 40..41, ..sets[1].clone() })
+    });
+    table.sets(Incomplete, "a data shred beyond the last set", |sets| {
+        sets.push(RawFecSet { sent: 0..1, ..sets[1].clone() })
+    });
     table.sets(Incomplete, "a batch ends inside a set", |sets| {
         sets[1].before_coding = |it| it[0][AT_FLAGS] |= DATA_COMPLETE
     });
@@ -48,7 +52,7 @@ pub(super) fn fec_set(table: &mut Table) {
 }
 
 pub(super) fn chained_merkle_root(table: &mut Table) {
-    let zeros = |sets: &mut Vec<Set>| sets.iter_mut().for_each(|set| set.chained_root = Some(Hash::default()));
+    let zeros = |sets: &mut Vec<RawFecSet>| sets.iter_mut().for_each(|set| set.chained_root = Some(Hash::default()));
     table.in_first_epoch = Some(true);
     table.sets(Form, "zeros in every set, in the first epoch", zeros);
     table.in_first_epoch = Some(false);
@@ -125,7 +129,7 @@ pub(super) fn encoding(table: &mut Table) {
     table.components(State, "a huge entry count", |parts, _| parts[1][7] = 1);
     table.components(State, "a batch of no entries", |parts, _| parts.insert(1, vec![0; 8]));
     table.sets(State, "a batch of no bytes", |sets| {
-        sets.insert(1, Set { data: vec![Vec::new(); 32], ..sets[1].clone() })
+        sets.insert(1, RawFecSet { data: vec![Vec::new(); 32], ..sets[1].clone() })
     });
     table.components(State, "a marker of version 2", |parts, _| parts[2][8] = 2);
     table.components(State, "a footer of version 2", |parts, _| parts[2][13] = 2);

@@ -3,26 +3,26 @@
 //! While BAM supplies a block, our own queue waits. It takes the last third of a block in which BAM has fallen silent.
 
 use {
-    super::{BlockBuilder, Open, slot_time, working_bank},
-    crate::{leading::Supplier, topology::Supplied},
+    super::{BlockBuilder, OpenBlock, slot_time, working_bank},
+    crate::{leading::Supplier, topology::SupplierInput},
     std::time::Duration,
     tandem_block_engine::bam::{Refusal, messages::LeaderState},
     tandem_producer::{block_source::Service, scheduler::Queue},
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 #[derive(Default)]
 pub(super) struct BlockBam {
-    settled_at: Option<Tick>,
+    settled_at: Option<MonoTime>,
     /// This is when BAM became the supplier of the settled block, or had its last batch committed.
-    pub(super) active_at: Option<Tick>,
+    pub(super) active_at: Option<MonoTime>,
     pub(super) has_committed: bool,
     /// BAM was silent while our own queue had work.
     pub(super) has_stalled: bool,
-    next_report: Tick,
+    next_report: MonoTime,
 }
 
-impl Open {
+impl OpenBlock {
     /// Returns the scheduler's queues that may be served now, in their order.
     pub(super) fn queues(&self, supplier: Option<&Supplier>) -> &'static [Queue] {
         if self.tips.is_cranking() {
@@ -42,22 +42,22 @@ impl Open {
 
 impl BlockBuilder {
     /// Keeps a bundle or a batch, if its sender still supplies our blocks.
-    pub fn take_supplied(&mut self, supplied: Supplied) {
+    pub fn take_supplied(&mut self, supplied: SupplierInput) {
         self.follow_supplier();
         let current = self.supplier.as_ref().map(|supplier| supplier.generation);
         match (supplied, working_bank(self.open.as_ref(), &self.banks)) {
-            (Supplied::Bundle(generation, transactions), Some(bank)) if Some(generation) == current => {
+            (SupplierInput::Bundle(generation, transactions), Some(bank)) if Some(generation) == current => {
                 self.pool.insert_bundle(transactions, bank);
             }
-            (Supplied::Bundle(..), _) => self.shared.views.figures.scheduler.bundles.add("expired"),
-            (Supplied::Batch(generation, batch), _) if Some(generation) != current => {
+            (SupplierInput::Bundle(..), _) => self.shared.node_state.metrics.scheduler.bundles.add("expired"),
+            (SupplierInput::Batch(generation, batch), _) if Some(generation) != current => {
                 batch.reply.refuse(Refusal::OutsideLeaderSlot)
             }
-            (Supplied::Batch(_, batch), _) if self.unchecked_batches.len() >= UNCHECKED_MAX => {
+            (SupplierInput::Batch(_, batch), _) if self.unchecked_batches.len() >= UNCHECKED_MAX => {
                 batch.reply.refuse(Refusal::QueueFull)
             }
-            (Supplied::Batch(_, batch), _) => self.unchecked_batches.push_back(batch),
-            (Supplied::Change, _) => {}
+            (SupplierInput::Batch(_, batch), _) => self.unchecked_batches.push_back(batch),
+            (SupplierInput::Change, _) => {}
         }
     }
 
@@ -71,7 +71,7 @@ impl BlockBuilder {
     }
 
     /// Checks waiting batches, tells BAM of the block, and notices a stall. Returns when it has more to do.
-    pub(super) fn serve_bam(&mut self, now: Tick, deadline: Option<Tick>) -> Option<Tick> {
+    pub(super) fn serve_bam(&mut self, now: MonoTime, deadline: Option<MonoTime>) -> Option<MonoTime> {
         let is_waiting = self.open.as_ref().is_some_and(|open| open.is_optimistic);
         if let Some(bank) = working_bank(self.open.as_ref(), &self.banks).filter(|_| !is_waiting) {
             for batch in self.unchecked_batches.drain(..self.unchecked_batches.len().min(CHECKED_PER_STEP)) {
@@ -79,7 +79,7 @@ impl BlockBuilder {
             }
         }
         let more = (!is_waiting && !self.unchecked_batches.is_empty()).then_some(now);
-        let Some(Open { making, bam, begun_at, .. }) = &mut self.open else { return more };
+        let Some(OpenBlock { making, bam, begun_at, .. }) = &mut self.open else { return more };
         let (bank, settled_at) = (making.bank(), (!is_waiting).then(|| *bam.settled_at.get_or_insert(now)));
         let feed = self.supplier.as_ref()?.terms.leader_feed.as_ref()?;
         if now >= bam.next_report {

@@ -2,13 +2,13 @@
 
 use {
     super::{BlockBuilder, slot_time, working_bank},
-    crate::stages::producer::execute::{Done, Job},
+    crate::stages::producer::execute::{Job, JobResult},
     std::time::{Duration, Instant},
     tandem_producer::{
         pacer::Pacer,
         scheduler::{Outcome, Pause, Queue, paced_cost},
     },
-    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Tick},
+    tandem_types::{MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS},
 };
 
 impl BlockBuilder {
@@ -17,16 +17,16 @@ impl BlockBuilder {
             self.pool.expire(bank);
             self.pool.prefetch(bank);
             // The waterfall of a window's first block begins with the window before it.
-            let (identity, window) = (**self.shared.views.identity.load(), NUM_CONSECUTIVE_LEADER_SLOTS);
+            let (identity, window) = (**self.shared.node_state.identity.load(), NUM_CONSECUTIVE_LEADER_SLOTS);
             let leads = |ahead| bank.leader_at(bank.slot() + ahead).is_some_and(|leader| leader.identity == identity);
             if self.open.is_none() && !(1..=window).any(leads) {
-                self.pool.flow.take(&self.shared.views);
+                self.pool.flow.take(&self.shared.node_state);
             }
         }
     }
 
     /// Gives batches to the workers, and returns why there are no more.
-    pub(super) fn hand_out(&mut self, now: Tick, deadline: Option<Tick>) -> Pause {
+    pub(super) fn hand_out(&mut self, now: MonoTime, deadline: Option<MonoTime>) -> Pause {
         let Some(open) = self.open.as_ref().filter(|open| open.takes_transactions()) else { return Pause::Idle };
         let (room, slot_time) = (self.pacer.as_ref().map_or(u64::MAX, Pacer::room), slot_time(open.making.bank()));
         let deadline = deadline.filter(|_| self.pacer.is_none() && !open.is_optimistic);
@@ -51,7 +51,7 @@ impl BlockBuilder {
     }
 
     /// Records a finished batch as an entry and only then unlocks its accounts, so that entries are in a valid order.
-    pub(super) fn take_back(&mut self, now: Tick, Done { mut completion, executed, worker, ran }: Done) {
+    pub(super) fn take_back(&mut self, now: MonoTime, JobResult { mut completion, executed, worker, ran }: JobResult) {
         let periods = self.open.as_mut().map_or(0, |open| open.timeline.add(worker, ran));
         if completion.queue == Queue::Bam {
             self.pool.answer_batch(&mut completion, executed.as_ref());
@@ -66,8 +66,8 @@ impl BlockBuilder {
         }
         for outcome in &completion.outcomes {
             match outcome {
-                Outcome::Heavy { .. } => self.shared.views.counters.add("transactions_heavy", 1),
-                Outcome::Late => self.shared.views.counters.add("transactions_late", 1),
+                Outcome::Heavy { .. } => self.shared.node_state.counters.add("transactions_heavy", 1),
+                Outcome::Late => self.shared.node_state.counters.add("transactions_late", 1),
                 Outcome::Committed { .. } | Outcome::Retry | Outcome::NextBlock | Outcome::Dropped => {}
             }
         }
@@ -75,13 +75,13 @@ impl BlockBuilder {
     }
 
     /// Waits for the batches that have begun, and leaves the others for the next block.
-    pub(super) fn call_back(&mut self, now: Tick) {
+    pub(super) fn call_back(&mut self, now: MonoTime) {
         self.open.iter().for_each(|open| open.target.close());
         self.wait_for_workers(now);
     }
 
     /// Gives running batches a grace period, and then waits only for those that have committed. The rest are discarded.
-    pub(super) fn seal(&mut self, now: Tick) {
+    pub(super) fn seal(&mut self, now: MonoTime) {
         let Some(target) = self.open.as_ref().map(|open| open.target.clone()) else { return };
         target.close();
         let end = Instant::now() + GRACE;
@@ -94,7 +94,7 @@ impl BlockBuilder {
         }
     }
 
-    pub(super) fn wait_for_workers(&mut self, now: Tick) {
+    pub(super) fn wait_for_workers(&mut self, now: MonoTime) {
         while let Some(done) = self.workers.wait() {
             self.take_back(now, done);
         }

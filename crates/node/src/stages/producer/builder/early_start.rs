@@ -2,11 +2,11 @@
 //! its optimistic parent, or restarts on another one behind an UpdateParent marker.
 
 use {
-    super::{BlockBuilder, Open, Target, working_bank},
+    super::{BlockBuilder, OpenBlock, Target, working_bank},
     crate::topology::{ReplayInput, VotorInput},
     tandem_env::exit::Failure,
     tandem_state::UpdateError,
-    tandem_types::{Block, Hash, Slot, Tick},
+    tandem_types::{Block, Hash, MonoTime, Slot},
 };
 
 impl BlockBuilder {
@@ -14,11 +14,11 @@ impl BlockBuilder {
     pub(in crate::stages::producer) fn settle_parent(&mut self) -> Result<(), Failure> {
         let Some(open) = &mut self.open else { return Ok(()) };
         open.is_optimistic = false;
-        self.out.ballots.send(VotorInput::OwnBegun(open.signer.slot()))
+        self.out.votor.send(VotorInput::OwnBegun(open.signer.slot()))
     }
 
     /// Restarts the block in production on `parent`, or aborts it if no valid marker can do that.
-    pub(in crate::stages::producer) fn switch_parent(&mut self, now: Tick, parent: Block) -> Result<(), Failure> {
+    pub(in crate::stages::producer) fn switch_parent(&mut self, now: MonoTime, parent: Block) -> Result<(), Failure> {
         let Some(slot) = self.open.as_ref().map(|open| open.signer.slot()) else { return Ok(()) };
         // A worker that committed after the purge would write into the new bank's slot.
         self.call_back(now);
@@ -26,7 +26,7 @@ impl BlockBuilder {
         if !self.has_rules_for(&bank, slot)? {
             return self.abort_and_lose(now, slot, "refused");
         }
-        let Some(Open { making, target, signer, .. }) = &mut self.open else { return Ok(()) };
+        let Some(OpenBlock { making, target, signer, .. }) = &mut self.open else { return Ok(()) };
         let mut sign = |set, root: &Hash| signer.sign_shred_root(set, root);
         let made = making.update_parent(&bank, &mut self.discarded, &mut sign);
         let reason = match &made {
@@ -43,7 +43,7 @@ impl BlockBuilder {
         *target = Target::new(making.bank().clone());
         self.pool.flow.abandon_block();
         self.pool.begin_block(making.bank(), making.data_shreds().0);
-        self.shared.views.counters.add("leader_parent_updates", 1);
+        self.shared.node_state.counters.add("leader_parent_updates", 1);
         // Replay must learn the new parent from us before it finds the marker in the blockstore.
         self.out.replay.send(ReplayInput::OwnBegun { slot, parent: parent.slot })?;
         self.send_or_lose(now, made)?;
@@ -61,14 +61,14 @@ impl BlockBuilder {
         }
     }
 
-    fn abort_and_lose(&mut self, now: Tick, slot: Slot, reason: &'static str) -> Result<(), Failure> {
+    fn abort_and_lose(&mut self, now: MonoTime, slot: Slot, reason: &'static str) -> Result<(), Failure> {
         self.abort_block(now)?;
         // A refused signature has lost the block already.
         if self.open.is_some() { self.lose(now, slot, reason) } else { Ok(()) }
     }
 }
 
-impl Open {
+impl OpenBlock {
     /// Returns whether more transactions may be executed. The wait for `ParentReady` has no bound, and even a trickle
     /// of transactions pads a FEC set every 50 ms, so a waiting block pauses before it uses up the slot's shreds.
     pub(super) fn takes_transactions(&self) -> bool {

@@ -4,14 +4,14 @@ use {
     super::BlockBuilder,
     crate::stages::forwarding::send_to_owner,
     std::{collections::VecDeque, time::Duration},
-    tandem_types::Tick,
+    tandem_types::MonoTime,
 };
 
 /// Goes through the queue twice, because the TPU stage may still be verifying what it has taken as the owner.
 #[derive(Default)]
 pub(super) struct QueueHandover {
     passes_left: u8,
-    next_pass: Tick,
+    next_pass: MonoTime,
     /// The transactions with lower ids were there in the last pass.
     first_new_id: u64,
     unsent: VecDeque<u64>,
@@ -29,7 +29,7 @@ impl QueueHandover {
 
 impl BlockBuilder {
     /// Sends some of the transactions, once those of an abandoned block are back in the queue.
-    pub(super) fn pass_queue_on(&mut self, now: Tick) {
+    pub(super) fn pass_queue_on(&mut self, now: MonoTime) {
         let QueueHandover { passes_left, next_pass, first_new_id, unsent } = &mut self.handover;
         if *passes_left > 0 && now >= *next_pass && self.discarded.is_empty() {
             unsent.extend(self.pool.best().filter(|id| *id >= *first_new_id).take(PASSED_ON_MAX));

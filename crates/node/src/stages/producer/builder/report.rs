@@ -41,8 +41,9 @@ impl BlockBuilder {
             source: Some(source),
             ..by_tips
         };
-        let (flow, account_cost_limit) = (self.pool.flow.take(&self.shared.views), bank.block_limits().account_cost);
-        self.shared.views.figures.earnings.made(BlockDetail {
+        let (flow, account_cost_limit) =
+            (self.pool.flow.take(&self.shared.node_state), bank.block_limits().account_cost);
+        self.shared.node_state.metrics.earnings.made(BlockDetail {
             earnings: earnings.with_net(),
             flow,
             account_cost_limit,
@@ -52,7 +53,7 @@ impl BlockBuilder {
     }
 
     fn report_missing_services(&self, bank: &Bank, source: Source, bam: &BlockBam) {
-        let (leading, problems, slot) = (&self.shared.leading, &self.shared.views.figures.problems, bank.slot());
+        let (leading, problems, slot) = (&self.shared.leading, &self.shared.node_state.metrics.problems, bank.slot());
         let why_not = |service| {
             let session = leading.session(service);
             let cause = || session.last_error.clone().unwrap_or_else(|| "the login has not ended yet".to_owned());

@@ -5,7 +5,7 @@
 //! Only if that fails too do such transactions run, for their fees.
 
 use {
-    super::{BlockBuilder, Open},
+    super::{BlockBuilder, OpenBlock},
     solana_account::ReadableAccount,
     tandem_admin::{
         earnings::{BlockEarnings, BundleCounts},
@@ -13,9 +13,9 @@ use {
     },
     tandem_bank::Bank,
     tandem_producer::scheduler::{Outcome, Queue},
-    tandem_state::Executed,
+    tandem_state::CommittedBatch,
     tandem_tips::{BuilderFee, Crank, PaymentState, TipPrograms},
-    tandem_types::{Pubkey, Signature, Slot, Tick},
+    tandem_types::{MonoTime, Pubkey, Signature, Slot},
 };
 
 /// Holds the tips and bundles of the block in production.
@@ -103,7 +103,7 @@ impl BlockBuilder {
     fn queue_crank(&mut self, builder: BuilderFee) -> Option<Result<(), String>> {
         let (open, programs) = (self.open.as_mut()?, self.shared.leading.tips.as_ref()?);
         let bank = open.making.bank();
-        let Some(crank) = plan(bank, programs, self.shared.views.vote_account, builder) else {
+        let Some(crank) = plan(bank, programs, self.shared.node_state.vote_account, builder) else {
             return Some(Err("the tip payment program has no configuration account on this cluster".to_owned()));
         };
         if !crank.is_needed() {
@@ -119,21 +119,21 @@ impl BlockBuilder {
     fn end_crank(&mut self, result: Result<(), String>) {
         let (Some(open), Some(programs)) = (&mut self.open, &self.shared.leading.tips) else { return };
         let TipState::Cranking(wanted) = open.tips.state else { return };
-        let (bank, tips, views) = (open.making.bank(), &mut open.tips, &self.shared.views);
+        let (bank, tips, node_state) = (open.making.bank(), &mut open.tips, &self.shared.node_state);
         let is_ours = |builder: &BuilderFee| {
             builder.percent <= self.shared.leading.builder_percent_max
-                && plan(bank, programs, views.vote_account, *builder).is_some_and(|crank| !crank.is_needed())
+                && plan(bank, programs, node_state.vote_account, *builder).is_some_and(|crank| !crank.is_needed())
         };
         let builder = payment_state(bank, programs).map(|state| state.builder).filter(is_ours);
         let balance = tip_balance(bank, programs);
         tips.state = builder.map_or(TipState::NotOurs, |builder| TipState::Ours { builder, balance });
         if builder == Some(wanted) {
             if tips.failed.is_empty() {
-                views.figures.problems.clear(ProblemKind::TipCrankFailed);
+                node_state.metrics.problems.clear(ProblemKind::TipCrankFailed);
             }
             return;
         }
-        views.counters.add("tip_cranks_failed", u64::from(tips.failed.is_empty()));
+        node_state.counters.add("tip_cranks_failed", u64::from(tips.failed.is_empty()));
         tips.failed.push(wanted);
         let cause = result.err().unwrap_or_else(|| "it has not changed the receiver".to_owned());
         let loss = if wanted.account == bank.leader().identity { "no bundles and no tips" } else { "no bundles" };
@@ -142,22 +142,22 @@ impl BlockBuilder {
             wanted.account,
             bank.slot()
         );
-        views.figures.problems.raise(ProblemKind::TipCrankFailed, what, CRANK_REMEDY.to_owned());
+        node_state.metrics.problems.raise(ProblemKind::TipCrankFailed, what, CRANK_REMEDY.to_owned());
     }
 
     /// Lets a block that has no room for the crank go on without tips.
     pub(super) fn postpone_crank(&mut self) {
         self.pool.clear(Queue::TipCrank);
         self.open.iter_mut().for_each(|open| open.tips.state = TipState::Postponed);
-        self.shared.views.counters.add("tip_cranks_postponed", 1);
+        self.shared.node_state.counters.add("tip_cranks_postponed", 1);
     }
 
     /// Notes what became of a crank, a bundle or a batch of BAM. Its accounts must still be locked.
-    pub(super) fn note_ordered(&mut self, now: Tick, queue: Queue, outcome: Outcome, executed: &Executed) {
-        let Some(Open { tips, bam, .. }) = &mut self.open else { return };
+    pub(super) fn note_ordered(&mut self, now: MonoTime, queue: Queue, outcome: Outcome, executed: &CommittedBatch) {
+        let Some(OpenBlock { tips, bam, .. }) = &mut self.open else { return };
         tips.bundled.extend(executed.committed().map(|(info, _)| info.signature));
         let (counts, BundleCounts { landed, failed, .. }) =
-            (&self.shared.views.figures.scheduler.bundles, &mut tips.earned.bundles);
+            (&self.shared.node_state.metrics.scheduler.bundles, &mut tips.earned.bundles);
         match (queue, outcome) {
             (_, Outcome::Retry | Outcome::Heavy { .. } | Outcome::Late | Outcome::NextBlock) => {}
             (Queue::TipCrank, _) => {

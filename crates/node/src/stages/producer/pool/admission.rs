@@ -5,7 +5,7 @@ use {
     crate::{stages::tpu::is_simple_vote, topology::VerifiedTransaction},
     solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
     solana_transaction_error::TransactionError,
-    tandem_bank::{Bank, PackingFigures},
+    tandem_bank::{Bank, CostEstimate},
     tandem_producer::scheduler::{Conflict, DropReason, Queue, Unit},
     tandem_types::{Pubkey, VersionedTransaction},
     tandem_wire::vote_tx::ParsedVote,
@@ -30,7 +30,7 @@ impl TransactionPool {
     /// Queues a bundle, or counts its refusal. Its payers are not checked, because the bundle itself may fund them.
     pub fn insert_bundle(&mut self, transactions: Vec<VerifiedTransaction>, bank: &Bank) {
         if !self.insert_unchecked(Queue::Bundles, "bundles", transactions, bank) {
-            self.views.figures.scheduler.bundles.add("invalid");
+            self.node_state.metrics.scheduler.bundles.add("invalid");
         }
     }
 
@@ -71,7 +71,7 @@ impl TransactionPool {
         if is_unknown && may_wait && !verified.is_vote && !transaction.uses_durable_nonce() {
             self.deferred.push((verified, last_height));
         } else if let Err(refusal) = self.admit_transaction(verified, bank) {
-            self.views.figures.scheduler.dropped.add(refusal);
+            self.node_state.metrics.scheduler.dropped.add(refusal);
             self.flow.lose(refusal, 1);
         }
     }
@@ -141,8 +141,8 @@ impl TransactionPool {
             transactions.into_iter().enumerate()
         {
             let tx = bank.prepare_hashed(transaction, message_hash).map_err(|_| (index, None))?;
-            let PackingFigures { reward, fee, cost, alloc_bytes, asked } =
-                bank.packing_figures(&tx).ok_or_else(|| (index, bank.check_without_payer(&tx).err()))?;
+            let CostEstimate { reward, fee, cost, alloc_bytes, asked } =
+                bank.cost_estimate(&tx).ok_or_else(|| (index, bank.check_without_payer(&tx).err()))?;
             unit.add_transaction(
                 cost,
                 tx.account_keys().iter().enumerate().map(|(at, key)| (*key, tx.is_writable(at))),

@@ -7,7 +7,7 @@ use {
     tandem_bank::Bank,
     tandem_block_engine::bam::{Refusal, messages},
     tandem_producer::scheduler::{DropReason, Limit, Outcome, Queue, Unit},
-    tandem_state::Executed,
+    tandem_state::CommittedBatch,
 };
 
 impl TransactionPool {
@@ -35,7 +35,7 @@ impl TransactionPool {
     }
 
     /// Answers a batch that a worker has had. BAM repeats a batch by itself, so only a heavy one is queued again.
-    pub fn answer_batch(&mut self, completion: &mut Completion, executed: Option<&Executed>) {
+    pub fn answer_batch(&mut self, completion: &mut Completion, executed: Option<&CommittedBatch>) {
         let result = match (completion.outcomes[0], executed) {
             (Outcome::Heavy { .. }, _) => return,
             (Outcome::Committed { .. }, Some(executed)) => Ok(executed),
@@ -55,7 +55,7 @@ impl TransactionPool {
                     success: info.status.is_ok(),
                 });
                 reply.committed(transactions.collect());
-                self.views.counters.add("bam_batches_committed", 1);
+                self.node_state.counters.add("bam_batches_committed", 1);
             }
             Err(refusal) => {
                 reply.refuse(refusal);
@@ -94,8 +94,8 @@ impl TransactionPool {
         })?;
         for (index, tx) in work.transactions.iter().enumerate() {
             // An earlier transaction of the batch may fund the later payers.
-            let checked = match bank.packing_figures(tx).filter(|_| index == 0) {
-                Some(figures) => bank.check_arrival(tx, figures.fee).map(drop),
+            let checked = match bank.cost_estimate(tx).filter(|_| index == 0) {
+                Some(metrics) => bank.check_arrival(tx, metrics.fee).map(drop),
                 None => bank.check_without_payer(tx),
             };
             checked.map_err(|error| (failure(index, &error), label_of(&error)))?;

@@ -1,6 +1,6 @@
 //! Counts what becomes of every transaction that is offered to the pool, for the waterfall of each block.
 
-use {std::collections::BTreeMap, tandem_admin::earnings::Flow, tandem_views::Views};
+use {std::collections::BTreeMap, tandem_admin::earnings::TransactionFlow, tandem_views::NodeState};
 
 #[derive(Default)]
 pub struct FlowCounts {
@@ -35,8 +35,8 @@ impl FlowCounts {
     }
 
     /// Returns the counts, with what the TPU stage has dropped meanwhile, and begins anew.
-    pub fn take(&mut self, views: &Views) -> Flow {
-        let counters = BEFORE_THE_POOL.map(|(counter, _)| views.counters.get(counter));
+    pub fn take(&mut self, node_state: &NodeState) -> TransactionFlow {
+        let counters = BEFORE_THE_POOL.map(|(counter, _)| node_state.counters.get(counter));
         for ((_, reason), (now, before)) in BEFORE_THE_POOL.into_iter().zip(counters.into_iter().zip(self.counters)) {
             self.receive("transactions", (now - before) as usize);
             self.lose(reason, (now - before) as usize);
@@ -46,7 +46,7 @@ impl FlowCounts {
         let owned = |counts: BTreeMap<&str, u64>| {
             counts.into_iter().filter(|(_, count)| *count > 0).map(|(name, count)| (name.to_owned(), count)).collect()
         };
-        Flow { waiting_before, received: owned(received), lost: owned(lost), waiting_after: held, landed }
+        TransactionFlow { waiting_before, received: owned(received), lost: owned(lost), waiting_after: held, landed }
     }
 }
 

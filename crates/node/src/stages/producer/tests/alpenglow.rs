@@ -8,7 +8,7 @@ mod slow_batch;
 use {
     super::*,
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
-    tandem_entry::Finalized,
+    tandem_entry::FinalCertificate,
     tandem_types::{BlockId, Hash, Slot, Term},
     tandem_votor::Block,
 };
@@ -49,7 +49,7 @@ impl Case {
     }
 
     fn ready(&mut self, first: Slot, parent: Block) {
-        self.tell(ProducerInput::ParentReady { first, parent });
+        self.send(ProducerInput::ParentReady { first, parent });
     }
 
     fn is_quiet(&mut self) -> bool {
@@ -75,7 +75,7 @@ fn a_window_is_made_block_on_block_and_followers_get_the_same() {
         5_000_000,
         case.world.root.last_blockhash(),
     );
-    case.world.writers.transactions.waits().send(case.world.verified(transfer)).unwrap();
+    case.world.writers.transactions.blocking().send(case.world.verified(transfer)).unwrap();
     case.pass(case.slot_ms() * 3);
     assert_eq!(case.claim(true), Some(3), "asked for while the one before it was made");
     case.pass(case.slot_ms());
@@ -90,10 +90,11 @@ fn a_window_is_made_block_on_block_and_followers_get_the_same() {
     let first = made[0].0.clone();
     shreds.retain(|shred| shred.slot() > 1);
     made.iter().rev().take(2).for_each(|(bank, _)| first.forks().purge(bank.slot()));
-    case.ledger.insert(shreds, Source::Turbine, wall_clock()).expect("a disk");
+    case.blockstore.insert(shreds, Source::Turbine, wall_clock()).expect("a disk");
     let mut parent = first;
     for (bank, _) in &made[1..] {
-        let replayed = replay_block(&parent, bank.slot(), &case.world.shared.views.ledger).expect("a good block").bank;
+        let replayed =
+            replay_block(&parent, bank.slot(), &case.world.shared.node_state.blockstore).expect("a good block").bank;
         assert_eq!((replayed.hash(), replayed.block_id()), (bank.hash(), bank.block_id()));
         parent = replayed;
     }
@@ -120,7 +121,7 @@ fn a_block_that_ends_while_workers_run_has_exactly_what_they_committed() {
     case.pass(0);
     assert_eq!(case.told(), ["begun 1 on 0", "frozen 1"]);
     let shreds = case.take_sent(1);
-    assert_followed(&case.world, &mut case.ledger, shreds, &case.made[0].0);
+    assert_followed(&case.world, &mut case.blockstore, shreds, &case.made[0].0);
 }
 
 /// Replay purges an abandoned slot, so a later commit by a worker would leak into the next block of that slot.
@@ -138,7 +139,7 @@ fn a_footer_that_is_not_true_is_left_out() {
     let mut case = new_case();
     let aggregate = tandem_entry::Aggregate { signature: [7; 96], signers: vec![0, 1, 0, 1] };
     let block = BlockId(Hash::new_unique());
-    case.votes.finalized = Some(Finalized { slot: 0, block, votes: aggregate, notarized: None });
+    case.votes.finalized = Some(FinalCertificate { slot: 0, block, votes: aggregate, notarized: None });
     case.allow(Term(1));
     case.ready(1, case.root());
     assert_eq!(case.claim(true), Some(1));
@@ -169,7 +170,7 @@ fn without_leave_nothing_is_claimed_and_nothing_made() {
 #[test]
 fn a_refused_signature_ends_the_block() {
     let mut case = producing();
-    case.world.vault.lock();
+    case.world.keyring.lock();
     case.pass(case.slot_ms() * 4);
     assert_eq!(case.told(), ["abandoned 1"], "what nobody can have must not be voted on here");
     assert!(case.sent.is_empty(), "and nothing of it leaves");
@@ -181,8 +182,8 @@ fn a_claim_of_another_term_makes_no_block() {
     let mut case = new_case();
     case.allow(Term(1));
     case.ready(1, case.root());
-    let permit = case.world.vault.unlock(Term(2));
-    case.tell(ProducerInput::Allow { identity: leader().pubkey(), permit, after: None });
+    let permit = case.world.keyring.unlock(Term(2));
+    case.send(ProducerInput::Allow { identity: leader().pubkey(), permit, after: None });
     assert_eq!(case.claim(true), Some(1));
     case.pass(case.slot_ms() / 2);
     assert!(case.is_quiet());
@@ -191,7 +192,7 @@ fn a_claim_of_another_term_makes_no_block() {
 #[test]
 fn halting_now_closes_the_block_and_is_answered() {
     let mut case = producing();
-    case.tell(ProducerInput::Halt { abandon: true });
+    case.send(ProducerInput::Halt { abandon: true });
     assert_eq!(case.told(), ["abandoned 1"]);
     assert!(case.halted() && is_closed(&case.take_sent(1)), "receivers are told that no more comes");
     case.pass(case.slot_ms() * 4);
@@ -201,7 +202,7 @@ fn halting_now_closes_the_block_and_is_answered() {
 #[test]
 fn halting_after_the_slot_finishes_it_first() {
     let mut case = producing();
-    case.tell(ProducerInput::Halt { abandon: false });
+    case.send(ProducerInput::Halt { abandon: false });
     assert!(!case.halted() && case.told().is_empty());
     case.pass(case.slot_ms() * 2);
     assert_eq!(case.told(), ["frozen 1"]);
@@ -213,9 +214,9 @@ fn halting_after_the_slot_finishes_it_first() {
 #[test]
 fn a_process_that_stood_still_signs_no_more_of_its_block() {
     let mut case = producing();
-    let (pulse, now) = (case.world.shared.views.pulse.clone(), case.world.shared.clock.now());
-    pulse.beat(now);
-    pulse.beat(now + Duration::from_secs(3));
+    let (pulse, now) = (case.world.shared.node_state.pulse.clone(), case.world.shared.clock.now());
+    pulse.heartbeat(now);
+    pulse.heartbeat(now + Duration::from_secs(3));
     case.pass(case.slot_ms() * 4);
     assert_eq!(case.told(), ["abandoned 1"]);
     assert!(case.sent.is_empty());
@@ -227,10 +228,10 @@ fn a_window_taken_over_goes_on_from_the_last_block_that_is_here() {
     let mut case = new_case();
     let before = frozen(&case.world.root, 3);
     let parent = Block { slot: 3, id: before.block_id().unwrap() };
-    case.tell(ProducerInput::Frozen(before.clone()));
+    case.send(ProducerInput::Frozen(before.clone()));
     let fourth = frozen(&before, 4);
     // The previous owner's block is frozen before `ParentReady` arrives.
-    case.tell(ProducerInput::Frozen(fourth.clone()));
+    case.send(ProducerInput::Frozen(fourth.clone()));
     case.ready(4, parent);
     case.allow(Term(1));
     assert_eq!(case.claim(true), Some(5));
@@ -243,8 +244,8 @@ fn a_window_taken_over_goes_on_from_the_last_block_that_is_here() {
 fn what_was_rooted_long_ago_is_no_parent_any_more() {
     let mut case = new_case();
     let first = frozen(&case.world.root, 1);
-    case.world.shared.views.root.store(1, Relaxed);
-    case.tell(ProducerInput::Frozen(first));
+    case.world.shared.node_state.root.store(1, Relaxed);
+    case.send(ProducerInput::Frozen(first));
     case.allow(Term(1));
     case.ready(4, case.root());
     assert_eq!(case.claim(true), Some(4));

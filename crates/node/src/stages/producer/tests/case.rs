@@ -9,9 +9,9 @@ use {
     std::time::Duration,
     tandem_chain::TransactionRecord,
     tandem_entry::Footer,
-    tandem_failover::orders::PromiseInput,
+    tandem_failover::orders::VotingInput,
     tandem_genesis::DevelopmentGenesis,
-    tandem_tower_storage::PromiseStore,
+    tandem_tower_storage::VoteStore,
     tandem_types::{Slot, Term},
 };
 
@@ -19,14 +19,14 @@ use {
 pub(super) struct Case {
     pub stage: ProducerStage,
     pub world: World,
-    pub ledger: Ledger,
-    pub store: PromiseStore,
-    pub now: Tick,
-    pub promise: Rx<PromiseInput>,
+    pub blockstore: Blockstore,
+    pub store: VoteStore,
+    pub now: MonoTime,
+    pub voting: Rx<VotingInput>,
     pub replay: Rx<ReplayInput>,
     pub shreds: Rx<ShredInput>,
     pub role: Rx<RoleInput>,
-    pub ballots: Rx<VotorInput>,
+    pub votor: Rx<VotorInput>,
     pub forwards: Rx<crate::topology::Forward>,
     pub sent: Vec<(Slot, Shred)>,
     pub made: Vec<(Arc<Bank>, Vec<TransactionRecord>)>,
@@ -36,30 +36,30 @@ pub(super) struct Case {
 impl Case {
     /// Creates the fixture from a genesis that `change` has modified.
     pub(super) fn of(change: impl FnOnce(&mut DevelopmentGenesis)) -> Self {
-        let (world, readers, ledger) = world_of(change);
-        world.vault.hold_identity(leader());
+        let (world, readers, blockstore) = world_of(change);
+        world.keyring.hold_identity(leader());
         let store = TestKv::new(&world).claimed_by(1);
-        let Readers { producer, transactions, bundles, promise, replay, shreds, role, ballots, .. } = readers;
+        let Readers { producer, transactions, bundles, voting, replay, shreds, role, votor, .. } = readers;
         let (out, keys, links) = (
             ProducerOut::of(&world.writers),
-            world.vault.block_keys(),
+            world.keyring.block_keys(),
             ProducerLinks { inbox: producer, transactions, bundles },
         );
         let stage =
             ProducerStage::new(world.shared.clone(), out, keys, links, &world.bells.producer, world.root.clone())
                 .expect("threads");
-        let now = Tick::from_millis(1_000);
+        let now = MonoTime::from_millis(1_000);
         Self {
             stage,
             world,
-            ledger,
+            blockstore,
             store,
             now,
-            promise,
+            voting,
             replay,
             shreds,
             role,
-            ballots,
+            votor,
             forwards: readers.forwards,
             sent: vec![],
             made: vec![],
@@ -68,7 +68,7 @@ impl Case {
     }
 
     /// Replaces the builder by one with other settings. Nothing may have happened before.
-    pub(super) fn restart_with(&mut self, leading: crate::leading::LeadingState) {
+    pub(super) fn restart_with(&mut self, leading: crate::leading::LeaderContext) {
         let World { shared, writers, bells, root, .. } = &mut self.world;
         shared.leading = Arc::new(leading);
         self.stage.builder = BlockBuilder::new(shared.clone(), ProducerOut::of(writers), &bells.producer, root.clone())
@@ -80,12 +80,12 @@ impl Case {
     }
 
     pub(super) fn allow(&mut self, term: Term) {
-        let permit = self.world.vault.unlock(term);
-        self.tell(ProducerInput::Allow { identity: leader().pubkey(), permit, after: None });
+        let permit = self.world.keyring.unlock(term);
+        self.send(ProducerInput::Allow { identity: leader().pubkey(), permit, after: None });
     }
 
-    pub(super) fn tell(&mut self, input: ProducerInput) {
-        self.world.writers.producer.waits().send(input).expect("a reader");
+    pub(super) fn send(&mut self, input: ProducerInput) {
+        self.world.writers.producer.blocking().send(input).expect("a reader");
         self.pass(0);
     }
 
@@ -105,10 +105,10 @@ impl Case {
 
     /// Answers the producer's requests for footer certificates with `self.votes`.
     fn answer_as_voter(&mut self) {
-        while let Some(input) = self.ballots.pop() {
+        while let Some(input) = self.votor.pop() {
             let VotorInput::OwnBegun(slot) = input else { panic!("one question only") };
             let footer = Box::new(self.votes.clone());
-            self.world.writers.producer.waits().send(ProducerInput::Votes { slot, footer }).expect("a reader");
+            self.world.writers.producer.blocking().send(ProducerInput::Votes { slot, footer }).expect("a reader");
         }
     }
 
@@ -121,8 +121,8 @@ impl Case {
     }
 
     fn next_asked_slot(&self) -> Option<Slot> {
-        let asked = |input| if let PromiseInput::ClaimSlot(slot) = input { Some(slot) } else { None };
-        std::iter::from_fn(|| self.promise.pop()).find_map(asked)
+        let asked = |input| if let VotingInput::ClaimSlot(slot) = input { Some(slot) } else { None };
+        std::iter::from_fn(|| self.voting.pop()).find_map(asked)
     }
 
     pub(super) fn asks_for_no_claim(&self) -> bool {
@@ -136,7 +136,7 @@ impl Case {
             Ok(claim) if granted => ProducerInput::SlotClaimed(claim),
             Ok(_) | Err(_) => ProducerInput::SlotRefused(slot),
         };
-        self.tell(answer);
+        self.send(answer);
         Some(slot)
     }
 

@@ -21,7 +21,7 @@ fn hashing(hashes_per_tick: Option<u64>) -> Case {
 fn producing() -> Case {
     let mut case = new_case();
     case.allow(Term(1));
-    case.tell(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
+    case.send(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
     assert!(case.claim(true) == Some(1));
     assert!(matches!(case.replay.pop(), Some(ReplayInput::OwnBegun { slot: 1, parent: 0 })));
     case.pass(case.slot_ms() / 2);
@@ -32,10 +32,10 @@ fn producing() -> Case {
 impl Case {
     /// Simulates a pause of the whole process for `span`.
     fn stop(&mut self, span: Duration) {
-        let pulse = self.world.shared.views.pulse.clone();
+        let pulse = self.world.shared.node_state.pulse.clone();
         let now = self.world.shared.clock.now();
-        pulse.beat(now);
-        pulse.beat(now + span);
+        pulse.heartbeat(now);
+        pulse.heartbeat(now + span);
         self.now = self.now + span;
         self.pass(0);
     }
@@ -49,7 +49,7 @@ fn a_claimed_slot_becomes_a_block_and_the_next_is_claimed_meanwhile() {
     assert_eq!(case.told(), ["frozen 1"]);
     assert!(is_closed(&case.take_sent(1)));
     assert_eq!(case.world.count("blocks_produced"), 1);
-    assert_eq!(case.world.shared.views.figures.build.read().count(), 1);
+    assert_eq!(case.world.shared.node_state.metrics.build.read().count(), 1);
 }
 
 /// The block would hold only a third of these transactions if their requested compute units counted.
@@ -67,7 +67,7 @@ fn the_last_tick_waits_for_what_the_workers_have() {
     for hashes_per_tick in [None, Some(2), Some(400)] {
         let mut case = hashing(hashes_per_tick);
         case.allow(Term(1));
-        case.tell(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
+        case.send(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
         assert_eq!((case.claim(true), case.told()), (Some(1), vec!["begun 1 on 0".to_owned()]));
         case.world.occupy(&mut case.stage, case.now);
         case.now = case.now + Duration::from_millis(case.slot_ms());
@@ -75,7 +75,7 @@ fn the_last_tick_waits_for_what_the_workers_have() {
         let Some(ReplayInput::OwnFrozen { bank, records }) = case.replay.pop() else { panic!("slot 1 has ended") };
         assert_eq!(records.len(), ARRIVALS_PER_STEP, "{hashes_per_tick:?}");
         let shreds = case.take_sent(1);
-        assert_followed(&case.world, &mut case.ledger, shreds, &bank);
+        assert_followed(&case.world, &mut case.blockstore, shreds, &bank);
     }
 }
 
@@ -83,7 +83,7 @@ fn the_last_tick_waits_for_what_the_workers_have() {
 fn a_refused_claim_yields_no_shreds() {
     let mut case = new_case();
     case.allow(Term(1));
-    case.tell(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
+    case.send(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
     assert_eq!(case.claim(false), Some(1));
     case.pass(case.slot_ms() / 2);
     assert!(case.told().is_empty() && case.sent.is_empty());
@@ -98,7 +98,7 @@ fn a_refused_claim_yields_no_shreds() {
 #[test]
 fn without_leave_nothing_is_claimed_and_nothing_made() {
     let mut case = new_case();
-    case.tell(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
+    case.send(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
     case.pass(case.slot_ms() * 2);
     assert!(case.asks_for_no_claim() && case.told().is_empty() && case.sent.is_empty());
 }
@@ -106,12 +106,12 @@ fn without_leave_nothing_is_claimed_and_nothing_made() {
 #[test]
 fn a_refused_signature_ends_the_block() {
     let mut case = producing();
-    case.world.vault.lock();
+    case.world.keyring.lock();
     case.pass(case.slot_ms() * 3);
     assert_eq!(case.told(), ["abandoned 1"], "what nobody can have must not be voted on here");
     assert!(case.sent.is_empty(), "and nothing of it leaves");
     assert!(case.world.slots_lost().contains(&("not_signed", 1)), "{:?}", case.world.slots_lost());
-    case.tell(ProducerInput::Halt { abandon: true });
+    case.send(ProducerInput::Halt { abandon: true });
     assert!(case.halted());
     assert!(case.sent.is_empty());
 }
@@ -120,10 +120,10 @@ fn a_refused_signature_ends_the_block() {
 fn a_claim_of_another_term_makes_no_block() {
     let mut case = new_case();
     case.allow(Term(1));
-    case.tell(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
+    case.send(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
     // Claimed under term 1, but by now the permit is of term 2.
-    let permit = case.world.vault.unlock(Term(2));
-    case.tell(ProducerInput::Allow { identity: leader().pubkey(), permit, after: None });
+    let permit = case.world.keyring.unlock(Term(2));
+    case.send(ProducerInput::Allow { identity: leader().pubkey(), permit, after: None });
     assert_eq!(case.claim(true), Some(1));
     case.pass(case.slot_ms() / 2);
     assert!(case.told().is_empty() && case.sent.is_empty());
@@ -132,7 +132,7 @@ fn a_claim_of_another_term_makes_no_block() {
 #[test]
 fn halting_now_ends_the_block_and_is_answered() {
     let mut case = producing();
-    case.tell(ProducerInput::Halt { abandon: true });
+    case.send(ProducerInput::Halt { abandon: true });
     assert_eq!(case.told(), ["abandoned 1"]);
     assert!(case.halted());
     assert!(is_closed(&case.take_sent(1)), "receivers are told that no more comes");
@@ -146,12 +146,12 @@ fn halting_now_ends_the_block_and_is_answered() {
 #[test]
 fn halting_after_the_slot_finishes_it_first() {
     let mut case = producing();
-    case.tell(ProducerInput::Halt { abandon: false });
+    case.send(ProducerInput::Halt { abandon: false });
     assert!(!case.halted() && case.told().is_empty());
     case.pass(case.slot_ms());
     assert_eq!(case.told(), ["frozen 1"]);
     assert!(case.halted() && is_closed(&case.take_sent(1)));
-    case.tell(ProducerInput::Halt { abandon: true });
+    case.send(ProducerInput::Halt { abandon: true });
     assert!(case.halted(), "asked again, it answers again");
 }
 
@@ -159,7 +159,7 @@ fn halting_after_the_slot_finishes_it_first() {
 fn a_block_that_the_ledger_refuses_ends_and_the_next_slot_is_made() {
     let mut case = producing();
     assert_eq!(case.claim(true), Some(2));
-    case.tell(ProducerInput::OwnRefused(1));
+    case.send(ProducerInput::OwnRefused(1));
     assert_eq!(case.told(), ["abandoned 1"]);
     assert!(case.take_sent(1).is_empty());
     // No reset arrives, so the parent stays the same.
@@ -185,7 +185,7 @@ fn a_leader_that_was_stopped_makes_a_later_slot_though_nobody_resets() {
 fn a_stage_that_waited_for_a_disk_keeps_what_it_has_claimed() {
     let mut case = producing();
     assert_eq!(case.claim(true), Some(2));
-    case.world.shared.views.pulse.beat(case.world.shared.clock.now());
+    case.world.shared.node_state.pulse.heartbeat(case.world.shared.clock.now());
     // This is longer than the process may be paused.
     case.now = case.now + Duration::from_millis(1_200);
     case.pass(0);
@@ -212,9 +212,9 @@ fn the_run_after_this_one_is_found_wherever_it_begins() {
 fn a_slot_of_which_the_ledger_has_shreds_is_not_made() {
     let mut case = new_case();
     let block = case.world.block(1);
-    case.ledger.insert(block.data, Source::Turbine, wall_clock()).expect("a disk");
+    case.blockstore.insert(block.data, Source::Turbine, wall_clock()).expect("a disk");
     case.allow(Term(1));
-    case.tell(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
+    case.send(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
     assert_eq!(case.claim(true), Some(1));
     assert_eq!(case.claim(true), Some(2));
     case.pass(case.slot_ms() * 2);

@@ -9,18 +9,19 @@ fn facts_after(newest: Slot, damage: impl FnOnce(&mut Case)) -> Vec<String> {
     damage(&mut case);
     let mut stage = case.run();
     for slot in 10..=newest {
-        case.tell(&mut stage, ReplayInput::DuplicateConfirmed(BlockKey::new(slot, Hash::default())));
+        case.send(&mut stage, ReplayInput::DuplicateConfirmed(BlockKey::new(slot, Hash::default())));
     }
     let _until_replay_stalls = case.facts();
     for second in 1..=2 {
-        while stage.step(Tick::from_millis(second * 10_000)).expect("no failure") == Progress::Busy {}
+        while stage.step(MonoTime::from_millis(second * 10_000)).expect("no failure") == Progress::Busy {}
     }
     case.facts()
 }
 
 #[test]
 fn a_dead_block_is_fetched_again_once_enough_of_its_descendants_are_confirmed() {
-    let mark_dead = |case: &mut Case| [3, 5].into_iter().for_each(|slot| case.ledger.mark_dead(slot).expect("a disk"));
+    let mark_dead =
+        |case: &mut Case| [3, 5].into_iter().for_each(|slot| case.blockstore.mark_dead(slot).expect("a disk"));
     assert_eq!(facts_after(41, mark_dead), ["dump 3"]);
     assert_eq!(facts_after(40, mark_dead), [""; 0]);
 }
@@ -29,9 +30,9 @@ fn a_dead_block_is_fetched_again_once_enough_of_its_descendants_are_confirmed() 
 fn another_version_is_replaced_before_its_child_that_it_made_dead() {
     let facts = facts_after(50, |case| {
         let other = case.world.shred(1, 0, case.world.root_id(), &case.world.entries(&case.world.root, 1)[..2], true);
-        case.ledger.purge_slot(1).expect("a disk");
+        case.blockstore.purge_slot(1).expect("a disk");
         case.insert(&other);
-        case.ledger.mark_dead(2).expect("a disk");
+        case.blockstore.mark_dead(2).expect("a disk");
     });
     assert_eq!(facts, ["dump 1"]);
 }
@@ -49,11 +50,11 @@ fn a_fault_of_form_is_waived_only_for_the_confirmed_bank_hash() {
         bank.forks().purge(1);
         case.insert(&case.world.shred(1, 0, case.world.root_id(), &entries, true));
         let mut stage = case.run();
-        case.tell(&mut stage, ReplayInput::DuplicateConfirmed(BlockKey::new(1, hash)));
+        case.send(&mut stage, ReplayInput::DuplicateConfirmed(BlockKey::new(1, hash)));
         for _ in 0..2 {
             assert_eq!(case.facts(), ["dead 1", "dump 1"]);
             let fetched = tandem_ledger::Progress { slot: 1, parent: 0, components: 1, complete: Some(31) };
-            case.tell(&mut stage, ReplayInput::Progress(fetched));
+            case.send(&mut stage, ReplayInput::Progress(fetched));
         }
         assert_eq!(case.facts()[0], if is_confirmed_hash { "frozen 1" } else { "dead 1" });
         assert_eq!(case.world.count("blocks_with_waived_rule"), u64::from(is_confirmed_hash));

@@ -11,11 +11,13 @@ fn a_root_ends_the_other_forks() {
     let mut stage = case.run();
     let frozen = case.frozen();
     assert_eq!(case.facts(), ["frozen 1", "frozen 2"]);
-    case.tell(&mut stage, ReplayInput::Root(frozen[1].key().expect("frozen")));
+    case.send(&mut stage, ReplayInput::Root(frozen[1].key().expect("frozen")));
     assert_eq!(case.facts(), ["root 2"]);
     assert_eq!(stage.frozen.keys().copied().collect::<Vec<_>>(), [2]);
     assert_eq!(case.world.root.forks().root(), 2);
-    assert!(case.world.shared.views.history.is_rooted(2) && case.world.shared.views.history.block(1).is_none());
+    assert!(
+        case.world.shared.node_state.history.is_rooted(2) && case.world.shared.node_state.history.block(1).is_none()
+    );
 }
 
 #[test]
@@ -33,13 +35,13 @@ fn a_root_tells_what_became_of_leader_slots_and_how_soon_votes_landed() {
     case.insert(&block);
     let mut stage = case.run();
     let frozen = case.frozen();
-    case.tell(&mut stage, ReplayInput::Root(frozen[0].key().expect("frozen")));
-    let figures = &case.world.shared.views.figures;
+    case.send(&mut stage, ReplayInput::Root(frozen[0].key().expect("frozen")));
+    let metrics = &case.world.shared.node_state.metrics;
     let slots = Slots { valid: 1, skipped: 1 };
     let (node, epoch) = (Some(leader().pubkey()), 0);
     let expected = Production { node, epoch, own: slots, own_in_epoch: slots, all_in_epoch: slots };
-    assert_eq!(**figures.production.load(), expected);
-    let landed = figures.vote_latency.read();
+    assert_eq!(**metrics.production.load(), expected);
+    let landed = metrics.vote_latency.read();
     assert_eq!((landed.count(), landed.sum), (1, 2.0));
 }
 
@@ -54,14 +56,14 @@ fn the_blocks_that_are_due_are_ordered_from_the_snapshot_writer() {
     let frozen = case.frozen();
     case.facts();
     let root = |stage: &mut ReplayStage, index: usize| {
-        case.tell(stage, ReplayInput::Root(frozen[index].key().expect("frozen")));
+        case.send(stage, ReplayInput::Root(frozen[index].key().expect("frozen")));
         let order = case.orders.pop();
         (case.facts(), order.map(|order| (order.root.bank.slot(), order.due)))
     };
     let roots = |slots: &[Slot]| slots.iter().map(|slot| format!("root {slot}")).collect::<Vec<_>>();
-    assert_eq!(root(&mut stage, 2), (roots(&[1, 3, 4]), Some((3, snapshots::Due::Incremental))));
+    assert_eq!(root(&mut stage, 2), (roots(&[1, 3, 4]), Some((3, snapshots::SnapshotKind::Incremental))));
     // A full snapshot is requested even though the writer is still busy.
-    assert_eq!(root(&mut stage, 4), (roots(&[6, 7]), Some((6, snapshots::Due::Full))));
+    assert_eq!(root(&mut stage, 4), (roots(&[6, 7]), Some((6, snapshots::SnapshotKind::Full))));
     assert_eq!(case.world.root.forks().root(), 7);
 }
 
@@ -91,7 +93,7 @@ fn replay_goes_on_beside_a_slow_disk_but_not_for_ever() {
     case.insert_line(&Vec::from_iter(1..=last));
     let mut stage = case.start();
     let mut newest = 0;
-    while stage.step(Tick::ZERO).expect("no failure") == Progress::Busy {
+    while stage.step(MonoTime::ZERO).expect("no failure") == Progress::Busy {
         for bank in case.frozen() {
             newest = bank.slot();
             stage.take_root(bank.key().expect("frozen")).expect("readers");

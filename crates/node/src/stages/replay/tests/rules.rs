@@ -2,7 +2,7 @@
 
 use {
     super::*,
-    crate::topology::Disagreed,
+    crate::topology::DivergentBlock,
     solana_feature_gate_interface::{self as feature, Feature},
     tandem_accounts::{Batch, Version},
     tandem_epoch::gate_ids::TEST_GATE,
@@ -44,9 +44,9 @@ fn nothing_is_executed_by_rules_that_this_version_lacks() {
     assert!(reason.contains("slot 32") && reason.contains("Alpenglow"), "{reason}");
     // The slot is not marked dead, so an upgraded version can replay it.
     assert_eq!(case.facts(), ["frozen 31"]);
-    assert!(!case.world.shared.views.ledger.is_dead(32));
+    assert!(!case.world.shared.node_state.blockstore.is_dead(32));
     // The request is repeated, because the link may have been full.
-    stage.step(Tick::from_millis(3_000)).expect("it waits for the node's end");
+    stage.step(MonoTime::from_millis(3_000)).expect("it waits for the node's end");
     assert!(matches!(case.role.pop(), Some(RoleInput::Event(RoleEvent::CannotFollow { .. }))));
 }
 
@@ -61,7 +61,7 @@ fn a_gate_that_is_known_to_come_ends_the_node_before_its_epoch() {
     for part in ["slot 32", "test_gate_without_rules", "newer version"] {
         assert!(reason.contains(part), "{reason}");
     }
-    assert!(case.world.shared.views.lacks_rules.load(Relaxed), "the exit status says so");
+    assert!(case.world.shared.node_state.lacks_rules.load(Relaxed), "the exit status says so");
 }
 
 #[test]
@@ -75,16 +75,17 @@ fn a_node_that_cannot_agree_with_its_cluster_ends_and_says_what_it_may_lack() {
         unheard_of.into_iter().for_each(|id| case.gate_waits(id));
         let mut stage = case.run();
         let block = Block { slot: 5, id: BlockId(Hash::new_from_array([9; 32])) };
-        case.tell(&mut stage, ReplayInput::Disagreed(Disagreed { block, is_last: true }));
+        case.send(&mut stage, ReplayInput::Disagreed(DivergentBlock { block, is_last: true }));
         let reason = case.cannot_follow();
         assert!(reason.contains("slot 5 differs"), "{reason}");
         assert_eq!(reason.contains("newer version"), lacks_rules, "{reason}");
         assert!(unheard_of.is_none_or(|id| reason.contains(&id.to_string()) == lacks_rules), "{reason}");
-        let problems = Vec::from_iter(case.world.shared.views.figures.problems.all().into_iter().map(|it| it.kind));
+        let problems =
+            Vec::from_iter(case.world.shared.node_state.metrics.problems.all().into_iter().map(|it| it.kind));
         let expected =
             if lacks_rules { Some("feature_unsupported") } else { unheard_of.is_none().then_some("newer_release") };
         assert_eq!(problems, Vec::from_iter(expected), "{release}");
-        assert_eq!(case.world.shared.views.lacks_rules.load(Relaxed), lacks_rules);
+        assert_eq!(case.world.shared.node_state.lacks_rules.load(Relaxed), lacks_rules);
     }
 }
 
@@ -101,15 +102,15 @@ fn a_block_that_was_fetched_counts_once_it_has_failed() {
     let mut stage = case.run();
     assert_eq!(case.facts(), ["dead 1"]);
     let block = Block { slot: 1, id: BlockId(bad.next.chained_root) };
-    case.tell(&mut stage, ReplayInput::Version { block, shreds: bad.data });
+    case.send(&mut stage, ReplayInput::Version { block, shreds: bad.data });
     assert_eq!(case.facts(), ["replace 1"]);
-    let disagreed = || ReplayInput::Disagreed(Disagreed { block, is_last: false });
-    case.tell(&mut stage, disagreed());
+    let disagreed = || ReplayInput::Disagreed(DivergentBlock { block, is_last: false });
+    case.send(&mut stage, disagreed());
     assert!(case.role.is_empty(), "nobody knows yet what becomes of it");
     let progress = tandem_ledger::Progress { slot: 1, parent: 0, components: 1, complete: Some(31) };
-    case.tell(&mut stage, ReplayInput::Progress(progress));
+    case.send(&mut stage, ReplayInput::Progress(progress));
     assert_eq!(case.facts(), ["dead 1"]);
-    case.tell(&mut stage, disagreed());
+    case.send(&mut stage, disagreed());
     let reason = case.cannot_follow();
     assert!(reason.contains("slot 1 differs") && reason.contains("(rule transaction)"), "{reason}");
 }

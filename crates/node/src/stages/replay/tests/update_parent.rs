@@ -6,7 +6,7 @@ use {
     tandem_bank::Verify,
     tandem_entry::{Footer, Header, UpdateParent, encode_entries},
     tandem_epoch::gate_ids::{FAST_LEADER_HANDOVER, WITHDRAWN},
-    tandem_shred::{Cursor, Shredder, marked_block_id},
+    tandem_shred::{Cursor, Shredder, alpenglow_block_id},
     tandem_state::{block_tree, replay_block},
 };
 
@@ -15,7 +15,7 @@ type Start = fn(&Chain) -> Vec<Vec<u8>>;
 
 const RECEIVER: Pubkey = Pubkey::new_from_array([9; 32]);
 
-fn alpenglow_world(has_gate: bool) -> (World, Readers, Ledger) {
+fn alpenglow_world(has_gate: bool) -> (World, Readers, Blockstore) {
     world_of(|plan| {
         plan.validators[0].bls = Some(tandem_genesis::bls_pubkey(&leader()).unwrap());
         (plan.alpenglow, plan.ticks_per_slot) = (true, 64);
@@ -44,7 +44,7 @@ impl Chain {
             let (bank, body) = body(&leader, parent, slot, &[]);
             let shreds = shred(&leader, slot, parent.slot(), &[vec![header(parent)], body].concat());
             bank.set_block_id(block_id(&shreds, parent));
-            case.ledger.insert(shreds, Source::Turbine, wall_clock()).unwrap();
+            case.blockstore.insert(shreds, Source::Turbine, wall_clock()).unwrap();
             bank
         };
         let one = extend(&leader.root, 1);
@@ -62,8 +62,8 @@ impl Chain {
     /// Inserts the shreds one FEC set at a time, and lets replay run after each.
     fn receive(&mut self, shreds: &[Shred], source: Source) {
         for set in shreds.chunks(32) {
-            for progress in self.case.ledger.insert(set.to_vec(), source, wall_clock()).unwrap().slots {
-                self.case.tell(&mut self.stage, ReplayInput::Progress(progress));
+            for progress in self.case.blockstore.insert(set.to_vec(), source, wall_clock()).unwrap().slots {
+                self.case.send(&mut self.stage, ReplayInput::Progress(progress));
             }
         }
     }
@@ -82,12 +82,12 @@ impl Chain {
     #[track_caller]
     fn assert_followed(&self, expected: &Bank, shreds: &[Shred]) {
         assert_eq!(self.case.facts(), ["frozen 4"]);
-        let (bank, views) = (self.case.frozen().remove(0), &self.case.world.shared.views);
+        let (bank, node_state) = (self.case.frozen().remove(0), &self.case.world.shared.node_state);
         let id = block_id(shreds, &self.one);
         assert_eq!((bank.parent_slot(), bank.hash(), bank.block_id()), (1, expected.hash(), Some(id)));
-        let tree = block_tree(&views.ledger, 4).unwrap();
+        let tree = block_tree(&node_state.blockstore, 4).unwrap();
         assert_eq!((tree.id(), tree.parent()), (id, (1, self.one.block_id().unwrap())), "repair answers with these");
-        let block = views.history.block(4).unwrap();
+        let block = node_state.history.block(4).unwrap();
         assert_eq!((block.parent, block.transactions.len()), (1, 1));
         assert_eq!(block.transactions[0].info.signature, self.transfer(5_000_000).signatures[0]);
         assert_eq!((self.case.world.count("blocks_with_update_parent"), self.case.world.count("blocks_dead")), (1, 0));
@@ -95,7 +95,7 @@ impl Chain {
 
     #[track_caller]
     fn assert_dead(&mut self, slot: Slot, shreds: &[Shred], expected: &str) {
-        let mut events = self.case.world.shared.views.events.subscribe();
+        let mut events = self.case.world.shared.node_state.events.subscribe();
         self.receive(shreds, Source::Turbine);
         assert_eq!(self.case.facts(), [format!("dead {slot}")], "{expected}");
         let reason = std::iter::from_fn(|| events.try_recv().ok())
@@ -149,7 +149,7 @@ fn shred(world: &World, slot: Slot, parent: Slot, components: &[Vec<u8>]) -> Vec
 
 fn block_id(shreds: &[Shred], parent: &Bank) -> BlockId {
     let roots: Vec<Hash> = shreds.chunks(32).map(|set| set[0].merkle_root()).collect();
-    marked_block_id(&roots, parent.slot(), parent.block_id().unwrap())
+    alpenglow_block_id(&roots, parent.slot(), parent.block_id().unwrap())
 }
 
 #[test]
@@ -194,11 +194,11 @@ fn the_old_parent_need_not_exist() {
 fn a_marker_that_overtakes_a_replay_step_does_not_make_the_block_dead() {
     let mut chain = Chain::new(true);
     let (expected, shreds) = chain.updated_block(2, chain.prefix());
-    let before = chain.case.ledger.insert(shreds[..64].to_vec(), Source::Turbine, wall_clock()).unwrap().slots[0];
+    let before = chain.case.blockstore.insert(shreds[..64].to_vec(), Source::Turbine, wall_clock()).unwrap().slots[0];
     chain.stage.take(ReplayInput::Progress(before)).unwrap();
-    let after = chain.case.ledger.insert(shreds[64..].to_vec(), Source::Turbine, wall_clock()).unwrap().slots[0];
+    let after = chain.case.blockstore.insert(shreds[64..].to_vec(), Source::Turbine, wall_clock()).unwrap().slots[0];
     settle(&mut chain.stage);
-    [before, after].into_iter().for_each(|progress| chain.case.tell(&mut chain.stage, ReplayInput::Progress(progress)));
+    [before, after].into_iter().for_each(|progress| chain.case.send(&mut chain.stage, ReplayInput::Progress(progress)));
     chain.assert_followed(&expected, &shreds);
 }
 
@@ -207,14 +207,18 @@ fn a_restart_from_the_ledger_comes_to_the_same_bank() {
     let mut chain = Chain::new(true);
     let (expected, shreds) = chain.updated_block(2, chain.prefix());
     chain.receive(&shreds, Source::Turbine);
-    let (ledger, mut restarted) = (&chain.case.world.shared.views.ledger, Case::of(alpenglow_world(true)));
+    let (blockstore, mut restarted) = (&chain.case.world.shared.node_state.blockstore, Case::of(alpenglow_world(true)));
     for slot in [1, 2, 4] {
-        let stored = (0..).map_while(|index| ledger.shred(slot, index)).collect();
-        restarted.ledger.insert(stored, Source::Turbine, wall_clock()).unwrap();
+        let stored = (0..).map_while(|index| blockstore.shred(slot, index)).collect();
+        restarted.blockstore.insert(stored, Source::Turbine, wall_clock()).unwrap();
     }
     assert_eq!(restarted.run().frozen[&4].hash(), expected.hash());
-    let one = replay_block(&alpenglow_world(true).0.root, 1, ledger).unwrap().bank;
-    assert_eq!(replay_block(&one, 4, ledger).unwrap().bank.hash(), expected.hash(), "as the ledger tools replay it");
+    let one = replay_block(&alpenglow_world(true).0.root, 1, blockstore).unwrap().bank;
+    assert_eq!(
+        replay_block(&one, 4, blockstore).unwrap().bank.hash(),
+        expected.hash(),
+        "as the ledger tools replay it"
+    );
 }
 
 #[test]
@@ -269,7 +273,7 @@ fn each_broken_marker_makes_the_block_dead_with_its_reason() {
 #[test]
 fn a_marker_to_a_parent_below_the_root_makes_the_block_dead() {
     let mut chain = Chain::new(true);
-    chain.case.tell(&mut chain.stage, ReplayInput::Root(BlockKey::new(2, chain.two.hash())));
+    chain.case.send(&mut chain.stage, ReplayInput::Root(BlockKey::new(2, chain.two.hash())));
     chain.case.facts();
     let (_, shreds) = chain.updated_block(2, chain.prefix());
     chain.assert_dead(4, &shreds, "below the root");

@@ -10,7 +10,7 @@ use {
         topology::{Readers, RoleOut},
         wiring::runs,
     },
-    tandem_failover::orders::{PromiseInput, StoreCommand},
+    tandem_failover::orders::{StoreCommand, VotingInput},
     tandem_fence::records::{Nonce, OwnerRecord, Preference},
     tandem_role::{Config, ConfiguredRole, Failback, OnLoss, OnRestart, StoreFacts, config::CHAIN_TOWER_HOLD_SLOTS},
     tandem_types::{InstanceId, Signer, Term, UnixMillis},
@@ -21,19 +21,19 @@ const HOST: &str = "alpha";
 fn stage(world: &World, inbox: Rx<RoleInput>, run: InstanceId) -> RoleStage {
     let history = runs::record(world.folder.path(), HOST, run).expect("recorded");
     let identity = leader().pubkey();
-    world.vault.hold_identity(leader());
+    world.keyring.hold_identity(leader());
     let machine =
         Machine::new(config(), run, Some(identity), Keypair::new().pubkey()).on_machine(None, history.dead_runs);
     let setup = RoleSetup {
         consensus: tandem_failover::Consensus::TowerBft,
         machine,
-        vault: world.vault.clone(),
-        heard: world.writers.role.waits(),
+        keyring: world.keyring.clone(),
+        heard: world.writers.role.blocking(),
         tls: TpuIdentity::new(&leader()),
         chain: ChainWatch::new(tandem_role::joining::Cluster::Begun, 0),
         store_name: "a store".to_owned(),
-        met: None,
-        meet: Box::new(|_| Ok(None)),
+        shared_store: None,
+        watch_identity: Box::new(|_| Ok(None)),
         commit: None,
     };
     RoleStage::new(world.shared.clone(), RoleOut::of(&world.writers), inbox, ExitLatch::default(), setup)
@@ -62,9 +62,9 @@ fn config() -> Config {
     }
 }
 
-fn commands(promise: &mut Rx<PromiseInput>) -> Vec<StoreCommand> {
-    let commands = std::iter::from_fn(|| promise.pop()).map(|input| match input {
-        PromiseInput::Store(command) => command,
+fn commands(voting: &mut Rx<VotingInput>) -> Vec<StoreCommand> {
+    let commands = std::iter::from_fn(|| voting.pop()).map(|input| match input {
+        VotingInput::Store(command) => command,
         _ => panic!("the role stage speaks of the store"),
     });
     commands.collect()
@@ -109,15 +109,15 @@ fn owned_by(instance: InstanceId) -> Box<StoreFacts> {
 fn approach(owner: InstanceId) -> Vec<StoreCommand> {
     let (world, readers, _ledger) = world();
     runs::record(world.folder.path(), HOST, InstanceId([1; 16])).expect("recorded");
-    let Readers { role, mut promise, .. } = readers;
+    let Readers { role, mut voting, .. } = readers;
     let mut stage = stage(&world, role, InstanceId([2; 16]));
     settle(&mut stage);
-    let asked = commands(&mut promise);
+    let asked = commands(&mut voting);
     let [StoreCommand::Read { read }] = asked[..] else { panic!("{} commands", asked.len()) };
     let event = Event::StoreRead { read, facts: owned_by(owner) };
-    world.writers.role.waits().send(RoleInput::Event(event)).expect("open");
+    world.writers.role.blocking().send(RoleInput::Event(event)).expect("open");
     settle(&mut stage);
-    commands(&mut promise)
+    commands(&mut voting)
 }
 
 #[test]
@@ -153,8 +153,8 @@ fn a_vote_for_a_late_block_does_not_take_the_last_vote_back() {
     let mut stage = stage(&world, readers.role, InstanceId([1; 16]));
     for slot in [7, 5] {
         let recorded = RoleInput::Event(tandem_role::event::Event::Recorded { slot });
-        world.writers.role.waits().send(recorded).expect("a reader");
+        world.writers.role.blocking().send(recorded).expect("a reader");
     }
     settle(&mut stage);
-    assert_eq!(stage.shell.last_vote(), Some(7));
+    assert_eq!(stage.driver.last_vote(), Some(7));
 }

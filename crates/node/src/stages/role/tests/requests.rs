@@ -5,7 +5,7 @@ use {
     crate::{
         stages::testing::{
             World, leader,
-            store::{TestKv, TestMemory, VotePath},
+            store::{TestKv, TestLastSeen, VotePath},
             world,
         },
         topology::{GossipCommand, ProducerInput, Readers, RoleOut},
@@ -13,14 +13,14 @@ use {
     tandem_admin::{AdminError, status::HandoverReport},
     tandem_env::exit::Status,
     tandem_failover::{
-        Keeper, OpenStore, OwnerInfo, RolePort, Takeover, VoterInput,
-        orders::{Prepared, PromiseInput},
+        LastSeenStorage, OpenStore, OwnerInfo, RoleIo, Takeover, VoterInput,
+        orders::{PreparedHistory, VotingInput},
     },
     tandem_fence::records::Preference,
     tandem_role::{
         ExitStatus,
         config::{CHAIN_TOWER_HOLD_SLOTS, Config, ConfiguredRole, Failback, OnLoss, OnRestart},
-        event::{Refused, RefusedKind},
+        event::{RefusalKind, RoleRefusal},
     },
     tandem_types::{InstanceId, Pubkey, Signer},
     tokio::sync::oneshot::{self, error::TryRecvError},
@@ -28,11 +28,11 @@ use {
 
 struct Case {
     stage: RoleStage,
-    promise: VotePath,
+    voting: VotePath,
     world: World,
     kv: TestKv,
     exit: ExitLatch,
-    now: Tick,
+    now: MonoTime,
     vote: Rx<VoterInput>,
     producer: Rx<ProducerInput>,
     gossip: Rx<GossipCommand>,
@@ -75,13 +75,13 @@ fn config(role: ConfiguredRole, on_loss: OnLoss) -> Config {
 impl Case {
     fn new(config: Config) -> Self {
         let (world, readers, _ledger) = world();
-        let vault = world.vault.clone();
-        vault.stand_by_as(standby());
-        vault.hold_identity(leader());
+        let keyring = world.keyring.clone();
+        keyring.stand_by_as(standby());
+        keyring.hold_identity(leader());
         let kv = TestKv::new(&world);
         let open: OpenStore = {
             let kv = kv.clone();
-            Box::new(move |_| Ok((kv.open(THIS), Box::new(TestMemory::default()) as Box<dyn Keeper>)))
+            Box::new(move |_| Ok((kv.open(THIS), Box::new(TestLastSeen::default()) as Box<dyn LastSeenStorage>)))
         };
         let instance = InstanceId([THIS; 16]);
         let owner = OwnerInfo {
@@ -91,26 +91,26 @@ impl Case {
             preference: Preference::Primary,
             require_tower: config.require_tower,
         };
-        let Readers { promise, store, role, voter: vote, producer, gossip, .. } = readers;
+        let Readers { voting, store, role, voter: vote, producer, gossip, .. } = readers;
         let identity = Some(leader().pubkey());
-        let promise = VotePath::new(&world, (promise, store), open, owner);
+        let voting = VotePath::new(&world, (voting, store), open, owner);
         let setup = RoleSetup {
             consensus: tandem_failover::Consensus::TowerBft,
-            machine: Machine::new(config, instance, identity, vault.standby()),
-            vault: world.vault.clone(),
-            heard: world.writers.role.waits(),
+            machine: Machine::new(config, instance, identity, keyring.standby()),
+            keyring: world.keyring.clone(),
+            heard: world.writers.role.blocking(),
             tls: TpuIdentity::new(&Keypair::new()),
             chain: ChainWatch::new(tandem_role::joining::Cluster::Begun, 0),
             store_name: "test store".into(),
-            met: None,
-            meet: Box::new(|_| Ok(None)),
+            shared_store: None,
+            watch_identity: Box::new(|_| Ok(None)),
             commit: None,
         };
         let exit = ExitLatch::default();
         let stage = RoleStage::new(world.shared.clone(), RoleOut::of(&world.writers), role, exit.clone(), setup);
-        let now = Tick::from_millis(1_000);
+        let now = MonoTime::from_millis(1_000);
         let told = Vec::new();
-        Self { stage, promise, world, kv, exit, now, vote, producer, gossip, producer_is_busy: false, told }
+        Self { stage, voting, world, kv, exit, now, vote, producer, gossip, producer_is_busy: false, told }
     }
 
     /// Returns a primary that has claimed the identity at start-up.
@@ -123,7 +123,7 @@ impl Case {
     }
 
     fn role(&self) -> String {
-        self.stage.shell.machine().role().to_string()
+        self.stage.driver.machine().role().to_string()
     }
 
     /// Advances the clock by `ms` milliseconds, and steps all stages until idle at each.
@@ -137,7 +137,7 @@ impl Case {
     /// Steps each stage once, and returns whether there may be more work.
     fn step(&mut self) -> bool {
         let role = self.stage.step(self.now).expect("no failure");
-        let promise = self.promise.step(self.now).expect("no failure");
+        let voting = self.voting.step(self.now).expect("no failure");
         let mut heard = false;
         // Messages on different links have no order, so read them in the order of a role change.
         while let Some(command) = self.gossip.pop() {
@@ -172,7 +172,7 @@ impl Case {
             heard = true;
             self.hear_vote(input);
         }
-        heard || role == Progress::Busy || promise == Progress::Busy
+        heard || role == Progress::Busy || voting == Progress::Busy
     }
 
     fn hear_vote(&mut self, input: VoterInput) {
@@ -182,7 +182,7 @@ impl Case {
                 self.told.push("look at the tower".into());
                 let block = adopted.last_vote.map(|last| last.block);
                 let last_vote = block.map(|block| block.slot);
-                let prepared = Prepared { term, last_vote, block, last_vote_replayed: true, free_from: 0 };
+                let prepared = PreparedHistory { term, last_vote, block, last_vote_replayed: true, free_from: 0 };
                 self.hear(RoleInput::Prepared(prepared));
             }
             VoterInput::Activate => self.told.push("vote".into()),
@@ -193,7 +193,7 @@ impl Case {
     }
 
     fn hear(&self, input: RoleInput) {
-        self.world.writers.role.waits().send(input).expect("a reader");
+        self.world.writers.role.blocking().send(input).expect("a reader");
     }
 
     fn ask(&self, keypair: Keypair, require_tower: bool) -> oneshot::Receiver<Result<HandoverReport, AdminError>> {
@@ -206,25 +206,25 @@ impl Case {
         self.exit.wait(Duration::ZERO)
     }
 
-    fn speaks_as(&self) -> Pubkey {
-        self.world.vault.node().pubkey()
+    fn set_gossip_identity(&self) -> Pubkey {
+        self.world.keyring.node().pubkey()
     }
 
     fn unlocked(&self) -> bool {
-        self.world.vault.is_unlocked()
+        self.world.keyring.is_unlocked()
     }
 }
 
 #[test]
 fn a_primary_that_has_caught_up_claims_adopts_speaks_and_only_then_signs() {
     let mut case = Case::new(config(ConfiguredRole::Primary, OnLoss::Exit));
-    assert!(!case.unlocked() && case.speaks_as() == standby().pubkey());
+    assert!(!case.unlocked() && case.set_gossip_identity() == standby().pubkey());
     case.pass(100);
     assert_eq!(case.told, ["look at the tower", "be the identity", "lead", "vote"]);
-    assert!(case.unlocked() && case.speaks_as() == leader().pubkey());
+    assert!(case.unlocked() && case.set_gossip_identity() == leader().pubkey());
     let owner = case.kv.owner().expect("an owner");
     assert_eq!((owner.term.0, owner.host.as_str(), owner.released), (1, "machine 1", false));
-    let status = case.world.shared.views.status.load();
+    let status = case.world.shared.node_state.status.load();
     assert_eq!((status.role.as_str(), status.term), ("ACTIVE", Some(1)));
     assert!(status.last_handover.is_some());
 }
@@ -243,7 +243,7 @@ fn set_identity_is_answered_once_and_only_when_the_node_may_vote() {
     assert!(case.unlocked() && report.role == "ACTIVE", "{report:?}");
     // The reply consumes its sender, so there cannot be a second one.
     case.pass(50);
-    assert!(case.stage.wires.replies.is_empty());
+    assert!(case.stage.io.replies.is_empty());
     assert_eq!(case.told, ["look at the tower", "be the identity", "lead", "vote"]);
     // Two requests share one takeover, and both get its report.
     let joined = second.try_recv().expect("answered").expect("taken over");
@@ -273,7 +273,7 @@ fn what_is_refused_changes_nothing() {
     assert_eq!(refused.status, Status::Refused as u8);
     assert!(refused.reason.contains(&leader().pubkey().to_string()), "{refused:?}");
     assert!(case.kv.owner().is_none() && case.told.is_empty() && !case.unlocked());
-    assert_eq!((case.role().as_str(), case.speaks_as()), ("STANDBY", standby().pubkey()));
+    assert_eq!((case.role().as_str(), case.set_gossip_identity()), ("STANDBY", standby().pubkey()));
     // An unreachable store is reported with its own exit status.
     case.kv.silent(Some(false));
     let mut lost = case.ask(leader(), false);
@@ -282,13 +282,13 @@ fn what_is_refused_changes_nothing() {
 }
 
 #[test]
-fn a_wish_that_is_refused_does_not_leave_its_key_behind() {
+fn a_refused_request_does_not_leave_its_key_behind() {
     let held = Keypair::new_from_array([93; 32]);
     let case = |holds: bool| {
         let mut case = Case::new(config(ConfiguredRole::Secondary, OnLoss::Exit));
-        let before = case.world.vault.exchange_identity(held.insecure_clone());
+        let before = case.world.keyring.exchange_identity(held.insecure_clone());
         if !holds {
-            case.world.vault.put_back_identity(None);
+            case.world.keyring.put_back_identity(None);
         }
         drop(before);
         case.pass(50);
@@ -296,16 +296,16 @@ fn a_wish_that_is_refused_does_not_leave_its_key_behind() {
     };
     for holds in [true, false] {
         let mut case = case(holds);
-        let vault = case.world.vault.clone();
+        let keyring = case.world.keyring.clone();
         let mut no_tower = case.ask(leader(), true);
         case.pass(50);
         assert_eq!(no_tower.try_recv().expect("answered").expect_err("no tower").status, Status::TowerMissing as u8);
-        assert_eq!(vault.identity(), holds.then(|| held.pubkey()));
+        assert_eq!(keyring.identity(), holds.then(|| held.pubkey()));
         // A successful request keeps its key.
         let mut takes = case.ask(leader(), false);
         case.pass(100);
         assert_eq!(takes.try_recv().expect("answered").expect("taken over").role, "ACTIVE");
-        assert_eq!(vault.identity(), Some(leader().pubkey()));
+        assert_eq!(keyring.identity(), Some(leader().pubkey()));
     }
 }
 
@@ -313,7 +313,7 @@ fn a_wish_that_is_refused_does_not_leave_its_key_behind() {
 #[test]
 fn a_refusal_does_not_take_the_key_of_a_takeover_under_way() {
     let mut case = Case::new(config(ConfiguredRole::Secondary, OnLoss::Exit));
-    case.world.vault.put_back_identity(None);
+    case.world.keyring.put_back_identity(None);
     case.pass(50);
     let mut takes = case.ask(leader(), false);
     let _ = case.stage.step(case.now).expect("no failure");
@@ -332,11 +332,12 @@ fn who_waits_is_answered_before_the_node_ends() {
     let mut case = Case::new(config(ConfiguredRole::Secondary, OnLoss::Exit));
     case.pass(50);
     let (reply, mut answer) = oneshot::channel();
-    let request = case.stage.shell.next_request();
-    case.stage.wires.replies.insert(request, reply);
-    let refused = Refused { kind: RefusedKind::TakenMeanwhile, reason: "too late".into(), remedy: "ask again".into() };
-    case.stage.wires.answer(request, Err(refused));
-    case.stage.wires.end(ExitStatus::Fenced, "taken".into());
+    let request = case.stage.driver.next_request();
+    case.stage.io.replies.insert(request, reply);
+    let refused =
+        RoleRefusal { kind: RefusalKind::TakenMeanwhile, reason: "too late".into(), remedy: "ask again".into() };
+    case.stage.io.answer(request, Err(refused));
+    case.stage.io.end(ExitStatus::Fenced, "taken".into());
     assert!(case.ended().is_none(), "the answer is still to go out");
     case.pass(0);
     assert_eq!(answer.try_recv().expect("answered").expect_err("refused").reason, "too late");
@@ -349,10 +350,10 @@ fn a_lost_fence_locks_and_ends_the_node_with_its_own_status() {
     case.producer_is_busy = true;
     let _other = case.kv.claimed_by(OTHER);
     // The next write discovers that the node is fenced.
-    case.world.writers.promise.waits().send(PromiseInput::ClaimSlot(1)).expect("a reader");
+    case.world.writers.voting.blocking().send(VotingInput::ClaimSlot(1)).expect("a reader");
     for _ in 0..20 {
         // Discard the voting stage's refusal to the producer, which is not a command of the role stage.
-        let _ = case.promise.step(case.now).expect("no failure");
+        let _ = case.voting.step(case.now).expect("no failure");
         while case.producer.pop().is_some() {}
         let _ = case.stage.step(case.now).expect("no failure");
     }
@@ -373,7 +374,7 @@ fn a_lost_fence_with_the_flag_leaves_a_standby_that_can_be_asked_again() {
     case.pass(100);
     assert!(case.ended().is_none());
     assert_eq!(case.told, ["drop the block", "do not vote", "be the standby"]);
-    assert_eq!((case.role().as_str(), case.speaks_as()), ("STANDBY", standby().pubkey()));
+    assert_eq!((case.role().as_str(), case.set_gossip_identity()), ("STANDBY", standby().pubkey()));
     assert!(!case.unlocked());
     // The node takes the identity back only on request.
     case.pass(3_000);
@@ -389,9 +390,9 @@ fn a_lost_fence_with_the_flag_leaves_a_standby_that_can_be_asked_again() {
 #[test]
 fn a_twin_shows_in_the_status_for_ten_minutes() {
     let mut case = Case::active(OnLoss::Exit);
-    let shown = |case: &Case| case.world.shared.views.status.load().twin.clone();
+    let shown = |case: &Case| case.world.shared.node_state.status.load().twin.clone();
     assert!(shown(&case).is_none());
-    case.stage.wires.alarm(case.now, "a second process".into());
+    case.stage.io.alarm(case.now, "a second process".into());
     case.pass(100);
     assert_eq!(shown(&case).map(|twin| twin.reason).as_deref(), Some("a second process"));
     case.now = case.now + Duration::from_secs(599);

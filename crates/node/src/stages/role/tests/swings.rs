@@ -9,7 +9,7 @@ use {
     std::time::Duration,
     tandem_failover::{
         VoterInput,
-        orders::{Prepared, PromiseInput, StoreCommand},
+        orders::{PreparedHistory, StoreCommand, VotingInput},
     },
     tandem_fence::records::IntentRecord,
     tandem_identity::Permit,
@@ -33,8 +33,8 @@ struct Bench {
 
 impl Bench {
     fn new(role: Rx<RoleInput>, world: World, readers: Readers) -> Self {
-        let vault = &world.vault;
-        let standby = vault.stand_by_as(Keypair::new_from_array([8; 32]));
+        let keyring = &world.keyring;
+        let standby = keyring.stand_by_as(Keypair::new_from_array([8; 32]));
         let config = Config {
             role: ConfiguredRole::Secondary,
             host: "beta".into(),
@@ -60,13 +60,13 @@ impl Bench {
         let setup = RoleSetup {
             consensus: tandem_failover::Consensus::TowerBft,
             machine: Machine::new(config, InstanceId([1; 16]), Some(identity), standby),
-            vault: world.vault.clone(),
-            heard: world.writers.role.waits(),
+            keyring: world.keyring.clone(),
+            heard: world.writers.role.blocking(),
             tls: tls.clone(),
             chain: ChainWatch::new(tandem_role::joining::Cluster::Begun, 0),
             store_name: "a test".into(),
-            met: None,
-            meet: Box::new(|_| Ok(None)),
+            shared_store: None,
+            watch_identity: Box::new(|_| Ok(None)),
             commit: None,
         };
         let stage =
@@ -75,27 +75,27 @@ impl Bench {
         Self { world, readers, stage, tls, standby, kv }
     }
 
-    fn tell(&mut self, input: RoleInput) {
-        self.world.writers.role.waits().send(input).expect("the link is open");
+    fn send(&mut self, input: RoleInput) {
+        self.world.writers.role.blocking().send(input).expect("the link is open");
         settle(&mut self.stage);
     }
 
     /// Returns the store commands that the role stage has sent since the last call.
     fn wanted(&self) -> Vec<StoreCommand> {
         let store = |input| match input {
-            PromiseInput::Store(command) => Some(command),
+            VotingInput::Store(command) => Some(command),
             _other => None,
         };
-        std::iter::from_fn(|| self.readers.promise.pop()).filter_map(store).collect()
+        std::iter::from_fn(|| self.readers.voting.pop()).filter_map(store).collect()
     }
 
     /// Asserts that gossip, TLS, JSON-RPC and the node's signing key all use the identity `who`.
     #[track_caller]
     fn is(&self, who: Pubkey) {
-        let views = &self.world.shared.views;
-        assert_eq!(self.world.vault.node().pubkey(), who, "gossip and repair sign as");
+        let node_state = &self.world.shared.node_state;
+        assert_eq!(self.world.keyring.node().pubkey(), who, "gossip and repair sign as");
         assert_eq!(self.tls.pubkey(), who, "QUIC shows");
-        assert_eq!(**views.identity.load(), who, "JSON-RPC says");
+        assert_eq!(**node_state.identity.load(), who, "JSON-RPC says");
         let Some(GossipCommand::SetIdentity(contact)) = std::iter::from_fn(|| self.readers.gossip.pop()).last() else {
             panic!("gossip was not told");
         };
@@ -104,7 +104,7 @@ impl Bench {
 
     fn status(&mut self, role: &str) -> tandem_admin::status::NodeStatus {
         self.stage.publish_status(self.world.shared.clock.now());
-        let status = (**self.world.shared.views.status.load()).clone();
+        let status = (**self.world.shared.node_state.status.load()).clone();
         assert_eq!(status.role, role);
         status
     }
@@ -112,7 +112,7 @@ impl Bench {
     /// Runs `set-identity` against a store without an owner, and returns the permit for signing votes and blocks.
     fn promote(&mut self, term: u64) -> Permit {
         let (reply, mut answer) = oneshot::channel();
-        self.tell(RoleInput::Request(RoleRequest::SetIdentity { keypair: leader(), flags: flags(false), reply }));
+        self.send(RoleInput::Request(RoleRequest::SetIdentity { keypair: leader(), flags: flags(false), reply }));
         let read = self.wanted().into_iter().find_map(|command| match command {
             StoreCommand::Read { read } => Some(read),
             _other => None,
@@ -132,20 +132,21 @@ impl Bench {
             is_sealed: false,
             file: tandem_role::event::FileFacts::Nothing,
         };
-        self.tell(RoleInput::Event(Event::StoreRead { read, facts: Box::new(facts) }));
+        self.send(RoleInput::Event(Event::StoreRead { read, facts: Box::new(facts) }));
         assert!(matches!(self.wanted().as_slice(), [StoreCommand::Claim { .. }]));
         let mut claims = std::iter::repeat_with(|| self.kv.claim(1).1);
         let claim = claims.find(|claim| claim.term >= Term(term)).expect("terms grow");
-        self.tell(RoleInput::Claimed(Box::new(claim)));
+        self.send(RoleInput::Claimed(Box::new(claim)));
         assert!(matches!(self.readers.voter.pop(), Some(VoterInput::Prepare(_))), "the voter looks at the tower");
-        assert!(!self.world.vault.is_unlocked() && answer.try_recv().is_err(), "not before it has");
+        assert!(!self.world.keyring.is_unlocked() && answer.try_recv().is_err(), "not before it has");
         // A reply for an earlier term is ignored.
-        let claimed = self.stage.shell.machine().term().expect("claimed");
-        let prepared = |term| Prepared { term, last_vote: None, block: None, last_vote_replayed: true, free_from: 0 };
-        self.tell(RoleInput::Prepared(prepared(Term(claimed.0 - 1))));
-        assert_eq!(self.stage.shell.machine().term(), Some(claimed));
+        let claimed = self.stage.driver.machine().term().expect("claimed");
+        let prepared =
+            |term| PreparedHistory { term, last_vote: None, block: None, last_vote_replayed: true, free_from: 0 };
+        self.send(RoleInput::Prepared(prepared(Term(claimed.0 - 1))));
+        assert_eq!(self.stage.driver.machine().term(), Some(claimed));
         assert!(self.wanted().is_empty(), "nothing was unlocked");
-        self.tell(RoleInput::Prepared(prepared(claimed)));
+        self.send(RoleInput::Prepared(prepared(claimed)));
         assert!(matches!(self.readers.voter.pop(), Some(VoterInput::Activate)));
         let permits: Vec<Permit> = self
             .wanted()
@@ -176,17 +177,17 @@ impl Bench {
             reason: "set-identity".into(),
             term_seen: Term(term),
         };
-        self.tell(RoleInput::Event(Event::IntentSeen(Box::new(intent))));
+        self.send(RoleInput::Event(Event::IntentSeen(Box::new(intent))));
         assert!(matches!(self.readers.producer.pop(), Some(ProducerInput::Halt { abandon: false })));
-        assert!(self.world.vault.is_unlocked(), "the slot in production is finished first");
-        self.tell(RoleInput::ProducerHalted);
+        assert!(self.world.keyring.is_unlocked(), "the slot in production is finished first");
+        self.send(RoleInput::ProducerHalted);
         assert!(matches!(self.readers.voter.pop(), Some(VoterInput::StandDown)));
         assert!(matches!(self.wanted().as_slice(), [StoreCommand::HaltVotes]));
-        self.tell(RoleInput::Event(Event::VotesSettled { last_claimed: None }));
-        assert!(!self.world.vault.is_unlocked(), "locked before it is given back");
+        self.send(RoleInput::Event(Event::VotesSettled { last_claimed: None }));
+        assert!(!self.world.keyring.is_unlocked(), "locked before it is given back");
         assert!(matches!(self.wanted().as_slice(), [StoreCommand::Release { .. }]));
-        assert_eq!(self.world.vault.node().pubkey(), leader().pubkey());
-        self.tell(RoleInput::Event(Event::Released));
+        assert_eq!(self.world.keyring.node().pubkey(), leader().pubkey());
+        self.send(RoleInput::Event(Event::Released));
     }
 }
 
@@ -225,13 +226,13 @@ fn taken_without_being_asked_it_locks_first_and_another_key_speaks_last() {
     let mut bench = bench();
     let permit = bench.promote(1);
     bench.is(leader().pubkey());
-    bench.tell(RoleInput::Event(Event::RecordFenced { by: "term 2 belongs to alpha".into() }));
+    bench.send(RoleInput::Event(Event::RecordFenced { by: "term 2 belongs to alpha".into() }));
     assert!(!permit.valid());
     assert_eq!(bench.status("LOCKED").identity, leader().pubkey().to_string(), "a block may still be under way");
     assert!(matches!(bench.readers.producer.pop(), Some(ProducerInput::Halt { abandon: true })));
     assert!(matches!(bench.readers.voter.pop(), Some(VoterInput::StandDown)));
-    bench.tell(RoleInput::ProducerHalted);
-    bench.tell(RoleInput::Event(Event::VotesSettled { last_claimed: None }));
+    bench.send(RoleInput::ProducerHalted);
+    bench.send(RoleInput::Event(Event::VotesSettled { last_claimed: None }));
     bench.is(bench.standby);
     bench.status("STANDBY");
     assert!(matches!(bench.wanted().as_slice(), [StoreCommand::HaltVotes]), "there is nothing to give back");
@@ -245,11 +246,11 @@ fn a_key_that_was_refused_is_not_kept() {
     for _ in 0..3 {
         let (reply, mut answer) = oneshot::channel();
         let keypair = Keypair::new_from_array([77; 32]);
-        bench.tell(RoleInput::Request(RoleRequest::SetIdentity { keypair, flags: flags(false), reply }));
+        bench.send(RoleInput::Request(RoleRequest::SetIdentity { keypair, flags: flags(false), reply }));
         let refused = answer.try_recv().expect("answered").expect_err("a stranger's identity");
         assert_eq!(refused.status, 5);
     }
-    assert!(bench.stage.shell.keys_in_hand() == 0 && bench.stage.wires.replies.is_empty());
+    assert!(bench.stage.driver.pending_key_count() == 0 && bench.stage.io.replies.is_empty());
 }
 
 #[test]
@@ -261,7 +262,7 @@ fn a_key_that_another_node_speaks_under_is_refused() {
     contact.set_socket(SocketTag::Gossip, ([127, 0, 0, 2], 8_001).into()).expect("an address");
     bench.world.set_peers([contact]);
     let (reply, mut answer) = oneshot::channel();
-    bench.tell(RoleInput::Request(RoleRequest::SetIdentity { keypair: secondary, flags: flags(false), reply }));
+    bench.send(RoleInput::Request(RoleRequest::SetIdentity { keypair: secondary, flags: flags(false), reply }));
     let refused = answer.try_recv().expect("answered").expect_err("that one would be sent nothing any more");
     assert!(refused.reason.contains("127.0.0.2:8001"), "{refused:?}");
     assert!(refused.remedy.as_ref().is_some_and(|remedy| remedy.contains("solana-keygen new")), "{refused:?}");
@@ -273,9 +274,9 @@ fn a_key_that_another_node_speaks_under_is_refused() {
 fn a_quarantine_is_reported_once_while_only_its_slot_changes() {
     let mut bench = bench();
     let mut quarantine = |reason: &str| {
-        bench.tell(RoleInput::Event(Event::StoreQuarantined { reason: reason.to_owned() }));
+        bench.send(RoleInput::Event(Event::StoreQuarantined { reason: reason.to_owned() }));
         assert_eq!(bench.status("STANDBY").quarantine.as_deref(), Some(reason));
-        bench.world.shared.views.counters.all()["quarantines"]
+        bench.world.shared.node_state.counters.all()["quarantines"]
     };
     assert_eq!(quarantine("this identity has voted up to slot 99"), 1);
     assert_eq!(quarantine("this identity has voted up to slot 100"), 1);

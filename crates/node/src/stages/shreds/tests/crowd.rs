@@ -3,7 +3,7 @@
 use {
     super::*,
     std::{collections::BTreeSet, net::SocketAddr, thread::sleep},
-    tandem_turbine::{Cipher, ClusterNodes, FANOUT, Room},
+    tandem_turbine::{Cipher, ClusterNodes, FANOUT, Scratch},
 };
 
 /// Many unstaked nodes that share three sockets, so that a test can see which nodes were chosen.
@@ -28,14 +28,14 @@ impl Crowd {
 
     /// Returns how many datagrams each socket should get according to the Turbine tree.
     fn due(&self, case: &Case, shreds: &[Shred]) -> [usize; 3] {
-        let (me, leader) = (case.world.shared.views.speaker.key().pubkey(), leader().pubkey());
+        let (me, leader) = (case.world.shared.node_state.gossip_identity.key().pubkey(), leader().pubkey());
         let is_new = case.world.root.is_in_force_for_shreds(&agave_feature_set::switch_to_chacha8_turbine::id(), 1);
         let cipher = if is_new { Cipher::ChaCha8 } else { Cipher::ChaCha20 };
         let stakes = [(leader, 1)].into();
         let cluster = ClusterNodes::new(me, None, &stakes, self.nodes.clone(), cipher, AddressRule::Any);
         let seeds: Vec<_> = shreds.iter().map(|shred| shred.id().seed(&leader)).collect();
         let all =
-            cluster.retransmit_children(&mut Room::default(), &seeds, &leader, FANOUT).expect("not ours").concat();
+            cluster.retransmit_children(&mut Scratch::default(), &seeds, &leader, FANOUT).expect("not ours").concat();
         self.ports.each_ref().map(|port| cluster.addresses(&all).filter(|to| *to == port.local_addr()).count())
     }
 
@@ -61,12 +61,12 @@ fn rest(case: &mut Case) {
     }
 }
 
-fn sets(world: &World, slot: Slot, entries: usize) -> Shredded {
+fn sets(world: &World, slot: Slot, entries: usize) -> ShredBatch {
     let entries = vec![tandem_entry::Entry { num_hashes: 1, ..Default::default() }; entries];
     world.shred(slot, slot - 1, world.root_id(), &entries, true)
 }
 
-fn both(block: &Shredded) -> Vec<Shred> {
+fn both(block: &ShredBatch) -> Vec<Shred> {
     [&block.data[..], &block.code[..]].concat()
 }
 
@@ -102,12 +102,12 @@ fn a_changed_address_counts_at_once_and_keeps_the_trees_that_were_drawn_ahead() 
     case.turbine(&both(&sets(&case.world, 1, 1_000)));
     rest(&mut case);
     let _of_the_first_block = crowd.ports.each_ref().map(received);
-    let mut peers = tandem_epoch::PubkeyMap::clone(&case.world.shared.views.peers.load());
+    let mut peers = tandem_epoch::PubkeyMap::clone(&case.world.shared.node_state.peers.load());
     for (node, tvu) in &mut crowd.nodes {
         *tvu = crowd.ports[0].local_addr();
         peers.get_mut(node).expect("a contact").set_socket(SocketTag::Tvu, *tvu).expect("a socket");
     }
-    case.world.shared.views.peers.store(Arc::new(peers));
+    case.world.shared.node_state.peers.store(Arc::new(peers));
     let mut sent = 0;
     for slot in 2..14 {
         let block = both(&sets(&case.world, slot, 1_000));
@@ -129,7 +129,7 @@ fn what_was_drawn_for_one_identity_is_not_used_by_another() {
     let _crowd = Crowd::around(&case);
     case.turbine(&both(&sets(&case.world, 1, 1_000)));
     rest(&mut case);
-    case.world.vault.stand_by_as(Keypair::new_from_array([44; 32]));
+    case.world.keyring.stand_by_as(Keypair::new_from_array([44; 32]));
     case.turbine(&both(&sets(&case.world, 2, 1_000)));
     rest(&mut case);
     assert_eq!(case.world.count("shreds_drawn_ahead"), 0);
@@ -147,5 +147,5 @@ fn a_burst_is_checked_and_recovered_side_by_side_and_a_forgery_in_it_is_not_kept
     let sets: BTreeSet<u32> = block.data.iter().map(Shred::fec_set_index).collect();
     assert_eq!((sets.len(), case.world.count("shreds_recovered")), (4, 128));
     assert_eq!(case.world.count("shreds_bad_signature"), 32);
-    assert_eq!(case.world.shared.views.ledger.block(1).expect("complete").expect("entries").len(), 2_200);
+    assert_eq!(case.world.shared.node_state.blockstore.block(1).expect("complete").expect("entries").len(), 2_200);
 }

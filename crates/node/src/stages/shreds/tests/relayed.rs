@@ -9,9 +9,9 @@ fn relayed_shreds_are_verified_and_stored_but_only_turbine_copies_are_retransmit
     let world = &case.world;
     let forged = world.shred_as(&Keypair::new(), 1, 0, world.root_id(), &world.entries(&world.root, 1), true);
     let block = world.block(1);
-    case.tell(ShredInput::Relayed(forged.data[0].clone()));
+    case.send(ShredInput::Relayed(forged.data[0].clone()));
     assert_eq!((case.world.count("shreds_bad_signature"), case.world.count("shreds_kept")), (1, 0));
-    block.data.iter().for_each(|shred| case.tell(ShredInput::Relayed(shred.clone())));
+    block.data.iter().for_each(|shred| case.send(ShredInput::Relayed(shred.clone())));
     assert!(case.is_complete(1));
     assert_eq!(case.world.count("shreds_through_turbine"), 0);
     case.turbine(&block.data);

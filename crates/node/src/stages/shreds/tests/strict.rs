@@ -27,7 +27,11 @@ fn after_activation() -> Case {
     root.forks().accounts().rooted().commit(&Batch { slot: 0, accounts: &[pending], notes: &[] }).expect("memory");
     let processed = Bank::child(&root, SLOTS_PER_EPOCH);
     assert_eq!(processed.feature_set().activated_slot(&STRICTER_SHREDS), Some(SLOTS_PER_EPOCH));
-    case.world.shared.views.chain.store(Arc::new(ChainView { processed, confirmed: root.clone(), finalized: root }));
+    case.world.shared.node_state.chain.store(Arc::new(ChainView {
+        processed,
+        confirmed: root.clone(),
+        finalized: root,
+    }));
     case
 }
 
@@ -43,7 +47,7 @@ fn a_block_with_an_invalid_set_is_dead_from_the_epoch_after_the_activation() {
         let block = faulty_block(&case, slot, Fault::Parity(50));
         case.turbine(&block[..32]);
         assert!(case.is_complete(slot));
-        assert_eq!(case.world.shared.views.ledger.is_dead(slot), is_dead, "slot {slot}");
+        assert_eq!(case.world.shared.node_state.blockstore.is_dead(slot), is_dead, "slot {slot}");
         assert_eq!(case.world.count("shred_sets_invalid"), u64::from(is_dead), "slot {slot}");
     }
     assert!(case.vote.is_empty() && case.gossip.is_empty(), "an invalid set is no proof of a duplicate block");
@@ -54,7 +58,7 @@ fn sets_are_checked_on_every_path_into_the_ledger() {
     let paths: [fn(&mut Case, Slot, Vec<Shred>); 3] = [
         |case, _, set| case.turbine(&set[..32]),
         |case, _, set| case.turbine(&set[16..]),
-        |case, _, set| set[..32].iter().rev().for_each(|shred| case.tell(ShredInput::Repaired(shred.clone()))),
+        |case, _, set| set[..32].iter().rev().for_each(|shred| case.send(ShredInput::Repaired(shred.clone()))),
     ];
     let faults = [
         Fault::Parity(50),
@@ -65,13 +69,13 @@ fn sets_are_checked_on_every_path_into_the_ledger() {
         Fault::MissingDataComplete,
     ];
     let mut case = after_activation();
-    let ledger = case.world.shared.views.ledger.clone();
+    let blockstore = case.world.shared.node_state.blockstore.clone();
     let mut slots = STRICT_FROM..;
     for (path, deliver) in paths.into_iter().enumerate() {
         for (fault, slot) in faults.into_iter().zip(&mut slots) {
             let (counted, block) = (case.world.count("shred_sets_invalid"), faulty_block(&case, slot, fault));
             deliver(&mut case, slot, block);
-            assert!(ledger.is_dead(slot), "{fault:?} on path {path}");
+            assert!(blockstore.is_dead(slot), "{fault:?} on path {path}");
             assert_eq!(case.world.count("shred_sets_invalid"), counted + 1, "{fault:?} on path {path}");
             let told = std::iter::from_fn(|| case.replay.pop()).last();
             assert!(matches!(told, Some(ReplayInput::Progress(progress)) if progress.slot == slot));
@@ -79,21 +83,21 @@ fn sets_are_checked_on_every_path_into_the_ledger() {
         let slot = slots.next().expect("an endless range");
         let valid = case.world.block(slot);
         deliver(&mut case, slot, [valid.data, valid.code].concat());
-        assert!(ledger.is_complete(slot) && !ledger.is_dead(slot), "a valid block on path {path}");
+        assert!(blockstore.is_complete(slot) && !blockstore.is_dead(slot), "a valid block on path {path}");
     }
 }
 
 #[test]
 fn the_version_of_the_cluster_is_stored_whole_and_left_to_replay() {
     let mut case = after_activation();
-    let ledger = case.world.shared.views.ledger.clone();
+    let blockstore = case.world.shared.node_state.blockstore.clone();
     for (fault, slot) in [Fault::Parity(50), Fault::ParentOffset(30), Fault::Version(30)].into_iter().zip(STRICT_FROM..)
     {
         let shreds = faulty_block(&case, slot, fault)[..32].to_vec();
         case.turbine(&shreds);
-        case.tell(ShredInput::Replace { slot, shreds });
-        assert!(ledger.is_complete(slot) && !ledger.is_dead(slot), "{fault:?}");
-        assert!(matches!(ledger.check_fec_sets(slot), Err(tandem_ledger::FecCheckError::Invalid(_))), "{fault:?}");
+        case.send(ShredInput::Replace { slot, shreds });
+        assert!(blockstore.is_complete(slot) && !blockstore.is_dead(slot), "{fault:?}");
+        assert!(matches!(blockstore.check_fec_sets(slot), Err(tandem_ledger::FecCheckError::Invalid(_))), "{fault:?}");
     }
 }
 

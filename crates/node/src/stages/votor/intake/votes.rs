@@ -1,23 +1,23 @@
 //! Passes votes to signature verification, and turns the results into events for the pool.
 
 use {
-    super::{Intake, Refused},
-    crate::stages::votor::sigverify::{PendingVote, Verified},
+    super::{DropReason, Intake},
+    crate::stages::votor::sigverify::{PendingVote, VerifyResult},
     std::sync::atomic::Ordering::Relaxed,
     tandem_bls::{AggregateError, AggregateSignature, Vote},
-    tandem_failover::VotorShell,
-    tandem_types::Tick,
-    tandem_votor::{Event, Pay},
+    tandem_failover::VotorDriver,
+    tandem_types::MonoTime,
+    tandem_votor::{Event, RewardVotePool},
 };
 
 /// The votes that were already counted, for certificates and for rewards.
 #[derive(Clone, Copy)]
-pub struct Counted<'a> {
-    pub pool: &'a VotorShell,
-    pub rewards: &'a Pay<AggregateSignature>,
+pub struct CountedVotes<'a> {
+    pub pool: &'a VotorDriver,
+    pub rewards: &'a RewardVotePool<AggregateSignature>,
 }
 
-impl Counted<'_> {
+impl CountedVotes<'_> {
     /// Returns true if none of these voters has already cast this vote or a conflicting one.
     fn admits(self, ranks: &[usize], vote: Vote) -> bool {
         self.pool.admits(ranks, vote) && self.rewards.admits(ranks, vote)
@@ -26,7 +26,7 @@ impl Counted<'_> {
 
 impl Intake {
     /// Queues a vote for verification, unless it could change nothing.
-    pub(super) fn queue(&mut self, now: Tick, counted: Counted<'_>, vote: Vote, pending: PendingVote) {
+    pub(super) fn queue(&mut self, now: MonoTime, counted: CountedVotes<'_>, vote: Vote, pending: PendingVote) {
         let (rank, finalized) = ([pending.rank], counted.pool.finalized());
         if !pending.matters(vote, finalized) {
             return;
@@ -35,25 +35,28 @@ impl Intake {
         // The rewards keep votes from further ahead than the pool does, so the pool may still lack this one.
         let is_needed = is_new || pending.is_own || (vote.slot() > finalized && counted.pool.admits(&rank, vote));
         if !is_needed || !self.verifier.add(now, vote, pending, is_new) {
-            self.shared.views.counters.add("voter_ignored", 1);
-            self.shared.views.counters.add("conflicting_votes_received", counted.pool.conflicts(rank[0], vote).into());
+            self.shared.node_state.counters.add("voter_ignored", 1);
+            self.shared
+                .node_state
+                .counters
+                .add("conflicting_votes_received", counted.pool.conflicts(rank[0], vote).into());
         }
     }
 
     /// Returns the events for a verified batch. The caller must count them before any other vote.
     pub(super) fn take_verified(
         &mut self,
-        now: Tick,
-        counted: Counted<'_>,
-        verified: Verified,
+        now: MonoTime,
+        counted: CountedVotes<'_>,
+        verified: VerifyResult,
     ) -> Vec<Event<AggregateSignature>> {
         let mut events = Vec::new();
         match verified {
-            Verified::Aggregate(vote, votes, signature) => {
+            VerifyResult::Aggregate(vote, votes, signature) => {
                 let ranks: Vec<usize> = votes.iter().map(|pending| pending.rank).collect();
                 if counted.admits(&ranks, vote) {
                     votes.iter().for_each(|pending| self.note_valid(pending, vote));
-                    self.shared.views.counters.add("ballots_checked_together", ranks.len() as u64);
+                    self.shared.node_state.counters.add("ballots_checked_together", ranks.len() as u64);
                     return vec![Event::Votes { ranks, vote, signature: *signature }];
                 }
                 // A conflicting vote was counted meanwhile. An aggregate cannot be split, so the others need a new one.
@@ -64,13 +67,13 @@ impl Intake {
                     self.queue(now, counted, vote, pending);
                 }
             }
-            Verified::Individual(vote, votes) => {
-                self.shared.views.counters.add("ballots_checked_apart", votes.len() as u64);
+            VerifyResult::Individual(vote, votes) => {
+                self.shared.node_state.counters.add("ballots_checked_apart", votes.len() as u64);
                 for (pending, signature) in votes {
                     let Some(signature) = signature else {
                         self.verifier.isolate(now, pending.node);
                         let sender = pending.received_at.map(|_| pending.node);
-                        self.refuse(sender, &Refused::Untrue(AggregateError::Signature.into()));
+                        self.refuse(sender, &DropReason::Invalid(AggregateError::Signature.into()));
                         continue;
                     };
                     self.note_valid(&pending, vote);
@@ -83,10 +86,10 @@ impl Intake {
 
     fn note_valid(&mut self, pending: &PendingVote, vote: Vote) {
         if let Some(received_at) = pending.received_at {
-            self.shared.views.figures.vote_intake.took(received_at.elapsed());
+            self.shared.node_state.metrics.vote_intake.took(received_at.elapsed());
         }
         if pending.is_own {
-            self.shared.views.own_vote_seen.fetch_max(vote.slot(), Relaxed);
+            self.shared.node_state.own_vote_seen.fetch_max(vote.slot(), Relaxed);
             self.own = self.own.max(Some(vote.slot()));
         }
     }

@@ -4,8 +4,8 @@ use {super::*, crate::stages::testing::leader, std::sync::LazyLock};
 
 const SKIP: Vote = Vote::Skip { slot: 5 };
 
-fn now() -> Tick {
-    Tick::from_millis(1_000)
+fn now() -> MonoTime {
+    MonoTime::from_millis(1_000)
 }
 
 fn verifier() -> VoteVerifier {
@@ -28,8 +28,8 @@ fn sizes(verifier: &mut VoteVerifier) -> Vec<usize> {
     let mut sizes = Vec::new();
     while verifier.is_busy() {
         match verifier.take() {
-            Some(Verified::Aggregate(_, votes, _)) => sizes.push(votes.len()),
-            Some(Verified::Individual(_, votes)) => sizes.push(votes.len()),
+            Some(VerifyResult::Aggregate(_, votes, _)) => sizes.push(votes.len()),
+            Some(VerifyResult::Individual(_, votes)) => sizes.push(votes.len()),
             None => std::thread::yield_now(),
         }
     }
@@ -118,7 +118,7 @@ fn isolation_expires() {
 fn invented_votes_take_neither_the_workers_nor_the_room_of_the_others() {
     let (mut verifier, mut dropped) = (verifier(), 0);
     for slot in 0..2 * WAITING_MAX as u64 {
-        verifier.add(Tick::ZERO, Vote::Skip { slot: 6 + slot }, pending(99, 1), true);
+        verifier.add(MonoTime::ZERO, Vote::Skip { slot: 6 + slot }, pending(99, 1), true);
         dropped += verifier.dispatch(now(), 4);
         assert!(verifier.has_room());
     }

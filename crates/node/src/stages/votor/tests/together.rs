@@ -28,41 +28,41 @@ impl Case {
     }
 
     fn offer(&self, vote: Vote, sent: &[(u8, u8)]) {
-        let version = self.world.shared.views.shred_version;
+        let version = self.world.shared.node_state.shred_version;
         for (sender, signer) in sent {
             let pair = Keypair::derive_from_signer(&voter(*signer), b"alpenglow").unwrap();
             let signature = Signature::from(pair.sign(&vote.signed_bytes(version))).0;
             let bytes = Message::Vote { vote, signature }.write(version).into();
-            self.world.writers.ballot_packets.drops().offer(PeerDatagram::new(voter(*sender).pubkey(), bytes));
+            self.world.writers.votor_packets.lossy().offer(PeerDatagram::new(voter(*sender).pubkey(), bytes));
         }
     }
 
     fn verify(&mut self) {
         settle(&mut self.stage);
         // A batch that reaches no threshold waits for a while.
-        self.stage.step(Tick::from_millis(1_100)).expect("no failure");
+        self.stage.step(MonoTime::from_millis(1_100)).expect("no failure");
         settle(&mut self.stage);
     }
 
     /// Returns the numbers of votes verified in aggregate and individually.
     fn checked(&self) -> [u64; 2] {
-        let all = self.world.shared.views.counters.all();
+        let all = self.world.shared.node_state.counters.all();
         ["ballots_checked_together", "ballots_checked_apart"].map(|name| all.get(name).copied().unwrap_or(0))
     }
 
     /// Returns the first slot whose votes our block rewards if `we_pay`, or else another leader's block.
     fn slot(&self, we_pay: bool) -> Slot {
         let is_ours = |slot| self.world.root.leader_at(slot).unwrap().identity == leader().pubkey();
-        (1..).find(|slot| is_ours(slot + PAID_AFTER) == we_pay).unwrap()
+        (1..).find(|slot| is_ours(slot + NUM_SLOTS_FOR_REWARD) == we_pay).unwrap()
     }
 
     /// Verifies the footer that rewards `slot`. Returns whether it has a finalization, and how many voters it rewards.
     fn footer_after(&mut self, slot: Slot) -> (bool, u32) {
-        let footer = self.footer(slot + PAID_AFTER);
-        let bank = Bank::child(&self.world.root, slot + PAID_AFTER);
+        let footer = self.footer(slot + NUM_SLOTS_FOR_REWARD);
+        let bank = Bank::child(&self.world.root, slot + NUM_SLOTS_FOR_REWARD);
         let paid = footer.notarized.as_ref().map_or(0, |(_, paid)| paid.votes.signers[3].count_ones());
         let said = (footer.finalized.is_some(), paid);
-        let version = self.world.shared.views.shred_version;
+        let version = self.world.shared.node_state.shred_version;
         bank.apply_footer(&Footer { time_ns: bank.nearest_time(0), ..footer }, version).expect("true");
         said
     }
@@ -82,7 +82,7 @@ fn a_twin_is_heard_among_others() {
     let mut case = five();
     assert_eq!(voter(31).pubkey(), leader().pubkey());
     case.notarize(5, &[(1, 1), (31, 31), (2, 2)]);
-    assert_eq!((case.checked(), case.world.shared.views.own_vote_seen.load(Relaxed)), ([3, 0], 5));
+    assert_eq!((case.checked(), case.world.shared.node_state.own_vote_seen.load(Relaxed)), ([3, 0], 5));
     let is_told = std::iter::from_fn(|| case.role.pop())
         .any(|told| matches!(told, RoleInput::Event(RoleEvent::VoteElsewhere { slot: 5, .. })));
     assert!(is_told, "the role machine judges whose it was");
@@ -137,7 +137,7 @@ fn repeated_and_conflicting_votes_stay_out_of_the_batch() {
     case.verify();
     case.notarize(5, &[(1, 1), (2, 2), (3, 3), (3, 3), (4, 4)]);
     assert_eq!((case.checked(), case.refused(), case.finals()), ([2, 2], vec![], vec![]));
-    assert_eq!(case.world.shared.views.counters.all()["conflicting_votes_received"], 1);
+    assert_eq!(case.world.shared.node_state.counters.all()["conflicting_votes_received"], 1);
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_voter_that_is_in_two_conflicting_batches_costs_the_others_no_reward() {
     let slot = case.slot(true);
     case.offer(Vote::Skip { slot }, &[(1, 1), (2, 2)]);
     case.notarize(slot, &[(1, 1), (3, 3), (4, 4)]);
-    let skipped = case.footer(slot + PAID_AFTER).skipped.unwrap().votes.signers[3].count_ones();
+    let skipped = case.footer(slot + NUM_SLOTS_FOR_REWARD).skipped.unwrap().votes.signers[3].count_ones();
     assert_eq!((skipped + case.footer_after(slot).1, case.refused()), (4, vec![]));
 }
 
@@ -165,20 +165,20 @@ fn a_voter_that_is_in_two_conflicting_batches_costs_the_others_no_reward() {
 fn a_twin_is_heard_when_it_conflicts_with_a_counted_vote_of_our_account() {
     let mut case = five();
     case.notarize(5, &[(31, 31)]);
-    case.world.shared.views.own_vote_seen.store(0, Relaxed);
+    case.world.shared.node_state.own_vote_seen.store(0, Relaxed);
     case.offer(Vote::Skip { slot: 5 }, &[(31, 31)]);
     case.verify();
-    assert_eq!(case.world.shared.views.own_vote_seen.load(Relaxed), 5);
+    assert_eq!(case.world.shared.node_state.own_vote_seen.load(Relaxed), 5);
 }
 
 #[test]
 fn only_the_first_of_a_burst_of_forged_certificates_is_verified() {
     let mut case = five();
     for slot in 1..=50 {
-        let (proves, signers) = (Certified::Skipped { slot }, tandem_bls::bitmap(&[0, 1, 2, 3], &[]));
+        let (proves, signers) = (CertificateType::Skipped { slot }, tandem_bls::bitmap(&[0, 1, 2, 3], &[]));
         let message = Message::Certificate(Certificate { proves, signature: [1; 192], signers });
-        let bytes = message.write(case.world.shared.views.shred_version).into();
-        case.world.writers.ballot_packets.drops().offer(PeerDatagram::new(voter(1).pubkey(), bytes));
+        let bytes = message.write(case.world.shared.node_state.shred_version).into();
+        case.world.writers.votor_packets.lossy().offer(PeerDatagram::new(voter(1).pubkey(), bytes));
     }
     case.verify();
     assert_eq!(case.refused(), [("signature", 1)]);

@@ -3,7 +3,7 @@
 use {
     super::{pool::finish, *},
     crate::{
-        leading::{LeadingState, Supplier},
+        leading::{LeaderContext, Supplier},
         stages::testing::VOTE,
         topology::VerifiedBatch,
     },
@@ -11,7 +11,7 @@ use {
     solana_system_transaction::transfer,
     tandem_admin::problem::ProblemKind,
     tandem_block_engine::{
-        Terms,
+        SessionTerms,
         bam::{
             Batch,
             messages::{self, BatchResult, Outcome, Reason},
@@ -41,12 +41,13 @@ impl Bam {
         let [distribution_program, upload_authority] = [2, 3].map(|n| Pubkey::new_from_array([n; 32]));
         let tips =
             TipConfig { payment_program: PAYMENT_PROGRAM, distribution_program, upload_authority, commission_bps: 0 };
-        case.restart_with(LeadingState::new(
-            &crate::config::Leading { tips: Some(tips), ..Default::default() },
+        case.restart_with(LeaderContext::new(
+            &crate::config::LeaderConfig { tips: Some(tips), ..Default::default() },
             Default::default(),
         ));
         let (programs, builder) = (TipPrograms::new(tips), BuilderFee { account: leader().pubkey(), percent: 0 });
-        let terms = Terms { builder, shred_receivers: Vec::new(), tpu: None, leader_feed: Some(Default::default()) };
+        let terms =
+            SessionTerms { builder, shred_receivers: Vec::new(), tpu: None, leader_feed: Some(Default::default()) };
         case.world.shared.leading.supplier.store(Some(Arc::new(Supplier {
             service: Service::Bam,
             generation: 1,
@@ -69,10 +70,10 @@ impl Bam {
         let second = frozen(&first, 2);
         let third = frozen(&second, 3);
         let parents = [&first, &third].map(|bank| crate::stages::votor::block_of(bank));
-        [first, second].into_iter().for_each(|bank| case.tell(ProducerInput::Frozen(bank)));
+        [first, second].into_iter().for_each(|bank| case.send(ProducerInput::Frozen(bank)));
         case.allow(Term(1));
         case.claim(false);
-        case.tell(ProducerInput::Frozen(third));
+        case.send(ProducerInput::Frozen(third));
         assert_eq!(
             (case.claim(true), case.claim(true), case.told()),
             (Some(4), Some(5), vec!["begun 4 on 3".to_owned()])
@@ -88,7 +89,7 @@ impl Bam {
         let reply = Batch::new(messages::Batch::default(), self.results.0.clone()).reply;
         let transactions = Ok(transactions.into_iter().map(|it| self.case.world.verified(it)).collect());
         let batch = VerifiedBatch { last_slot, is_atomic, transactions, reply };
-        self.case.world.writers.bundles.waits().send(Supplied::Batch(1, batch)).expect("a reader");
+        self.case.world.writers.bundles.blocking().send(SupplierInput::Batch(1, batch)).expect("a reader");
         self.case.pass(0);
     }
 
@@ -128,7 +129,7 @@ fn every_kind_of_batch_gets_its_one_result() {
         assert_eq!(bam.results(), [result]);
     }
     assert_eq!(finish(&mut bam.case), 4);
-    bam.case.tell(ProducerInput::Halt { abandon: true });
+    bam.case.send(ProducerInput::Halt { abandon: true });
     bam.send(9, true, vec![bam.pay(3)]);
     assert_eq!(bam.results(), ["Scheduling(1)"]);
 }
@@ -144,7 +145,7 @@ fn batches_wait_for_the_parent_and_are_never_queued_again() {
         (bam.case.told(), bam.results()),
         (vec!["begun 4 on 1".to_owned()], vec!["committed [true]".to_owned(); 3])
     );
-    bam.case.tell(ProducerInput::Halt { abandon: true });
+    bam.case.send(ProducerInput::Halt { abandon: true });
     assert!(bam.case.stage.builder.pool.best().next().is_none() && bam.case.forwards.is_empty());
 }
 
@@ -161,7 +162,7 @@ fn our_own_queue_waits_for_bam_but_fills_a_block_in_which_bam_stalls_or_goes() {
     }
     assert_eq!(finish(&mut bam.case), 3);
     assert_eq!(finish(&mut bam.case), 5);
-    assert!(bam.case.world.shared.views.figures.problems.get(ProblemKind::BamDisconnected).is_some());
+    assert!(bam.case.world.shared.node_state.metrics.problems.get(ProblemKind::BamDisconnected).is_some());
 
     assert_eq!(bam.case.claim(true), Some(6));
     bam.case.world.send_greedy(6);

@@ -17,7 +17,7 @@ fn after_first_window(case: &mut Case) -> Arc<Bank> {
             case.allow(Term(1));
             assert_eq!(case.claim(false), Some(3));
         }
-        case.tell(ProducerInput::Frozen(last.clone()));
+        case.send(ProducerInput::Frozen(last.clone()));
     }
     last
 }
@@ -61,17 +61,17 @@ fn another_parent_restarts_the_block_with_the_same_transactions() {
     assert_eq!((bank.parent_slot(), records.len()), (0, 100 + ARRIVALS_PER_STEP));
     assert_eq!(case.world.count("leader_parent_updates"), 1);
 
-    case.tell(ProducerInput::Halt { abandon: true });
+    case.send(ProducerInput::Halt { abandon: true });
     bank.forks().purge(5);
     let shreds = case.take_sent(4);
     assert!(shreds.iter().zip(0..).all(|(shred, index)| shred.index() == index));
-    assert_followed(&case.world, &mut case.ledger, shreds, &bank);
+    assert_followed(&case.world, &mut case.blockstore, shreds, &bank);
 }
 
 #[test]
 fn a_planned_handover_aborts_a_block_that_waits_for_its_parent() {
     let (mut case, optimistic) = started_early(0);
-    case.tell(ProducerInput::Halt { abandon: false });
+    case.send(ProducerInput::Halt { abandon: false });
     assert_eq!(case.told(), ["abandoned 4"]);
     assert!(case.halted() && is_closed(&case.take_sent(4)));
     case.allow(Term(1));
@@ -84,7 +84,7 @@ fn a_planned_handover_aborts_a_block_that_waits_for_its_parent() {
 fn no_marker_is_signed_after_the_identity_is_lost() {
     let (mut case, _) = started_early(0);
     case.take_sent(4);
-    case.world.vault.lock();
+    case.world.keyring.lock();
     case.ready(4, case.root());
     case.pass(case.slot_ms());
     assert_eq!(case.told(), ["abandoned 4"]);

@@ -2,7 +2,7 @@
 
 use {
     super::*,
-    crate::leading::{LeadingState, Supplier},
+    crate::leading::{LeaderContext, Supplier},
     solana_system_transaction::transfer,
     tandem_admin::problem::ProblemKind,
     tandem_tips::TipConfig,
@@ -12,11 +12,11 @@ use {
 const SOL: u64 = 1_000_000_000;
 
 fn dropped(case: &Case) -> Vec<(&'static str, u64)> {
-    case.world.shared.views.figures.scheduler.dropped.all().into_iter().filter(|(_, count)| *count > 0).collect()
+    case.world.shared.node_state.metrics.scheduler.dropped.all().into_iter().filter(|(_, count)| *count > 0).collect()
 }
 
 fn send(case: &mut Case, transaction: Transaction) {
-    case.world.writers.transactions.waits().send(case.world.verified(transaction)).expect("a reader");
+    case.world.writers.transactions.blocking().send(case.world.verified(transaction)).expect("a reader");
     case.stage.settle(case.now);
 }
 
@@ -84,7 +84,7 @@ fn the_queue_always_holds_a_payers_best_offers_that_can_still_land() {
         let spent = landed.iter().map(|price| 5_000 + price).sum::<u64>() + if round == 0 { rent + 100_000 } else { 0 };
         let refill = transfer(&leader(), &payer.pubkey(), spent, bank.last_blockhash());
         bank = block_with(&bank, landed.iter().map(|price| offer(&payer, *price, blockhash)).chain([refill]).collect());
-        case.tell(ProducerInput::Frozen(bank.clone()));
+        case.send(ProducerInput::Frozen(bank.clone()));
         for number in 0..draw(5) {
             let price = 1_000 * draw(60) + 5 * round + number;
             send(&mut case, offer(&payer, price, blockhash));
@@ -110,7 +110,7 @@ fn a_transaction_that_comes_before_its_blockhash_is_replayed_waits_for_a_few_blo
     }
     for slot in 2..=9 {
         assert_eq!(dropped(&case), []);
-        case.tell(ProducerInput::Frozen(bank.clone()));
+        case.send(ProducerInput::Frozen(bank.clone()));
         bank = frozen(&bank, slot);
     }
     assert_eq!((case.stage.builder.pool.best().count(), dropped(&case)), (1, vec![("expired", 1)]));
@@ -121,7 +121,7 @@ fn the_old_owner_passes_on_its_queue_and_the_transactions_of_its_abandoned_block
     let mut case = producing();
     let transaction = offer(&leader(), 1, case.world.root.last_blockhash());
     send(&mut case, transaction.clone());
-    case.tell(ProducerInput::Halt { abandon: true });
+    case.send(ProducerInput::Halt { abandon: true });
     assert_eq!(case.forwards.pop().map(|forward| forward.bytes.to_vec()), bincode::serialize(&transaction).ok());
 }
 
@@ -141,20 +141,24 @@ fn without_a_crank_a_block_has_no_bundles_and_no_stranger_calls_the_tip_program(
     let mut case = new_case();
     let [payment_program, distribution_program, upload_authority] = [1, 2, 3].map(|n| Pubkey::new_from_array([n; 32]));
     let tips = Some(TipConfig { payment_program, distribution_program, upload_authority, commission_bps: 0 });
-    case.restart_with(LeadingState::new(&crate::config::Leading { tips, ..Default::default() }, Default::default()));
+    case.restart_with(LeaderContext::new(
+        &crate::config::LeaderConfig { tips, ..Default::default() },
+        Default::default(),
+    ));
     case.allow(Term(1));
     case.ready(1, case.root());
     assert_eq!(case.claim(true), Some(1));
     let (blockhash, to) = (case.world.root.last_blockhash(), Pubkey::new_from_array([9; 32]));
     let builder = tandem_tips::BuilderFee { account: to, percent: 0 };
-    let terms = tandem_block_engine::Terms { builder, shred_receivers: Vec::new(), tpu: None, leader_feed: None };
+    let terms =
+        tandem_block_engine::SessionTerms { builder, shred_receivers: Vec::new(), tpu: None, leader_feed: None };
     let service = tandem_producer::block_source::Service::Engine;
     case.world.shared.leading.supplier.store(Some(Arc::new(Supplier { service, generation: 1, terms })));
-    let bundle = Supplied::Bundle(1, vec![case.world.verified(transfer(&leader(), &to, SOL, blockhash))]);
-    case.world.writers.bundles.waits().send(bundle).expect("a reader");
+    let bundle = SupplierInput::Bundle(1, vec![case.world.verified(transfer(&leader(), &to, SOL, blockhash))]);
+    case.world.writers.bundles.blocking().send(bundle).expect("a reader");
     send(&mut case, transfer(&leader(), &payment_program, SOL, blockhash));
     send(&mut case, transfer(&leader(), &to, 2 * SOL, blockhash));
     assert_eq!((finish(&mut case), dropped(&case)), (1, vec![("tip_program", 1)]));
-    let problem = case.world.shared.views.figures.problems.get(ProblemKind::TipCrankFailed).expect("an alert");
+    let problem = case.world.shared.node_state.metrics.problems.get(ProblemKind::TipCrankFailed).expect("an alert");
     assert!(problem.what.contains("no configuration account"), "{}", problem.what);
 }

@@ -4,7 +4,7 @@ use {
     super::*,
     solana_account::AccountSharedData,
     std::sync::{Barrier, Mutex},
-    tandem_accounts::{Accounts, Batch, FrozenAccounts, Keys, MemoryStore, RootedStore, StoreError, Visit},
+    tandem_accounts::{Accounts, Batch, FrozenAccounts, Keys, MemoryStore, RootedStore, StoreError, Visitor},
 };
 
 const COLD: Pubkey = Pubkey::new_from_array([0xc0; 32]);
@@ -46,7 +46,7 @@ impl RootedStore for StuckDisk {
         self.store.keys_of(owner)
     }
 
-    fn for_each(&self, visit: &mut Visit<'_>) {
+    fn for_each(&self, visit: &mut Visitor<'_>) {
         self.store.for_each(visit);
     }
 
@@ -80,7 +80,7 @@ fn a_block_ends_without_a_batch_that_still_runs_and_the_next_block_has_it() {
     slow.message.account_keys.push(COLD);
     slow.message.header.num_readonly_unsigned_accounts += 1;
     slow.sign(&[&leader()], blockhash);
-    case.world.writers.transactions.waits().send(case.world.verified(slow)).expect("a reader");
+    case.world.writers.transactions.blocking().send(case.world.verified(slow)).expect("a reader");
     case.stage.step(case.now).unwrap();
     disk.meeting.wait();
 
