@@ -8,13 +8,13 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod bits;
+mod blockstore;
 mod checksum;
+mod cleanup;
 mod error;
 mod insert;
 mod inspect;
 mod journal;
-mod ledger;
-mod limit;
 mod options;
 mod read_only;
 mod reader;
@@ -32,10 +32,10 @@ mod tests;
 mod update_parent;
 
 pub use {
+    blockstore::Blockstore,
     error::BlockstoreError,
     inspect::Inspection,
     journal::JournalDamage,
-    ledger::Blockstore,
     options::{Limit, Options},
     read_only::ReadOnlyBlockstore,
     reader::BlockstoreReader,

@@ -2,9 +2,9 @@
 
 use {
     crate::{
+        blockstore::folder::{has_format, lock_folder_shared},
         error::BlockstoreError,
         journal::{self, Contents, JournalDamage},
-        ledger::folder::{has_format, lock_folder_shared},
         reader::BlockstoreReader,
         shared::Shared,
         slot_file,

@@ -11,27 +11,27 @@ mod connections;
 mod context;
 mod encode;
 mod error;
+mod fast_path;
 mod files;
+mod http_handler;
 mod limits;
+mod method_table;
 mod methods;
-mod pages;
 mod params;
 mod protocol;
 mod pubsub;
 mod responses;
 mod scans;
 mod server;
-mod table;
-mod whole;
 mod write_timeout;
 
 pub use {
     context::{ClusterNode, Context, Health, PubsubConfig, Submission, SubmitError},
     encode::{reward, transaction as transaction_with_meta},
     files::Files,
+    http_handler::{OPENMETRICS, serving_page},
     limits::Limits,
     methods::{tokens::is_token_account_data, transactions::latest_blockhash},
-    pages::{OPENMETRICS, serving_page},
     scans::{SCANS_RUNNING_MAX, Scans},
     server::{RpcServer, ServeError},
     tandem_accounts::{AccountIndex, IndexKind},

@@ -10,7 +10,7 @@ pub mod supply;
 pub mod tokens;
 pub mod transactions;
 
-use crate::table::MethodTable;
+use crate::method_table::MethodTable;
 
 /// Adds all JSON-RPC methods to `table`.
 pub fn register(table: &mut MethodTable) {

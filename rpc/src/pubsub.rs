@@ -1,15 +1,15 @@
 //! Subscriptions. Clients who ask for the same share a channel, whose notifications are encoded once for all of them.
 
+mod connection;
 mod feed;
-mod line;
 mod router;
 mod routes;
 pub mod socket;
-mod wanted;
+mod subscription_params;
 
 use {
     crate::context::Context,
-    line::{Connection, Frames},
+    connection::{Connection, Frames},
     router::{Change, Topic},
     serde::Serialize,
     std::{
@@ -19,6 +19,7 @@ use {
             atomic::{AtomicU64, Ordering::Relaxed},
         },
     },
+    subscription_params::SubscriptionParams,
     tokio::{
         sync::{Notify, mpsc::UnboundedSender},
         task::{JoinSet, yield_now},
@@ -30,7 +31,6 @@ use {
             coding::{Data, OpCode},
         },
     },
-    wanted::SubscriptionParams,
 };
 
 /// Holds all subscriptions of this node.

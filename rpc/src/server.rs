@@ -4,8 +4,8 @@ use {
     crate::{
         connections::{AdmittedStream, ConnectionLimiter},
         context::Context,
-        pages::HttpHandler,
-        whole,
+        fast_path,
+        http_handler::HttpHandler,
         write_timeout::WriteTimeout,
     },
     hyper::{Method, Request, body::Incoming, header, server::conn::http1, service::service_fn},
@@ -94,7 +94,7 @@ async fn accept(listener: TcpListener, limiter: ConnectionLimiter, handler: Arc<
 
 /// Serves one HTTP/1.1 connection. A request that is in progress at shutdown is still answered.
 async fn serve(stream: AdmittedStream<TcpStream>, handler: Arc<HttpHandler>, stop: StopHandle) {
-    let Some(stream) = whole::serve(WriteTimeout::new(stream), &handler, stop.clone()).await else { return };
+    let Some(stream) = fast_path::serve(WriteTimeout::new(stream), &handler, stop.clone()).await else { return };
     let service = service_fn(move |request| {
         let handler = handler.clone();
         async move { Ok::<_, Infallible>(answer(handler, request).await) }

@@ -5,13 +5,11 @@
 
 mod disk;
 mod format;
-mod look;
-#[cfg(test)]
-mod power;
+mod reader;
 #[cfg(test)]
 mod tests;
 
-pub use look::FileKvReader;
+pub use reader::FileKvReader;
 
 use {
     disk::{Disk, RealDisk},

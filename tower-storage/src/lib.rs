@@ -8,27 +8,26 @@
 
 mod check;
 mod decision;
-mod descent;
 mod error;
 mod file;
-mod known;
+mod last_seen;
 mod ledger_notes;
-mod pace;
+mod retry_clock;
 mod store;
 #[cfg(test)]
 mod testing;
 mod tower;
+mod tower_relation;
 mod votes;
 
 pub use {
     check::{Violation, check},
     decision::{Tower, TowerVoteDecision, TowerVoteKind},
-    descent::{Contradiction, TowerRelation, relation},
     error::{ClaimError, RecordError, RecoverError, StoreError},
     file::{FileKv, FileKvError, FileKvReader},
-    known::LastSeen,
+    last_seen::LastSeen,
     ledger_notes::{LastRun, LastStores},
-    pace::{RetryClock, SystemRetryClock},
+    retry_clock::{RetryClock, SystemRetryClock},
     store::{
         BATCH_DECISIONS_MAX, Batch, ChainFork, Claim, ClaimRequest, Comparison, HeartbeatError, HeartbeatStatus,
         HeartbeatWriter, IMPORT_HOST, LeaderSlotClaim, Limits, Record, RecordPosition, RecordedBatch,
@@ -36,5 +35,6 @@ pub use {
         VoteStoreConfig, announce, chain_flags, copy_for_rescue, read_activity,
     },
     tower::{BadTower, LastVote, StoredTower, TowerSigner},
+    tower_relation::{Contradiction, TowerRelation, relation},
     votes::{ProposedVote, VoteDecision, VoteViolation},
 };

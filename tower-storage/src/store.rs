@@ -8,29 +8,23 @@ mod batch;
 #[cfg(test)]
 mod batch_tests;
 mod forks;
-mod given_up;
-#[cfg(test)]
-mod given_up_tests;
 mod hints;
+#[cfg(test)]
+mod last_seen_tests;
 mod leader_slots;
-#[cfg(test)]
-mod memory_tests;
 mod merge;
+mod proofs;
+mod recover;
 #[cfg(test)]
-mod mirror;
-#[cfg(test)]
-mod model;
-mod patience;
-mod promise;
-#[cfg(test)]
-mod races;
+mod recover_tests;
+mod refusal_state;
 mod release;
 mod rescue;
 #[cfg(test)]
 mod resolve_tests;
 mod retry;
+mod retry_budget;
 mod seal;
-mod shown;
 mod snapshot;
 mod succession;
 #[cfg(test)]
@@ -44,7 +38,7 @@ pub use {
     forks::{ChainFork, IMPORT_HOST, StoredChain, chain_flags},
     hints::{HeartbeatError, HeartbeatStatus, HeartbeatWriter, announce, read_activity},
     merge::{Comparison, VoteFile},
-    promise::{LeaderSlotClaim, RecordPosition, RecordedTowerVote},
+    proofs::{LeaderSlotClaim, RecordPosition, RecordedTowerVote},
     rescue::{RescueError, copy_for_rescue},
     snapshot::{Record, StoreSnapshot},
     votes::{RecordedVotes, StoredHistory},
@@ -55,8 +49,8 @@ use {
         check::well_formed,
         decision::Tower,
         error::{ClaimError, RecordError, StoreError},
-        known::LastSeen,
-        pace::RetryClock,
+        last_seen::LastSeen,
+        retry_clock::RetryClock,
         tower::StoredTower,
     },
     leader_slots::LeaderSlots,

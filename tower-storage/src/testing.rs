@@ -4,7 +4,7 @@ use {
     crate::{
         check::after_vote,
         decision::{Tower, TowerVoteDecision, TowerVoteKind},
-        pace::RetryClock,
+        retry_clock::RetryClock,
         store::{ClaimRequest, Limits, StoreSnapshot, VoteStore, VoteStoreConfig},
         tower::TowerSigner,
     },

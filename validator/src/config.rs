@@ -294,6 +294,4 @@ fn warnings(args: &RunArgs, vote_account: Option<Pubkey>) -> Vec<String> {
 }
 
 #[cfg(test)]
-mod start_commands;
-#[cfg(test)]
 mod tests;

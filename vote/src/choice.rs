@@ -8,7 +8,7 @@ use {
         switch::{self, Switch},
     },
     std::collections::BTreeSet,
-    tandem_follow::landed::{Node, Voters, is_supermajority, on_path},
+    tandem_commitment::fork_choice::{Node, Voters, is_supermajority, on_path},
     tandem_types::{BlockKey, Slot},
 };
 

@@ -3,7 +3,7 @@
 use {
     crate::{TowerFault, TowerState},
     std::sync::Arc,
-    tandem_follow::landed,
+    tandem_commitment::fork_choice,
     tandem_types::{BlockKey, Epoch, Hash, MonoTime, Pubkey, Slot, UnixMillis, UnixTimestamp},
 };
 
@@ -161,13 +161,13 @@ pub enum Effect {
     Ignored(IgnoreReason),
 }
 
-impl From<landed::Effect> for Effect {
-    fn from(told: landed::Effect) -> Self {
+impl From<fork_choice::Effect> for Effect {
+    fn from(told: fork_choice::Effect) -> Self {
         match told {
-            landed::Effect::OptimisticallyConfirmed(block) => Self::OptimisticallyConfirmed(block),
-            landed::Effect::DuplicateConfirmed(block) => Self::DuplicateConfirmed(block),
-            landed::Effect::SupermajorityRoot(slot) => Self::SupermajorityRoot(slot),
-            landed::Effect::Ignored(what) => Self::Ignored(IgnoreReason::Followed(what)),
+            fork_choice::Effect::OptimisticallyConfirmed(block) => Self::OptimisticallyConfirmed(block),
+            fork_choice::Effect::DuplicateConfirmed(block) => Self::DuplicateConfirmed(block),
+            fork_choice::Effect::SupermajorityRoot(slot) => Self::SupermajorityRoot(slot),
+            fork_choice::Effect::Ignored(what) => Self::Ignored(IgnoreReason::Followed(what)),
         }
     }
 }
@@ -202,7 +202,7 @@ pub enum Quarantine {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IgnoreReason {
     /// Fork choice ignored a frozen block or a vote.
-    Followed(landed::IgnoreReason),
+    Followed(fork_choice::IgnoreReason),
     /// The vote store replied to a decision that is no longer pending.
     StaleAnswer(DecisionId),
 }

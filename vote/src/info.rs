@@ -3,11 +3,11 @@
 use {
     crate::{FrozenBlock, LandedVote, TowerState, VoteTime},
     std::sync::Arc,
-    tandem_follow::landed::{self, VoterIx},
+    tandem_commitment::fork_choice::{self, VoterIx},
     tandem_types::{Hash, Pubkey, Slot},
 };
 
-pub(crate) type Forks = landed::Forks<BlockInfo>;
+pub(crate) type Forks = fork_choice::Forks<BlockInfo>;
 
 #[derive(Debug)]
 pub(crate) struct BlockInfo {
@@ -39,13 +39,13 @@ impl BlockInfo {
 }
 
 impl FrozenBlock {
-    pub(crate) fn followed(&self) -> landed::BlockVotes {
+    pub(crate) fn followed(&self) -> fork_choice::BlockVotes {
         let vote = |LandedVote { vote_account, node, stake, tower }: &LandedVote| {
             let live = tower.live_at(self.key.slot).checked_sub(1).and_then(|index| tower.votes.get(index));
             let (newest, live) = (tower.last_voted_slot(), live.map(|lockout| lockout.slot()));
-            landed::Vote { account: *vote_account, node: *node, stake: *stake, newest, live, root: tower.root }
+            fork_choice::Vote { account: *vote_account, node: *node, stake: *stake, newest, live, root: tower.root }
         };
         let Self { key, parent, epoch, total_stake, .. } = *self;
-        landed::BlockVotes { key, parent, epoch, total_stake, votes: self.votes.iter().map(vote).collect() }
+        fork_choice::BlockVotes { key, parent, epoch, total_stake, votes: self.votes.iter().map(vote).collect() }
     }
 }

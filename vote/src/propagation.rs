@@ -4,7 +4,7 @@
 use {
     crate::{Config, info::Forks},
     std::collections::BTreeSet,
-    tandem_follow::landed::Voters,
+    tandem_commitment::fork_choice::Voters,
     tandem_types::{BlockKey, Pubkey},
 };
 

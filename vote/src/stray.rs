@@ -2,7 +2,7 @@
 
 use {
     crate::{AdoptedTower, Voter},
-    tandem_follow::landed::on_path,
+    tandem_commitment::fork_choice::on_path,
     tandem_types::Slot,
 };
 
@@ -34,7 +34,7 @@ mod tests {
     use {
         crate::{
             AdoptedTower, LastVote, TowerState,
-            harness::{block, play},
+            tests::harness::{block, play},
         },
         tandem_types::Hash,
     };

@@ -4,7 +4,7 @@
 use {
     crate::{LastVote, info::Forks},
     std::collections::BTreeSet,
-    tandem_follow::landed::{VoterIx, Voters, on_path},
+    tandem_commitment::fork_choice::{VoterIx, Voters, on_path},
     tandem_types::{BlockKey, Slot},
 };
 

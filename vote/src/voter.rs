@@ -17,7 +17,7 @@ use {
         propagation::Propagation,
     },
     std::time::Duration,
-    tandem_follow::landed::{self, ForkChoice},
+    tandem_commitment::fork_choice::{self, ForkChoice},
     tandem_types::{BlockKey, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
@@ -206,7 +206,7 @@ impl Voter {
     pub(crate) fn follow<T>(
         &mut self,
         out: &mut Vec<Effect>,
-        act: impl FnOnce(&mut ForkChoice<BlockInfo>, &mut Vec<landed::Effect>) -> T,
+        act: impl FnOnce(&mut ForkChoice<BlockInfo>, &mut Vec<fork_choice::Effect>) -> T,
     ) -> T {
         let mut told = Vec::new();
         let done = act(&mut self.follower, &mut told);

@@ -8,14 +8,12 @@ use {
 };
 
 mod elements;
-mod running;
+mod running_sum;
 mod sum;
 #[cfg(target_arch = "x86_64")]
 mod wide;
 
-pub use elements::ElementCache;
-pub use running::RunningSum;
-pub use sum::LatticeSum;
+pub use {elements::ElementCache, running_sum::RunningSum, sum::LatticeSum};
 
 /// A lattice hash of 1,024 wrapping 16-bit counters (solana-lattice-hash-4.4.0/src/lt_hash.rs).
 #[derive(Clone, PartialEq, Eq)]

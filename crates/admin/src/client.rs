@@ -4,7 +4,7 @@ use {
     super::{
         framing::{Frame, take_frame},
         methods::AdminError,
-        running::ProcessHandle,
+        process_handle::ProcessHandle,
         secret::{self, Buffer},
         usable_socket_path,
     },

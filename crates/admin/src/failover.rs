@@ -2,14 +2,14 @@
 
 use {
     super::methods::{AdminContext, AdminError, Reply, RoleRequest, stopping},
-    crate::desk::{
+    crate::store_inspector::{
         FailoverRequest, StoreInspector,
         report::{HistoryReport, PlanReport, RecoverReport, RehearsalReport, StoreReport},
     },
     jsonrpsee::{RpcModule, core::RegisterMethodError, types::ErrorObjectOwned},
     std::{sync::Arc, time::Duration},
     tandem_env::exit::{Failure, Status},
-    tandem_failover::orders::RecoveryOverride,
+    tandem_failover::inputs::RecoveryOverride,
     tandem_fence::{
         hints::{FilesRecord, HoldRecord},
         keys,

@@ -10,9 +10,9 @@ mod deliveries;
 mod etcd;
 mod evidence;
 mod inputs;
+mod machine_report;
 mod machines;
 mod names;
-mod own;
 mod standby;
 #[cfg(test)]
 mod tests;
@@ -26,8 +26,8 @@ pub use {
     etcd::{EtcdMember, EtcdReport, MemberState},
     evidence::{Evidence, LeaderSlot},
     inputs::HealthInputs,
+    machine_report::{PairLink, VoterKeys},
     machines::AbsentMachine,
-    own::{PairLink, VoterKeys},
     watch::{HealthWatch, LEADER_SLOTS_KEPT, Observation, StoreView},
 };
 

@@ -7,7 +7,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod client;
-pub mod desk;
+mod connection_table;
 pub mod disks;
 pub mod earnings;
 pub mod etcd_leader;
@@ -17,22 +17,22 @@ pub mod health;
 pub mod leading;
 mod methods;
 pub mod pair;
-mod places;
 pub mod problem;
+mod process_handle;
 pub mod reload;
 pub mod rpc_client;
-mod running;
 mod secret;
 mod server;
 pub mod startup;
 pub mod status;
+pub mod store_inspector;
 #[cfg(test)]
 mod tests;
 pub mod unsupported;
 
 pub use {
     methods::{AdminContext, AdminError, RoleRequest},
-    running::ProcessHandle,
+    process_handle::ProcessHandle,
     server::AdminServer,
 };
 

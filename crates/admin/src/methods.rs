@@ -45,7 +45,7 @@ pub enum RoleRequest {
     Exit {
         reply: oneshot::Sender<()>,
     },
-    Failover(Box<crate::desk::FailoverRequest>),
+    Failover(Box<crate::store_inspector::FailoverRequest>),
 }
 
 /// A refusal as it goes over the socket: exit status, reason, and remedy.
@@ -73,7 +73,7 @@ pub struct AdminContext {
     pub change_setting: crate::leading::ChangeSetting,
     pub writes_snapshots: bool,
     /// Access to the shared vote store, or `None` without etcd or without an identity to hand over.
-    pub failover: Option<Arc<crate::desk::StoreInspector>>,
+    pub failover: Option<Arc<crate::store_inspector::StoreInspector>>,
     pub pair: Arc<crate::pair::PairView>,
     pub flags: crate::reload::FlagValues,
 }

@@ -3,13 +3,13 @@
 
 use {
     crate::{
-        desk::{
-            StoreInspector,
-            report::{HistoryEntry, StoreReport},
-        },
         health::{Health, ShortNames},
         problem::{PeerProblems, ProblemKind},
         status::NodeStatus,
+        store_inspector::{
+            StoreInspector,
+            report::{HistoryEntry, StoreReport},
+        },
     },
     arc_swap::ArcSwap,
     serde::{Deserialize, Serialize},
@@ -288,7 +288,7 @@ const EVENTS_MAX: usize = 12;
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use {super::*, crate::desk::report::HistoryReport, tandem_identity::Keyring, tandem_types::Keypair};
+    use {super::*, crate::store_inspector::report::HistoryReport, tandem_identity::Keyring, tandem_types::Keypair};
 
     /// Returns the view of a single machine with a file store.
     pub fn view() -> Arc<PairView> {

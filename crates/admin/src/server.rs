@@ -2,9 +2,9 @@
 
 use {
     super::{
+        connection_table::{ConnectionGuard, ConnectionTable},
         framing::{Frame, take_frame},
         methods::{AdminContext, methods},
-        places::{ConnectionGuard, ConnectionTable},
         secret::Buffer,
         startup::{self, Startup},
         usable_socket_path,

@@ -3,14 +3,14 @@
 //! `votes.rs` updates the vote accounts, and `epoch.rs` has the writes of an epoch's first block. Results must match
 //! block_component_processor.rs and bank.rs (`update_clock_from_footer`) of solana-runtime-4.4.0.
 
+mod admission;
+mod aggregate_cache;
 mod epoch;
-mod proven;
-mod standing;
 mod votes;
 
-pub(crate) use proven::AggregateCache;
+pub(crate) use aggregate_cache::AggregateCache;
 pub use {
-    standing::EpochAdmission,
+    admission::EpochAdmission,
     votes::{FooterVotes, SlotVoters},
 };
 

@@ -1,7 +1,7 @@
 //! Commits executed transactions to the bank (bank.rs: `commit_transactions`, account_saver.rs).
 
 use {
-    crate::{Bank, CapturedWrites, ExecutedBatch, PreparedTx, statuses::StatusKeys},
+    crate::{Bank, CapturedWrites, ExecutedBatch, PreparedTx, status_cache::StatusKeys},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_fee_structure::FeeDetails,
     solana_message::inner_instruction::InnerInstructionsList,

@@ -1,7 +1,7 @@
 //! Tracks a block's cost. A leader reserves each transaction's maximum cost, and replay adds up the actual costs.
 
 use {
-    crate::{Bank, DeadBlock, PreparedTx, gates::ahead::raised_block_limit},
+    crate::{Bank, DeadBlock, PreparedTx, gates::placeholders::raised_block_limit},
     agave_feature_set::FeatureSet,
     solana_account::ReadableAccount,
     solana_cost_model::{cost_model::CostModel, transaction_cost::TransactionCost},

@@ -5,7 +5,7 @@
 //! row in this file, and those that agave has removed are in `retired_gates.txt`.
 
 pub(crate) mod activations;
-pub(crate) mod ahead;
+pub(crate) mod placeholders;
 
 use {
     agave_feature_set::{FEATURE_NAMES, FeatureSet},
@@ -54,7 +54,7 @@ impl Gate {
     /// Names the part of this gate's rules that may differ from agave's. The node runs on with such a gate, and exits
     /// if the cluster finalizes a block for which it computed another result.
     pub fn gap(&self) -> Option<&'static str> {
-        if self.name == ahead::V1_SIZE_8192.name {
+        if self.name == placeholders::V1_SIZE_8192.name {
             return Some(
                 "transactions above 4,096 bytes in its own blocks and in JSON-RPC requests: it only replays them",
             );

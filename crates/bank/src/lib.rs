@@ -8,8 +8,7 @@
 
 mod alpenglow;
 mod bank;
-mod beyond;
-mod blockhashes;
+mod blockhash_queue;
 mod capture;
 mod checks;
 mod child;
@@ -37,36 +36,39 @@ mod runtime;
 mod save;
 mod simulate;
 mod snapshot;
-mod statuses;
+mod status_cache;
 mod store;
 mod sysvar_refresh;
 mod sysvars;
 #[cfg(test)]
 mod tests;
+mod unsupported;
 
-pub use alpenglow::{EpochAdmission, FooterError, FooterVotes, GenesisCertificate, SlotVoters};
-pub use bank::{Bank, EpochEntry};
-pub use beyond::{GateAccount, UnsupportedChain};
-pub use blockhashes::BlockhashQueue;
-pub use capture::CapturedWrites;
-pub use checks::PayerInfo;
-pub use commit::{CommitInfo, TokenBalance, TransactionBalances};
-pub use costs::{BlockCost, CostEstimate, RequestedCost};
-pub use engine_shim::transaction::PreparedTx;
-pub use error::{BankError, DeadBlock};
-pub use execute::{ExecutedBatch, Mode, TxOutcome};
-pub use fees::LeaderFees;
-pub use forks::{Forks, RootReport, SlotTree};
-pub use gates::{Gate, Rules};
-pub use gates::{
-    activations::UnknownActivations,
-    ahead::{BindError, feature_settings},
+pub use {
+    alpenglow::{EpochAdmission, FooterError, FooterVotes, GenesisCertificate, SlotVoters},
+    bank::{Bank, EpochEntry},
+    blockhash_queue::BlockhashQueue,
+    capture::CapturedWrites,
+    checks::PayerInfo,
+    commit::{CommitInfo, TokenBalance, TransactionBalances},
+    costs::{BlockCost, CostEstimate, RequestedCost},
+    engine_shim::transaction::PreparedTx,
+    error::{BankError, DeadBlock},
+    execute::{ExecutedBatch, Mode, TxOutcome},
+    fees::LeaderFees,
+    forks::{Forks, RootReport, SlotTree},
+    gates::{
+        Gate, Rules,
+        activations::UnknownActivations,
+        placeholders::{BindError, feature_settings},
+    },
+    prepare::{PrepareToken, Verify},
+    replay::{BlockExecution, ReplayTimings, ReplayedTx},
+    restart::{RestartChanges, RestartError},
+    restore::{RestoreError, RestoredBank, RestoredEpochStakes, RestoredStakes},
+    save::SavedBank,
+    simulate::SimulationResult,
+    snapshot::RootView,
+    status_cache::{KeySlice, RootStatuses, SlotKeys, SnapshotStatuses, StatusCache},
+    unsupported::{GateAccount, UnsupportedChain},
 };
-pub use prepare::{PrepareToken, Verify};
-pub use replay::{BlockExecution, ReplayTimings, ReplayedTx};
-pub use restart::{RestartChanges, RestartError};
-pub use restore::{RestoreError, RestoredBank, RestoredEpochStakes, RestoredStakes};
-pub use save::SavedBank;
-pub use simulate::SimulationResult;
-pub use snapshot::RootView;
-pub use statuses::{KeySlice, RootStatuses, SlotKeys, SnapshotStatuses, StatusCache};

@@ -12,7 +12,7 @@
 use {
     crate::{
         Bank, BlockhashQueue, Forks, RestoreError, RestoredBank, RestoredEpochStakes, RestoredStakes, SnapshotStatuses,
-        bank::EpochEntry, deletions::Deletions, statuses::StatusEntry,
+        bank::EpochEntry, deletions::Deletions, status_cache::StatusEntry,
     },
     serde::{Deserialize, Serialize, de::DeserializeOwned},
     solana_account::AccountSharedData,

@@ -10,7 +10,7 @@
 //! ```
 
 use {
-    crate::{Bank, BlockhashQueue, statuses::RootStatuses},
+    crate::{Bank, BlockhashQueue, status_cache::RootStatuses},
     solana_fee_calculator::FeeRateGovernor,
     std::sync::Arc,
     tandem_accounts::{FrozenAccounts, LtHash},

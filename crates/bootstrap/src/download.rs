@@ -1,7 +1,7 @@
 //! Downloads one file over HTTP. If a server stalls or is too slow, the download can resume from another one.
 
 use {
-    crate::{Observer, Server, part::PartialFile},
+    crate::{Observer, Server, partial_file::PartialFile},
     http_body_util::{BodyExt, Empty},
     hyper::{
         Request, Response, StatusCode,

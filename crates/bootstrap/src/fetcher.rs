@@ -7,8 +7,8 @@ use {
     crate::{
         FetchOptions, GossipSpy, Network, Observer, Server,
         download::{Download, DownloadError, get, location, probe},
-        listen::COPY_EVERY,
-        part::{self, PartialFile},
+        gossip_spy::COPY_EVERY,
+        partial_file::{self, PartialFile},
         search::{LocalState, NextStep, Offer, Outcome, SPEED_MIN, Search},
         table::{Archive, Backoff, PROBES_MAX, Peer, SEARCH_TIMEOUT, Source, Table},
     },
@@ -157,7 +157,7 @@ impl<'a> Fetcher<'a> {
         };
         self.observer.full_archive_ended();
         if outcome.is_ok() && has_downloaded {
-            part::remove_unless(folder, |_| false);
+            partial_file::remove_unless(folder, |_| false);
         }
         outcome.map(|()| is_resumed)
     }
@@ -310,7 +310,7 @@ fn remove_parts_not_on_offer(folder: &Path, table: &Table) {
         [peer.full.map(|snapshot| (snapshot, None)), peer.incremental.map(|snapshot| (snapshot, base))]
     };
     let offered = || table.peers.iter().flat_map(archives).flatten().map(|(snapshot, base)| Archive { snapshot, base });
-    part::remove_unless(folder, |name| offered().any(|archive| archive.names().iter().any(|it| it == name)));
+    partial_file::remove_unless(folder, |name| offered().any(|archive| archive.names().iter().any(|it| it == name)));
 }
 
 /// Gives a whole file its own name, durably.

@@ -8,8 +8,8 @@
 
 mod download;
 mod fetcher;
-mod listen;
-mod part;
+mod gossip_spy;
+mod partial_file;
 mod search;
 mod server;
 mod spool;
@@ -17,7 +17,7 @@ mod survey;
 mod table;
 
 pub use {
-    listen::GossipSpy,
+    gossip_spy::GossipSpy,
     server::{Server, SnapshotUrl},
     spool::Spool,
     survey::{Survey, survey},

@@ -5,7 +5,7 @@ use {
         FetchOptions, GossipSpy, Network, Server,
         download::probe,
         fetcher::PROBE_TIME_MAX,
-        listen::COPY_EVERY,
+        gossip_spy::COPY_EVERY,
         search::{LocalState, NextStep, Offer, Search},
         table::{Archive, Source, Table},
     },

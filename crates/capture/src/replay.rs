@@ -9,8 +9,8 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::{Bank, Verify},
+    tandem_block_processor::replay_block,
     tandem_entry::{Entry, TickVerifier, verify_chain},
-    tandem_state::replay_block,
     tandem_types::{Hash, Slot},
 };
 

@@ -10,7 +10,7 @@ mod tests;
 use {
     crate::{
         disk::DiskHistory,
-        prices::PrioritizationFeeCache,
+        prioritization_fee_cache::PrioritizationFeeCache,
         record::{BlockRecord, LocatedTransaction},
         samples::{Sample, Sampler},
     },

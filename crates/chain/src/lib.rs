@@ -7,7 +7,7 @@
 
 mod disk;
 mod history;
-mod prices;
+mod prioritization_fee_cache;
 mod record;
 mod samples;
 #[cfg(test)]
@@ -17,7 +17,7 @@ mod view;
 pub use {
     disk::{DiskError, DiskHistory, DiskWriter},
     history::History,
-    prices::PrioritizationFeeCache,
+    prioritization_fee_cache::PrioritizationFeeCache,
     record::{BlockRecord, LocatedTransaction, TransactionRecord, clock},
     samples::SAMPLES_MAX,
     view::{ChainEvent, ChainView, ObservedVote, ReceivedSignatures},

@@ -111,7 +111,7 @@ fn read(
     let (mut file, mut settings) = (file.to_owned(), Vec::<Setting>::new());
     // The longest useful chain is the unit's flags, the script that they name, and the TOML file that it names.
     for _ in 0..3 {
-        let text = tandem_limits::read_text(&file)
+        let text = tandem_env::limits::read_text(&file)
             .map_err(|error| Failure::usage(format!("--config {}: {error}", file.display())))?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
         let (own, next) = match format_of(text) {

@@ -2,11 +2,10 @@
 
 use {
     crate::{
-        acts,
         block::{BankResult, Block, Outcome, Step},
-        dice::ChainRng,
         footers::{Footers, SHRED_VERSION},
-        genesis,
+        generators, genesis,
+        rng::ChainRng,
         world::{SOL, World, lamports},
     },
     solana_instruction::Instruction,
@@ -166,7 +165,7 @@ impl Chain {
     fn create_feature_accounts(&mut self, maker: &mut BlockBuilder<'_>) {
         let (bank, payer) = (maker.bank, self.world.payers[0]);
         for gate in self.requested_gates.clone().iter().filter(|gate| bank.account(gate).is_none()) {
-            let instructions = acts::create_feature_account(&payer, gate, bank);
+            let instructions = generators::create_feature_account(&payer, gate, bank);
             let message = Message::new_with_blockhash(&instructions, Some(&payer), &bank.last_blockhash());
             maker.add(self.sign(VersionedMessage::Legacy(message)).into_iter().collect());
         }
@@ -179,7 +178,7 @@ impl Chain {
         }
         for vote in self.world.votes.clone() {
             if self.rng.percent(self.turnout.1)
-                && let Some(instructions) = acts::votes::cast(&vote, &mut self.rng, maker.bank)
+                && let Some(instructions) = generators::votes::cast(&vote, &mut self.rng, maker.bank)
             {
                 let voter = instructions[0].accounts[1].pubkey;
                 let payer = if lamports(maker.bank, &voter) > SOL { voter } else { self.world.payer(&mut self.rng) };
@@ -205,19 +204,19 @@ impl Chain {
             let index = rng.below(self.sent.len() as u64);
             return self.sent.get(index as usize).cloned();
         }
-        let mut instructions = acts::random(world, rng, bank).filter(|instructions| !instructions.is_empty())?;
+        let mut instructions = generators::random(world, rng, bank).filter(|instructions| !instructions.is_empty())?;
         let mut payer = if rng.percent(94) { world.payer(rng) } else { rng.pick(&world.poor)? };
         let mut blockhash = match rng.below(100) {
             0..=89 => bank.last_blockhash(),
             90..=97 => rng.pick(self.blockhashes.make_contiguous())?,
             _ => rng.hash(),
         };
-        let is_v1 = rng.percent(8) || acts::need_v1(&instructions);
+        let is_v1 = rng.percent(8) || generators::need_v1(&instructions);
         if !is_v1 && rng.percent(30) {
-            instructions = [acts::budget(rng), instructions].concat();
+            instructions = [generators::budget(rng), instructions].concat();
         }
         if rng.percent(8)
-            && let Some((advance, hash)) = acts::use_nonce(world, rng, bank)
+            && let Some((advance, hash)) = generators::use_nonce(world, rng, bank)
         {
             instructions.insert(0, advance);
             blockhash = hash;
@@ -250,7 +249,7 @@ impl Chain {
                 .map(VersionedMessage::V1);
         }
         if rng.percent(30) {
-            let tables: Vec<_> = acts::usable_table(world, rng, bank).into_iter().collect();
+            let tables: Vec<_> = generators::usable_table(world, rng, bank).into_iter().collect();
             return v0::Message::try_compile(&payer, instructions, &tables, blockhash).ok().map(VersionedMessage::V0);
         }
         Some(VersionedMessage::Legacy(Message::new_with_blockhash(instructions, Some(&payer), &blockhash)))

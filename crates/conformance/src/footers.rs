@@ -1,7 +1,7 @@
 //! Makes random Alpenglow footers with real BLS signatures. Some break a rule, and both banks must refuse those.
 
 use {
-    crate::{dice::ChainRng, world::World},
+    crate::{rng::ChainRng, world::World},
     tandem_bank::Bank,
     tandem_bls::{AggregateSignature, BlsPublicKey, BlsSecretKey, Vote, bitmap},
     tandem_entry::{Aggregate, FinalCertificate, Footer, RewardCertificate},

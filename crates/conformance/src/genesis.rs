@@ -2,8 +2,8 @@
 
 use {
     crate::{
-        dice::ChainRng,
         gates::{can_be_pending, oracle_gates},
+        rng::ChainRng,
         world::{SOL, World},
     },
     agave_feature_set::{self as gate, disable_sbpf_v0_v1_v2_deployment},

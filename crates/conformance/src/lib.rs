@@ -3,14 +3,14 @@
 //!
 //! Read `chain.rs` first, then `world.rs`. The generators of instructions are in `acts/`.
 
-mod acts;
 mod block;
 mod capture;
 mod chain;
-mod dice;
 mod footers;
 mod gates;
+mod generators;
 mod genesis;
+mod rng;
 mod world;
 
 pub use tandem_genesis::Genesis;

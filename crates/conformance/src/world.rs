@@ -1,7 +1,7 @@
 //! Tracks the accounts that a random chain's transactions use.
 
 use {
-    crate::dice::ChainRng,
+    crate::rng::ChainRng,
     sha2::{Digest, Sha256},
     solana_account::ReadableAccount,
     std::collections::HashMap,

@@ -9,10 +9,11 @@ mod disk;
 mod doorbell;
 mod entropy;
 pub mod exit;
+pub mod limits;
 mod link;
 pub mod machine;
 pub mod out;
-mod pulse;
+mod pause_detector;
 
 pub use {
     clock::{MonotonicClock, unix_nanos, wall_clock},
@@ -21,5 +22,5 @@ pub use {
     doorbell::Doorbell,
     entropy::{random_instance_id, random_seed},
     link::{BlockingSender, LinkError, LossySender, ReplySender, Rx, Tx, link},
-    pulse::{PauseDetector, SeenPause},
+    pause_detector::{PauseDetector, SeenPause},
 };

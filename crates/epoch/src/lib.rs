@@ -10,6 +10,7 @@ mod certificates;
 mod clock;
 mod distribution;
 mod epoch_stakes;
+mod exclusion;
 mod features;
 pub mod gate_ids;
 mod inflation;
@@ -22,42 +23,43 @@ mod release;
 mod rewards;
 mod slot_params;
 mod stakes;
-mod standing;
 #[cfg(test)]
 mod test_accounts;
 mod vote_account;
 mod vote_accounts;
 mod vote_layout;
-mod votes;
+mod vote_update;
 mod weighted_index;
 
-pub use block_revenue::{credit_delegators, take_delegator_rewards};
-pub use certificates::CertificateError;
-pub use clock::{TimestampInputs, next_clock, timestamp_estimate};
-pub use distribution::{
-    BlockRewards, RewardDistribution, commission_collector_valid, partition_count, reward_partition,
+pub use {
+    block_revenue::{credit_delegators, take_delegator_rewards},
+    certificates::CertificateError,
+    clock::{TimestampInputs, next_clock, timestamp_estimate},
+    distribution::{BlockRewards, RewardDistribution, commission_collector_valid, partition_count, reward_partition},
+    epoch_stakes::{EpochStakes, MAX_EPOCH_STAKES_KEPT, NodeVoteAccounts},
+    exclusion::ExclusionReason,
+    features::{CacheRules, EpochFeatures, InertStakes, StakeMath},
+    inflation::{InflationInputs, InflationRates, inflation_years, with_double_disinflation},
+    leader_schedule::{LeaderSchedule, ScheduleError, SlotLeader},
+    points::{PointValue, RewardMode},
+    pubkey_map::PubkeyMap,
+    ranks::{Ranks, Voter},
+    release::{AgaveRelease, DOUBLE_DISINFLATION, GATES_AHEAD, GIVEN_UP_GATE, release_feature_set, release_gates},
+    rewards::{
+        Commission, CommissionAccounts, CommissionPayments, RewardInfo, RewardInputs, RewardsCalculation, StakeReward,
+        calculate_rewards, pay_commissions, recalculate_stake_rewards,
+    },
+    slot_params::{CostLimits, SlotParams, SlotParamsTable},
+    stakes::{EpochActivation, StakeAccount, StakesCache},
+    vote_account::{VoteAccount, VoteAccountError},
+    vote_accounts::{MAX_ADMITTED_VOTE_ACCOUNTS, VoteAccounts, admission_balance_min},
+    vote_layout::{EpochCredits, LandedVote, VoteLayoutError, VoteState, VoteStateVersion},
+    vote_update::VoteUpdate,
+    weighted_index::WeightedIndex,
 };
-pub use epoch_stakes::{EpochStakes, MAX_EPOCH_STAKES_KEPT, NodeVoteAccounts};
-pub use features::{CacheRules, EpochFeatures, InertStakes, StakeMath};
-pub use inflation::{InflationInputs, InflationRates, inflation_years, with_double_disinflation};
-pub use leader_schedule::{LeaderSchedule, ScheduleError, SlotLeader};
-pub use points::{PointValue, RewardMode};
-pub use pubkey_map::PubkeyMap;
-pub use ranks::{Ranks, Voter};
-pub use release::{AgaveRelease, DOUBLE_DISINFLATION, GATES_AHEAD, GIVEN_UP_GATE, release_feature_set, release_gates};
-pub use rewards::{
-    Commission, CommissionAccounts, CommissionPayments, RewardInfo, RewardInputs, RewardsCalculation, StakeReward,
-    calculate_rewards, pay_commissions, recalculate_stake_rewards,
-};
-pub use slot_params::{CostLimits, SlotParams, SlotParamsTable};
-pub use stakes::{EpochActivation, StakeAccount, StakesCache};
-pub use standing::ExclusionReason;
-pub use vote_account::{VoteAccount, VoteAccountError};
-pub use vote_accounts::{MAX_ADMITTED_VOTE_ACCOUNTS, VoteAccounts, admission_balance_min};
-pub use vote_layout::{EpochCredits, LandedVote, VoteLayoutError, VoteState, VoteStateVersion};
-pub use votes::VoteUpdate;
-pub use weighted_index::WeightedIndex;
 
-pub use solana_epoch_rewards::EpochRewards;
-pub use solana_reward_info::RewardType;
-pub use solana_stake_interface::stake_history::{StakeHistory, StakeHistoryEntry};
+pub use {
+    solana_epoch_rewards::EpochRewards,
+    solana_reward_info::RewardType,
+    solana_stake_interface::stake_history::{StakeHistory, StakeHistoryEntry},
+};

@@ -4,7 +4,7 @@ use {
     crate::{
         features::StakeMath,
         vote_layout::{EpochCredits, VoteState},
-        votes::ALPENGLOW_MARKER,
+        vote_update::ALPENGLOW_MARKER,
     },
     solana_stake_interface::{
         stake_history::StakeHistory,

@@ -4,9 +4,9 @@ use {
     crate::{
         classify::{Failure, is_tls_failure},
         kv::{Core, EtcdKv},
-        lineage::{PROBE_KEY, is_access_denied},
         member::Member,
         pem::FileError,
+        restore_detector::{PROBE_KEY, is_access_denied},
         scheme,
     },
     std::{sync::Arc, time::Duration},

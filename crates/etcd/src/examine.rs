@@ -6,8 +6,8 @@ use {
         check::explain_first_read,
         classify::Failure,
         kv::{Core, EtcdKv},
-        lineage::{PROBE_KEY, is_access_denied},
         member::Member,
+        restore_detector::{PROBE_KEY, is_access_denied},
     },
     etcd_client::{AlarmAction, AlarmType, Compare, CompareOp, Txn, TxnOp},
     std::{

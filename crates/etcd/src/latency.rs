@@ -5,7 +5,7 @@
 //! which saves five round trips when the client has to switch.
 
 use {
-    crate::{kv::Core, lineage::PROBE_KEY, member::Member},
+    crate::{kv::Core, member::Member, restore_detector::PROBE_KEY},
     etcd_client::{Txn, TxnOp},
     std::{
         sync::{Arc, Mutex, MutexGuard, PoisonError},

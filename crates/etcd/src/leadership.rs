@@ -6,8 +6,8 @@
 use {
     crate::{
         kv::{Core, EtcdKv},
-        lineage::PROBE_KEY,
         member::Member,
+        restore_detector::PROBE_KEY,
     },
     std::{sync::Arc, time::Duration},
     tokio::task::JoinSet,

@@ -14,18 +14,18 @@ mod kv;
 mod latency;
 mod leadership;
 mod lease;
-mod lineage;
 mod member;
 mod membership;
-#[cfg(test)]
-mod model;
 mod options;
 mod pair;
 mod pem;
 mod quota;
 mod repeat;
+mod restore_detector;
 mod scheme;
 mod survey;
+#[cfg(test)]
+mod tests;
 mod tls;
 mod tunnel;
 mod watch;

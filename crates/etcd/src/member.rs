@@ -9,8 +9,8 @@
 use {
     crate::{
         latency::RoundTrips,
-        lineage::{Origin, RestoreDetector},
         options::{Address, EtcdOptions},
+        restore_detector::{Origin, RestoreDetector},
         tls::TlsFiles,
     },
     etcd_client::{Client, ConnectOptions, Txn, TxnResponse},

@@ -4,8 +4,8 @@ use {
     crate::{
         classify::Failure,
         kv::EtcdKv,
-        lineage::PROBE_KEY,
         options::{Address, OpenError},
+        restore_detector::PROBE_KEY,
     },
     etcd_client::{Client, Error, MemberAddOptions},
     std::{future::Future, io, time::Duration},

@@ -20,11 +20,12 @@ pub struct FileError {
 pub(crate) type Content<'a> = (&'a Path, &'a [u8]);
 
 pub(crate) fn read_one(path: &Path, flag: &str) -> Result<Vec<u8>, FileError> {
-    let content = tandem_limits::read_file(path, tandem_limits::TEXT_BYTES_MAX).map_err(|error| FileError {
-        path: path.to_owned(),
-        reason: format!("cannot be read ({error})"),
-        remedy: format!("check the path given with {flag}, and that this user may read the file"),
-    })?;
+    let content =
+        tandem_env::limits::read_file(path, tandem_env::limits::TEXT_BYTES_MAX).map_err(|error| FileError {
+            path: path.to_owned(),
+            reason: format!("cannot be read ({error})"),
+            remedy: format!("check the path given with {flag}, and that this user may read the file"),
+        })?;
     // Windows editors put a byte order mark before the text.
     Ok(content.strip_prefix(b"\xef\xbb\xbf").map(<[u8]>::to_vec).unwrap_or(content))
 }

@@ -9,9 +9,9 @@ use {
         check::explain_first_read,
         classify::NO_LEADER,
         kv::{Core, EtcdKv},
-        lineage::PROBE_KEY,
         member::{Member, Tcp},
         options::Address,
+        restore_detector::PROBE_KEY,
     },
     std::{path::PathBuf, sync::Arc, time::Duration},
     tokio::{

@@ -1,12 +1,12 @@
 //! Sends a write to one member at a time. A write meant for a certain store only uses a connection on which that store
-//! has answered and was not found restored (`lineage.rs`).
+//! has answered and was not found restored (`restore_detector.rs`).
 
 use {
     crate::{
         classify::Failure,
         kv::{Core, to_etcd, to_reply},
-        lineage::PROBE_KEY,
         member::{Member, Session},
+        restore_detector::PROBE_KEY,
     },
     etcd_client::GetOptions,
     std::sync::Arc,

@@ -6,23 +6,22 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod errand;
-mod lead;
-pub mod orders;
-mod promise;
-mod rights;
+mod background_request;
+pub mod inputs;
+mod leader;
+mod leader_authority;
 mod role;
 mod store_worker;
 mod tower;
 mod upcoming;
 mod voter;
+mod voting;
 mod votor;
 mod watch;
 
 pub use {
-    errand::BackgroundRequest,
-    lead::{LeaderDriver, LeaderIo},
-    promise::{MissedVote, VotingDriver, VotingIo, VotingSetup},
+    background_request::BackgroundRequest,
+    leader::{LeaderDriver, LeaderIo},
     role::{AutoSetup, Fitness, IdentityFlags, PromotionOutlook, RoleDriver, RoleIo},
     store_worker::{
         Durability, FileCommand, FileWriteReport, LastSeenStorage, OpenStore, OwnerInfo, StoreRequest, StoreResult,
@@ -31,6 +30,7 @@ pub use {
     tower::{TowerDriver, TowerIo},
     upcoming::UpcomingSlots,
     voter::{Consensus, Takeover, VoteRequestId, VoterInput},
+    voting::{MissedVote, VotingDriver, VotingIo, VotingSetup},
     votor::{VotorDriver, VotorIo},
     watch::{Hint, WatchedKeys},
 };

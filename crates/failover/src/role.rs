@@ -2,12 +2,12 @@
 //! during a takeover, and the claim while this node is the owner.
 
 mod auto;
+mod io;
 mod keys;
-mod port;
 
 use {
     crate::{
-        orders::{PreparedHistory, StoreCommand},
+        inputs::{PreparedHistory, StoreCommand},
         voter::{Consensus, Takeover, VoterInput},
     },
     auto::AutoFailover,
@@ -31,7 +31,7 @@ use {
 
 pub use {
     auto::{AutoSetup, Fitness, PromotionOutlook},
-    port::RoleIo,
+    io::RoleIo,
 };
 
 /// The flags of `set-identity`.

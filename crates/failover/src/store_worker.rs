@@ -7,7 +7,7 @@ mod files;
 pub use files::{FileCommand, FileWriteReport, VoteFiles};
 
 use {
-    crate::orders::StoreCommand,
+    crate::inputs::StoreCommand,
     tandem_bls::Vote,
     tandem_env::exit::Failure,
     tandem_fence::records::Preference,

@@ -3,7 +3,7 @@
 
 use {
     crate::{
-        orders::PreparedHistory,
+        inputs::PreparedHistory,
         voter::{Takeover, VoteRequestId, VoterInput},
     },
     std::collections::BTreeMap,

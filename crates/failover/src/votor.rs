@@ -3,7 +3,7 @@
 
 use {
     crate::{
-        orders::{PreparedHistory, VoteRequest, VotingInput},
+        inputs::{PreparedHistory, VoteRequest, VotingInput},
         voter::{VoteRequestId, VoterInput},
     },
     tandem_bls::{AggregateSignature, Vote},

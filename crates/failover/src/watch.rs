@@ -1,7 +1,7 @@
 //! Turns changes in the store into hints for the role driver. They speed up a handover, and losing one is harmless.
 
 use {
-    crate::orders::FailoverInput,
+    crate::inputs::FailoverInput,
     tandem_fence::{
         Keys,
         hints::{HeartbeatRecord, HoldRecord, ReleaseCause},

@@ -2,7 +2,7 @@
 //! no I/O. Every deciding write changes a revision that it compares, so it is applied at most once.
 //!
 //! Read `records.rs` first, then `protocol.rs` and `protocol/claim.rs`. The rules are in docs/failover.md, and
-//! `tower-storage/src/store/model.rs` checks all orders of events.
+//! `tower-storage/src/store/tests/model.rs` checks all orders of events.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

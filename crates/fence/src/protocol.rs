@@ -20,22 +20,22 @@
 //! If agave's keys are mirrored (see `agave_keys.rs`), a claim also writes agave's instance key, every write of the
 //! owner compares it, and each tower goes to both places.
 
-#[cfg(test)]
-mod cases;
 mod claim;
 mod hints;
+mod intent;
 mod reads;
 mod succession;
+#[cfg(test)]
+mod tests;
 mod votes;
-mod wish;
 mod writes;
 
 pub use {
     claim::{Claim, ClaimOptions, ClaimOutcome, ClaimRequest, ClaimedRecords, CompleteLog, GrantedClaim, Release},
     hints::{DeleteRehearsal, DropTower, PairActivity, ReadActivity, ReadNotes, SetHold, WritePresence},
+    intent::{IntentOutcome, ReadAll, ReadLogs, WriteIntent},
     succession::{Predecessor, Succession},
     votes::{CloseSlots, HistoryView, InspectHistory, ReadHistory, ReadHistoryHead, RecordVotes, WINDOWS_MAX},
-    wish::{IntentOutcome, ReadAll, ReadLogs, WriteIntent},
     writes::{ClaimLeaderSlot, RecordTowerVote, WriteHeartbeat},
 };
 
@@ -418,24 +418,5 @@ fn account_still_own(fence: &Fence, view: &StoreView) -> Result<(), Fault> {
             Err(Quarantine::ForeignWrite { key: "vote account", revision: account.mod_revision }.into())
         }
         Some(_) | None => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn reply(store_id: u64, revision: Revision) -> TxnReply {
-        TxnReply { succeeded: true, revision, store_id, reads: vec![] }
-    }
-
-    #[test]
-    fn the_seen_revision_only_grows() {
-        let mut seen_revision = SeenRevision::default();
-        assert_eq!(seen_revision.observe(&reply(1, 10)), Ok(()));
-        assert_eq!(seen_revision.observe(&reply(1, 10)), Ok(()), "reading twice is no regression");
-        assert_eq!(seen_revision.observe(&reply(1, 9)), Err(Quarantine::WentBack { known: 10, found: 9 }));
-        assert_eq!(seen_revision.observe(&reply(2, 99)), Err(Quarantine::OtherStore { known: 1, found: 2 }));
-        assert_eq!(seen_revision, SeenRevision { store_id: Some(1), revision: 10 }, "a bad reply teaches nothing");
     }
 }

@@ -12,7 +12,7 @@ use {
         path::{Component, Path},
         sync::Arc,
     },
-    tandem_limits::{CountingReader, ExpansionLimit, HeaderLimit},
+    tandem_env::limits::{CountingReader, ExpansionLimit, HeaderLimit},
     tar::{Builder, EntryType, Header},
 };
 

@@ -6,23 +6,25 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod archive;
-mod begin;
 mod development;
 mod error;
 mod genesis;
+mod new_cluster;
 mod programs;
 mod public_clusters;
 mod slot_zero;
 
-pub use begin::{NewClusterMarker, mark_new_cluster};
-pub use development::{
-    ALPENGLOW, BlsKeyError, DevelopmentError, DevelopmentGenesis, FEATURES_ALWAYS_OBEYED, ValidatorSpec, bls_pubkey,
-    features_for_steady_slots,
+pub use {
+    development::{
+        ALPENGLOW, BlsKeyError, DevelopmentError, DevelopmentGenesis, FEATURES_ALWAYS_OBEYED, ValidatorSpec,
+        bls_pubkey, features_for_steady_slots,
+    },
+    error::GenesisError,
+    genesis::{ARCHIVE_FILE, GENESIS_BYTES_MAX, GENESIS_FILE, Genesis},
+    new_cluster::{NewClusterMarker, mark_new_cluster},
+    programs::{Program, standard_programs},
+    public_clusters::{DEVNET_GENESIS_HASH, MAINNET_BETA_GENESIS_HASH, TESTNET_GENESIS_HASH},
+    slot_zero::SlotZero,
+    solana_genesis_config::GenesisConfig,
+    tandem_epoch::{AgaveRelease, gate_ids},
 };
-pub use error::GenesisError;
-pub use genesis::{ARCHIVE_FILE, GENESIS_BYTES_MAX, GENESIS_FILE, Genesis};
-pub use programs::{Program, standard_programs};
-pub use public_clusters::{DEVNET_GENESIS_HASH, MAINNET_BETA_GENESIS_HASH, TESTNET_GENESIS_HASH};
-pub use slot_zero::SlotZero;
-pub use solana_genesis_config::GenesisConfig;
-pub use tandem_epoch::{AgaveRelease, gate_ids};

@@ -10,14 +10,16 @@ mod addresses;
 mod budget;
 mod clocks;
 mod config;
+mod crds;
+mod events;
 mod machine;
 mod ping_cache;
-mod ports;
-mod proofs;
-mod received;
-mod table;
-mod verified;
+mod proof_assembler;
+mod received_cache;
+mod verified_cache;
 
-pub use config::Config;
-pub use machine::Gossip;
-pub use ports::{Effect, Event, GossipVote, Publication, Reason, Signer};
+pub use {
+    config::Config,
+    events::{Effect, Event, GossipVote, Publication, Reason, Signer},
+    machine::Gossip,
+};

@@ -8,7 +8,7 @@ mod serve;
 mod silent;
 #[cfg(test)]
 mod tests;
-mod tick;
+mod timer;
 
 use {
     crate::{
@@ -18,11 +18,11 @@ use {
         budget::{ScanBudget, SendBudget},
         clocks::Clocks,
         config::ACTIVE_MS,
+        crds::{Crds, Entry},
         ping_cache::PingCache,
-        proofs::ProofAssembler,
-        received::ReceivedCache,
-        table::{Crds, Entry},
-        verified::VerifiedCache,
+        proof_assembler::ProofAssembler,
+        received_cache::ReceivedCache,
+        verified_cache::VerifiedCache,
     },
     announce::Announcement,
     rand::SeedableRng,

@@ -1,7 +1,7 @@
 //! Signs the shreds of one block. A [`BlockSigner`] exists for one claimed slot, and signs each FEC set once.
 
 use {
-    crate::{key::SecretKey, permit::Permit, refusal::Refusal, vault::Keyring},
+    crate::{key::SecretKey, keyring::Keyring, permit::Permit, refusal::Refusal},
     solana_message::Message,
     solana_transaction::Transaction,
     std::{fmt, sync::Arc},

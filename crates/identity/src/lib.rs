@@ -12,13 +12,13 @@ mod handles;
 mod history;
 mod key;
 mod keypair_file;
+mod keyring;
 mod node;
 mod permit;
 mod refusal;
 #[cfg(test)]
 mod tests;
 mod tower_vote;
-mod vault;
 mod vote;
 
 pub use {
@@ -30,10 +30,10 @@ pub use {
         KeypairFileError, explain_non_path, is_readable_by_others, is_stream, read_keypair, read_keypair_file,
         write_keypair_file,
     },
+    keyring::{HeldKey, Keyring},
     node::NodeKey,
     permit::Permit,
     refusal::Refusal,
     tower_vote::SignedTowerVote,
-    vault::{HeldKey, Keyring},
     vote::{HashedVotes, SignedVotes, SigningResult, VoteSigner},
 };

@@ -2,7 +2,7 @@
 //! `RecordedTowerVote`. There is no other way to sign such a vote in this program.
 
 use {
-    crate::{permit::Permit, refusal::Refusal, vault::Keyring},
+    crate::{keyring::Keyring, permit::Permit, refusal::Refusal},
     solana_instruction::Instruction,
     solana_message::Message,
     solana_transaction::Transaction,

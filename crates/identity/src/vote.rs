@@ -2,7 +2,7 @@
 //! no other way to sign such a vote in this program.
 
 use {
-    crate::{key::SecretKey, permit::Permit, refusal::Refusal, vault::Keyring},
+    crate::{key::SecretKey, keyring::Keyring, permit::Permit, refusal::Refusal},
     std::{collections::BTreeMap, sync::Arc},
     tandem_bls::{HashedVote, Vote},
     tandem_tower_storage::{RecordPosition, RecordedVotes},

@@ -1,6 +1,6 @@
 //! The checks that every run shares: no conflicting votes or blocks were sent, and the transfers landed.
 
-use {super::load::TransferCounts, tandem_witness::Verdict};
+use {super::load::TransferCounts, tandem_audit::Verdict};
 
 /// Describes each violation that the audit or the transfer counts show.
 pub fn breaches(audit: &Verdict, transfers: &TransferCounts) -> Vec<String> {

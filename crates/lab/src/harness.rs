@@ -22,9 +22,9 @@ pub mod network;
 mod node;
 mod patch;
 pub mod pki;
-mod place;
 pub mod ports;
 pub mod process;
+mod process_host;
 mod relay;
 mod sender;
 pub mod small_voter;
@@ -40,9 +40,9 @@ pub use {
     control::{ACTIVE, LIMIT, Slots, active, standing_by},
     node::{Client, Node, http_get},
     patch::write_patched,
-    place::ProcessHost,
     ports::Ports,
     process::Process,
+    process_host::ProcessHost,
     rustix::process::Signal,
     sender::{Sender, Traffic, landed_slots},
     spec::{ClusterSpec, Hosts, NodeSpec, PAIR, Stake, Store},

@@ -4,9 +4,9 @@ use {
     super::{evidence, load::TransferCounts, spread::Spread},
     serde::Serialize,
     std::{collections::BTreeMap, fmt::Write},
+    tandem_audit::Verdict,
     tandem_env::exit::Failure,
     tandem_types::Slot,
-    tandem_witness::Verdict,
 };
 
 /// One start after a kill.

@@ -11,11 +11,12 @@ extern crate tandem_env;
 pub mod args;
 
 pub mod block_engine;
-mod by_hand;
+mod demo;
 pub mod distance;
 pub mod evidence;
 pub mod faults;
 pub mod harness;
+mod interactive;
 mod interrupt;
 mod kills;
 mod kills_report;
@@ -25,10 +26,9 @@ pub mod peer;
 mod program;
 mod report;
 mod sampler;
-mod shuttle;
-mod shuttle_report;
+mod soak;
+mod soak_report;
 mod spread;
-mod story;
 
 use {
     crate::args::DevArgs,
@@ -40,7 +40,7 @@ use {
     },
     kills_report::KillsReport,
     report::Report,
-    shuttle_report::SoakReport,
+    soak_report::SoakReport,
     std::{
         fs,
         path::{Path, PathBuf},
@@ -64,13 +64,13 @@ pub fn run(args: &DevArgs) -> Result<(), Failure> {
     }
     let mut playground = Playground::start(&folder.path, args)?;
     if args.store_latency.is_some() {
-        by_hand::print_store_hints(playground.cluster.etcd(), args.store_round_trip())?;
+        interactive::print_store_hints(playground.cluster.etcd(), args.store_round_trip())?;
     }
-    by_hand::print_hints(&playground.cluster);
+    interactive::print_hints(&playground.cluster);
     if playground.engine.is_some() {
-        by_hand::print_engine_hints(&playground.cluster);
+        interactive::print_engine_hints(&playground.cluster);
     }
-    by_hand::watch(&mut playground.cluster, playground.engine.as_ref());
+    interactive::watch(&mut playground.cluster, playground.engine.as_ref());
     Ok(())
 }
 
@@ -78,7 +78,7 @@ pub fn run(args: &DevArgs) -> Result<(), Failure> {
 fn demonstrate(folder: &Path, args: &DevArgs) -> Result<(), Failure> {
     let started = Instant::now();
     let report = match Playground::start(folder, args) {
-        Ok(mut playground) => story::play(&mut playground.cluster, args, started),
+        Ok(mut playground) => demo::play(&mut playground.cluster, args, started),
         Err(failure) => Report::of_failure(&failure, started.elapsed().as_secs_f64()),
     };
     print!("\n{}", report.text());
@@ -93,7 +93,7 @@ fn demonstrate(folder: &Path, args: &DevArgs) -> Result<(), Failure> {
 fn soak(folder: &Path, args: &DevArgs, handovers: u32) -> Result<(), Failure> {
     let started = Instant::now();
     let report = match Playground::start(folder, args) {
-        Ok(mut playground) => shuttle::play(&mut playground.cluster, args, handovers, started),
+        Ok(mut playground) => soak::play(&mut playground.cluster, args, handovers, started),
         Err(failure) => SoakReport::of_failure(&failure, started.elapsed().as_secs_f64()),
     };
     print!("\n{}", report.text());

@@ -11,9 +11,9 @@ use {
         ops::Range,
     },
     tandem_admin::status::HandoverReport,
+    tandem_audit::{Record, RecordKind, Vote, notarized_slot, read_log},
     tandem_env::exit::Failure,
     tandem_types::Slot,
-    tandem_witness::{Record, RecordKind, Vote, notarized_slot, read_log},
 };
 
 /// One handover as it was asked for, and as the new owner reported it.

@@ -4,8 +4,8 @@ use {
     super::{evidence, load::TransferCounts, sampler::NodeReport},
     serde::Serialize,
     std::{collections::BTreeMap, fmt::Write},
+    tandem_audit::Verdict,
     tandem_env::exit::Failure,
-    tandem_witness::Verdict,
 };
 
 #[derive(Clone, Debug, Serialize)]

@@ -2,7 +2,7 @@
 //! one-way: peers send over their own connections to `datagram_server.rs`.
 
 mod pacer;
-mod recent;
+mod recent_messages;
 #[cfg(test)]
 mod tests;
 
@@ -17,7 +17,7 @@ use {
     bytes::Bytes,
     pacer::Pacer,
     quinn::{ClientConfig, Connection, Endpoint, EndpointConfig, TokioRuntime, crypto::rustls::QuicClientConfig},
-    recent::{Kind, RecentMessages},
+    recent_messages::{Kind, RecentMessages},
     std::{
         collections::HashMap,
         net::{SocketAddr, UdpSocket},

@@ -7,11 +7,11 @@ use {
         net::{SocketAddr, UdpSocket},
         time::{Duration, Instant},
     },
+    tandem_block_processor::block_tree,
     tandem_env::wall_clock,
     tandem_ledger::{Blockstore, Options},
     tandem_repair::{BlockFetcher, ClientEvent, Effect, Packet, RepairClient, RepairPeer, Signer},
     tandem_shred::Shred,
-    tandem_state::block_tree,
     tandem_types::{Keypair, MonoTime, Pubkey, Signature, Signer as _, Slot},
     tandem_wire::NodeMessage,
 };

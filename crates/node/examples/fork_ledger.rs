@@ -3,12 +3,12 @@
 
 use {
     std::{convert::Infallible, error::Error, path::Path},
+    tandem_block_processor::block_tree,
     tandem_entry::Header,
     tandem_env::wall_clock,
     tandem_identity::read_keypair_file,
     tandem_ledger::{Blockstore, Options, Source},
     tandem_shred::{Cursor, Shredder},
-    tandem_state::block_tree,
     tandem_types::{BlockId, Hash, Signature, Signer},
 };
 

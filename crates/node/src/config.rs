@@ -1,7 +1,7 @@
 //! The node's configuration as plain data. The code that builds a `Config` validates it, and this crate trusts it.
 
 pub use {
-    crate::{leading::EngineChoice, stages::replay::snapshots::Intervals},
+    crate::{leader_context::EngineChoice, stages::replay::snapshots::Intervals},
     tandem_accounts::{AccountIndex, IndexKind, OwnerFilter},
     tandem_bootstrap::{FetchOptions, Survey},
     tandem_net::QuicServerOptions,

@@ -17,8 +17,8 @@ use {
     tandem_bank::Forks,
     tandem_env::Doorbell,
     tandem_ledger::BlockstoreSyncer,
+    tandem_node_state::NodeState,
     tandem_types::Slot,
-    tandem_views::NodeState,
 };
 
 /// Moves the durable point. The accounts stage does so regularly, and two other stages when they need it.

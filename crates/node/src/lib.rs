@@ -7,10 +7,10 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod config;
+mod divergence;
 mod durable;
-mod leading;
+mod leader_context;
 mod multicast;
-mod parting;
 mod priority;
 mod reasons;
 pub mod release;

@@ -46,8 +46,8 @@ pub fn of_refusal(error: &RecordError) -> &'static str {
 #[cfg(test)]
 mod tests {
     use {
-        super::*, tandem_fence::kv::KvError, tandem_tower_storage::Violation, tandem_types::Pubkey,
-        tandem_views::Metrics,
+        super::*, tandem_fence::kv::KvError, tandem_node_state::Metrics, tandem_tower_storage::Violation,
+        tandem_types::Pubkey,
     };
 
     /// A `reason` label that its metric does not list would not be counted.

@@ -5,13 +5,13 @@ use {
         path::Path,
         sync::{Mutex, PoisonError},
     },
+    tandem_audit::{RecordKind, ReleaseLog},
     tandem_env::{
         exit::{Failure, Status},
         unix_nanos,
     },
     tandem_genesis::NewClusterMarker,
     tandem_tower_storage::RecordPosition,
-    tandem_witness::{RecordKind, ReleaseLog},
 };
 
 pub struct ReleaseRecorder {
@@ -67,7 +67,7 @@ impl ReleaseRecorder {
     /// Appends a record. A message that cannot be logged must not be sent, because the audit would miss it.
     fn write(&self, kind: RecordKind, at: RecordPosition, bytes: &[u8]) -> Result<(), Failure> {
         let Some(log) = &self.log else { return Ok(()) };
-        let position = tandem_witness::RecordPosition { store: at.store_id, term: at.term.0, revision: at.revision };
+        let position = tandem_audit::RecordPosition { store: at.store_id, term: at.term.0, revision: at.revision };
         log.lock()
             .unwrap_or_else(PoisonError::into_inner)
             .write(kind, unix_nanos(), Some(position), bytes)

@@ -22,10 +22,10 @@ use {
     std::sync::Arc,
     tandem_bank::Bank,
     tandem_env::{BlockingSender, Doorbell, LossySender, ReplySender, Rx, Tx, link},
-    tandem_failover::{Consensus, StoreRequest, VoterInput, orders::VotingInput},
+    tandem_failover::{Consensus, StoreRequest, VoterInput, inputs::VotingInput},
     tandem_net::{Packet, PeerDatagram},
+    tandem_node_state::{NodeState, metrics::LinkState},
     tandem_rpc::Submission,
-    tandem_views::{NodeState, metrics::LinkState},
 };
 
 /// The doorbell of each stage. Every link into a stage rings it to wake the stage.
@@ -298,6 +298,6 @@ pub struct Shared {
     pub probe: crate::shadow::Probe,
     pub relay: crate::stages::relay::Relay,
     pub stream: StreamTap,
-    pub leading: Arc<crate::leading::LeaderContext>,
+    pub leading: Arc<crate::leader_context::LeaderContext>,
     pub threads: crate::config::Threads,
 }

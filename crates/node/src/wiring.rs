@@ -9,10 +9,10 @@ mod disks;
 mod etcd_survey;
 mod failover;
 mod features;
-mod files;
+mod file_limits;
 mod grpc;
+mod last_seen_file;
 mod last_store;
-mod memory;
 mod metrics_port;
 mod notify;
 mod pair;
@@ -35,7 +35,7 @@ pub use {chain::survey_cluster, runtime::QuicRuntimes};
 use {
     crate::{
         config::Config,
-        parting,
+        divergence,
         release::ReleaseRecorder,
         shadow::Probe,
         signals,
@@ -55,7 +55,8 @@ use {
         time::{Duration, SystemTime},
     },
     tandem_admin::{
-        self, AdminContext, AdminServer, desk::SharedIdentity, pair::PairView, startup::Startup, status::NodeStatus,
+        self, AdminContext, AdminServer, pair::PairView, startup::Startup, status::NodeStatus,
+        store_inspector::SharedIdentity,
     },
     tandem_chain::{ChainView, History},
     tandem_env::{
@@ -65,9 +66,9 @@ use {
     },
     tandem_failover::Consensus,
     tandem_net::TpuIdentity,
+    tandem_node_state::{NodeState, OwnVotes, VoteNotifier, influx},
     tandem_telemetry::logging,
     tandem_types::Keypair,
-    tandem_views::{NodeState, OwnVotes, VoteNotifier, influx},
     tokio::sync::broadcast,
 };
 
@@ -96,7 +97,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let quic_runtimes = QuicRuntimes::start()?;
 
     // Run every check that can refuse the start before anything is announced or claimed.
-    let files = files::divide_limit()?;
+    let files = file_limits::divide_limit()?;
     tandem_admin::usable_socket_path(&config.ledger)?;
     let (mut ledger, reader) = chain::open_blockstore(&config, files.ledger)?;
     let instance = random_instance_id();
@@ -190,7 +191,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         is_restarting: Default::default(),
     });
     probe.started(&node_state, &exit, &writers, &root);
-    let leading = Arc::new(crate::leading::LeaderContext::new(&config.leading, bells.block_engine.clone()));
+    let leading = Arc::new(crate::leader_context::LeaderContext::new(&config.leading, bells.block_engine.clone()));
     let shared = Shared {
         node_state: node_state.clone(),
         release: Arc::new(release),
@@ -258,7 +259,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     };
     let (stages, durable) = parts.start(&quic_runtimes, ledger, &reader, (root, archives), &ports)?;
     logging::write_first_line();
-    files::log_limits(&files);
+    file_limits::log_limits(&files);
     notify::start(&config, &node_state)?;
     start::store_early_shreds(early_shreds, &node_state, writers.shreds.blocking())?;
     stranded.start()?;
@@ -295,7 +296,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     )?;
 
     let service = service::Service::ready(node_state.status.clone(), config.init_complete_file.as_deref());
-    let reason = parting::exit_failure(&node_state, service.run(&exit, &node_state.is_restarting));
+    let reason = divergence::exit_failure(&node_state, service.run(&exit, &node_state.is_restarting));
 
     // Stop admin and client requests first, then packets, then the stages, and finally their storage.
     tracing::info!("stopping: {reason}");

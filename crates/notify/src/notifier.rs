@@ -39,7 +39,7 @@ struct Shared {
 
 /// Starts the threads.
 pub fn start(receivers: &[Receiver], node: Node) -> io::Result<()> {
-    let saved = tandem_limits::read_text(&node.sent_file).ok().and_then(|text| serde_json::from_str(&text).ok());
+    let saved = tandem_env::limits::read_text(&node.sent_file).ok().and_then(|text| serde_json::from_str(&text).ok());
     let (mut saved, started_unix_ms): (BTreeMap<String, SentState>, _) = (saved.unwrap_or_default(), wall_clock().0);
     saved.retain(|id, _| receivers.iter().any(|receiver| receiver.id() == *id));
     let delivery = |receiver: &Receiver| Delivery {

@@ -5,7 +5,7 @@ use {
     base64::{Engine, engine::general_purpose::STANDARD},
     serde::Deserialize,
     std::collections::BTreeMap,
-    tandem_admin::{desk::report::StoreReport, status::NodeStatus},
+    tandem_admin::{status::NodeStatus, store_inspector::report::StoreReport},
 };
 
 #[derive(Default)]

@@ -139,7 +139,7 @@ impl Folder {
         if let Some(Some(bytes)) = self.edit_of(Path::new(path)).or_else(|| self.edit_of(&self.resolve(path))) {
             return Ok(bytes.clone());
         }
-        tandem_limits::read_file(self.dir.join(path), FILE_BYTES_MAX).map_err(|error| {
+        tandem_env::limits::read_file(self.dir.join(path), FILE_BYTES_MAX).map_err(|error| {
             match self.dir.join(path).read_link() {
                 Ok(target) => self.failure(path, &format!("the file that it links to, {}: {error}", target.display())),
                 Err(_) => self.failure(path, &error),

@@ -13,7 +13,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::{desk::report::HistoryReport, reload::ConfigChanges, status::NodeStatus},
+    tandem_admin::{reload::ConfigChanges, status::NodeStatus, store_inspector::report::HistoryReport},
     tandem_env::exit::{Failure, Status},
     tandem_etcd::{EtcdKv, EtcdOptions, MemberView},
 };

@@ -20,7 +20,7 @@
 //! ```
 
 use {
-    crate::{AbandonReason, Effect, Event, seat::ProductionState},
+    crate::{AbandonReason, Effect, Event, production_state::ProductionState},
     std::{
         collections::{BTreeMap, BTreeSet},
         time::Duration,

@@ -1,7 +1,7 @@
 //! The leader state machine. Each event goes to the shared production state first, then to the consensus's timing.
 
 use {
-    crate::{Effect, Event, alpenglow, seat::ProductionState, tower},
+    crate::{Effect, Event, alpenglow, production_state::ProductionState, tower},
     tandem_types::MonoTime,
 };
 

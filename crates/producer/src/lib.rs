@@ -17,8 +17,8 @@ mod event;
 mod leader;
 pub mod pacer;
 mod params;
+mod production_state;
 pub mod scheduler;
-mod seat;
 #[cfg(test)]
 mod testing;
 pub mod tower;

@@ -16,7 +16,7 @@
 //! hold the ticks of all skipped slots, time restarts at the parent.
 
 use {
-    crate::{AbandonReason, BlockParams, Effect, Event, seat::ProductionState},
+    crate::{AbandonReason, BlockParams, Effect, Event, production_state::ProductionState},
     std::{collections::BTreeSet, time::Duration},
     tandem_types::{Block, BlockId, Hash, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };

@@ -3,11 +3,11 @@
 use {
     crate::{
         ClientEvent, Effect, Packet, Reason, Request, Signer, SlotGap,
-        answer_time::ResponseTime,
-        asked::{Attempt, PendingRequests, RecentResponses},
-        outstanding::{Match, OutstandingRequests, SentRequest},
+        outstanding_requests::{Match, OutstandingRequests, SentRequest},
         peers::Peers,
-        tokens::TokenBucket,
+        pending_requests::{Attempt, PendingRequests, RecentResponses},
+        response_time::ResponseTime,
+        token_bucket::TokenBucket,
         window::Window,
     },
     rand::SeedableRng,

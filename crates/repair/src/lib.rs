@@ -5,28 +5,28 @@
 //! It must match agave 4.4.0's solana-core/src/repair/{serve_repair,repair_service,outstanding_requests}.rs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod answer;
-mod answer_time;
-mod asked;
-mod by_id;
-#[cfg(test)]
-mod catching_up;
+mod block_fetcher;
 mod client;
 mod congestion;
-mod outstanding;
+mod events;
+mod outstanding_requests;
 mod peers;
-mod pings;
-mod ports;
+mod pending_requests;
+mod ping_cache;
+mod response;
+mod response_time;
 mod server;
 #[cfg(test)]
 mod testing;
-mod tokens;
-mod trees;
+#[cfg(test)]
+mod tests;
+mod token_bucket;
+mod tree_cache;
 mod window;
 
 pub use {
-    by_id::BlockFetcher,
+    block_fetcher::BlockFetcher,
     client::RepairClient,
-    ports::{ClientEvent, Effect, Packet, Reason, RepairPeer, Request, ServerEvent, ShredSource, Signer, SlotGap},
+    events::{ClientEvent, Effect, Packet, Reason, RepairPeer, Request, ServerEvent, ShredSource, Signer, SlotGap},
     server::RepairServer,
 };

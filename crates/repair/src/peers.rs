@@ -4,7 +4,7 @@ use {
     crate::{
         RepairClient, RepairPeer,
         congestion::{Loss, RoundTrips},
-        tokens::TokenBucket,
+        token_bucket::TokenBucket,
     },
     rand::Rng,
     rand_chacha::ChaChaRng,

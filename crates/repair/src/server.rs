@@ -6,10 +6,10 @@ mod tests;
 use {
     crate::{
         Effect, Packet, Reason, ServerEvent, ShredSource, Signer,
-        answer::{ORPHAN_ANSWERS_MAX, verify_response},
-        pings::PingCache,
-        tokens::TokenBucket,
-        trees::{TreeCache, response_for},
+        ping_cache::PingCache,
+        response::{ORPHAN_ANSWERS_MAX, verify_response},
+        token_bucket::TokenBucket,
+        tree_cache::{TreeCache, response_for},
     },
     rand::SeedableRng,
     rand_chacha::ChaChaRng,

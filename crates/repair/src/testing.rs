@@ -1,7 +1,7 @@
 //! Helpers for the tests of the repair client and server.
 
 use {
-    crate::{Signer, answer::DATA_SHRED_BYTES},
+    crate::{Signer, response::DATA_SHRED_BYTES},
     tandem_types::{Keypair, Pubkey, Signature, Signer as _, Slot},
     tandem_wire::NodeMessage,
 };

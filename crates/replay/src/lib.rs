@@ -6,12 +6,11 @@
 
 mod event;
 mod replay;
+#[cfg(test)]
+mod tests;
 mod tree;
 
-#[cfg(test)]
-mod cases;
-#[cfg(test)]
-mod property;
-
-pub use event::{Config, Effect, Event, IgnoreReason, SlotView, StateView, View};
-pub use replay::Replay;
+pub use {
+    event::{Config, Effect, Event, IgnoreReason, SlotView, StateView, View},
+    replay::Replay,
+};

@@ -10,7 +10,7 @@ use {
     tandem_types::{Pubkey, Slot, Term},
 };
 
-/// This node's view of the chain. `joining.rs` works out the facts about the cluster.
+/// This node's view of the chain. `catch_up.rs` works out the facts about the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ChainStatus {
     /// The highest replayed slot.

@@ -8,14 +8,14 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod auto;
+pub mod catch_up;
+pub mod cluster_tip_tracker;
 pub mod config;
 pub mod event;
 mod facts;
 mod file_facts;
-pub mod joining;
 pub mod machine;
 pub mod policy;
-pub mod reach;
 mod refusal;
 pub mod state;
 pub mod vote_log;

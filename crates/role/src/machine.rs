@@ -18,10 +18,9 @@ mod requests;
 mod standby;
 mod step_down;
 mod takeover;
-mod twin;
-
 #[cfg(test)]
-mod cases;
+mod tests;
+mod twin;
 
 pub use {
     objections::SEALED,

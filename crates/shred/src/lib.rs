@@ -22,7 +22,7 @@ mod shredder;
 mod strict;
 #[cfg(test)]
 mod testing;
-mod verified;
+mod verified_roots;
 mod version;
 
 pub use {
@@ -40,6 +40,6 @@ pub use {
     shred::Shred,
     shredder::{Cursor, MakeError, ParentError, ShredBatch, Shredder},
     strict::{Violation, check_and_recover},
-    verified::VerifiedRoots,
+    verified_roots::VerifiedRoots,
     version::shred_version,
 };

@@ -1,23 +1,23 @@
 //! Simulates the Alpenglow cluster around the pair: four other validators that run the real Votor (`crates/votor`),
 //! never crash and never lose records. A twin with the pair's keys and its own vote history may join for a while.
-//! `leaders.rs` makes their blocks, `votes.rs` runs the pair's Votor, and `record.rs` checks the pair's votes.
+//! `leaders.rs` makes their blocks, `votes.rs` runs the pair's Votor, and `vote_oracle.rs` checks the pair's votes.
 //!
 //! BLS signing would dominate the run time, and nothing is forged here. So the pair needs its BLS keys but leaves its
 //! signatures blank, all votes that it receives share one signature, and the other validators use none.
 
 mod leaders;
 mod losses;
-mod record;
+mod vote_oracle;
 mod votes;
 
-pub use record::VoteOracle;
+pub use vote_oracle::VoteOracle;
 
 use {
     crate::{
         chain::{self, Chain, OTHERS},
+        messages::ConsensusMessage,
         node,
         votor::{ANYBODY, Token},
-        wire::ConsensusMessage,
         world::{Event as WorldEvent, MS, NodeEvent, SECOND, SLOT, Time, World},
     },
     std::{

@@ -3,8 +3,8 @@
 use {
     crate::{
         chain,
-        loner::{OUTSIDE_VOTER, OutsideVoter},
-        wire::TowerInput,
+        messages::TowerInput,
+        outside_voter::{OUTSIDE_VOTER, OutsideVoter},
         world::{Event, MS, NodeEvent, SECOND, SLOT, World},
     },
     tandem_types::{BlockKey, InstanceId, Slot},

@@ -7,12 +7,12 @@ use {
         fiber::Answer,
         node::{BACKGROUND, Cut, HEARTBEATS, Host, Process, RECORDS, ROOT_STALE, Spec, VOTING},
         profile::{Fault, Weight},
-        promise::LastSeenFiles,
+        voting::LastSeenFiles,
         world::{Event, MS, NodeEvent, SECOND, SLOT, Time, World},
     },
     std::collections::BTreeSet,
+    tandem_commitment::commitment_tracker::CommitmentTracker,
     tandem_failover::{Consensus, LeaderDriver, VotorDriver},
-    tandem_follow::certified::CommitmentTracker,
     tandem_producer::Leader,
     tandem_role::event::RoleState,
     tandem_types::{MonoTime, Slot},
@@ -136,7 +136,7 @@ impl World {
         }
         self.note(node, "continues", 0);
         (self.hosts[node].stopped_until, self.hosts[node].woke_at) = (None, self.now);
-        // A real node detects such a pause too (`crates/env/src/pulse.rs`).
+        // A real node detects such a pause too (`crates/env/src/pause_detector.rs`).
         if self.now - self.hosts[node].stopped_at >= SECOND {
             self.slept(node);
         }

@@ -16,23 +16,23 @@ mod etcd;
 mod faults;
 mod fiber;
 mod lead;
-mod loner;
 mod maintenance;
 mod memo;
+mod messages;
 mod mutants;
 mod node;
 mod operators;
 mod oracle;
+mod outside_voter;
 mod profile;
-mod promise;
 mod rng;
 mod role;
 mod run;
-mod sight;
 mod unattended;
+mod view;
 mod vote;
+mod voting;
 mod votor;
-mod wire;
 mod world;
 
 pub use {

@@ -5,14 +5,14 @@ use {
         chain,
         fiber::{self, Out},
         node,
-        promise::{FiberInput, LIMITS},
+        voting::{FiberInput, LIMITS},
         world::{Event, MS, NodeEvent, SECOND, World},
     },
     std::{
         sync::{Arc, Mutex, PoisonError},
         time::Duration,
     },
-    tandem_failover::orders::{RecoveryOverride, StoreCommand, VotingInput},
+    tandem_failover::inputs::{RecoveryOverride, StoreCommand, VotingInput},
     tandem_fence::{
         kv::{Kv, KvError, Op, Txn, TxnReply},
         memory::MemoryKv,

@@ -5,8 +5,8 @@ use {
         chain::{self, Chain},
         fiber::Fiber,
         lead::OpenBlock,
-        promise::{self, FiberInput, LastSeenFiles},
-        sight::NodeView,
+        view::NodeView,
+        voting::{self, FiberInput, LastSeenFiles},
         world::Time,
     },
     std::{
@@ -15,9 +15,9 @@ use {
         time::Duration,
     },
     tandem_bls::Vote,
+    tandem_commitment::commitment_tracker::CommitmentTracker,
     tandem_failover::{AutoSetup, Consensus, LeaderDriver, RoleDriver, TowerDriver, VotorDriver},
     tandem_fence::records::Preference,
-    tandem_follow::certified::CommitmentTracker,
     tandem_identity::Keyring,
     tandem_producer::{Leader, tower::WindowConfig},
     tandem_role::{Config, Machine, OnRestart, auto::AutoConfig, event::RequestId},
@@ -251,7 +251,7 @@ impl Process {
         let config = tandem_vote::Config { vote_account: chain::vote_account(), identity: name };
         let block = chain.frozen(root);
         let key = block.key;
-        let setup = promise::Setup {
+        let setup = voting::Setup {
             keyring: keyring.clone(),
             identity: known,
             vote_account: chain::vote_account(),
@@ -277,11 +277,11 @@ impl Process {
             own_votes: HashSet::new(),
             keyring,
             lanes: [
-                Lane::new(Fiber::spawn(move || promise::run_worker(setup))),
-                Lane::new(Fiber::spawn(move || promise::run_background(instance))),
-                Lane::new(Fiber::spawn(move || promise::run_driver(driver_keyring, account))),
-                Lane::new(Fiber::spawn(move || promise::run_background(instance))),
-                Lane::new(Fiber::spawn(move || promise::run_background(instance))),
+                Lane::new(Fiber::spawn(move || voting::run_worker(setup))),
+                Lane::new(Fiber::spawn(move || voting::run_background(instance))),
+                Lane::new(Fiber::spawn(move || voting::run_driver(driver_keyring, account))),
+                Lane::new(Fiber::spawn(move || voting::run_background(instance))),
+                Lane::new(Fiber::spawn(move || voting::run_background(instance))),
             ],
             requests: BTreeSet::new(),
             met: known,

@@ -4,10 +4,10 @@ use {
     crate::{
         fiber::{self, Out},
         node::{next_identity_key, standby_key, voter_key},
-        promise::FiberInput,
+        voting::FiberInput,
         world::{Event, MS, NodeEvent, SECOND, World},
     },
-    tandem_failover::orders::{RecoveryOverride, StoreCommand, VotingInput},
+    tandem_failover::inputs::{RecoveryOverride, StoreCommand, VotingInput},
     tandem_role::event::RoleState,
     tandem_types::NUM_CONSECUTIVE_LEADER_SLOTS,
 };

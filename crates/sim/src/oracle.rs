@@ -1,12 +1,13 @@
 //! Checks the safety invariants against every write to the store and every sent vote and shred.
 
-mod judge;
+mod conflicts;
 mod one_block;
 mod slot_claims;
 
 use {
     crate::{alpenglow::VoteOracle, node::Process, world::Time},
     std::collections::{BTreeMap, BTreeSet},
+    tandem_audit::{Record, RecordKind, Vote},
     tandem_failover::WatchedKeys,
     tandem_fence::{
         keys::Keys,
@@ -16,7 +17,6 @@ use {
     },
     tandem_types::{BlockKey, Hash, InstanceId, Pubkey, Slot, Term},
     tandem_wire::tower_file::SavedTowerFile,
-    tandem_witness::{Record, RecordKind, Vote},
 };
 
 /// A violated invariant, with the name of the oracle that found it.

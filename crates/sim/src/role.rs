@@ -3,18 +3,18 @@
 use {
     crate::{
         chain::{self, Chain},
+        messages::{ProducerInput, RoleInput},
         node::{BACKGROUND, Host, Spec, wall},
         profile::Weight,
-        promise::{FiberInput, lane_of},
-        sight::NodeView,
-        wire::{ProducerInput, RoleInput},
+        view::NodeView,
+        voting::{FiberInput, lane_of},
         world::{MS, NodeEvent, SECOND, SLOT, World},
     },
     std::time::Duration,
     tandem_env::exit::Failure,
     tandem_failover::{
         AutoSetup, BackgroundRequest, Hint, RoleDriver, RoleIo, VoterInput,
-        orders::{StoreCommand, VotingInput},
+        inputs::{StoreCommand, VotingInput},
     },
     tandem_fence::kv::WatchEvent,
     tandem_identity::Permit,

@@ -5,13 +5,13 @@ mod property;
 
 use {
     crate::{
+        messages::RoleInput,
         node,
-        wire::RoleInput,
         world::{Event, MS, NodeEvent, SECOND, Time, World},
     },
     property::Property,
     std::rc::Rc,
-    tandem_failover::orders::FailoverInput,
+    tandem_failover::inputs::FailoverInput,
     tandem_fence::records::{OwnerRecord, Record},
     tandem_role::event::Event as RoleEvent,
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},

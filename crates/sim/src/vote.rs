@@ -3,15 +3,15 @@
 use {
     crate::{
         chain::{self, Chain},
-        promise::FiberInput,
-        sight::NodeView,
-        wire::{ProducerInput, RoleInput, TowerInput},
+        messages::{ProducerInput, RoleInput, TowerInput},
+        view::NodeView,
+        voting::FiberInput,
         world::{Event as WorldEvent, MS, NodeEvent, World},
     },
     tandem_env::exit::Failure,
     tandem_failover::{
         Consensus, TowerDriver, TowerIo, VoterInput,
-        orders::{PreparedHistory, VotingInput},
+        inputs::{PreparedHistory, VotingInput},
     },
     tandem_identity::SignedTowerVote,
     tandem_role::event::Event as RoleEvent,
@@ -223,7 +223,7 @@ impl World {
     /// Checks a node's signed Tower vote, and sends it to the cluster.
     pub fn release_vote(&mut self, node: usize, vote: &SignedTowerVote) {
         let bytes = vote.bytes();
-        let Some(parsed) = tandem_witness::Vote::from_transaction(&bytes) else {
+        let Some(parsed) = tandem_audit::Vote::from_transaction(&bytes) else {
             return self.oracle.violate("I1", "a vote that the auditor cannot read".into());
         };
         let key = BlockKey::new(parsed.slot, Hash::new_from_array(parsed.hash));

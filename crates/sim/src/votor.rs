@@ -2,14 +2,14 @@
 //! twice, with separate vote histories. The others must never cast conflicting votes or finalize conflicting blocks.
 
 mod faults;
-mod judge;
 mod net;
 mod node;
+mod oracle;
 mod token;
 mod world;
 
 pub(crate) use {
-    judge::{are_compatible, votes_in},
+    oracle::{are_compatible, votes_in},
     token::{ANYBODY, Token, signers},
 };
 

@@ -8,7 +8,7 @@ use {
         path::{Path, PathBuf},
         sync::{Arc, atomic::AtomicU64},
     },
-    tandem_limits::{CountingReader, ExpansionLimit, HeaderLimit},
+    tandem_env::limits::{CountingReader, ExpansionLimit, HeaderLimit},
     tandem_types::Slot,
     tar::EntryType,
 };

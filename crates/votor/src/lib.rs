@@ -7,27 +7,24 @@
 
 mod block;
 mod blocks;
-mod cast;
+mod certificate_tracker;
+mod consensus_pool;
 mod event;
-mod pay;
-mod pool;
-mod proofs;
+mod reward_vote_pool;
 mod rules;
+mod slot_votes;
 mod stakes;
 mod standstill;
 mod tally;
+#[cfg(test)]
+mod tests;
 mod timers;
 mod voter;
-
-#[cfg(test)]
-mod cases;
-#[cfg(test)]
-mod harness;
 
 pub use {
     block::Block,
     event::{AdoptedHistory, Certificate, Effect, Event, Fault, IgnoreReason, Proposal, RecordId, Signatures},
-    pay::{AggregateVote, NUM_SLOTS_FOR_REWARD, RewardCertificates, RewardVotePool, earns_reward},
+    reward_vote_pool::{AggregateVote, NUM_SLOTS_FOR_REWARD, RewardCertificates, RewardVotePool, earns_reward},
     stakes::{Epoch, Stakes},
     voter::{Start, Voter},
 };

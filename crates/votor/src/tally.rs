@@ -3,9 +3,9 @@
 use {
     crate::{
         Certificate, IgnoreReason, Signatures, Stakes,
-        cast::{Refusal, SlotVotes},
-        pay::{AggregateVote, RewardCertificates},
-        proofs::CertifiedSlot,
+        certificate_tracker::CertifiedSlot,
+        reward_vote_pool::{AggregateVote, RewardCertificates},
+        slot_votes::{Refusal, SlotVotes},
         stakes::{CERTIFIED, FINALIZED_FAST, Percent},
     },
     std::collections::{BTreeMap, BTreeSet},

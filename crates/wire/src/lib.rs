@@ -6,8 +6,6 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod bloom;
-#[cfg(test)]
-mod captured;
 mod codec;
 pub mod contact_info;
 pub mod crds;
@@ -19,6 +17,8 @@ mod node_message;
 pub mod ping;
 mod reject;
 pub mod repair;
+#[cfg(test)]
+mod tests;
 pub mod tower_file;
 pub mod vote_tx;
 

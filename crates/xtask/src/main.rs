@@ -1,13 +1,13 @@
 //! The repository's development tasks: `cargo xtask tidy`, `test`, `sim`, `bank` and `follow`.
 
 mod bank;
-mod circles;
 mod commands;
 mod coverage;
 mod documents;
 mod follow;
 mod gates;
 mod layers;
+mod link_cycles;
 mod modules;
 mod named_code;
 mod planted;

@@ -9,7 +9,7 @@ const MADE_ONCE: [&str; 5] =
 /// The code that may sign. Only the first uses the node's keys, and the others make their own for a rehearsal or test.
 const SIGNERS: [&str; 7] = [
     "crates/identity/src/",
-    "crates/admin/src/desk/rehearse.rs",
+    "crates/admin/src/store_inspector/rehearse.rs",
     "crates/conformance/src/",
     "crates/fuzz/src/",
     "crates/lab/src/",

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        circles, commands, documents, gates, layers, modules, named_code, planted, product, purity,
+        commands, documents, gates, layers, link_cycles, modules, named_code, planted, product, purity,
         ratchet::{self, tighten},
         sites, sources, unused,
     },
@@ -32,7 +32,7 @@ pub fn run(args: &Args) -> Result<()> {
         ("layers", layers::check(&root, &table)?),
         ("product", product::check(&root)?),
         ("purity", purity::check(&sources, &table)),
-        ("circles of links", circles::check(&root)?),
+        ("circles of links", link_cycles::check(&root)?),
         ("promises made in one place", sites::construction(&sources)),
         ("blank ballots", sites::blank_votes(&sources)),
         ("signatures", sites::signatures(&sources)),

@@ -5,8 +5,8 @@ use {
         context::{Context, PinnedBank},
         encode,
         error::{Error, Reply, block_cleaned_up, block_not_available, invalid, not_encodable, slot_skipped},
+        method_table::MethodTable,
         params::{at_least_confirmed, bank_of, check_encoding, parse},
-        table::MethodTable,
     },
     solana_commitment_config::CommitmentConfig,
     solana_rpc_client_types::{

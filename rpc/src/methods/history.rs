@@ -5,8 +5,8 @@ use {
         context::Context,
         encode,
         error::{Reply, invalid, not_encodable, transaction_not_found},
+        method_table::MethodTable,
         params::{at_least_confirmed, bank, check_encoding, parse, with_context},
-        table::MethodTable,
     },
     solana_commitment_config::CommitmentConfig,
     solana_rpc_client_types::{

@@ -4,8 +4,8 @@ use {
     crate::{
         context::Context,
         error::Reply,
+        method_table::MethodTable,
         params::{bank, parse, with_context},
-        table::MethodTable,
     },
     serde::Deserialize,
     serde_json::{Value, json},

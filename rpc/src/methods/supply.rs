@@ -1,7 +1,7 @@
 //! The RPC methods for the supply and the largest accounts.
 
 use {
-    crate::{context::Context, error::Reply, params::with_context, scans::Scan, table::MethodTable},
+    crate::{context::Context, error::Reply, method_table::MethodTable, params::with_context, scans::Scan},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_rpc_client_types::{
         config::{RpcLargestAccountsConfig, RpcLargestAccountsFilter, RpcSupplyConfig},

@@ -7,10 +7,10 @@ use {
         account_index::check_indexed,
         context::Context,
         error::{Reply, invalid},
+        method_table::MethodTable,
         params::{bank, parse, with_context},
         protocol::Params,
         scans::Scan,
-        table::MethodTable,
     },
     solana_account::{AccountSharedData, ReadableAccount},
     solana_account_decoder::{

@@ -6,8 +6,8 @@ use {
         context::{Context, Health, PinnedBank, Submission},
         encode,
         error::{Reply, internal, invalid, preflight, refused},
+        method_table::{MethodTable, Work},
         params::{bank, bank_of, message, parse, transaction, with_context},
-        table::{MethodTable, Work},
     },
     serde::{
         Serialize, Serializer,

@@ -1,7 +1,7 @@
 //! Subscriptions to slots, roots and votes. They take no parameters, so each has at most one task.
 
 use {
-    super::{Channel, RpcSubscriptions, wanted::SubscriptionParams},
+    super::{Channel, RpcSubscriptions, subscription_params::SubscriptionParams},
     crate::context::Context,
     serde::Serialize,
     solana_rpc_client_types::response::{RpcVote, SlotInfo, SlotTransactionStats, SlotUpdate},

@@ -7,7 +7,7 @@ use {
     super::{
         Channel, RpcSubscriptions, lock,
         routes::{Route, Routes},
-        wanted::SubscriptionParams,
+        subscription_params::SubscriptionParams,
     },
     crate::context::PinnedBank,
     solana_commitment_config::CommitmentConfig,

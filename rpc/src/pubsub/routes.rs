@@ -4,7 +4,7 @@ use {
     super::{
         Channel, RpcSubscriptions,
         router::Kind,
-        wanted::{BlockParams, LogsFilter, SubscriptionParams},
+        subscription_params::{BlockParams, LogsFilter, SubscriptionParams},
     },
     crate::{encode, methods::accounts},
     solana_account::{AccountSharedData, ReadableAccount},

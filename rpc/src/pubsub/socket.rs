@@ -1,7 +1,7 @@
 //! Serves one WebSocket: its subscribe and unsubscribe calls, and its backlog of notifications.
 
 use {
-    super::{RpcSubscriptions, line::Connection, wanted::SubscriptionParams},
+    super::{RpcSubscriptions, connection::Connection, subscription_params::SubscriptionParams},
     crate::{
         error::{self, Reply, invalid},
         methods::cluster,

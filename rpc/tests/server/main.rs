@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod epochs;
+mod fast_path;
 mod files;
 mod http;
 mod large_responses;
@@ -13,4 +14,3 @@ mod program_data;
 mod rewards;
 mod scans;
 mod websocket;
-mod whole;

@@ -1,5 +1,7 @@
 //! Tests the file store with crashes at every step, and with foreign files.
 
+mod power;
+
 use {
     super::*,
     std::{

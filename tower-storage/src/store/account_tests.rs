@@ -6,7 +6,7 @@ use {
         check::Violation,
         decision::{Tower, TowerVoteDecision},
         file::FileKv,
-        pace::SystemRetryClock,
+        retry_clock::SystemRetryClock,
         testing::{FakeClock, Network, SharedKv, TestSigner, network, request, vote, vote_account},
         tower::TowerSigner,
     },

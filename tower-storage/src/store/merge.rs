@@ -9,9 +9,9 @@ mod tests;
 use {
     super::{ClaimRequest, Record, StoreSnapshot, StoredHistory, VoteStore},
     crate::{
-        descent::{TowerRelation, relation},
         error::{RecordError, StoreError},
         tower::StoredTower,
+        tower_relation::{TowerRelation, relation},
         votes::HistoryWindows,
     },
     tandem_bls::{Vote, VoteHistory},

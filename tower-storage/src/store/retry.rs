@@ -1,7 +1,7 @@
 //! Sends a transaction again until its outcome is known or the write timeout has passed.
 
 use {
-    super::{OperationError, VoteStore, patience::RetryBudget},
+    super::{OperationError, VoteStore, retry_budget::RetryBudget},
     crate::error::RecordError,
     std::time::Duration,
     tandem_fence::protocol::{self, Fault, Operation, PendingOperation, Step},

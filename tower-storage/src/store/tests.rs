@@ -1,12 +1,16 @@
 //! Tests the vote store in normal use and under faults.
 
+mod mirror;
+mod model;
+mod races;
+
 use {
     super::*,
     crate::{
         check::{Violation, after_vote},
         decision::{TowerVoteDecision, TowerVoteKind},
         file::FileKv,
-        pace::SystemRetryClock,
+        retry_clock::SystemRetryClock,
         testing::{Network, SharedKv, TestSigner, open, open_with, request, vote},
         tower::TowerSigner,
     },

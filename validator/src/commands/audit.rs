@@ -5,9 +5,9 @@ use {
     crate::args::AuditArgs,
     serde_json::json,
     std::path::Path,
+    tandem_audit::{Auditor, Input, Verdict},
     tandem_env::exit::Failure,
     tandem_types::{Pubkey, Signer},
-    tandem_witness::{Auditor, Input, Verdict},
 };
 
 /// Audits the input files. Fails on a conflict, on unreadable records, or if there is nothing to check.

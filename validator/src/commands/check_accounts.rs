@@ -15,7 +15,7 @@ pub fn check_accounts(ledger: &Path, args: &CheckAccountsArgs) -> Result<(), Fai
     let folder = args.accounts.clone().unwrap_or_else(|| ledger.join("accounts"));
     let started = Instant::now();
     let (mut said, mut doing, mut since) = (started, "", started);
-    let checked = tandem_state::check_accounts(&folder, &mut |progress| {
+    let checked = tandem_block_processor::check_accounts(&folder, &mut |progress| {
         if doing != progress.doing {
             (doing, since) = (progress.doing, Instant::now());
         }

@@ -8,10 +8,10 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::RestoreError,
+    tandem_block_processor::{scratch_accounts, scratch_failure},
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
     tandem_snapshot::{Progress, Source, find_newest, load_to_read},
-    tandem_state::{scratch_accounts, scratch_failure},
 };
 
 /// Loads the snapshot and prints its bank's state. Fails if it is damaged or its chain is unsupported.

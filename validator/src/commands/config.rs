@@ -51,7 +51,7 @@ fn convert(args: &ConvertArgs) -> Result<(), Failure> {
     let conversion = match args.from.as_slice() {
         [file] if !file.as_encoded_bytes().starts_with(b"-") => {
             let file = Path::new(file);
-            let text = tandem_limits::read_text(file)
+            let text = tandem_env::limits::read_text(file)
                 .map_err(|error| Failure::usage(format!("reading {}: {error}", file.display())))?;
             Conversion::on_this_machine(file, &text)?
         }

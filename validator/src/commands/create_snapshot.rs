@@ -8,8 +8,8 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::RestartChanges,
+    tandem_block_processor::{CreatedSnapshot, SnapshotOptions, Step},
     tandem_env::exit::Failure,
-    tandem_state::{CreatedSnapshot, SnapshotOptions, Step},
     tandem_types::Slot,
 };
 
@@ -45,7 +45,7 @@ pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), F
     let started = Instant::now();
     let mut said = started;
     let CreatedSnapshot { bank, shred_version, archive, base, from, blocks } =
-        tandem_state::create_snapshot(&order, &mut |step| {
+        tandem_block_processor::create_snapshot(&order, &mut |step| {
             if said.elapsed() < PROGRESS_EVERY {
                 return;
             }

@@ -8,9 +8,9 @@ mod features;
 mod files;
 mod machine;
 mod memory;
-mod promises;
 mod running;
 mod starting;
+mod vote_store;
 
 pub use running::{bam_round_trip, command_line_of, keypair_of_pair};
 
@@ -100,7 +100,7 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
         ));
         None
     } else {
-        identity.and_then(|identity| promises::inspect(&target, identity, &mut findings))
+        identity.and_then(|identity| vote_store::inspect(&target, identity, &mut findings))
     };
     chain::inspect(&target, &keys, identity, vote_account, recorded.as_ref(), &mut findings);
     Ok(findings)

@@ -14,7 +14,7 @@ use {
     arc_swap::ArcSwapOption,
     serde::Serialize,
     std::{io::ErrorKind, path::Path, sync::Arc},
-    tandem_admin::{client::AdminClient, desk::StoreInspector, startup::StartupReport},
+    tandem_admin::{client::AdminClient, startup::StartupReport, store_inspector::StoreInspector},
     tandem_env::exit::{Failure, Status},
     tandem_etcd::{EtcdKv, EtcdOptions},
     tandem_genesis::Genesis,

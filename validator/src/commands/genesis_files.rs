@@ -6,9 +6,8 @@ use {
     serde::Deserialize,
     solana_account::Account,
     std::{collections::BTreeMap, fmt::Display, io, path::Path},
-    tandem_env::exit::Failure,
+    tandem_env::{exit::Failure, limits::read_file},
     tandem_genesis::{DevelopmentGenesis, GENESIS_BYTES_MAX, Program},
-    tandem_limits::read_file,
     tandem_types::Pubkey,
 };
 

@@ -9,11 +9,11 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::Bank,
+    tandem_block_processor::{ReplayAttempt, scratch_accounts, scratch_failure},
     tandem_capture::TempBlockstore,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::{ARCHIVE_FILE, GENESIS_FILE, Genesis},
     tandem_snapshot::{load, load_part},
-    tandem_state::{ReplayAttempt, scratch_accounts, scratch_failure},
     tandem_types::Hash,
 };
 
@@ -25,7 +25,7 @@ pub fn replay(ledger: &Path, args: &ReplayArgs) -> Result<(), Failure> {
     }
     let snapshots = args.snapshots.as_deref().unwrap_or(ledger);
     let features = crate::config::features(&args.features)?;
-    tandem_state::replay_ledger(
+    tandem_block_processor::replay_ledger(
         ledger,
         snapshots,
         features,
@@ -57,7 +57,7 @@ fn replay_shreds(ledger: &Path, args: &ReplayArgs, shreds: &Path, shown: &mut Bl
 
     shown.last = Instant::now();
     let mut invalid = None;
-    tandem_state::replay_blocks(&root, &blocks.ledger, args.slot, &mut |attempt| match &attempt.bank {
+    tandem_block_processor::replay_blocks(&root, &blocks.ledger, args.slot, &mut |attempt| match &attempt.bank {
         Ok(bank) => shown.block(bank, None),
         Err(reason) => {
             shown.invalid(&attempt, reason);

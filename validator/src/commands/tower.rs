@@ -19,7 +19,7 @@ pub use {
 };
 
 use {
-    super::place::{Access, StoreLocation, store_failure},
+    super::store_location::{Access, StoreLocation, store_failure},
     crate::args::{StoreLocationArgs, TowerCommand},
     interchange::Interchange,
     std::{fs, path::Path},
@@ -63,7 +63,7 @@ fn read_file(path: &Path, identity: Option<Pubkey>) -> Result<FileTower, Failure
     if size > FILE_BYTES_MAX {
         return Err(refused(format!("{size} bytes are too many for a tower file")));
     }
-    let bytes = tandem_limits::read_file(&path, FILE_BYTES_MAX)
+    let bytes = tandem_env::limits::read_file(&path, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
     if bytes.trim_ascii_start().first() == Some(&b'{') {
         return Interchange::read(&bytes, identity).map_err(|reason| {
@@ -150,7 +150,7 @@ fn no_tower(place: &StoreLocation) -> Failure {
 
 /// Returns the address of `--identity`, if it is given.
 fn named_identity(place: &StoreLocationArgs) -> Result<Option<Pubkey>, Failure> {
-    place.identity.as_deref().map(|text| super::place::address("--identity", text)).transpose()
+    place.identity.as_deref().map(|text| super::store_location::address("--identity", text)).transpose()
 }
 
 /// The largest accepted file. A tower of 31 votes takes 2.6 kB, and its interchange file three times that.

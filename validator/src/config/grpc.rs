@@ -40,7 +40,7 @@ pub fn read(run: &RunArgs) -> Result<(Option<Grpc>, Vec<String>), Failure> {
     let settings = &mut grpc.settings;
     if let Some(path) = &args.grpc_token_file {
         let wrong = |cause: String| Failure::usage(format!("--grpc-token-file {}: {cause}", path.display()));
-        let text = tandem_limits::read_text(path).map_err(|error| wrong(error.to_string()))?;
+        let text = tandem_env::limits::read_text(path).map_err(|error| wrong(error.to_string()))?;
         let token = text.trim_start_matches('\u{feff}').trim();
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ') {
             return Err(wrong("the file must have one line of printable ASCII characters".into()));

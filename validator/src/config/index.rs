@@ -1,10 +1,10 @@
 //! The settings of the secondary account indexes.
 
 use {
-    crate::args::{IndexArgs, IndexKind},
+    crate::args::{IndexArgs, IndexName},
     std::collections::BTreeSet,
     tandem_env::exit::Failure,
-    tandem_node::config::{AccountIndex, IndexName, OwnerFilter},
+    tandem_node::config::{AccountIndex, IndexKind, OwnerFilter},
     tandem_types::Pubkey,
 };
 

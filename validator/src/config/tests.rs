@@ -1,3 +1,5 @@
+mod start_commands;
+
 use {
     super::*,
     crate::args::Cli,

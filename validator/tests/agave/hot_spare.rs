@@ -10,13 +10,13 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    tandem_audit::Auditor,
     tandem_env::exit::Failure,
     tandem_lab::{
         evidence,
         harness::{Cluster, ClusterSpec, LIMIT, NodeSpec, Slots, Stake, process},
         load::Load,
     },
-    tandem_witness::Auditor,
 };
 
 /// The validator that moves, and a Tandem node that has the rest of the stake and hears the votes of both machines.

@@ -5,12 +5,12 @@ use {
     crate::{PRIMARY, SECONDARY, VALIDATOR, is_watching, outlook, voter_and_pair},
     serde_json::Value,
     std::{fs, time::Instant},
+    tandem_audit::{RecordKind, Vote, read_log, slot_of_vote},
     tandem_env::{
         exit::{Failure, Status},
         unix_nanos,
     },
     tandem_lab::harness::{Bench, Cluster, ClusterSpec, LIMIT, Signal, Slots, active},
-    tandem_witness::{RecordKind, Vote, read_log, slot_of_vote},
 };
 
 const REFUSED: i32 = 5;

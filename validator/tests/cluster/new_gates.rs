@@ -4,12 +4,12 @@ use {
     crate::{BOTH, PRIMARY, VALIDATOR, VOTER_A, voter_and_pair},
     solana_feature_gate_interface::{self as feature, Feature},
     std::{fs, path::Path},
+    tandem_audit::{RecordKind, notarized_slot, read_log},
     tandem_bls::{VoteHistory, history_file_name},
     tandem_env::exit::Failure,
     tandem_genesis::gate_ids::TEST_GATE,
     tandem_lab::harness::{Cluster, LIMIT, Signal, Slots, Store, write_patched},
     tandem_types::Pubkey,
-    tandem_witness::{RecordKind, notarized_slot, read_log},
 };
 
 /// The first epoch takes 19 s, in which all nodes start even on a busy machine.

@@ -5,8 +5,8 @@ mod influx;
 mod logrotate;
 mod monitoring;
 mod notify;
-mod promises;
 mod standing;
+mod vote_history;
 mod waits;
 
 use {

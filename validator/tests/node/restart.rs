@@ -12,10 +12,10 @@ use {
         time::{Duration, Instant},
     },
     tandem_admin::{rpc_client::RpcClient, status::NodeStatus},
+    tandem_audit::{Auditor, RecordKind, read_log},
     tandem_env::exit::Failure,
     tandem_lab::harness::{Bench, ClusterSpec, LIMIT, NodeSpec, Process, Signal, Stake},
     tandem_types::{Hash, Keypair, Pubkey, Signer, VersionedTransaction},
-    tandem_witness::{Auditor, RecordKind, read_log},
 };
 
 const KILLS: u32 = 20;

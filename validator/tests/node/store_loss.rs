@@ -6,8 +6,8 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    tandem_audit::{Auditor, RecordKind, read_log},
     tandem_lab::harness::{Bench, LIMIT, etcd::Etcd},
-    tandem_witness::{Auditor, RecordKind, read_log},
 };
 
 const WRITE_TIMEOUT: Duration = Duration::from_millis(1_000);

@@ -9,7 +9,7 @@
 //! indexed owners: count u32 (for all but those that follow: u32::MAX, count u32), each 32
 //! their accounts: count u32, each owner 32, count u32, each key 32
 //! the log must reach: segment u32, byte u64 | CRC-32 of all before u32
-//! the secondary indexes, if there are any: see `secondary/saved.rs`
+//! the secondary indexes, if there are any: see `secondary/section.rs`
 //! ```
 
 mod read;

@@ -7,17 +7,20 @@
 //! An index is only a faster way to the accounts. While it is missing or damaged, scans read all accounts, and a
 //! background thread builds it again.
 
+mod maintenance;
 mod run;
-mod saved;
-mod upkeep;
+mod section;
 
 pub(super) use {
     run::{Run, RunBuilder},
-    saved::IndexSection,
+    section::IndexSection,
 };
 
 use {
-    super::{DiskStore, NO_PANIC, StoreError, index::KeyHash, index::Seed},
+    super::{
+        DiskStore, NO_PANIC, StoreError,
+        index::{KeyHash, Seed},
+    },
     crate::{AccountIndex, IndexKey, Keys, Selection},
     run::Entry,
     siphasher::sip::SipHasher13,

@@ -4,7 +4,7 @@
 use {
     super::{
         evidence::{Candidate, Obstacle, PastTime, Standby},
-        own::MachineReport,
+        machine_report::MachineReport,
     },
     crate::problem::{Problem, ProblemKind},
     serde::{Deserialize, Serialize},

@@ -5,8 +5,8 @@ use {
         AbsentMachine, Check, Delivery, Health, OtherDeliveries, OwnerReport, ShortNames,
         evidence::{Chain, Evidence, LeaderSlot, Obstacle, Owner, PastTime, Standby},
         judge,
+        machine_report::{self, MachineReport, VoterKeys},
         machines::{Machines, NAMESAKE, is_stepping_down},
-        own::{self, MachineReport, VoterKeys},
         standby::START_MAX,
     },
     crate::{
@@ -198,10 +198,10 @@ impl HealthWatch {
         self.link_missing_since = heard_at.map(|_| self.link_missing_since.unwrap_or(seen.now));
         // The record of a dead machine stays for seconds, so only a new record proves that the link should work.
         let missing_for = heard_at.zip(self.link_missing_since).filter(|(at, since)| at > since);
-        let checks = own::checks(seen, missing_for.map_or(Duration::ZERO, |(at, since)| at.since(since)));
+        let checks = machine_report::checks(seen, missing_for.map_or(Duration::ZERO, |(at, since)| at.since(since)));
         self.report = MachineReport::new(&checks, seen);
-        let mut checks = own::merge(checks, self.machines.except(host));
-        checks.extend(own::compare_feature_settings(seen, self.machines.except(host)));
+        let mut checks = machine_report::merge(checks, self.machines.except(host));
+        checks.extend(machine_report::compare_feature_settings(seen, self.machines.except(host)));
         checks
     }
 

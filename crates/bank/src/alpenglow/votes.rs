@@ -3,7 +3,7 @@
 use {
     super::{
         FooterError,
-        proven::{Statement, signer_accounts},
+        aggregate_cache::{Statement, signer_accounts},
     },
     crate::{Bank, Verify, bank::EpochEntry},
     rayon::prelude::*,

@@ -8,7 +8,7 @@ mod tests;
 mod traits;
 
 use {
-    crate::gates::ahead::{V1_ACCOUNTS_128, V1_SIZE_8192},
+    crate::gates::placeholders::{V1_ACCOUNTS_128, V1_SIZE_8192},
     agave_feature_set::FeatureSet,
     solana_compute_budget::compute_budget_limits::{MAX_HEAP_FRAME_BYTES, MIN_HEAP_FRAME_BYTES},
     solana_message::{AddressLoader, SimpleAddressLoader, TransactionSignatureDetails, VersionedMessage},

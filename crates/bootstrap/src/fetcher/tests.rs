@@ -2,7 +2,7 @@
 
 use {
     super::*,
-    crate::listen::{Listener, TemporaryKey},
+    crate::gossip_spy::{Listener, TemporaryKey},
     std::{
         cell::Cell,
         io::{BufRead, BufReader, Write},

@@ -55,7 +55,7 @@ impl GrpcArgs {
                 )
             };
             let text =
-                path.is_file().then(|| tandem_limits::read_text(path)).ok_or_else(|| refused(&"no such file"))?;
+                path.is_file().then(|| tandem_env::limits::read_text(path)).ok_or_else(|| refused(&"no such file"))?;
             let text = text.map_err(|error| refused(&error))?;
             let json: Value =
                 serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| refused(&error))?;

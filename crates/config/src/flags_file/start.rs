@@ -155,7 +155,7 @@ pub fn open_regular_file(path: &Path) -> io::Result<String> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
-    tandem_limits::read_text(path)
+    tandem_env::limits::read_text(path)
 }
 
 /// Reads a file of any format but Tandem's own TOML. Nothing is executed.

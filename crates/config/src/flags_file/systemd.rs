@@ -26,7 +26,7 @@ pub fn check_environment_file() -> Result<(), Failure> {
 
 /// Compares the flags in `file` with `taken`, the value of `FLAGS` that systemd has read from it.
 pub(super) fn check(file: &Path, taken: &str) -> Result<(), Failure> {
-    let text = tandem_limits::read_text(file).unwrap_or_else(|error| {
+    let text = tandem_env::limits::read_text(file).unwrap_or_else(|error| {
         if error.kind() == ErrorKind::PermissionDenied {
             let file = file.display();
             eprintln!("warning: {file}: {error}, so lines that systemd has dropped go unnoticed; chgrp sol {file} && chmod g+r {file}");

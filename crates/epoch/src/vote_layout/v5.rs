@@ -10,7 +10,7 @@
 
 use {
     super::{EpochCredits, LandedVote, Reader, VoteLayoutError, VoteState, VoteStateVersion},
-    crate::votes::ALPENGLOW_MARKER,
+    crate::vote_update::ALPENGLOW_MARKER,
     solana_vote_interface::{
         authorized_voters::AuthorizedVoters,
         state::{self, Lockout, VoteStateV4},

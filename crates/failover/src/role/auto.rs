@@ -3,7 +3,7 @@
 
 use {
     super::{RoleDriver, RoleIo},
-    crate::{errand::BackgroundRequest, orders::FailoverInput},
+    crate::{background_request::BackgroundRequest, inputs::FailoverInput},
     std::{fmt::Display, time::Duration},
     tandem_env::exit::Failure,
     tandem_fence::{

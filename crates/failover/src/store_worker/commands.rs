@@ -2,7 +2,7 @@
 
 use {
     super::{OpenedStore, StoreResult, StoreWorker},
-    crate::orders::{RecoveryOverride, RecoveryRefusal, Reply, StoreCommand},
+    crate::inputs::{RecoveryOverride, RecoveryRefusal, Reply, StoreCommand},
     tandem_env::exit::{Failure, Status},
     tandem_fence::{
         hints::{NoteRecord, ReleaseCause},

@@ -1,7 +1,7 @@
 //! The store worker's interface to agave's vote history or tower file in the ledger folder.
 
 use {
-    crate::orders::Reply,
+    crate::inputs::Reply,
     std::path::PathBuf,
     tandem_env::exit::Failure,
     tandem_role::event::FileFacts,

@@ -62,7 +62,8 @@ fn tick() -> Vec<u8> {
 
 /// Returns one component of each size from agave's blocks, and an UpdateParent marker.
 fn seeds() -> Vec<Vec<u8>> {
-    let blocks = zstd::decode_all(&repository_file("crates/state/testdata/alpenglow/blocks.bin.zst")[..]).unwrap();
+    let blocks =
+        zstd::decode_all(&repository_file("crates/block-processor/testdata/alpenglow/blocks.bin.zst")[..]).unwrap();
     let (rest, mut seeds) = (&mut &blocks[..], Vec::new());
     while !rest.is_empty() {
         let _slot_and_parent: [u8; 16] = take(rest);

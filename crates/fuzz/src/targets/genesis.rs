@@ -39,7 +39,8 @@ fn check_genesis(input: &[u8]) -> bool {
 
 /// Returns agave's genesis with only a few small accounts, alone and in an archive.
 fn seeds() -> Vec<Vec<u8>> {
-    let mut genesis = Genesis::load(&repository_path("crates/state/testdata/alpenglow/genesis.tar.bz2")).unwrap();
+    let mut genesis =
+        Genesis::load(&repository_path("crates/block-processor/testdata/alpenglow/genesis.tar.bz2")).unwrap();
     let accounts = std::mem::take(&mut genesis.config.accounts).into_iter();
     genesis.config.accounts = accounts.filter(|(_, account)| account.data.len() < 100).take(3).collect();
     let bytes = genesis.encode().unwrap();

@@ -2,7 +2,7 @@
 
 use {
     super::{Gossip, Step},
-    crate::{Effect, Publication, Reason, table::Route},
+    crate::{Effect, Publication, Reason, crds::Route},
     std::{net::SocketAddr, sync::Arc},
     tandem_types::{Slot, UnixMillis, VersionedTransaction},
     tandem_wire::{

@@ -7,7 +7,7 @@ use {
         config::{
             FIRST_PULL_DELAY, FORWARD_AFTER, GREET_AFTER, PRUNE_TIMEOUT_MS, STAKE_MIN, STAKED_NODES_MIN, TIMEOUT_MS,
         },
-        table::{InsertOutcome, Route},
+        crds::{InsertOutcome, Route},
     },
     std::{
         collections::{BTreeMap, BTreeSet},

@@ -22,9 +22,9 @@ use {
     serde::Serialize,
     serde_json::json,
     std::{collections::HashSet, ops::Range, time::Duration},
+    tandem_audit::{RecordKind, read_log},
     tandem_env::{exit::Failure, unix_nanos},
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
-    tandem_witness::{RecordKind, read_log},
 };
 
 /// The handover or failure that one round of the benchmark causes.

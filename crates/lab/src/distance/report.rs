@@ -8,8 +8,8 @@ use {
         path::{Path, PathBuf},
         time::Duration,
     },
+    tandem_audit::Verdict,
     tandem_env::exit::Failure,
-    tandem_witness::Verdict,
 };
 
 #[derive(Serialize)]

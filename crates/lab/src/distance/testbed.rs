@@ -19,9 +19,9 @@ use {
     },
     serde_json::json,
     std::{fs, path::Path, sync::Arc, time::Duration},
+    tandem_audit::{Auditor, Verdict, read_log},
     tandem_env::exit::{Failure, Status},
     tandem_types::Slot,
-    tandem_witness::{Auditor, Verdict, read_log},
 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]

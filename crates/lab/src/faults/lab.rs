@@ -24,9 +24,9 @@ use {
         time::{Duration, Instant},
     },
     tandem_admin::status::NodeStatus,
+    tandem_audit::{Auditor, Verdict, read_log},
     tandem_env::exit::{Failure, Status},
     tandem_types::{Keypair, Pubkey},
-    tandem_witness::{Auditor, Verdict, read_log},
 };
 
 pub struct Lab {

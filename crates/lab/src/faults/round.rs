@@ -7,9 +7,9 @@ use {
     },
     serde_json::json,
     std::collections::BTreeSet,
+    tandem_audit::{Record, read_log},
     tandem_env::exit::Failure,
     tandem_types::Slot,
-    tandem_witness::{Record, read_log},
 };
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -152,7 +152,7 @@ pub fn text(rows: &[Row]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use {super::*, crate::faults::scenarios::SCENARIOS, std::collections::HashSet, tandem_witness::Verdict};
+    use {super::*, crate::faults::scenarios::SCENARIOS, std::collections::HashSet, tandem_audit::Verdict};
 
     fn audited(change: impl FnOnce(&mut Verdict)) -> Row {
         let mut row = Row::new(&SCENARIOS[0], Duration::ZERO);

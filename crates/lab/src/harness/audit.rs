@@ -7,9 +7,9 @@ use {
         fs,
         path::PathBuf,
     },
+    tandem_audit::{Auditor, Verdict, read_log},
     tandem_env::exit::Failure,
     tandem_types::{Hash, Slot},
-    tandem_witness::{Auditor, Verdict, read_log},
 };
 
 impl Cluster {

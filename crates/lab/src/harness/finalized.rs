@@ -63,7 +63,7 @@ impl Observer {
         for &slot in &rewardable {
             let (_, rank) = if first == last { first } else { self.epoch_and_rank(slot)? };
             let block = slot + REWARD_DELAY_SLOTS;
-            let rewarded = tandem_witness::rewarded_votes(&self.ledger, block).map_err(|error| {
+            let rewarded = tandem_audit::rewarded_votes(&self.ledger, block).map_err(|error| {
                 Failure::failed(format!("reading the block of slot {block} in {}: {error}", self.ledger.display()))
             })?;
             if !rank.is_some_and(|rank| rewarded.contains(&(slot, rank))) {

@@ -4,10 +4,10 @@ use {
     super::chain::{Chain, ReplayedBlock},
     std::convert::Infallible,
     tandem_bank::Bank,
+    tandem_block_processor::signatures_of,
     tandem_entry::{Entry, Footer, Header, encode_entries},
     tandem_env::{exit::Failure, wall_clock},
     tandem_shred::{Cursor, DATA_SHREDS_PER_SET, ShredBatch, Shredder, alpenglow_block_id},
-    tandem_state::signatures_of,
     tandem_types::{Block, BlockId, Hash, Keypair, Signer, Slot, VersionedTransaction},
 };
 

@@ -7,11 +7,11 @@ use {
     std::{collections::BTreeMap, sync::Arc},
     tandem_accounts::Accounts,
     tandem_bank::{Bank, Verify},
+    tandem_block_processor::signatures_of,
     tandem_entry::{Entry, Footer, Header, decode_entries, verify_chain},
     tandem_env::exit::Failure,
     tandem_genesis::Genesis,
     tandem_shred::{DATA_SHREDS_PER_SET, Deshredder, Shred, alpenglow_block_id, recover, shred_version},
-    tandem_state::signatures_of,
     tandem_types::{Block, BlockId, Hash, Pubkey, Signature, Slot},
 };
 
@@ -53,7 +53,7 @@ pub struct DecodedBlock {
 
 impl Chain {
     pub(super) fn new(genesis: &Genesis) -> Result<Self, Failure> {
-        let bank = tandem_state::genesis_bank(genesis, Accounts::new()).map_err(Failure::failed)?;
+        let bank = tandem_block_processor::genesis_bank(genesis, Accounts::new()).map_err(Failure::failed)?;
         let block = Block { slot: 0, id: bank.block_id().unwrap_or_default() };
         let shred_version = shred_version(&bank.genesis_hash(), &bank.hard_forks());
         let (last_root, signatures) = (block.id.0, Vec::new());

@@ -4,7 +4,7 @@
 //! or earn a reward. Votes go before certificates, which every other validator sends too.
 
 use {
-    super::recent::{Kind, REPEATED_MAX},
+    super::recent_messages::{Kind, REPEATED_MAX},
     crate::{bucket::Bucket, datagram::DATAGRAMS_PER_SECOND},
     bytes::Bytes,
     std::{

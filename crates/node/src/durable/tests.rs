@@ -13,7 +13,7 @@ use {
 fn after_one_root(write_cache_bytes_max: u64) -> (World, DurablePoint, HistoryStage) {
     let (mut world, _, blockstore) = world();
     let accounts = Accounts::over(Arc::new(WriteCache::new(MemoryStore::default())));
-    let start = tandem_state::genesis_bank(&world.genesis, accounts).unwrap();
+    let start = tandem_block_processor::genesis_bank(&world.genesis, accounts).unwrap();
     let writer = DiskWriter::open(&world.folder.path().join("history"), 0).unwrap();
     let history = Arc::new(History::since(&start, 1 << 20, Some(writer.disk().clone())));
     Arc::get_mut(&mut world.shared.node_state).unwrap().history = history;

@@ -7,9 +7,9 @@ use {
     super::compare::{ClusterBlock, Evidence},
     std::collections::BTreeMap,
     tandem_bank::Bank,
+    tandem_block_processor::block_tree,
     tandem_entry::Footer,
     tandem_ledger::BlockstoreReader,
-    tandem_state::block_tree,
     tandem_types::{Block, BlockId, Slot},
 };
 

@@ -24,8 +24,8 @@ use {
         LossySender,
         exit::{Failure, Status},
     },
+    tandem_node_state::NodeState,
     tandem_types::{BlockId, BlockKey, Hash, Signature, Slot},
-    tandem_views::NodeState,
 };
 
 /// Compares each block that a node replays with the cluster's result. Its owner calls `poll` in a loop.

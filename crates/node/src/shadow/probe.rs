@@ -14,12 +14,12 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::Bank,
+    tandem_block_processor::{DeadReason, FormFault, ReplayingBlock, block_tree},
     tandem_env::LossySender,
     tandem_ledger::BlockstoreReader,
+    tandem_node_state::NodeState,
     tandem_replay::Effect,
-    tandem_state::{DeadReason, FormFault, ReplayingBlock, block_tree},
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Slot},
-    tandem_views::NodeState,
 };
 
 /// The node's end of the link to a checker. The default has no checker, and its hooks return at once.
@@ -157,7 +157,7 @@ pub(super) fn stored_components(blockstore: &BlockstoreReader, slot: Slot) -> (V
     let components = blockstore.components(slot, 0);
     let is_whole = components.last().is_some_and(|last| last.last_in_slot);
     let described = components.into_iter().map(|component| {
-        let signatures = tandem_state::signatures_of(&component.entries().unwrap_or_default());
+        let signatures = tandem_block_processor::signatures_of(&component.entries().unwrap_or_default());
         BlockComponent { shreds: component.shreds, bytes: component.bytes, signatures }
     });
     (described.collect(), is_whole)

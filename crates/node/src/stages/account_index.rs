@@ -8,8 +8,8 @@ use {
     std::{sync::Arc, time::Duration},
     tandem_bank::Forks,
     tandem_env::exit::Failure,
+    tandem_node_state::NodeState,
     tandem_types::MonoTime,
-    tandem_views::NodeState,
 };
 
 /// Has a thread of its own, because a build reads all accounts and must not hold back the durable point.

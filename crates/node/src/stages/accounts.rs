@@ -8,8 +8,8 @@ use {
     std::{sync::Arc, time::Duration},
     tandem_bank::Forks,
     tandem_env::exit::{Failure, Status},
+    tandem_node_state::NodeState,
     tandem_types::MonoTime,
-    tandem_views::NodeState,
 };
 
 #[doc(alias = "AccountsBackgroundService")]

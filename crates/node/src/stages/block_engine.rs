@@ -7,7 +7,7 @@ mod intake;
 use {
     super::tpu::verifiers,
     crate::{
-        leading::{EngineChoice, SessionFacts, Supplier},
+        leader_context::{EngineChoice, SessionFacts, Supplier},
         multicast::Groups,
         stage::{Progress, Stage},
         topology::{BlockEngineOut, Shared, SupplierInput},

@@ -1,4 +1,4 @@
-//! The follow stage tracks commitment levels under Alpenglow with the follower (`crates/follow`), and publishes them.
+//! The follow stage tracks commitment levels under Alpenglow with the follower (`crates/commitment`), and publishes them.
 //! Under Tower BFT the voter determines them, so the Tower stage replaces this stage and reads its link.
 
 mod publisher;
@@ -14,8 +14,8 @@ use {
     publisher::key_of,
     std::{collections::BTreeMap, sync::Arc},
     tandem_bank::Bank,
+    tandem_commitment::commitment_tracker::{CommitmentTracker, Effect, Event},
     tandem_env::{Rx, exit::Failure},
-    tandem_follow::certified::{CommitmentTracker, Effect, Event},
     tandem_types::{Block, BlockKey, MonoTime},
 };
 

@@ -5,7 +5,7 @@ mod contacts;
 mod leaders;
 mod migration;
 mod partition;
-mod trouble;
+mod warning_timer;
 
 use {
     super::{
@@ -32,7 +32,7 @@ use {
     tandem_shred::Shred,
     tandem_types::{Epoch, MonoTime, Pubkey, Slot, UnixMillis},
     tandem_wire::{contact_info::SocketTag, duplicate_shred::DuplicateProof},
-    trouble::WarningTimer,
+    warning_timer::WarningTimer,
 };
 
 #[doc(alias = "GossipService")]

@@ -9,9 +9,9 @@ use {
     tandem_bank::Bank,
     tandem_env::LossySender,
     tandem_epoch::{VoteAccount, VoteState},
+    tandem_node_state::NodeState,
     tandem_role::event::Event as RoleEvent,
     tandem_types::{BlockKey, Hash, Pubkey, Slot, VersionedTransaction},
-    tandem_views::NodeState,
     tandem_vote::{FrozenBlock, LandedVote, Lockout, OurVote, TowerState, VoteTime},
     tandem_wire::vote_tx::ParsedVote,
 };

@@ -4,8 +4,8 @@
 mod builder;
 mod execute;
 mod pool;
-mod port;
 mod schedule;
+mod stage_io;
 #[cfg(test)]
 mod tests;
 

@@ -3,7 +3,7 @@
 
 mod candidates;
 mod plan;
-mod signing;
+mod request_signer;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -17,7 +17,7 @@ use {
     },
     candidates::Candidates,
     plan::PlanInputs,
-    signing::{RequestSigner, send},
+    request_signer::{RequestSigner, send},
     source::{CompleteSlot, Source, look_at},
     std::{
         collections::{BTreeMap, BTreeSet},

@@ -6,7 +6,7 @@ mod confirmed;
 mod dead_blocks;
 mod gates;
 mod own;
-mod pace;
+mod progress_meter;
 mod root;
 mod rules;
 pub(crate) mod snapshots;
@@ -27,7 +27,7 @@ use {
         topology::{ChainInput, RepairInput, ReplayInput, ReplayOut, Shared, ShredInput, VotorInput},
     },
     dead_blocks::DeadBlocks,
-    pace::ProgressMeter,
+    progress_meter::ProgressMeter,
     root::Roots,
     rules::Rules,
     snapshots::Intervals,
@@ -37,6 +37,7 @@ use {
     },
     subscribers::report_arrived,
     tandem_bank::{Bank, Forks},
+    tandem_block_processor::{BlockCapture, DeadReason, FinishedBlock, ReplayingBlock, signatures_of},
     tandem_chain::{BlockRecord, ChainEvent, TransactionRecord},
     tandem_env::{
         Rx,
@@ -44,7 +45,6 @@ use {
     },
     tandem_replay::{Config, Effect, Event, Replay},
     tandem_shred::Shred,
-    tandem_state::{BlockCapture, DeadReason, FinishedBlock, ReplayingBlock, signatures_of},
     tandem_types::{BlockId, BlockKey, Hash, MonoTime, Slot, VersionedTransaction},
     tandem_votor::Block,
 };

@@ -1,19 +1,19 @@
 //! The role stage runs the role driver (`crates/failover`). It reports the chain's state to the driver, answers admin
 //! requests, and publishes the node's status.
 
+mod background_requests;
 mod chain;
-mod errands;
 mod handover;
 mod health;
 mod problems;
 mod questions;
+mod stage_io;
 mod status;
 mod step_down;
 mod supermajority;
 #[cfg(test)]
 mod tests;
 mod tower;
-mod wires;
 
 use {
     crate::{
@@ -22,6 +22,7 @@ use {
     },
     chain::ChainWatch,
     health::HealthSampler,
+    stage_io::StageIo,
     std::{
         sync::{Arc, atomic::Ordering::Relaxed},
         time::Duration,
@@ -31,7 +32,7 @@ use {
     tandem_env::{BlockingSender, Rx, exit::Failure, wall_clock},
     tandem_failover::{
         Consensus, FileCommand, RoleDriver,
-        orders::{StoreCommand, VotingInput},
+        inputs::{StoreCommand, VotingInput},
     },
     tandem_identity::Keyring,
     tandem_net::TpuIdentity,
@@ -40,12 +41,11 @@ use {
         machine::Machine,
     },
     tandem_types::{MonoTime, Signer, UnixMillis},
-    wires::StageIo,
 };
 
 pub use {
+    background_requests::{SharedStore, WatchIdentity},
     chain::{ChainWatch as RoleChainWatch, hash_of},
-    errands::{SharedStore, WatchIdentity},
     problems::is_failing_as_owner,
     status::CAUGHT_UP_SLOTS_MAX,
 };
@@ -100,7 +100,7 @@ impl RoleStage {
             watch_identity,
             commit,
         } = setup;
-        let setup = wires::Setup { keyring: keyring.clone(), heard, tls, store_name, watch_identity };
+        let setup = stage_io::Setup { keyring: keyring.clone(), heard, tls, store_name, watch_identity };
         let mut io = StageIo::new(shared, out, exit, setup);
         let auto = shared_store.and_then(|shared_store| io.start_background(shared_store));
         let driver = RoleDriver::new(keyring, machine, consensus, auto);

@@ -2,8 +2,8 @@
 //! They come from Turbine, repair and our producer. Our own shreds are stored and logged before they are sent.
 //! At most two versions of a shred are retransmitted, which is enough to reveal a duplicate block.
 
-mod admission;
-mod ahead;
+mod children_cache;
+mod shred_verifier;
 #[cfg(test)]
 mod tests;
 mod turbine;
@@ -14,8 +14,8 @@ use {
         topology::{ChainInput, GossipCommand, ProducerInput, ReplayInput, Shared, ShredInput, ShredsOut},
         workers::cores,
     },
-    admission::ShredVerifier,
     rayon::ThreadPoolBuilder,
+    shred_verifier::ShredVerifier,
     std::{
         collections::{BTreeMap, btree_map::Entry},
         error::Error as _,

@@ -1,10 +1,10 @@
 //! The store stage runs the store worker (`crates/failover`). It is the only stage that waits for the vote store.
 
-mod judge;
+mod file_checker;
 mod vote_file;
 mod voted_blocks;
 
-pub use {judge::FileChecker, vote_file::FileSetup, voted_blocks::VotedBlocks};
+pub use {file_checker::FileChecker, vote_file::FileSetup, voted_blocks::VotedBlocks};
 
 use {
     crate::{
@@ -13,7 +13,7 @@ use {
     },
     std::sync::Arc,
     tandem_env::{Rx, exit::Failure},
-    tandem_failover::{StoreRequest, StoreSetup, StoreWorker, orders::VotingInput},
+    tandem_failover::{StoreRequest, StoreSetup, StoreWorker, inputs::VotingInput},
     tandem_producer::engine_login::AcceptedWrite,
     tandem_types::MonoTime,
 };

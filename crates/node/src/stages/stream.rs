@@ -17,9 +17,9 @@ use {
     tandem_chain::{BlockRecord, TransactionRecord},
     tandem_env::{Rx, exit::Failure, unix_nanos},
     tandem_grpc::Log,
+    tandem_node_state::NodeState,
     tandem_stream::{BankRef, Run, Sequencer},
     tandem_types::{BlockId, MonoTime, Slot},
-    tandem_views::NodeState,
 };
 
 pub type Input = tandem_stream::Input<TransactionRecord, BlockRecord>;

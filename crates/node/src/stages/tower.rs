@@ -15,7 +15,7 @@ use {
     tandem_env::{Rx, exit::Failure, wall_clock},
     tandem_failover::{
         TowerDriver, TowerIo, VoterInput,
-        orders::{PreparedHistory, VotingInput},
+        inputs::{PreparedHistory, VotingInput},
     },
     tandem_role::event::Event as RoleEvent,
     tandem_types::{BlockKey, MonoTime, Slot},

@@ -6,10 +6,10 @@ mod footer;
 mod handover;
 mod intake;
 mod sigverify;
+mod stage_io;
 #[cfg(test)]
 mod tests;
 mod voters;
-mod wires;
 
 pub use voters::block_of;
 
@@ -21,6 +21,7 @@ use {
     footer::footer,
     intake::{CountedVotes, Intake},
     sigverify::{Stakes, VoteVerifier},
+    stage_io::StageIo,
     std::{collections::BTreeSet, io, sync::Arc, time::Duration},
     tandem_bank::Bank,
     tandem_bls::{AggregateSignature, Vote},
@@ -31,7 +32,6 @@ use {
     tandem_types::{Epoch, MonoTime, Slot},
     tandem_votor::{Event, NUM_SLOTS_FOR_REWARD, RewardVotePool, Start},
     voters::{epoch_of, senders, voters},
-    wires::StageIo,
 };
 
 #[doc(alias = "ConsensusPoolService")]

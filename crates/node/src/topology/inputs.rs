@@ -9,7 +9,7 @@ use {
     tandem_block_engine::bam::{Refusal, Reply},
     tandem_bls::AggregateSignature,
     tandem_entry::Footer,
-    tandem_failover::orders::{FailoverInput, PreparedHistory},
+    tandem_failover::inputs::{FailoverInput, PreparedHistory},
     tandem_gossip::Publication,
     tandem_identity::Permit,
     tandem_shred::Shred,

@@ -28,9 +28,9 @@ use {
         task::{Context, Poll},
         time::Duration,
     },
-    tandem_admin::{desk::StoreInspector, pair::PairView, startup::Startup},
+    tandem_admin::{pair::PairView, startup::Startup, store_inspector::StoreInspector},
     tandem_env::exit::Failure,
-    tandem_views::NodeState,
+    tandem_node_state::NodeState,
     tokio::{net::TcpListener, runtime::Runtime, sync::Mutex, task::spawn_blocking, time::timeout},
 };
 

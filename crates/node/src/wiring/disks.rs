@@ -16,7 +16,7 @@ use {
         machine::{DiskSpace, disk_space, format_size},
     },
     tandem_etcd::EtcdKv,
-    tandem_views::NodeState,
+    tandem_node_state::NodeState,
 };
 
 /// Starts the thread, which ends after the node state is dropped.

@@ -8,7 +8,7 @@ use {
         topology::RoleInput,
     },
     std::sync::Arc,
-    tandem_admin::desk::SharedIdentity,
+    tandem_admin::store_inspector::SharedIdentity,
     tandem_env::{BlockingSender, exit::Failure},
     tandem_fence::Keys,
     tandem_identity::Keyring,

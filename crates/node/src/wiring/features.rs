@@ -5,8 +5,8 @@ use {
     std::sync::Arc,
     tandem_admin::reload::SetFeatures,
     tandem_bank::{Bank, BindError, feature_settings},
+    tandem_node_state::NodeState,
     tandem_types::FeatureSettings,
-    tandem_views::NodeState,
 };
 
 /// Refuses bound rules for a voter under Tower BFT, where no footer shows a wrong binding before the vote.

@@ -13,7 +13,7 @@ use {
     tandem_admin::status::NodeStatus,
     tandem_env::exit::Failure,
     tandem_grpc::{Availability, Context, Log, Server},
-    tandem_views::NodeState,
+    tandem_node_state::NodeState,
     tokio::{net::TcpListener, runtime::Runtime, time::timeout},
     tokio_rustls::{
         TlsAcceptor,
@@ -88,7 +88,7 @@ impl Grpc {
     pub fn tls_acceptor(&self) -> Result<Option<TlsAcceptor>, Failure> {
         let Some([certificate, key]) = &self.tls else { return Ok(None) };
         let read = || -> Result<ServerConfig, Box<dyn std::error::Error>> {
-            let [chain, key] = [certificate, key].map(tandem_limits::read_text);
+            let [chain, key] = [certificate, key].map(tandem_env::limits::read_text);
             let chain = CertificateDer::pem_slice_iter(chain?.as_bytes()).collect::<Result<_, _>>()?;
             let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
             let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();

@@ -1,6 +1,8 @@
 //! Starts the threads that tell people of changes of the health verdict and of the owner.
 
-use {crate::config::Config, std::sync::Arc, tandem_env::exit::Failure, tandem_notify::Node, tandem_views::NodeState};
+use {
+    crate::config::Config, std::sync::Arc, tandem_env::exit::Failure, tandem_node_state::NodeState, tandem_notify::Node,
+};
 
 /// Starts the notification threads. Without a receiver, changes of the health verdict are only logged.
 pub fn start(config: &Config, node_state: &NodeState) -> Result<(), Failure> {

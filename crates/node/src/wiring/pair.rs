@@ -235,7 +235,7 @@ async fn send_file(stream: TlsStream<TcpStream>, archives: Files) -> Result<(), 
 
 /// The most machine records read from etcd. Normally only two machines are running.
 const MACHINES_MAX: u32 = 32;
-/// These connections and the downloads are among the open files that `files.rs` sets aside.
+/// These connections and the downloads are among the open files that `file_limits.rs` sets aside.
 const HANDSHAKES_MAX: usize = 4;
 /// The other machine fetches a full snapshot, and meanwhile asks about incremental ones.
 const DOWNLOADS_MAX: usize = 4;

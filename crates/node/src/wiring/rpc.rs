@@ -22,9 +22,9 @@ use {
         exit::{Failure, Status},
         random_instance_id,
     },
+    tandem_node_state::{NodeState, metrics},
     tandem_rpc::{ClusterNode, Context, Files, Health, RpcServer, Scans, SubmitError},
     tandem_types::Keypair,
-    tandem_views::{NodeState, metrics},
     tandem_wire::contact_info::{ContactInfo, SocketTag},
     zeroize::Zeroizing,
 };
@@ -171,7 +171,7 @@ fn node_of(contact: &ContactInfo) -> ClusterNode {
 mod tests {
     use {
         crate::stages::testing::world, std::collections::BTreeSet, tandem_etcd::EndpointMetrics,
-        tandem_telemetry::Histogram, tandem_views::metrics,
+        tandem_node_state::metrics, tandem_telemetry::Histogram,
     };
 
     /// Every metric that the Prometheus alerts and the Grafana dashboard use must exist.

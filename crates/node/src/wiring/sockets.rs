@@ -26,7 +26,7 @@ use {
         SenderOptions, Stake, StakeLookup, TpuIdentity, TpuSender, UdpOptions, UdpPort, bind_in_range,
         datagram_server::DatagramServerSetup, ip_echo::IpEchoServer, quic_server::QuicServerSetup, spawn_receiver,
     },
-    tandem_views::NodeState,
+    tandem_node_state::NodeState,
     tandem_wire::contact_info::SocketTag,
     tokio::runtime::Handle,
 };

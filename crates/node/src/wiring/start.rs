@@ -18,13 +18,13 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::{Bank, RestoreError},
+    tandem_block_processor::{FirstBank, genesis_bank, increment_bank, refused, snapshot_bank},
     tandem_bootstrap::ArchiveNeed,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::{Genesis, gate_ids::RETRANSMITTER_SIGNATURE},
     tandem_ledger::Blockstore,
     tandem_shred::shred_version,
     tandem_snapshot::{ArchiveName, SnapshotError, Source, find_highest, find_increment, find_states},
-    tandem_state::{FirstBank, genesis_bank, increment_bank, refused, snapshot_bank},
     tandem_types::Slot,
 };
 

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        last_store, memory,
+        last_seen_file, last_store,
         watch::{self, WatchGeneration},
     },
     crate::{
@@ -14,7 +14,7 @@ use {
         sync::{Arc, atomic::AtomicU64},
         time::Duration,
     },
-    tandem_admin::desk::{SharedIdentity, StoreInspector},
+    tandem_admin::store_inspector::{SharedIdentity, StoreInspector},
     tandem_env::{
         BlockingSender,
         exit::{Failure, Status},
@@ -160,7 +160,7 @@ impl Store {
             if mirror {
                 store = store.mirror_agave();
             }
-            let (known, memory) = memory::open(&ledger, identity)?;
+            let (known, memory) = last_seen_file::open(&ledger, identity)?;
             if let Some(known) = &known {
                 match change {
                     last_store::Change::None => store.remember(known),

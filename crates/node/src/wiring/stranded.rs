@@ -22,11 +22,11 @@ use {
     tandem_bootstrap::{ArchiveNeed, FetchOptions, GossipSpy, LocalNode, Network, Observer},
     tandem_env::{BlockingSender, exit::Failure},
     tandem_net::ip_echo,
+    tandem_node_state::NodeState,
     tandem_role::{OnRestart, config::ConfiguredRole, event::RoleState},
     tandem_snapshot::find_highest,
     tandem_telemetry::logging,
     tandem_types::Slot,
-    tandem_views::NodeState,
     tandem_wire::ip_echo::Request,
 };
 

@@ -79,7 +79,7 @@ pub fn renew(args: &CertsRenewArgs) -> Result<(), Failure> {
 fn load(dir: &Path) -> Result<(Issuer, Certificate), Failure> {
     let [certificate, key] = files(dir, AUTHORITY);
     let read = |path: &PathBuf| {
-        tandem_limits::read_text(path).map_err(|error| {
+        tandem_env::limits::read_text(path).map_err(|error| {
             Failure::usage(format!("{}: {error}", path.display())).remedy(
                 "name the folder that `validator certs init` wrote with --dir; renewing needs the authority's key",
             )

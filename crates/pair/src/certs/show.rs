@@ -63,7 +63,7 @@ pub fn show(args: &CertsShowArgs) -> Result<(), Failure> {
 
 /// Returns whether the file holds a private key and no certificate.
 fn is_key(file: &Path) -> bool {
-    let text = tandem_limits::read_text(file).unwrap_or_default();
+    let text = tandem_env::limits::read_text(file).unwrap_or_default();
     text.contains("PRIVATE KEY-----") && !text.contains("-----BEGIN CERTIFICATE")
 }
 

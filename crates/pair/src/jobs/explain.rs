@@ -3,7 +3,7 @@
 use {
     crate::{folder::Folder, machines::Machines, output::Output},
     serde::Serialize,
-    tandem_admin::{desk::report::HistoryEntry, pair::in_plain_words},
+    tandem_admin::{pair::in_plain_words, store_inspector::report::HistoryEntry},
     tandem_config::args::PairFolderArgs,
     tandem_env::exit::Failure,
 };

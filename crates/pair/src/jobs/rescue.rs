@@ -18,7 +18,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::{desk::report::RecoverReport, status::NodeStatus},
+    tandem_admin::{status::NodeStatus, store_inspector::report::RecoverReport},
     tandem_config::args::ChangeArgs,
     tandem_env::{
         exit::{Failure, Status},

@@ -5,7 +5,7 @@ use {
     super::{PeerEvent, TWIN, key_of},
     crate::{
         chain::OTHERS,
-        wire::ConsensusMessage,
+        messages::ConsensusMessage,
         world::{Event, MS, SLOT, World},
     },
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},

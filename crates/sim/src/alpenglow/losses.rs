@@ -5,10 +5,10 @@ use {
         alpenglow::{TWIN, VoteOracle},
         fiber::{self, Out},
         profile::Weight,
-        promise::{FiberInput, LastSeenFiles},
+        voting::{FiberInput, LastSeenFiles},
         world::{NodeEvent, SECOND, World},
     },
-    tandem_failover::orders::{RecoveryOverride, StoreCommand, VotingInput},
+    tandem_failover::inputs::{RecoveryOverride, StoreCommand, VotingInput},
     tandem_fence::memory::MemoryKv as Store,
     tandem_role::machine::Recovery,
 };

@@ -4,19 +4,19 @@ use {
     super::{OWN_RANK, SIGNATURE, block_of, key_of},
     crate::{
         chain,
-        promise::FiberInput,
+        messages::{ConsensusMessage, ProducerInput, RoleInput},
+        voting::FiberInput,
         votor::{signers, votes_in},
-        wire::{ConsensusMessage, ProducerInput, RoleInput},
         world::{MS, NodeEvent, SECOND, Time, World},
     },
     std::sync::Arc,
     tandem_bls::{AggregateSignature, CertificateType, Vote},
+    tandem_commitment::commitment_tracker,
     tandem_env::exit::Failure,
     tandem_failover::{
         VoterInput, VotorDriver, VotorIo,
-        orders::{PreparedHistory, VotingInput},
+        inputs::{PreparedHistory, VotingInput},
     },
-    tandem_follow::certified,
     tandem_identity::SignedVotes,
     tandem_role::event::Event as RoleEvent,
     tandem_types::{MonoTime, Slot},
@@ -189,9 +189,9 @@ impl World {
                     self.send_others(None, &ConsensusMessage::Certificate { proves, signers });
                 }
             }
-            Output::Finalized(block) => self.follow(node, certified::Event::Final(block)),
+            Output::Finalized(block) => self.follow(node, commitment_tracker::Event::Final(block)),
             Output::ParentReady(first, parent) => {
-                self.follow(node, certified::Event::ParentReady { first, parent });
+                self.follow(node, commitment_tracker::Event::ParentReady { first, parent });
                 self.post(node, NodeEvent::Producer(ProducerInput::ParentReady { first, parent }));
             }
             Output::Fetch(block) => {
@@ -225,7 +225,7 @@ impl World {
         process.view.replayed.insert(key.slot, key);
         let (block, parent) = (block_of(key), block_of(parent));
         // The footer's certificates are delivered below.
-        self.follow(node, certified::Event::Frozen { block, parent, finalizes: None });
+        self.follow(node, commitment_tracker::Event::Frozen { block, parent, finalizes: None });
         self.votes(node, |driver, now, io| driver.frozen(now, (block, parent), now, io));
         for proof in footer {
             self.hear(node, proof);
@@ -234,7 +234,7 @@ impl World {
     }
 
     /// Updates a node's commitment levels, as `stages/follow.rs` in `crates/node` does.
-    fn follow(&mut self, node: usize, event: certified::Event) {
+    fn follow(&mut self, node: usize, event: commitment_tracker::Event) {
         let host = &mut self.hosts[node];
         let Some(process) = &mut host.process else { return };
         let mut effects = Vec::new();
@@ -242,8 +242,8 @@ impl World {
         let number = |block| self.chain.find(&key_of(block)).expect("invariant: the follower names what was executed");
         for effect in effects {
             match effect {
-                certified::Effect::Tip(tip) => process.view.processed = number(tip),
-                certified::Effect::Root(root) => {
+                commitment_tracker::Effect::Tip(tip) => process.view.processed = number(tip),
+                commitment_tracker::Effect::Root(root) => {
                     (process.view.root, process.view.confirmed, host.ledger_root) =
                         (root.slot, root.slot, number(root));
                 }

@@ -6,9 +6,9 @@ mod machine;
 use {
     super::{
         faults::{Fault, Plan},
-        judge::VotorOracle,
         net::{Cluster, EPOCH, Net},
         node::Node,
+        oracle::VotorOracle,
         token::Token,
     },
     crate::rng::Rng,

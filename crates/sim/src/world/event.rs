@@ -4,9 +4,9 @@ use {
     super::Time,
     crate::{
         alpenglow,
-        promise::FiberInput,
+        messages::{ConsensusMessage, ProducerInput, RoleInput, TowerInput},
         unattended::Action,
-        wire::{ConsensusMessage, ProducerInput, RoleInput, TowerInput},
+        voting::FiberInput,
     },
     std::cmp::Ordering,
     tandem_failover::VoterInput,

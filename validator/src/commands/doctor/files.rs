@@ -4,7 +4,7 @@ use {
     super::{DoctorTarget, Finding},
     crate::{
         args::TowerStorageKind,
-        commands::{place::address, read_keypair},
+        commands::{read_keypair, store_location::address},
     },
     std::{collections::HashMap, fs, os::unix::fs::PermissionsExt, path::Path},
     tandem_admin::{health::certificate_level, pair::Level},

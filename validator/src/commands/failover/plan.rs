@@ -5,7 +5,7 @@ use {
     crate::{args::PlanArgs, commands::doctor::keypair_of_pair},
     serde_json::json,
     std::path::{Path, absolute},
-    tandem_admin::{client::AdminClient, desk::report::PlanReport},
+    tandem_admin::{client::AdminClient, store_inspector::report::PlanReport},
     tandem_env::exit::{Failure, Status},
 };
 

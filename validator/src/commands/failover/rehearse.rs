@@ -5,7 +5,7 @@ use {
     crate::args::RehearseArgs,
     serde_json::json,
     std::path::Path,
-    tandem_admin::desk::report::RehearsalReport,
+    tandem_admin::store_inspector::report::RehearsalReport,
     tandem_env::exit::{Failure, Status},
 };
 

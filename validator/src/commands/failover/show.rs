@@ -6,10 +6,10 @@ use {
     serde_json::json,
     std::path::Path,
     tandem_admin::{
-        desk::report::{HistoryReport, RecoverReport, StoreReport},
         pair::{describe_build, in_plain_words},
         problem::PeerProblems,
         status::NodeStatus,
+        store_inspector::report::{HistoryReport, RecoverReport, StoreReport},
     },
     tandem_env::exit::{Failure, Status},
     tandem_role::config::CHAIN_TOWER_HOLD_SLOTS,

@@ -70,7 +70,7 @@ impl Plans {
 fn read<T>(flag: &str, source: &str, parse: fn(&Value) -> Result<T, String>) -> Result<T, Failure> {
     let text = match source.contains("://") {
         true => RpcClient::at(source).and_then(|server| server.get().map_err(|error| error.to_string())),
-        false => tandem_limits::read_text(source).map_err(|error| error.to_string()),
+        false => tandem_env::limits::read_text(source).map_err(|error| error.to_string()),
     };
     let json = |text: String| {
         serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|it| format!("it is not JSON: {it}"))

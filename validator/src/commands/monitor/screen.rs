@@ -15,9 +15,9 @@ use {
     },
     tandem_admin::{
         client::AdminClient,
-        desk::report::PlanReport,
         health::Health,
         pair::{Headline, Level, PairReport},
+        store_inspector::report::PlanReport,
     },
     tandem_env::exit::Failure,
     tandem_fence::hints::HoldRecord,

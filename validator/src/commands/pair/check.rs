@@ -14,10 +14,10 @@ use {
     std::{collections::BTreeMap, path::Path, thread, time::Duration},
     tandem_admin::{
         client::AdminClient,
-        desk::report::{PlanReport, StoreReport},
         pair::describe_build,
         problem::PeerProblems,
         status::NodeStatus,
+        store_inspector::report::{PlanReport, StoreReport},
     },
     tandem_env::{exit::Failure, wall_clock},
     tandem_fence::hints::PresenceRecord,

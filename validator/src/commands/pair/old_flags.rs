@@ -30,7 +30,7 @@ impl OldFlags {
     pub fn read(file: &Path) -> Result<Self, Failure> {
         let file = expand_home(&file.to_string_lossy());
         let wrong = |error: &dyn std::fmt::Display| Failure::usage(format!("{}: {error}", file.display()));
-        let text = tandem_limits::read_text(&file).map_err(|error| wrong(&error))?;
+        let text = tandem_env::limits::read_text(&file).map_err(|error| wrong(&error))?;
         let text = text.trim_start_matches('\u{feff}');
         let mut old = Self { file: file.clone(), ..Self::default() };
         let toml = if is_tandem_toml(text) {

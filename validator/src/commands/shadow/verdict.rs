@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn a_snapshot_with_an_unsupported_gate_is_told_from_other_refusals() {
         let gate = tandem_bank::UnsupportedChain::Begins(Vec::new());
-        let failure = tandem_state::refused(&tandem_bank::RestoreError::UnsupportedChain(gate).into());
+        let failure = tandem_block_processor::refused(&tandem_bank::RestoreError::UnsupportedChain(gate).into());
         assert_eq!(outcome_of(&failure), Outcome::Unsupported);
     }
 }

@@ -18,9 +18,11 @@ use {
     },
     tandem_admin::rpc_client::RpcClient,
     tandem_config::account_file::{ACCOUNT_BYTES_MAX, account_of, parse_account_file},
-    tandem_env::exit::Failure,
+    tandem_env::{
+        exit::Failure,
+        limits::{read_file, read_text},
+    },
     tandem_genesis::DevelopmentGenesis,
-    tandem_limits::{read_file, read_text},
     tandem_types::{Keypair, Pubkey, Signer},
 };
 

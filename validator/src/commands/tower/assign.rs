@@ -7,7 +7,7 @@ use {
     },
     crate::{
         args::StoreLocationArgs,
-        commands::place::{Access, StoreLocation, store_failure},
+        commands::store_location::{Access, StoreLocation, store_failure},
     },
     std::path::Path,
     tandem_env::{exit::Failure, wall_clock},

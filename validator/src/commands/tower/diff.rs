@@ -2,7 +2,7 @@
 
 use {
     super::{Source, named_identity, read_file, read_store, tower_of},
-    crate::{args::TowerDiffArgs, commands::place::StoreLocation},
+    crate::{args::TowerDiffArgs, commands::store_location::StoreLocation},
     serde_json::json,
     std::path::Path,
     tandem_env::exit::Failure,

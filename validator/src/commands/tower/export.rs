@@ -5,8 +5,8 @@ use {
     crate::{
         args::{TowerExportArgs, TowerFormat, TowerStorageKind},
         commands::{
-            place::{Access, StoreLocation, address, store_failure},
             read_keypair,
+            store_location::{Access, StoreLocation, address, store_failure},
         },
     },
     std::{fs, path::Path},

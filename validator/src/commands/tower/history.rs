@@ -4,7 +4,7 @@ use {
     super::{Chain, Source, slot_or_none},
     crate::{
         args::TowerImportArgs,
-        commands::place::{Access, StoreLocation, address, store_failure},
+        commands::store_location::{Access, StoreLocation, address, store_failure},
     },
     serde_json::json,
     std::{
@@ -43,7 +43,7 @@ fn path_in(path: &Path, identity: Option<Pubkey>) -> PathBuf {
 }
 
 fn read_bytes(path: &Path, identity: Option<Pubkey>) -> Option<Vec<u8>> {
-    tandem_limits::read_file(path_in(path, identity), BYTES_MAX).ok()
+    tandem_env::limits::read_file(path_in(path, identity), BYTES_MAX).ok()
 }
 
 /// Merges the votes into the store.

@@ -4,7 +4,7 @@ use {
     super::{FileTower, Source, history, named_identity, read_file, slot_or_none},
     crate::{
         args::TowerImportArgs,
-        commands::place::{Access, StoreLocation, store_failure},
+        commands::store_location::{Access, StoreLocation, store_failure},
     },
     serde_json::json,
     std::path::Path,

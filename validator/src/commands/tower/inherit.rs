@@ -5,7 +5,7 @@
 
 use {
     super::{Chain, Source, history, slot_or_none, source::last_stores},
-    crate::commands::place::{Access, StoreLocation, store_failure},
+    crate::commands::store_location::{Access, StoreLocation, store_failure},
     std::{
         fs::{File, TryLockError},
         path::Path,

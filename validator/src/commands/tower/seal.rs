@@ -4,7 +4,7 @@ use {
     super::{Source, import::claim_failure},
     crate::{
         args::{OutputFormat, StoreLocationArgs},
-        commands::place::{Access, StoreLocation, store_failure},
+        commands::store_location::{Access, StoreLocation, store_failure},
     },
     serde_json::json,
     std::path::Path,

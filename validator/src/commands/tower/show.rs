@@ -4,7 +4,7 @@ use {
     super::{Source, slot_or_none},
     crate::{
         args::TowerShowArgs,
-        commands::place::{Access, StoreLocation, store_failure},
+        commands::store_location::{Access, StoreLocation, store_failure},
     },
     serde_json::{Value, json},
     std::path::Path,

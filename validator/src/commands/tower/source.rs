@@ -4,7 +4,7 @@ use {
     super::slot_or_none,
     crate::{
         args::{StoreLocationArgs, TowerStorageKind},
-        commands::place::{Access, StoreLocation, store_failure},
+        commands::store_location::{Access, StoreLocation, store_failure},
     },
     std::path::Path,
     tandem_bls::VoteHistory,

@@ -7,7 +7,7 @@ use {
         commands::{
             finding::{self, Finding},
             on_chain::{self, VoteAccountInfo, VoteAccounts},
-            place::{Access, StoreLocation, address},
+            store_location::{Access, StoreLocation, address},
         },
     },
     std::path::Path,

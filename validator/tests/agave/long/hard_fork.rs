@@ -8,11 +8,11 @@ use {
         fs, thread,
         time::{Duration, Instant},
     },
+    tandem_audit::{RecordKind, read_log},
     tandem_env::exit::Failure,
     tandem_lab::harness::{Cluster, NodeSpec, Slots, Stake},
     tandem_snapshot::find_newest,
     tandem_types::{Pubkey, Slot},
-    tandem_witness::{RecordKind, read_log},
 };
 
 const OURS: [&str; 3] = ["tandem-a", "tandem-b", "tandem-c"];

@@ -12,12 +12,12 @@ use {
     crate::spec,
     solana_sdk_ids::feature,
     tandem_admin::{health::Check, pair::Level},
+    tandem_block_processor::BlockRule,
     tandem_env::exit::{Failure, Status},
     tandem_lab::{
         harness::{LIMIT, Stake},
         peer::network::FirstVote,
     },
-    tandem_state::BlockRule,
 };
 
 #[test]

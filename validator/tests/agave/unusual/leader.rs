@@ -12,13 +12,13 @@ use {
         sync::Arc,
         time::{Duration, Instant},
     },
+    tandem_block_processor::BlockRule,
     tandem_bls::{BlsSecretKey, CertificateType, Vote},
     tandem_env::exit::Failure,
     tandem_lab::{
         harness::{ClusterSpec, LIMIT},
         peer::{Peer, chain::ReplayedBlock, network::FirstVote, serve::BlockServer},
     },
-    tandem_state::BlockRule,
     tandem_types::{Block, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
 };
 

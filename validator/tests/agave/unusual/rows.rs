@@ -6,7 +6,7 @@ mod framing;
 
 use {
     super::{draft::Draft, sets::RawFecSet},
-    tandem_state::BlockRule,
+    tandem_block_processor::BlockRule,
 };
 
 #[derive(Clone, Copy)]

@@ -62,7 +62,7 @@ pub fn one<T>(filter: T) -> HashMap<String, T> {
 impl Mirror {
     /// Subscribes from slot 1 on, with the client's own reconnection in its default settings.
     pub fn start(cluster: &Cluster, port: u16, commitment: CommitmentLevel) -> Result<Self, Failure> {
-        let bank = tandem_state::genesis_bank(&cluster.genesis()?, Accounts::new())?;
+        let bank = tandem_block_processor::genesis_bank(&cluster.genesis()?, Accounts::new())?;
         Self::start_after(&bank, port, commitment)
     }
 

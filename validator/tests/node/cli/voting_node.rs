@@ -9,10 +9,10 @@ use {
         time::Duration,
     },
     tandem_admin::rpc_client::RpcError,
+    tandem_audit::{RecordKind, RecordPosition, ReleaseLog},
     tandem_bls::{BlsSecretKey, Message, Vote},
     tandem_lab::harness::{self, Process, active},
     tandem_types::{Keypair, Signer},
-    tandem_witness::{RecordKind, RecordPosition, ReleaseLog},
 };
 
 fn start(bench: &Bench, flags: &str, log_filter: &str) -> Process {

@@ -3,9 +3,9 @@
 use {
     super::*,
     std::collections::BTreeSet,
+    tandem_audit::{RecordKind, notarized_slot, read_log},
     tandem_lab::harness::{LIMIT, Signal, Supervisor, until},
     tandem_shred::Shred,
-    tandem_witness::{RecordKind, notarized_slot, read_log},
 };
 
 /// The most consecutive blocks without our vote. Rotation must cost none, but a busy machine misses a few anyway.

@@ -6,10 +6,10 @@ use {
     solana_account::{Account, AccountSharedData},
     solana_feature_gate_interface::{self as feature, Feature},
     std::collections::BTreeSet,
+    tandem_audit::{Auditor, RecordKind, Vote, read_log},
     tandem_genesis::{ALPENGLOW, Genesis, gate_ids::TEST_GATE},
     tandem_lab::harness::etcd::Etcd,
     tandem_types::Pubkey,
-    tandem_witness::{Auditor, RecordKind, Vote, read_log},
 };
 
 /// The wire tag of a Notarize vote.

@@ -22,7 +22,7 @@ fn a_release_log_torn_by_a_kill_is_audited_whole() {
     }
     let report = bench.json("audit @released");
     assert_eq!(report["clean"], serde_json::json!(true), "{report}");
-    let read: u64 = tandem_witness::read_log(&log).unwrap().len() as u64;
+    let read: u64 = tandem_audit::read_log(&log).unwrap().len() as u64;
     assert_eq!(report["inputs"][0]["items"].as_u64(), Some(read), "{report}");
     assert!(read > 100, "{read} records of three runs");
 }
@@ -34,8 +34,8 @@ fn a_machine_that_lost_power_makes_no_slot_twice() {
     let log = bench.path("released");
     let produced = || counter(&bench, "blocks_produced");
     let own_slots = |skip: usize| -> Vec<u64> {
-        let records = tandem_witness::read_log(&log).unwrap();
-        let shreds = records.iter().skip(skip).filter(|record| record.kind == tandem_witness::RecordKind::Shred);
+        let records = tandem_audit::read_log(&log).unwrap();
+        let shreds = records.iter().skip(skip).filter(|record| record.kind == tandem_audit::RecordKind::Shred);
         shreds.map(|record| tandem_shred::peek(&record.bytes).unwrap().slot).collect()
     };
     let voted = || -> u64 {
@@ -51,7 +51,7 @@ fn a_machine_that_lost_power_makes_no_slot_twice() {
             own_slots(0).into_iter().max().filter(|last| *last > voted())
         })
         .expect("a kill in the middle of a slot");
-    let before = tandem_witness::read_log(&log).unwrap().len();
+    let before = tandem_audit::read_log(&log).unwrap().len();
     // Delete only the blocks after the last vote, because no peer here could repair earlier ones.
     fs::remove_file(bench.path("ledger/facts")).unwrap();
     for slot in voted() + 1..=last {

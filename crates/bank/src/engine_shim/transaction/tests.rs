@@ -130,7 +130,7 @@ fn replay_orders_transactions_that_share_only_their_96th_account() {
 /// The addresses of 128 accounts alone take 4,096 bytes, so SIMD-0743 reaches its limit only with SIMD-0742.
 #[test]
 fn simd_0743_and_0742_raise_the_limits_of_version_1_only() {
-    use crate::gates::ahead::{V1_ACCOUNTS_128 as WIDE, V1_SIZE_8192 as LARGE};
+    use crate::gates::placeholders::{V1_ACCOUNTS_128 as WIDE, V1_SIZE_8192 as LARGE};
     let passes = |gates: &[crate::Gate], make: &dyn Fn(&Bank) -> VersionedTransaction| {
         let start = start(ON, OFF);
         // Any active feature account serves as the gate.

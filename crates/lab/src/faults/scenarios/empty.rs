@@ -21,11 +21,11 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    tandem_audit::{RecordKind, read_log, skipped_slot, slot_of_vote},
     tandem_env::{
         exit::{Failure, Status},
         unix_nanos,
     },
-    tandem_witness::{RecordKind, read_log, skipped_slot, slot_of_vote},
 };
 
 /// The time for which a node that must not vote is watched. It exceeds every timer that could delay its claim.

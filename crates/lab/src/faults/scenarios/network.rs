@@ -17,11 +17,11 @@ use {
         measure::slot_of_shred,
     },
     std::time::{Duration, Instant},
+    tandem_audit::{Record, RecordKind, read_log},
     tandem_env::{
         exit::{Failure, Status},
         unix_nanos,
     },
-    tandem_witness::{Record, RecordKind, read_log},
 };
 
 /// The `--etcd-write-timeout`, plus time for the process to exit.

@@ -196,7 +196,7 @@ pub fn junk_identity(lab: &mut Lab) -> Result<Round, Failure> {
     if !lives {
         return Err(Failure::failed("stepping down ended the process"));
     }
-    let released = tandem_witness::read_log(&lab.cluster.nodes[PRIMARY].release_log).map_err(Failure::failed)?;
+    let released = tandem_audit::read_log(&lab.cluster.nodes[PRIMARY].release_log).map_err(Failure::failed)?;
     let stepped_down = down.requested_unix_nanos + (down.ms * 1e6) as u64;
     if released.iter().any(|record| record.unix_nanos > stepped_down) {
         return Err(Failure::failed("votes or shreds were released after stepping down"));

@@ -13,8 +13,8 @@ use {
     tandem_bank::Bank,
     tandem_chain::{ChainEvent, ChainView},
     tandem_env::{ReplySender, exit::Failure},
+    tandem_node_state::NodeState,
     tandem_types::{BlockKey, Slot},
-    tandem_views::NodeState,
 };
 
 /// The writer of the node's commitment levels under either consensus. It ignores blocks whose bank it does not hold.

@@ -1,7 +1,7 @@
 //! Publishes the contacts of the gossip table for the other stages. A change copies one shard of the published map.
 
 use {
-    std::sync::Arc, tandem_epoch::PubkeyMap, tandem_gossip::Gossip, tandem_types::Pubkey, tandem_views::NodeState,
+    std::sync::Arc, tandem_epoch::PubkeyMap, tandem_gossip::Gossip, tandem_node_state::NodeState, tandem_types::Pubkey,
     tandem_wire::contact_info::ContactInfo,
 };
 

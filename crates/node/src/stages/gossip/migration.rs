@@ -1,6 +1,6 @@
 //! Decides when gossip stops carrying duplicate-block proofs and EpochSlots, which only Tower BFT needs.
 
-use {tandem_bank::Bank, tandem_gossip::Publication, tandem_views::NodeState};
+use {tandem_bank::Bank, tandem_gossip::Publication, tandem_node_state::NodeState};
 
 /// Returns true if `root` is in a later epoch than the last block of Tower BFT, or than an Alpenglow genesis.
 pub(super) fn is_over(root: &Bank) -> bool {

@@ -3,8 +3,8 @@
 use {
     std::time::Duration,
     tandem_admin::problem::ProblemKind,
+    tandem_node_state::Problems,
     tandem_types::{MonoTime, Slot},
-    tandem_views::Problems,
 };
 
 /// Remembers the root, and since when it has not advanced.

@@ -19,8 +19,8 @@ use {
         schedule::params_of,
     },
     crate::{
-        leading::Supplier,
-        parting,
+        divergence,
+        leader_context::Supplier,
         stage::Progress,
         stages::votor::block_of,
         topology::{
@@ -39,6 +39,7 @@ use {
     },
     tandem_admin::problem::ProblemKind,
     tandem_bank::Bank,
+    tandem_block_processor::{BlockInProgress, EndError},
     tandem_chain::TransactionRecord,
     tandem_entry::Footer,
     tandem_env::{Doorbell, exit::Failure, unix_nanos},
@@ -50,7 +51,6 @@ use {
     },
     tandem_role::event::Event as RoleEvent,
     tandem_shred::ShredBatch,
-    tandem_state::{BlockInProgress, EndError},
     tandem_types::{Block, Hash, MonoTime, Slot},
     timeline::Timeline,
     tips::BlockTips,
@@ -286,7 +286,7 @@ impl BlockBuilder {
     /// Replay has not met new rules yet if nobody else has made a block under them.
     fn has_rules_for(&self, parent: &Bank, slot: Slot) -> Result<bool, Failure> {
         let Some(beyond) = parent.unsupported_at(slot) else { return Ok(true) };
-        let reason = parting::exit_reason(&self.shared.node_state, format!("slot {slot} cannot be made"), &beyond);
+        let reason = divergence::exit_reason(&self.shared.node_state, format!("slot {slot} cannot be made"), &beyond);
         self.out.role.answer(RoleInput::Event(RoleEvent::CannotFollow { reason }))?;
         Ok(false)
     }

@@ -14,8 +14,8 @@ use {
         time::Instant,
     },
     tandem_bank::{Bank, Mode, PrepareToken, PreparedTx, TxOutcome},
+    tandem_block_processor::CommittedBatch,
     tandem_producer::scheduler::Outcome,
-    tandem_state::CommittedBatch,
     tandem_types::Pubkey,
 };
 

@@ -14,12 +14,12 @@ use {
     tandem_admin::earnings::BusyAccount,
     tandem_bank::{Bank, PrepareToken, PreparedTx, RequestedCost},
     tandem_block_engine::bam::Reply,
+    tandem_node_state::NodeState,
     tandem_producer::scheduler::{
         BatchId, BlockLimits, DropReason, DroppedUnit, Outcome, Pause, Queue, Scheduler, SchedulerConfig, Unit,
     },
     tandem_tips::TipPrograms,
     tandem_types::{Pubkey, Slot},
-    tandem_views::NodeState,
 };
 
 #[doc(alias = "TransactionStateContainer")]

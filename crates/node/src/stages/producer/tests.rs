@@ -10,10 +10,10 @@ use {
     case::{Case, is_closed},
     solana_transaction::{Instruction, Transaction},
     tandem_bank::Verify,
+    tandem_block_processor::replay_block,
     tandem_env::wall_clock,
     tandem_ledger::{Blockstore, Source},
     tandem_shred::Shred,
-    tandem_state::replay_block,
     tandem_types::{Pubkey, Signer},
 };
 

@@ -19,10 +19,10 @@ use {
         sync::{Arc, atomic::Ordering::Relaxed},
         time::Duration,
     },
-    tandem_failover::orders::FailoverInput,
+    tandem_failover::inputs::FailoverInput,
     tandem_net::TpuPacket,
+    tandem_node_state::NodeState,
     tandem_types::InstanceId,
-    tandem_views::NodeState,
     tokio::{
         io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, split},
         sync::broadcast::{

@@ -7,8 +7,8 @@
 use {
     std::time::Duration,
     tandem_epoch::SlotLeader,
+    tandem_node_state::NodeState,
     tandem_types::{MonoTime, Slot},
-    tandem_views::NodeState,
 };
 
 /// Tracks whether this node owns the identity, and when that last changed.

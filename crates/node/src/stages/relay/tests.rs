@@ -5,7 +5,7 @@ use {
         topology::{Readers, RelayOut, RoleInput, ShredInput},
     },
     std::{io::ErrorKind, time::Duration},
-    tandem_failover::orders::FailoverInput,
+    tandem_failover::inputs::FailoverInput,
     tandem_types::{Hash, InstanceId, MonoTime},
     tokio::{
         io::{AsyncWriteExt, duplex},

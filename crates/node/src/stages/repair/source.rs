@@ -3,10 +3,10 @@
 use {
     super::plan::SlotState,
     std::{collections::BTreeMap, time::Duration},
+    tandem_block_processor::block_tree,
     tandem_ledger::BlockstoreReader,
     tandem_repair::ShredSource,
     tandem_shred::BlockTree,
-    tandem_state::block_tree,
     tandem_types::{Slot, UnixMillis},
 };
 

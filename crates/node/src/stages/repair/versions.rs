@@ -6,8 +6,8 @@
 use {
     crate::topology::DivergentBlock,
     std::{collections::BTreeMap, time::Duration},
+    tandem_block_processor::block_tree,
     tandem_ledger::BlockstoreReader,
-    tandem_state::block_tree,
     tandem_types::{BlockId, MonoTime, Slot},
     tandem_votor::Block,
 };

@@ -8,12 +8,12 @@ use {
         sync::{Arc, atomic::Ordering::Relaxed},
     },
     tandem_bank::Bank,
+    tandem_block_processor::block_tree,
     tandem_bls::{AggregateSignature, CertificateType, Vote},
     tandem_entry::{Aggregate, FinalCertificate, Footer},
     tandem_env::exit::Failure,
     tandem_ledger::BlockstoreReader,
     tandem_role::event::Event as RoleEvent,
-    tandem_state::block_tree,
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Slot},
     tandem_votor::Certificate,
 };

@@ -9,10 +9,10 @@ use {
     std::{collections::BTreeMap, time::Duration},
     tandem_admin::problem::ProblemKind,
     tandem_bank::Bank,
+    tandem_block_processor::{BlockRule, DeadReason, FormFault, ReplayingBlock, StateFault, Waiver},
     tandem_chain::ChainEvent,
     tandem_env::exit::Failure,
     tandem_replay::Event,
-    tandem_state::{BlockRule, DeadReason, FormFault, ReplayingBlock, StateFault, Waiver},
     tandem_types::{Block, BlockId, Hash, MonoTime, Slot},
 };
 

@@ -6,8 +6,8 @@
 use {
     tandem_admin::problem::ProblemKind,
     tandem_bank::{Bank, GateAccount},
+    tandem_node_state::{NodeState, Problems},
     tandem_types::AGAVE_RELEASE,
-    tandem_views::{NodeState, Problems},
     tandem_wire::contact_info::Version,
 };
 

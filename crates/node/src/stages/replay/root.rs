@@ -127,7 +127,7 @@ impl ReplayStage {
             banks.iter().map(|bank| (bank.slot(), bank.clock().unix_timestamp)).collect();
         let node_state = &self.shared.node_state;
         node_state.history.root(&chain);
-        tandem_views::note_rooted(node_state, old_root, &banks);
+        tandem_node_state::note_rooted(node_state, old_root, &banks);
         banks.iter().try_for_each(|bank| self.send_to_shreds(ShredInput::Root(bank.slot())))
     }
 }

@@ -4,13 +4,13 @@
 use {
     super::{ReplayStage, gates::GateForecast},
     crate::{
-        parting,
+        divergence,
         topology::{DivergentBlock, RoleInput},
     },
     std::{collections::BTreeSet, fmt::Display, sync::atomic::Ordering::Relaxed, time::Duration},
     tandem_bank::{Bank, UnknownActivations},
+    tandem_block_processor::{DeadReason, StateFault},
     tandem_role::event::Event,
-    tandem_state::{DeadReason, StateFault},
     tandem_types::{AGAVE_RELEASE, FeatureSettings, Hash, MonoTime, Pubkey, Slot},
 };
 
@@ -30,7 +30,7 @@ impl ReplayStage {
         match parent.unsupported_at(slot) {
             None => true,
             Some(beyond) => {
-                self.halt(parting::exit_reason(
+                self.halt(divergence::exit_reason(
                     &self.shared.node_state,
                     format!("slot {slot} cannot be executed"),
                     &beyond,

@@ -9,8 +9,8 @@ use {
     },
     tandem_bank::{Bank, RootView},
     tandem_env::LossySender,
+    tandem_node_state::NodeState,
     tandem_types::Slot,
-    tandem_views::NodeState,
 };
 
 /// The snapshot intervals, in block height.

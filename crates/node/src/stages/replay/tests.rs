@@ -19,10 +19,10 @@ use {
     tandem_entry::{Entry, create_ticks},
     tandem_env::wall_clock,
     tandem_ledger::{Blockstore, Source},
+    tandem_node_state::{Production, Slots},
     tandem_role::event::Event as RoleEvent,
     tandem_shred::ShredBatch,
     tandem_types::{BlockId, Hash, Pubkey, Signer, Term, VersionedTransaction},
-    tandem_views::{Production, Slots},
     tandem_wire::vote_tx,
 };
 

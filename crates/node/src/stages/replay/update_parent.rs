@@ -2,8 +2,8 @@
 
 use {
     super::ReplayStage,
+    tandem_block_processor::{DeadReason, FormFault, StateFault},
     tandem_replay::Event,
-    tandem_state::{DeadReason, FormFault, StateFault},
     tandem_types::Slot,
 };
 

@@ -8,12 +8,12 @@ use {
     tandem_bank::Bank,
     tandem_bls::BlsSecretKey,
     tandem_identity::Keyring,
+    tandem_node_state::NodeState,
     tandem_role::{
+        catch_up::{CatchUp, Cluster, ClusterSample, Start},
         event::{Candidate, ChainStatus, LeaderSchedule, OwnerHeartbeat},
-        joining::{CatchUp, Cluster, ClusterSample, Start},
     },
     tandem_types::{BlockKey, Hash, Keypair, MonoTime, Pubkey, Signer, Slot},
-    tandem_views::NodeState,
 };
 
 pub struct ChainWatch {

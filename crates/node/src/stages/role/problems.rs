@@ -10,10 +10,10 @@ use {
     tandem_env::wall_clock,
     tandem_failover::Fitness,
     tandem_fence::hints::HoldRecord,
+    tandem_node_state::NodeState,
     tandem_producer::block_source::Service,
     tandem_role::event::RoleState,
     tandem_types::{MonoTime, UnixMillis},
-    tandem_views::NodeState,
 };
 
 /// A former owner reports its lost votes for this long, so that an alert can name the machine that needs repair.

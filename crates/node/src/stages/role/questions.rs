@@ -5,9 +5,9 @@ use {
         RoleStage,
         chain::{self, OfferedKey},
     },
-    tandem_admin::desk::{self, FailoverRequest, report},
+    tandem_admin::store_inspector::{self, FailoverRequest, report},
     tandem_env::exit::Failure,
-    tandem_failover::orders::{StoreCommand, VotingInput},
+    tandem_failover::inputs::{StoreCommand, VotingInput},
 };
 
 impl RoleStage {
@@ -45,7 +45,9 @@ impl RoleStage {
                     drop(reply.send(Err(refused.remedy("run it on the machine that stands by"))));
                     return Ok(());
                 }
-                let reply = Box::new(move |done: Result<_, _>| drop(reply.send(done.map_err(desk::recovery_failure))));
+                let reply = Box::new(move |done: Result<_, _>| {
+                    drop(reply.send(done.map_err(store_inspector::recovery_failure)))
+                });
                 let recovery_override = VotingInput::Store(StoreCommand::RecoveryOverride { recovery_override, reply });
                 return self.io.out.voting.send(recovery_override);
             }

@@ -3,7 +3,7 @@
 use {
     super::{
         RoleStage,
-        wires::{DriverOutput, Reply},
+        stage_io::{DriverOutput, Reply},
     },
     std::{
         sync::{Arc, atomic::Ordering::Relaxed},

@@ -4,13 +4,13 @@
 //! owner therefore leads that window to its end, and answers when the window has passed and the file is written.
 
 use {
-    super::{RoleStage, wires::Reply},
+    super::{RoleStage, stage_io::Reply},
     crossbeam_channel::{Receiver, TryRecvError, bounded},
     tandem_admin::{AdminError, status::HandoverReport},
     tandem_env::exit::{Failure, Status},
     tandem_failover::{
         FileCommand, FileWriteReport, IdentityFlags,
-        orders::{StoreCommand, VotingInput},
+        inputs::{StoreCommand, VotingInput},
     },
     tandem_role::event::RoleState,
     tandem_types::{Keypair, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Signer},

@@ -2,7 +2,7 @@
 
 mod dead_runs;
 mod requests;
-mod swings;
+mod role_changes;
 
 use {super::*, tandem_types::Keypair};
 

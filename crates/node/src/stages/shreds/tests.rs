@@ -8,11 +8,11 @@ use {
         stages::testing::{World, leader, port, received, settle, world},
         topology::{Readers, ShredsOut},
     },
+    tandem_audit::read_log,
     tandem_net::UdpPort,
     tandem_shred::ShredBatch,
     tandem_types::{BlockKey, Hash, Keypair, Pubkey, Signer},
     tandem_wire::contact_info::{ContactInfo, SocketTag, Version},
-    tandem_witness::read_log,
 };
 
 /// A fixture with the shred stage and the TVU socket of the only other node.
@@ -88,7 +88,7 @@ fn our_shreds_are_kept_and_logged_and_each_goes_to_its_receiver() {
     let shreds = block.data.len() + block.code.len();
     let log = read_log(&case.world.release_log()).expect("a log");
     assert_eq!(log.len(), shreds);
-    let at = tandem_witness::RecordPosition { store: 7, term: 3, revision: 40 };
+    let at = tandem_audit::RecordPosition { store: 7, term: 3, revision: 40 };
     assert!(log.iter().all(|record| record.position == Some(at)), "each says under which claim it was signed");
     assert_eq!(received(&case.peer), shreds);
     let Some(ReplayInput::Progress(progress)) = case.replay.pop() else { panic!("replay must hear of it") };

@@ -5,9 +5,9 @@
 //! Workers do not send from the TVU port, which is safe because no receiver checks the source.
 
 use {
-    super::ahead::ChildrenCache,
+    super::children_cache::ChildrenCache,
     crate::{
-        leading::LeaderContext,
+        leader_context::LeaderContext,
         multicast,
         workers::{PoolConfig, Workers},
     },
@@ -24,11 +24,11 @@ use {
     tandem_env::Doorbell,
     tandem_epoch::PubkeyMap,
     tandem_net::UdpPort,
+    tandem_node_state::NodeState,
     tandem_producer::block_source::Service,
     tandem_shred::{Shred, ShredId},
     tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Scratch},
     tandem_types::{Epoch, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Signature, Slot},
-    tandem_views::NodeState,
     tandem_wire::contact_info::{ContactInfo, SocketTag},
 };
 

@@ -7,7 +7,7 @@ use {
     },
     std::num::{NonZeroU64, NonZeroUsize},
     tandem_bank::Bank,
-    tandem_state::first_bank,
+    tandem_block_processor::first_bank,
     tandem_types::{Hash, Slot},
 };
 

@@ -8,7 +8,7 @@
 //! vote that this machine has sent. The rules are in docs/failover.md, section 6.
 
 use {
-    super::judge::{FileChecker, Verdict},
+    super::file_checker::{FileChecker, Verdict},
     std::{
         fs, io,
         path::{Path, PathBuf},
@@ -340,7 +340,7 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
-    tandem_limits::read_file(path, FILE_BYTES_MAX)
+    tandem_env::limits::read_file(path, FILE_BYTES_MAX)
 }
 
 /// Renames the file, if there is one, and makes that durable.

@@ -14,8 +14,8 @@ use {
     tandem_admin::problem::ProblemKind,
     tandem_env::exit::{Failure, Status},
     tandem_ledger::BlockstoreSyncer,
+    tandem_node_state::NodeState,
     tandem_types::{BlockId, MonoTime, Slot},
-    tandem_views::NodeState,
 };
 
 pub struct VotedBlocks {

@@ -5,8 +5,8 @@ use {
     crate::{
         stage::{Progress, Stage},
         stages::{
-            promise::{VoteSenders, VotingStage},
             store::StoreStage,
+            voting::{VoteSenders, VotingStage},
         },
         topology::{StoreOut, VotingOut},
     },
@@ -17,7 +17,7 @@ use {
     },
     tandem_env::{Rx, exit::Failure, wall_clock},
     tandem_failover::{
-        Durability, LastSeenStorage, OpenStore, OwnerInfo, StoreRequest, StoreSetup, orders::VotingInput,
+        Durability, LastSeenStorage, OpenStore, OwnerInfo, StoreRequest, StoreSetup, inputs::VotingInput,
     },
     tandem_fence::{
         Keys,

@@ -7,8 +7,8 @@ use {
         topology::Shared,
     },
     std::time::Duration,
+    tandem_node_state::NodeState,
     tandem_types::{MonoTime, Pubkey, Slot},
-    tandem_views::NodeState,
 };
 
 #[derive(Default)]

@@ -1,5 +1,5 @@
+mod aggregates;
 mod relayed;
-mod together;
 
 use {
     super::{voters::SLOTS_AHEAD_MAX, *},
@@ -13,7 +13,7 @@ use {
     tandem_entry::Footer,
     tandem_failover::{
         Takeover,
-        orders::{VoteRequest, VotingInput},
+        inputs::{VoteRequest, VotingInput},
     },
     tandem_genesis::{DevelopmentGenesis, ValidatorSpec},
     tandem_net::TpuIdentity,

@@ -16,12 +16,12 @@ use {
         time::{Duration, Instant},
     },
     tandem_admin::{
-        desk::{StoreInspector, report::HistoryEntry, terms::SlotCounts},
         earnings::{BlockEarnings, EarningsFolder, EarningsTotal, EpochBlocks},
+        store_inspector::{StoreInspector, report::HistoryEntry, terms::SlotCounts},
     },
     tandem_env::wall_clock,
+    tandem_node_state::NodeState,
     tandem_types::{Epoch, Slot},
-    tandem_views::NodeState,
 };
 
 /// Builds the report on request, and keeps it for a moment so that many viewers cost no more than one.

@@ -5,8 +5,8 @@ use {
     serde::Serialize,
     std::ops::Range,
     tandem_admin::{
-        desk::{report::HistoryEntry, terms::SlotCounts},
         earnings::BlockEarnings,
+        store_inspector::{report::HistoryEntry, terms::SlotCounts},
     },
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };

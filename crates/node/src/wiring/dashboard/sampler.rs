@@ -10,9 +10,9 @@ use {
         time::{Duration, Instant},
     },
     tandem_env::wall_clock,
+    tandem_node_state::NodeState,
     tandem_telemetry::Histogram,
     tandem_types::Slot,
-    tandem_views::NodeState,
 };
 
 #[derive(Default)]

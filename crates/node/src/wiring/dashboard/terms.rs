@@ -9,11 +9,11 @@ use {
         time::Duration,
     },
     tandem_admin::{
-        desk::{StoreInspector, report::HistoryEntry},
         status::NodeStatus,
+        store_inspector::{StoreInspector, report::HistoryEntry},
     },
     tandem_env::{exit::Failure, write_durably},
-    tandem_views::NodeState,
+    tandem_node_state::NodeState,
 };
 
 pub struct TermReporter {

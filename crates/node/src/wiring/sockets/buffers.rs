@@ -15,7 +15,7 @@ use {
         UdpOptions, UdpPort,
         buffers::{BufferSizes, SYSCTL_COMMAND, kernel_drops},
     },
-    tandem_views::NodeState,
+    tandem_node_state::NodeState,
 };
 
 /// Logs the buffer sizes of `port`, and raises a problem if the kernel granted less than the node asked for.

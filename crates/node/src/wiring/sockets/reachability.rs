@@ -19,7 +19,7 @@ use {
         Arrivals,
         port_check::{Outcome, PortCheck, Report, UdpTarget, Verdict},
     },
-    tandem_views::NodeState,
+    tandem_node_state::NodeState,
     tandem_wire::contact_info::{ContactInfo, SocketTag},
 };
 

@@ -10,11 +10,11 @@ use {
     },
     tandem_accounts::Progress,
     tandem_admin::startup::Startup,
+    tandem_block_processor::StoredState,
     tandem_bootstrap::Observer,
     tandem_env::exit::Failure,
     tandem_genesis::Genesis,
     tandem_snapshot::{ArchiveName, Kind},
-    tandem_state::StoredState,
     tandem_types::Slot,
 };
 

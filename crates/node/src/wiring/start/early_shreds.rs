@@ -8,8 +8,8 @@ use {
     },
     tandem_bootstrap::Spool,
     tandem_env::{BlockingSender, exit::Failure},
+    tandem_node_state::NodeState,
     tandem_shred::Shred,
-    tandem_views::NodeState,
 };
 
 /// Starts a thread that ends after the last shred, or with the shred stage.

@@ -15,9 +15,9 @@ use {
         thread::{self, JoinHandle},
         time::Duration,
     },
+    tandem_block_processor::{StoredState, streamed_bank},
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
-    tandem_state::{StoredState, streamed_bank},
 };
 
 pub struct Preload {

@@ -7,7 +7,7 @@ use {
             date,
             doctor::{DoctorTarget, running::problem_subject},
             finding::Finding,
-            place::genesis_hash,
+            store_location::genesis_hash,
         },
         config::tower_storage,
     },

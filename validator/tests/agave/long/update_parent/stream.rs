@@ -39,7 +39,8 @@ fn the_stream_gives_agaves_bank_hashes_and_transactions() -> Result<(), Failure>
     while tandem_snapshot::find_highest(&archives).map_err(Failure::failed)?.is_none() {
         driver.run_window(windows.next().unwrap(), false)?;
     }
-    let snapshot = tandem_state::first_bank(Some(&archives), &driver.peer.cluster.genesis()?, u64::MAX, None)?.bank;
+    let snapshot =
+        tandem_block_processor::first_bank(Some(&archives), &driver.peer.cluster.genesis()?, u64::MAX, None)?.bank;
     println!("the client starts from the snapshot of slot {}", snapshot.slot());
     let mirror = Mirror::start_after(&snapshot, ports.first(), CommitmentLevel::Processed)?;
     for first in windows {

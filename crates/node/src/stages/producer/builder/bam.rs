@@ -4,7 +4,7 @@
 
 use {
     super::{BlockBuilder, OpenBlock, slot_time, working_bank},
-    crate::{leading::Supplier, topology::SupplierInput},
+    crate::{leader_context::Supplier, topology::SupplierInput},
     std::time::Duration,
     tandem_block_engine::bam::{Refusal, messages::LeaderState},
     tandem_producer::{block_source::Service, scheduler::Queue},

@@ -4,8 +4,8 @@
 use {
     super::{BlockBuilder, OpenBlock, Target, working_bank},
     crate::topology::{ReplayInput, VotorInput},
+    tandem_block_processor::UpdateError,
     tandem_env::exit::Failure,
-    tandem_state::UpdateError,
     tandem_types::{Block, Hash, MonoTime, Slot},
 };
 

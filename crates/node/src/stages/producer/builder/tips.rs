@@ -12,8 +12,8 @@ use {
         problem::ProblemKind,
     },
     tandem_bank::Bank,
+    tandem_block_processor::CommittedBatch,
     tandem_producer::scheduler::{Outcome, Queue},
-    tandem_state::CommittedBatch,
     tandem_tips::{BuilderFee, Crank, PaymentState, TipPrograms},
     tandem_types::{MonoTime, Pubkey, Signature, Slot},
 };

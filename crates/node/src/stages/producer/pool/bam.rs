@@ -6,8 +6,8 @@ use {
     solana_transaction_error::TransactionError,
     tandem_bank::Bank,
     tandem_block_engine::bam::{Refusal, messages},
+    tandem_block_processor::CommittedBatch,
     tandem_producer::scheduler::{DropReason, Limit, Outcome, Queue, Unit},
-    tandem_state::CommittedBatch,
 };
 
 impl TransactionPool {

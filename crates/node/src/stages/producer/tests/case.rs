@@ -9,7 +9,7 @@ use {
     std::time::Duration,
     tandem_chain::TransactionRecord,
     tandem_entry::Footer,
-    tandem_failover::orders::VotingInput,
+    tandem_failover::inputs::VotingInput,
     tandem_genesis::DevelopmentGenesis,
     tandem_tower_storage::VoteStore,
     tandem_types::{Slot, Term},
@@ -68,7 +68,7 @@ impl Case {
     }
 
     /// Replaces the builder by one with other settings. Nothing may have happened before.
-    pub(super) fn restart_with(&mut self, leading: crate::leading::LeaderContext) {
+    pub(super) fn restart_with(&mut self, leading: crate::leader_context::LeaderContext) {
         let World { shared, writers, bells, root, .. } = &mut self.world;
         shared.leading = Arc::new(leading);
         self.stage.builder = BlockBuilder::new(shared.clone(), ProducerOut::of(writers), &bells.producer, root.clone())

@@ -4,10 +4,10 @@ use {
     super::*,
     std::convert::Infallible,
     tandem_bank::Verify,
+    tandem_block_processor::{block_tree, replay_block},
     tandem_entry::{Footer, Header, UpdateParent, encode_entries},
     tandem_epoch::gate_ids::{FAST_LEADER_HANDOVER, WITHDRAWN},
     tandem_shred::{Cursor, Shredder, alpenglow_block_id},
-    tandem_state::{block_tree, replay_block},
 };
 
 /// Makes the components that a block begins with.

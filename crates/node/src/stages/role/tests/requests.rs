@@ -14,7 +14,7 @@ use {
     tandem_env::exit::Status,
     tandem_failover::{
         LastSeenStorage, OpenStore, OwnerInfo, RoleIo, Takeover, VoterInput,
-        orders::{PreparedHistory, VotingInput},
+        inputs::{PreparedHistory, VotingInput},
     },
     tandem_fence::records::Preference,
     tandem_role::{
@@ -100,7 +100,7 @@ impl Case {
             keyring: world.keyring.clone(),
             heard: world.writers.role.blocking(),
             tls: TpuIdentity::new(&Keypair::new()),
-            chain: ChainWatch::new(tandem_role::joining::Cluster::Begun, 0),
+            chain: ChainWatch::new(tandem_role::catch_up::Cluster::Begun, 0),
             store_name: "test store".into(),
             shared_store: None,
             watch_identity: Box::new(|_| Ok(None)),

@@ -3,7 +3,7 @@
 use {
     super::{pool::finish, *},
     crate::{
-        leading::{LeaderContext, Supplier},
+        leader_context::{LeaderContext, Supplier},
         stages::testing::VOTE,
         topology::VerifiedBatch,
     },

@@ -2,7 +2,7 @@
 
 use {
     super::*,
-    crate::leading::{LeaderContext, Supplier},
+    crate::leader_context::{LeaderContext, Supplier},
     solana_system_transaction::transfer,
     tandem_admin::problem::ProblemKind,
     tandem_tips::TipConfig,

@@ -72,7 +72,7 @@ fn a_block_ends_without_a_batch_that_still_runs_and_the_next_block_has_it() {
     let disk =
         Arc::new(StuckDisk { store: MemoryStore::default(), meeting: Barrier::new(2), readers: Mutex::default() });
     let mut case = new_case();
-    case.world.root = tandem_state::genesis_bank(&case.world.genesis, Accounts::over(disk.clone())).unwrap();
+    case.world.root = tandem_block_processor::genesis_bank(&case.world.genesis, Accounts::over(disk.clone())).unwrap();
     case.restart_with(Default::default());
     let mut case = producing_in(case);
     let blockhash = case.world.root.last_blockhash();

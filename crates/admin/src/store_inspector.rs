@@ -1,0 +1,159 @@
+//! Reads and writes the vote store for `validator failover`, inside a running node or in the command itself.
+//! Every call opens its own view of the store, so nothing here waits for the vote path.
+
+mod rehearse;
+pub mod report;
+pub mod terms;
+
+use {
+    arc_swap::ArcSwapOption,
+    report::{HistoryReport, RecoverReport, RehearsalReport, StoreReport},
+    std::{sync::Arc, time::Duration},
+    tandem_env::{
+        exit::{Failure, Status},
+        random_instance_id, wall_clock,
+    },
+    tandem_etcd::EtcdKv,
+    tandem_failover::inputs::{RecoveryOverride, RecoveryRefusal},
+    tandem_fence::hints::{HoldRecord, printable},
+    tandem_role::{StoreFacts, machine::Recovery},
+    tandem_tower_storage::{ChainFork, Limits, RecoverError, StoreError, SystemRetryClock, VoteStore, VoteStoreConfig},
+    tandem_types::{Hash, Pubkey, Slot, UnixMillis},
+    tokio::sync::oneshot,
+};
+
+/// A failover request that only the role stage can answer.
+pub enum FailoverRequest {
+    Plan {
+        identity: Option<Pubkey>,
+        facts: Box<StoreFacts>,
+        /// The newest vote that the node knew of before `facts` were read.
+        known_vote: Option<Slot>,
+        reply: oneshot::Sender<report::PlanReport>,
+    },
+    Recovery {
+        reply: oneshot::Sender<Recovery>,
+    },
+    /// An operator overrides the store's quarantine. The reply is true if the stored votes are kept.
+    RecoveryOverride {
+        recovery_override: RecoveryOverride,
+        reply: oneshot::Sender<Result<bool, Failure>>,
+    },
+}
+
+/// The pair's staked identity, once it is known. A secondary learns it from the vote account.
+pub type SharedIdentity = Arc<ArcSwapOption<Pubkey>>;
+
+pub struct StoreInspector {
+    pub kv: EtcdKv,
+    pub genesis_hash: Hash,
+    /// The chain of the running node. Without one, the chain in which the identity was last used is read.
+    pub chain: Option<ChainFork>,
+    pub pair_identity: SharedIdentity,
+    /// The vote account, or `None` for that of the identity's last claim.
+    pub vote_account: Option<Pubkey>,
+    /// This machine's name, as the failover history records it.
+    pub host: String,
+}
+
+/// Timeouts for store calls. They are short, because an operator is waiting.
+const LIMITS: Limits = Limits { call_deadline: Duration::from_millis(1_000), write_timeout: Duration::from_secs(3) };
+
+impl StoreInspector {
+    fn identity(&self) -> Result<Pubkey, Failure> {
+        self.pair_identity.load().as_deref().copied().ok_or_else(|| {
+            Failure::refused("the identity is not known here: the vote account does not exist at this node's root")
+                .remedy("wait until it is made, or check --vote-account; see `validator monitor`")
+        })
+    }
+
+    fn store(&self) -> Result<VoteStore, Failure> {
+        let opening = VoteStoreConfig {
+            genesis_hash: self.genesis_hash,
+            identity: self.identity()?,
+            vote_account: self.vote_account,
+            instance: random_instance_id(),
+            limits: LIMITS,
+        };
+        let store =
+            VoteStore::open(Box::new(self.kv.clone()), Box::new(SystemRetryClock::start()), opening).find_account();
+        Ok(match self.chain {
+            Some(chain) => store.in_chain(chain),
+            None => store,
+        })
+    }
+
+    /// Reads the pair's owner, heartbeat, hold and machines from the vote store.
+    pub fn view(&self) -> Result<StoreReport, Failure> {
+        let mut store = self.store()?;
+        let snapshot = store.read().map_err(failure)?;
+        let pulse = store.pulse().map_err(failure)?;
+        Ok(StoreReport::of(store.describe(), self.identity()?, &snapshot, &pulse, wall_clock()))
+    }
+
+    /// Reads the store's state in the form that the role machine needs to plan a handover.
+    pub fn facts(&self) -> Result<StoreFacts, Failure> {
+        self.store()?.read().map(|snapshot| snapshot.facts()).map_err(failure)
+    }
+
+    /// Reads the past terms and the operators' notes, oldest first.
+    pub fn history(&self) -> Result<HistoryReport, Failure> {
+        let mut store = self.store()?;
+        let terms = store.history().map_err(failure)?;
+        let mut history = HistoryReport::of(&terms, &store.notes().map_err(failure)?);
+        self.add_term_reports(&mut history.entries)?;
+        Ok(history)
+    }
+
+    /// Reads the hold on automatic failover, which may be off or expired.
+    pub fn hold(&self) -> Result<Option<HoldRecord>, Failure> {
+        self.store()?.pulse().map(|pulse| pulse.hold.map(|hold| hold.value)).map_err(failure)
+    }
+
+    /// Sets or ends the hold on automatic failover. Without `lasts`, a hold never expires.
+    pub fn set_hold(&self, on: bool, reason: String, lasts: Option<Duration>) -> Result<HoldRecord, Failure> {
+        let at = wall_clock();
+        let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+        let until = lasts.filter(|_| on).map(|lasts| UnixMillis(at.0.saturating_add(millis(lasts))));
+        let requested = HoldRecord { on, by: self.host.clone(), reason: printable(&reason), at, until, count: 0 };
+        self.store()?.set_hold(requested).map_err(failure)
+    }
+
+    /// Runs `rounds` practice handovers against etcd under a throwaway identity.
+    pub fn rehearse(&self, rounds: u32) -> Result<RehearsalReport, Failure> {
+        rehearse::rehearse(self, rounds)
+    }
+
+    /// Returns the store's part of the recovery report. A running node adds what the chain shows.
+    pub fn recovery(&self) -> Result<RecoverReport, Failure> {
+        Ok(match self.store()?.read() {
+            Ok(snapshot) => RecoverReport::of_store(self.kv_name(), &snapshot),
+            Err(error) => RecoverReport::of_failure(self.kv_name(), &error.to_string()),
+        })
+    }
+
+    fn kv_name(&self) -> String {
+        use tandem_fence::kv::Kv;
+        self.kv.describe()
+    }
+}
+
+/// Converts a store error into a command failure with the matching exit status.
+pub fn failure(error: StoreError) -> Failure {
+    match &error {
+        StoreError::Unavailable { .. } => Failure::caused(Status::StoreLost, &error)
+            .remedy("see with `validator doctor` whether etcd has a quorum, and read the book's page on status 8"),
+        StoreError::Quarantined { .. } => Failure::caused(Status::Refused, &error),
+        StoreError::NotOwner | StoreError::Fenced { .. } => Failure::caused(Status::Fenced, &error),
+    }
+}
+
+/// Converts a refusal of `failover recover` into a command failure.
+pub fn recovery_failure(reason: RecoveryRefusal) -> Failure {
+    match reason {
+        RecoveryRefusal::NoStore => Failure::refused("no store is open: this node has no vote account"),
+        RecoveryRefusal::Store(error) | RecoveryRefusal::Tower(RecoverError::Store(error)) => failure(error),
+        RecoveryRefusal::Tower(error @ RecoverError::Changed) => Failure::refused(error).remedy("ask again"),
+        RecoveryRefusal::Tower(error @ RecoverError::Owned) => Failure::refused(error).remedy("see `failover status`"),
+    }
+}

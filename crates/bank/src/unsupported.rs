@@ -1,0 +1,349 @@
+//! Detects feature gates that this version cannot follow, at startup and at each epoch boundary.
+//!
+//! A node that lacks an active rule would diverge at the first block that uses it, and vote for its own fork. It must
+//! therefore stop before that.
+
+use {
+    crate::{
+        Bank,
+        gates::{Gate, Rules},
+    },
+    agave_feature_set::alpenglow,
+    solana_account::ReadableAccount,
+    solana_feature_gate_interface as feature,
+    std::fmt,
+    tandem_epoch::gate_ids::TEST_GATE,
+    tandem_types::{EpochSchedule, FeatureSettings, Pubkey, Slot},
+};
+
+/// The reason why this version cannot follow the chain.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnsupportedChain {
+    #[error(
+        "the cluster migrates to Alpenglow ({what} {key}), and this version cannot follow the migration: run one that can, or start from a snapshot taken after it"
+    )]
+    Alpenglow { what: &'static str, key: Pubkey },
+    /// The unsupported active gates, sorted by their activation slots.
+    #[error(
+        "{} active feature(s) are unknown to this version, the first {} since slot {}: run a newer version, or see --allow-unknown-feature",
+        .0.len(), .0[0].1, .0[0].0
+    )]
+    Features(Vec<(Slot, GateAccount)>),
+    /// The genesis activated gates that agave has since retired or given other ids.
+    #[error(
+        "the cluster was made by an older release: {} is active in its genesis, and {} more such features; run the version of that time, or make a new cluster",
+        .0[0], .0.len() - 1
+    )]
+    Older(Vec<GateAccount>),
+    #[error("{} begins with this epoch, whose rules this version does not have: run a newer version", list(.0))]
+    Begins(Vec<GateAccount>),
+}
+
+/// The state of a feature gate according to its account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GateAccount {
+    pub id: Pubkey,
+    /// The gate, if this version knows it. An unknown pending account may be no gate at all: anybody can create one,
+    /// and the cluster activates only the ids that its software knows.
+    pub gate: Option<Gate>,
+    /// The activation slot, or `None` while the gate is pending. It then activates next epoch at the earliest.
+    pub activated_at: Option<Slot>,
+    /// Is true for an unknown gate that is taken to have no rules. See [`GateAccount::tolerate`].
+    pub is_tolerated: bool,
+}
+
+const FORGOTTEN_AFTER_EPOCHS: u64 = 30;
+
+impl GateAccount {
+    /// Parses an account of the feature program. Returns `None` if the data is not a feature's state.
+    pub fn of(id: &Pubkey, data: &[u8]) -> Option<Self> {
+        let activated_at = bincode::deserialize::<feature::Feature>(data).ok()?.activated_at;
+        let gate = Gate::find(id).or((*id == TEST_GATE).then_some(ANNOUNCED_TEST_GATE));
+        Some(Self { id: *id, gate, activated_at, is_tolerated: false })
+    }
+
+    /// Applies the operator's settings, and marks the unknown gates that agave must have dropped. A gate counts as
+    /// dropped if it is more than 30 epochs old at `slot`, and older than a gate that is new in our release.
+    pub fn tolerate(all: &mut [Self], slot: Slot, schedule: &EpochSchedule, settings: &FeatureSettings) {
+        let new = all.iter().filter(|account| account.gate.is_some_and(|gate| gate.is_new()));
+        let newest = new.filter_map(|account| account.activated_at).max();
+        let is_old =
+            |since| schedule.get_epoch(since).saturating_add(FORGOTTEN_AFTER_EPOCHS) < schedule.get_epoch(slot);
+        for account in all.iter_mut().filter(|it| it.gate.is_none() || Some(it.id) == settings.forgotten) {
+            let is_passed = |since| settings.follows_any || is_old(since) && Some(since) < newest;
+            account.gate = Gate::bound_to(&account.id, settings);
+            account.is_tolerated = account.gate.is_none()
+                && (settings.allowed.contains(&account.id) || account.activated_at.is_some_and(is_passed));
+        }
+    }
+
+    /// Returns whether this version lacks the rules to execute blocks once the gate is active.
+    pub fn lacks_rules(&self) -> bool {
+        self.gate.map_or(!self.is_tolerated, |gate| gate.rules == Rules::Announced) || self.is_of_older_genesis()
+    }
+
+    /// Returns whether the gate is retired but active since slot 0, which means that an older release made this
+    /// development genesis. Public clusters activated their retired gates later, and those need no rules.
+    pub fn is_of_older_genesis(&self) -> bool {
+        self.activated_at == Some(0) && self.gate.is_some_and(|gate| gate.rules == Rules::Retired)
+    }
+
+    /// Returns whether this is Alpenglow's gate. This version runs Alpenglow, but not the migration to it.
+    pub fn is_alpenglow(&self) -> bool {
+        self.id == alpenglow::id()
+    }
+
+    /// Returns whether this pending gate forces the node to stop at the next epoch. Only a known gate does: creating
+    /// its account takes the gate's private key, so the activation is real.
+    pub fn forces_exit(&self) -> bool {
+        self.activated_at.is_none() && self.gate.is_some() && (self.lacks_rules() || self.is_alpenglow())
+    }
+}
+
+impl fmt::Display for GateAccount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.id)?;
+        self.gate.map_or(Ok(()), |gate| write!(f, " {gate}"))
+    }
+}
+
+impl Bank {
+    /// Returns why this version cannot follow the chain from this bank, if so. It reads all feature accounts (some
+    /// hundreds). A cluster that has migrated to Alpenglow is supported, but one that is migrating is not.
+    pub fn unsupported_chain(&self) -> Option<UnsupportedChain> {
+        let is_active = |id: &Pubkey| self.feature(id).is_some_and(|feature| feature.activated_at.is_some());
+        if !self.is_alpenglow() && is_active(&alpenglow::id()) {
+            return Some(UnsupportedChain::Alpenglow { what: "active feature", key: alpenglow::id() });
+        }
+        let active = |gate: GateAccount| Some((gate.activated_at?, gate));
+        let mut unknown: Vec<(Slot, GateAccount)> = self.unsupported_gates().into_iter().filter_map(active).collect();
+        unknown.sort_by_key(|(slot, gate)| (*slot, gate.id));
+        let older: Vec<GateAccount> =
+            unknown.iter().filter(|(_, gate)| gate.is_of_older_genesis()).map(|(_, gate)| gate.clone()).collect();
+        if !older.is_empty() {
+            return Some(UnsupportedChain::Older(older));
+        }
+        (!unknown.is_empty()).then_some(UnsupportedChain::Features(unknown))
+    }
+
+    /// Returns why this version cannot run a child at `slot`, if that child starts an epoch and so activates
+    /// unsupported gates. An unknown pending gate is no reason to stop.
+    pub fn unsupported_at(&self, slot: Slot) -> Option<UnsupportedChain> {
+        if self.epoch_schedule().get_epoch(slot) == self.epoch() {
+            return None;
+        }
+        let begins: Vec<GateAccount> = self.unsupported_gates().into_iter().filter(GateAccount::forces_exit).collect();
+        if begins.iter().any(GateAccount::is_alpenglow) {
+            let what = "a feature that begins with this epoch,";
+            return Some(UnsupportedChain::Alpenglow { what, key: alpenglow::id() });
+        }
+        (!begins.is_empty()).then_some(UnsupportedChain::Begins(begins))
+    }
+
+    /// Returns the first slot of the next epoch if it activates rules that this version lacks.
+    pub fn ends_at(&self) -> Option<Slot> {
+        let next = self.epoch_schedule().get_first_slot_in_epoch(self.epoch() + 1);
+        self.unsupported_at(next).map(|_| next)
+    }
+
+    /// Returns the active or pending gates that this version does not support.
+    pub fn unsupported_gates(&self) -> Vec<GateAccount> {
+        let gates = self.gate_accounts().into_iter();
+        gates.filter(|gate| gate.lacks_rules() || gate.is_alpenglow() && !self.is_alpenglow()).collect()
+    }
+
+    /// Returns every feature account of this bank.
+    pub fn gate_accounts(&self) -> Vec<GateAccount> {
+        self.gate_accounts_with(&self.forks.feature_settings())
+    }
+
+    /// Returns an active gate that this version could not follow with these settings.
+    pub fn active_gate_lost_with(&self, settings: &FeatureSettings) -> Option<Pubkey> {
+        let mut gates = self.gate_accounts_with(settings).into_iter();
+        gates.find(|gate| gate.activated_at.is_some() && gate.lacks_rules()).map(|gate| gate.id)
+    }
+
+    fn gate_accounts_with(&self, settings: &FeatureSettings) -> Vec<GateAccount> {
+        let accounts = self.forks.accounts.collect(Some(&feature::id()), &self.ancestors, |_, _| true);
+        let mut gates: Vec<_> =
+            accounts.iter().filter_map(|(id, account)| GateAccount::of(id, account.data())).collect();
+        GateAccount::tolerate(&mut gates, self.slot(), self.epoch_schedule(), settings);
+        gates
+    }
+
+    pub(crate) fn feature(&self, id: &Pubkey) -> Option<feature::Feature> {
+        feature::state::from_account(&self.load(id)?.0)
+    }
+}
+
+fn list(gates: &[GateAccount]) -> String {
+    gates.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// This row keeps the exit ahead of an announced gate under test while every real gate has its rules.
+const ANNOUNCED_TEST_GATE: Gate =
+    Gate { id: TEST_GATE, name: "test_gate_without_rules", simd: None, release: "unreleased", rules: Rules::Announced };
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{
+            alpenglow::CERTIFICATE,
+            tests::{SLOTS_PER_EPOCH, world_with},
+        },
+        solana_account::AccountSharedData,
+        solana_feature_gate_interface::Feature,
+        solana_sdk_ids::system_program,
+        tandem_epoch::gate_ids::{self, PROGRAM_DATA_FLOOR},
+    };
+
+    const KEY: Pubkey = Pubkey::new_from_array([77; 32]);
+
+    fn feature_account(activated_at: Option<Slot>) -> AccountSharedData {
+        feature::create_account(&Feature { activated_at }, 1_000_000)
+    }
+
+    #[track_caller]
+    fn check(key: Pubkey, account: AccountSharedData, wanted: Option<UnsupportedChain>) {
+        assert_eq!(world_with(vec![(key, account)]).start.unsupported_chain(), wanted);
+    }
+
+    #[test]
+    fn only_active_unknown_gates_are_unsupported() {
+        let unknown = GateAccount { id: KEY, gate: None, activated_at: Some(0), is_tolerated: false };
+        check(KEY, feature_account(Some(0)), Some(UnsupportedChain::Features(vec![(0, unknown)])));
+        check(KEY, feature_account(None), None);
+        // Anybody can assign an account to the feature program, but its data stays zero.
+        check(KEY, AccountSharedData::new(1_000_000, 9, &feature::id()), None);
+        check(KEY, AccountSharedData::new(1_000_000, 9, &system_program::id()), None);
+    }
+
+    /// The gate in this test has been active on mainnet since 2021, and no agave release after 1.8 reads it.
+    #[test]
+    fn a_retired_gate_is_supported() {
+        let retired = Pubkey::from_str_const("7411E6gFQLDhQkdRjmpXwM1hzHMMoYQUjHicmvGPC1Nf");
+        check(retired, feature_account(Some(1)), None);
+        let start = world_with(vec![(retired, feature_account(Some(0)))]).start;
+        let said = start.unsupported_chain().unwrap().to_string();
+        assert!(said.contains("sysvar_via_syscall (until agave 1.8) is active in its genesis"), "{said}");
+        let start = world_with(vec![(retired, feature_account(None))]).start;
+        assert!(start.unsupported_gates().is_empty() && start.ends_at().is_none());
+        assert_eq!(Bank::child(&start, SLOTS_PER_EPOCH).feature(&retired).unwrap().activated_at, None);
+    }
+
+    #[test]
+    fn an_unknown_gate_is_tolerated_if_it_is_old_and_a_gate_of_our_release_came_later() {
+        let schedule = EpochSchedule::custom(100, 100, false);
+        let at = |id, slot| GateAccount::of(&id, feature_account(slot).data()).unwrap();
+        for (since, other, other_since, now, is_tolerated) in [
+            (Some(100), gate_ids::STRICTER_SHREDS, Some(200), 3_200, true),
+            (Some(100), gate_ids::STRICTER_SHREDS, Some(200), 3_199, false),
+            (Some(200), gate_ids::STRICTER_SHREDS, Some(200), 9_000, false),
+            (Some(100), gate_ids::STRICTER_SHREDS, None, 9_000, false),
+            (Some(100), alpenglow::id(), Some(200), 9_000, false),
+            (None, gate_ids::STRICTER_SHREDS, Some(200), 9_000, false),
+        ] {
+            let mut gates = [at(KEY, since), at(other, other_since), at(TEST_GATE, since)];
+            GateAccount::tolerate(&mut gates, now, &schedule, &FeatureSettings::default());
+            assert_eq!(gates.map(|gate| gate.lacks_rules()), [!is_tolerated, false, true], "{since:?} {other} {now}");
+        }
+    }
+
+    #[test]
+    fn the_operator_can_allow_one_unknown_gate() {
+        let allowed = Pubkey::new_from_array([78; 32]);
+        for id in [allowed, KEY, TEST_GATE] {
+            let start = world_with(vec![(id, feature_account(Some(0)))]).start;
+            start.forks().set_feature_settings(crate::feature_settings(&[allowed, TEST_GATE], &[], None).unwrap());
+            assert_eq!(start.unsupported_chain().is_none(), id == allowed);
+        }
+    }
+
+    /// The activation must be written to the feature account, because that write is part of the bank hash.
+    #[test]
+    fn a_gate_whose_rules_are_ours_begins_with_an_epoch() {
+        check(PROGRAM_DATA_FLOOR, feature_account(Some(0)), None);
+        let start = world_with(vec![(PROGRAM_DATA_FLOOR, feature_account(None))]).start;
+        assert!(start.unsupported_gates().is_empty() && !start.feature_set().is_active(&PROGRAM_DATA_FLOOR));
+        let next = Bank::child(&start, SLOTS_PER_EPOCH);
+        assert!(next.feature_set().is_active(&PROGRAM_DATA_FLOOR));
+        assert_eq!(next.feature(&PROGRAM_DATA_FLOOR).unwrap().activated_at, Some(SLOTS_PER_EPOCH));
+    }
+
+    #[test]
+    fn a_gate_that_was_heard_of_is_named() {
+        let start = world_with(vec![(KEY, feature_account(Some(0))), (TEST_GATE, feature_account(Some(0)))]).start;
+        let said = start.unsupported_chain().unwrap().to_string();
+        assert!(said.starts_with("2 active feature(s) are unknown to this version, the first "), "{said}");
+        let named = format!("{TEST_GATE} test_gate_without_rules (agave unreleased)");
+        assert!(
+            start.unsupported_gates().iter().any(|gate| gate.to_string() == named),
+            "{:?}",
+            start.unsupported_gates()
+        );
+    }
+
+    #[test]
+    fn alpenglow_is_supported_but_the_migration_is_not() {
+        let id = alpenglow::id();
+        check(id, feature_account(Some(0)), Some(UnsupportedChain::Alpenglow { what: "active feature", key: id }));
+        check(id, feature_account(None), None);
+        let with_certificate = |bytes| {
+            let certificate = AccountSharedData::new(1_000_000, bytes, &system_program::id());
+            world_with(vec![(id, feature_account(Some(0))), (CERTIFICATE, certificate)]).start
+        };
+        assert_eq!(with_certificate(300).unsupported_chain(), None);
+        assert!(with_certificate(300).unsupported_gates().is_empty());
+        // Anybody can send lamports to the certificate's address, but only the runtime can write its data.
+        assert!(with_certificate(0).unsupported_chain().is_some());
+    }
+
+    #[test]
+    fn alpenglow_begins_with_an_epoch_and_other_gates_are_only_told() {
+        let id = alpenglow::id();
+        let start = world_with(vec![(id, feature_account(None)), (KEY, feature_account(None))]).start;
+        let last = start.epoch_schedule().get_last_slot_in_epoch(0);
+        assert_eq!(start.unsupported_at(last), None);
+        let found = start.unsupported_at(last + 1);
+        assert!(matches!(found, Some(UnsupportedChain::Alpenglow { key, .. }) if key == id), "{found:?}");
+        let mut waiting: Vec<Pubkey> = start.unsupported_gates().iter().map(|gate| gate.id).collect();
+        waiting.sort_unstable();
+        let mut wanted = [id, KEY];
+        wanted.sort_unstable();
+        assert_eq!(waiting, wanted);
+        let other = world_with(vec![(KEY, feature_account(None))]).start;
+        assert_eq!((other.unsupported_at(last + 1), other.ends_at()), (None, None));
+    }
+
+    #[test]
+    fn a_pending_gate_of_agave_4_5_ends_the_node_exactly_if_its_rules_are_missing() {
+        for id in [
+            gate_ids::FAST_LEADER_HANDOVER,
+            gate_ids::INTEGER_INFLATION,
+            gate_ids::V1_ACCOUNT_LIMIT_96,
+            gate_ids::REMOVE_EXTEND_PROGRAM,
+            gate_ids::PREFUNDED_PROGRAM_DATA,
+            gate_ids::SINGLE_RUNTIME_ENV,
+            gate_ids::SECP256R1_SYSCALLS,
+            gate_ids::INVOKE_SIGNED_V2,
+            gate_ids::BIG_MOD_EXP,
+            gate_ids::STRICTER_SHREDS,
+        ] {
+            let gate = Gate::find(&id).unwrap();
+            let is_missing = gate.rules == Rules::Announced;
+            let start = world_with(vec![(id, feature_account(None))]).start;
+            assert_eq!(start.ends_at(), is_missing.then_some(SLOTS_PER_EPOCH), "{gate}");
+            assert_eq!(Bank::child(&start, SLOTS_PER_EPOCH).feature_set().is_active(&id), !is_missing, "{gate}");
+        }
+    }
+
+    #[test]
+    fn a_gate_that_is_real_and_lacks_its_rules_here_ends_the_node_with_the_epoch() {
+        let start = world_with(vec![(TEST_GATE, feature_account(None)), (KEY, feature_account(None))]).start;
+        assert_eq!((start.unsupported_chain(), start.unsupported_at(SLOTS_PER_EPOCH - 1)), (None, None));
+        assert_eq!(start.ends_at(), Some(SLOTS_PER_EPOCH));
+        let said = start.unsupported_at(SLOTS_PER_EPOCH).unwrap().to_string();
+        assert!(said.starts_with(&format!("{TEST_GATE} test_gate_without_rules (agave unreleased) begins")), "{said}");
+    }
+}

@@ -1,0 +1,321 @@
+//! Parses the components of an Alpenglow block: a header that names the parent, entries, a footer with certificates,
+//! and one tick. `write.rs` serializes the markers.
+
+#[cfg(test)]
+mod tests;
+mod write;
+
+use {
+    crate::{
+        codec::{DecodeError, decode_entries},
+        entry::Entry,
+    },
+    solana_short_vec::decode_shortu16_len,
+    tandem_types::{BlockId, Hash, Slot},
+};
+
+/// A parsed component of an Alpenglow block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BlockComponent {
+    Header(Header),
+    /// A batch of entries that all have transactions.
+    Entries(Vec<Entry>),
+    Footer(Box<Footer>),
+    /// The block's only tick, which is its last component.
+    Tick(Entry),
+}
+
+/// A parser of one block's components, which enforces the order header, entries, footer, tick
+/// (runtime/src/block_component_processor.rs: BlockComponentStage).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BlockComponentReader {
+    last_read: LastRead,
+}
+
+/// The kind of block component that was read last.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum LastRead {
+    #[default]
+    Nothing,
+    HeaderOrEntries,
+    Footer,
+    Tick,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "BlockHeaderV1")]
+pub struct Header {
+    pub parent: Slot,
+    pub parent_id: BlockId,
+}
+
+/// The marker by which a leader replaces the parent of a block that it began before ParentReady (SIMD-0337). It
+/// discards everything before it and takes the place of the header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UpdateParent {
+    pub parent: Slot,
+    pub parent_id: BlockId,
+}
+
+/// The marker at the end of an Alpenglow block (entry/src/block_component.rs: BlockFooterV1).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(alias = "BlockFooterV1")]
+pub struct Footer {
+    /// The leader's bank hash for this block. A node that computes a different one rejects the block.
+    pub bank_hash: Hash,
+    /// The leader's timestamp, in nanoseconds since the Unix epoch.
+    pub time_ns: u64,
+    /// The user agent of the leader's software, at most 255 bytes.
+    pub agent: Vec<u8>,
+    /// The certificate of the newest block that the leader knows to be finalized.
+    pub finalized: Option<FinalCertificate>,
+    /// The skip reward certificate for the slot eight before this block. `notarized` is that of Notarize votes.
+    pub skipped: Option<RewardCertificate>,
+    pub notarized: Option<(BlockId, RewardCertificate)>,
+}
+
+/// A footer's finalization certificate: one round of Notarize votes (fast), or Notarize and Finalize votes (slow).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FinalCertificate {
+    pub slot: Slot,
+    pub block: BlockId,
+    /// The Finalize votes if `notarized` is set, and otherwise the Notarize votes of a fast finalization.
+    pub votes: Aggregate,
+    pub notarized: Option<Aggregate>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RewardCertificate {
+    pub slot: Slot,
+    pub votes: Aggregate,
+}
+
+/// A compressed aggregate BLS signature with the bitmap of its signers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Aggregate {
+    pub signature: [u8; 96],
+    pub signers: Vec<u8>,
+}
+
+/// A fault in a block's components, which makes the block dead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+pub enum BlockComponentError {
+    #[error(transparent)]
+    Component(#[from] DecodeError),
+    #[error("a block marker is malformed")]
+    Marker,
+    #[error("the block does not begin with its parent")]
+    NoHeader,
+    #[error("its components are not in the order header, entries, footer, tick")]
+    Order,
+    #[error("a tick among the entries, or an entry that is not one hash after the last")]
+    Hashes,
+    #[error("it has a second UpdateParent marker, or one that does not begin a FEC set after the first")]
+    MisplacedUpdateParent,
+}
+
+impl BlockComponentReader {
+    /// Starts to read a block at its UpdateParent marker, which is `component`. No header follows the marker.
+    pub fn at_update_parent(component: &[u8]) -> Result<(Self, UpdateParent), BlockComponentError> {
+        let marker = UpdateParent::find(component).ok_or(BlockComponentError::Marker)?;
+        Ok((Self { last_read: LastRead::HeaderOrEntries }, marker))
+    }
+
+    /// Parses the block's next component. An error leaves the reader unchanged.
+    pub fn read(&mut self, component: &[u8]) -> Result<BlockComponent, BlockComponentError> {
+        let part = match (self.last_read, Part::read(component)?) {
+            (LastRead::Nothing, Part::Header(header)) => BlockComponent::Header(header),
+            (LastRead::Nothing, _) => return Err(BlockComponentError::NoHeader),
+            (_, Part::UpdateParent(_)) => return Err(BlockComponentError::MisplacedUpdateParent),
+            (LastRead::HeaderOrEntries, Part::Footer(footer)) => BlockComponent::Footer(footer),
+            (LastRead::HeaderOrEntries, Part::Entries(entries)) => {
+                if entries.iter().any(|entry| entry.is_tick() || entry.num_hashes != 1) {
+                    return Err(BlockComponentError::Hashes);
+                }
+                BlockComponent::Entries(entries)
+            }
+            (LastRead::Footer, Part::Entries(mut entries)) => match entries.pop() {
+                Some(tick) if entries.is_empty() && tick.is_tick() && tick.num_hashes == 1 => {
+                    BlockComponent::Tick(tick)
+                }
+                Some(_) | None => return Err(BlockComponentError::Order),
+            },
+            (LastRead::HeaderOrEntries | LastRead::Footer | LastRead::Tick, _) => {
+                return Err(BlockComponentError::Order);
+            }
+        };
+        self.last_read = match &part {
+            BlockComponent::Header(_) | BlockComponent::Entries(_) => LastRead::HeaderOrEntries,
+            BlockComponent::Footer(_) => LastRead::Footer,
+            BlockComponent::Tick(_) => LastRead::Tick,
+        };
+        Ok(part)
+    }
+}
+
+impl BlockComponent {
+    /// Returns the entries of a component that `BlockComponentReader` has refused for its place or its hash counts. They may
+    /// include ticks. Returns `None` for a marker.
+    pub fn out_of_order(component: &[u8]) -> Option<Self> {
+        decode_entries(component).ok().map(Self::Entries)
+    }
+}
+
+impl Header {
+    /// Returns the header at the start of `start`, the data of a block's first shred, or `None` if there is none.
+    pub fn find(start: &[u8]) -> Option<Self> {
+        if let Part::Header(header) = Part::find_marker(start)? { Some(header) } else { None }
+    }
+}
+
+impl UpdateParent {
+    /// Returns the marker at the start of `start`, or `None` if there is none. Entries are not decoded.
+    pub fn find(start: &[u8]) -> Option<Self> {
+        if let Part::UpdateParent(marker) = Part::find_marker(start)? { Some(marker) } else { None }
+    }
+
+    /// Returns the header that this marker stands for.
+    pub fn as_header(&self) -> Header {
+        Header { parent: self.parent, parent_id: self.parent_id }
+    }
+}
+
+impl Footer {
+    /// Returns the footer that `component` holds, or `None` if it holds something else.
+    pub fn find(component: &[u8]) -> Option<Self> {
+        if let Part::Footer(footer) = Part::find_marker(component)? { Some(*footer) } else { None }
+    }
+}
+
+enum Part {
+    Entries(Vec<Entry>),
+    Header(Header),
+    Footer(Box<Footer>),
+    UpdateParent(UpdateParent),
+    /// The genesis certificate, which only the first blocks after the migration from Tower BFT have.
+    Unexpected,
+}
+
+impl Part {
+    /// Parses a component as entries or as a marker. Trailing bytes are ignored.
+    fn read(component: &[u8]) -> Result<Self, BlockComponentError> {
+        match decode_entries(component) {
+            Ok(entries) => Ok(Self::Entries(entries)),
+            Err(DecodeError::Marker) => {
+                Self::read_marker(&mut Reader(&component[8..])).ok_or(BlockComponentError::Marker)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns the marker that `bytes` begin with. A marker begins with an entry count of zero.
+    fn find_marker(bytes: &[u8]) -> Option<Self> {
+        Self::read_marker(&mut Reader(bytes.strip_prefix(&[0; 8])?))
+    }
+
+    fn read_marker(reader: &mut Reader<'_>) -> Option<Self> {
+        let version = u16::from_le_bytes(reader.array()?);
+        let [kind] = reader.array()?;
+        let length = u16::from_le_bytes(reader.array()?);
+        let mut data = Reader(reader.take(length.into())?);
+        if version != u16::from(VERSION) {
+            return None;
+        }
+        if kind == GENESIS_CERTIFICATE {
+            return Some(Self::Unexpected);
+        }
+        let [version] = data.array()?;
+        let part = match (kind, version) {
+            (FOOTER, VERSION) => Self::Footer(Box::new(data.footer()?)),
+            (HEADER, VERSION) => Self::Header(Header { parent: data.u64()?, parent_id: data.block_id()? }),
+            (UPDATE_PARENT, VERSION) => {
+                Self::UpdateParent(UpdateParent { parent: data.u64()?, parent_id: data.block_id()? })
+            }
+            _ => return None,
+        };
+        data.0.is_empty().then_some(part)
+    }
+}
+
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, bytes: usize) -> Option<&'a [u8]> {
+        let (taken, rest) = self.0.split_at_checked(bytes)?;
+        self.0 = rest;
+        Some(taken)
+    }
+
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.take(N)?.try_into().ok()
+    }
+
+    fn u64(&mut self) -> Option<u64> {
+        self.array().map(u64::from_le_bytes)
+    }
+
+    fn hash(&mut self) -> Option<Hash> {
+        self.array().map(Hash::new_from_array)
+    }
+
+    fn block_id(&mut self) -> Option<BlockId> {
+        self.hash().map(BlockId)
+    }
+
+    /// Reads an `Option` with a one-byte tag. The outer `None` means that the input is malformed.
+    fn option<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
+        match self.array()? {
+            [0] => Some(None),
+            [1] => read(self).map(Some),
+            _ => None,
+        }
+    }
+
+    fn footer(&mut self) -> Option<Footer> {
+        let (bank_hash, time_ns) = (self.hash()?, self.u64()?);
+        let [agent_length] = self.array()?;
+        Some(Footer {
+            bank_hash,
+            time_ns,
+            agent: self.take(agent_length.into())?.to_vec(),
+            finalized: self.option(|reader| {
+                Some(FinalCertificate {
+                    slot: reader.u64()?,
+                    block: reader.block_id()?,
+                    votes: reader.aggregate(Self::long_length)?,
+                    notarized: reader.option(|reader| reader.aggregate(Self::long_length))?,
+                })
+            })?,
+            skipped: self.option(|reader| {
+                Some(RewardCertificate { slot: reader.u64()?, votes: reader.aggregate(Self::short_length)? })
+            })?,
+            notarized: self.option(|reader| {
+                let (slot, block) = (reader.u64()?, reader.block_id()?);
+                Some((block, RewardCertificate { slot, votes: reader.aggregate(Self::short_length)? }))
+            })?,
+        })
+    }
+
+    fn aggregate(&mut self, length: impl FnOnce(&mut Self) -> Option<usize>) -> Option<Aggregate> {
+        let signature = self.array()?;
+        let length = length(self)?;
+        Some(Aggregate { signature, signers: self.take(length)?.to_vec() })
+    }
+
+    fn long_length(&mut self) -> Option<usize> {
+        self.array().map(|bytes| u16::from_le_bytes(bytes).into())
+    }
+
+    fn short_length(&mut self) -> Option<usize> {
+        let (length, bytes) = decode_shortu16_len(self.0).ok()?;
+        self.take(bytes)?;
+        Some(length)
+    }
+}
+
+const VERSION: u8 = 1;
+/// The kind byte of a footer marker. Those of the other markers follow.
+const FOOTER: u8 = 0;
+const HEADER: u8 = 1;
+const UPDATE_PARENT: u8 = 2;
+const GENESIS_CERTIFICATE: u8 = 3;

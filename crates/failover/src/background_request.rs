@@ -1,0 +1,65 @@
+//! Defines the background store calls that inform automatic failover and never decide who may sign. They bypass the
+//! vote store's queue, so that no vote waits for them.
+
+use {
+    crate::inputs::FailoverInput,
+    std::time::Duration,
+    tandem_fence::{
+        Keys,
+        hints::PresenceRecord,
+        kv::Kv,
+        protocol::{Operation, ReadActivity},
+    },
+    tandem_tower_storage::{HeartbeatError, HeartbeatStatus, HeartbeatWriter, announce, read_activity},
+    tandem_types::{InstanceId, MonoTime, Term, UnixMillis},
+};
+
+/// One call to the store. `asked` is when the role driver asked for it.
+pub enum BackgroundRequest {
+    /// Writes the owner's heartbeat.
+    Beat { asked: MonoTime, deadline: Duration, heartbeat_writer: HeartbeatWriter, sign: HeartbeatStatus },
+    /// Writes this machine's presence record.
+    Announce { asked: MonoTime, presence: Box<PresenceRecord> },
+    /// Reads the owner, the hold and the other machines' presence records.
+    Poll { asked: MonoTime },
+    /// Does both in one transaction, and also reads why the owner of `term` released the identity, if it has.
+    Probe { asked: MonoTime, deadline: Duration, presence: Box<PresenceRecord>, term: Term },
+}
+
+/// Is long, so that these calls succeed and measure the latency even when it has suddenly grown.
+const PRESENCE_DEADLINE: Duration = Duration::from_secs(2);
+
+impl BackgroundRequest {
+    /// Blocks until the store has answered or the deadline has passed. Returns what the role driver is to be told.
+    pub fn run(self, kv: &mut dyn Kv, keys: &Keys, instance: InstanceId, wall: UnixMillis) -> Option<FailoverInput> {
+        match self {
+            BackgroundRequest::Beat { asked, deadline, heartbeat_writer, sign } => {
+                let first = heartbeat_writer.beat(kv, deadline, sign, wall);
+                let is_timed = first.is_ok();
+                // After a failure the client prefers another etcd member, so a second attempt is worth making at once.
+                let outcome = match first {
+                    Err(HeartbeatError::NoAnswer { .. }) => heartbeat_writer.beat(kv, deadline, sign, wall),
+                    answered => answered,
+                };
+                match outcome {
+                    Err(HeartbeatError::Fenced { by, successor }) => {
+                        Some(FailoverInput::BeatFenced { term: heartbeat_writer.term(), by, successor })
+                    }
+                    Ok(()) | Err(HeartbeatError::NoAnswer { .. }) => {
+                        is_timed.then_some(FailoverInput::Written { asked })
+                    }
+                }
+            }
+            BackgroundRequest::Announce { asked, presence } => {
+                announce(kv, keys, instance, &presence, PRESENCE_DEADLINE).then_some(FailoverInput::Written { asked })
+            }
+            BackgroundRequest::Poll { asked } => read_activity(kv, keys, PRESENCE_DEADLINE)
+                .map(|pulse| FailoverInput::Polled { asked, pulse: Box::new(pulse) }),
+            BackgroundRequest::Probe { asked, deadline, presence, term } => {
+                let probe = ReadActivity::probe(keys, instance, &presence, term);
+                let pulse = kv.txn(probe.txn(), deadline).ok().and_then(|reply| probe.interpret(&reply).ok());
+                Some(FailoverInput::Probed { asked, pulse: pulse.map(Box::new) })
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Defines the role driver's I/O.
+
+use {
+    super::AutoSetup,
+    crate::{background_request::BackgroundRequest, inputs::StoreCommand, voter::VoterInput},
+    tandem_env::exit::Failure,
+    tandem_identity::Permit,
+    tandem_role::{
+        ExitStatus,
+        event::{Candidate, HandoverReport, RequestId, RoleRefusal, Transition},
+    },
+    tandem_tower_storage::{StoredTower, Tower},
+    tandem_types::{Keypair, MonoTime, Pubkey, Slot, UnixMillis},
+    tandem_vote::AdoptedTower,
+};
+
+/// The role driver's interface to the node or the simulator. An error ends the node.
+pub trait RoleIo {
+    fn wall_clock(&self) -> UnixMillis;
+    /// Returns the slot of the block that the next one builds on.
+    fn tip(&self) -> Slot;
+    /// Returns whether this node could vote for its vote account, counting `with` as one of its keys.
+    fn candidate(&self, with: Option<&Keypair>) -> Candidate;
+    /// Converts a stored tower into the voter's type.
+    fn adopted(&self, stored: &StoredTower) -> AdoptedTower;
+    /// Returns the on-chain tower in the voter's and the store's types, or why it cannot be used.
+    fn chain_tower(&self) -> Result<(AdoptedTower, Tower), String>;
+
+    /// Sets up the store watch and background requests for `identity`. Returns `None` if the store is not shared.
+    fn watch_identity(&mut self, identity: Pubkey) -> Result<Option<AutoSetup>, Failure>;
+    /// Sends a vote store command to the voting driver, which answers with an event.
+    fn store(&mut self, command: StoreCommand) -> Result<(), Failure>;
+    /// Starts a background request. Returns false if it was dropped because earlier ones are still pending.
+    fn request(&mut self, request: BackgroundRequest) -> bool;
+
+    /// Sends an input to the voter.
+    fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure>;
+    /// Starts block production. The previous owner makes the blocks up to the slot `after`.
+    fn allow_lead(&mut self, identity: Pubkey, permit: Permit, after: Option<Slot>) -> Result<(), Failure>;
+    /// Stops block production. `Event::LeaderSlotDone` reports when it has stopped.
+    fn halt_lead(&mut self, abandon: bool) -> Result<(), Failure>;
+
+    /// Tells the other stages that the node's gossip identity has changed to `node`.
+    fn set_gossip_identity(&mut self, node: Pubkey) -> Result<(), Failure>;
+    /// Announces this node in gossip as an instance that has just started.
+    fn announce(&mut self) -> Result<(), Failure>;
+
+    /// Records the end of one phase of a takeover.
+    fn phase(&mut self, name: &'static str);
+    fn transition(&mut self, transition: Transition);
+    fn alarm(&mut self, now: MonoTime, reason: String);
+    fn count(&mut self, what: &'static str);
+    /// Answers a `set-identity` request. It is called once for each request.
+    fn answer(&mut self, request: RequestId, outcome: Result<HandoverReport, RoleRefusal>);
+    fn end(&mut self, status: ExitStatus, reason: String);
+}

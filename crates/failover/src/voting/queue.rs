@@ -1,0 +1,124 @@
+//! Orders what waits for the store. Votes and leader slots are merged into one write and may overtake reads. Every
+//! other command keeps its place, because it changes what the writes behind it may do.
+
+use {
+    super::VoteTiming,
+    crate::{
+        inputs::{StoreCommand, VoteRequest},
+        store_worker::Task,
+    },
+    std::collections::VecDeque,
+    tandem_tower_storage::BATCH_DECISIONS_MAX,
+    tandem_types::{MonoTime, Slot},
+    tandem_vote::Decision,
+};
+
+#[derive(Default)]
+pub(super) struct Queue {
+    items: VecDeque<Item>,
+    /// A write has overtaken the read at the front. That read is next, so that steady voting cannot starve it.
+    is_read_overdue: bool,
+}
+
+pub(super) struct QueuedVotes {
+    pub order: VoteRequest,
+    pub queued_at: MonoTime,
+}
+
+pub(super) struct QueuedTowerVote {
+    pub decision: Box<Decision>,
+    pub timing: VoteTiming,
+}
+
+enum Item {
+    Slots(Vec<Slot>),
+    Votes(QueuedVotes),
+    TowerVote(QueuedTowerVote),
+    Task(Task),
+}
+
+/// The content of one transaction.
+#[derive(Default)]
+pub(super) struct Write {
+    pub slots: Vec<Slot>,
+    pub votes: Vec<QueuedVotes>,
+}
+
+pub(super) enum NextRequest {
+    Write(Write),
+    /// A Tower vote is a transaction of its own: its voter decides the next one only after the answer.
+    TowerVote(QueuedTowerVote),
+    Task(Task),
+}
+
+impl Queue {
+    /// Queues leader slots to be claimed.
+    pub fn push_slots(&mut self, slots: Vec<Slot>) {
+        self.items.extend((!slots.is_empty()).then_some(Item::Slots(slots)));
+    }
+
+    /// Queues the Alpenglow votes of one decision.
+    pub fn push_votes(&mut self, votes: QueuedVotes) {
+        self.items.push_back(Item::Votes(votes));
+    }
+
+    /// Queues a Tower vote.
+    pub fn push_tower_vote(&mut self, vote: QueuedTowerVote) {
+        self.items.push_back(Item::TowerVote(vote));
+    }
+
+    /// Queues a request that is a transaction of its own.
+    pub fn push_task(&mut self, task: Task) {
+        self.items.push_back(Item::Task(task));
+    }
+
+    /// Forgets the leader slots that have not been submitted.
+    pub fn drop_slots(&mut self) {
+        self.items.retain(|item| !matches!(item, Item::Slots(_)));
+    }
+
+    /// Removes and returns what the store should do next.
+    pub fn next(&mut self) -> Option<NextRequest> {
+        if !std::mem::take(&mut self.is_read_overdue)
+            && let Some(next) = self.next_write()
+        {
+            self.is_read_overdue = self.items.front().is_some_and(Item::is_read);
+            return Some(next);
+        }
+        match self.items.pop_front()? {
+            Item::Task(task) => Some(NextRequest::Task(task)),
+            Item::Slots(_) | Item::Votes(_) | Item::TowerVote(_) => unreachable!("a write would have been taken"),
+        }
+    }
+
+    /// Takes the writes that come before the first command that is not a read.
+    fn next_write(&mut self) -> Option<NextRequest> {
+        let barrier = self.items.iter().position(|item| matches!(item, Item::Task(_)) && !item.is_read());
+        let mut rest = self.items.split_off(barrier.unwrap_or(self.items.len()));
+        let mut write = Write::default();
+        for item in std::mem::take(&mut self.items) {
+            match item {
+                Item::Slots(slots) => write.slots.extend(slots),
+                Item::Votes(votes) if write.votes.len() < BATCH_DECISIONS_MAX => write.votes.push(votes),
+                Item::Votes(_) | Item::TowerVote(_) | Item::Task(_) => self.items.push_back(item),
+            }
+        }
+        let next = if write.slots.is_empty() && write.votes.is_empty() {
+            let at = self.items.iter().position(|item| matches!(item, Item::TowerVote(_)));
+            match at.and_then(|at| self.items.remove(at)) {
+                Some(Item::TowerVote(vote)) => Some(NextRequest::TowerVote(vote)),
+                Some(_) | None => None,
+            }
+        } else {
+            Some(NextRequest::Write(write))
+        };
+        self.items.append(&mut rest);
+        next
+    }
+}
+
+impl Item {
+    fn is_read(&self) -> bool {
+        matches!(self, Self::Task(Task::Command(StoreCommand::Read { .. })))
+    }
+}

@@ -1,0 +1,119 @@
+//! The state that stages publish to each other and to clients. Most values have one writer, which replaces them whole.
+
+use {
+    crate::{
+        counters::Counters, node_metrics::Metrics, own_tower_votes::OwnTowerVotes, own_votes::OwnVotes,
+        vote_notifier::VoteNotifier,
+    },
+    arc_swap::{ArcSwap, ArcSwapOption},
+    std::sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    tandem_admin::status::{AdmissionReport, AwaitedStake, NodeStatus},
+    tandem_bank::Bank,
+    tandem_bls::Vote,
+    tandem_chain::{ChainEvent, ChainView, History, ReceivedSignatures},
+    tandem_env::PauseDetector,
+    tandem_epoch::PubkeyMap,
+    tandem_identity::GossipIdentity,
+    tandem_ledger::BlockstoreReader,
+    tandem_role::cluster_tip_tracker::ClusterTipTracker,
+    tandem_telemetry::VotePath,
+    tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot},
+    tandem_wire::contact_info::ContactInfo,
+    tokio::sync::broadcast,
+};
+
+pub struct NodeState {
+    /// The processed, confirmed and finalized banks, written by the follow stage or the Tower stage.
+    pub chain: Arc<ArcSwap<ChainView>>,
+    /// This node's root slot, written by the follow stage or the Tower stage.
+    pub root: AtomicU64,
+    /// The slot that voters with a third of the stake have reached. Any stage that sees votes updates it.
+    pub cluster_tip: AtomicU64,
+    /// The cluster's tip, computed without our own vote account.
+    pub others_tip: AtomicU64,
+    pub reach: Mutex<ClusterTipTracker>,
+    /// The newest slot for which our vote account's vote was seen in gossip, on the vote port or in a certificate.
+    pub own_vote_seen: AtomicU64,
+    /// The Tower votes that this process has sent, written by the voting stage.
+    pub own_tower_votes: OwnTowerVotes,
+    /// The Alpenglow votes that this process has sent, written by the voting stage.
+    pub own_votes: OwnVotes,
+    /// Whether our repair requests have reached a third of the stake; written by the repair stage.
+    pub others_asked: AtomicBool,
+    /// Whether a valid Alpenglow certificate has arrived; written by the Votor stage.
+    pub has_certificate: AtomicBool,
+    /// The contact info of the other nodes, written by the gossip stage.
+    pub peers: ArcSwap<PubkeyMap<ContactInfo>>,
+    /// The progress of `--wait-for-supermajority`, while the node is waiting.
+    pub awaited_stake: ArcSwapOption<AwaitedStake>,
+    /// This node's announced contact info, written by the gossip stage.
+    pub contact: Arc<ArcSwap<ContactInfo>>,
+    /// The node identity in use; written by the role stage.
+    pub identity: Arc<ArcSwap<Pubkey>>,
+    /// The status that the admin socket reports, written by the role stage.
+    pub status: Arc<ArcSwap<NodeStatus>>,
+    pub blockstore: BlockstoreReader,
+    pub history: Arc<History>,
+    /// Slot events for subscribers. Each kind of event has its own channel, so that one cannot crowd out another.
+    pub events: broadcast::Sender<ChainEvent>,
+    pub arrivals: broadcast::Sender<Arc<ReceivedSignatures>>,
+    pub votes: VoteNotifier,
+    /// The handle on the key that this node currently uses in gossip and repair.
+    pub gossip_identity: GossipIdentity,
+    pub genesis_hash: Hash,
+    pub shred_version: u16,
+    pub vote_account: Option<Pubkey>,
+    pub counters: Counters,
+    /// Whether a snapshot is pending. Replay sets it, and the snapshot stage clears it when idle.
+    pub is_writing_snapshot: Arc<AtomicBool>,
+    /// The detector of pauses of the whole process.
+    pub pulse: PauseDetector,
+    /// The latencies of recording and sending votes, written by the voting stage.
+    pub vote_path: VotePath,
+    pub metrics: Metrics,
+    /// Whether our votes count, as far ahead as can be told; written by the replay stage, under Alpenglow.
+    pub standing: ArcSwapOption<AdmissionReport>,
+    /// Whether the cluster has rules that this version lacks. It determines the exit status.
+    pub lacks_rules: AtomicBool,
+    /// Is true if the node stops only to start again from a newer snapshot; written by the role stage.
+    pub is_restarting: AtomicBool,
+}
+
+impl NodeState {
+    /// Updates the cluster's tip from votes whose signatures and authorized voters have been verified.
+    pub fn saw_votes(&self, now: MonoTime, bank: &Bank, votes: &[(Pubkey, BlockKey)]) {
+        let Some(stakes) = bank.epoch_stakes(bank.epoch()).filter(|_| !votes.is_empty()) else { return };
+        let mut reach = self.reach.lock().unwrap_or_else(PoisonError::into_inner);
+        for (vote_account, block) in votes {
+            reach.note(now, *vote_account, block.slot);
+        }
+        let stake_of = |vote_account: &Pubkey| stakes.vote_account_stake(vote_account);
+        let tip = reach.slot(stake_of, stakes.total_stake());
+        self.others_tip
+            .store(reach.slot_of_others(self.vote_account.as_ref(), stake_of, stakes.total_stake()), Relaxed);
+        // Store under the lock, so that an older result never overwrites a newer one.
+        self.cluster_tip.store(tip, Relaxed);
+    }
+
+    /// Notes a certificate for `slot`, whose `signers` each cast one of `votes`. Returns whether it has a vote of our
+    /// account that this process did not send. An unstaked standby receives no votes, and sees the owner's this way.
+    pub fn saw_certified<'a>(&self, slot: Slot, votes: &[Vote], mut signers: impl Iterator<Item = &'a Pubkey>) -> bool {
+        let has_ours = signers.any(|signer| Some(*signer) == self.vote_account);
+        if has_ours {
+            self.metrics.vote_inclusion.certified(slot);
+        }
+        let is_foreign = has_ours && self.own_votes.is_foreign(slot, |vote| votes.contains(vote));
+        if is_foreign {
+            self.own_vote_seen.fetch_max(slot, Relaxed);
+        }
+        is_foreign
+    }
+
+    /// Returns the contact info of `node`, or `None` if it has not been seen in gossip recently.
+    pub fn peer(&self, node: &Pubkey) -> Option<ContactInfo> {
+        self.peers.load().get(node).cloned()
+    }
+}

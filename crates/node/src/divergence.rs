@@ -1,0 +1,28 @@
+//! Chooses the message and exit status of a node that can no longer follow its cluster and releases its identity.
+
+use {
+    std::{fmt::Display, sync::atomic::Ordering::Relaxed},
+    tandem_bank::UnsupportedChain,
+    tandem_env::exit::{Failure, Status},
+    tandem_node_state::NodeState,
+};
+
+/// Returns the exit reason for a chain that is unsupported, and records whether an upgrade is needed.
+pub fn exit_reason(node_state: &NodeState, what: impl Display, beyond: &UnsupportedChain) -> String {
+    match beyond {
+        // This version supports Alpenglow, and can start from a snapshot taken after the migration.
+        UnsupportedChain::Alpenglow { .. } => {}
+        UnsupportedChain::Features(_) | UnsupportedChain::Older(_) | UnsupportedChain::Begins(_) => {
+            node_state.lacks_rules.store(true, Relaxed)
+        }
+    }
+    format!("{what}: {beyond}")
+}
+
+/// Changes the role machine's exit status `Refused` to `CannotFollow` if this version lacks the cluster's rules.
+pub fn exit_failure(node_state: &NodeState, reason: Failure) -> Failure {
+    match reason.status {
+        Status::Refused if node_state.lacks_rules.load(Relaxed) => Failure { status: Status::CannotFollow, ..reason },
+        _ => reason,
+    }
+}

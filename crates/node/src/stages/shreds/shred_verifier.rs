@@ -1,0 +1,117 @@
+//! Filters incoming shreds by their headers, and verifies the leader's signature.
+
+use {
+    agave_feature_set::enforce_correct_proof_size,
+    rayon::{ThreadPool, prelude::*},
+    std::sync::{Arc, PoisonError, RwLock, atomic::Ordering::Relaxed},
+    tandem_bank::Bank,
+    tandem_epoch::gate_ids::STRICTER_SHREDS,
+    tandem_node_state::NodeState,
+    tandem_shred::{Policy, Shred, ShredHeader, SlotRules, VerifiedRoots, max_slot, peek},
+    tandem_types::Slot,
+};
+
+#[doc(alias = "sigverify_shreds")]
+pub(super) struct ShredVerifier {
+    pool: Arc<ThreadPool>,
+    verified: RwLock<VerifiedRoots>,
+    policy: Policy,
+    /// The root and the bank slot from which `policy` was computed.
+    made_of: Option<(Slot, Slot)>,
+}
+
+/// The reason for dropping a shred, as the name of its counter.
+type Refusal = &'static str;
+
+impl ShredVerifier {
+    /// Creates a verifier that uses `pool` for large batches.
+    pub fn new(pool: Arc<ThreadPool>) -> Self {
+        let policy = Policy { root: 0, max_slot: 0, shred_version: 0, rules: Vec::new() };
+        Self { pool, verified: RwLock::new(VerifiedRoots::new(VERIFIED_MAX)), policy, made_of: None }
+    }
+
+    /// Recomputes the shred filter if the root or the bank has changed.
+    pub fn poll(&mut self, node_state: &NodeState, bank: &Bank) {
+        let root = node_state.root.load(Relaxed);
+        if self.made_of != Some((root, bank.slot())) {
+            self.made_of = Some((root, bank.slot()));
+            self.policy = policy(root, node_state.shred_version, bank);
+        }
+    }
+
+    /// Returns the first slot for which the rules of SIMD-0504 are known to hold.
+    pub fn strict_from(&self) -> Option<Slot> {
+        self.policy.strict_from()
+    }
+
+    /// Parses Turbine packets, and returns the shreds that pass the filter and have the leader's signature.
+    pub fn admit(&self, node_state: &NodeState, bank: &Bank, packets: Vec<Vec<u8>>) -> Vec<Shred> {
+        self.genuine(node_state, bank, packets, |packet| {
+            peek(&packet).filter(|header| self.is_wanted(header)).and_then(|_| Shred::parse(packet).ok())
+        })
+    }
+
+    /// Returns the repaired or relayed shreds that pass the filter and have the leader's signature.
+    pub fn verify(&self, node_state: &NodeState, bank: &Bank, shreds: Vec<Shred>) -> Vec<Shred> {
+        self.genuine(node_state, bank, shreds, |shred| self.is_wanted(shred.header()).then_some(shred))
+    }
+
+    /// Returns the wanted and correctly signed shreds in their original order, and counts the rest.
+    fn genuine<T: Send>(
+        &self,
+        node_state: &NodeState,
+        bank: &Bank,
+        came: Vec<T>,
+        wanted: impl Fn(T) -> Option<Shred> + Sync,
+    ) -> Vec<Shred> {
+        let judge = |each| self.signed(bank, wanted(each).ok_or("shreds_discarded")?);
+        let judged: Vec<_> = if came.len() >= 2 * SHREDS_A_THREAD_MIN {
+            self.pool.install(|| came.into_par_iter().with_min_len(SHREDS_A_THREAD_MIN).map(judge).collect())
+        } else {
+            came.into_iter().map(judge).collect()
+        };
+        judged.into_iter().filter_map(|judged| judged.inspect_err(|why| node_state.counters.add(why, 1)).ok()).collect()
+    }
+
+    /// Returns whether the header passes the filter. Slot 0 never does, because it comes from the genesis.
+    fn is_wanted(&self, header: &ShredHeader) -> bool {
+        header.slot > 0 && self.policy.check(header).is_ok()
+    }
+
+    fn signed(&self, bank: &Bank, shred: Shred) -> Result<Shred, Refusal> {
+        let leader = bank.leader_at(shred.slot()).ok_or("shreds_leader_unknown")?.identity;
+        if !self.verified.read().unwrap_or_else(PoisonError::into_inner).knows(&shred, &leader) {
+            if !shred.verify(&leader) {
+                return Err(BAD_SIGNATURE);
+            }
+            self.verified.write().unwrap_or_else(PoisonError::into_inner).remember(&shred, &leader);
+        }
+        Ok(shred)
+    }
+}
+
+/// Builds the shred filter with one set of rules for each epoch in range, since rules change only between epochs.
+fn policy(root: Slot, shred_version: u16, bank: &Bank) -> Policy {
+    let schedule = bank.epoch_schedule();
+    let max_slot = max_slot(root, schedule.slots_per_epoch);
+    let rules = (schedule.get_epoch(root)..=schedule.get_epoch(max_slot))
+        .map(|epoch| {
+            let first = schedule.get_first_slot_in_epoch(epoch);
+            let params = bank.slot_params_at(first);
+            let rules = SlotRules {
+                data_shreds_max: params.data_shreds_max,
+                code_shreds_max: params.code_shreds_max,
+                enforce_proof_length: bank.is_in_force_for_shreds(&enforce_correct_proof_size::id(), first),
+                strict: bank.is_in_force_for_shreds(&STRICTER_SHREDS, first),
+            };
+            (first, rules)
+        })
+        .collect();
+    Policy { root, max_slot, shred_version, rules }
+}
+
+const BAD_SIGNATURE: Refusal = "shreds_bad_signature";
+/// The smallest batch for one thread. Fewer shreds are verified faster than another thread wakes up.
+const SHREDS_A_THREAD_MIN: usize = 48;
+/// The number of FEC sets whose verified signature is cached, which is about a minute of full blocks.
+const VERIFIED_MAX: usize = 1 << 13;

@@ -1,0 +1,187 @@
+//! The voting stage runs the voting driver (`crates/failover`), which signs and sends the votes that the store stage
+//! has recorded. This file is the driver's I/O: the links, the sockets, the release log and the tip's bank.
+
+mod slow_store;
+#[cfg(test)]
+mod tests;
+
+use {
+    crate::{
+        reasons,
+        stage::{Progress, Stage},
+        topology::{GossipCommand, ProducerInput, RoleInput, Shared, VotingOut},
+    },
+    std::{net::SocketAddr, sync::Arc, time::Duration},
+    tandem_bls::Message,
+    tandem_env::{Rx, exit::Failure},
+    tandem_failover::{MissedVote, StoreRequest, VoterInput, VotingDriver, VotingIo, VotingSetup, inputs::VotingInput},
+    tandem_identity::{SignedTowerVote, SignedVotes, VoteKeys, VoteSigner},
+    tandem_net::{DatagramSender, UdpPort},
+    tandem_node_state::NodeState,
+    tandem_role::event::Event as RoleEvent,
+    tandem_tower_storage::{Claim, LeaderSlotClaim, RecordError},
+    tandem_types::{MonoTime, Pubkey, Slot},
+    tandem_wire::contact_info::SocketTag,
+};
+
+#[doc(alias = "VotingService")]
+pub struct VotingStage {
+    inbox: Rx<VotingInput>,
+    driver: VotingDriver<StageIo>,
+    node_state: Arc<NodeState>,
+    next_latency_check: MonoTime,
+}
+
+pub struct VoteSenders {
+    /// Sends Tower votes to the leaders.
+    pub tower: UdpPort,
+    /// Sends Alpenglow votes to all voters.
+    pub alpenglow: Option<DatagramSender>,
+}
+
+struct StageIo {
+    shared: Shared,
+    out: VotingOut,
+    senders: VoteSenders,
+}
+
+/// A Tower vote goes to the leaders of this many slots from the tip on (solana-core 4.4.0, voting_service.rs:
+/// UPCOMING_LEADER_FANOUT_SLOTS).
+const LEADER_SLOTS: u64 = 3;
+const LATENCY_CHECK_EVERY: Duration = Duration::from_secs(1);
+
+impl VotingStage {
+    /// Creates the stage, which signs nothing until the role stage gives it a permit.
+    pub fn new(shared: Shared, out: VotingOut, inbox: Rx<VotingInput>, senders: VoteSenders, keys: VoteKeys) -> Self {
+        let node_state = shared.node_state.clone();
+        let setup =
+            VotingSetup { keys, vote_account: node_state.vote_account, shred_version: node_state.shred_version };
+        let driver = VotingDriver::new(StageIo { shared, out, senders }, setup);
+        Self { inbox, driver, node_state, next_latency_check: MonoTime::ZERO }
+    }
+}
+
+impl Stage for VotingStage {
+    fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
+        // All waiting inputs are taken first, so that they share a transaction.
+        while let Some(input) = self.inbox.pop() {
+            self.driver.take(input)?;
+        }
+        self.driver.submit_next()?;
+        if now >= self.next_latency_check {
+            self.next_latency_check = now + LATENCY_CHECK_EVERY;
+            let slot_nanos = u64::try_from(self.node_state.chain.load().processed.ns_per_slot()).unwrap_or(u64::MAX);
+            let (problems, slot_time) = (&self.node_state.metrics.problems, Duration::from_nanos(slot_nanos));
+            slow_store::judge(problems, self.driver.write_latency(), slot_time);
+        }
+        Ok(if self.inbox.is_empty() { Progress::Idle(None) } else { Progress::Busy })
+    }
+}
+
+impl VotingIo for StageIo {
+    fn now(&mut self) -> MonoTime {
+        self.shared.clock.now()
+    }
+
+    fn submit(&mut self, request: StoreRequest) -> Result<(), Failure> {
+        self.out.store.answer(request)
+    }
+
+    fn authorized_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<Pubkey> {
+        let bank = self.shared.node_state.chain.load().processed.clone();
+        let epoch = bank.epoch_schedule().get_epoch(slot);
+        bank.vote_accounts().get(vote_account)?.state().authorized_voter(epoch).copied()
+    }
+
+    fn vote_signer(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<VoteSigner> {
+        let bank = self.shared.node_state.chain.load().processed.clone();
+        let counted = bank.bls_key(vote_account, slot).map(VoteSigner::Key);
+        counted.or_else(|| self.authorized_voter(vote_account, slot).map(VoteSigner::Authorized))
+    }
+
+    fn send_tower_vote(&mut self, vote: SignedTowerVote) -> Result<(), Failure> {
+        let bytes = vote.bytes();
+        self.shared.release.tower_vote(vote.at(), &bytes)?;
+        // The vote is noted as ours before it can come back from anywhere.
+        self.shared.node_state.own_tower_votes.note_sent(vote.slot(), vote.signature());
+        for leader in self.leader_addresses() {
+            if let Err(error) = self.senders.tower.send(leader, &bytes) {
+                tracing::debug!("vote to {leader}: {error}");
+            }
+        }
+        self.shared.node_state.counters.add("votes_released", 1);
+        let (slot, transaction) = (vote.slot(), vote.into_transaction());
+        self.out.gossip.send(GossipCommand::PublishVote { slot, transaction })
+    }
+
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
+        self.out.role.answer(RoleInput::Event(event))
+    }
+
+    fn claimed(&mut self, claim: Claim) -> Result<(), Failure> {
+        self.out.role.answer(RoleInput::Claimed(Box::new(claim)))
+    }
+
+    fn send_votes(&mut self, votes: &SignedVotes) -> Result<(), Failure> {
+        for (vote, signature) in votes.votes() {
+            let message = Message::Vote { vote: *vote, signature: *signature };
+            let bytes = message.write(self.shared.node_state.shred_version);
+            self.shared.release.vote(votes.at(), &bytes)?;
+            // The vote is noted as ours before it can come back in a certificate.
+            self.shared.node_state.own_votes.note_sent(*vote);
+            self.senders.alpenglow.iter().for_each(|voters| voters.send(bytes.clone()));
+            tracing::debug!(?vote, "vote sent");
+            self.shared.node_state.counters.add("votes_released", 1);
+        }
+        Ok(())
+    }
+
+    fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
+        self.out.voter.send(input)
+    }
+
+    fn answer_slot(&mut self, slot: Slot, claim: Option<LeaderSlotClaim>) -> Result<(), Failure> {
+        self.out.producer.answer(claim.map_or(ProducerInput::SlotRefused(slot), ProducerInput::SlotClaimed))
+    }
+
+    fn refused(&mut self, _error: &RecordError) {
+        self.shared.node_state.counters.add("promises_refused", 1);
+    }
+
+    fn missed(&mut self, why: MissedVote<'_>) {
+        self.shared.node_state.metrics.votes_missed.add(match why {
+            MissedVote::NotOwner => "not_owner",
+            MissedVote::Refused(error) => reasons::of_refusal(error),
+            MissedVote::NotSigned => "not_signed",
+        });
+    }
+
+    fn vote_took(&mut self, frozen_at: MonoTime, queued_at: MonoTime, record: Duration) {
+        let (node_state, now) = (&self.shared.node_state, self.shared.clock.now());
+        node_state.vote_path.add(now.since(frozen_at), record);
+        node_state.metrics.decide.took(queued_at.since(frozen_at));
+        node_state.metrics.record.took(record);
+        node_state.metrics.send.took(now.since(queued_at).saturating_sub(record));
+    }
+}
+
+impl StageIo {
+    fn leader_addresses(&self) -> Vec<SocketAddr> {
+        let node_state = &self.shared.node_state;
+        let bank = node_state.chain.load().processed.clone();
+        let own = node_state.contact.load();
+        let mut addresses = Vec::new();
+        for slot in bank.slot().saturating_add(1)..=bank.slot().saturating_add(LEADER_SLOTS) {
+            let Some(leader) = bank.leader_at(slot) else { continue };
+            let address = if leader.identity == own.pubkey {
+                own.socket(SocketTag::TpuVote)
+            } else {
+                node_state.peer(&leader.identity).and_then(|peer| peer.socket(SocketTag::TpuVote))
+            };
+            if let Some(address) = address.filter(|address| !addresses.contains(address)) {
+                addresses.push(address);
+            }
+        }
+        addresses
+    }
+}

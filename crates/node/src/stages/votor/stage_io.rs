@@ -1,0 +1,106 @@
+//! The Votor driver's I/O: links to the other stages, and the connections to the other voters.
+
+use {
+    crate::topology::{ChainInput, ProducerInput, RepairInput, RoleInput, Shared, VotorOut},
+    tandem_bls::{AggregateSignature, Certificate as SentCertificate, CertificateType, Message},
+    tandem_env::exit::Failure,
+    tandem_failover::{
+        VotorIo,
+        inputs::{PreparedHistory, VotingInput},
+    },
+    tandem_net::{DatagramSender, datagram_client::Voters},
+    tandem_role::event::Event as RoleEvent,
+    tandem_types::Slot,
+    tandem_votor::{Block, Certificate, IgnoreReason},
+};
+
+pub struct StageIo {
+    pub shared: Shared,
+    out: VotorOut,
+    sender: DatagramSender,
+}
+
+impl StageIo {
+    /// Creates the Votor stage's I/O. `sender` broadcasts to the other voters.
+    pub fn new(shared: Shared, out: VotorOut, sender: DatagramSender) -> Self {
+        Self { shared, out, sender }
+    }
+
+    /// Reports to the role stage a vote of our account that this process did not send, which may be a twin's.
+    pub fn saw_own(&self, slot: Slot) {
+        self.out.twins.offer(RoleInput::Event(RoleEvent::VoteElsewhere { slot, voter_stopped: false }));
+    }
+
+    /// Sends a reply to the producer stage without blocking.
+    pub fn answer_producer(&self, answer: ProducerInput) -> Result<(), Failure> {
+        self.out.producer.answer(answer)
+    }
+
+    /// Replaces the set of voters to which connections are kept open.
+    pub fn connect(&self, voters: Voters) {
+        self.sender.connect(voters);
+    }
+}
+
+impl VotorIo for StageIo {
+    fn send_to_voting(&mut self, input: VotingInput) -> Result<(), Failure> {
+        self.out.voting.answer(input)
+    }
+
+    fn prepared(&mut self, prepared: PreparedHistory) -> Result<(), Failure> {
+        self.out.role.answer(RoleInput::Prepared(prepared))
+    }
+
+    fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
+        self.out.role.answer(RoleInput::Event(event))
+    }
+
+    fn broadcast_certificate(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure> {
+        let Certificate { proves, signature, signers } = certificate;
+        if let Some(block) = certified(*proves) {
+            self.out.repair.offer(RepairInput::Certified { block, is_final: false });
+        }
+        let (signature, signers) = (signature.to_bytes(), signers.to_vec());
+        let message = Message::Certificate(SentCertificate { proves: *proves, signature, signers });
+        let bytes = message.write(self.shared.node_state.shred_version);
+        self.shared.relay.certificate(*proves, &bytes);
+        if !self.shared.relay.is_draining() {
+            self.sender.send_certificate(bytes);
+        }
+        Ok(())
+    }
+
+    fn finalized(&mut self, block: Block) -> Result<(), Failure> {
+        self.out.follower.offer(ChainInput::Final(block));
+        self.out.repair.offer(RepairInput::Certified { block, is_final: true });
+        Ok(())
+    }
+
+    fn parent_ready(&mut self, first: Slot, parent: Block) -> Result<(), Failure> {
+        self.out.producer.answer(ProducerInput::ParentReady { first, parent })?;
+        self.out.follower.offer(ChainInput::ParentReady { first, parent });
+        Ok(())
+    }
+
+    fn fetch(&mut self, block: Block) -> Result<(), Failure> {
+        self.out.repair.offer(RepairInput::Candidate(block));
+        Ok(())
+    }
+
+    fn ignored(&mut self, what: &IgnoreReason) {
+        tracing::trace!(?what, "the voter ignored");
+        self.shared.node_state.counters.add("voter_ignored", 1);
+        let is_conflicting = matches!(what, IgnoreReason::Contradiction { .. });
+        self.shared.node_state.counters.add("conflicting_votes_received", is_conflicting.into());
+    }
+}
+
+/// Returns the block that a certificate names, or `None` if it names only a slot.
+fn certified(proves: CertificateType) -> Option<Block> {
+    match proves {
+        CertificateType::Notarized { slot, block }
+        | CertificateType::NotarizedFallback { slot, block }
+        | CertificateType::FinalizedFast { slot, block } => Some(Block { slot, id: block }),
+        CertificateType::Finalized { .. } | CertificateType::Skipped { .. } => None,
+    }
+}

@@ -1,0 +1,3 @@
+//! Tests of the repair client and server together.
+
+mod catching_up;

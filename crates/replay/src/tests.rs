@@ -1,0 +1,4 @@
+//! Tests of the replay state machine.
+
+mod cases;
+mod property;

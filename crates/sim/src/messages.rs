@@ -1,0 +1,70 @@
+//! The messages between the stages of a simulated node. They mirror the node's `topology.rs`, with indexes for blocks.
+
+use {
+    crate::chain::OTHERS,
+    std::sync::Arc,
+    tandem_bls::{CertificateType, Vote},
+    tandem_failover::inputs::{FailoverInput, PreparedHistory},
+    tandem_identity::Permit,
+    tandem_role::event::Event,
+    tandem_tower_storage::{Claim, LeaderSlotClaim},
+    tandem_types::{BlockKey, InstanceId, Pubkey, Slot},
+    tandem_votor::Block,
+};
+
+pub enum RoleInput {
+    Event(Event),
+    Claimed(Box<Claim>),
+    Prepared(PreparedHistory),
+    ProducerHalted,
+    Failover(FailoverInput),
+}
+
+pub enum TowerInput {
+    Frozen(usize),
+    /// Gossip has delivered a vote of our identity, which this process or another has cast.
+    Seen {
+        block: BlockKey,
+        by: InstanceId,
+    },
+    /// The last voted slot of each of the other validators.
+    Others([Slot; OTHERS]),
+    /// A duplicate-block proof for this slot has arrived.
+    Duplicate(Slot),
+}
+
+/// An Alpenglow vote or certificate, without its signature.
+#[derive(Clone)]
+pub enum ConsensusMessage {
+    /// A vote of the validator with the rank `voter`. Ours has rank 0.
+    Vote {
+        voter: usize,
+        vote: Vote,
+    },
+    Certificate {
+        proves: CertificateType,
+        signers: Arc<[u8]>,
+    },
+}
+
+pub enum ProducerInput {
+    Claimed(LeaderSlotClaim),
+    Refused(Slot),
+    Reset {
+        block: usize,
+        propagated: bool,
+    },
+    Allow {
+        identity: Pubkey,
+        permit: Permit,
+        after: Option<Slot>,
+    },
+    Halt {
+        abandon: bool,
+    },
+    /// The parent of the leader window at `first` is ready. This replaces `Reset` under Alpenglow.
+    ParentReady {
+        first: Slot,
+        parent: Block,
+    },
+}

@@ -1,0 +1,74 @@
+//! Checks all votes and blocks of a finished run against each other.
+
+use {
+    super::Oracle,
+    crate::chain::Chain,
+    tandem_audit::{Auditor, FindingKind, Record, RecordKind},
+    tandem_types::Slot,
+};
+
+impl Oracle {
+    /// Checks for conflicting votes (I1) and blocks (I2) with the auditor, which shares no code with the voter. It sees
+    /// only towers, so it gets each span between two losses of the store alone. The chain's forks then check all votes.
+    pub fn judge(&mut self, chain: &Chain) {
+        let released = std::mem::take(&mut self.released);
+        let mut from = 0;
+        for until in self.breaks.clone().into_iter().chain([u64::MAX]) {
+            let here =
+                |record: &&Record| record.kind == RecordKind::Vote && (from..=until).contains(&record.unix_nanos);
+            self.judge_votes(&released, &here);
+            from = until.saturating_add(1);
+        }
+        if let Some(what) = self.contradiction(chain) {
+            self.violate("I1", what);
+        }
+        let mut judge = Auditor::default();
+        for machine in released {
+            judge.add_machine(machine.into_iter().filter(|record| record.kind == RecordKind::Shred).collect());
+        }
+        let verdict = judge.verdict();
+        if verdict.duplicate_blocks > 0 {
+            let finding = verdict.findings.iter().find(|finding| finding.kind == FindingKind::DuplicateBlock);
+            self.violate("I2", finding.map(ToString::to_string).unwrap_or_default());
+        }
+        if verdict.unreadable > 0 {
+            self.violate("I2", "a release that the auditor cannot read".into());
+        }
+    }
+
+    fn judge_votes(&mut self, released: &[Vec<Record>], here: &dyn Fn(&&Record) -> bool) {
+        let mut judge = Auditor::default();
+        for machine in released {
+            judge.add_machine(machine.iter().filter(here).cloned().collect());
+        }
+        let verdict = judge.verdict();
+        if verdict.conflicting_votes + verdict.lockout_violations + verdict.unreadable > 0 {
+            let first = verdict.findings.first().map(ToString::to_string);
+            self.violate("I1", first.unwrap_or_else(|| "a vote that the auditor cannot read".into()));
+        }
+    }
+
+    /// Describes a vote that violates an earlier vote's lockout, if there is one. It is excused only if the store has
+    /// lost the earlier vote, and the later voter had not seen that vote when it became active.
+    fn contradiction(&self, chain: &Chain) -> Option<String> {
+        let places: Vec<Option<usize>> = self.casts.iter().map(|cast| chain.find(&cast.block)).collect();
+        for (later, at) in self.casts.iter().zip(&places) {
+            let active_from = self.active_from(later.by.0, later.by.1);
+            for (earlier, place) in self.casts.iter().zip(&places).filter(|(cast, _)| cast.order < later.order) {
+                let common = chain.common_slot(*place, *at);
+                let (was, is) = (earlier.block.slot, later.block.slot);
+                let locked =
+                    |(slot, count): &(Slot, u32)| *slot > common && is <= slot.saturating_add(1 << count.min(&40));
+                if earlier.block == later.block || is > was && !earlier.lockouts.iter().any(locked) {
+                    continue;
+                }
+                let is_lost = self.lost.iter().any(|(after, until)| (after + 1..=*until).contains(&earlier.order));
+                let heard = self.heard.get(&(later.by.0, earlier.block)).is_some_and(|at| *at < active_from);
+                if !is_lost || heard {
+                    return Some(format!("a vote for slot {is} contradicts an earlier one for {was}"));
+                }
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,199 @@
+//! Holds the votes above the last finalized slot, and the certificates from that slot on, however far replay is behind.
+//!
+//! The number of voters bounds the pool's size. It takes votes up to 40 slots past the highest slot with a ready
+//! parent, and within 40 slots of the adopted vote history. A voter has at most seven votes in a slot. It takes
+//! certificates, at most a dozen of under a kilobyte for each slot, up to 30,000 slots past the root.
+
+use {
+    crate::{
+        Block, Certificate, Effect, Epoch, IgnoreReason, Signatures, certificate_tracker::CertificateTracker,
+        event::PoolEvent, tally::Tally,
+    },
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        ops::RangeInclusive,
+        time::Duration,
+    },
+    tandem_bls::{CertificateType, Vote},
+    tandem_types::{BlockId, Slot},
+};
+
+#[derive(Debug)]
+pub(crate) struct ConsensusPool<S> {
+    root: Slot,
+    finalized: Slot,
+    /// Votes are also taken for these slots, which lie around those of the adopted vote history.
+    resumed: Option<RangeInclusive<Slot>>,
+    epochs: Vec<Epoch>,
+    tallies: BTreeMap<Slot, Tally<S>>,
+    certificates: BTreeMap<Slot, Vec<Certificate<S>>>,
+    pub proofs: CertificateTracker,
+}
+
+impl<S: Signatures> ConsensusPool<S> {
+    /// Creates an empty pool, in which `root` counts as a valid parent.
+    pub fn new(root: Block, epochs: Vec<Epoch>) -> Self {
+        let (tallies, certificates) = (BTreeMap::new(), BTreeMap::new());
+        let proofs = CertificateTracker::new(root);
+        Self { root: root.slot, finalized: root.slot, resumed: None, epochs, tallies, certificates, proofs }
+    }
+
+    /// Takes votes near the slots that we have last voted in. A start can be hundreds of slots before them, and if all
+    /// voters have restarted, nobody has a certificate that shows how far the cluster is.
+    pub fn resume_at(&mut self, voted: &BTreeSet<Slot>) {
+        let around =
+            |(first, last): (&Slot, &Slot)| first.saturating_sub(VOTES_AHEAD)..=last.saturating_add(VOTES_AHEAD);
+        self.resumed = voted.first().zip(voted.last()).map(around);
+    }
+
+    /// Adds an epoch's validator set, and replaces any earlier one for the same slots.
+    pub fn learn_epoch(&mut self, epoch: Epoch) {
+        self.epochs.retain(|known| known.slots != epoch.slots);
+        self.epochs.push(epoch);
+    }
+
+    /// Returns whether none of these validators has already cast this vote or a conflicting one.
+    pub fn admits(&self, ranks: &[usize], vote: Vote) -> bool {
+        self.tallies.get(&vote.slot()).unwrap_or(&Tally::default()).admits(ranks, vote).is_ok()
+    }
+
+    /// Returns true if the voter has already cast a vote that forbids this one.
+    pub fn conflicts(&self, rank: usize, vote: Vote) -> bool {
+        let admitted = self.tallies.get(&vote.slot()).map(|tally| tally.admits(&[rank], vote));
+        matches!(admitted, Some(Err(IgnoreReason::Contradiction { .. })))
+    }
+
+    /// Counts the votes of all these voters or of none, and builds the certificate that they complete.
+    pub fn add_votes(
+        &mut self,
+        (ranks, vote): (&[usize], Vote),
+        signature: &S,
+        events: &mut Vec<PoolEvent>,
+        out: &mut Vec<Effect<S>>,
+    ) -> Result<(), IgnoreReason> {
+        let slot = vote.slot();
+        let last = self.finalized.max(self.proofs.highest_ready()).saturating_add(VOTES_AHEAD);
+        let is_resumed = self.resumed.as_ref().is_some_and(|slots| slots.contains(&slot));
+        if slot <= self.finalized || (slot > last && !is_resumed) {
+            return Err(IgnoreReason::OutOfRange(slot));
+        }
+        let stakes = &epoch_of(&self.epochs, slot).ok_or(IgnoreReason::UnknownEpoch(slot))?.stakes;
+        let add = |sum: u64, rank: &usize| stakes.of(*rank).map(|it| sum.saturating_add(it)).ok_or(*rank);
+        let stake = ranks.iter().try_fold(0, add).map_err(IgnoreReason::UnknownRank)?;
+        let tally = self.tallies.entry(slot).or_default();
+        tally.add(ranks, stake, vote, signature)?;
+        if tally.has_become_safe(stakes) {
+            events.push(PoolEvent::Safe(slot));
+        }
+        if let Some(certificate) = tally.complete(vote, stakes, self.proofs.of(slot)) {
+            self.take(certificate, events, out);
+        }
+        Ok(())
+    }
+
+    /// Adds a verified certificate from another node, unless it is out of range or proves nothing new.
+    pub fn add_certificate(
+        &mut self,
+        certificate: Certificate<S>,
+        events: &mut Vec<PoolEvent>,
+        out: &mut Vec<Effect<S>>,
+    ) -> Result<(), IgnoreReason> {
+        let slot = certificate.proves.slot();
+        if slot <= self.root || slot > self.root.saturating_add(CERTIFICATES_AHEAD) {
+            return Err(IgnoreReason::OutOfRange(slot));
+        }
+        if self.proofs.of(slot).covers(certificate.proves) {
+            return Err(IgnoreReason::Known);
+        }
+        self.take(certificate, events, out);
+        Ok(())
+    }
+
+    /// Returns the slot duration in the epoch of `slot`.
+    pub fn block_time(&self, slot: Slot) -> Duration {
+        epoch_of(&self.epochs, slot).map_or(BLOCK_TIME, |epoch| epoch.block_time)
+    }
+
+    /// Iterates over the slot's blocks that are SafeToNotar, which allows a NotarizeFallback vote.
+    pub fn safe_to_notarize(&self, slot: Slot) -> impl Iterator<Item = BlockId> {
+        self.tallies.get(&slot).into_iter().flat_map(|tally| &tally.safe_to_notarize).copied()
+    }
+
+    /// Returns whether the slot is SafeToSkip, which allows a SkipFallback vote after our Notarize.
+    pub fn is_safe_to_skip(&self, slot: Slot) -> bool {
+        self.tallies.get(&slot).is_some_and(|tally| tally.is_safe_to_skip)
+    }
+
+    /// Returns a slot's certificates, which are resent during a standstill.
+    pub fn certificates(&self, slot: Slot) -> &[Certificate<S>] {
+        self.certificates.get(&slot).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the highest finalized slot. All earlier slots are decided, even without their certificates.
+    pub fn finalized(&self) -> Slot {
+        self.finalized
+    }
+
+    /// Returns the certificates that finalize the highest finalized block: the fast one, or the two of the slow path.
+    pub fn finality(&self) -> Vec<&Certificate<S>> {
+        let Some(id) = self.proofs.of(self.finalized).final_block() else { return Vec::new() };
+        let (slot, certificates) = (self.finalized, self.certificates(self.finalized));
+        let find = |proves| certificates.iter().find(|certificate| certificate.proves == proves);
+        let fast = find(CertificateType::FinalizedFast { slot, block: id });
+        let slow = || {
+            Some(vec![
+                find(CertificateType::Notarized { slot, block: id })?,
+                find(CertificateType::Finalized { slot })?,
+            ])
+        };
+        fast.map(|fast| vec![fast]).or_else(slow).unwrap_or_default()
+    }
+
+    /// Returns the slots above `slot` that have a certificate.
+    pub fn certified_after(&self, slot: Slot) -> BTreeSet<Slot> {
+        self.certificates.range(slot.saturating_add(1)..).map(|(slot, _)| *slot).collect()
+    }
+
+    /// Returns the highest slot with a vote or certificate in the pool.
+    pub fn highest_seen(&self) -> Slot {
+        let voted = self.tallies.last_key_value().map_or(self.finalized, |(slot, _)| *slot);
+        self.certificates.last_key_value().map_or(voted, |(slot, _)| voted.max(*slot))
+    }
+
+    /// Moves the root, and prunes the certified slots and the epochs before it.
+    pub fn set_root(&mut self, root: Slot) {
+        self.root = root;
+        self.proofs.prune(root);
+        self.epochs.retain(|epoch| *epoch.slots.end() > root);
+    }
+
+    fn take(&mut self, certificate: Certificate<S>, events: &mut Vec<PoolEvent>, out: &mut Vec<Effect<S>>) {
+        if let Err(fault) = self.proofs.add(certificate.proves, events) {
+            out.push(Effect::Fault(fault));
+            return;
+        }
+        let slot = certificate.proves.slot();
+        if slot > self.finalized && self.proofs.of(slot).final_block().is_some() {
+            self.finalized = slot;
+            self.tallies = self.tallies.split_off(&slot.saturating_add(1));
+            // Keep the certificates of the finalized slot, which are resent during a standstill.
+            self.certificates = self.certificates.split_off(&slot);
+        }
+        if slot >= self.finalized {
+            self.certificates.entry(slot).or_default().push(certificate.clone());
+        }
+        out.push(Effect::Certificate(certificate));
+    }
+}
+
+fn epoch_of(epochs: &[Epoch], slot: Slot) -> Option<&Epoch> {
+    epochs.iter().find(|epoch| epoch.slots.contains(&slot))
+}
+
+/// The slot duration for an unknown epoch, which is the longest that a cluster uses.
+const BLOCK_TIME: Duration = Duration::from_millis(400);
+
+/// How far past the highest ParentReady slot votes are accepted (agave-bls-sigverify 4.4.0 bls_sigverifier.rs).
+const VOTES_AHEAD: u64 = 40;
+/// How many slots past the root certificates are accepted. It covers a standstill of several hours.
+const CERTIFICATES_AHEAD: u64 = 30_000;

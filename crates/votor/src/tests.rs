@@ -1,0 +1,4 @@
+//! Tests of the Votor state machine.
+
+mod cases;
+mod harness;

@@ -1,0 +1,51 @@
+//! Tests the first votes of an identity's new owner after a handover.
+
+use crate::tests::harness::{check, check_with};
+
+/// A handover with a distant store takes several slots, and their votes are rewarded for eight.
+#[test]
+fn a_new_owner_votes_for_the_blocks_that_were_rooted_during_the_handover() {
+    let rooted = "
+        block 4a on 3r
+        1 2 3 4 notarize 4a    => proof notarized 4a; proof fast 4a; final 4a; root 4a
+        block 5a on 4a
+        1 2 3 4 notarize 5a    => proof notarized 5a; proof fast 5a; final 5a; root 5a
+        block 6a on 5a";
+    for takeover in [
+        "adopt notarize 4a => record notarize 5a; record notarize 6a",
+        "adopt => record notarize 4a, notarize 5a; record notarize 6a",
+        "adopt skip 4",
+        "floor 5",
+    ] {
+        check(&format!("{rooted}\n{takeover}"));
+    }
+}
+
+/// A kill sets the root back by up to 300 slots, and the only voter has nobody to send it a certificate.
+#[test]
+fn votes_near_the_vote_history_count_although_the_root_is_far_behind() {
+    check_with(
+        &[90, 10],
+        "
+        0 notarize 301a        => out of range
+        adopt notarize 301a    => repeat notarize 301a
+        1 notarize 260a        => out of range
+        1 notarize 261a
+        1 skip 341
+        1 skip 342             => out of range
+        0 notarize 301a        => proof fast 301a; fetch 301a; final 301a
+        ",
+    );
+}
+
+#[test]
+fn a_finalized_block_with_a_fault_of_form_is_rooted_and_never_notarized() {
+    let finalized = "
+        received 4a on 3r
+        proof notarized 4a     => proof notarized 4a
+        proof final 4          => proof final 4; final 4a
+        malformed 4a";
+    check(&format!("adopt{finalized}\nfrozen 4a => record skip 4, skip 5, skip 6, skip 7; root 4a"));
+    // A new owner votes for the blocks that were rooted during the handover, but not for this one.
+    check(&format!("{finalized}\nfrozen 4a => root 4a\nadopt"));
+}

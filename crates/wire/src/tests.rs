@@ -1,0 +1,3 @@
+//! Tests of the wire formats on packets captured from agave.
+
+pub mod captured;

@@ -1,0 +1,102 @@
+//! Implements `failover recover`, with which an operator accepts a store, discards its votes or restarts its history.
+
+use {
+    super::{StoreSnapshot, VoteStore},
+    crate::{
+        error::{RecoverError, StoreError},
+        last_seen::LastSeen,
+    },
+    tandem_fence::{hints::NoteRecord, protocol::SeenRevision},
+    tandem_types::Slot,
+};
+
+impl VoteStore {
+    /// Accepts the store whatever its id and revision are, as after a move of etcd. It fails and changes nothing unless
+    /// the store has everything that this machine has ever seen.
+    pub fn trust(&mut self) -> Result<StoreSnapshot, StoreError> {
+        let before = self.known();
+        self.quarantine = None;
+        self.seen_revision = SeenRevision::default();
+        self.kv.adopt();
+        let read = self.read();
+        if read.is_err() {
+            self.restore_last_seen(&before);
+        }
+        read
+    }
+
+    /// Restores the last-seen state after a failed recovery, and adds what the same store has shown since.
+    fn restore_last_seen(&mut self, before: &LastSeen) {
+        let since = self.known();
+        self.set_last_seen(before);
+        if before.store_id.is_none_or(|id| since.store_id == Some(id)) {
+            let quarantine = before.quarantine.clone().or(since.quarantine.clone());
+            self.remember(&LastSeen { quarantine, accepted: before.accepted, ..since });
+        }
+    }
+
+    /// Replaces the last-seen state with `known`, even if that is older.
+    pub(super) fn set_last_seen(&mut self, known: &LastSeen) {
+        self.seen = None;
+        self.seen_revision = SeenRevision { store_id: known.store_id, revision: known.revision };
+        (self.newest_vote, self.highest_watermark) = (known.newest_vote, known.highest_watermark);
+        (self.newest_term, self.accepted) = (known.term, known.accepted);
+        self.quarantine = known.quarantine.clone();
+        self.keys = self.keys.clone().of_chain(known.chain());
+    }
+
+    /// Discards the tower and the last-seen state, once an operator states that all lost lockouts have expired by
+    /// `slot`. The next owner adopts the on-chain tower, and no vote is cast up to `slot`. An error changes nothing.
+    ///
+    /// Returns true if the store's records were kept because another owner has continued with them. That owner is still
+    /// active, or the store has its vote for `voted_since`, which is newer than any lost vote.
+    pub fn forget_tower(
+        &mut self,
+        slot: Slot,
+        voted_since: Option<Slot>,
+        note: &NoteRecord,
+    ) -> Result<bool, RecoverError> {
+        let forgotten = self.with_reset(|store| store.give_up(slot, voted_since, note))?;
+        self.accepted = Some(slot);
+        Ok(forgotten)
+    }
+
+    /// Restarts the vote history after `slot`, the last vote according to an operator. Fails beside an active owner.
+    pub fn begin_after(&mut self, slot: Slot, note: &NoteRecord) -> Result<(), RecoverError> {
+        // A vote that this machine has seen recorded may have been sent without the operator knowing it.
+        let slot = slot.max(self.newest_vote.unwrap_or(0));
+        self.with_reset(|store| {
+            let owners = store.idle_owners()?.ok_or(RecoverError::Owned)?;
+            let done = store.begin_votes(&owners, slot)? && store.drop_tower(&owners, note)?;
+            if done { Ok(()) } else { Err(RecoverError::Changed) }
+        })
+    }
+
+    /// Runs `act` with an empty last-seen state, and restores the old state if it fails.
+    fn with_reset<T>(&mut self, act: impl FnOnce(&mut Self) -> Result<T, RecoverError>) -> Result<T, RecoverError> {
+        let before = self.known();
+        self.set_last_seen(&LastSeen::default());
+        self.kv.adopt();
+        let done = self.select_chain().map_err(RecoverError::from).and_then(|()| act(self));
+        match &done {
+            Ok(_) => self.owned_term = Err("the store's record was given up".into()),
+            Err(_) => self.restore_last_seen(&before),
+        }
+        done
+    }
+
+    fn give_up(&mut self, slot: Slot, voted_since: Option<Slot>, note: &NoteRecord) -> Result<bool, RecoverError> {
+        // An active owner would stop if its records changed. Its successor is bound by them and by `accepted`.
+        let Some(owners) = self.idle_owners()? else { return Ok(true) };
+        if voted_since.is_some() {
+            if self.read().is_ok_and(|found| found.facts().last_vote >= voted_since) {
+                return Ok(true);
+            }
+            self.set_last_seen(&LastSeen::default());
+            self.select_chain()?;
+        }
+        // The slots are closed first, because that does no harm if the second step fails.
+        let done = self.close_votes(&owners, slot)? && self.drop_tower(&owners, note)?;
+        if done { Ok(false) } else { Err(RecoverError::Changed) }
+    }
+}

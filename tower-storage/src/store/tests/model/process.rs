@@ -1,0 +1,384 @@
+//! Represents a process as a value. The vote store blocks on I/O, so it cannot be copied in the middle of a call. But
+//! it is deterministic: running the call again with the replies so far yields its next request.
+
+use {
+    crate::{
+        decision::TowerVoteDecision,
+        error::{ClaimError, RecordError, StoreError},
+        last_seen::LastSeen,
+        retry_clock::RetryClock,
+        store::{
+            Batch, ClaimRequest, LeaderSlotClaim, Limits, OwnedTerm, RecordPosition, RecordedBatch, VoteStore,
+            VoteStoreConfig,
+        },
+        testing::{TestSigner, request, vote, vote_account},
+        tower::TowerSigner,
+    },
+    std::{
+        collections::HashMap,
+        hash::{DefaultHasher, Hash, Hasher},
+        sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+        time::Duration,
+    },
+    tandem_fence::{
+        kv::{Kv, KvError, Txn, TxnReply},
+        protocol::ClaimOptions,
+        records::Nonce,
+    },
+    tandem_types::{Hash as BankHash, InstanceId, Keypair, Slot, Term, UnixMillis},
+};
+
+pub type Answer = Result<TxnReply, KvError>;
+
+/// A cache of each process's progress. Most explored states differ only in what the other nodes did.
+#[derive(Default)]
+pub struct Runs(Mutex<HashMap<u64, Progress>>);
+
+/// A command that a modelled process runs, which takes one or several transactions.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Command {
+    /// Reads the store and claims based on that read, however stale it is by then.
+    TakeOver,
+    /// Takes over by a planned handover, so that the old owner's release completes its audit entry.
+    HandOver,
+    Vote,
+    Lead,
+    /// Claims two slots, begins the first, and keeps the claim of the second.
+    LeadAndClaimAhead,
+    Release,
+    /// Gives back the claim that was kept, and releases.
+    GiveBackAndRelease,
+    /// Reads the store, and seals it whoever owns the identity.
+    Seal,
+}
+
+/// The id of a process in the model.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct ProcessId {
+    pub node: u8,
+    /// The number of times that this node has restarted.
+    pub life: u8,
+}
+
+/// The state of a modelled process between two commands.
+pub struct Process {
+    /// The index of the process's identity among those that share the vote account.
+    pub identity: usize,
+    // The mutex only provides `Sync`. The store is copied and never changed.
+    store: Mutex<VoteStore>,
+    /// The claim of a slot that is not begun yet. It may be begun at any time, until it is given back.
+    pub unused: Option<LeaderSlotClaim>,
+    /// A hash of all state that affects the process's behavior, which excludes error texts.
+    digest: u64,
+}
+
+/// A point in the middle of a command, given by the store's replies so far.
+pub struct CommandState<'a> {
+    pub who: ProcessId,
+    /// The process as it was before the command.
+    pub process: &'a Process,
+    pub command: Command,
+    /// The first nonce of this command. No other command draws from its range.
+    pub nonces: u64,
+    pub answers: &'a [Arc<Answer>],
+}
+
+/// The result of running a command with the replies so far: its next request, or its outcome.
+#[derive(Clone)]
+pub enum Progress {
+    Asks(Arc<Txn>),
+    Did(Arc<Process>, Arc<Outcome>),
+}
+
+#[derive(PartialEq, Eq, Debug)]
+pub enum Outcome {
+    Owns(Term),
+    RecordedTowerVote {
+        slot: Slot,
+        at: RecordPosition,
+    },
+    Leads {
+        /// The first and the last of the claimed slots.
+        slots: [Slot; 2],
+        at: RecordPosition,
+    },
+    /// The store is sealed, and the exported tower ends with this slot.
+    Sealed(Slot),
+    /// The command was refused, was fenced, timed out, or released the identity.
+    Nothing,
+    /// The process has quarantined the store as damaged or restored.
+    Doubts(String),
+}
+
+impl Process {
+    /// Starts a process. `is_mirrored` is whether it mirrors agave's keys.
+    pub fn start(instance: InstanceId, identity: usize, known: Option<&LastSeen>, is_mirrored: bool) -> Self {
+        let opening = VoteStoreConfig {
+            genesis_hash: BankHash::default(),
+            identity: signer(identity).identity(),
+            vote_account: Some(vote_account()),
+            instance,
+            limits: LIMITS,
+        };
+        let tape = Tape::default();
+        let mut store = VoteStore::open(Box::new(tape.clone()), Box::new(tape), opening);
+        if is_mirrored {
+            store = store.mirror_agave();
+        }
+        known.iter().for_each(|known| store.remember(known));
+        Self::of(store, identity, None)
+    }
+
+    fn of(store: VoteStore, identity: usize, unused: Option<LeaderSlotClaim>) -> Self {
+        let digest = digest(&store, unused.as_ref());
+        Self { identity, store: Mutex::new(store), unused, digest }
+    }
+
+    fn store(&self) -> MutexGuard<'_, VoteStore> {
+        self.store.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the term that the process believes it owns.
+    pub fn term(&self) -> Option<Term> {
+        self.store().term()
+    }
+
+    /// Returns the last-seen state that the process would find on disk after a crash.
+    pub fn known(&self) -> LastSeen {
+        self.store().known()
+    }
+
+    /// Returns the serialized tower that the process's next vote builds on.
+    pub fn tower(&self) -> Option<Vec<u8>> {
+        self.store().tower().map(|tower| tower.bytes().to_vec())
+    }
+}
+
+impl Runs {
+    /// Runs the command from its start with the replies so far, until it ends or needs another reply.
+    pub fn run(&self, place: &CommandState) -> Progress {
+        let CommandState { who, process, command, nonces, answers } = place;
+        let mut hasher = DefaultHasher::new();
+        (who, process.digest, command, nonces, answers).hash(&mut hasher);
+        let mut runs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        runs.entry(hasher.finish()).or_insert_with(|| run(place)).clone()
+    }
+}
+
+fn run(CommandState { who, process, command, nonces, answers }: &CommandState) -> Progress {
+    let recording = Recording { answers: answers.to_vec(), next_nonce: *nonces, ..Recording::default() };
+    let tape = Tape(Arc::new(Mutex::new(recording)));
+    let mut store = copy(&process.store(), Box::new(tape.clone()), Box::new(tape.clone()));
+    let mut unused = process.unused.as_ref().map(LeaderSlotClaim::copy);
+    let outcome = perform(&mut store, &mut unused, *who, signer(process.identity), *command);
+    match tape.recording().asks.take() {
+        // Everything that the process did after the unanswered request is discarded.
+        Some(txn) => Progress::Asks(Arc::new(txn)),
+        None => Progress::Did(Arc::new(Process::of(store, process.identity, unused)), Arc::new(outcome)),
+    }
+}
+
+impl PartialEq for Process {
+    fn eq(&self, other: &Self) -> bool {
+        self.digest == other.digest
+    }
+}
+
+impl Eq for Process {}
+
+impl Hash for Process {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.digest.hash(state);
+    }
+}
+
+fn perform(
+    store: &mut VoteStore,
+    unused: &mut Option<LeaderSlotClaim>,
+    who: ProcessId,
+    signer: &TestSigner,
+    command: Command,
+) -> Outcome {
+    match command {
+        Command::TakeOver | Command::HandOver => {
+            let options =
+                ClaimOptions { handover: (command == Command::HandOver).then(String::new), ..Default::default() };
+            let claimed = match store.read() {
+                Ok(snapshot) => store.claim(ClaimRequest { options, ..request(&snapshot) }),
+                Err(StoreError::Quarantined { reason, .. }) => return Outcome::Doubts(reason),
+                Err(_no_answer) => return Outcome::Nothing,
+            };
+            match claimed {
+                Ok(claim) => {
+                    store.reopen_given_back_slots();
+                    *unused = None;
+                    Outcome::Owns(claim.term)
+                }
+                Err(ClaimError::Quarantined { reason, .. }) => Outcome::Doubts(reason),
+                Err(_refused_or_no_answer) => Outcome::Nothing,
+            }
+        }
+        Command::Seal => match store.read().map(|snapshot| store.seal(&snapshot, UnixMillis(1))) {
+            Ok(Ok(claim)) => Outcome::Sealed(claim.facts().last_vote.unwrap_or(0)),
+            Err(StoreError::Quarantined { reason, .. }) | Ok(Err(ClaimError::Quarantined { reason, .. })) => {
+                Outcome::Doubts(reason)
+            }
+            Ok(Err(_)) | Err(_) => Outcome::Nothing,
+        },
+        Command::Vote => {
+            let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
+            // Each node is on a fork of its own: two votes for one slot contradict each other.
+            let decision = vote(&tower, tower.last_slot().unwrap_or(0) + 1, who.node);
+            match store.record(TowerVoteDecision { identity: signer.identity(), ..decision }, signer) {
+                Ok(recorded) => Outcome::RecordedTowerVote { slot: recorded.decision().slot, at: recorded.at() },
+                Err(error) => not_recorded(error),
+            }
+        }
+        Command::Lead => match store.claim_leader_slot(store.watermark().unwrap_or(0) + 1) {
+            Ok(claim) => Outcome::Leads { slots: [claim.slot(); 2], at: claim.at() },
+            Err(error) => not_recorded(error),
+        },
+        Command::LeadAndClaimAhead => {
+            let next = store.watermark().unwrap_or(0) + 1;
+            match store.record_batch(Batch { leader_slots: vec![next, next + 1], ..Batch::default() }) {
+                Ok(RecordedBatch { mut claims, .. }) => {
+                    let outcome = Outcome::Leads { slots: [claims[0].slot(), claims[1].slot()], at: claims[0].at() };
+                    *unused = claims.pop();
+                    outcome
+                }
+                Err(error) => not_recorded(error),
+            }
+        }
+        Command::GiveBackAndRelease => {
+            unused.take().into_iter().for_each(|claim| store.give_back(claim));
+            perform(store, unused, who, signer, Command::Release)
+        }
+        Command::Release => match store.release(UnixMillis(1)) {
+            Err(StoreError::Quarantined { reason, .. }) => Outcome::Doubts(reason),
+            Ok(()) | Err(_) => Outcome::Nothing,
+        },
+    }
+}
+
+fn not_recorded(error: RecordError) -> Outcome {
+    match error {
+        RecordError::Quarantined { reason, .. } => Outcome::Doubts(reason),
+        _fenced_or_no_answer => Outcome::Nothing,
+    }
+}
+
+/// Copies a vote store onto another backend and clock. It lists every field, so that a new one cannot be forgotten.
+fn copy(store: &VoteStore, kv: Box<dyn Kv>, retry_clock: Box<dyn RetryClock>) -> VoteStore {
+    let owned_term = store.owned_term.as_ref().map_err(String::clone).map(|owned_term| OwnedTerm {
+        held: owned_term.held,
+        owner: owned_term.owner.clone(),
+        log: owned_term.log.clone(),
+        tower: owned_term.tower.clone(),
+        base: owned_term.base.clone(),
+        votes: owned_term.votes.clone(),
+        history_at_claim: owned_term.history_at_claim.clone(),
+        leader_slots: owned_term.leader_slots.clone(),
+    });
+    VoteStore {
+        kv,
+        retry_clock,
+        keys: store.keys.clone(),
+        identity: store.identity,
+        vote_account: store.vote_account,
+        finds_account: store.finds_account,
+        chain: store.chain.clone(),
+        instance: store.instance,
+        limits: store.limits,
+        seen_revision: store.seen_revision,
+        newest_term: store.newest_term,
+        newest_vote: store.newest_vote,
+        highest_watermark: store.highest_watermark,
+        quarantine: store.quarantine.clone(),
+        accepted: store.accepted,
+        // Only a claim uses this, and each command that claims reads first.
+        seen: None,
+        owned_term,
+        // A process that knows of the fence releases nothing in this model.
+        handed_over: None,
+        // Each command has its own clock.
+        gave_up_at: None,
+    }
+}
+
+fn digest(store: &VoteStore, unused: Option<&LeaderSlotClaim>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (&store.known().encode(), store.instance, unused.map(LeaderSlotClaim::slot)).hash(&mut hasher);
+    if let Ok(OwnedTerm { held, owner, log, tower, base, votes, history_at_claim: _, leader_slots }) = &store.owned_term
+    {
+        (
+            format!("{held:?}{owner:?}{log:?}{base:?}{votes:?}{leader_slots:?}"),
+            tower.as_ref().map(|tower| tower.bytes()),
+        )
+            .hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+/// A backend and clock that replays given replies and saves the first request without one. Time passes only in pauses.
+#[derive(Clone, Default)]
+struct Tape(Arc<Mutex<Recording>>);
+
+#[derive(Default)]
+struct Recording {
+    answers: Vec<Arc<Answer>>,
+    played: usize,
+    asks: Option<Txn>,
+    now: Duration,
+    next_nonce: u64,
+}
+
+impl Tape {
+    fn recording(&self) -> MutexGuard<'_, Recording> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Kv for Tape {
+    fn txn(&mut self, txn: &Txn, _deadline: Duration) -> Answer {
+        let mut recording = self.recording();
+        let at = recording.played;
+        if let Some(answer) = recording.answers.get(at).cloned() {
+            recording.played += 1;
+            return Answer::clone(&answer);
+        }
+        recording.asks.get_or_insert_with(|| txn.clone());
+        Err(KvError::Unavailable { endpoint: String::new(), reason: String::new() })
+    }
+
+    fn describe(&self) -> String {
+        "the model's store".into()
+    }
+}
+
+impl RetryClock for Tape {
+    fn now(&mut self) -> Duration {
+        self.recording().now
+    }
+
+    fn pause(&mut self, span: Duration) {
+        self.recording().now += span;
+    }
+
+    fn nonce(&mut self) -> Nonce {
+        let mut recording = self.recording();
+        recording.next_nonce += 1;
+        Nonce(recording.next_nonce)
+    }
+}
+
+/// Time limits that allow each transaction one read-back and one retry.
+const LIMITS: Limits = Limits { call_deadline: Duration::from_millis(1), write_timeout: Duration::from_millis(12) };
+
+pub const IDENTITIES: usize = 3;
+
+/// Returns the signer of the identity with this index. Index 0 is the key that the other tests use.
+pub fn signer(identity: usize) -> &'static TestSigner {
+    static SIGNERS: LazyLock<[TestSigner; IDENTITIES]> =
+        LazyLock::new(|| [42, 43, 44].map(|seed| TestSigner(Keypair::new_from_array([seed; 32]))));
+    &SIGNERS[identity]
+}

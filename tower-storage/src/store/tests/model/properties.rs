@@ -1,0 +1,66 @@
+//! Lists what must always hold in the model, and what must be reachable.
+
+use {
+    super::{
+        bound::Bound,
+        oracle::{Breach, second_owner_did},
+        world::{Protocol, World},
+    },
+    stateright::Property,
+};
+
+/// Returns the properties that apply within `bound`.
+pub fn of(bound: &Bound, has_copies: bool, is_one_identity: bool) -> Vec<Property<Protocol>> {
+    let mut properties = vec![
+        Property::always("a term has one owner", |_, world: &World| !world.oracle.has_found(Breach::TwoOwners)),
+        Property::always("terms grow", |_, world: &World| !world.oracle.has_found(Breach::TermNotGrown)),
+        Property::always("a lost term writes nothing", |_, world: &World| {
+            !world.oracle.has_found(Breach::WriteWithoutTerm)
+        }),
+        Property::always("the watermark only grows", |_, world: &World| {
+            !world.oracle.has_found(Breach::WatermarkNotGrown)
+        }),
+        Property::always("the tower only grows", |_, world: &World| !world.oracle.has_found(Breach::TowerNotGrown)),
+        Property::always("a leader slot is given once", |_, world: &World| !world.oracle.has_found(Breach::SlotTwice)),
+        Property::always("a slot is voted for once", |_, world: &World| !world.oracle.has_found(Breach::VoteTwice)),
+        Property::always("a proof matches its write", |_, world: &World| !world.oracle.has_found(Breach::NotWritten)),
+        Property::always("the store names its owner", |_, world: &World| !world.oracle.has_found(Breach::WrongName)),
+        Property::always("a sound store is believed", |_, world: &World| !world.oracle.has_found(Breach::Doubt)),
+        Property::always("a sealed store is not used", |_, world: &World| {
+            !world.oracle.has_found(Breach::UsedAfterSeal)
+        }),
+    ];
+    // The invariants only mean something if the interesting states are reached.
+    if bound.nodes.iter().any(|budget| budget.seals > 0) {
+        properties
+            .push(Property::sometimes("votes are sealed", |_, w: &World| w.oracle.is_sealed && w.oracle.voted > 0));
+        return properties;
+    }
+    properties.push(Property::sometimes("two nodes think they own", |_, world: &World| {
+        let ours = world.nodes.iter().filter(|node| node.process.term().is_some()).count();
+        ours + usize::from(world.agave.owns()) == 2
+    }));
+    if has_copies {
+        return properties;
+    }
+    if bound.nodes.iter().any(|budget| budget.claims_ahead) {
+        properties.push(Property::sometimes("a slot is reused", |_, w: &World| w.oracle.has_reused_a_slot));
+        return properties;
+    }
+    properties.push(Property::sometimes("a second owner votes on", |_, world: &World| {
+        second_owner_did(&world.store)[0] && world.oracle.voted > 1
+    }));
+    if is_one_identity {
+        properties.push(Property::sometimes("a second owner leads on", |_, world: &World| {
+            second_owner_did(&world.store)[1] && world.oracle.led[0] > 1
+        }));
+    }
+    if bound.agaves > 0 {
+        properties.push(Property::sometimes("we vote on top of agave's votes", |_, world: &World| {
+            world.agave.has_voted()
+                && second_owner_did(&world.store)[0]
+                && world.nodes.iter().any(|node| node.process.term().is_some())
+        }));
+    }
+    properties
+}
