@@ -154,8 +154,8 @@ impl BlockComponentReader {
 }
 
 impl BlockComponent {
-    /// Returns the entries of a component that `BlockComponentReader` has refused for its place or its hash counts. They may
-    /// include ticks. Returns `None` for a marker.
+    /// Returns the entries of a component that `BlockComponentReader` has refused for its place or its hash counts.
+    /// They may include ticks. Returns `None` for a marker.
     pub fn out_of_order(component: &[u8]) -> Option<Self> {
         decode_entries(component).ok().map(Self::Entries)
     }

@@ -6,8 +6,8 @@ use {
     tandem_types::{MonoTime, UnixMillis},
 };
 
-/// The source of a node's `MonoTime` readings, started with the process. Unlike `std::time::Instant` it keeps running while
-/// the machine is suspended, so a node can measure such a pause.
+/// The source of a node's `MonoTime` readings, started with the process. Unlike `std::time::Instant` it keeps running
+/// while the machine is suspended, so a node can measure such a pause.
 #[derive(Clone, Copy, Debug)]
 pub struct MonotonicClock {
     start_nanos: u64,

@@ -148,12 +148,12 @@ pub enum FailoverInput {
     Written {
         asked: MonoTime,
     },
-    /// The answer to `Errand::Poll`.
+    /// The answer to `BackgroundRequest::Poll`.
     Polled {
         asked: MonoTime,
         pulse: Box<PairActivity>,
     },
-    /// The answer to `Errand::Probe`. There is no pulse if the store did not answer in time.
+    /// The answer to `BackgroundRequest::Probe`. There is no pulse if the store did not answer in time.
     Probed {
         asked: MonoTime,
         pulse: Option<Box<PairActivity>>,

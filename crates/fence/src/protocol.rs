@@ -212,7 +212,8 @@ pub fn describe_owner(owner: Option<&OwnerRecord>) -> String {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step<T> {
     Done(T),
-    /// The transaction must be sent again. It was not applied, or its outcome is unknown ([`PendingOperation::unresolved`]).
+    /// The transaction must be sent again. It was not applied, or its outcome is unknown
+    /// ([`PendingOperation::unresolved`]).
     Again(KvError),
 }
 

@@ -1,7 +1,7 @@
 //! Provides the checks, seeds and mutator that the fuzz targets in `fuzz/` and the property tests share. A check takes
 //! any bytes, panics on a finding, and reaches only its own files and servers.
 //!
-//! Read `targets/gossip.rs` first, then `mutate.rs`. docs/fuzzing.md explains how to run them.
+//! Read `targets/gossip.rs` first, then `mutate.rs`. docs/testing.md explains how to run them.
 
 #![allow(clippy::unwrap_used, reason = "a check reports a finding by panicking")]
 

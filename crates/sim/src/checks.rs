@@ -299,7 +299,7 @@ impl World {
     pub fn check_recovery(&mut self, node: usize, done: Option<bool>, as_it_is: bool) {
         self.count(match done {
             Some(false) => "towers given up",
-            Some(true) if as_it_is => "stores vouched for",
+            Some(true) if as_it_is => "stores recovered by override",
             Some(true) => "stores that another owner went on with",
             None => "persons not believed",
         });

@@ -1,8 +1,8 @@
 //! Runs blocking code as a fiber (a stackful coroutine) that the simulator can schedule.
 //!
-//! `VoteStore` blocks in `Kv::txn` and `RetryClock::pause`, and has its own thread in a real node. A fiber yields wherever
-//! it would block. So the real store code runs unchanged, and any step of another node can come between two of its
-//! calls. Threads that take turns would be twenty times slower.
+//! `VoteStore` blocks in `Kv::txn` and `RetryClock::pause`, and has its own thread in a real node. A fiber yields
+//! wherever it would block. So the real store code runs unchanged, and any step of another node can come between two of
+//! its calls. Threads that take turns would be twenty times slower.
 //!
 //! A fiber and the simulator exchange data through a thread-local, because only one of them runs at a time.
 

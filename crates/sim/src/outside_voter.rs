@@ -57,7 +57,7 @@ impl OutsideVoter {
             owner_revision: store.read().ok()?.owner_revision,
             term_seen: Term(0),
             previous_host: None,
-            host: "loner".into(),
+            host: "outsider".into(),
             version: "sim".into(),
             standby_identity: String::new(),
             preference: Preference::Primary,

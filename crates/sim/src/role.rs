@@ -1,5 +1,7 @@
 //! Runs a simulated node's role driver, implements its I/O, and passes its effects to the oracles.
 
+mod effects;
+
 use {
     crate::{
         chain::{self, Chain},
@@ -21,8 +23,8 @@ use {
     tandem_role::{
         ExitStatus,
         event::{
-            Candidate, ChainStatus, Event, HandoverReport, LeaderSchedule, RequestId, RoleRefusal, RoleState,
-            TowerSource, Transition,
+            Candidate, ChainStatus, Event, HandoverReport, LeaderSchedule, RequestId, RoleRefusal, TowerSource,
+            Transition,
         },
         vote_log::BlockSample,
     },
@@ -187,7 +189,7 @@ impl World {
         let done = act(&mut process.role, tick, &mut io);
         let forgotten = !process.role.has_pending_request() && process.role.pending_key_count() > 0;
         for said in io.said {
-            self.role_said(node, said);
+            self.perform_role(node, said);
         }
         if forgotten {
             self.oracle.violate("keys", format!("node {node} keeps a key that came with an answered request"));
@@ -333,73 +335,6 @@ impl World {
             match hint {
                 Hint::Failover(input) => self.role(node, |driver, now, io| driver.hint(now, input, io)),
                 Hint::Event(event) => self.role_event(node, *event),
-            }
-        }
-    }
-
-    fn role_said(&mut self, node: usize, said: Output) {
-        match said {
-            Output::Post(what) => {
-                if let NodeEvent::Voter(VoterInput::Prepare(_)) = &what
-                    && let Some(process) = self.process(node)
-                {
-                    process.seen.prepared = true;
-                }
-                self.post(node, what);
-            }
-            Output::Adopted(source) => {
-                self.count("towers from the chain");
-                if let Some(process) = self.process(node) {
-                    process.seen.source = Some(source);
-                }
-            }
-            Output::Asks(term) => self.check_takeover(node, term),
-            Output::Claims(term) => {
-                self.check_takeover(node, term);
-                // Votes that the node sees after this are checked when it unlocks its keys.
-                let Some(process) = self.process(node) else { return };
-                let look = process.role.chain_status();
-                process.seen.vote_at_claim = look.own_vote_on_chain.max(look.own_vote_in_gossip);
-                process.seen.tip_at_claim = look.tip;
-                process.seen.claim_out = true;
-                self.check_claim(node);
-                // An operator who migrates stops the old validator first.
-                self.before = None;
-            }
-            Output::Unlocked(permit) => self.check_unlock(node, permit.term()),
-            Output::SpeaksAs(name) => {
-                let Some(process) = self.process(node) else { return };
-                if Some(name) != process.role.machine().identity() && process.keyring.is_unlocked() {
-                    self.oracle.violate("locked first", format!("node {node} speaks as another while unlocked"));
-                }
-            }
-            Output::Alarm => {
-                self.count("alarms");
-                if !self.oracle.has_lost_history() && !self.profile.twin {
-                    self.oracle
-                        .violate("no false alarm", format!("node {node} takes its own identity's votes for a twin's"));
-                }
-            }
-            Output::Count("automatic_promotions") => self.count("automatic promotions begun"),
-            // The other events are counted where they arrive.
-            Output::Count(_) => {}
-            Output::Answer(request, outcome, unlocked) => self.answered(node, request, outcome, unlocked),
-            Output::End(status) => {
-                self.note(node, "exit", u64::from(status.code()));
-                self.count("exits");
-                if self.hosts[node].process.as_ref().is_some_and(|process| process.keyring.is_unlocked()) {
-                    self.oracle.violate("locked first", format!("node {node} ended with its keys unlocked"));
-                }
-                self.end(node);
-            }
-            Output::Transition(transition) => {
-                self.note(node, &transition.to_string(), transition.term.map_or(0, |term| term.0));
-                match (transition.from, transition.to) {
-                    (RoleState::CaughtUp, RoleState::Active) => self.count("takeovers"),
-                    (RoleState::Active, RoleState::Locked) => self.count("stopped at once (fenced, store lost)"),
-                    (RoleState::Active, RoleState::HaltLead) => self.count("polite step-downs"),
-                    _other => {}
-                }
             }
         }
     }

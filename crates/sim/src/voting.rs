@@ -175,7 +175,7 @@ pub fn run_driver(keyring: Arc<Keyring>, account: Account) {
     }
 }
 
-/// Performs background requests on a fiber, as `stages/role/errands.rs` in `crates/node` does on a thread.
+/// Performs background requests on a fiber, as `stages/role/background_requests.rs` in `crates/node` does on a thread.
 pub fn run_background(instance: InstanceId) {
     let mut keys: Option<(Pubkey, Keys)> = None;
     loop {

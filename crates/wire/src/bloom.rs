@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn fewest_mask_bits_follow_from_the_packet_size() {
         let per_filter = items_max((PACKET_BYTES_MAX * 8) as f64);
-        assert_eq!(per_filter, 1708.0, "protocol.md 4.6");
+        assert_eq!(per_filter, 1708.0);
         assert_eq!((ITEMS_MIN as f64 / per_filter).log2().ceil() as u32, MASK_BITS_MIN);
     }
 

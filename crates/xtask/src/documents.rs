@@ -15,7 +15,7 @@ const MAPS: [&str; 6] = [
     "docs/failover.md",
     "docs/protocol.md",
     "docs/following-agave.md",
-    "ci/README.md",
+    "docs/testing.md",
 ];
 
 /// Reports each broken link and each missing path.
@@ -73,9 +73,10 @@ fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-fn markdown_files(root: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = vec![root.join("README.md")];
-    found.extend(Some(root.join("CONTRIBUTING.md")).filter(|file| file.exists()));
+/// Returns all Markdown files of the repository.
+pub fn markdown_files(root: &Path) -> Result<Vec<PathBuf>> {
+    let at_top = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"].map(|name| root.join(name));
+    let mut found = Vec::from_iter(at_top.into_iter().filter(|file| file.exists()));
     let mut open: Vec<PathBuf> =
         FOLDERS.iter().map(|folder| root.join(folder)).filter(|folder| folder.is_dir()).collect();
     while let Some(folder) = open.pop() {

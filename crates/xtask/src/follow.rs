@@ -34,7 +34,7 @@ enum Comparison {
     },
 }
 
-/// As crates are numbered: 4.4.0, 4.5.0-alpha.4.
+/// Two releases by their crate versions, such as 4.4.0 and 4.5.0-alpha.4.
 #[derive(clap::Args)]
 pub struct Releases {
     /// The release that we follow

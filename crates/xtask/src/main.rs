@@ -2,6 +2,7 @@
 
 mod bank;
 mod commands;
+mod comments;
 mod coverage;
 mod documents;
 mod follow;
@@ -20,6 +21,7 @@ mod sources;
 mod tidy;
 mod unit_tests;
 mod unused;
+mod vocabulary;
 
 use {clap::Parser, std::process::ExitCode};
 

@@ -16,7 +16,7 @@ use {
 
 const KNOWN_SEEDS: &str = "crates/sim/planted/seeds.txt";
 
-/// What is passed on; the simulator's own help says more.
+/// The options that are passed on. The simulator's own help says more.
 #[derive(clap::Args)]
 pub struct Args {
     /// How many seeds to run; with --mutants, how many at most for each planted bug

@@ -2,9 +2,9 @@
 
 use {
     crate::{
-        commands, documents, gates, layers, link_cycles, modules, named_code, planted, product, purity,
+        commands, comments, documents, gates, layers, link_cycles, modules, named_code, planted, product, purity,
         ratchet::{self, tighten},
-        sites, sources, unused,
+        sites, sources, unused, vocabulary,
     },
     anyhow::{Context, Result, bail},
     std::{fs, path::PathBuf},
@@ -27,20 +27,18 @@ pub fn run(args: &Args) -> Result<()> {
     if args.ratchet {
         tighten(&root, &sources)?;
     }
-    let worst = ratchet::load(&root)?;
     let checks = [
         ("layers", layers::check(&root, &table)?),
         ("product", product::check(&root)?),
         ("purity", purity::check(&sources, &table)),
         ("circles of links", link_cycles::check(&root)?),
-        ("promises made in one place", sites::construction(&sources)),
-        ("blank ballots", sites::blank_votes(&sources)),
+        ("proofs made in one place", sites::construction(&sources)),
+        ("blank votes", sites::blank_votes(&sources)),
         ("signatures", sites::signatures(&sources)),
         ("module style", modules::check(&sources)),
-        ("sizes", ratchet::sizes(&sources, &worst)),
-        ("documented functions", ratchet::documentation(&sources, &worst)),
-        ("comment width", ratchet::comment_widths(&sources, &worst)),
-        ("allowances", ratchet::slack(&sources, &worst)),
+        ("sizes", ratchet::check(&sources, &ratchet::load(&root)?)),
+        ("comments", comments::check(&sources)),
+        ("vocabulary", vocabulary::check(&root, &sources)?),
         ("code named in lists", named_code::check(&root, &sources)?),
         ("unused items", unused::check(&sources)),
         ("documents", documents::check(&root)?),

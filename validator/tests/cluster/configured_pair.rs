@@ -29,7 +29,7 @@ fn commands_take_the_store_and_the_keys_from_the_configuration() {
     // Both machines show etcd's record of the pair's identity, with `--config` on either side of the command.
     let identity = cluster.pair_identity;
     for line in [
-        "--config @primary.toml promises show --identity validator-keypair.json",
+        "--config @primary.toml vote-history show --identity validator-keypair.json",
         "--config @secondary.toml vote-history show",
         "tower show --config @secondary.toml",
     ] {
@@ -102,7 +102,7 @@ fn import_and_start_on_a_new_machine(bench: &Bench, last_vote: Option<u64>) {
     fs::copy(bench.path("genesis.bin"), bench.path("new/genesis.bin")).unwrap();
 
     bench.text("--config @new.toml vote-history import @back/");
-    let in_etcd = bench.json(&format!("promises show -l @new --identity @keys/validator-keypair.json {store}"));
+    let in_etcd = bench.json(&format!("vote-history show -l @new --identity @keys/validator-keypair.json {store}"));
     assert_eq!(in_etcd["lastVote"].as_u64(), last_vote);
     assert!(!bench.path("new/tower-store").exists());
 

@@ -235,8 +235,8 @@ fn a_pair_removes_the_file_at_a_later_term_and_only_warns_of_bad_ones() -> Resul
 
     // Leaving etcd needs no flag for the import.
     let store = std::mem::take(&mut cluster.node_mut("a").store_flags).join(" ");
-    cluster.text("a", &format!("promises export {store} -i @a-identity.json out/"))?;
-    let import = cluster.run("a", "promises import -i @a-identity.json --vote-account @a-vote.json out")?;
+    cluster.text("a", &format!("vote-history export {store} -i @a-identity.json out/"))?;
+    let import = cluster.run("a", "vote-history import -i @a-identity.json --vote-account @a-vote.json out")?;
     assert!(import.status.success() && String::from_utf8_lossy(&import.stderr).contains("warning"), "{import:?}");
     cluster.stop("b")?;
     cluster.node_mut("a").flags = ["--leave-etcd", "--require-tower"].map(str::to_owned).to_vec();

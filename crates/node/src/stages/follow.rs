@@ -1,5 +1,5 @@
-//! The follow stage tracks commitment levels under Alpenglow with the follower (`crates/commitment`), and publishes them.
-//! Under Tower BFT the voter determines them, so the Tower stage replaces this stage and reads its link.
+//! The follow stage tracks commitment levels under Alpenglow with the follower (`crates/commitment`), and publishes
+//! them. Under Tower BFT the voter determines them, so the Tower stage replaces this stage and reads its link.
 
 mod publisher;
 

@@ -85,7 +85,7 @@ pub fn catch_up_slots(config: &Config) -> u64 {
     config.fetch.local_age_max.min(200)
 }
 
-/// Asks gossip what the cluster's nodes offer, for `patience` at most. Writes nothing to disk.
+/// Asks gossip what the cluster's nodes offer, for `timeout` at most. Writes nothing to disk.
 pub fn survey_cluster(config: &Config, timeout: Duration) -> Result<Survey, Failure> {
     if config.portable_crypto {
         tandem_types::use_portable_crypto();

@@ -43,7 +43,7 @@ pub struct Ports {
     pub tpu_quic: UdpPort,
     pub tpu_forwards_quic: UdpPort,
     /// The sockets for Alpenglow votes, or `None` under Tower BFT.
-    pub votor: Option<VotorPort>,
+    pub votor: Option<VotorSockets>,
     client: UdpPort,
     echo: TcpListener,
     port_check: reachability::Settings,
@@ -51,7 +51,7 @@ pub struct Ports {
 }
 
 /// The sockets that receive and send Alpenglow votes and certificates, and the peers that may connect.
-pub struct VotorPort {
+pub struct VotorSockets {
     pub port: UdpPort,
     client: UdpPort,
     pub peers: DatagramPeers,
@@ -88,7 +88,7 @@ impl Ports {
             tpu_forwards_quic: next()?,
             client: next()?,
             votor: match is_alpenglow {
-                true => Some(VotorPort { port: next()?, client: next()?, peers: Default::default() }),
+                true => Some(VotorSockets { port: next()?, client: next()?, peers: Default::default() }),
                 false => None,
             },
             gossip,
@@ -189,7 +189,7 @@ impl Ports {
         node_state: &NodeState,
         writers: &Writers,
     ) -> Result<Option<DatagramServer>, Failure> {
-        let serve = |VotorPort { port, peers, .. }: &VotorPort| {
+        let serve = |VotorSockets { port, peers, .. }: &VotorSockets| {
             tracing::info!("voters can send to {}", port.local_addr());
             let setup = DatagramServerSetup {
                 socket: port.socket().map_err(|error| Failure::caused(Status::Failed, &error))?,
@@ -210,7 +210,7 @@ impl Ports {
         tls: &TpuIdentity,
         node_state: &NodeState,
     ) -> Result<Option<DatagramSender>, Failure> {
-        let sender = |votor: &VotorPort| {
+        let sender = |votor: &VotorSockets| {
             let socket = votor.client.socket().map_err(|error| Failure::caused(Status::Failed, &error))?;
             DatagramSender::spawn(handle, socket, tls, node_state.counters.alpenglow_sent.clone())
                 .map_err(|error| Failure::caused(Status::Failed, &error))

@@ -138,13 +138,13 @@ const AGAVE_MODULES: &[(&str, &[&str])] = &[
     ("solana_turbine", &["tandem_node::stages::shreds"]),
     ("solana_poh", &["tandem_node::stages::producer"]),
     ("solana_rpc", &["tandem_rpc"]),
-    ("solana_send_transaction_service", &["tandem_node::stages::courier"]),
+    ("solana_send_transaction_service", &["tandem_node::stages::send_transaction"]),
     ("solana_streamer", &["tandem_net"]),
     ("solana_metrics", &["tandem_node_state::influx", "tandem_telemetry::influx"]),
     ("solana_validator", &["validator", "tandem_bootstrap"]),
     ("agave_validator", &["validator", "tandem_bootstrap"]),
     ("agave_snapshots", &["tandem_snapshot", "tandem_node::stages::snapshots"]),
-    ("agave_votor", &["tandem_node::stages::votor", "tandem_failover::promise::votes"]),
+    ("agave_votor", &["tandem_node::stages::votor", "tandem_failover::voting::votes"]),
     ("agave_bls_sigverify", &["tandem_node::stages::votor::sigverify", "tandem_node::stages::votor::intake"]),
 ];
 

@@ -1,4 +1,5 @@
-//! Opens stores and `LastSeen` files in the exact format of version 5d4af12, which keyed chains by hard fork slot alone.
+//! Opens stores and `LastSeen` files in the exact format of version 5d4af12, which keyed chains by hard fork slot
+//! alone.
 
 use {
     super::tests::{BEFORE, RESTARTED},

@@ -39,7 +39,7 @@ fn tandem_follows_and_leads_a_cluster_that_has_migrated_to_alpenglow() -> Result
 
     cluster.text(
         TANDEM,
-        "promises import --take-from-owner -i @agave-identity.json --vote-account @agave-vote.json agave",
+        "vote-history import --take-from-owner -i @agave-identity.json --vote-account @agave-vote.json agave",
     )?;
     let [of_agave, of_tandem] = [AGAVE, TANDEM].map(|node| cluster.node(node).ledger.clone());
     for file in fs::read_dir(&of_agave).unwrap().flatten() {

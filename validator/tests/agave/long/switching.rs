@@ -85,11 +85,11 @@ fn switch(cluster: &mut Cluster, from: &str, to: &str, is_killed: bool) -> Resul
     if to == TANDEM {
         cluster.text(
             TANDEM,
-            &format!("promises import --take-from-owner --vote-account @staked-vote.json {store} {AGAVE}"),
+            &format!("vote-history import --take-from-owner --vote-account @staked-vote.json {store} {AGAVE}"),
         )?;
         cluster.text(TANDEM, "set-identity --require-tower @staked-identity.json")?;
     } else {
-        cluster.text(TANDEM, &format!("promises export {store} --force {AGAVE}/"))?;
+        cluster.text(TANDEM, &format!("vote-history export {store} --force {AGAVE}/"))?;
         cluster.text(AGAVE, "set-identity @staked-identity.json")?;
     }
     let took = began.elapsed();

@@ -80,7 +80,8 @@ impl<const N: usize> Leader<N> {
         Ok(rows.remove(fits(self.slot).unwrap()))
     }
 
-    /// Sends a row's block, and returns it with the clients' votes. `patience` multiplies the time that they get.
+    /// Sends a row's block, and returns it with the clients' votes. The last argument multiplies the time that they
+    /// get.
     pub fn send_row(
         &mut self,
         row: Row,

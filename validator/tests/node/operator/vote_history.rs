@@ -13,8 +13,8 @@ fn votes_of_alpenglow_are_shown_required_exported_and_brought() {
     let mut bench = bench();
     bench.store = etcd.flags();
     bench.make_genesis("ledger", "");
-    bench.fails("promises export -l @ledger + -i @i.json @backup/", 9, &["no votes"]);
-    let last_vote = || bench.json("promises show -l @ledger + -i @i.json")["lastVote"].as_u64().unwrap_or(0);
+    bench.fails("vote-history export -l @ledger + -i @i.json @backup/", 9, &["no votes"]);
+    let last_vote = || bench.json("vote-history show -l @ledger + -i @i.json")["lastVote"].as_u64().unwrap_or(0);
     let mut node = bench.start(&format!("+ --private-rpc --rpc-port {}", bench.port(42)));
     node.wait_until("it votes", || last_vote() > 12);
 
@@ -31,33 +31,33 @@ fn votes_of_alpenglow_are_shown_required_exported_and_brought() {
     );
     let status = bench.json("failover status -l @ledger");
     assert!(status["store"]["last_vote"].as_u64() > Some(12), "{status}");
-    assert!(bench.text("promises verify -l @ledger + -i @i.json").contains("ok    ballots"));
-    let shown = bench.text("promises show -l @ledger + -i @i.json");
+    assert!(bench.text("vote-history verify -l @ledger + -i @i.json").contains("ok    ballots"));
+    let shown = bench.text("vote-history show -l @ledger + -i @i.json");
     assert!(shown.contains("by Alpenglow") && shown.contains("owned by"), "{shown}");
 
     bench.text("exit -f --wait-for-exit -l @ledger");
     let ended_at = last_vote();
 
     // Export agave's file into a folder that does not exist yet.
-    bench.fails(&format!("promises export -l @ledger + -i {} @backup/", identity(&bench)), 2, &["keypair file"]);
-    bench.text("promises export -l @ledger + -i @i.json @backup/");
+    bench.fails(&format!("vote-history export -l @ledger + -i {} @backup/", identity(&bench)), 2, &["keypair file"]);
+    bench.text("vote-history export -l @ledger + -i @i.json @backup/");
     let file = bench.path("backup").join(history_file_name(&identity(&bench)));
     let written = VoteHistory::read(&fs::read(&file).unwrap(), &identity(&bench)).unwrap();
     assert_eq!(written.newest(), Some(ended_at));
-    assert!(bench.text("promises import -l @ledger + -i @i.json @backup").contains("nothing was written"));
+    assert!(bench.text("vote-history import -l @ledger + -i @i.json @backup").contains("nothing was written"));
 
     // Without the store's flags, no command falls back to a file store.
     for command in ["show", "verify", "export @back/"] {
-        let line = format!("promises {command} -l @ledger -i @i.json");
+        let line = format!("vote-history {command} -l @ledger -i @i.json");
         bench.fails(&line, REFUSED, &["in etcd", "--tower-storage etcd"]);
     }
     assert!(!bench.path("ledger/tower-store").exists() && !bench.path("back").exists());
 
     // Import agave's file into an empty store.
     let other = "-l @ledger --tower @other";
-    bench.fails(&format!("promises import {other} -i @i.json @backup"), 2, &["--vote-account"]);
-    bench.text(&format!("promises import {other} -i @i.json --vote-account @v.json @backup"));
-    let brought = bench.json(&format!("promises show {other} -i @i.json"));
+    bench.fails(&format!("vote-history import {other} -i @i.json @backup"), 2, &["--vote-account"]);
+    bench.text(&format!("vote-history import {other} -i @i.json --vote-account @v.json @backup"));
+    let brought = bench.json(&format!("vote-history show {other} -i @i.json"));
     assert_eq!(brought["ballots"]["lastVote"], ended_at);
     assert_eq!(brought["watermark"], (ended_at + 1) | 3, "what the window's leader may have made is not made again");
 
@@ -68,14 +68,14 @@ fn votes_of_alpenglow_are_shown_required_exported_and_brought() {
     assert_eq!(history["entries"][0]["last_vote_slot"], ended_at, "{history}");
     bench.text("exit -f --wait-for-exit -l @ledger");
     bench.fails(
-        "promises import -l @ledger + --take-from-owner -i @i.json @backup",
+        "vote-history import -l @ledger + --take-from-owner -i @i.json @backup",
         REFUSED,
         &["keep the stored vote history"],
     );
     let mut damaged = fs::read(&file).unwrap();
     *damaged.last_mut().unwrap() ^= 1;
     fs::write(&file, damaged).unwrap();
-    bench.fails("promises import -l @ledger + -i @i.json @backup", REFUSED, &["signature is not that of"]);
+    bench.fails("vote-history import -l @ledger + -i @i.json @backup", REFUSED, &["signature is not that of"]);
 }
 
 #[test]

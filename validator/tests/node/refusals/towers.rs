@@ -36,7 +36,7 @@ fn a_cluster_of_alpenglow_takes_no_tower() {
     bench.make_genesis("ledger", "");
     write_tower(&bench, &[(902, 1)], 901);
     bench.fails("-l @ledger tower import @tower.bin", REFUSED, &["Alpenglow since its genesis", "vote-history show"]);
-    assert!(bench.json("-l @ledger promises show -i @i.json")["owner"].is_null(), "nothing was claimed for it");
+    assert!(bench.json("-l @ledger vote-history show -i @i.json")["owner"].is_null(), "nothing was claimed for it");
 }
 
 /// Writes `tower.bin`, signed by the keypair in `i.json`.

@@ -25,7 +25,7 @@ use {
 
 const INVOKE_V2: &str = "sol_invoke_signed_v2";
 const CPI_UNITS: u64 = 946;
-const SEED: &[u8] = b"vault";
+const SEED: &[u8] = b"store";
 
 /// The owner of an account in a test case.
 #[derive(Clone, Copy)]

@@ -78,7 +78,7 @@ pub struct Completion {
 }
 
 impl TransactionPool {
-    /// Creates an empty pool that hands its batches to `crew`.
+    /// Creates an empty pool that hands its batches to the worker threads.
     pub fn new(pool_config: PoolConfig, tips: Option<&TipPrograms>, node_state: Arc<NodeState>) -> Self {
         let scheduler = Scheduler::new(SchedulerConfig {
             transactions_max: 100_000,

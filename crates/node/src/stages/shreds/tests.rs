@@ -172,8 +172,13 @@ fn two_versions_become_a_proof_in_gossip() {
     let Some(GossipCommand::Publish(Publication::DuplicateShred { slot: 1, proof })) = case.gossip.pop() else {
         panic!("the cluster must hear of it");
     };
-    let holds =
-        crate::stages::gossip::proves_duplicate(&proof, 1, case.world.genesis.shred_version, &leader().pubkey(), true);
+    let holds = crate::stages::gossip::duplicates::proves_duplicate(
+        &proof,
+        1,
+        case.world.genesis.shred_version,
+        &leader().pubkey(),
+        true,
+    );
     assert!(holds, "others must be able to believe it");
     assert!(case.vote.is_empty() && case.gossip.is_empty(), "said once");
 }

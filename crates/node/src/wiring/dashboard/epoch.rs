@@ -74,7 +74,7 @@ struct EpochEarnings {
 }
 
 impl EpochView {
-    /// `desk` is `None` if the vote store is not etcd.
+    /// `inspector` is `None` if the vote store is not etcd.
     pub fn new(
         node_state: Weak<NodeState>,
         sampler: Arc<Sampler>,

@@ -238,24 +238,24 @@ fn a_node_that_cannot_follow_the_cluster_gives_the_identity_back_and_ends() {
 #[test]
 fn nobody_claims_without_the_key_of_the_epoch_that_the_record_has_reached() {
     let asks = "node secondary\n chain tip=100 voter-until=103\n set-identity voter-until=103 => read\n";
-    check(&format!("{asks} store owner=none tower=103 ballots => refuse 1 NoAuthorizedVoter"));
-    check(&format!("{asks} store owner=none tower=102 ballots => claim over term=0 rev=0"));
+    check(&format!("{asks} store owner=none tower=103 alpenglow => refuse 1 NoAuthorizedVoter"));
+    check(&format!("{asks} store owner=none tower=102 alpenglow => claim over term=0 rev=0"));
 }
 
 #[test]
 fn a_small_voter_claims_in_a_halted_cluster_only_with_its_vote_history() {
     check(
         "node primary
-         chain tip=100 ballots stuck silent
-         chain tip=100 ballots stuck silent halted owner-at=100 finalizes
-         chain tip=100 ballots stuck silent halted owner-at=109
-         chain tip=100 ballots stuck silent halted         => read
+         chain tip=100 alpenglow stuck silent
+         chain tip=100 alpenglow stuck silent halted owner-at=100 finalizes
+         chain tip=100 alpenglow stuck silent halted owner-at=109
+         chain tip=100 alpenglow stuck silent halted         => read
          store owner=alpha:released term=1 rev=5 tower=100 => claim over term=1 rev=5",
     );
     for tip in ["silent", "behind=0"] {
         check(&format!(
             "node secondary
-             chain tip=100 ballots stuck halted {tip}
+             chain tip=100 alpenglow stuck halted {tip}
              set-identity     => read
              store owner=none => refuse 1 NoRecord"
         ));

@@ -165,7 +165,7 @@ fn set_identity_without_a_quorum_fails_after_the_write_timeout_and_claims_nothin
     );
     // A longer `--etcd-write-timeout` lets the command outlast a longer outage.
     check(
-        "node secondary patient
+        "node secondary long-wait
          chain tip=100
          set-identity      => read
          at 29000

@@ -144,7 +144,7 @@ fn votes_of_an_owner_after_the_loss_do_not_move_the_safe_slot() {
          chain tip=1512 vote=1511
          recover accept=1512                               => accepted, and all up to 1520 given up
          # A new doubt begins anew.
-         vouched tower-forgotten                           => read
+         override tower-forgotten                           => read
          store owner=alpha term=1 rev=5 tower=1511
          store-quarantined
          recover                                           => seen 1511, chain 1511, gossip none, safe from 2023",

@@ -6,7 +6,7 @@ use super::text::check;
 fn a_primary_catches_up_claims_and_becomes_active() {
     check(
         "node primary
-         # Hole 5 of the old design: nothing is claimed before the node has caught up.
+         # Nothing is claimed before the node has caught up.
          chain tip=10 behind=500
          chain tip=90 behind=3 stuck
          chain tip=100 behind=3      => read

@@ -19,7 +19,7 @@ fn set_identity_planned_with_the_owner_alive() {
          claimed term=2 tower=99 w=96                        => STANDBY->ACQUIRED; adopt Store
          adopted vote=99 replayed                            => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
          at 20
-         # Hole 9: the command returns after the voter has switched, not before.
+         # The command returns after the voter has switched, not before.
          speaking identity                                   => CAUGHT_UP->ACTIVE; unlock 2; reply 1 ACTIVE term=2 vote=99 missed=0",
     );
 }
@@ -141,7 +141,7 @@ fn set_identity_is_refused_and_the_node_is_unchanged() {
     secondary("set-identity => read\n store owner=alpha term=1 rev=5 tower=150 => refuse 1 NotCaughtUp");
     // Under Alpenglow a slot is skipped that never has a block.
     secondary(
-        "set-identity => read\n store owner=alpha:released term=1 rev=5 tower=150 ballots => claim over term=1 rev=5",
+        "set-identity => read\n store owner=alpha:released term=1 rev=5 tower=150 alpenglow => claim over term=1 rev=5",
     );
     secondary("set-identity => read\n unavailable => refuse 1 StoreUnavailable");
     secondary(
@@ -280,7 +280,7 @@ fn a_store_that_once_had_a_newer_tower_is_quarantined() {
          store owner=alpha term=1 rev=5 tower=98   => intent alpha term=1 rev=5 2000ms
          intent-written
          at 100                                    => read
-         # Hole 8: a restored etcd rolled the tower back unnoticed.
+         # A restored etcd must not roll the tower back unnoticed.
          store owner=alpha term=1 rev=5 tower=97   => refuse 1 Quarantined
          set-identity                              => read
          store owner=alpha term=1 rev=5 tower=none => refuse 2 Quarantined",

@@ -237,7 +237,7 @@ impl Harness {
                 is_silent: words.has("silent"),
                 is_deaf: false,
                 begins: words.has("begins"),
-                under_alpenglow: words.has("ballots"),
+                under_alpenglow: words.has("alpenglow"),
                 arrives: words.has("arrives"),
                 is_indispensable: words.has("indispensable"),
                 root_advancing: !words.has("stuck") && !words.has("needs-us"),
@@ -262,7 +262,7 @@ impl Harness {
             "intent-unavailable" => Event::StoreUnavailable { call: StoreCall::Intent, reason: "refused".into() },
             "claim-unavailable" => Event::StoreUnavailable { call: StoreCall::Claim, reason: "refused".into() },
             "store-quarantined" => Event::StoreQuarantined { reason: "went back in time".into() },
-            "vouched" => Event::StoreRecovered { tower_forgotten: words.has("tower-forgotten") },
+            "override" => Event::StoreRecovered { tower_forgotten: words.has("tower-forgotten") },
             "opened" => Event::StoreOpened { identity: if words.has("another") { other_key() } else { identity() } },
             "not-opened" => Event::StoreNotOpened {
                 identity: if words.has("another") { other_key() } else { identity() },

@@ -77,7 +77,7 @@ fn a_quarantine_is_said_wherever_one_asks_and_ends_by_a_persons_word() {
          plan owner=alpha tower=98   => 4 steps, refused Quarantined
          set-identity                => read
          store-quarantined           => refuse 1 Quarantined
-         vouched                     => read
+         override                    => read
          plan owner=alpha tower=98   => 4 steps
          store owner=alpha tower=98",
     );
@@ -89,7 +89,7 @@ fn a_quarantine_is_said_wherever_one_asks_and_ends_by_a_persons_word() {
          store owner=alpha:released term=1 rev=5 tower=105
          set-identity                => read
          store owner=alpha:released term=1 rev=5 => refuse 1 Quarantined
-         vouched tower-forgotten     => read
+         override tower-forgotten     => read
          set-identity                => read
          store owner=alpha:released term=1 rev=5 accepted => claim over term=1 rev=5
          claimed term=2              => STANDBY->ACQUIRED; adopt Chain",
@@ -105,7 +105,7 @@ fn a_store_that_was_lost_before_any_vote_is_known_can_be_recovered() {
          store-quarantined
          recover                                           => seen none, chain none, gossip none, safe from 0
          recover accept=0                                  => accepted, and all up to 108 given up
-         vouched tower-forgotten                           => read
+         override tower-forgotten                           => read
          store owner=none accepted
          set-identity                                      => read
          store owner=none accepted                         => claim over term=0 rev=0
@@ -120,9 +120,9 @@ fn without_a_record_nobody_speaks_into_silence() {
     check(
         "node primary
          chain tip=0 silent needs-us    => read
-         store owner=none tower=90 ballots => claim over term=0 rev=0",
+         store owner=none tower=90 alpenglow => claim over term=0 rev=0",
     );
-    for consensus in ["", "ballots"] {
+    for consensus in ["", "alpenglow"] {
         check(&format!(
             "node primary
              chain tip=0 silent needs-us {consensus} => read
@@ -157,12 +157,12 @@ fn without_a_record_nobody_speaks_into_silence() {
 fn a_cluster_that_waits_for_a_lost_record_gets_no_votes() {
     check(
         "node primary adopts
-         chain tip=100 needs-us vote=90 ballots => read
+         chain tip=100 needs-us vote=90 alpenglow => read
          store owner=none                       => STANDBY->STANDBY
-         chain tip=101 vote=90 ballots
+         chain tip=101 vote=90 alpenglow
          at 5000                                => read
          store owner=none
-         chain tip=102 vote=90 ballots          => read
+         chain tip=102 vote=90 alpenglow        => read
          store owner=none                       => claim over term=0 rev=0",
     );
     check("node primary adopts\n chain tip=100 needs-us vote=90 => read\n store owner=none => claim over term=0 rev=0");
@@ -173,34 +173,34 @@ fn a_cluster_that_waits_for_a_lost_record_gets_no_votes() {
 fn the_last_vote_is_stated_where_the_cluster_waits() {
     check(
         "node primary adopts
-         chain tip=100 needs-us vote=90 ballots => read
+         chain tip=100 needs-us vote=90 alpenglow => read
          store owner=none                       => STANDBY->STANDBY
          recover last=89                        => not believed
          recover last=90                        => believed
          recover last=103                       => believed
          recover last=9000                      => not believed
-         vouched tower-forgotten                => read
-         store owner=none tower=103 ballots
+         override tower-forgotten                => read
+         store owner=none tower=103 alpenglow
          at 5000                                => read
-         store owner=none tower=103 ballots
-         chain tip=100 needs-us vote=90 ballots => read
-         store owner=none tower=103 ballots     => claim over term=0 rev=0
-         claimed term=1 tower=103 ballots       => STANDBY->ACQUIRED; adopt Store",
+         store owner=none tower=103 alpenglow
+         chain tip=100 needs-us vote=90 alpenglow => read
+         store owner=none tower=103 alpenglow   => claim over term=0 rev=0
+         claimed term=1 tower=103 alpenglow     => STANDBY->ACQUIRED; adopt Store",
     );
     // Where blocks become final it needs no word, and a tower is on the chain.
-    check("node primary\n chain tip=100 final vote=90 ballots => read\n recover last=100 => not believed");
+    check("node primary\n chain tip=100 final vote=90 alpenglow => read\n recover last=100 => not believed");
     check("node primary\n chain tip=100 needs-us vote=90 => read\n recover last=100 => not believed");
     // Nor is it known just after a start whether they do.
-    check("node primary\n chain tip=100 stuck arrives vote=90 ballots\n recover last=100 => not believed");
+    check("node primary\n chain tip=100 stuck arrives vote=90 alpenglow\n recover last=100 => not believed");
 }
 
 #[test]
 fn a_cluster_that_turns_out_to_have_begun_gets_no_votes() {
     check(
         "node primary
-         chain tip=0 silent needs-us begins ballots => read
+         chain tip=0 silent needs-us begins alpenglow => read
          store owner=none                           => claim over term=0 rev=0
-         chain tip=9 needs-us ballots
+         chain tip=9 needs-us alpenglow
          claimed term=1                             => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1",
     );
 }
@@ -210,28 +210,28 @@ fn a_cluster_that_turns_out_to_have_begun_gets_no_votes() {
 fn a_primary_that_gave_back_for_want_of_a_record_claims_once_blocks_become_final() {
     check(
         "node primary
-         chain tip=0 silent needs-us begins ballots => read
+         chain tip=0 silent needs-us begins alpenglow => read
          store owner=none                           => claim over term=0 rev=0
-         chain tip=9 needs-us ballots
+         chain tip=9 needs-us alpenglow
          claimed term=1                             => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1
          released                                   => LOCKED->STANDBY
-         chain tip=10 ballots
+         chain tip=10 alpenglow
          at 5000                                    => read
          store owner=me:released term=1 rev=5
-         chain tip=11 ballots                       => read
+         chain tip=11 alpenglow                     => read
          store owner=me:released term=1 rev=5       => claim over term=1 rev=5",
     );
     check(
         "node secondary
-         chain tip=0 silent needs-us begins ballots
+         chain tip=0 silent needs-us begins alpenglow
          set-identity                               => read
          store owner=none                           => claim over term=0 rev=0
-         chain tip=9 needs-us ballots
+         chain tip=9 needs-us alpenglow
          claimed term=1                             => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1
          released                                   => LOCKED->STANDBY; refuse 1 NoRecord
          at 5000                                    => read
          store owner=me:released term=1 rev=5
-         chain tip=11 ballots",
+         chain tip=11 alpenglow",
     );
 }
 
@@ -240,7 +240,7 @@ fn a_primary_that_gave_back_for_want_of_a_record_claims_once_blocks_become_final
 fn who_has_voted_does_not_take_the_cluster_for_a_new_one() {
     check(
         "node primary adopts
-         chain tip=3 needs-us begins gossip=3 ballots => read
+         chain tip=3 needs-us begins gossip=3 alpenglow => read
          store owner=none                             => STANDBY->STANDBY",
     );
 }
@@ -250,18 +250,18 @@ fn who_has_voted_does_not_take_the_cluster_for_a_new_one() {
 fn a_block_of_its_own_that_the_store_does_not_know_says_that_the_identity_has_spoken() {
     check(
         "node primary
-         chain tip=0 silent needs-us begins own-block=1 ballots => read
+         chain tip=0 silent needs-us begins own-block=1 alpenglow => read
          store owner=none                                       => STANDBY->STANDBY
          at 5000                                                => read
          store owner=none w=3
-         chain tip=0 silent needs-us begins own-block=1 ballots => read
+         chain tip=0 silent needs-us begins own-block=1 alpenglow => read
          store owner=none w=3                                   => claim over term=0 rev=0
          claimed term=1 w=3                                     => STANDBY->ACQUIRED; adopt Fresh",
     );
     // What a look has shown, the claim may not find any more.
     check(
         "node primary
-         chain tip=2 needs-us begins own-block=2 ballots => read
+         chain tip=2 needs-us begins own-block=2 alpenglow => read
          store owner=none w=3                            => claim over term=0 rev=0
          claimed term=1                                  => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1",
     );

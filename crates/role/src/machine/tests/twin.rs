@@ -291,16 +291,16 @@ fn an_identity_that_was_never_heard_of_listens_before_it_speaks() {
 #[test]
 fn under_alpenglow_a_lost_record_needs_only_a_short_wait() {
     let before = "node primary adopts listens
-         chain tip=100 vote=98 ballots          => read
+         chain tip=100 vote=98 alpenglow        => read
          store owner=none                       => claim over term=0 rev=0
          claimed term=1                         => STANDBY->ACQUIRED; adopt Chain
          adopted                                => ACQUIRED->RECOVERED
-         chain tip=104 vote=99 ballots
-         chain tip=125 vote=99 ballots";
-    check(&format!("{before}\n chain tip=126 vote=99 ballots => RECOVERED->CAUGHT_UP; speak-as identity"));
+         chain tip=104 vote=99 alpenglow
+         chain tip=125 vote=99 alpenglow";
+    check(&format!("{before}\n chain tip=126 vote=99 alpenglow => RECOVERED->CAUGHT_UP; speak-as identity"));
     check(&format!(
         "{before}
-         chain tip=126 vote=109 ballots         => read
+         chain tip=126 vote=109 alpenglow       => read
          store owner=me term=1                  => RECOVERED->LOCKED; lock; release 1; alarm"
     ));
 }
@@ -309,15 +309,15 @@ fn under_alpenglow_a_lost_record_needs_only_a_short_wait() {
 #[test]
 fn who_goes_by_the_owners_name_listens_for_longer() {
     let before = "node primary file-store adopts listens
-         chain tip=100 vote=98 ballots          => read
+         chain tip=100 vote=98 alpenglow        => read
          store owner=none                       => claim over term=0 rev=0
          claimed term=1                         => STANDBY->ACQUIRED; adopt Chain
          adopted                                => ACQUIRED->RECOVERED
-         chain tip=189 vote=99 ballots";
-    check(&format!("{before}\n chain tip=190 vote=99 ballots => RECOVERED->CAUGHT_UP; speak-as identity"));
+         chain tip=189 vote=99 alpenglow";
+    check(&format!("{before}\n chain tip=190 vote=99 alpenglow => RECOVERED->CAUGHT_UP; speak-as identity"));
     check(&format!(
         "{before}
-         chain tip=190 vote=150 ballots         => RECOVERED->LOCKED; lock; release 1
+         chain tip=190 vote=150 alpenglow       => RECOVERED->LOCKED; lock; release 1
          released                               => exit 10"
     ));
 }

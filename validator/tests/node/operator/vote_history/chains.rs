@@ -28,16 +28,16 @@ fn every_command_uses_the_chain_that_the_validator_votes_in() {
     // With a shared history the second restart would find its slots used, and never root a block.
     vote_past(&bench, "first", &restart_in_copy(&bench, "ledger", "first", &first), fork + 8);
     vote_past(&bench, "second", &restart_in_copy(&bench, "early", "second", &second), fork + 8);
-    let shown = bench.json(&format!("promises show -l @second {STORE}"));
+    let shown = bench.json(&format!("vote-history show -l @second {STORE}"));
     let chains = shown["chains"].as_array().unwrap().iter().filter(|chain| chain["hardFork"] == fork);
     let versions: Vec<_> = chains.map(|chain| &chain["shredVersion"]).collect();
     assert_eq!(versions, [&first["shred_version"], &second["shred_version"]], "{shown}");
 
     // The restarts are called off. Until the validator has run in the old chain again, an export must not guess.
-    let export = format!("promises export -l @ledger {STORE} @back/");
+    let export = format!("vote-history export -l @ledger {STORE} @back/");
     bench.fails(&export, REFUSED, &["another chain", "--hard-fork none"]);
     let last_vote =
-        || bench.json(&format!("promises show -l @ledger {STORE} --hard-fork none"))["lastVote"].as_u64().unwrap();
+        || bench.json(&format!("vote-history show -l @ledger {STORE} --hard-fork none"))["lastVote"].as_u64().unwrap();
     let called_off_at = last_vote();
     vote_past(&bench, "ledger", "", called_off_at);
     bench.text(&export);
@@ -53,7 +53,7 @@ fn every_command_uses_the_chain_that_the_validator_votes_in() {
     let votes = (fork + 1..=skipped).map(|slot| (slot, vec![Vote::Skip { slot }])).collect();
     let history = VoteHistory { node: identity(&bench), root: fork, votes };
     fs::write(&file, signed_history(&read_keypair_file(&bench.path("i.json")).unwrap(), &history)).unwrap();
-    bench.text("promises import -l @moved -i @i.json --tower @empty --vote-account @v.json @back");
+    bench.text("vote-history import -l @moved -i @i.json --tower @empty --vote-account @v.json @back");
     let mut node = bench.start(&format!("-l @moved --tower @empty --require-tower {flags}"));
     let log = || fs::read_to_string(bench.path("log")).unwrap_or_default();
     node.wait_until("it adopts a vote history", || log().contains("record adopted"));

@@ -23,7 +23,7 @@ pub(super) fn machine(words: &Words) -> Machine {
         require_tower: words.has("require-tower"),
         adopt_chain_tower: words.has("adopts"),
         store_is_exclusive: words.has("file-store"),
-        store_timeout: Duration::from_secs(if words.has("patient") { 30 } else { 5 }),
+        store_timeout: Duration::from_secs(if words.has("long-wait") { 30 } else { 5 }),
         intent_deadline: Duration::from_millis(if words.has("unasked") { 0 } else { 2000 }),
         caught_up_slots_max: 8,
         replay_deadline: Duration::from_millis(10_000),

@@ -86,7 +86,7 @@ impl<'a> Words<'a> {
             has_record: tower != "none",
             has_earlier_chain: self.has("earlier-chain"),
             last_vote: tower.parse().ok(),
-            builds_on: tower.parse().ok().filter(|_| !self.has("ballots")),
+            builds_on: tower.parse().ok().filter(|_| !self.has("alpenglow")),
             watermark: self.number("w"),
             intent: self.number("intent").map(|term| intent(false, 2000, term)),
             beat: self.number("beat").unwrap_or(0),
