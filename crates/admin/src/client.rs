@@ -3,15 +3,16 @@
 use {
     super::{
         framing::{Frame, take_frame},
-        methods::AdminError,
         process_handle::ProcessHandle,
         secret::{self, Buffer},
         usable_socket_path,
     },
+    crate::error::AdminError,
     serde::de::DeserializeOwned,
     serde_json::Value,
     std::{
-        io::{self, Read, Write},
+        io,
+        io::{Read, Write},
         os::unix::net::UnixStream,
         path::{Path, PathBuf},
         time::Duration,

@@ -3,7 +3,6 @@
 //! This only makes writes faster. Nothing waits for it, and a failure is only logged.
 
 use {
-    crate::status::NodeStatus,
     arc_swap::ArcSwap,
     std::{
         sync::{Arc, Weak},
@@ -12,6 +11,7 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_etcd::{EtcdKv, LeadershipMove},
+    tandem_status::NodeStatus,
 };
 
 /// Starts the background thread if the store's options ask for it. The thread ends when `status` is dropped.

@@ -1,10 +1,13 @@
 //! The admin methods behind `validator failover`. Store calls run on blocking threads.
 
 use {
-    super::methods::{AdminContext, AdminError, Reply, RoleRequest, stopping},
-    crate::store_inspector::{
-        FailoverRequest, StoreInspector,
-        report::{HistoryReport, PlanReport, RecoverReport, RehearsalReport, StoreReport},
+    crate::{
+        context::{AdminContext, RoleRequest},
+        error::{AdminError, Reply, stopping},
+        store_inspector::{
+            FailoverRequest, StoreInspector,
+            report::{HistoryReport, PlanReport, RecoverReport, RehearsalReport, StoreReport},
+        },
     },
     jsonrpsee::{RpcModule, core::RegisterMethodError, types::ErrorObjectOwned},
     std::{sync::Arc, time::Duration},

@@ -2,9 +2,12 @@
 //! and parameters of agave and jito-solana.
 
 use {
-    crate::methods::{AdminContext, AdminError, Reply},
+    crate::{
+        context::AdminContext,
+        error::{AdminError, Reply, refusal_of},
+    },
     jsonrpsee::{RpcModule, core::RegisterMethodError, types::Params},
-    serde::{Deserialize, Serialize, de::IgnoredAny},
+    serde::{Deserialize, de::IgnoredAny},
     std::{
         collections::{BTreeMap, HashMap},
         fs::File,
@@ -36,41 +39,6 @@ pub enum Setting {
 
 /// Applies a setting to the node, or says why not.
 pub type ChangeSetting = Box<dyn Fn(Setting) -> Result<(), Failure> + Send + Sync>;
-
-/// Describes the block engine or BAM in the node's status.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct EngineStatus {
-    pub url: String,
-    /// Names the region that has answered. A standby has one too, without a login.
-    pub region: Option<String>,
-    /// This is true while the engine has accepted the identity's login from this machine.
-    pub is_connected: bool,
-    pub builder_percent: Option<u64>,
-    pub last_error: Option<String>,
-    /// This is true while the stream of bundles or batches is open. Version 0.2.0 leaves out this and the next field.
-    #[serde(default)]
-    pub has_stream: Option<bool>,
-    #[serde(default)]
-    pub round_trip_us: Option<u64>,
-}
-
-impl EngineStatus {
-    /// Describes the state in one line.
-    pub fn summary(&self) -> String {
-        match (&self.region, self.builder_percent, &self.last_error) {
-            (region, Some(percent), _) => {
-                let stream = if self.has_stream == Some(false) { ", but has opened no stream" } else { "" };
-                format!(
-                    "connected to {}, which takes {percent} % of the tips{stream}",
-                    region.as_ref().unwrap_or(&self.url)
-                )
-            }
-            (Some(region), None, None) => format!("{region} answers; not logged in"),
-            (_, None, Some(error)) => format!("not connected to {}: {error}", self.url),
-            (None, None, None) => format!("connecting to {}", self.url),
-        }
-    }
-}
 
 /// BAM ends the session of a leader whose round trip is longer, and bars its address for five minutes.
 pub const BAM_ROUND_TRIP_MAX_US: u64 = 30_000;
@@ -171,10 +139,6 @@ fn receivers(params: &Params<'_>) -> Reply<Vec<SocketAddr>> {
 
 fn refused(reason: String) -> AdminError {
     refusal_of(Failure::refused(reason))
-}
-
-pub(crate) fn refusal_of(failure: Failure) -> AdminError {
-    AdminError { status: failure.status as u8, reason: failure.what, remedy: failure.remedy }
 }
 
 #[cfg(test)]

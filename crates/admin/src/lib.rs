@@ -1,5 +1,5 @@
-//! Implements the admin RPC on `<ledger>/admin.rpc`: its client, its server, and the node's status and health verdict.
-//! It also reads the vote store for the failover commands.
+//! Implements the admin RPC on `<ledger>/admin.rpc`, with its client and its server.
+//! It also gathers the evidence for the health verdict, and reads the vote store for the failover commands.
 //!
 //! Changes of identity go to the role stage as a `RoleRequest`, and each is answered exactly once.
 //! The methods must match agave-validator 4.4.0, src/admin_rpc_service.rs. Read `methods.rs` first.
@@ -8,30 +8,32 @@
 
 pub mod client;
 mod connection_table;
+mod context;
 pub mod disks;
-pub mod earnings;
+pub mod earnings_folder;
+mod error;
 pub mod etcd_leader;
 mod failover;
 mod framing;
-pub mod health;
+pub mod health_watch;
 pub mod leading;
 mod methods;
 pub mod pair;
-pub mod problem;
 mod process_handle;
 pub mod reload;
 pub mod rpc_client;
 mod secret;
 mod server;
+mod short_names;
 pub mod startup;
-pub mod status;
 pub mod store_inspector;
 #[cfg(test)]
 mod tests;
 pub mod unsupported;
 
 pub use {
-    methods::{AdminContext, AdminError, RoleRequest},
+    context::{AdminContext, RoleRequest},
+    error::AdminError,
     process_handle::ProcessHandle,
     server::AdminServer,
 };

@@ -4,79 +4,30 @@
 
 use {
     super::secret::KeyBytes,
-    crate::status::{HandoverReport, ImportReport, NodeStatus},
-    arc_swap::ArcSwap,
+    crate::{
+        context::{AdminContext, RoleRequest},
+        error::{AdminError, REFUSED, Reply, refusal_of, stopping},
+    },
     jsonrpsee::{
         RpcModule,
         core::RegisterMethodError,
         types::{ErrorObjectOwned, Params},
     },
-    serde::{Deserialize, Serialize, de::DeserializeOwned},
+    serde::de::DeserializeOwned,
     serde_json::{Value, json},
     std::{
         net::SocketAddr,
         path::{Path, PathBuf},
-        sync::Arc,
-        time::{Duration, SystemTime, UNIX_EPOCH},
+        time::{Duration, UNIX_EPOCH},
     },
     tandem_env::exit::{Failure, Status},
     tandem_failover::IdentityFlags,
-    tandem_identity::AuthorizedVoters,
+    tandem_status::{HandoverReport, ImportReport, NodeStatus},
     tandem_tower_storage::Comparison,
-    tandem_types::{Keypair, Pubkey, Signer, Slot, Term},
+    tandem_types::{Keypair, Pubkey, Signer},
     tandem_wire::contact_info::ContactInfo,
     tokio::sync::oneshot,
 };
-
-/// A request from the admin socket to the role stage. Each is answered exactly once.
-#[allow(clippy::large_enum_variant)] // These requests are rare, so boxing would save nothing.
-pub enum RoleRequest {
-    /// `vote-history import` into a file store, whose lock this validator holds.
-    Import {
-        bytes: Vec<u8>,
-        watermark: Option<Slot>,
-        reply: oneshot::Sender<Result<(Comparison, Term), Failure>>,
-    },
-    SetIdentity {
-        keypair: Keypair,
-        flags: IdentityFlags,
-        reply: oneshot::Sender<Result<HandoverReport, AdminError>>,
-    },
-    Exit {
-        reply: oneshot::Sender<()>,
-    },
-    Failover(Box<crate::store_inspector::FailoverRequest>),
-}
-
-/// A refusal as it goes over the socket: exit status, reason, and remedy.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct AdminError {
-    pub status: u8,
-    pub reason: String,
-    pub remedy: Option<String>,
-}
-
-/// A callback that applies a filter in `RUST_LOG` syntax, or returns the parse error.
-pub type SetLogFilter = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
-
-#[doc(alias = "AdminRpcRequestMetadata")]
-pub struct AdminContext {
-    pub rpc_addr: Option<SocketAddr>,
-    pub started: SystemTime,
-    /// Sends a request to the role stage, and fails if that stage has exited.
-    pub role: Box<dyn Fn(RoleRequest) -> Result<(), Failure> + Send + Sync>,
-    pub contact: Arc<ArcSwap<ContactInfo>>,
-    pub status: Arc<ArcSwap<NodeStatus>>,
-    pub voters: AuthorizedVoters,
-    pub set_features: crate::reload::SetFeatures,
-    pub set_log_filter: SetLogFilter,
-    pub change_setting: crate::leading::ChangeSetting,
-    pub writes_snapshots: bool,
-    /// Access to the shared vote store, or `None` without etcd or without an identity to hand over.
-    pub failover: Option<Arc<crate::store_inspector::StoreInspector>>,
-    pub pair: Arc<crate::pair::PairView>,
-    pub flags: crate::reload::FlagValues,
-}
 
 /// Returns the RPC module with all admin methods of a running validator.
 pub fn methods(context: AdminContext) -> RpcModule<AdminContext> {
@@ -180,7 +131,7 @@ async fn import(context: &AdminContext, params: &Params<'_>) -> Reply<ImportRepo
     let (bytes, watermark) = params.parse()?;
     (context.role)(RoleRequest::Import { bytes, watermark, reply }).map_err(|_| stopping())?;
     let no_store = |_| invalid("this validator has no vote store open", Some("start it with --vote-account"));
-    let (comparison, term) = answer.await.map_err(no_store)?.map_err(super::leading::refusal_of)?;
+    let (comparison, term) = answer.await.map_err(no_store)?.map_err(refusal_of)?;
     Ok(ImportReport { is_written: comparison == Comparison::Adds, term: term.0 })
 }
 
@@ -261,25 +212,6 @@ fn invalid(reason: &str, remedy: Option<&str>) -> ErrorObjectOwned {
     refusal.into()
 }
 
-pub(super) fn stopping() -> ErrorObjectOwned {
-    ErrorObjectOwned::owned(INTERNAL, "the validator is stopping", None::<()>)
-}
-
-impl From<AdminError> for ErrorObjectOwned {
-    fn from(refusal: AdminError) -> Self {
-        let message = match &refusal.remedy {
-            Some(remedy) => format!("{} — {remedy}", refusal.reason),
-            None => refusal.reason.clone(),
-        };
-        ErrorObjectOwned::owned(REFUSED, message, Some(refusal))
-    }
-}
-
-pub(super) type Reply<T> = Result<T, ErrorObjectOwned>;
-
 const TAKING_OVER: [&str; 3] = ["ACQUIRED", "RECOVERED", "CAUGHT_UP"];
 /// A handover that takes longer than this is stuck: the intent deadline is 2 s and catching up has its own limit.
 const HANDOVER_TIME_MAX: Duration = Duration::from_secs(120);
-/// Agave answers a refusal with "invalid params"; ours carries the exit status in `data`.
-const REFUSED: i32 = -32602;
-const INTERNAL: i32 = -32603;

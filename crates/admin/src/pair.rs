@@ -3,9 +3,7 @@
 
 use {
     crate::{
-        health::{Health, ShortNames},
-        problem::{PeerProblems, ProblemKind},
-        status::NodeStatus,
+        short_names::ShortNames,
         store_inspector::{
             StoreInspector,
             report::{HistoryEntry, StoreReport},
@@ -18,6 +16,12 @@ use {
         time::{Duration, Instant},
     },
     tandem_env::wall_clock,
+    tandem_status::{
+        NodeStatus,
+        health::{Headline, Health},
+        problem::{PeerProblems, ProblemKind},
+        slots::SlotLine,
+    },
     tandem_types::Slot,
 };
 
@@ -39,21 +43,6 @@ pub struct PairReport {
     pub events: Vec<HistoryEntry>,
     /// The most recent finalized slots, oldest first.
     pub slots: Vec<SlotLine>,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Headline {
-    pub level: Level,
-    pub text: String,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Level {
-    #[default]
-    Fine,
-    Warn,
-    Bad,
 }
 
 /// A machine of the pair, as it describes itself. One that has stopped writing to etcd has the role SILENT.
@@ -81,29 +70,6 @@ pub struct MachineLine {
     /// Is true if the machine would lose votes or blocks as the owner.
     #[serde(default)]
     pub is_unfit: bool,
-}
-
-/// The identity's vote and block in one slot of the finalized chain, whichever machine was the owner.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SlotLine {
-    pub slot: Slot,
-    /// The machine that owned the identity in this slot, if the recent failover history shows it.
-    pub owner: Option<String>,
-    /// True if the identity was this slot's leader.
-    pub leads: bool,
-    pub has_block: bool,
-    /// The vote's outcome, or `None` while it is pending. Rewards follow eight slots later.
-    pub vote: Option<InclusionOutcome>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum InclusionOutcome {
-    /// The vote is in the certificate that decided the slot or, under Tower BFT, in a block.
-    Counted,
-    /// The vote missed the deciding certificate, but was still rewarded.
-    Paid,
-    Lost,
 }
 
 /// Returns a machine's version and commit for people, as "version 0.2.0 (0123456789)".
@@ -288,7 +254,10 @@ const EVENTS_MAX: usize = 12;
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use {super::*, crate::store_inspector::report::HistoryReport, tandem_identity::Keyring, tandem_types::Keypair};
+    use {
+        super::*, crate::store_inspector::report::HistoryReport, tandem_identity::Keyring, tandem_status::check::Level,
+        tandem_types::Keypair,
+    };
 
     /// Returns the view of a single machine with a file store.
     pub fn view() -> Arc<PairView> {
@@ -308,7 +277,7 @@ pub(crate) mod tests {
     #[test]
     fn a_machine_that_is_down_stays_in_the_report() {
         let mut report = (*view().report()).clone();
-        report.node.absent_machines.push(crate::health::AbsentMachine {
+        report.node.absent_machines.push(tandem_status::AbsentMachine {
             host: "b".into(),
             version: "0.2.0".into(),
             commit: Some("0123456789".into()),

@@ -1,7 +1,10 @@
 //! The admin methods behind `validator reload`, which compares a running validator with its configuration file.
 
 use {
-    super::methods::{AdminContext, AdminError, Reply},
+    crate::{
+        context::AdminContext,
+        error::{AdminError, Reply},
+    },
     jsonrpsee::{RpcModule, core::RegisterMethodError},
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, fmt},

@@ -4,11 +4,12 @@ use {
     super::{
         connection_table::{ConnectionGuard, ConnectionTable},
         framing::{Frame, take_frame},
-        methods::{AdminContext, methods},
+        methods::methods,
         secret::Buffer,
         startup::{self, Startup},
         usable_socket_path,
     },
+    crate::context::AdminContext,
     jsonrpsee::Methods,
     std::{
         fs,

@@ -1,7 +1,7 @@
 //! The progress of a validator that is still starting, and the admin methods that report it.
 
 use {
-    crate::{AdminError, client::AdminClient, methods::Reply},
+    crate::{AdminError, client::AdminClient, error::Reply},
     jsonrpsee::{
         RpcModule,
         types::{ErrorObjectOwned, error::METHOD_NOT_FOUND_CODE},

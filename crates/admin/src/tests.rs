@@ -2,7 +2,6 @@
 
 use {
     super::{client::AdminClient, *},
-    crate::status::{AdmissionReport, HandoverReport, NodeStatus, TicketFailure},
     arc_swap::ArcSwap,
     serde_json::{Value, json},
     std::{
@@ -15,6 +14,10 @@ use {
     },
     tandem_env::exit::{Failure, Status},
     tandem_identity::Keyring,
+    tandem_status::{
+        HandoverReport, NodeStatus,
+        admission::{AdmissionReport, TicketFailure},
+    },
     tandem_telemetry::VotePathReport,
     tandem_types::{Keypair, Pubkey, Signer},
     tandem_wire::contact_info::{ContactInfo, SocketTag, Version},

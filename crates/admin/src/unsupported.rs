@@ -1,7 +1,10 @@
 //! The admin methods of agave that Tandem lacks. Callers get the reason instead of "method not found".
 
 use {
-    crate::methods::{AdminContext, AdminError, Reply},
+    crate::{
+        context::AdminContext,
+        error::{AdminError, Reply},
+    },
     jsonrpsee::{RpcModule, core::RegisterMethodError},
     serde_json::{Value, json},
     tandem_env::exit::Status,

@@ -43,5 +43,5 @@ pub use {
     pair::PairTls,
     pem::FileError,
     quota::QuotaUsage,
-    survey::{MemberAnswer, MemberOutcome, Surveyor},
+    survey::Surveyor,
 };

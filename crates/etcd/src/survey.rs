@@ -14,6 +14,7 @@ use {
         restore_detector::PROBE_KEY,
     },
     std::{path::PathBuf, sync::Arc, time::Duration},
+    tandem_status::health::{MemberAnswer, MemberOutcome},
     tokio::{
         task::JoinSet,
         time::{Instant, timeout},
@@ -24,26 +25,6 @@ use {
 pub struct Surveyor {
     kv: EtcdKv,
     connections: Vec<Option<Connection>>,
-}
-
-/// Holds what one survey has found at one endpoint.
-#[derive(Clone, Debug)]
-pub struct MemberAnswer {
-    pub endpoint: String,
-    pub outcome: MemberOutcome,
-    /// The certificate that the member has shown, if a TLS handshake has succeeded.
-    pub certificate: Option<Certificate>,
-}
-
-/// Says whether a member can take writes.
-#[derive(Clone, Debug)]
-pub enum MemberOutcome {
-    /// The member has answered a linearizable read. etcd may keep the other facts from a user that is not root.
-    Works { name: Option<String>, is_leader: bool, cluster_size: Option<usize> },
-    /// The member runs, but is not part of a quorum.
-    NoLeader,
-    /// The member cannot be used for this reason.
-    Unusable(String),
 }
 
 struct Connection {
@@ -97,14 +78,18 @@ async fn ask(core: &Core, endpoint: String, old: Option<Connection>) -> (MemberA
     let mut connection = match connection {
         Ok(connection) => connection,
         Err(reason) => {
-            return (MemberAnswer { endpoint, outcome: MemberOutcome::Unusable(reason), certificate: None }, None);
+            return (
+                MemberAnswer { endpoint, outcome: MemberOutcome::Unusable(reason), certificate_expires_unix: None },
+                None,
+            );
         }
     };
     let silent = |_elapsed| MemberOutcome::Unusable(format!("no answer within {} ms", DEADLINE.as_millis()));
     let outcome = timeout(DEADLINE, probe(core, &mut connection)).await.unwrap_or_else(silent);
     let certificate = connection.member.server_certificate().and_then(Certificate::parse);
     let keeps = !matches!(outcome, MemberOutcome::Unusable(_));
-    (MemberAnswer { endpoint, outcome, certificate }, keeps.then_some(connection))
+    let certificate_expires_unix = certificate.map(|certificate| certificate.not_after);
+    (MemberAnswer { endpoint, outcome, certificate_expires_unix }, keeps.then_some(connection))
 }
 
 async fn connect(core: &Core, endpoint: &str) -> Result<Connection, String> {

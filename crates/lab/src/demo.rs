@@ -17,9 +17,9 @@ use {
     crate::args::DevArgs,
     rustix::process::Signal,
     std::time::{Duration, Instant},
-    tandem_admin::status::HandoverReport,
     tandem_audit::Verdict,
     tandem_env::exit::{Failure, Status},
+    tandem_status::HandoverReport,
 };
 
 struct Demo<'a> {

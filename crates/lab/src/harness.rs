@@ -55,8 +55,9 @@ pub use {
 use {
     serde_json::json,
     std::{path::Path, time::Duration},
-    tandem_admin::{client::AdminClient, status::NodeStatus},
+    tandem_admin::client::AdminClient,
     tandem_env::exit::Failure,
+    tandem_status::NodeStatus,
 };
 
 /// Returns the status of the Tandem validator that runs in this ledger folder.

@@ -10,9 +10,9 @@ use {
         collections::{BTreeMap, BTreeSet, HashMap},
         ops::Range,
     },
-    tandem_admin::status::HandoverReport,
     tandem_audit::{Record, RecordKind, Vote, notarized_slot, read_log},
     tandem_env::exit::Failure,
+    tandem_status::HandoverReport,
     tandem_types::Slot,
 };
 

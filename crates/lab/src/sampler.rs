@@ -14,7 +14,8 @@ use {
         thread::{self, JoinHandle},
         time::{Duration, Instant},
     },
-    tandem_admin::{client::AdminClient, status::NodeStatus},
+    tandem_admin::client::AdminClient,
+    tandem_status::NodeStatus,
     tandem_telemetry::VotePathReport,
 };
 

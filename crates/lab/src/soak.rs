@@ -15,9 +15,9 @@ use {
     crate::args::DevArgs,
     rustix::process::Signal,
     std::time::{Duration, Instant},
-    tandem_admin::status::{HandoverReport, NodeStatus},
     tandem_audit::{Record, RecordKind, Verdict, Vote, read_log, slot_of_vote},
     tandem_env::exit::Failure,
+    tandem_status::{HandoverReport, NodeStatus},
     tandem_types::Slot,
 };
 

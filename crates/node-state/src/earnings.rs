@@ -9,7 +9,7 @@ use {
             atomic::{AtomicUsize, Ordering::Relaxed},
         },
     },
-    tandem_admin::earnings::{BlockDetail, BlockEarnings, EarningsReport, EarningsTotal},
+    tandem_status::earnings::{BlockDetail, BlockEarnings, EarningsReport, EarningsTotal},
     tandem_telemetry::Tally,
     tandem_types::Slot,
 };

@@ -10,7 +10,7 @@ use {
         collections::BTreeMap,
         sync::{Mutex, MutexGuard, PoisonError},
     },
-    tandem_admin::problem::ProblemKind,
+    tandem_status::problem::ProblemKind,
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 

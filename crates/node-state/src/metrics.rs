@@ -8,13 +8,13 @@ mod storage;
 use {
     crate::{node_metrics::Metrics, node_state::NodeState},
     std::sync::atomic::Ordering::Relaxed,
-    tandem_admin::{
-        health::{EtcdReport, Health},
-        pair::Level,
-        problem::{Problem, ProblemKind},
-        status::NodeStatus,
-    },
     tandem_etcd::EndpointMetrics,
+    tandem_status::{
+        NodeStatus,
+        check::Level,
+        health::{EtcdReport, Health},
+        problem::{Problem, ProblemKind},
+    },
     tandem_telemetry::{Histogram, Page},
 };
 

@@ -11,7 +11,7 @@ use {
     },
     arc_swap::ArcSwap,
     std::sync::{Arc, atomic::AtomicU64},
-    tandem_admin::{disks::DiskUsage, health::HealthInputs},
+    tandem_status::{disks::DiskUsage, health::HealthInputs},
     tandem_telemetry::{Histogram, Tally},
     tandem_types::{Epoch, Pubkey},
 };

@@ -5,7 +5,7 @@ use {
         collections::BTreeMap,
         sync::{Mutex, MutexGuard, PoisonError},
     },
-    tandem_admin::problem::{Problem, ProblemKind},
+    tandem_status::problem::{Problem, ProblemKind},
 };
 
 /// Holds at most one problem of each kind.

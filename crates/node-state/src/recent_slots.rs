@@ -5,7 +5,7 @@ use {
         collections::VecDeque,
         sync::{Mutex, MutexGuard, PoisonError},
     },
-    tandem_admin::pair::{InclusionOutcome, SlotLine},
+    tandem_status::slots::{InclusionOutcome, SlotLine},
     tandem_types::Slot,
 };
 

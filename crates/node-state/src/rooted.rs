@@ -7,9 +7,9 @@ use {
         node_state::NodeState,
     },
     std::sync::Arc,
-    tandem_admin::{pair::InclusionOutcome, status::NodeStatus},
     tandem_bank::Bank,
     tandem_role::event::RoleState,
+    tandem_status::{NodeStatus, slots::InclusionOutcome},
     tandem_types::{Pubkey, Slot},
 };
 

@@ -5,7 +5,7 @@ use {
         collections::{BTreeSet, VecDeque},
         sync::{Mutex, PoisonError},
     },
-    tandem_admin::status::InclusionOutcomes,
+    tandem_status::admission::InclusionOutcomes,
     tandem_telemetry::Tally,
     tandem_types::Slot,
 };

@@ -55,8 +55,7 @@ use {
         time::{Duration, SystemTime},
     },
     tandem_admin::{
-        self, AdminContext, AdminServer, pair::PairView, startup::Startup, status::NodeStatus,
-        store_inspector::SharedIdentity,
+        self, AdminContext, AdminServer, pair::PairView, startup::Startup, store_inspector::SharedIdentity,
     },
     tandem_chain::{ChainView, History},
     tandem_env::{
@@ -67,6 +66,7 @@ use {
     tandem_failover::Consensus,
     tandem_net::TpuIdentity,
     tandem_node_state::{NodeState, OwnVotes, VoteNotifier, influx},
+    tandem_status::NodeStatus,
     tandem_telemetry::logging,
     tandem_types::Keypair,
     tokio::sync::broadcast,

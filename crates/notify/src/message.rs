@@ -2,9 +2,9 @@
 
 use {
     serde::Serialize,
-    tandem_admin::{
-        health::{Check, OwnerReport, SentState},
-        pair::Level,
+    tandem_status::{
+        check::{Check, Level},
+        health::{OwnerReport, SentState},
     },
 };
 

@@ -15,11 +15,12 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::{
-        health::{self, Check, Delivery, HealthInputs, OtherDeliveries, SentState},
-        status::NodeStatus,
-    },
     tandem_env::{wall_clock, write_durably},
+    tandem_status::{
+        NodeStatus,
+        check::{self, Check},
+        health::{Delivery, HealthInputs, OtherDeliveries, SentState},
+    },
 };
 
 /// Connects the notifier to a running node. The threads end after the node has dropped its status.
@@ -126,8 +127,8 @@ impl Shared {
             Message { identity, host: self.node.host.clone(), at_unix_ms: wall_clock().0, ..Message::default() };
         // A node without a vote account or without a pair is yellow for that reason, which is no news.
         let applies = |check: &&Check| match check.name.as_str() {
-            health::VOTING | health::BLOCKS => status.vote_account.is_some(),
-            health::STANDBY => status.vote_account.is_some() && status.store.starts_with("etcd"),
+            check::VOTING | check::BLOCKS => status.vote_account.is_some(),
+            check::STANDBY => status.vote_account.is_some() && status.store.starts_with("etcd"),
             _ => true,
         };
         View {

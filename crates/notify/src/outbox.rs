@@ -10,7 +10,10 @@ mod tests;
 use {
     crate::{Message, SendError},
     std::time::Duration,
-    tandem_admin::health::{Check, Delivery, OtherDeliveries, OwnerReport, SentState},
+    tandem_status::{
+        check::Check,
+        health::{Delivery, OtherDeliveries, OwnerReport, SentState},
+    },
 };
 
 /// The pair's state as this machine sees it.

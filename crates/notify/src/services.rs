@@ -3,7 +3,7 @@
 use {
     crate::{Message, http::Request, message::CheckChange, receiver::Target},
     serde_json::{Value, json},
-    tandem_admin::pair::Level,
+    tandem_status::check::Level,
 };
 
 /// Returns the requests that deliver `message`, in their order.

@@ -9,8 +9,8 @@ use {
         os::unix::fs::PermissionsExt,
         time::{Duration, Instant},
     },
-    tandem_admin::pair::Level,
     tandem_lab::harness::StandIn,
+    tandem_status::check::Level,
 };
 
 const TOKEN: &str = "s3cr3t-T0KEN_0123456789abcdefghi";

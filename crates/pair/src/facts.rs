@@ -1,11 +1,12 @@
 //! Parses what the agent's function `facts` says of one machine.
 
 use {
-    crate::text::{self, Settings},
+    crate::{text, text::Settings},
     base64::{Engine, engine::general_purpose::STANDARD},
     serde::Deserialize,
     std::collections::BTreeMap,
-    tandem_admin::{status::NodeStatus, store_inspector::report::StoreReport},
+    tandem_admin::store_inspector::report::StoreReport,
+    tandem_status::NodeStatus,
 };
 
 #[derive(Default)]

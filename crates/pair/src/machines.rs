@@ -13,9 +13,10 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::{reload::ConfigChanges, status::NodeStatus, store_inspector::report::HistoryReport},
+    tandem_admin::{reload::ConfigChanges, store_inspector::report::HistoryReport},
     tandem_env::exit::{Failure, Status},
     tandem_etcd::{EtcdKv, EtcdOptions, MemberView},
+    tandem_status::NodeStatus,
 };
 
 /// Has one entry for each machine of the folder, in the same order.

@@ -10,10 +10,13 @@ use {
     },
     sha2::{Digest, Sha256},
     std::collections::BTreeSet,
-    tandem_admin::{health::VOTING, pair::Level, status::NodeStatus},
     tandem_env::exit::Failure,
     tandem_etcd::ClusterMember,
     tandem_fence::hints::ReleaseCause,
+    tandem_status::{
+        NodeStatus,
+        check::{Level, VOTING},
+    },
 };
 
 /// Holds what a command wants of the machines.

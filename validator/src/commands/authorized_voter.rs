@@ -1,13 +1,8 @@
 //! `validator authorized-voter`: changes the vote signing keys of a running validator.
 
 use {
-    super::keypair_from,
-    crate::args::AuthorizedVoterCommand,
-    serde_json::json,
-    std::path::Path,
-    tandem_admin::{client::AdminClient, status::NodeStatus},
-    tandem_env::exit::Failure,
-    tandem_types::Signer,
+    super::keypair_from, crate::args::AuthorizedVoterCommand, serde_json::json, std::path::Path,
+    tandem_admin::client::AdminClient, tandem_env::exit::Failure, tandem_status::NodeStatus, tandem_types::Signer,
 };
 
 /// Adds one authorized voter, or removes all, through the admin socket.

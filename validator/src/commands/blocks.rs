@@ -4,8 +4,9 @@ use {
     crate::args::BlocksArgs,
     serde_json::json,
     std::{io, path::Path},
-    tandem_admin::earnings::{BlockDetail, BlockEarnings, EarningsFolder, EarningsTotal, EpochBlocks, Source, sol},
+    tandem_admin::earnings_folder::{EarningsFolder, EpochBlocks},
     tandem_env::exit::Failure,
+    tandem_status::earnings::{BlockDetail, BlockEarnings, EarningsTotal, Source, sol},
     tandem_types::Slot,
 };
 

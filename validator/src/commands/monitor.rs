@@ -15,14 +15,9 @@ use {
         thread,
         time::Duration,
     },
-    tandem_admin::{
-        client::AdminClient,
-        health::Health,
-        pair::{Level, describe_build},
-        startup::StartupReport,
-        status::{InclusionOutcomes, NodeStatus},
-    },
+    tandem_admin::{client::AdminClient, pair::describe_build, startup::StartupReport},
     tandem_env::{exit::Failure, out},
+    tandem_status::{NodeStatus, admission::InclusionOutcomes, check::Level, health::Health},
 };
 
 /// Shows the running validator's status, once or until interrupted.

@@ -3,10 +3,10 @@
 use {
     serde_json::{Value, json},
     std::{fs, net::SocketAddr, path::Path, time::Duration},
-    tandem_admin::rpc_client::RpcClient,
-    tandem_admin::{client::AdminClient, status::NodeStatus},
+    tandem_admin::{client::AdminClient, rpc_client::RpcClient},
     tandem_env::exit::Failure,
     tandem_node::config::OPERATOR_RPC_PATH_FILE,
+    tandem_status::NodeStatus,
     tandem_types::{Pubkey, Slot},
 };
 

@@ -1,10 +1,7 @@
 //! `validator wait-for-restart-window`: finds a time to hand over or restart without losing leader slots.
 
 use {
-    super::{
-        on_chain::{self, local_rpc},
-        read_keypair,
-    },
+    super::{on_chain, on_chain::local_rpc, read_keypair},
     crate::args::WaitArgs,
     serde_json::{Value, json},
     std::{
@@ -16,9 +13,9 @@ use {
     tandem_admin::{
         client::AdminClient,
         rpc_client::{RpcClient, RpcError},
-        status::NodeStatus,
     },
     tandem_env::exit::{Failure, Status},
+    tandem_status::NodeStatus,
     tandem_types::{Pubkey, Signer, Slot},
 };
 

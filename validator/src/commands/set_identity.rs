@@ -5,11 +5,9 @@ use {
     crate::args::SetIdentityArgs,
     serde_json::json,
     std::{path::Path, thread, time::Duration},
-    tandem_admin::{
-        client::AdminClient,
-        status::{HandoverReport, NodeStatus},
-    },
+    tandem_admin::client::AdminClient,
     tandem_env::exit::Failure,
+    tandem_status::{HandoverReport, NodeStatus},
     tandem_types::Signer,
 };
 

@@ -7,9 +7,9 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::{problem::ProblemKind, status::NodeStatus},
     tandem_env::exit::Failure,
     tandem_lab::harness::{Cluster, ClusterSpec, Hosts, Signal, Slots, Stake, active},
+    tandem_status::{NodeStatus, problem::ProblemKind},
 };
 
 fn automatic(spec: ClusterSpec) -> ClusterSpec {

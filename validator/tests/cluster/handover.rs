@@ -3,9 +3,9 @@
 use {
     crate::{PRIMARY, SECONDARY, VOTER_A, is_watching, voter_and_pair},
     serde_json::json,
-    tandem_admin::status::NodeStatus,
     tandem_env::exit::{Failure, Status},
     tandem_lab::harness::{Cluster, Hosts, LIMIT, Slots, active, standing_by, until},
+    tandem_status::NodeStatus,
 };
 
 const WINDOW: u64 = 4;

@@ -4,9 +4,9 @@
 use {
     crate::{PRIMARY, SECONDARY, VOTER_A, VOTER_B, two_voters_and_pair},
     std::{fs, thread, time::Duration},
-    tandem_admin::status::NodeStatus,
     tandem_env::exit::Failure,
     tandem_lab::harness::{Cluster, active, standing_by},
+    tandem_status::NodeStatus,
     tandem_types::Slot,
 };
 

@@ -5,8 +5,8 @@ use {
     crate::{BOTH, PRIMARY, SECONDARY, VOTE_PORT, VOTER_A, voter_and_pair},
     serde_json::Value,
     std::{net::SocketAddr, thread, time::Instant},
-    tandem_admin::{pair::Level, status::NodeStatus},
     tandem_lab::harness::{Cluster, Hosts, LIMIT, Store, http_get, network::Firewall, until},
+    tandem_status::{NodeStatus, check::Level},
 };
 
 /// The verdict is red within 10 s, which is this many slots. Slots are counted because a busy machine stretches them.

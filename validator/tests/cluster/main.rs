@@ -26,9 +26,9 @@ mod unattended;
 
 use {
     serde_json::json,
-    tandem_admin::{problem::ProblemKind, status::NodeStatus},
     tandem_env::exit::Failure,
     tandem_lab::harness::{Cluster, ClusterSpec, Stake},
+    tandem_status::{NodeStatus, problem::ProblemKind},
 };
 
 const VALIDATOR: &str = env!("CARGO_BIN_EXE_validator");

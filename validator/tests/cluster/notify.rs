@@ -9,10 +9,13 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::{health::Check, pair::Level, status::NodeStatus},
     tandem_env::exit::Failure,
     tandem_lab::harness::{
         Cluster, Hosts, LIMIT, ReceivedRequest, Slots, StandIn, authorize_voter, network::Firewall, standing_by, until,
+    },
+    tandem_status::{
+        NodeStatus,
+        check::{Check, Level},
     },
     tandem_types::{Keypair, Signer},
 };

@@ -4,9 +4,10 @@ use {
     crate::{BOTH, PRIMARY, SECONDARY, two_voters_and_pair},
     serde_json::{Value, json},
     std::{thread, time::Duration},
-    tandem_admin::{client::AdminClient, status::InclusionOutcomes},
+    tandem_admin::client::AdminClient,
     tandem_env::exit::{Failure, Status},
     tandem_lab::harness::{Cluster, LIMIT, Signal, active},
+    tandem_status::admission::InclusionOutcomes,
 };
 
 #[test]

@@ -7,9 +7,9 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::{problem::ProblemKind, status::NodeStatus},
     tandem_env::exit::Failure,
     tandem_lab::harness::{Hosts, Store, active, network::Cut},
+    tandem_status::{NodeStatus, problem::ProblemKind},
 };
 
 const VOTERS: [&str; 3] = [VOTER_A, VOTER_B, PRIMARY];

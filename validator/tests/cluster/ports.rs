@@ -3,8 +3,8 @@
 use {
     crate::{PRIMARY, SECONDARY, VOTER_A, problem, voter_and_pair},
     serde_json::Value,
-    tandem_admin::{problem::ProblemKind, status::NodeStatus},
     tandem_lab::harness::{Cluster, Hosts, LIMIT, Store, network::Firewall, process, until},
+    tandem_status::{NodeStatus, problem::ProblemKind},
 };
 
 /// The UDP ports that must be open besides gossip, by their distance from the gossip port in an empty namespace.

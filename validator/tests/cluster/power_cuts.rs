@@ -11,9 +11,9 @@ use {
         thread,
         time::Duration,
     },
-    tandem_admin::problem::ProblemKind,
     tandem_env::{CommitFile, exit::Failure},
     tandem_lab::harness::{Cluster, ClusterSpec, Signal, Stake},
+    tandem_status::problem::ProblemKind,
     tandem_types::Slot,
     tempfile::TempDir,
 };

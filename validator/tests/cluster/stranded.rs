@@ -3,10 +3,10 @@
 use {
     crate::{PRIMARY, SECONDARY, VALIDATOR, VOTER_A, problem, voter_and_pair},
     std::fs,
-    tandem_admin::{pair::Level, problem::ProblemKind},
     tandem_env::exit::Failure,
     tandem_lab::harness::{ClusterSpec, NodeSpec, Signal, Slots, Stake, standing_by},
     tandem_ledger::{Blockstore, Options},
+    tandem_status::{check::Level, problem::ProblemKind},
 };
 
 const FOLLOWER: &str = "follower";

@@ -5,12 +5,12 @@ use {
     serde_json::{Value, json},
     solana_system_transaction::transfer,
     std::time::Duration,
-    tandem_admin::problem::ProblemKind,
     tandem_env::exit::Failure,
     tandem_lab::{
         block_engine::{server::Engine, tip_programs},
         harness::{Cluster, ClusterSpec, Sender, Stake, Traffic, landed_slots},
     },
+    tandem_status::problem::ProblemKind,
     tandem_types::{Keypair, Pubkey},
 };
 

@@ -11,10 +11,11 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::{rpc_client::RpcClient, status::NodeStatus},
+    tandem_admin::rpc_client::RpcClient,
     tandem_audit::{Auditor, RecordKind, read_log},
     tandem_env::exit::Failure,
     tandem_lab::harness::{Bench, ClusterSpec, LIMIT, NodeSpec, Process, Signal, Stake},
+    tandem_status::NodeStatus,
     tandem_types::{Hash, Keypair, Pubkey, Signer, VersionedTransaction},
 };
 

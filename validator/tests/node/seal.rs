@@ -1,8 +1,8 @@
 //! Leaves a pair with `vote-history export --seal`, and comes back.
 
 use {
-    tandem_admin::status::NodeStatus,
     tandem_lab::harness::{Bench, Process, etcd::Etcd},
+    tandem_status::NodeStatus,
 };
 
 const REFUSED: i32 = 5;

@@ -7,15 +7,11 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::status::NodeStatus,
     tandem_lab::{
-        block_engine::{
-            searcher::{self, TIP_LAMPORTS},
-            server::Engine,
-            tip_programs,
-        },
+        block_engine::{searcher, searcher::TIP_LAMPORTS, server::Engine, tip_programs},
         harness::{Cluster, ClusterSpec, LIMIT, Signal, Stake, standing_by, until},
     },
+    tandem_status::NodeStatus,
 };
 
 const VOTER: &str = "voter";

@@ -4,9 +4,9 @@
 //! disk. So the forecast compares the peak of the older half of the samples with the peak of the newer half.
 
 use {
-    super::DiskUsage,
     std::{collections::VecDeque, time::Duration},
     tandem_env::machine::DiskSpace,
+    tandem_status::disks::DiskUsage,
 };
 
 /// There is no forecast before a disk has been watched for this long.

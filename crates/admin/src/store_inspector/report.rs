@@ -2,7 +2,6 @@
 
 use {
     super::terms::SlotCounts,
-    crate::problem::Problem,
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, iter},
     tandem_fence::{
@@ -11,6 +10,7 @@ use {
         records::{LogRecord, OwnerRecord},
     },
     tandem_role::machine::{Plan, Recovery},
+    tandem_status::problem::Problem,
     tandem_tower_storage::StoreSnapshot,
     tandem_types::{Pubkey, Slot, UnixMillis},
 };

@@ -8,9 +8,10 @@ use {
     arc_swap::ArcSwap,
     serde_json::{Deserializer, Value, json, value::RawValue},
     std::{collections::BTreeMap, sync::Arc, time::UNIX_EPOCH},
-    tandem_admin::{AdminContext, AdminServer, pair::PairView, socket_path, status::NodeStatus},
+    tandem_admin::{AdminContext, AdminServer, pair::PairView, socket_path},
     tandem_env::exit::Failure,
     tandem_identity::Keyring,
+    tandem_status::NodeStatus,
     tandem_wire::contact_info::{ContactInfo, Version},
     tempfile::TempDir,
     tokio::{

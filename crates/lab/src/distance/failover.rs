@@ -17,8 +17,8 @@ use {
     serde::Serialize,
     serde_json::json,
     std::time::Duration,
-    tandem_admin::status::NodeStatus,
     tandem_env::exit::Failure,
+    tandem_status::NodeStatus,
     tandem_types::Slot,
 };
 

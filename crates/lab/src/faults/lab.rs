@@ -23,9 +23,9 @@ use {
         sync::Arc,
         time::{Duration, Instant},
     },
-    tandem_admin::status::NodeStatus,
     tandem_audit::{Auditor, Verdict, read_log},
     tandem_env::exit::{Failure, Status},
+    tandem_status::NodeStatus,
     tandem_types::{Keypair, Pubkey},
 };
 

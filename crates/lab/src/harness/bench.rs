@@ -2,7 +2,11 @@
 //! output if a command does not behave as the test says. A failed test keeps the folder.
 
 use {
-    super::{LIMIT, Ports, process, process::Process, status, until},
+    super::{
+        LIMIT, Ports,
+        process::{self, Process},
+        status, until,
+    },
     serde_json::Value,
     std::{
         fs,
@@ -10,7 +14,8 @@ use {
         process::{Command, Output},
         time::Duration,
     },
-    tandem_admin::{rpc_client::RpcClient, status::NodeStatus},
+    tandem_admin::rpc_client::RpcClient,
+    tandem_status::NodeStatus,
     tempfile::TempDir,
 };
 

@@ -12,11 +12,9 @@ use {
         process::{Command, Output},
         time::Duration,
     },
-    tandem_admin::{
-        rpc_client::RpcClient,
-        status::{HandoverReport, NodeStatus},
-    },
+    tandem_admin::rpc_client::RpcClient,
     tandem_env::exit::{Failure, Status},
+    tandem_status::{HandoverReport, NodeStatus},
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 

@@ -13,8 +13,9 @@ use {
         process::Command,
         time::Duration,
     },
-    tandem_admin::{rpc_client::RpcClient, status::NodeStatus},
+    tandem_admin::rpc_client::RpcClient,
     tandem_env::exit::Failure,
+    tandem_status::NodeStatus,
     tandem_types::{Hash, Pubkey, Slot},
 };
 

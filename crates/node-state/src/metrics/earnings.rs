@@ -1,6 +1,6 @@
 //! The metrics of the scheduler, of the block engine, and of what blocks have earned.
 
-use {crate::node_metrics::Metrics, tandem_admin::status::NodeStatus, tandem_telemetry::Page};
+use {crate::node_metrics::Metrics, tandem_status::NodeStatus, tandem_telemetry::Page};
 
 /// Adds all of them. The gauges of the block engine and of BAM are there only if these are configured.
 pub fn add(page: &mut Page, metrics: &Metrics, status: &NodeStatus) {

@@ -7,8 +7,8 @@ use {
         node_state::NodeState,
     },
     solana_account::ReadableAccount,
-    tandem_admin::status::NodeStatus,
     tandem_bank::Bank,
+    tandem_status::NodeStatus,
     tandem_telemetry::Page,
     tandem_types::Pubkey,
 };

@@ -1,6 +1,6 @@
 //! The metrics of the disks and of the accounts store.
 
-use {tandem_admin::disks::DiskUsage, tandem_bank::Bank, tandem_telemetry::Page};
+use {tandem_bank::Bank, tandem_status::disks::DiskUsage, tandem_telemetry::Page};
 
 /// Adds the size, the free space and the forecast of each disk.
 pub fn disks(page: &mut Page, disks: &[DiskUsage]) {

@@ -19,7 +19,7 @@ use {
         sync::{Arc, atomic::Ordering::Relaxed},
         time::Duration,
     },
-    tandem_admin::{problem::ProblemKind, rpc_client::fetch_document},
+    tandem_admin::rpc_client::fetch_document,
     tandem_block_engine::{Client, ClientSetup, Connection, EngineError, Event, Protocol, Session, SessionTerms},
     tandem_env::{SeenPause, exit::Failure},
     tandem_identity::EngineKeys,
@@ -27,6 +27,7 @@ use {
         block_source::{BlockSources, Service},
         engine_login::LoginAction,
     },
+    tandem_status::problem::ProblemKind,
     tandem_types::MonoTime,
 };
 

@@ -8,8 +8,9 @@ use {
         topology::{EarningsMessage, Shared},
     },
     std::{io, path::PathBuf, time::Duration},
-    tandem_admin::earnings::{BlockDetail, EarningsFolder, EarningsTotal, EpochBlocks},
+    tandem_admin::earnings_folder::{EarningsFolder, EpochBlocks},
     tandem_env::{Rx, exit::Failure},
+    tandem_status::earnings::{BlockDetail, EarningsTotal},
     tandem_types::{Epoch, MonoTime, Slot},
 };
 

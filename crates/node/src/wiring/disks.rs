@@ -10,13 +10,14 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::disks::{DiskUsage, ETCD, Folders, LEFTOVER_REMEDY, Leftover, Trend},
+    tandem_admin::disks::{Folders, LEFTOVER_REMEDY, Leftover, Trend},
     tandem_env::{
         exit::Failure,
         machine::{DiskSpace, disk_space, format_size},
     },
     tandem_etcd::EtcdKv,
     tandem_node_state::NodeState,
+    tandem_status::disks::{DiskUsage, ETCD},
 };
 
 /// Starts the thread, which ends after the node state is dropped.

@@ -7,9 +7,9 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::health::{CertificateExpiry, EtcdReport, HealthInputs},
     tandem_env::exit::Failure,
     tandem_etcd::Surveyor,
+    tandem_status::health::{CertificateExpiry, EtcdReport, HealthInputs},
 };
 
 /// Starts the thread if the vote store is etcd. The thread ends after `inputs` is dropped.

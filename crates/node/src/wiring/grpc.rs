@@ -10,10 +10,10 @@ use {
         },
         time::Duration,
     },
-    tandem_admin::status::NodeStatus,
     tandem_env::exit::Failure,
     tandem_grpc::{Availability, Context, Log, Server},
     tandem_node_state::NodeState,
+    tandem_status::NodeStatus,
     tokio::{net::TcpListener, runtime::Runtime, time::timeout},
     tokio_rustls::{
         TlsAcceptor,

@@ -18,8 +18,8 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::health::{HealthInputs, PairLink},
     tandem_etcd::PairTls,
+    tandem_status::{PairLink, health::HealthInputs},
     tandem_types::InstanceId,
     tokio::{
         net::TcpStream,

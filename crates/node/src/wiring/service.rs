@@ -13,9 +13,9 @@ use {
         },
         time::Duration,
     },
-    tandem_admin::status::NodeStatus,
     tandem_env::exit::Failure,
     tandem_role::event::RoleState,
+    tandem_status::NodeStatus,
 };
 
 /// How long a failed node waits for its release. After that the standby goes by the missing heartbeat.

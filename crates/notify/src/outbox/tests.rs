@@ -3,7 +3,10 @@
 
 use {
     super::*,
-    tandem_admin::pair::Level::{self, Bad, Fine, Warn},
+    tandem_status::check::{
+        Level,
+        Level::{Bad, Fine, Warn},
+    },
 };
 
 struct Pair {

@@ -15,9 +15,9 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::health::Delivery,
     tandem_config::args::ChangeArgs,
     tandem_env::exit::{Failure, Status},
+    tandem_status::health::Delivery,
 };
 
 /// Runs `validator pair drill`.

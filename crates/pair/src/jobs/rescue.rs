@@ -18,7 +18,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::{status::NodeStatus, store_inspector::report::RecoverReport},
+    tandem_admin::store_inspector::report::RecoverReport,
     tandem_config::args::ChangeArgs,
     tandem_env::{
         exit::{Failure, Status},
@@ -26,6 +26,7 @@ use {
     },
     tandem_etcd::EtcdKv,
     tandem_fence::kv::{KeyValue, Kv, Op, Txn},
+    tandem_status::NodeStatus,
     tandem_tower_storage::{Limits, SystemRetryClock, VoteStore, VoteStoreConfig, copy_for_rescue},
     tandem_types::{Hash, Pubkey, Slot},
 };

@@ -9,10 +9,10 @@ use {
         survey::Survey,
     },
     serde::Serialize,
-    tandem_admin::{health::Health, pair::Level},
     tandem_config::args::PairFolderArgs,
     tandem_env::exit::Failure,
     tandem_etcd::Certificate,
+    tandem_status::{check::Level, health::Health},
 };
 
 #[derive(Serialize)]

@@ -7,12 +7,13 @@ use {
         os::unix::fs::MetadataExt,
         path::{Path, PathBuf},
     },
-    tandem_admin::disks::{DiskUsage, ETCD, FORECAST_AFTER, Folders, LEFTOVER_REMEDY, Leftover},
+    tandem_admin::disks::{FORECAST_AFTER, Folders, LEFTOVER_REMEDY, Leftover},
     tandem_env::{
         machine::{DiskSpace, disk_space, format_size, nearest_existing},
         unix_nanos,
     },
     tandem_node::config::TowerStorage,
+    tandem_status::disks::{DiskUsage, ETCD},
     tandem_types::UnixMillis,
 };
 

@@ -7,9 +7,9 @@ use {
         commands::{read_keypair, store_location::address},
     },
     std::{collections::HashMap, fs, os::unix::fs::PermissionsExt, path::Path},
-    tandem_admin::{health::certificate_level, pair::Level},
     tandem_bls::BlsSecretKey,
     tandem_etcd::{Certificate, check_client},
+    tandem_status::{check::Level, health::certificate_level},
     tandem_types::{Keypair, Pubkey, Signer},
 };
 

@@ -16,16 +16,14 @@ use {
         path::{Path, PathBuf},
         time::Duration,
     },
-    tandem_admin::{
-        client::AdminClient,
-        health::Check,
-        leading::BAM_ROUND_TRIP_MAX_US,
-        pair::{Level, describe_build},
-        problem::{Problem, ProblemKind},
-        socket_path,
-        status::{AdmissionReport, InclusionOutcomes, NextIdentity, NodeStatus},
-    },
+    tandem_admin::{client::AdminClient, leading::BAM_ROUND_TRIP_MAX_US, pair::describe_build, socket_path},
     tandem_env::exit::Failure,
+    tandem_status::{
+        NodeStatus,
+        admission::{AdmissionReport, InclusionOutcomes, NextIdentity},
+        check::{Check, Level},
+        problem::{Problem, ProblemKind},
+    },
     tandem_types::Signer,
 };
 

@@ -7,12 +7,11 @@ use {
     std::path::Path,
     tandem_admin::{
         pair::{describe_build, in_plain_words},
-        problem::PeerProblems,
-        status::NodeStatus,
         store_inspector::report::{HistoryReport, RecoverReport, StoreReport},
     },
     tandem_env::exit::{Failure, Status},
     tandem_role::config::CHAIN_TOWER_HOLD_SLOTS,
+    tandem_status::{NodeStatus, problem::PeerProblems},
     tandem_types::UnixMillis,
 };
 

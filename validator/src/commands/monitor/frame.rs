@@ -2,9 +2,12 @@
 
 use {
     crate::commands::date,
-    tandem_admin::{
-        health::{self, Check, EtcdMember},
-        pair::{InclusionOutcome, Level, MachineLine, PairReport, SlotLine, describe_build, in_plain_words},
+    tandem_admin::pair::{MachineLine, PairReport, describe_build, in_plain_words},
+    tandem_status::{
+        check,
+        check::{Check, Level},
+        health::EtcdMember,
+        slots::{InclusionOutcome, SlotLine},
     },
     tandem_types::UnixMillis,
 };
@@ -85,7 +88,7 @@ fn etcd_members(report: &PairReport, width: usize) -> Option<String> {
 
 fn remedy<'a>(report: &PairReport, check: &'a Check) -> Option<&'a str> {
     let remedy = check.remedy.as_deref().filter(|_| check.level == Level::Bad)?;
-    let can_press = check.name == health::VOTING && report.node.role == "STANDBY" && report.store.is_some();
+    let can_press = check.name == check::VOTING && report.node.role == "STANDBY" && report.store.is_some();
     Some(if can_press && remedy.contains("set-identity") { "Press h to take over here." } else { remedy })
 }
 

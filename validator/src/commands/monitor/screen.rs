@@ -13,14 +13,13 @@ use {
         process::Command,
         time::{Duration, Instant},
     },
-    tandem_admin::{
-        client::AdminClient,
-        health::Health,
-        pair::{Headline, Level, PairReport},
-        store_inspector::report::PlanReport,
-    },
+    tandem_admin::{client::AdminClient, pair::PairReport, store_inspector::report::PlanReport},
     tandem_env::exit::Failure,
     tandem_fence::hints::HoldRecord,
+    tandem_status::{
+        check::Level,
+        health::{Headline, Health},
+    },
 };
 
 /// Returns whether the validator answers `tandemPair`, the admin method that the screen needs.

@@ -15,12 +15,11 @@ use {
     tandem_admin::{
         client::AdminClient,
         pair::describe_build,
-        problem::PeerProblems,
-        status::NodeStatus,
         store_inspector::report::{PlanReport, StoreReport},
     },
     tandem_env::{exit::Failure, wall_clock},
     tandem_fence::hints::PresenceRecord,
+    tandem_status::{NodeStatus, problem::PeerProblems},
 };
 
 /// Prints the findings for this machine and the pair, and fails if a check fails. It changes nothing.

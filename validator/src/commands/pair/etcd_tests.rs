@@ -6,7 +6,7 @@ use {
     arc_swap::ArcSwap,
     serde_json::Value,
     std::{path::Path, process::Command, sync::Arc, time::Duration},
-    tandem_admin::{etcd_leader::follow_owner, status::NodeStatus},
+    tandem_admin::etcd_leader::follow_owner,
     tandem_etcd::{EtcdKv, EtcdOptions},
     tandem_identity::Keyring,
     tandem_lab::harness::{
@@ -16,6 +16,7 @@ use {
         until,
     },
     tandem_pair::certs,
+    tandem_status::NodeStatus,
     tandem_types::Keypair,
 };
 

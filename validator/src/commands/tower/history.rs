@@ -11,9 +11,9 @@ use {
         fs,
         path::{Path, PathBuf},
     },
-    tandem_admin::status::ImportReport,
     tandem_bls::{HistoryError, VoteHistory, history_file_name},
     tandem_env::exit::Failure,
+    tandem_status::ImportReport,
     tandem_tower_storage::{Comparison, StoreSnapshot, VoteFile, VoteStore, chain_flags},
     tandem_types::Pubkey,
 };

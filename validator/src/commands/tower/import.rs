@@ -8,12 +8,13 @@ use {
     },
     serde_json::json,
     std::path::Path,
-    tandem_admin::{client::AdminClient, status::ImportReport},
+    tandem_admin::client::AdminClient,
     tandem_env::{
         exit::{Failure, Status},
         wall_clock,
     },
     tandem_genesis::Genesis,
+    tandem_status::ImportReport,
     tandem_tower_storage::{
         Claim, ClaimError, ClaimRequest, IMPORT_HOST, Record, RecordError, StoreSnapshot, StoredTower, TowerRelation,
         VoteStore, relation,

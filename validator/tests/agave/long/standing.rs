@@ -6,9 +6,9 @@ use {
     crate::{AGAVE, spec},
     serde_json::{Value, json},
     std::{collections::BTreeSet, fs, path::Path, process::Command},
-    tandem_admin::status::AdmissionReport,
     tandem_env::exit::Failure,
     tandem_lab::harness::{Cluster, NodeSpec, Process, Stake, http_get},
+    tandem_status::admission::AdmissionReport,
     tandem_types::Pubkey,
 };
 

@@ -5,10 +5,10 @@ use {
     super::agave_with_snapshots,
     crate::{AGAVE, VALIDATOR, hot_spare::keep_copies, spec},
     std::path::Path,
-    tandem_admin::pair::Level,
     tandem_bls::history_file_name,
     tandem_env::exit::{Failure, Status},
     tandem_lab::harness::{LIMIT, NodeSpec, PAIR, Slots, Stake, StandIn, write_patched},
+    tandem_status::check::Level,
     tandem_types::{AGAVE_RELEASE, Pubkey},
 };
 

@@ -11,13 +11,13 @@ use {
     },
     crate::spec,
     solana_sdk_ids::feature,
-    tandem_admin::{health::Check, pair::Level},
     tandem_block_processor::BlockRule,
     tandem_env::exit::{Failure, Status},
     tandem_lab::{
         harness::{LIMIT, Stake},
         peer::network::FirstVote,
     },
+    tandem_status::check::{Check, Level},
 };
 
 #[test]

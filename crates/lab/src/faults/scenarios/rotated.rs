@@ -3,10 +3,10 @@
 
 use {
     crate::{
-        faults::setup::SHORT_EPOCH_SLOTS,
         faults::{
             lab::{CATCH_UP, END, Lab},
             round::Round,
+            setup::SHORT_EPOCH_SLOTS,
         },
         harness::{
             ACTIVE,
@@ -19,11 +19,11 @@ use {
     solana_transaction::Transaction,
     solana_vote_interface::instruction::update_validator_identity,
     std::time::Instant,
-    tandem_admin::status::NodeStatus,
     tandem_env::{
         exit::{Failure, Status},
         unix_nanos,
     },
+    tandem_status::NodeStatus,
     tandem_types::{Keypair, Pubkey, Signer},
 };
 

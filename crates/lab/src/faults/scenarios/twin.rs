@@ -17,11 +17,11 @@ use {
         fs,
         time::{Duration, Instant},
     },
-    tandem_admin::status::NodeStatus,
     tandem_env::{
         exit::{Failure, Status},
         unix_nanos,
     },
+    tandem_status::NodeStatus,
 };
 
 /// The time for which a caught-up twin is watched for a claim. No timer delays a claim by more than 20 s.

@@ -2,8 +2,8 @@
 
 use {
     std::time::Duration,
-    tandem_admin::problem::ProblemKind,
     tandem_node_state::Problems,
+    tandem_status::problem::ProblemKind,
     tandem_types::{MonoTime, Slot},
 };
 

@@ -14,7 +14,8 @@ mod tips;
 
 use {
     super::{
-        execute::{self, Job, JobResult, Target},
+        execute,
+        execute::{Job, JobResult, Target},
         pool::TransactionPool,
         schedule::params_of,
     },
@@ -37,7 +38,6 @@ use {
         sync::{Arc, atomic::Ordering::Relaxed},
         time::Duration,
     },
-    tandem_admin::problem::ProblemKind,
     tandem_bank::Bank,
     tandem_block_processor::{BlockInProgress, EndError},
     tandem_chain::TransactionRecord,
@@ -51,6 +51,7 @@ use {
     },
     tandem_role::event::Event as RoleEvent,
     tandem_shred::ShredBatch,
+    tandem_status::problem::ProblemKind,
     tandem_types::{Block, Hash, MonoTime, Slot},
     timeline::Timeline,
     tips::BlockTips,

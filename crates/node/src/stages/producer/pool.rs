@@ -11,13 +11,13 @@ use {
     flow::FlowCounts,
     payers::Payers,
     std::{iter::successors, sync::Arc},
-    tandem_admin::earnings::BusyAccount,
     tandem_bank::{Bank, PrepareToken, PreparedTx, RequestedCost},
     tandem_block_engine::bam::Reply,
     tandem_node_state::NodeState,
     tandem_producer::scheduler::{
         BatchId, BlockLimits, DropReason, DroppedUnit, Outcome, Pause, Queue, Scheduler, SchedulerConfig, Unit,
     },
+    tandem_status::earnings::BusyAccount,
     tandem_tips::TipPrograms,
     tandem_types::{Pubkey, Slot},
 };

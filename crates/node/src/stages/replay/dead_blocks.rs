@@ -7,12 +7,12 @@ use {
     super::{ReplayStage, block_of},
     crate::topology::VotorInput,
     std::{collections::BTreeMap, time::Duration},
-    tandem_admin::problem::ProblemKind,
     tandem_bank::Bank,
     tandem_block_processor::{BlockRule, DeadReason, FormFault, ReplayingBlock, StateFault, Waiver},
     tandem_chain::ChainEvent,
     tandem_env::exit::Failure,
     tandem_replay::Event,
+    tandem_status::problem::ProblemKind,
     tandem_types::{Block, BlockId, Hash, MonoTime, Slot},
 };
 

@@ -4,9 +4,9 @@
 //! feature set in gossip. That announcement is also the earliest sign of all, and usually comes weeks before a gate.
 
 use {
-    tandem_admin::problem::ProblemKind,
     tandem_bank::{Bank, GateAccount},
     tandem_node_state::{NodeState, Problems},
+    tandem_status::problem::ProblemKind,
     tandem_types::AGAVE_RELEASE,
     tandem_wire::contact_info::Version,
 };

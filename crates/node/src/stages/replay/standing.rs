@@ -4,9 +4,9 @@
 use {
     super::ReplayStage,
     std::sync::Arc,
-    tandem_admin::status::{AdmissionReport, NextIdentity, TicketFailure},
     tandem_bank::{Bank, EpochAdmission},
     tandem_epoch::ExclusionReason,
+    tandem_status::admission::{AdmissionReport, NextIdentity, TicketFailure},
     tandem_types::Pubkey,
 };
 

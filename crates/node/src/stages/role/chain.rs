@@ -4,7 +4,7 @@ use {
     super::{CAUGHT_UP_SLOTS_MAX, supermajority::Supermajority},
     crate::topology::Shared,
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
-    tandem_admin::health::VoterKeys,
+    tandem_admin::health_watch::VoterKeys,
     tandem_bank::Bank,
     tandem_bls::BlsSecretKey,
     tandem_identity::Keyring,

@@ -2,8 +2,8 @@
 
 use {
     std::{collections::BTreeMap, time::Instant},
-    tandem_admin::status::HandoverReport,
     tandem_env::unix_nanos,
+    tandem_status::HandoverReport,
     tandem_types::Pubkey,
 };
 

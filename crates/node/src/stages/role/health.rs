@@ -5,12 +5,10 @@ use {
     solana_account::ReadableAccount,
     solana_slot_history::{Check, SlotHistory},
     std::sync::Arc,
-    tandem_admin::{
-        health::{HealthWatch, LEADER_SLOTS_KEPT, LeaderSlot, Observation, StoreView, VoterKeys},
-        status::NodeStatus,
-    },
+    tandem_admin::health_watch::{HealthWatch, LEADER_SLOTS_KEPT, Observation, StoreView, VoterKeys},
     tandem_bank::Bank,
     tandem_role::vote_log::{BlockSample, Votes},
+    tandem_status::{NodeStatus, health::evidence::LeaderSlot},
     tandem_types::{MonoTime, Pubkey, Slot},
 };
 

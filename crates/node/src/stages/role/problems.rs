@@ -6,13 +6,13 @@ use {
         chain::{self, OfferedKey},
     },
     std::time::Duration,
-    tandem_admin::problem::ProblemKind,
     tandem_env::wall_clock,
     tandem_failover::Fitness,
     tandem_fence::hints::HoldRecord,
     tandem_node_state::NodeState,
     tandem_producer::block_source::Service,
     tandem_role::event::RoleState,
+    tandem_status::problem::ProblemKind,
     tandem_types::{MonoTime, UnixMillis},
 };
 

@@ -15,10 +15,7 @@ use {
         collections::BTreeMap,
         sync::{Arc, atomic::Ordering::Relaxed},
     },
-    tandem_admin::{
-        AdminError,
-        status::{HandoverReport, StepDownReport},
-    },
+    tandem_admin::AdminError,
     tandem_env::{
         BlockingSender,
         exit::{Failure, Status},
@@ -34,6 +31,7 @@ use {
         ExitStatus,
         event::{Candidate, RequestId, RoleRefusal, Transition},
     },
+    tandem_status::{HandoverReport, StepDownReport},
     tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{Keypair, MonoTime, Pubkey, Slot, UnixMillis},
     tandem_vote::AdoptedTower,

@@ -9,13 +9,11 @@ use {
         sync::{Arc, atomic::Ordering::Relaxed},
         time::Duration,
     },
-    tandem_admin::{
-        AdminError,
-        status::{FailoverStatus, NodeStatus, StepDownReport, TwinReport},
-    },
+    tandem_admin::AdminError,
     tandem_env::{exit::Failure, unix_nanos},
     tandem_producer::block_source::Service,
     tandem_role::event::{HandoverReport, RefusalKind, RoleRefusal, RoleState, Transition},
+    tandem_status::{FailoverStatus, NodeStatus, StepDownReport, TwinReport},
     tandem_types::{MonoTime, Slot},
 };
 

@@ -6,13 +6,14 @@
 use {
     super::{RoleStage, stage_io::Reply},
     crossbeam_channel::{Receiver, TryRecvError, bounded},
-    tandem_admin::{AdminError, status::HandoverReport},
+    tandem_admin::AdminError,
     tandem_env::exit::{Failure, Status},
     tandem_failover::{
         FileCommand, FileWriteReport, IdentityFlags,
         inputs::{StoreCommand, VotingInput},
     },
     tandem_role::event::RoleState,
+    tandem_status::HandoverReport,
     tandem_types::{Keypair, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Signer},
 };
 

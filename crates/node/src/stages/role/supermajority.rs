@@ -3,7 +3,7 @@
 use {
     crate::topology::Shared,
     std::{collections::BTreeMap, sync::Arc, time::Duration},
-    tandem_admin::status::AwaitedStake,
+    tandem_status::AwaitedStake,
     tandem_types::{MonoTime, Pubkey, Slot},
 };
 

@@ -11,10 +11,10 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::problem::ProblemKind,
     tandem_env::exit::{Failure, Status},
     tandem_ledger::BlockstoreSyncer,
     tandem_node_state::NodeState,
+    tandem_status::problem::ProblemKind,
     tandem_types::{BlockId, MonoTime, Slot},
 };
 

@@ -1,7 +1,7 @@
 //! Raises a problem while the store is too slow for votes to be rewarded.
 
 use {
-    std::time::Duration, tandem_admin::problem::ProblemKind, tandem_node_state::Problems,
+    std::time::Duration, tandem_node_state::Problems, tandem_status::problem::ProblemKind,
     tandem_votor::NUM_SLOTS_FOR_REWARD,
 };
 

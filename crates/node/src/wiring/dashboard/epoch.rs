@@ -2,7 +2,8 @@
 
 use {
     super::{
-        chain::{self, Cluster, Validator},
+        chain,
+        chain::{Cluster, Validator},
         history::{Bucket, Handover, SlotRecords},
         sampler::{Sample, Sampler},
         votes::SLOTS_MAX,
@@ -16,11 +17,12 @@ use {
         time::{Duration, Instant},
     },
     tandem_admin::{
-        earnings::{BlockEarnings, EarningsFolder, EarningsTotal, EpochBlocks},
+        earnings_folder::{EarningsFolder, EpochBlocks},
         store_inspector::{StoreInspector, report::HistoryEntry, terms::SlotCounts},
     },
     tandem_env::wall_clock,
     tandem_node_state::NodeState,
+    tandem_status::earnings::{BlockEarnings, EarningsTotal},
     tandem_types::{Epoch, Slot},
 };
 
@@ -175,7 +177,7 @@ mod tests {
         let (node_state, ledger) = (&world.shared.node_state, world.folder.path());
         for slot in 0..100 {
             let block = BlockEarnings { slot, is_finalized: true, tips: 2, ..BlockEarnings::default() };
-            let detail = tandem_admin::earnings::BlockDetail { earnings: block, ..Default::default() };
+            let detail = tandem_status::earnings::BlockDetail { earnings: block, ..Default::default() };
             EarningsFolder::both(ledger)[0].append(&detail).unwrap();
         }
         let view = EpochView::new(Arc::downgrade(node_state), Arc::default(), ledger.to_owned(), None);

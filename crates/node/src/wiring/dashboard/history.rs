@@ -4,10 +4,8 @@ use {
     super::votes::{DECIDED_AFTER, VoteOutcome, VoteOutcomes},
     serde::Serialize,
     std::ops::Range,
-    tandem_admin::{
-        earnings::BlockEarnings,
-        store_inspector::{report::HistoryEntry, terms::SlotCounts},
-    },
+    tandem_admin::store_inspector::{report::HistoryEntry, terms::SlotCounts},
+    tandem_status::earnings::BlockEarnings,
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
@@ -133,7 +131,7 @@ const LATE_VOTE_SLOTS: u64 = 16;
 
 #[cfg(test)]
 mod tests {
-    use {super::*, crate::wiring::dashboard::votes::tests::lines, tandem_admin::pair::InclusionOutcome};
+    use {super::*, crate::wiring::dashboard::votes::tests::lines, tandem_status::slots::InclusionOutcome};
 
     fn votes(seen: Range<Slot>, missed: Range<Slot>) -> VoteOutcomes {
         let mut votes = VoteOutcomes::default();

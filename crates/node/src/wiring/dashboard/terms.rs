@@ -8,12 +8,10 @@ use {
         sync::{Arc, Weak},
         time::Duration,
     },
-    tandem_admin::{
-        status::NodeStatus,
-        store_inspector::{StoreInspector, report::HistoryEntry},
-    },
+    tandem_admin::store_inspector::{StoreInspector, report::HistoryEntry},
     tandem_env::{exit::Failure, write_durably},
     tandem_node_state::NodeState,
+    tandem_status::NodeStatus,
 };
 
 pub struct TermReporter {

@@ -2,7 +2,7 @@
 
 use {
     std::collections::VecDeque,
-    tandem_admin::pair::{InclusionOutcome, SlotLine},
+    tandem_status::slots::{InclusionOutcome, SlotLine},
     tandem_types::Slot,
 };
 

@@ -10,12 +10,12 @@ use {
         thread::{self, JoinHandle},
         time::Duration,
     },
-    tandem_admin::problem::ProblemKind,
     tandem_net::{
         UdpOptions, UdpPort,
         buffers::{BufferSizes, SYSCTL_COMMAND, kernel_drops},
     },
     tandem_node_state::NodeState,
+    tandem_status::problem::ProblemKind,
 };
 
 /// Logs the buffer sizes of `port`, and raises a problem if the kernel granted less than the node asked for.

@@ -14,12 +14,12 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_admin::problem::ProblemKind,
     tandem_net::{
         Arrivals,
         port_check::{Outcome, PortCheck, Report, UdpTarget, Verdict},
     },
     tandem_node_state::NodeState,
+    tandem_status::problem::ProblemKind,
     tandem_wire::contact_info::{ContactInfo, SocketTag},
 };
 

@@ -11,7 +11,6 @@ use {
         },
         config::tower_storage,
     },
-    tandem_admin::problem::ProblemKind,
     tandem_env::wall_clock,
     tandem_etcd::EtcdKv,
     tandem_fence::{
@@ -21,6 +20,7 @@ use {
         records::Record,
     },
     tandem_node::config::TowerStorage,
+    tandem_status::problem::ProblemKind,
     tandem_types::{Pubkey, UnixMillis},
 };
 

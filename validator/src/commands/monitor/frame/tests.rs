@@ -2,8 +2,11 @@
 
 use {
     super::*,
-    tandem_admin::{health::Health, pair::Headline, status::NodeStatus},
     tandem_identity::Keyring,
+    tandem_status::{
+        NodeStatus,
+        health::{Headline, Health},
+    },
     tandem_types::Keypair,
 };
 

@@ -2,12 +2,12 @@
 
 use {
     super::{BlockBuilder, bam::BlockBam, tips::BlockTips},
-    tandem_admin::{
+    tandem_bank::Bank,
+    tandem_producer::block_source::Service,
+    tandem_status::{
         earnings::{BlockDetail, BlockEarnings, BundleCounts, Source},
         problem::ProblemKind,
     },
-    tandem_bank::Bank,
-    tandem_producer::block_source::Service,
     tandem_types::NUM_CONSECUTIVE_LEADER_SLOTS,
 };
 

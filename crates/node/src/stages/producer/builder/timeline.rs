@@ -5,7 +5,7 @@ use {
         ops::Range,
         time::{Duration, Instant},
     },
-    tandem_admin::earnings::{BlockDetail, BusyAccount, PERIODS},
+    tandem_status::earnings::{BlockDetail, BusyAccount, PERIODS},
 };
 
 pub(super) struct Timeline {

@@ -7,13 +7,13 @@
 use {
     super::{BlockBuilder, OpenBlock},
     solana_account::ReadableAccount,
-    tandem_admin::{
-        earnings::{BlockEarnings, BundleCounts},
-        problem::ProblemKind,
-    },
     tandem_bank::Bank,
     tandem_block_processor::CommittedBatch,
     tandem_producer::scheduler::{Outcome, Queue},
+    tandem_status::{
+        earnings::{BlockEarnings, BundleCounts},
+        problem::ProblemKind,
+    },
     tandem_tips::{BuilderFee, Crank, PaymentState, TipPrograms},
     tandem_types::{MonoTime, Pubkey, Signature, Slot},
 };

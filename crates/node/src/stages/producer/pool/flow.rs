@@ -1,6 +1,6 @@
 //! Counts what becomes of every transaction that is offered to the pool, for the waterfall of each block.
 
-use {std::collections::BTreeMap, tandem_admin::earnings::TransactionFlow, tandem_node_state::NodeState};
+use {std::collections::BTreeMap, tandem_node_state::NodeState, tandem_status::earnings::TransactionFlow};
 
 #[derive(Default)]
 pub struct FlowCounts {

@@ -12,7 +12,7 @@ use {
         },
         topology::{GossipCommand, ProducerInput, Readers, RoleOut},
     },
-    tandem_admin::{AdminError, status::HandoverReport},
+    tandem_admin::AdminError,
     tandem_env::exit::Status,
     tandem_failover::{
         LastSeenStorage, OpenStore, OwnerInfo, RoleIo, Takeover, VoterInput,
@@ -24,8 +24,9 @@ use {
         config::{CHAIN_TOWER_HOLD_SLOTS, Config, ConfiguredRole, Failback, OnLoss, OnRestart},
         event::{RefusalKind, RoleRefusal},
     },
+    tandem_status::HandoverReport,
     tandem_types::{InstanceId, Pubkey, Signer},
-    tokio::sync::oneshot::{self, error::TryRecvError},
+    tokio::sync::{oneshot, oneshot::error::TryRecvError},
 };
 
 struct Case {

@@ -102,7 +102,7 @@ impl Bench {
         assert_eq!(contact.pubkey, who, "gossip shows");
     }
 
-    fn status(&mut self, role: &str) -> tandem_admin::status::NodeStatus {
+    fn status(&mut self, role: &str) -> tandem_status::NodeStatus {
         self.stage.publish_status(self.world.shared.clock.now());
         let status = (**self.world.shared.node_state.status.load()).clone();
         assert_eq!(status.role, role);

@@ -9,7 +9,6 @@ use {
     },
     solana_account::AccountSharedData,
     solana_system_transaction::transfer,
-    tandem_admin::problem::ProblemKind,
     tandem_block_engine::{
         SessionTerms,
         bam::{
@@ -18,6 +17,7 @@ use {
         },
     },
     tandem_producer::block_source::Service,
+    tandem_status::problem::ProblemKind,
     tandem_tips::{BuilderFee, PaymentState, TipConfig, TipPrograms},
     tandem_types::Keypair,
     tokio::sync::mpsc,

@@ -4,7 +4,7 @@ use {
     super::*,
     crate::leader_context::{LeaderContext, Supplier},
     solana_system_transaction::transfer,
-    tandem_admin::problem::ProblemKind,
+    tandem_status::problem::ProblemKind,
     tandem_tips::TipConfig,
     tandem_types::{Hash, Keypair},
 };

@@ -1,7 +1,8 @@
 //! Holds the values that background threads and the health verdict exchange, so that neither waits for the other.
 
 use {
-    super::{Delivery, EtcdReport, OtherDeliveries, PairLink},
+    super::{Delivery, EtcdReport, OtherDeliveries},
+    crate::PairLink,
     arc_swap::{ArcSwap, ArcSwapOption},
 };
 

@@ -4,9 +4,7 @@
 use {
     crate::{
         disks::Trend,
-        health::{Health, HealthWatch, LeaderSlot, Observation, PairLink, StoreView, VoterKeys},
-        pair::Level::{self, Bad, Fine, Warn},
-        status::NodeStatus,
+        health_watch::{HealthWatch, Observation, StoreView, VoterKeys},
     },
     serde_json::json,
     tandem_env::machine::DiskSpace,
@@ -17,6 +15,14 @@ use {
     },
     tandem_identity::Keyring,
     tandem_role::vote_log::{BlockSample, VoteLog},
+    tandem_status::{
+        NodeStatus, PairLink,
+        check::{
+            Level,
+            Level::{Bad, Fine, Warn},
+        },
+        health::{EtcdReport, Health, MemberAnswer, MemberOutcome, evidence::LeaderSlot},
+    },
     tandem_types::{InstanceId, Keypair, MonoTime, Term, UnixMillis},
 };
 
@@ -65,7 +71,7 @@ impl Pair {
             slots_behind: Some(0),
             caught_up: true,
             disks: vec![Trend::default().record(Default::default(), "ledger", String::new(), space)],
-            etcd: Some(super::next_failure::etcd("+++")),
+            etcd: Some(healthy_etcd()),
             ..NodeStatus::starting(&Keyring::new(Keypair::new()))
         };
         let mut pair = Self { ms: 10_000, machines, owner: 0, term: 1, votes_land: true, etcd_answers: true, status };
@@ -283,4 +289,15 @@ fn lost_votes_stay_red_when_etcd_falls_silent() {
     (pair.machines[0].is_running, pair.votes_land, pair.etcd_answers) = (false, false, false);
     pair.run(3);
     (0..20).for_each(|second| assert_eq!(pair.run(1)[0], Bad, "{second}"));
+}
+
+fn healthy_etcd() -> EtcdReport {
+    let answer = |index| MemberAnswer {
+        endpoint: format!("http://{index}"),
+        outcome: MemberOutcome::Works { name: Some(format!("m{index}")), is_leader: index == 0, cluster_size: None },
+        certificate_expires_unix: None,
+    };
+    let mut report = EtcdReport::default();
+    report.note(Default::default(), (0..3).map(answer).collect());
+    report
 }

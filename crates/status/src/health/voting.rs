@@ -1,12 +1,11 @@
 //! Answers the first question of the health verdict: are we voting?
 
 use {
-    super::{
-        Check, TAKE_OVER, bad,
-        evidence::{Chain, Evidence, Owner, Standby},
-        fine, unknown, warn,
+    super::evidence::{Chain, Evidence, Owner, Standby},
+    crate::{
+        check::{Check, Level, bad, fine, unknown, warn},
+        problem::ProblemKind,
     },
-    crate::{pair::Level, problem::ProblemKind},
     std::time::Duration,
     tandem_role::vote_log::Votes,
 };
@@ -133,3 +132,4 @@ fn check_votes(evidence: &Evidence) -> Check {
 
 /// A new owner that adopts the chain's tower waits for 512 slots, which is well below this time.
 const PREPARING_MAX: Duration = Duration::from_secs(600);
+const TAKE_OVER: &str = "run `validator set-identity validator-keypair.json` on the standby";

@@ -1,10 +1,10 @@
 //! Keeps the state of etcd's members, and judges whether etcd would survive the loss of another one.
 
 use {
-    super::{Check, bad, certificates::CertificateExpiry, fine, unknown, warn},
+    super::certificates::CertificateExpiry,
+    crate::check::{Check, bad, fine, unknown, warn},
     serde::{Deserialize, Serialize},
     std::time::Duration,
-    tandem_etcd::{MemberAnswer, MemberOutcome},
 };
 
 /// Describes etcd as this machine sees it.
@@ -48,6 +48,26 @@ pub enum MemberState {
     Unknown,
 }
 
+/// Holds what one survey has found at one endpoint.
+#[derive(Clone, Debug)]
+pub struct MemberAnswer {
+    pub endpoint: String,
+    pub outcome: MemberOutcome,
+    /// The expiry of the certificate that the member has shown, if a TLS handshake has succeeded.
+    pub certificate_expires_unix: Option<i64>,
+}
+
+/// Says whether a member can take writes.
+#[derive(Clone, Debug)]
+pub enum MemberOutcome {
+    /// The member has answered a linearizable read. etcd may keep the other facts from a user that is not root.
+    Works { name: Option<String>, is_leader: bool, cluster_size: Option<usize> },
+    /// The member runs, but is not part of a quorum.
+    NoLeader,
+    /// The member cannot be used for this reason.
+    Unusable(String),
+}
+
 impl EtcdMember {
     /// Returns the member's name, or its endpoint if it has never answered.
     pub fn label(&self) -> &str {
@@ -87,8 +107,7 @@ impl EtcdReport {
             if member.endpoint != answer.endpoint {
                 *member = EtcdMember { endpoint: answer.endpoint, streak: (elapsed, 0), ..EtcdMember::default() };
             }
-            let expiry = answer.certificate.map(|certificate| certificate.not_after);
-            member.certificate_expires_unix = expiry.or(member.certificate_expires_unix);
+            member.certificate_expires_unix = answer.certificate_expires_unix.or(member.certificate_expires_unix);
             let (state, reason) = match answer.outcome {
                 MemberOutcome::Works { name, is_leader, cluster_size } => {
                     member.name = name.or(member.name.take());

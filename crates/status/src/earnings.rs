@@ -1,12 +1,8 @@
 //! Defines the records of the fees and tips that the identity's blocks have earned.
 
 mod detail;
-mod files;
 
-pub use {
-    detail::{BlockDetail, BusyAccount, PERIODS, Step, TransactionFlow},
-    files::{EarningsFolder, EpochBlocks},
-};
+pub use detail::{BlockDetail, BusyAccount, PERIODS, Step, TransactionFlow};
 
 use {
     serde::{Deserialize, Serialize},

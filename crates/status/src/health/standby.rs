@@ -2,12 +2,8 @@
 //! That needs a ready standby, and an etcd that keeps its quorum without the owner's member.
 
 use {
-    super::{
-        Check, bad,
-        evidence::{Candidate, Evidence, Obstacle, Standby},
-        fine, unknown, warn,
-    },
-    crate::pair::Level,
+    super::evidence::{Candidate, Evidence, Obstacle, Standby},
+    crate::check::{Check, Level, bad, fine, unknown, warn},
     std::{cmp::Ordering, time::Duration},
 };
 
@@ -111,4 +107,4 @@ const HICCUP_MAX: Duration = Duration::from_secs(5);
 /// An owner that exits after a planned handover has this long to come back.
 const RESTART_MAX: Duration = Duration::from_secs(120);
 /// A start may take this long, with the download of a snapshot and catching up.
-pub(super) const START_MAX: Duration = Duration::from_secs(1_800);
+pub const START_MAX: Duration = Duration::from_secs(1_800);

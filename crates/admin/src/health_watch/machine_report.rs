@@ -1,19 +1,21 @@
 //! The checks that each machine makes of itself. They are shared through etcd, so each verdict covers both machines.
 
 use {
-    super::{
-        BLOCK_RULES, CERTIFICATES, Check, DISKS, FEATURE_SETTINGS, FEATURES, LINK, NOTIFY, VOTER_KEY, bad,
-        certificates, deliveries::Delivery, fine, machines::Machine, unknown, warn, watch::Observation,
-    },
-    crate::{
-        disks::DiskUsage,
-        pair::Level,
-        problem::{Problem, ProblemKind},
-        status::NodeStatus,
-    },
+    super::machines::Machine,
+    crate::health_watch::Observation,
     serde::{Deserialize, Serialize},
     std::time::Duration,
     tandem_env::machine::format_size,
+    tandem_status::{
+        NodeStatus, PairLink,
+        check::{
+            BLOCK_RULES, CERTIFICATES, Check, DISKS, FEATURE_SETTINGS, FEATURES, LINK, Level, NOTIFY, VOTER_KEY, bad,
+            fine, unknown, warn,
+        },
+        disks::DiskUsage,
+        health::{Delivery, check_certificates},
+        problem::{Problem, ProblemKind},
+    },
     tandem_types::Epoch,
 };
 
@@ -39,20 +41,12 @@ pub enum VoterKeys {
     },
 }
 
-/// Describes this machine's subscription to the other machine's port.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct PairLink {
-    pub is_connected: bool,
-    /// Gives the address and the reason of the last attempt that has failed.
-    pub error: Option<String>,
-}
-
 /// Returns the checks that apply to this machine. `link_missing_for` counts only while another machine runs.
 pub(super) fn checks(seen: &Observation<'_>, link_missing_for: Duration) -> Vec<Check> {
     let (host, node) = (seen.here.host.as_str(), seen.node);
     let all = [
         (LINK, node.pair_link.as_ref().map(|link| check_link(host, link, link_missing_for))),
-        (CERTIFICATES, node.etcd.as_ref().and_then(|etcd| certificates::check(host, etcd, seen.here.at))),
+        (CERTIFICATES, node.etcd.as_ref().and_then(|etcd| check_certificates(host, etcd, seen.here.at))),
         (VOTER_KEY, node.vote_account.as_ref().map(|_| check_voter_keys(host, &seen.voter_keys, node))),
         (DISKS, Some(check_disks(host, &node.disks))),
         (NOTIFY, check_deliveries(host, &seen.deliveries)),

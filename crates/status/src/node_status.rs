@@ -2,10 +2,10 @@
 
 use {
     crate::{
+        admission::AdmissionReport,
         disks::DiskUsage,
         earnings::EarningsReport,
-        health::{self, AbsentMachine, EtcdReport, Evidence, Health, OwnerReport, PairLink},
-        leading::EngineStatus,
+        health::{self, EtcdReport, Health, OwnerReport, evidence::Evidence},
         problem::Problem,
     },
     serde::{Deserialize, Serialize},
@@ -192,64 +192,6 @@ pub struct TwinReport {
     pub seconds_ago: u64,
 }
 
-/// Reports whether the vote account is admitted under Alpenglow, and whether its votes are rewarded.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AdmissionReport {
-    pub epoch: u64,
-    /// True if the account's votes count in this epoch.
-    pub counts: bool,
-    pub stake_lamports: u64,
-    /// The number of vote accounts that were admitted to this epoch.
-    pub voters: usize,
-    /// The first epoch from this one on in which the votes will not count, if one is foreseeable.
-    pub uncounted_from: Option<u64>,
-    pub reason: Option<String>,
-    /// The fix, which takes effect when epoch stakes are next computed. This epoch's and the next one's are final.
-    pub remedy: Option<String>,
-    pub next_failure: Option<TicketFailure>,
-    /// A pending change of the vote account's identity (`vote-update-validator`).
-    #[serde(default)]
-    pub next_identity: Option<NextIdentity>,
-    /// The outcomes of our votes in the last 100 slots whose rewards are settled.
-    #[serde(default)]
-    pub recent: InclusionOutcomes,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NextIdentity {
-    pub identity: String,
-    pub from_epoch: u64,
-}
-
-/// Counts of our votes by outcome, according to certificates and the finalized chain.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct InclusionOutcomes {
-    /// Votes that are in the certificate that decided their slot.
-    pub in_certificate: usize,
-    /// Votes that missed the deciding certificate, but were still rewarded.
-    pub in_reward: usize,
-    /// Votes that are in no certificate and earned no reward.
-    pub lost: usize,
-}
-
-impl InclusionOutcomes {
-    /// Says in how many of the latest slots the vote counted.
-    pub fn summary(&self) -> String {
-        let rewarded = self.in_certificate + self.in_reward;
-        format!("{rewarded} of {} rewarded ({} in the certificate)", rewarded + self.lost, self.in_certificate)
-    }
-}
-
-/// The reason why the next admission would fail, as in agave's `VATHealthError` (solana-runtime 4.4.0, bank.rs).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TicketFailure {
-    VoteAccountNotFound,
-    #[serde(rename = "NoBLSPubkey")]
-    NoBlsPubkey,
-    /// The account's balance and the required balance, in lamports.
-    InsufficientFundsInVoteAccount(u64, u64),
-}
-
 /// The result and the timings of a change of identity.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct HandoverReport {
@@ -291,4 +233,57 @@ pub struct StepDownReport {
     pub why: String,
     /// The time from which every attempt to sign for the identity fails.
     pub locked_unix_nanos: u64,
+}
+
+/// A machine of the pair that has stopped writing to etcd.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct AbsentMachine {
+    pub host: String,
+    pub version: String,
+    pub commit: Option<String>,
+    pub gossip_identity: String,
+    pub since_unix_ms: u64,
+}
+
+/// Describes this machine's subscription to the other machine's port.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct PairLink {
+    pub is_connected: bool,
+    /// Gives the address and the reason of the last attempt that has failed.
+    pub error: Option<String>,
+}
+
+/// Describes the block engine or BAM in the node's status.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct EngineStatus {
+    pub url: String,
+    /// Names the region that has answered. A standby has one too, without a login.
+    pub region: Option<String>,
+    /// This is true while the engine has accepted the identity's login from this machine.
+    pub is_connected: bool,
+    pub builder_percent: Option<u64>,
+    pub last_error: Option<String>,
+    /// This is true while the stream of bundles or batches is open. Version 0.2.0 leaves out this and the next field.
+    #[serde(default)]
+    pub has_stream: Option<bool>,
+    #[serde(default)]
+    pub round_trip_us: Option<u64>,
+}
+
+impl EngineStatus {
+    /// Describes the state in one line.
+    pub fn summary(&self) -> String {
+        match (&self.region, self.builder_percent, &self.last_error) {
+            (region, Some(percent), _) => {
+                let stream = if self.has_stream == Some(false) { ", but has opened no stream" } else { "" };
+                format!(
+                    "connected to {}, which takes {percent} % of the tips{stream}",
+                    region.as_ref().unwrap_or(&self.url)
+                )
+            }
+            (Some(region), None, None) => format!("{region} answers; not logged in"),
+            (_, None, Some(error)) => format!("not connected to {}: {error}", self.url),
+            (None, None, None) => format!("connecting to {}", self.url),
+        }
+    }
 }

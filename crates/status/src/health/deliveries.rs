@@ -2,7 +2,7 @@
 //! gives one message, and a machine continues where a dead one has stopped.
 
 use {
-    crate::pair::Level,
+    crate::check::Level,
     serde::{Deserialize, Serialize},
     std::collections::BTreeMap,
 };

@@ -1,8 +1,8 @@
 //! Judges the expiry of the TLS certificates that a machine uses with etcd and with the other machine.
 
 use {
-    super::{Check, bad, etcd::EtcdReport, fine, unknown, warn},
-    crate::pair::Level,
+    super::etcd::EtcdReport,
+    crate::check::{Check, Level, bad, fine, unknown, warn},
     serde::{Deserialize, Serialize},
     tandem_types::UnixMillis,
 };
@@ -37,8 +37,8 @@ impl EtcdReport {
     }
 }
 
-/// Returns `None` for an etcd without TLS.
-pub(super) fn check(host: &str, etcd: &EtcdReport, now: UnixMillis) -> Option<Check> {
+/// Judges the certificate that expires first. Returns `None` for an etcd without TLS.
+pub fn check_certificates(host: &str, etcd: &EtcdReport, now: UnixMillis) -> Option<Check> {
     let all = etcd.certificates();
     let describe = |it: &CertificateExpiry| match it.location.starts_with("https:") {
         true => format!("the certificate of the etcd member at {}", it.location),

@@ -1,17 +1,16 @@
-//! Checks the verdict for a table of situations. `pair.rs` plays whole stories on two machines.
+//! Checks the verdict for a table of situations. The tests of `HealthWatch` play whole stories on two machines.
 
 mod next_failure;
-mod pair;
 
 use {
     super::{
-        evidence::{Candidate, Chain, Obstacle, Owner, PastTime, Standby},
+        evidence::{Candidate, Chain, LeaderSlot, Obstacle, Owner, PastTime, Standby},
         *,
     },
     crate::{
-        pair::Level::{Bad, Fine, Warn},
+        admission::AdmissionReport,
+        check::Level::{Bad, Fine, Warn},
         problem::{Problem, ProblemKind},
-        status::AdmissionReport,
     },
     std::time::Duration,
     tandem_role::vote_log::Votes,

@@ -2,26 +2,17 @@
 //! machine must stay on show.
 
 use {
-    super::{
-        evidence::{Candidate, Obstacle, PastTime, Standby},
-        machine_report::MachineReport,
-    },
-    crate::problem::{Problem, ProblemKind},
-    serde::{Deserialize, Serialize},
+    super::machine_report::MachineReport,
+    serde::Deserialize,
     std::{collections::BTreeMap, time::Duration},
     tandem_fence::{hints::PresenceRecord, protocol::PairActivity},
+    tandem_status::{
+        AbsentMachine,
+        health::evidence::{Candidate, Obstacle, PastTime, Standby},
+        problem::{Problem, ProblemKind},
+    },
     tandem_types::{MonoTime, UnixMillis},
 };
-
-/// A machine of the pair that has stopped writing to etcd.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct AbsentMachine {
-    pub host: String,
-    pub version: String,
-    pub commit: Option<String>,
-    pub gossip_identity: String,
-    pub since_unix_ms: u64,
-}
 
 /// This machine and the others, by name.
 #[derive(Default)]

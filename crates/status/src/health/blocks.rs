@@ -1,12 +1,11 @@
 //! Answers the second question of the health verdict: are we making our blocks?
 
 use {
-    super::{
-        Check, bad,
-        evidence::{Chain, Evidence, Owner},
-        fine, unknown, warn,
+    super::evidence::{Chain, Evidence, Owner},
+    crate::{
+        check::{Check, Level, bad, fine, unknown, warn},
+        problem::ProblemKind,
     },
-    crate::{pair::Level, problem::ProblemKind},
     tandem_types::NUM_CONSECUTIVE_LEADER_SLOTS,
 };
 

@@ -4,7 +4,6 @@
 //! blocks of the newest epochs. `earnings/other` has the same for the other machine of the pair.
 
 use {
-    super::{BlockDetail, BlockEarnings},
     serde::{Serialize, de::DeserializeOwned},
     std::{
         collections::BTreeMap,
@@ -13,6 +12,7 @@ use {
         os::unix::fs::FileExt,
         path::{Path, PathBuf},
     },
+    tandem_status::earnings::{BlockDetail, BlockEarnings},
     tandem_types::{Epoch, Slot},
 };
 

@@ -1,18 +1,16 @@
 //! Gathers the evidence for the health verdict over time. It does no I/O: the node passes in what it already knows.
 
+mod machine_report;
+mod machines;
+#[cfg(test)]
+mod tests;
+
+pub use machine_report::VoterKeys;
+
 use {
-    super::{
-        AbsentMachine, Check, Delivery, Health, OtherDeliveries, OwnerReport, ShortNames,
-        evidence::{Chain, Evidence, LeaderSlot, Obstacle, Owner, PastTime, Standby},
-        judge,
-        machine_report::{self, MachineReport, VoterKeys},
-        machines::{Machines, NAMESAKE, is_stepping_down},
-        standby::START_MAX,
-    },
-    crate::{
-        problem::{Problem, ProblemKind},
-        status::NodeStatus,
-    },
+    crate::short_names::ShortNames,
+    machine_report::MachineReport,
+    machines::{Machines, NAMESAKE, is_stepping_down},
     std::{collections::VecDeque, time::Duration},
     tandem_fence::{
         hints::{PresenceRecord, SharedHealth},
@@ -20,6 +18,16 @@ use {
         records::OwnerRecord,
     },
     tandem_role::vote_log::VoteLog,
+    tandem_status::{
+        AbsentMachine, NodeStatus,
+        check::Check,
+        health::{
+            Delivery, Health, OtherDeliveries, OwnerReport, START_MAX,
+            evidence::{Chain, Evidence, LeaderSlot, Obstacle, Owner, PastTime, Standby},
+            judge,
+        },
+        problem::{Problem, ProblemKind},
+    },
     tandem_types::{MonoTime, Slot},
 };
 

@@ -1,10 +1,11 @@
 //! The facts from which the health verdict is computed.
 
 use {
-    super::{Check, etcd::EtcdReport},
+    super::etcd::EtcdReport,
     crate::{
+        admission::AdmissionReport,
+        check::Check,
         problem::{Problem, ProblemKind},
-        status::AdmissionReport,
     },
     std::time::Duration,
     tandem_role::vote_log::Votes,
@@ -14,33 +15,33 @@ use {
 /// Everything that the verdict depends on. The default describes a validator that has just started and knows nothing.
 #[derive(Clone, Debug)]
 pub struct Evidence {
-    pub(super) has_vote_account: bool,
+    pub has_vote_account: bool,
     /// Is true until this process has seen a machine vote, or has waited long enough for one.
-    pub(super) is_starting: bool,
-    pub(super) owner: Owner,
-    pub(super) chain: Chain,
-    pub(super) votes: Votes,
-    pub(super) has_stake: bool,
+    pub is_starting: bool,
+    pub owner: Owner,
+    pub chain: Chain,
+    pub votes: Votes,
+    pub has_stake: bool,
     /// Says whether the vote account is admitted to this epoch and the next ones, under Alpenglow.
-    pub(super) admission: Option<AdmissionReport>,
+    pub admission: Option<AdmissionReport>,
     /// The identity's latest finalized leader slots, oldest first, without those that an earlier owner skipped.
-    pub(super) leader_slots: Vec<LeaderSlot>,
-    pub(super) next_leader_slot: Option<Slot>,
-    pub(super) standby: Standby,
-    pub(super) hold: Option<Problem>,
+    pub leader_slots: Vec<LeaderSlot>,
+    pub next_leader_slot: Option<Slot>,
+    pub standby: Standby,
+    pub hold: Option<Problem>,
     /// Says why this machine will not catch up by waiting.
-    pub(super) stranded: Option<Problem>,
-    pub(super) duplicate: Option<String>,
-    pub(super) quarantine: Option<String>,
+    pub stranded: Option<Problem>,
+    pub duplicate: Option<String>,
+    pub quarantine: Option<String>,
     /// Has no members until the first survey, or if the vote store is a local file.
-    pub(super) etcd: EtcdReport,
+    pub etcd: EtcdReport,
     /// The checks that each machine makes of itself, each with its worst result.
-    pub(super) machine_checks: Vec<Check>,
+    pub machine_checks: Vec<Check>,
 }
 
 /// The machine that should be voting.
 #[derive(Clone, Debug)]
-pub(super) enum Owner {
+pub enum Owner {
     /// The owner is not this machine, and etcd names no other. Only the chain shows whether the identity votes.
     Unknown,
     /// No running validator has claimed the identity.
@@ -63,7 +64,7 @@ pub(super) enum Owner {
 
 /// Says whether this machine's view of the chain is current.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Chain {
+pub enum Chain {
     Current,
     /// This machine is this many slots behind, or does not know how many.
     Behind(Option<u64>),
@@ -82,7 +83,7 @@ pub struct LeaderSlot {
 
 /// The machine that is best placed to take over, or the reason why there is none.
 #[derive(Clone, Debug)]
-pub(super) enum Standby {
+pub enum Standby {
     /// The vote store is a local file.
     NoPair,
     /// This process has not read etcd yet.
@@ -105,7 +106,7 @@ pub(super) enum Standby {
 
 /// A running machine that is not the owner.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Candidate {
+pub struct Candidate {
     pub host: String,
     pub is_automatic: bool,
     /// The problem that would cost it votes or blocks as the owner.
@@ -117,7 +118,7 @@ pub(super) struct Candidate {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Obstacle {
+pub enum Obstacle {
     ChangingRole(String),
     NotCaughtUp {
         tip: Slot,
@@ -128,7 +129,7 @@ pub(super) enum Obstacle {
 
 /// A moment in the past.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PastTime {
+pub struct PastTime {
     pub at: UnixMillis,
     pub elapsed: Duration,
 }

@@ -1,9 +1,6 @@
 //! Checks what the verdict says of etcd's members and of the certificates.
 
-use {
-    super::*,
-    tandem_etcd::{MemberAnswer, MemberOutcome},
-};
+use super::*;
 
 /// Each sign is a member: `+` works, `-` is down and `?` runs without a leader.
 fn answers(signs: &str) -> Vec<MemberAnswer> {
@@ -13,7 +10,7 @@ fn answers(signs: &str) -> Vec<MemberAnswer> {
             '?' => MemberOutcome::NoLeader,
             _ => MemberOutcome::Unusable("refused".into()),
         };
-        MemberAnswer { endpoint: format!("http://{index}"), outcome, certificate: None }
+        MemberAnswer { endpoint: format!("http://{index}"), outcome, certificate_expires_unix: None }
     };
     signs.chars().enumerate().map(answer).collect()
 }
@@ -77,8 +74,8 @@ fn the_first_certificate_to_expire_decides() {
         (report.members[0].endpoint, report.members[0].certificate_expires_unix) = ("https://m".into(), member);
         let error = file.is_none().then(|| "no such file".to_owned());
         report.certificate_files = vec![CertificateExpiry { location: "client.pem".into(), expires_unix: file, error }];
-        let check = certificates::check("a", &report, UnixMillis(0)).unwrap();
+        let check = check_certificates("a", &report, UnixMillis(0)).unwrap();
         assert!(check.level == level && check.text.contains(phrase), "{check:?}");
     }
-    assert_eq!(certificates::check("a", &etcd("+++"), UnixMillis(0)), None);
+    assert_eq!(check_certificates("a", &etcd("+++"), UnixMillis(0)), None);
 }

@@ -1,0 +1,57 @@
+//! The parts of a running node that the admin methods use.
+
+use {
+    crate::error::AdminError,
+    arc_swap::ArcSwap,
+    std::{net::SocketAddr, sync::Arc, time::SystemTime},
+    tandem_env::exit::Failure,
+    tandem_failover::IdentityFlags,
+    tandem_identity::AuthorizedVoters,
+    tandem_status::{HandoverReport, NodeStatus},
+    tandem_tower_storage::Comparison,
+    tandem_types::{Keypair, Slot, Term},
+    tandem_wire::contact_info::ContactInfo,
+    tokio::sync::oneshot,
+};
+
+#[doc(alias = "AdminRpcRequestMetadata")]
+pub struct AdminContext {
+    pub rpc_addr: Option<SocketAddr>,
+    pub started: SystemTime,
+    /// Sends a request to the role stage, and fails if that stage has exited.
+    pub role: Box<dyn Fn(RoleRequest) -> Result<(), Failure> + Send + Sync>,
+    pub contact: Arc<ArcSwap<ContactInfo>>,
+    pub status: Arc<ArcSwap<NodeStatus>>,
+    pub voters: AuthorizedVoters,
+    pub set_features: crate::reload::SetFeatures,
+    pub set_log_filter: SetLogFilter,
+    pub change_setting: crate::leading::ChangeSetting,
+    pub writes_snapshots: bool,
+    /// Access to the shared vote store, or `None` without etcd or without an identity to hand over.
+    pub failover: Option<Arc<crate::store_inspector::StoreInspector>>,
+    pub pair: Arc<crate::pair::PairView>,
+    pub flags: crate::reload::FlagValues,
+}
+
+/// A request from the admin socket to the role stage. Each is answered exactly once.
+#[allow(clippy::large_enum_variant)] // These requests are rare, so boxing would save nothing.
+pub enum RoleRequest {
+    /// `vote-history import` into a file store, whose lock this validator holds.
+    Import {
+        bytes: Vec<u8>,
+        watermark: Option<Slot>,
+        reply: oneshot::Sender<Result<(Comparison, Term), Failure>>,
+    },
+    SetIdentity {
+        keypair: Keypair,
+        flags: IdentityFlags,
+        reply: oneshot::Sender<Result<HandoverReport, AdminError>>,
+    },
+    Exit {
+        reply: oneshot::Sender<()>,
+    },
+    Failover(Box<crate::store_inspector::FailoverRequest>),
+}
+
+/// A callback that applies a filter in `RUST_LOG` syntax, or returns the parse error.
+pub type SetLogFilter = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;

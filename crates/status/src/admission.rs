@@ -1,0 +1,61 @@
+//! Reports whether the vote account's votes count under Alpenglow.
+
+use serde::{Deserialize, Serialize};
+
+/// Reports whether the vote account is admitted under Alpenglow, and whether its votes are rewarded.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdmissionReport {
+    pub epoch: u64,
+    /// True if the account's votes count in this epoch.
+    pub counts: bool,
+    pub stake_lamports: u64,
+    /// The number of vote accounts that were admitted to this epoch.
+    pub voters: usize,
+    /// The first epoch from this one on in which the votes will not count, if one is foreseeable.
+    pub uncounted_from: Option<u64>,
+    pub reason: Option<String>,
+    /// The fix, which takes effect when epoch stakes are next computed. This epoch's and the next one's are final.
+    pub remedy: Option<String>,
+    pub next_failure: Option<TicketFailure>,
+    /// A pending change of the vote account's identity (`vote-update-validator`).
+    #[serde(default)]
+    pub next_identity: Option<NextIdentity>,
+    /// The outcomes of our votes in the last 100 slots whose rewards are settled.
+    #[serde(default)]
+    pub recent: InclusionOutcomes,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NextIdentity {
+    pub identity: String,
+    pub from_epoch: u64,
+}
+
+/// Counts of our votes by outcome, according to certificates and the finalized chain.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InclusionOutcomes {
+    /// Votes that are in the certificate that decided their slot.
+    pub in_certificate: usize,
+    /// Votes that missed the deciding certificate, but were still rewarded.
+    pub in_reward: usize,
+    /// Votes that are in no certificate and earned no reward.
+    pub lost: usize,
+}
+
+impl InclusionOutcomes {
+    /// Says in how many of the latest slots the vote counted.
+    pub fn summary(&self) -> String {
+        let rewarded = self.in_certificate + self.in_reward;
+        format!("{rewarded} of {} rewarded ({} in the certificate)", rewarded + self.lost, self.in_certificate)
+    }
+}
+
+/// The reason why the next admission would fail, as in agave's `VATHealthError` (solana-runtime 4.4.0, bank.rs).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TicketFailure {
+    VoteAccountNotFound,
+    #[serde(rename = "NoBLSPubkey")]
+    NoBlsPubkey,
+    /// The account's balance and the required balance, in lamports.
+    InsufficientFundsInVoteAccount(u64, u64),
+}

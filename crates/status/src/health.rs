@@ -1,0 +1,90 @@
+//! The health verdict: are we voting, are we making our blocks, and would the pair survive the next failure?
+//!
+//! `HealthWatch` in `crates/admin` gathers the [`Evidence`], and [`judge`] turns it into a [`Health`]. The
+//! node publishes the result in its status, which `monitor`, the dashboard, `doctor`, the metrics, the alerts and the
+//! notifications only pass on. A new check therefore needs no code in any of them.
+
+mod blocks;
+mod certificates;
+mod deliveries;
+mod etcd;
+pub mod evidence;
+mod inputs;
+mod standby;
+#[cfg(test)]
+mod tests;
+mod voting;
+
+pub use {
+    certificates::{CertificateExpiry, certificate_level, check_certificates},
+    deliveries::{Delivery, OtherDeliveries, OwnerReport, SentState},
+    etcd::{EtcdMember, EtcdReport, MemberAnswer, MemberOutcome, MemberState},
+    inputs::HealthInputs,
+    standby::START_MAX,
+};
+
+use {
+    crate::check::{BLOCKS, Check, Level, STANDBY, VOTING, warn},
+    evidence::Evidence,
+    serde::{Deserialize, Serialize},
+};
+
+/// The verdict on the identity and its pair of machines.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Health {
+    /// The worst level of the checks.
+    pub level: Level,
+    /// The individual checks. The list is empty only in the status of a version without a verdict.
+    pub checks: Vec<Check>,
+}
+
+/// The verdict in one line.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Headline {
+    pub level: Level,
+    pub text: String,
+}
+
+/// Computes the verdict. A check is fine only if the evidence shows that it is.
+pub fn judge(evidence: &Evidence) -> Health {
+    let answers = if evidence.has_vote_account {
+        let voting = voting::check(evidence);
+        let blocks = blocks::check(evidence, voting.level);
+        [voting, blocks, standby::check(evidence)]
+    } else {
+        ["does not vote", "makes no blocks", "is not part of a pair"].map(|what| {
+            warn(format!("this node {what}"), "to vote, start it with --vote-account and without --no-voting")
+        })
+    };
+    let named = [VOTING, BLOCKS, STANDBY].into_iter().zip(answers);
+    let named = named.map(|(name, check)| Check { name: name.to_owned(), ..check });
+    let checks: Vec<Check> = named.chain(evidence.machine_checks.iter().cloned()).collect();
+    Health { level: checks.iter().map(|check| check.level).max().unwrap_or(Level::Warn), checks }
+}
+
+impl Health {
+    /// Returns the verdict as one word for `/verdict`, and whether it is red.
+    pub fn summary(&self) -> (&'static str, bool) {
+        match self.level {
+            Level::Fine => ("ok", false),
+            Level::Warn => ("warning", false),
+            Level::Bad => ("critical", true),
+        }
+    }
+
+    /// Returns the verdict as one line: who votes, followed by the other checks that are not fine. One unknown check is
+    /// enough to explain the colour, and none is needed beside a fault.
+    pub fn headline(&self) -> Headline {
+        let not_fine = self.checks.iter().filter(|check| check.level != Level::Fine);
+        let explains = not_fine.min_by_key(|check| check.is_unknown);
+        let is_fault = |check: &Check| check.level != Level::Fine && !check.is_unknown;
+        let shown = self.checks.iter().filter(|it| it.name == VOTING || is_fault(it) || Some(*it) == explains);
+        Headline { level: self.level, text: shown.map(|check| check.text.as_str()).collect::<Vec<_>>().join("; ") }
+    }
+}
+
+impl Default for Health {
+    fn default() -> Self {
+        Self { level: Level::Warn, checks: Vec::new() }
+    }
+}
