@@ -39,12 +39,9 @@ mod tower;
 mod unsupported;
 
 use {
-    std::{
-        io,
-        path::{Path, PathBuf},
-    },
+    std::{io, path::PathBuf},
     tandem_env::exit::{Failure, Status},
-    tandem_identity::KeypairFileError,
+    tandem_identity::read_existing_keypair,
     tandem_types::Keypair,
 };
 
@@ -80,17 +77,8 @@ pub use {
 /// Reads a keypair from `path`, or from standard input if there is none.
 fn keypair_from(path: Option<&PathBuf>) -> Result<Keypair, Failure> {
     match path {
-        Some(path) => read_keypair(path),
+        Some(path) => read_existing_keypair(path),
         None => tandem_identity::read_keypair(&mut io::stdin().lock(), "standard input")
             .map_err(|error| Failure::caused(Status::Usage, &error)),
     }
-}
-
-/// Reads a key that the operator already has, so a missing file is never answered with advice to make a new key.
-pub fn read_keypair(path: &Path) -> Result<Keypair, Failure> {
-    tandem_identity::read_keypair_file(path).map_err(|error| match error {
-        KeypairFileError::Missing { name } => Failure::usage(format!("there is no key file {name}"))
-            .remedy("give the full path of the key file, or copy it to this machine"),
-        other => Failure::caused(Status::Usage, &other),
-    })
 }

@@ -7,6 +7,7 @@ use {
         os::unix::fs::{OpenOptionsExt, PermissionsExt},
         path::Path,
     },
+    tandem_env::exit::{Failure, Status},
     tandem_types::{Keypair, Pubkey, Signer},
     thiserror::Error,
     zeroize::Zeroizing,
@@ -65,6 +66,15 @@ pub fn read_keypair_file(path: &Path) -> Result<Keypair, KeypairFileError> {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(KeypairFileError::Permission { name }),
         Err(source) => Err(KeypairFileError::Read { name, source }),
     }
+}
+
+/// Reads a key that the operator already has, so a missing file is never answered with advice to make a new key.
+pub fn read_existing_keypair(path: &Path) -> Result<Keypair, Failure> {
+    read_keypair_file(path).map_err(|error| match error {
+        KeypairFileError::Missing { name } => Failure::usage(format!("there is no key file {name}"))
+            .remedy("give the full path of the key file, or copy it to this machine"),
+        other => Failure::caused(Status::Usage, &other),
+    })
 }
 
 /// Explains a text that was given for a key file and is something else, such as a keyword of agave.

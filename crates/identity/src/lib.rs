@@ -27,8 +27,8 @@ pub use {
     handles::{AuthorizedVoters, BlockKeys, GossipIdentity, VoteKeys},
     history::signed_history,
     keypair_file::{
-        KeypairFileError, explain_non_path, is_readable_by_others, is_stream, read_keypair, read_keypair_file,
-        write_keypair_file,
+        KeypairFileError, explain_non_path, is_readable_by_others, is_stream, read_existing_keypair, read_keypair,
+        read_keypair_file, write_keypair_file,
     },
     keyring::{HeldKey, Keyring},
     node::NodeKey,

@@ -11,8 +11,9 @@ extern crate tandem_env;
 pub mod certs;
 mod change;
 mod facts;
-pub mod firewall;
+mod firewall;
 mod folder;
+pub mod init;
 mod jobs;
 mod machines;
 mod output;
@@ -20,6 +21,6 @@ mod plan;
 mod ssh;
 mod steps;
 mod survey;
-pub mod text;
+mod text;
 
 pub use jobs::run;

@@ -1,12 +1,12 @@
 //! `validator audit`: checks sent votes and shreds for conflicts, with the auditor's independent rules.
 
 use {
-    super::read_keypair,
     crate::args::AuditArgs,
     serde_json::json,
     std::path::Path,
     tandem_audit::{Auditor, Input, Verdict},
     tandem_env::exit::Failure,
+    tandem_identity::read_existing_keypair,
     tandem_types::{Pubkey, Signer},
 };
 
@@ -82,6 +82,6 @@ fn print(inputs: &[Input], verdict: &Verdict) {
 fn identity_of(text: &str) -> Result<Pubkey, Failure> {
     match text.parse() {
         Ok(identity) => Ok(identity),
-        Err(_) => read_keypair(Path::new(text)).map(|keypair| keypair.pubkey()),
+        Err(_) => read_existing_keypair(Path::new(text)).map(|keypair| keypair.pubkey()),
     }
 }

@@ -9,7 +9,6 @@ mod show;
 pub use rehearse::rehearse;
 
 use {
-    super::read_keypair,
     crate::args::{FailoverCommand, FailoverTarget},
     arc_swap::ArcSwapOption,
     serde::Serialize,
@@ -18,6 +17,7 @@ use {
     tandem_env::exit::{Failure, Status},
     tandem_etcd::{EtcdKv, EtcdOptions},
     tandem_genesis::Genesis,
+    tandem_identity::read_existing_keypair,
     tandem_types::{Pubkey, Signer, UnixMillis},
 };
 
@@ -91,7 +91,7 @@ fn source(ledger: &Path, target: &FailoverTarget) -> Result<Source, Failure> {
 fn address_of(text: &str) -> Result<Pubkey, Failure> {
     match text.parse() {
         Ok(address) => Ok(address),
-        Err(_) => Ok(read_keypair(Path::new(text))?.pubkey()),
+        Err(_) => Ok(read_existing_keypair(Path::new(text))?.pubkey()),
     }
 }
 

@@ -1,7 +1,6 @@
 //! `validator genesis`: creates a development genesis, and any keypair files that are missing.
 
 use {
-    super::read_keypair,
     crate::args::GenesisArgs,
     serde_json::json,
     std::{
@@ -13,6 +12,7 @@ use {
         ALPENGLOW, DevelopmentError, DevelopmentGenesis, FEATURES_ALWAYS_OBEYED, GENESIS_FILE, Genesis, ValidatorSpec,
         bls_pubkey, features_for_steady_slots, mark_new_cluster, standard_programs,
     },
+    tandem_identity::read_existing_keypair,
     tandem_types::{Keypair, Pubkey, Signer},
 };
 
@@ -156,7 +156,7 @@ impl KeyFiles {
     fn open(&mut self, name: &str) -> Result<Key, Failure> {
         let path = Path::new(name);
         if path.exists() {
-            return read_keypair(path).map(|keypair| Key::Pair(Box::new(keypair)));
+            return read_existing_keypair(path).map(|keypair| Key::Pair(Box::new(keypair)));
         }
         if let Ok(address) = name.parse() {
             return Ok(Key::Address(address));

@@ -1,7 +1,7 @@
 //! `validator reload`: compares a running validator with its configuration file, and applies what needs no restart.
 
 use {
-    super::{doctor::command_line_of, read_keypair},
+    super::doctor::command_line_of,
     crate::{
         args::{Cli, OutputFormat, RunArgs},
         flags_file::flag_values,
@@ -15,6 +15,7 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_etcd::EtcdOptions,
+    tandem_identity::read_existing_keypair,
     tandem_types::{Keypair, Signer},
 };
 
@@ -93,7 +94,7 @@ fn compare_voters(run: &RunArgs, loaded: &[String]) -> Result<(Vec<Keypair>, Vec
     if files().any(|file| tandem_identity::is_stream(file)) {
         return Ok(Default::default());
     }
-    let mut keys = files().map(|file| read_keypair(file)).collect::<Result<Vec<_>, _>>()?;
+    let mut keys = files().map(|file| read_existing_keypair(file)).collect::<Result<Vec<_>, _>>()?;
     let configured: Vec<String> = keys.iter().map(|key| key.pubkey().to_string()).collect();
     let mut known = loaded.iter().cloned().chain(configured.first().cloned()).collect::<BTreeSet<_>>();
     keys.retain(|key| known.insert(key.pubkey().to_string()));

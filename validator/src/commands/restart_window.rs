@@ -1,7 +1,7 @@
 //! `validator wait-for-restart-window`: finds a time to hand over or restart without losing leader slots.
 
 use {
-    super::{on_chain, on_chain::local_rpc, read_keypair},
+    super::{on_chain, on_chain::local_rpc},
     crate::args::WaitArgs,
     serde_json::{Value, json},
     std::{
@@ -15,6 +15,7 @@ use {
         rpc_client::{RpcClient, RpcError},
     },
     tandem_env::exit::{Failure, Status},
+    tandem_identity::read_existing_keypair,
     tandem_status::NodeStatus,
     tandem_types::{Pubkey, Signer, Slot},
 };
@@ -90,7 +91,7 @@ impl<'a> Watch<'a> {
         let identity = match &args.identity {
             Some(text) => match text.parse::<Pubkey>() {
                 Ok(address) => address.to_string(),
-                Err(_) => read_keypair(Path::new(text))?.pubkey().to_string(),
+                Err(_) => read_existing_keypair(Path::new(text))?.pubkey().to_string(),
             },
             None => {
                 let own: Value = rpc.call("getIdentity", json!([])).map_err(Failure::failed)?;

@@ -1,7 +1,6 @@
 //! Locates and opens an identity's vote store for a command, from the same flags that the validator uses.
 
 use {
-    super::read_keypair,
     crate::{args::StoreLocationArgs, config::tower_storage},
     std::{path::Path, time::Duration},
     tandem_env::{
@@ -11,6 +10,7 @@ use {
     tandem_etcd::EtcdKv,
     tandem_fence::kv::Kv,
     tandem_genesis::{GENESIS_FILE, Genesis},
+    tandem_identity::read_existing_keypair,
     tandem_node::config::{Config, TowerStorage},
     tandem_tower_storage::{FileKv, FileKvReader, Limits, StoreError, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, Pubkey, Signer},
@@ -97,7 +97,7 @@ pub fn address(flag: &str, text: &str) -> Result<Pubkey, Failure> {
         return Err(Failure::usage(format!("{flag} {text}: neither an address nor a keypair file"))
             .remedy("give an address in base58, or the path of a keypair file"));
     }
-    Ok(read_keypair(Path::new(text))?.pubkey())
+    Ok(read_existing_keypair(Path::new(text))?.pubkey())
 }
 
 /// Parses the `given` genesis hash, or else reads it from the genesis in `ledger`.

@@ -2,13 +2,11 @@
 
 use {
     super::{DoctorTarget, Finding},
-    crate::{
-        args::TowerStorageKind,
-        commands::{read_keypair, store_location::address},
-    },
+    crate::{args::TowerStorageKind, commands::store_location::address},
     std::{collections::HashMap, fs, os::unix::fs::PermissionsExt, path::Path},
     tandem_bls::BlsSecretKey,
     tandem_etcd::{Certificate, check_client},
+    tandem_identity::read_existing_keypair,
     tandem_status::{check::Level, health::certificate_level},
     tandem_types::{Keypair, Pubkey, Signer},
 };
@@ -71,7 +69,7 @@ fn keypair(flag: &str, path: &Path, findings: &mut Vec<Finding>) -> Option<Keypa
         return None;
     }
     let subject = format!("keypair {}", path.display());
-    match read_keypair(path) {
+    match read_existing_keypair(path) {
         Ok(key) => {
             let pubkey = key.pubkey();
             findings.push(private(&subject, path, &format!("{pubkey} ({flag})")));

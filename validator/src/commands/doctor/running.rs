@@ -4,7 +4,7 @@ use {
     super::Finding,
     crate::{
         args::{Cli, RunArgs},
-        commands::{read_keypair, reload},
+        commands::reload,
         flags_file,
     },
     clap::Parser,
@@ -18,6 +18,7 @@ use {
     },
     tandem_admin::{client::AdminClient, leading::BAM_ROUND_TRIP_MAX_US, pair::describe_build, socket_path},
     tandem_env::exit::Failure,
+    tandem_identity::read_existing_keypair,
     tandem_status::{
         NodeStatus,
         admission::{AdmissionReport, InclusionOutcomes, NextIdentity},
@@ -149,7 +150,7 @@ pub fn keypair_of_pair(client: &mut AdminClient) -> Option<PathBuf> {
     // Reading a named pipe would wait for ever.
     let mut files = run.authorized_voter.iter().chain(&run.identity).filter(|file| !tandem_identity::is_stream(file));
     let is_it = |file: &&PathBuf| {
-        let address = read_keypair(file).map(|key| key.pubkey().to_string()).ok();
+        let address = read_existing_keypair(file).map(|key| key.pubkey().to_string()).ok();
         address.is_some() && address == status.pair_identity
     };
     files.find(is_it)?.canonicalize().ok()

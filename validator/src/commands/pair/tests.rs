@@ -1,8 +1,11 @@
+//! Tests `pair init` together with the checks of a start, which only this crate has.
+
 use {
-    super::{asker::Asker, *},
+    super::*,
     crate::args::{Cli, Command, Failback, FailoverMode, OnLoss, OnRestart, PairInitArgs, RunArgs},
     clap::Parser,
     std::{fs, path::PathBuf},
+    tandem_pair::init::asker::Asker,
     tandem_types::{Keypair, Signer},
 };
 
@@ -40,6 +43,7 @@ impl Fixture {
             &self.args(line),
             ledger.as_ref(),
             &mut Asker::piped(&answers.replace('@', &self.path("").display().to_string())),
+            check_start,
         )
     }
 
@@ -72,7 +76,7 @@ fn each_machine_gets_what_it_needs_and_no_more() {
         "exec agave-validator --identity old.json --ledger /mnt/ledger --log ~/log --entrypoint x:1 --rpc-port 8899 --private-rpc\n",
     )
     .unwrap();
-    init::init(&fixture.args(&format!("{ALL} --flags @/start.sh")), None).unwrap();
+    init::init(&fixture.args(&format!("{ALL} --flags @/start.sh")), None, check_start).unwrap();
     let read = |name: &str| fs::read_to_string(fixture.path(&format!("pair/{name}"))).unwrap();
     let [primary, secondary] = ["primary", "secondary"].map(|name| read(&format!("{name}/tandem/validator.toml")));
     assert!(primary.contains("https://10.0.0.1:2379,https://b.example:2379,https://10.0.0.3:2379"), "{primary}");
@@ -96,7 +100,7 @@ fn each_machine_gets_what_it_needs_and_no_more() {
     }
     assert!(!fixture.path("pair/third/tandem").exists() && !fixture.path("pair/primary/etcd/etcd-ca-key.pem").exists());
     assert_eq!(read("machines"), "primary root@10.0.0.1\nsecondary root@b.example\nthird root@10.0.0.3\n");
-    let again = init::init(&fixture.args(ALL), None).expect_err("it is there");
+    let again = init::init(&fixture.args(ALL), None, check_start).expect_err("it is there");
     assert!(again.to_string().contains("pair replace NAME"), "{again}");
 }
 
@@ -107,7 +111,7 @@ fn an_etcd_that_is_there_is_used_as_it_is() {
         fs::write(fixture.path(file), file).unwrap();
     }
     let etcd = "--etcd-endpoint e1:2379,e2:2379 --etcd-cacert-file @/ca.pem --etcd-cert-file @/client.pem --etcd-key-file @/client-key.pem";
-    init::init(&fixture.args(&format!("{} {etcd}", ALL.replace("--third 10.0.0.3", ""))), None).unwrap();
+    init::init(&fixture.args(&format!("{} {etcd}", ALL.replace("--third 10.0.0.3", ""))), None, check_start).unwrap();
     let pair = fixture.path("pair");
     assert!(!pair.join("third").exists() && !pair.join("certs").exists() && !pair.join("primary/etcd").exists());
     assert_eq!(fs::read_to_string(pair.join("secondary/tandem/validator-key.pem")).unwrap(), "client-key.pem");
@@ -141,10 +145,11 @@ fn what_cannot_be_is_refused_before_anything_is_written() {
     // The value spans several lines, and is inside a TOML table.
     fs::write(fixture.path("own.toml"), "[net]\nentrypoint = [\n  \"x:1\",\n]\nrpc-port = 9\n").unwrap();
     let args = fixture.args(&format!("{} --flags @/own.toml", ALL.replace("@/pair", "@/other")));
-    init::init(&args, None).unwrap();
+    init::init(&args, None, check_start).unwrap();
     fs::remove_dir_all(fixture.path("other")).unwrap();
     fs::write(fixture.path("own.toml"), "rpc-prot = 8899\n").unwrap();
-    let refused = init::init(&fixture.args(&format!("{ALL} --flags @/own.toml")), None).expect_err("a typing error");
+    let refused =
+        init::init(&fixture.args(&format!("{ALL} --flags @/own.toml")), None, check_start).expect_err("a typing error");
     assert!(refused.to_string().contains("rpc-port"), "{refused}");
     let left: Vec<_> = fs::read_dir(fixture.folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(left.len(), 4, "{left:?}");
@@ -194,7 +199,7 @@ fn an_authorized_voter_that_is_not_on_this_machine_is_left_to_do() {
         let report = fixture.init(&line, answers).unwrap();
         let left = report.split_once("Left to do").expect(&report).1;
         assert!(left.contains("/nowhere/other.json") && left.contains("--authorized-voter FILE"), "{left}");
-        validate::on_machine(&fixture.path("pair/primary/tandem")).unwrap();
+        validate::on_machine(&fixture.path("pair/primary/tandem"), check_start).unwrap();
         fs::remove_dir_all(fixture.path("pair")).unwrap();
     }
     assert!(!fixture.init(&line, "@voter.json\n").unwrap().contains("Left to do"));
@@ -324,7 +329,7 @@ fn stake_overrides_are_copied_and_printed_commands_can_be_pasted() {
     fs::write(fixture.path("overrides.yaml"), "staked_map_id: {}\n").unwrap();
     fixture.script(&format!("{KEYS} -n a:1 --staked-nodes-overrides /home/sol/overrides.yaml"));
     let args = PairInitArgs { dir: fixture.path("my pair"), ..fixture.args(&format!("{HOSTS} --flags @/start.sh")) };
-    let report = init::create(&args, None, &mut Asker::piped("")).unwrap();
+    let report = init::create(&args, None, &mut Asker::piped(""), check_start).unwrap();
     assert!(report.contains("/my pair'/install") && !report.contains("pair/install"), "{report}");
     let read = |name: &str| fs::read_to_string(fixture.path(&format!("my pair/secondary/tandem/{name}"))).unwrap();
     assert!(read("validator.toml").contains("/etc/tandem/staked-nodes-overrides-1.yaml"));
@@ -339,18 +344,11 @@ fn a_complete_command_line_is_asked_nothing() {
 }
 
 #[test]
-fn a_leading_tilde_is_the_home_folder() {
-    let home = std::env::var_os("HOME").expect("HOME is set");
-    assert_eq!(old_flags::expand_home("~/id.json"), Path::new(&home).join("id.json"));
-    assert_eq!(old_flags::expand_home("a/~/id.json"), Path::new("a/~/id.json"));
-}
-
-#[test]
 fn an_edited_file_is_checked_as_a_start_would_check_it() {
     let fixture = Fixture::new();
     fixture.init(ALL, "").unwrap();
     let folder = fixture.path("pair/secondary/tandem");
-    validate::on_machine(&folder).unwrap();
+    validate::on_machine(&folder, check_start).unwrap();
     let good = fs::read_to_string(folder.join("validator.toml")).unwrap();
     for (line, why) in [
         ("rpc_port = 1", "rpc_port"),
@@ -359,7 +357,7 @@ fn an_edited_file_is_checked_as_a_start_would_check_it() {
         ("faucet-keypair = \"/nowhere/key.json\"", "/nowhere/key.json"),
     ] {
         fs::write(folder.join("validator.toml"), format!("{line}\n{good}")).unwrap();
-        let refused = validate::on_machine(&folder).expect_err(line);
+        let refused = validate::on_machine(&folder, check_start).expect_err(line);
         assert!(refused.to_string().contains(why), "{refused}");
     }
 }

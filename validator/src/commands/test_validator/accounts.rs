@@ -2,10 +2,7 @@
 
 use {
     super::standard::standard_accounts,
-    crate::{
-        args::{PublicCluster, TestValidatorArgs},
-        commands::read_keypair,
-    },
+    crate::args::{PublicCluster, TestValidatorArgs},
     serde::Deserialize,
     serde_json::{Value, json},
     solana_account::Account,
@@ -23,6 +20,7 @@ use {
         limits::{read_file, read_text},
     },
     tandem_genesis::DevelopmentGenesis,
+    tandem_identity::read_existing_keypair,
     tandem_types::{Keypair, Pubkey, Signer},
 };
 
@@ -72,7 +70,7 @@ fn find(file: &str) -> PathBuf {
 }
 
 fn address_of(text: &str) -> Result<Pubkey, Failure> {
-    text.parse().or_else(|_| read_keypair(text.as_ref()).map(|keypair| keypair.pubkey()))
+    text.parse().or_else(|_| read_existing_keypair(text.as_ref()).map(|keypair| keypair.pubkey()))
 }
 
 /// Returns the address of `--mint` or of the Solana CLI's keypair. Without either, nobody owns the mint's SOL.
@@ -92,7 +90,7 @@ fn mint(args: &TestValidatorArgs) -> Result<Pubkey, Failure> {
         Err(cause) if args.cli_config.is_some() => return Err(wrong("--cli-config", &file, cause)),
         Err(_) => folder.join("id.json"),
     };
-    Ok(read_keypair(&keypair).unwrap_or_else(|_| Keypair::new()).pubkey())
+    Ok(read_existing_keypair(&keypair).unwrap_or_else(|_| Keypair::new()).pubkey())
 }
 
 fn account_file(file: &Path, address: Option<Pubkey>) -> Result<KeyedAccount, String> {

@@ -4,10 +4,7 @@ use {
     super::{Interchange, Source, history, no_tower, read_file, seal::seal, slot_or_none},
     crate::{
         args::{TowerExportArgs, TowerFormat, TowerStorageKind},
-        commands::{
-            read_keypair,
-            store_location::{Access, StoreLocation, address, store_failure},
-        },
+        commands::store_location::{Access, StoreLocation, address, store_failure},
     },
     std::{fs, path::Path},
     tandem_bls::history_file_name,
@@ -15,7 +12,7 @@ use {
         exit::{Failure, Status},
         write_durably,
     },
-    tandem_identity::signed_history,
+    tandem_identity::{read_existing_keypair, signed_history},
     tandem_tower_storage::{Comparison, StoreSnapshot, VoteFile, VoteStore},
     tandem_types::{Keypair, Pubkey, Slot},
     tandem_wire::tower_file,
@@ -79,7 +76,7 @@ fn signing_key(args: &TowerExportArgs) -> Result<Keypair, Failure> {
         return Err(Failure::usage("a vote history is signed by its identity, and only an address is given")
             .remedy("name the keypair file: --identity validator-keypair.json"));
     };
-    read_keypair(path)
+    read_existing_keypair(path)
 }
 
 fn encode(

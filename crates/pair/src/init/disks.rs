@@ -3,7 +3,7 @@
 
 use {
     super::{asker::Asker, old_flags::OldFlags},
-    crate::args::PairInitArgs,
+    tandem_config::args::PairInitArgs,
     tandem_env::exit::Failure,
 };
 

@@ -1,14 +1,14 @@
 //! Reads the flags of the operator's old validator from the file that `pair init --flags` names.
 
 use {
-    crate::{
-        args::Cli,
-        flags_file::{flags_in, is_tandem_toml, to_toml},
-    },
     clap::CommandFactory,
     std::{
         env,
         path::{Path, PathBuf},
+    },
+    tandem_config::{
+        args::Cli,
+        flags_file::{flags_in, is_tandem_toml, to_toml},
     },
     tandem_env::exit::Failure,
     toml::{Table, Value},
@@ -90,4 +90,16 @@ pub fn texts(value: &Value) -> Vec<String> {
 pub fn expand_home(path: &str) -> PathBuf {
     let rest = ["~/", "$HOME/", "${HOME}/"].iter().find_map(|home| path.strip_prefix(home));
     rest.zip(env::var_os("HOME")).map_or_else(|| path.into(), |(rest, home)| Path::new(&home).join(rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leading_tilde_is_the_home_folder() {
+        let home = std::env::var_os("HOME").expect("HOME is set");
+        assert_eq!(expand_home("~/id.json"), Path::new(&home).join("id.json"));
+        assert_eq!(expand_home("a/~/id.json"), Path::new("a/~/id.json"));
+    }
 }

@@ -2,11 +2,12 @@
 
 use {
     super::{machine::etcd_defaults, timing::Timing},
-    crate::args::{CertsCommand, CertsInitArgs, CertsRenewArgs},
+    crate::certs,
     arc_swap::ArcSwap,
     serde_json::Value,
     std::{path::Path, process::Command, sync::Arc, time::Duration},
     tandem_admin::etcd_leader::follow_owner,
+    tandem_config::args::{CertsCommand, CertsInitArgs, CertsRenewArgs},
     tandem_etcd::{EtcdKv, EtcdOptions},
     tandem_identity::Keyring,
     tandem_lab::harness::{
@@ -15,7 +16,6 @@ use {
         pki::{CertFiles, Pki},
         until,
     },
-    tandem_pair::certs,
     tandem_status::NodeStatus,
     tandem_types::Keypair,
 };

@@ -4,35 +4,37 @@
 
 use {
     super::{cluster::is_host_and_port, settings::ADDRESSES},
-    crate::{
-        args::{Cli, FailoverMode},
-        config,
-        flags_file::expand,
-    },
+    crate::text::is_host,
     clap::Parser,
     std::{
         ffi::OsString,
         net::{IpAddr, UdpSocket},
         path::Path,
     },
+    tandem_config::{
+        args::{Cli, FailoverMode},
+        flags_file::expand,
+    },
     tandem_env::exit::Failure,
-    tandem_pair::text::is_host,
 };
 
+/// The check that a start makes of its flags. The binary supplies it, because it builds a node's configuration.
+pub type StartCheck = fn(&Cli) -> Result<(), Failure>;
+
 /// Checks all that can be known on the machine where `pair init` runs.
-pub fn before_copying(folder: &Path) -> Result<(), Failure> {
+pub fn before_copying(folder: &Path, check: StartCheck) -> Result<(), Failure> {
     let mut cli = read(folder)?.0;
     // The validator's own machine checks etcd's certificates and the files that only it has.
     cli.run.store = Cli::parse_from(["validator"]).run.store;
     cli.run.failover = FailoverMode::Off;
     cli.run.faucet_keypair = None;
-    config::read(&cli.ledger, &cli.run).map(drop)
+    check(&cli)
 }
 
 /// Checks the folder on the machine that it is meant for.
-pub fn on_machine(folder: &Path) -> Result<(), Failure> {
+pub fn on_machine(folder: &Path, check: StartCheck) -> Result<(), Failure> {
     let (cli, bound) = read(folder)?;
-    config::read(&cli.ledger, &cli.run)?;
+    check(&cli)?;
     bound.into_iter().try_for_each(|(flag, address)| {
         UdpSocket::bind((address, 0)).map(drop).map_err(|error| {
             Failure::usage(format!("--{flag} {address}: this machine cannot use that address: {error}"))

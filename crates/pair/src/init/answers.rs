@@ -9,16 +9,14 @@ use {
         disks::Disks,
         old_flags::{OldFlags, expand_home},
     },
-    crate::{
-        args::{FailoverMode, PairInitArgs},
-        commands::read_keypair,
-    },
+    crate::text::{is_host, is_user},
     std::{
         net::IpAddr,
         path::{Path, PathBuf},
     },
+    tandem_config::args::{FailoverMode, PairInitArgs},
     tandem_env::exit::Failure,
-    tandem_pair::text::{is_host, is_user},
+    tandem_identity::read_existing_keypair,
     tandem_types::{Pubkey, Signer},
 };
 
@@ -332,7 +330,7 @@ fn key(text: &str) -> Result<Key, Failure> {
         return Err(Failure::usage(format!("{text} is not a regular file"))
             .remedy("give the keypair file, which is copied to both validators"));
     }
-    let address = read_keypair(&path)?.pubkey();
+    let address = read_existing_keypair(&path)?.pubkey();
     Ok(Key { path: absolute(&path)?, address })
 }
 

@@ -6,8 +6,8 @@ use {
         settings::Settings,
         timing::Timing,
     },
+    crate::certs::{CLIENT_NAME, https},
     std::fmt::Write,
-    tandem_pair::certs::{CLIENT_NAME, https},
     toml::{Table, Value},
 };
 

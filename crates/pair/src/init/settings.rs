@@ -6,8 +6,8 @@ use {
         disks::Disks,
         old_flags::{OldFlags, texts},
     },
-    crate::args::{FailoverMode, PairInitArgs},
     std::net::{IpAddr, Ipv4Addr},
+    tandem_config::args::{FailoverMode, PairInitArgs},
     tandem_genesis::{DEVNET_GENESIS_HASH, MAINNET_BETA_GENESIS_HASH, TESTNET_GENESIS_HASH},
     toml::{Table, Value},
 };

@@ -2,10 +2,10 @@
 
 use {
     super::{asker::Asker, old_flags::OldFlags},
-    crate::args::{Cli, PairInitArgs, PublicCluster, RunArgs},
+    crate::text::is_host,
     clap::{Parser, ValueEnum},
+    tandem_config::args::{Cli, PairInitArgs, PublicCluster, RunArgs},
     tandem_env::exit::Failure,
-    tandem_pair::text::is_host,
     tandem_types::Pubkey,
 };
 

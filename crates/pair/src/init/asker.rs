@@ -23,7 +23,6 @@ impl Asker {
     }
 
     /// Behaves like a terminal into which these lines were piped.
-    #[cfg(test)]
     pub fn piped(lines: &str) -> Self {
         let input: Box<dyn BufRead> = Box::new(io::Cursor::new(lines.to_owned()));
         Self { input: Some(input), has_waiting_input: || true, unused: None, has_asked: false }

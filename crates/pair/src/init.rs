@@ -1,41 +1,57 @@
 //! `validator pair init`: writes a folder for each machine, and the scripts that install those folders.
 
+mod answers;
+pub mod asker;
+mod cluster;
+mod disks;
+mod machine;
+mod old_flags;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod timing;
+pub mod validate;
+
 use {
-    super::{
-        answers::{Answers, Etcd},
-        asker::Asker,
-        machine::{etcd_defaults, validator_toml, voter_file},
-        old_flags::OldFlags,
-        settings::Settings,
-        timing::Timing,
-        validate,
-    },
-    crate::args::{CertsInitArgs, PairInitArgs},
-    std::{
-        fs::{self, Permissions},
-        os::unix::fs::{PermissionsExt, symlink},
-        path::{Path, PathBuf},
-    },
-    tandem_env::{
-        exit::{Failure, Status},
-        random_instance_id, write_durably,
-    },
-    tandem_pair::{
+    crate::{
         certs,
         firewall::{self, Hosts},
         text::quote,
     },
+    answers::{Answers, Etcd},
+    asker::Asker,
+    machine::{etcd_defaults, validator_toml, voter_file},
+    old_flags::OldFlags,
+    settings::Settings,
+    std::{
+        fs,
+        fs::Permissions,
+        os::unix::fs::{PermissionsExt, symlink},
+        path::{Path, PathBuf},
+    },
+    tandem_config::args::{CertsInitArgs, PairInitArgs},
+    tandem_env::{
+        exit::{Failure, Status},
+        random_instance_id, write_durably,
+    },
     tandem_types::Keypair,
+    timing::Timing,
+    validate::StartCheck,
 };
 
 /// Writes the pair's folder, and prints what was decided and what to do next.
-pub fn init(args: &PairInitArgs, ledger: Option<&String>) -> Result<(), Failure> {
-    println!("{}", create(args, ledger, &mut Asker::at_terminal())?);
+pub fn init(args: &PairInitArgs, ledger: Option<&String>, check: StartCheck) -> Result<(), Failure> {
+    println!("{}", create(args, ledger, &mut Asker::at_terminal(), check)?);
     Ok(())
 }
 
 /// Writes the whole folder or nothing, and returns the report for the operator.
-pub fn create(args: &PairInitArgs, ledger: Option<&String>, asker: &mut Asker) -> Result<String, Failure> {
+pub fn create(
+    args: &PairInitArgs,
+    ledger: Option<&String>,
+    asker: &mut Asker,
+    check: StartCheck,
+) -> Result<String, Failure> {
     if args.dir.exists() {
         return Err(Failure::refused(format!("{} exists already", args.dir.display())).remedy(
             "change that pair with `validator pair apply`, `validator pair apply --renew-certificates` or `validator pair \
@@ -54,7 +70,7 @@ pub fn create(args: &PairInitArgs, ledger: Option<&String>, asker: &mut Asker) -
     fs::create_dir_all(&unfinished).map_err(|error| named(&unfinished, &error))?;
     let hosts: Vec<&str> = answers.machines().iter().map(|(_, host)| *host).collect();
     let timing = matches!(answers.etcd, Etcd::New { .. }).then(|| Timing::choose(args.round_trip, &hosts, &unfinished));
-    let written = Folder { at: unfinished.clone() }.write(&answers, &settings, timing.as_ref());
+    let written = Folder { at: unfinished.clone(), check }.write(&answers, &settings, timing.as_ref());
     let finished = written.and_then(|()| fs::rename(&unfinished, &args.dir).map_err(|error| named(&args.dir, &error)));
     if finished.is_err() {
         let _the_first_error_is_reported = fs::remove_dir_all(&unfinished);
@@ -68,6 +84,7 @@ pub fn create(args: &PairInitArgs, ledger: Option<&String>, asker: &mut Asker) -
 
 struct Folder {
     at: PathBuf,
+    check: StartCheck,
 }
 
 impl Folder {
@@ -83,7 +100,7 @@ impl Folder {
         let all: Vec<&str> = machines.iter().map(|(_, host)| *host).collect();
         let hosts = Hosts { validators: &all[..VALIDATORS.len()], members: if timing.is_some() { &all } else { &[] } };
         for (index, (name, _)) in machines.iter().enumerate() {
-            self.script(&format!("{name}/install"), include_str!("../../../../packaging/pair/machine"))?;
+            self.script(&format!("{name}/install"), include_str!("../../../packaging/pair/machine"))?;
             let toml = settings.get(index).map(|settings| validator_toml(answers, index == 0, settings));
             self.text(&format!("{name}/nftables.conf"), &firewall::rules(&hosts, toml.as_deref(), "22"))?;
         }
@@ -97,15 +114,15 @@ impl Folder {
         if old.host.is_some() {
             self.text("primary/wait-for-migration", "While this file exists, install does not start the primary.\n")?;
         }
-        self.text("remote.sh", include_str!("../../../../packaging/pair/remote.sh"))?;
-        self.text("history.sh", include_str!("../../../../packaging/pair/history.sh"))?;
+        self.text("remote.sh", include_str!("../../../packaging/pair/remote.sh"))?;
+        self.text("history.sh", include_str!("../../../packaging/pair/history.sh"))?;
         let program = std::env::current_exe().unwrap_or_else(|_| "validator".into());
         for (name, command) in [("copy", "copy"), ("install", "install"), ("check", "check-machines")] {
             let script =
-                include_str!("../../../../packaging/pair/call").replace("@NAME@", name).replace("@COMMAND@", command);
+                include_str!("../../../packaging/pair/call").replace("@NAME@", name).replace("@COMMAND@", command);
             self.script(name, &script.replace("@PROGRAM@", &quote(&program.to_string_lossy())))?;
         }
-        self.script("migrate", include_str!("../../../../packaging/pair/migrate"))
+        self.script("migrate", include_str!("../../../packaging/pair/migrate"))
     }
 
     fn etcd(&self, machines: &[(&str, &str)], timing: &Timing) -> Result<(), Failure> {
@@ -132,7 +149,7 @@ impl Folder {
         let is_primary = name == VALIDATORS[0];
         self.text(&file("validator.toml"), &validator_toml(answers, is_primary, settings))?;
         self.text(&file("flags"), "FLAGS=--config /etc/tandem/validator.toml\n")?;
-        self.text(&format!("{name}/sysctl.conf"), include_str!("../../../../packaging/tandem-validator.sysctl"))?;
+        self.text(&format!("{name}/sysctl.conf"), include_str!("../../../packaging/tandem-validator.sysctl"))?;
         let (authority, pair) = match &answers.etcd {
             Etcd::New { .. } => (certificate("etcd-ca"), [certificate(name), certificate(&format!("{name}-key"))]),
             Etcd::Existing { authority, certificate, key, .. } => {
@@ -152,7 +169,7 @@ impl Folder {
         if !is_primary {
             self.link(&file(SECONDARY_KEYPAIR), &self.secondary_identity(answers)?)?;
         }
-        validate::before_copying(&self.at.join(name).join("tandem")).map_err(|failure| Failure {
+        validate::before_copying(&self.at.join(name).join("tandem"), self.check).map_err(|failure| Failure {
             what: format!("the {name} could not start with these flags: {}", failure.what),
             ..failure
         })
