@@ -29,6 +29,7 @@ mod pair;
 mod reload;
 mod replay;
 mod restart_window;
+mod running_flags;
 mod set_identity;
 mod set_log_filter;
 mod shadow;

@@ -3,11 +3,10 @@
 use {
     crate::{
         distance::DistanceArgs,
-        harness::{ClusterSpec, Stake},
+        harness::{ClusterSpec, Stake, finalized::CountArgs},
     },
     clap::{Args, Parser, Subcommand},
     std::{path::PathBuf, time::Duration},
-    tandem_types::{Pubkey, Slot},
 };
 
 /// Whole clusters on this machine: to try things on, to show the handovers, to break.
@@ -29,29 +28,6 @@ pub enum Command {
     /// Count a validator's lost leader slots and rewards from a slot until now, on another node's finalized chain
     #[command(hide = true)]
     Count(CountArgs),
-}
-
-#[derive(Args, Debug)]
-pub struct CountArgs {
-    /// JSON-RPC address of the other node, which needs transaction history
-    #[arg(long)]
-    pub url: String,
-
-    /// Ledger folder of that node
-    #[arg(long, value_name = "DIR")]
-    pub ledger: PathBuf,
-
-    /// Identity of the validator that is measured
-    #[arg(long, value_name = "PUBKEY")]
-    pub identity: Pubkey,
-
-    /// Its vote account
-    #[arg(long, value_name = "PUBKEY")]
-    pub vote_account: Pubkey,
-
-    /// First slot to count
-    #[arg(long, value_name = "SLOT")]
-    pub from: Slot,
 }
 
 #[derive(Args, Debug)]

@@ -37,7 +37,7 @@ mod wait;
 pub use {
     bench::Bench,
     cluster::{Cluster, NodeId},
-    control::{ACTIVE, LIMIT, Slots, active, standing_by},
+    control::{ACTIVE, Slots, active, standing_by},
     node::{Client, Node, http_get},
     patch::write_patched,
     ports::Ports,
@@ -49,7 +49,7 @@ pub use {
     stand_in::{ReceivedRequest, StandIn},
     supervisor::Supervisor,
     transactions::{authorize_voter, send},
-    wait::until,
+    wait::{LIMIT, until},
 };
 
 use {

@@ -12,7 +12,6 @@ use {
         interrupt,
         kills_report::{KillsReport, Restart, Usage, UsageSample},
         load::{Load, Work},
-        sampler,
     },
     crate::args::DevArgs,
     serde_json::Value,
@@ -137,7 +136,7 @@ impl Kills<'_> {
 }
 
 fn usage(node: &Node) -> Option<Usage> {
-    let (_, rss_mb) = sampler::usage(node.process.as_ref()?.pid())?;
+    let (_, rss_mb) = process::usage(node.process.as_ref()?.pid())?;
     Some(Usage { rss_mb, disk_mb: bytes_below(&node.ledger) >> 20 })
 }
 

@@ -1,11 +1,10 @@
 //! Samples each node's distance from the tip, memory and CPU use during a run.
 
 use {
-    super::harness::Node,
+    super::harness::{Node, process::usage},
     serde::Serialize,
     serde_json::json,
     std::{
-        fs,
         path::{Path, PathBuf},
         sync::{
             Arc, Mutex,
@@ -145,17 +144,6 @@ fn sample(ledgers: &[(String, PathBuf)], samples: &Mutex<Vec<(String, Samples)>>
 fn ask(ledger: &Path) -> Option<(NodeStatus, u32)> {
     let mut client = AdminClient::connect_within(ledger, Duration::from_millis(300)).ok()?;
     Some((client.call("tandemStatus", json!([])).ok()?, client.call("pid", json!([])).ok()?))
-}
-
-/// Returns the CPU ticks and the resident megabytes of a process, from /proc.
-pub fn usage(pid: u32) -> Option<(u64, u64)> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    let ticks = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find(|line| line.starts_with("VmRSS:"))?;
-    let kilobytes: u64 = line.split_whitespace().nth(1)?.parse().ok()?;
-    Some((ticks, kilobytes / 1024))
 }
 
 /// Linux reports processor time in hundredths of a second (USER_HZ).

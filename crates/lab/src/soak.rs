@@ -5,11 +5,12 @@ use {
         harness::{
             cities::handover_delay,
             cluster::{Cluster, PRIMARY, SECONDARY, VOTER_A},
+            process::usage,
         },
         interrupt,
         load::{Load, TransferCounts},
         measure::{self, Measurements, Trigger},
-        sampler::{self, Sampler},
+        sampler::Sampler,
         soak_report::{HandoverTiming, LateSends, Memory, PLANNED, STOPPED, SoakReport, UNASKED},
     },
     crate::args::DevArgs,
@@ -185,7 +186,7 @@ impl Soak<'_> {
 
     fn note_memory(&mut self, after: u32) {
         let resident = |node: &super::harness::Node| {
-            let (_, rss_mb) = sampler::usage(node.process.as_ref()?.pid())?;
+            let (_, rss_mb) = usage(node.process.as_ref()?.pid())?;
             Some((node.name.clone(), rss_mb))
         };
         let rss_mb = self.cluster.nodes.iter().filter_map(resident).collect();

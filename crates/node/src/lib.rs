@@ -15,6 +15,7 @@ mod priority;
 mod reasons;
 pub mod release;
 pub mod shadow;
+pub mod shared;
 pub mod signals;
 pub mod stage;
 pub mod stages;

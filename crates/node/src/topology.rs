@@ -15,16 +15,13 @@ pub use inputs::{
 };
 
 use {
-    crate::{
-        release::ReleaseRecorder,
-        stages::stream::{StreamEvent, StreamTap},
-    },
+    crate::stages::stream::StreamEvent,
     std::sync::Arc,
     tandem_bank::Bank,
     tandem_env::{BlockingSender, Doorbell, LossySender, ReplySender, Rx, Tx, link},
     tandem_failover::{Consensus, StoreRequest, VoterInput, inputs::VotingInput},
     tandem_net::{Packet, PeerDatagram},
-    tandem_node_state::{NodeState, metrics::LinkState},
+    tandem_node_state::metrics::LinkState,
     tandem_rpc::Submission,
 };
 
@@ -287,17 +284,4 @@ outs! {
     send_transaction writes SendTransactionOut {
         transactions: LossySender<VerifiedTransaction> => transactions,
     }
-}
-
-/// The state and services that most stages use besides their links.
-#[derive(Clone)]
-pub struct Shared {
-    pub node_state: Arc<NodeState>,
-    pub release: Arc<ReleaseRecorder>,
-    pub clock: tandem_env::MonotonicClock,
-    pub probe: crate::shadow::Probe,
-    pub relay: crate::stages::relay::Relay,
-    pub stream: StreamTap,
-    pub leading: Arc<crate::leader_context::LeaderContext>,
-    pub threads: crate::config::Threads,
 }

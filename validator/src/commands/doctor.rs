@@ -12,10 +12,13 @@ mod running;
 mod starting;
 mod vote_store;
 
-pub use running::{bam_round_trip, command_line_of, keypair_of_pair};
+pub use running::bam_round_trip;
 
 use {
-    super::finding::{self, Finding},
+    super::{
+        finding::{self, Finding},
+        running_flags,
+    },
     crate::args::{DoctorArgs, RunArgs},
     std::path::{Path, PathBuf},
     tandem_env::exit::Failure,
@@ -61,7 +64,7 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
     let (pending, unsaved_voters) = node.as_ref().map(|_| running::pending(&ledger)).unwrap_or_default();
     let identity = args.run.identity.clone().filter(|_| !args.prefer_running_flags);
     let given = RunArgs { identity, ..args.run.clone() };
-    let of_starting = || running::of_process(starting.filter(|_| given.identity.is_none())?);
+    let of_starting = || running_flags::of_process(starting.filter(|_| given.identity.is_none())?);
     let run = match running::flags(node.as_ref(), &given).or_else(of_starting) {
         Some(flags) => {
             let whose = if pending.is_empty() { "the running validator" } else { "the validator's next start" };

@@ -1,7 +1,7 @@
 //! `validator reload`: compares a running validator with its configuration file, and applies what needs no restart.
 
 use {
-    super::doctor::command_line_of,
+    super::running_flags::command_line_of,
     crate::{
         args::{Cli, OutputFormat, RunArgs},
         flags_file::flag_values,

@@ -2,8 +2,8 @@
 
 use {
     super::{
-        Client, Cluster, Node, NodeId, Process, Signal, Supervisor, bench::expect_error, genesis::key_name, node::Role,
-        process, status, until,
+        Client, Cluster, LIMIT, Node, NodeId, Process, Signal, Supervisor, bench::expect_error, genesis::key_name,
+        node::Role, process, status, until,
     },
     crate::interrupt,
     serde_json::{Value, json},
@@ -327,7 +327,5 @@ pub fn standing_by(status: &NodeStatus) -> bool {
 }
 
 pub const ACTIVE: &str = "ACTIVE";
-/// The longest that a test waits for anything. Only a broken cluster or a very busy machine gets near it.
-pub const LIMIT: Duration = Duration::from_secs(180);
 const POLL_EVERY: Duration = Duration::from_millis(80);
 const LOG_LINES: usize = 15;

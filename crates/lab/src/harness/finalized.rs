@@ -5,7 +5,7 @@
 
 use {
     super::{Cluster, NodeId, until},
-    crate::args::CountArgs,
+    clap::Args,
     serde::{Serialize, de::DeserializeOwned},
     serde_json::{Value, json},
     std::{collections::BTreeSet, ops::Range, path::PathBuf, time::Duration},
@@ -13,6 +13,29 @@ use {
     tandem_env::exit::Failure,
     tandem_types::{Pubkey, Slot},
 };
+
+#[derive(Args, Debug)]
+pub struct CountArgs {
+    /// JSON-RPC address of the other node, which needs transaction history
+    #[arg(long)]
+    pub url: String,
+
+    /// Ledger folder of that node
+    #[arg(long, value_name = "DIR")]
+    pub ledger: PathBuf,
+
+    /// Identity of the validator that is measured
+    #[arg(long, value_name = "PUBKEY")]
+    pub identity: Pubkey,
+
+    /// Its vote account
+    #[arg(long, value_name = "PUBKEY")]
+    pub vote_account: Pubkey,
+
+    /// First slot to count
+    #[arg(long, value_name = "SLOT")]
+    pub from: Slot,
+}
 
 /// A third node's view of one validator.
 pub struct Observer {

@@ -55,7 +55,7 @@ impl Process {
 
     /// Returns the processor time that the process has used, or `None` if it is gone.
     pub fn processor_time(&self) -> Option<Duration> {
-        crate::sampler::usage(self.pid()).map(|(hundredths, _)| Duration::from_millis(10 * hundredths))
+        usage(self.pid()).map(|(hundredths, _)| Duration::from_millis(10 * hundredths))
     }
 
     /// Returns the exit status without blocking, or `None` if the process still runs.
@@ -190,6 +190,17 @@ fn spawn_bound(name: &str, command: &mut Command) -> Result<Child, Failure> {
 }
 
 const END_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Returns the CPU ticks and the resident megabytes of a process, from /proc.
+pub fn usage(pid: u32) -> Option<(u64, u64)> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+    let ticks = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find(|line| line.starts_with("VmRSS:"))?;
+    let kilobytes: u64 = line.split_whitespace().nth(1)?.parse().ok()?;
+    Some((ticks, kilobytes / 1024))
+}
 
 #[cfg(test)]
 mod tests {

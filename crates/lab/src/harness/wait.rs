@@ -46,6 +46,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 const LOG_LINES: usize = 30;
 
+/// The longest that a test waits for anything. Only a broken cluster or a very busy machine gets near it.
+pub const LIMIT: Duration = Duration::from_secs(180);
+
 #[cfg(test)]
 mod tests {
     use {super::*, std::process::Command};

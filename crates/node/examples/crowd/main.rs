@@ -18,7 +18,7 @@ use {
     tandem_genesis::ValidatorSpec,
     tandem_ledger::Blockstore,
     tandem_node::{
-        release,
+        release, shared,
         topology::{self, Readers},
     },
     tandem_types::{Keypair, Pubkey, Signer},

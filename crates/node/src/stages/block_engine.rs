@@ -9,8 +9,9 @@ use {
     crate::{
         leader_context::{EngineChoice, SessionFacts, Supplier},
         multicast::Groups,
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{BlockEngineOut, Shared, SupplierInput},
+        topology::{BlockEngineOut, SupplierInput},
     },
     authority::SessionAuthority,
     intake::Intake,

@@ -4,8 +4,9 @@
 
 use {
     crate::{
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{EarningsMessage, Shared},
+        topology::EarningsMessage,
     },
     std::{io, path::PathBuf, time::Duration},
     tandem_admin::earnings_folder::{EarningsFolder, EpochBlocks},

@@ -8,8 +8,9 @@ pub use publisher::Publisher;
 use {
     super::votor::block_of,
     crate::{
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{ChainInput, Shared, VoteOut},
+        topology::{ChainInput, VoteOut},
     },
     publisher::key_of,
     std::{collections::BTreeMap, sync::Arc},

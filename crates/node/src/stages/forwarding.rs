@@ -8,8 +8,9 @@
 use {
     super::{relay::Relay, tpu::priority_of},
     crate::{
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{Destination, Forward, Shared},
+        topology::{Destination, Forward},
     },
     bytes::Bytes,
     std::{cmp::Reverse, collections::BTreeMap, net::SocketAddr, sync::atomic::Ordering::Relaxed, time::Duration},

@@ -14,8 +14,9 @@ use {
         signer::NodeSigner,
     },
     crate::{
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{ChainInput, GossipCommand, GossipOut, RoleInput, Shared},
+        topology::{ChainInput, GossipCommand, GossipOut, RoleInput},
     },
     agave_feature_set::enforce_correct_proof_size,
     duplicates::{is_usable_under_strict_rules, proves_duplicate},

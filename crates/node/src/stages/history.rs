@@ -6,8 +6,8 @@ mod tests;
 
 use {
     crate::{
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::Shared,
     },
     std::{error::Error, time::Duration},
     tandem_chain::{DiskError, DiskWriter},

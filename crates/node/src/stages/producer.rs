@@ -11,8 +11,9 @@ mod tests;
 
 use {
     crate::{
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{ProducerInput, ProducerOut, Shared, SupplierInput, VerifiedTransaction},
+        topology::{ProducerInput, ProducerOut, SupplierInput, VerifiedTransaction},
     },
     builder::BlockBuilder,
     std::{

@@ -12,8 +12,9 @@ mod versions;
 use {
     super::{relay::Ownership, signer::NodeSigner},
     crate::{
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{RepairInput, RepairOut, ReplayInput, Shared, ShredInput, VotorInput},
+        topology::{RepairInput, RepairOut, ReplayInput, ShredInput, VotorInput},
     },
     candidates::Candidates,
     plan::PlanInputs,

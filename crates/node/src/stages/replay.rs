@@ -23,8 +23,9 @@ use {
         votor::block_of,
     },
     crate::{
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{ChainInput, RepairInput, ReplayInput, ReplayOut, Shared, ShredInput, VotorInput},
+        topology::{ChainInput, RepairInput, ReplayInput, ReplayOut, ShredInput, VotorInput},
     },
     dead_blocks::DeadBlocks,
     progress_meter::ProgressMeter,

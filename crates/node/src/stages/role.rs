@@ -17,8 +17,9 @@ mod tower;
 
 use {
     crate::{
+        shared::Shared,
         stage::{ExitLatch, Progress, Stage},
-        topology::{RoleInput, RoleOut, Shared},
+        topology::{RoleInput, RoleOut},
     },
     chain::ChainWatch,
     health::HealthSampler,

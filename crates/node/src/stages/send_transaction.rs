@@ -4,8 +4,9 @@ use {
     super::tpu::verify_transaction,
     crate::{
         config::Tpu,
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{SendTransactionOut, Shared},
+        topology::SendTransactionOut,
     },
     std::{
         collections::{HashSet, VecDeque},

@@ -10,8 +10,9 @@ mod turbine;
 
 use {
     crate::{
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{ChainInput, GossipCommand, ProducerInput, ReplayInput, Shared, ShredInput, ShredsOut},
+        topology::{ChainInput, GossipCommand, ProducerInput, ReplayInput, ShredInput, ShredsOut},
         workers::cores,
     },
     rayon::ThreadPoolBuilder,

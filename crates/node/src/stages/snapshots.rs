@@ -8,9 +8,10 @@ use {
         config::SnapshotConfig,
         durable::DurablePoint,
         priority::{NICENESS, lower_priority},
+        shared::Shared,
         stage::{ExitLatch, Progress, Stage},
         stages::replay::snapshots::SnapshotKind,
-        topology::{GossipCommand, Shared, SnapshotRequest, SnapshotsOut},
+        topology::{GossipCommand, SnapshotRequest, SnapshotsOut},
     },
     std::{
         ops::ControlFlow,

@@ -8,8 +8,9 @@ pub use {file_checker::FileChecker, vote_file::FileSetup, voted_blocks::VotedBlo
 
 use {
     crate::{
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{Shared, StoreOut},
+        topology::StoreOut,
     },
     std::sync::Arc,
     tandem_env::{Rx, exit::Failure},

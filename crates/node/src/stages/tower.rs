@@ -7,8 +7,9 @@ use {
     super::{follow::Publisher, observe::Observer},
     crate::{
         reasons,
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{ChainInput, ProducerInput, ReplayInput, RoleInput, Shared, VoteOut},
+        topology::{ChainInput, ProducerInput, ReplayInput, RoleInput, VoteOut},
     },
     std::sync::{Arc, atomic::Ordering::Relaxed},
     tandem_bank::Bank,

@@ -11,8 +11,9 @@ use {
     },
     crate::{
         priority::{NICENESS, lower_priority},
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{ChainInput, Destination, Forward, Shared, TpuOut, VerifiedTransaction},
+        topology::{ChainInput, Destination, Forward, TpuOut, VerifiedTransaction},
     },
     rayon::{ThreadPool, ThreadPoolBuildError, ThreadPoolBuilder, prelude::*},
     solana_transaction::versioned::TransactionVersion,

@@ -8,8 +8,9 @@ mod tests;
 use {
     crate::{
         reasons,
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{GossipCommand, ProducerInput, RoleInput, Shared, VotingOut},
+        topology::{GossipCommand, ProducerInput, RoleInput, VotingOut},
     },
     std::{net::SocketAddr, sync::Arc, time::Duration},
     tandem_bls::Message,

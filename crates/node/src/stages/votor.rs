@@ -15,8 +15,9 @@ pub use voters::block_of;
 
 use {
     crate::{
+        shared::Shared,
         stage::{Progress, Stage},
-        topology::{ProducerInput, RelayedMessage, Shared, VotorInput, VotorOut},
+        topology::{ProducerInput, RelayedMessage, VotorInput, VotorOut},
     },
     footer::footer,
     intake::{CountedVotes, Intake},

@@ -11,8 +11,9 @@ use {
     },
     crate::{
         config::{Config, TowerStorage},
+        shared::Shared,
         stages::relay::{Hello, RelayLink},
-        topology::{RelayOut, Shared, Writers},
+        topology::{RelayOut, Writers},
     },
     hyper::{Request, body::Incoming, server::conn::http1, service::service_fn},
     hyper_util::rt::{TokioIo, TokioTimer},

@@ -6,7 +6,8 @@ mod reachability;
 use {
     crate::{
         config::{Config, Tpu},
-        topology::{Shared, Writers},
+        shared::Shared,
+        topology::Writers,
     },
     reachability::InboundPort,
     std::{

@@ -10,6 +10,7 @@ use {
     crate::{
         config::Config,
         durable::DurablePoint,
+        shared::Shared,
         stage::{ExitLatch, Stage, StageThread},
         stages::{
             account_index::AccountIndexStage,
@@ -37,8 +38,7 @@ use {
         },
         topology::{
             Bells, BlockEngineOut, GossipOut, ProducerOut, Readers, RepairOut, ReplayOut, RoleOut, RootsOut,
-            SendTransactionOut, Shared, ShredsOut, SnapshotsOut, StoreOut, TpuOut, VoteOut, VotingOut, VotorOut,
-            Writers,
+            SendTransactionOut, ShredsOut, SnapshotsOut, StoreOut, TpuOut, VoteOut, VotingOut, VotorOut, Writers,
         },
     },
     std::{fmt::Display, sync::Arc},

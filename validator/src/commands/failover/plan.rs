@@ -2,7 +2,7 @@
 
 use {
     super::{address_of, print_json},
-    crate::{args::PlanArgs, commands::doctor::keypair_of_pair},
+    crate::{args::PlanArgs, commands::running_flags::keypair_of_pair},
     serde_json::json,
     std::path::{Path, absolute},
     tandem_admin::{client::AdminClient, store_inspector::report::PlanReport},

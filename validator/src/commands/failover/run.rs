@@ -3,7 +3,7 @@
 use {
     crate::{
         args::{RunHandoverArgs, SetIdentityArgs, WaitArgs},
-        commands::{doctor::keypair_of_pair, keypair_from, set_identity, wait_for_restart_window},
+        commands::{keypair_from, running_flags::keypair_of_pair, set_identity, wait_for_restart_window},
     },
     std::path::{Path, PathBuf, absolute},
     tandem_admin::client::AdminClient,

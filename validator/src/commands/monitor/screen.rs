@@ -6,7 +6,7 @@ use {
         frame,
         terminal::{Key, Terminal},
     },
-    crate::commands::{date, doctor::keypair_of_pair},
+    crate::commands::{date, running_flags::keypair_of_pair},
     serde_json::json,
     std::{
         path::{Path, PathBuf, absolute},

@@ -1,7 +1,7 @@
 //! Acts for the identity in one block engine or BAM session, while this machine has recent proof that it is the owner.
 
 use {
-    crate::topology::Shared,
+    crate::shared::Shared,
     std::sync::{Arc, Mutex, PoisonError},
     tandem_block_engine::{Authority, Login},
     tandem_env::SeenPause,

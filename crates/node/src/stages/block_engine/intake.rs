@@ -2,8 +2,9 @@
 
 use {
     crate::{
+        shared::Shared,
         stages::tpu::verify_each,
-        topology::{BlockEngineOut, Shared, SupplierInput, VerifiedBatch, VerifiedTransaction},
+        topology::{BlockEngineOut, SupplierInput, VerifiedBatch, VerifiedTransaction},
     },
     rayon::{ThreadPool, prelude::*},
     tandem_block_engine::{

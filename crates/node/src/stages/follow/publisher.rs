@@ -2,8 +2,9 @@
 
 use {
     crate::{
+        shared::Shared,
         stages::stream::{Input, StreamTap},
-        topology::{ReplayInput, Shared},
+        topology::ReplayInput,
     },
     std::{
         collections::{BTreeMap, HashMap},

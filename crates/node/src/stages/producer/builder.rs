@@ -22,11 +22,10 @@ use {
     crate::{
         divergence,
         leader_context::Supplier,
+        shared::Shared,
         stage::Progress,
         stages::votor::block_of,
-        topology::{
-            ProducerOut, ReplayInput, RoleInput, Shared, ShredInput, VerifiedBatch, VerifiedTransaction, VotorInput,
-        },
+        topology::{ProducerOut, ReplayInput, RoleInput, ShredInput, VerifiedBatch, VerifiedTransaction, VotorInput},
         workers::Workers,
     },
     bam::BlockBam,

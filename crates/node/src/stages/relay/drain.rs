@@ -6,7 +6,7 @@
 
 use {
     super::policy::{PEERS_MOVE_WITHIN, is_own_leader},
-    crate::{stage::ExitLatch, topology::Shared},
+    crate::{shared::Shared, stage::ExitLatch},
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
     tandem_env::exit::{Failure, Status},
     tandem_types::MonoTime,

@@ -9,7 +9,10 @@ use {
         Relay,
         frame::{Frame, Hello},
     },
-    crate::topology::{RelayOut, RoleInput, Shared, ShredInput},
+    crate::{
+        shared::Shared,
+        topology::{RelayOut, RoleInput, ShredInput},
+    },
     std::{
         convert::Infallible,
         future::pending,

@@ -2,7 +2,7 @@
 
 use {
     super::{CAUGHT_UP_SLOTS_MAX, supermajority::Supermajority},
-    crate::topology::Shared,
+    crate::shared::Shared,
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
     tandem_admin::health_watch::VoterKeys,
     tandem_bank::Bank,

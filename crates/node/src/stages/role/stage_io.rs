@@ -8,8 +8,9 @@ use {
         tower,
     },
     crate::{
+        shared::Shared,
         stage::ExitLatch,
-        topology::{GossipCommand, ProducerInput, RoleInput, RoleOut, Shared},
+        topology::{GossipCommand, ProducerInput, RoleInput, RoleOut},
     },
     std::{
         collections::BTreeMap,

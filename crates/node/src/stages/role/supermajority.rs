@@ -1,7 +1,7 @@
 //! Implements `--wait-for-supermajority`. A node that voted or led alone after a cluster restart would build a fork.
 
 use {
-    crate::topology::Shared,
+    crate::shared::Shared,
     std::{collections::BTreeMap, sync::Arc, time::Duration},
     tandem_status::AwaitedStake,
     tandem_types::{MonoTime, Pubkey, Slot},

@@ -3,7 +3,8 @@
 use {
     crate::{
         release::ReleaseRecorder,
-        topology::{self, Bells, Readers, Shared, Writers},
+        shared::Shared,
+        topology::{self, Bells, Readers, Writers},
     },
     arc_swap::ArcSwap,
     std::{net::SocketAddr, sync::Arc},

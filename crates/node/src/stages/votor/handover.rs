@@ -3,8 +3,8 @@
 
 use {
     crate::{
+        shared::Shared,
         stages::relay::{Ownership, is_own_leader, relays_everything},
-        topology::Shared,
     },
     std::time::Duration,
     tandem_node_state::NodeState,

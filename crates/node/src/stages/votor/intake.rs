@@ -10,10 +10,7 @@ use {
         sigverify::{PendingVote, Stakes, VoteVerifier},
         voters::SLOTS_AHEAD_MAX,
     },
-    crate::{
-        stages::relay::is_own_leader,
-        topology::{RelayedMessage, Shared},
-    },
+    crate::{shared::Shared, stages::relay::is_own_leader, topology::RelayedMessage},
     std::{
         collections::{HashMap, HashSet},
         sync::atomic::Ordering::Relaxed,

@@ -1,7 +1,10 @@
 //! The Votor driver's I/O: links to the other stages, and the connections to the other voters.
 
 use {
-    crate::topology::{ChainInput, ProducerInput, RepairInput, RoleInput, Shared, VotorOut},
+    crate::{
+        shared::Shared,
+        topology::{ChainInput, ProducerInput, RepairInput, RoleInput, VotorOut},
+    },
     tandem_bls::{AggregateSignature, Certificate as SentCertificate, CertificateType, Message},
     tandem_env::exit::Failure,
     tandem_failover::{

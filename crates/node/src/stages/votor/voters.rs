@@ -1,7 +1,7 @@
 //! Lists the Alpenglow voters of each epoch and their addresses.
 
 use {
-    crate::topology::Shared,
+    crate::shared::Shared,
     std::{
         collections::{BTreeSet, HashSet},
         time::Duration,
