@@ -27,6 +27,7 @@ mod server;
 mod short_names;
 pub mod startup;
 pub mod store_inspector;
+pub mod term_reporter;
 #[cfg(test)]
 mod tests;
 pub mod unsupported;

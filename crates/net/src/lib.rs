@@ -8,6 +8,7 @@
 mod arrivals;
 mod bucket;
 pub mod buffers;
+pub mod connection_limit;
 mod datagram;
 pub mod datagram_client;
 pub mod datagram_server;

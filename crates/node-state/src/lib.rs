@@ -24,7 +24,7 @@ pub use {
     counters::Counters,
     leader_slots::LeaderSlots,
     node_metrics::{Metrics, Production, Slots},
-    node_state::NodeState,
+    node_state::{NodeState, NodeStateSetup},
     own_tower_votes::OwnTowerVotes,
     own_votes::OwnVotes,
     problems::Problems,

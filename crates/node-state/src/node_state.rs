@@ -15,7 +15,7 @@ use {
     tandem_chain::{ChainEvent, ChainView, History, ReceivedSignatures},
     tandem_env::PauseDetector,
     tandem_epoch::PubkeyMap,
-    tandem_identity::GossipIdentity,
+    tandem_identity::{GossipIdentity, Keyring},
     tandem_ledger::BlockstoreReader,
     tandem_role::cluster_tip_tracker::ClusterTipTracker,
     tandem_status::{AwaitedStake, NodeStatus, admission::AdmissionReport},
@@ -82,7 +82,65 @@ pub struct NodeState {
     pub is_restarting: AtomicBool,
 }
 
+/// The values from which a node's state starts.
+pub struct NodeStateSetup<'a> {
+    pub root: &'a Arc<Bank>,
+    pub keyring: &'a Arc<Keyring>,
+    pub contact: ContactInfo,
+    pub blockstore: BlockstoreReader,
+    pub history: History,
+    pub genesis_hash: Hash,
+    pub vote_account: Option<Pubkey>,
+    /// The slot of a cluster restart that this node takes part in.
+    pub restart_slot: Option<Slot>,
+    pub pause_detector: PauseDetector,
+}
+
 impl NodeState {
+    /// Creates the state of a node that has only its root, and knows nothing of the cluster yet.
+    pub fn new(setup: NodeStateSetup<'_>) -> Self {
+        let NodeStateSetup { root, keyring, contact, .. } = setup;
+        let shred_version = contact.shred_version;
+        Self {
+            chain: Arc::new(ArcSwap::from_pointee(ChainView {
+                processed: root.clone(),
+                confirmed: root.clone(),
+                finalized: root.clone(),
+            })),
+            root: AtomicU64::new(root.slot()),
+            cluster_tip: AtomicU64::new(0),
+            others_tip: AtomicU64::new(0),
+            reach: Default::default(),
+            own_vote_seen: AtomicU64::new(0),
+            own_tower_votes: Default::default(),
+            own_votes: OwnVotes::after(setup.restart_slot.unwrap_or(0)),
+            others_asked: Default::default(),
+            has_certificate: Default::default(),
+            peers: ArcSwap::default(),
+            awaited_stake: Default::default(),
+            contact: Arc::new(ArcSwap::from_pointee(contact)),
+            identity: Arc::new(ArcSwap::from_pointee(keyring.node().pubkey())),
+            status: Arc::new(ArcSwap::from_pointee(NodeStatus::starting(keyring))),
+            blockstore: setup.blockstore,
+            history: Arc::new(setup.history),
+            events: broadcast::Sender::new(EVENTS_BEHIND_MAX),
+            arrivals: broadcast::Sender::new(EVENTS_BEHIND_MAX),
+            votes: VoteNotifier::new(EVENTS_BEHIND_MAX),
+            gossip_identity: keyring.gossip_identity(),
+            genesis_hash: setup.genesis_hash,
+            shred_version,
+            vote_account: setup.vote_account,
+            counters: Default::default(),
+            is_writing_snapshot: Default::default(),
+            pulse: setup.pause_detector,
+            vote_path: Default::default(),
+            metrics: Default::default(),
+            standing: Default::default(),
+            lacks_rules: Default::default(),
+            is_restarting: Default::default(),
+        }
+    }
+
     /// Updates the cluster's tip from votes whose signatures and authorized voters have been verified.
     pub fn saw_votes(&self, now: MonoTime, bank: &Bank, votes: &[(Pubkey, BlockKey)]) {
         let Some(stakes) = bank.epoch_stakes(bank.epoch()).filter(|_| !votes.is_empty()) else { return };
@@ -117,3 +175,6 @@ impl NodeState {
         self.peers.load().get(node).cloned()
     }
 }
+
+/// The number of events by which a subscriber may lag before it loses some.
+const EVENTS_BEHIND_MAX: usize = 1_024;

@@ -2,9 +2,7 @@
 
 mod announce;
 mod chain;
-mod connection_limit;
 mod contacts;
-mod dashboard;
 mod disks;
 mod etcd_survey;
 mod failover;
@@ -66,7 +64,7 @@ use {
     },
     tandem_failover::Consensus,
     tandem_net::TpuIdentity,
-    tandem_node_state::{NodeState, OwnVotes, VoteNotifier, influx},
+    tandem_node_state::{NodeState, NodeStateSetup, influx},
     tandem_status::NodeStatus,
     tandem_telemetry::logging,
     tandem_types::Keypair,
@@ -75,8 +73,6 @@ use {
 
 /// The memory for recent transactions that `getTransaction` and `getBlock` serve.
 const HISTORY_BYTES_MAX: usize = 128 << 20;
-/// The number of events by which a subscriber may lag before it loses some.
-const EVENTS_BEHIND_MAX: usize = 1_024;
 
 /// Runs the node until it exits. Returns `Ok` if the exit was requested, and the failure otherwise.
 pub fn run(config: Config) -> Result<(), Failure> {
@@ -108,8 +104,10 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     startup.begin("opening the accounts");
     let announcer = announce::Announcer::start(&config.ledger, &startup, runtime.handle())?;
     let clients = runtime::start_for_clients(config.threads.rpc)?;
-    let page = Arc::new(dashboard::Content::new(startup.clone()));
-    dashboard::serve(&config, page.clone(), &clients)?;
+    let page = Arc::new(tandem_dashboard::Content::new(startup.clone()));
+    if let Some(address) = config.network.dashboard {
+        tandem_dashboard::serve(address, page.clone(), &clients)?;
+    }
     start::link_incremental_archives(&config)?;
     let accounts = start::StartAccounts::open(&config, &startup)?;
     let kv = store::open(&config, &runtime)?;
@@ -149,48 +147,18 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let bells = Bells::new(consensus);
     let (writers, readers) = topology::build(&bells);
     let contact = contacts::own(&config, &ports, keyring.node().pubkey(), shred_version)?;
-    let node_state = Arc::new(NodeState {
-        chain: Arc::new(ArcSwap::from_pointee(ChainView {
-            processed: root.clone(),
-            confirmed: root.clone(),
-            finalized: root.clone(),
-        })),
-        root: AtomicU64::new(root.slot()),
-        cluster_tip: AtomicU64::new(0),
-        others_tip: AtomicU64::new(0),
-        reach: Default::default(),
-        own_vote_seen: AtomicU64::new(0),
-        own_tower_votes: Default::default(),
-        own_votes: OwnVotes::after(restarted.unwrap_or(0)),
-        others_asked: Default::default(),
-        has_certificate: Default::default(),
-        peers: ArcSwap::default(),
-        awaited_stake: Default::default(),
-        contact: Arc::new(ArcSwap::from_pointee(contact)),
-        identity: Arc::new(ArcSwap::from_pointee(keyring.node().pubkey())),
-        status: Arc::new(ArcSwap::from_pointee(NodeStatus::starting(&keyring))),
+    let node_state = Arc::new(NodeState::new(NodeStateSetup {
+        root: &root,
+        keyring: &keyring,
+        contact,
         blockstore: reader.clone(),
-        history: Arc::new(History::since(
-            &root,
-            HISTORY_BYTES_MAX,
-            history.as_ref().map(|history| history.disk().clone()),
-        )),
-        events: broadcast::Sender::new(EVENTS_BEHIND_MAX),
-        arrivals: broadcast::Sender::new(EVENTS_BEHIND_MAX),
-        votes: VoteNotifier::new(EVENTS_BEHIND_MAX),
-        gossip_identity: keyring.gossip_identity(),
+        history: History::since(&root, HISTORY_BYTES_MAX, history.as_ref().map(|history| history.disk().clone())),
         genesis_hash: genesis.hash,
-        shred_version,
         vote_account: config.vote_account.filter(|_| config.voting),
-        counters: Default::default(),
-        is_writing_snapshot: Default::default(),
-        pulse: PauseDetector::start(clock).map_err(|error| Failure::failed(format!("starting the pulse: {error}")))?,
-        vote_path: Default::default(),
-        metrics: Default::default(),
-        standing: Default::default(),
-        lacks_rules: Default::default(),
-        is_restarting: Default::default(),
-    });
+        restart_slot: restarted,
+        pause_detector: PauseDetector::start(clock)
+            .map_err(|error| Failure::failed(format!("starting the pulse: {error}")))?,
+    }));
     probe.started(&node_state, &exit, &writers, &root);
     let leading = Arc::new(crate::leader_context::LeaderContext::new(&config.leading, bells.block_engine.clone()));
     let shared = Shared {
@@ -221,7 +189,9 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let recent_slots = node_state.clone();
     let recent_slots = Box::new(move || recent_slots.metrics.recent_slots.newest());
     let pair_view = Arc::new(PairView::new(node_state.status.clone(), inspector.clone(), recent_slots));
-    page.record_epoch(&config, &node_state, &kv, inspector.clone(), &clients);
+    if config.network.dashboard.is_some() || inspector.is_some() {
+        page.record_epoch(&config.ledger, &node_state, inspector.clone(), &clients);
+    }
     page.pair.get_or_init(|| pair_view.clone());
 
     // From here on the identity may be claimed, so every exit must release it.

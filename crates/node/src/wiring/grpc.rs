@@ -1,7 +1,7 @@
 //! Starts the Yellowstone gRPC server, on threads of its own with a low priority.
 
 use {
-    super::{connection_limit::ConnectionLimit, runtime},
+    super::runtime,
     crate::config::Grpc,
     std::{
         sync::{
@@ -12,6 +12,7 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_grpc::{Availability, Context, Log, Server},
+    tandem_net::connection_limit::ConnectionLimit,
     tandem_node_state::NodeState,
     tandem_status::NodeStatus,
     tokio::{net::TcpListener, runtime::Runtime, time::timeout},

@@ -1,11 +1,11 @@
 //! Serves /metrics, /health and /verdict on `--metrics-port`, so that monitoring needs no access to JSON-RPC.
 
 use {
-    super::connection_limit::ConnectionLimit,
     hyper::{Request, Response, StatusCode, Uri, header, server::conn::http1, service::service_fn},
     hyper_util::rt::{TokioIo, TokioTimer},
     std::{convert::Infallible, future::ready, net::SocketAddr, sync::Arc, time::Duration},
     tandem_env::exit::Failure,
+    tandem_net::connection_limit::ConnectionLimit,
     tandem_rpc::{Health, OPENMETRICS, serving_page},
     tokio::{net::TcpListener, runtime::Runtime, time::timeout},
 };

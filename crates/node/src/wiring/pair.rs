@@ -5,8 +5,8 @@
 
 use {
     super::{
-        connection_limit::ConnectionLimit,
-        relay::{self, Connections, Lookup},
+        relay,
+        relay::{Connections, Lookup},
         store::{CALL_DEADLINE, Store},
     },
     crate::{
@@ -27,6 +27,7 @@ use {
         kv::{Kv, KvError, Op, Txn},
         records::Record,
     },
+    tandem_net::connection_limit::ConnectionLimit,
     tandem_rpc::Files,
     tandem_types::{Hash, InstanceId, Pubkey},
     tokio::{

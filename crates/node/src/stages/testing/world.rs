@@ -6,21 +6,18 @@ use {
         shared::Shared,
         topology::{self, Bells, Readers, Writers},
     },
-    arc_swap::ArcSwap,
     std::{net::SocketAddr, sync::Arc},
     tandem_bank::Bank,
-    tandem_chain::{ChainView, History},
+    tandem_chain::History,
     tandem_env::MonotonicClock,
     tandem_genesis::{DevelopmentGenesis, Genesis, NewClusterMarker, ValidatorSpec},
     tandem_identity::Keyring,
     tandem_ledger::{Blockstore, BlockstoreReader, Options},
     tandem_net::{UdpOptions, UdpPort},
-    tandem_node_state::{NodeState, VoteNotifier},
-    tandem_status::NodeStatus,
+    tandem_node_state::{NodeState, NodeStateSetup},
     tandem_types::{Keypair, Pubkey, Signer},
     tandem_wire::contact_info::{ContactInfo, Version},
     tempfile::TempDir,
-    tokio::sync::broadcast,
 };
 
 pub struct World {
@@ -86,42 +83,18 @@ fn shared(
     blockstore: BlockstoreReader,
     folder: &TempDir,
 ) -> Shared {
-    let view = ChainView { processed: root.clone(), confirmed: root.clone(), finalized: root.clone() };
     let contact = ContactInfo::new(leader().pubkey(), 1, genesis.shred_version, Version::default());
-    let node_state = NodeState {
-        chain: Arc::new(ArcSwap::from_pointee(view)),
-        root: Default::default(),
-        cluster_tip: Default::default(),
-        others_tip: Default::default(),
-        reach: Default::default(),
-        own_vote_seen: Default::default(),
-        own_tower_votes: Default::default(),
-        own_votes: Default::default(),
-        others_asked: Default::default(),
-        has_certificate: Default::default(),
-        peers: ArcSwap::default(),
-        awaited_stake: Default::default(),
-        contact: Arc::new(ArcSwap::from_pointee(contact)),
-        identity: Arc::new(ArcSwap::from_pointee(leader().pubkey())),
-        status: Arc::new(ArcSwap::from_pointee(NodeStatus::starting(keyring))),
+    let node_state = NodeState::new(NodeStateSetup {
+        root,
+        keyring,
+        contact,
         blockstore,
-        history: Arc::new(History::new(1 << 20)),
-        events: broadcast::Sender::new(16),
-        arrivals: broadcast::Sender::new(16),
-        votes: VoteNotifier::new(16),
-        gossip_identity: keyring.gossip_identity(),
+        history: History::new(1 << 20),
         genesis_hash: genesis.hash,
-        shred_version: genesis.shred_version,
         vote_account: Some(VOTE),
-        counters: Default::default(),
-        is_writing_snapshot: Default::default(),
-        pulse: Default::default(),
-        vote_path: Default::default(),
-        metrics: Default::default(),
-        standing: Default::default(),
-        lacks_rules: Default::default(),
-        is_restarting: Default::default(),
-    };
+        restart_slot: None,
+        pause_detector: Default::default(),
+    });
     let release =
         ReleaseRecorder::open(Some(&folder.path().join("released")), NewClusterMarker::default()).expect("a log");
     Shared {

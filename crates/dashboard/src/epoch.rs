@@ -167,14 +167,42 @@ const BLOCKS_MAX: usize = 64;
 mod tests {
     use {
         super::*,
-        crate::stages::testing::{leader, world},
-        tandem_types::Signer,
+        tandem_bank::Bank,
+        tandem_chain::History,
+        tandem_genesis::{DevelopmentGenesis, ValidatorSpec},
+        tandem_identity::Keyring,
+        tandem_ledger::Blockstore,
+        tandem_node_state::NodeStateSetup,
+        tandem_types::{Keypair, Pubkey},
+        tandem_wire::contact_info::ContactInfo,
     };
+
+    /// Returns a node at slot 0 of a cluster whose only validator is `identity`.
+    fn node_at_genesis(identity: Pubkey, ledger: &Path) -> Arc<NodeState> {
+        let [vote, stake, faucet] = [32, 33, 34].map(|byte| Pubkey::new_from_array([byte; 32]));
+        let spec = ValidatorSpec { identity, vote, stake, lamports: 1 << 40, stake_lamports: 1 << 40, bls: None };
+        let genesis = DevelopmentGenesis::new(1_700_000_000, faucet, 1 << 40, vec![spec]).build().unwrap();
+        let root = Bank::from_genesis(&genesis.config, genesis.hash).unwrap();
+        genesis.slot_zero().entries.iter().for_each(|entry| root.register_tick(&entry.hash));
+        root.set_block_id(genesis.slot_zero().block_id);
+        root.freeze();
+        Arc::new(NodeState::new(NodeStateSetup {
+            root: &root,
+            keyring: &Arc::new(Keyring::new(Keypair::new())),
+            contact: ContactInfo::new(identity, 1, genesis.shred_version, Default::default()),
+            blockstore: Blockstore::open(ledger, Default::default()).unwrap().1,
+            history: History::new(1 << 20),
+            genesis_hash: genesis.hash,
+            vote_account: Some(vote),
+            restart_slot: None,
+            pause_detector: Default::default(),
+        }))
+    }
 
     #[test]
     fn the_report_reads_the_bank_and_the_blocks_of_earlier_runs() {
-        let (world, _readers, _ledger) = world();
-        let (node_state, ledger) = (&world.shared.node_state, world.folder.path());
+        let (identity, folder) = (Pubkey::new_from_array([31; 32]), tempfile::tempdir().unwrap());
+        let (node_state, ledger) = (&node_at_genesis(identity, folder.path()), folder.path());
         for slot in 0..100 {
             let block = BlockEarnings { slot, is_finalized: true, tips: 2, ..BlockEarnings::default() };
             let detail = tandem_status::earnings::BlockDetail { earnings: block, ..Default::default() };
@@ -183,7 +211,7 @@ mod tests {
         let view = EpochView::new(Arc::downgrade(node_state), Arc::default(), ledger.to_owned(), None);
         let report = view.report(node_state);
         let validator = report.validator.unwrap();
-        assert_eq!((validator.identity, validator.identity_lamports), (leader().pubkey().to_string(), 1 << 40));
+        assert_eq!((validator.identity, validator.identity_lamports), (identity.to_string(), 1 << 40));
         assert_eq!((report.cluster.name, report.cluster.stake_lamports), (None, validator.stake_lamports));
         assert_eq!((report.leader_slots as u64, &report.next_leader_slots[..2]), (report.slots_in_epoch, &[4, 8][..]));
         assert_eq!((report.total.produced, report.total.skipped, report.total.unseen), (1, 0, 1));

@@ -131,7 +131,7 @@ const LATE_VOTE_SLOTS: u64 = 16;
 
 #[cfg(test)]
 mod tests {
-    use {super::*, crate::wiring::dashboard::votes::tests::lines, tandem_status::slots::InclusionOutcome};
+    use {super::*, crate::votes::tests::lines, tandem_status::slots::InclusionOutcome};
 
     fn votes(seen: Range<Slot>, missed: Range<Slot>) -> VoteOutcomes {
         let mut votes = VoteOutcomes::default();

@@ -1,15 +1,17 @@
-//! Serves the page of --dashboard-port and its JSON documents. The page is read-only and asks no other address.
+//! Serves the page of `--dashboard-port` and its JSON documents, and records the epoch's history for them.
+//!
+//! The page is read-only and asks no other address, and no stage ever waits for a viewer. Read this file first, then
+//! `epoch.rs`. The page's files are in `page`.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod chain;
 mod epoch;
 mod history;
 mod sampler;
-mod terms;
 mod votes;
 
 use {
-    super::{connection_limit::ConnectionLimit, store::Store},
-    crate::config::Config,
     epoch::EpochView,
     hyper::{
         Method, Request, Response, StatusCode,
@@ -22,14 +24,21 @@ use {
     sampler::Sampler,
     std::{
         convert::Infallible,
-        net::IpAddr,
+        net::{IpAddr, SocketAddr},
+        path::Path,
         pin::Pin,
         sync::{Arc, OnceLock},
         task::{Context, Poll},
         time::Duration,
     },
-    tandem_admin::{pair::PairView, startup::Startup, store_inspector::StoreInspector},
+    tandem_admin::{
+        pair::PairView,
+        startup::Startup,
+        store_inspector::StoreInspector,
+        term_reporter::{FinalCosts, TermReporter},
+    },
     tandem_env::exit::Failure,
+    tandem_net::connection_limit::ConnectionLimit,
     tandem_node_state::NodeState,
     tokio::{net::TcpListener, runtime::Runtime, sync::Mutex, task::spawn_blocking, time::timeout},
 };
@@ -50,34 +59,32 @@ impl Content {
     /// Starts to record the epoch's history on `runtime`, for the dashboard and for the cost of each change of owner.
     pub fn record_epoch(
         &self,
-        config: &Config,
+        ledger: &Path,
         node_state: &Arc<NodeState>,
-        store: &Store,
         inspector: Option<Arc<StoreInspector>>,
         runtime: &Runtime,
     ) {
-        if config.network.dashboard.is_none() && inspector.is_none() {
-            return;
-        }
-        let (node_state, store, sampler) = (Arc::downgrade(node_state), store.clone(), Arc::new(Sampler::default()));
+        let (status, etcd) = (Arc::downgrade(&node_state.status), inspector.as_ref().map(|it| it.kv.clone()));
+        let (node_state, sampler) = (Arc::downgrade(node_state), Arc::new(Sampler::default()));
         if let Some(inspector) = &inspector {
-            runtime.spawn(
-                terms::TermReporter::new(inspector.clone(), sampler.clone(), &config.ledger).run(node_state.clone()),
-            );
+            let (node_state, sampler) = (node_state.clone(), sampler.clone());
+            let costs: FinalCosts = Box::new(move |entries| {
+                node_state.upgrade().map_or_else(Vec::new, |node_state| sampler.final_costs(&node_state, entries))
+            });
+            runtime.spawn(TermReporter::new(inspector.clone(), costs, ledger).run(status));
         }
-        let view = EpochView::new(node_state.clone(), sampler.clone(), config.ledger.clone(), inspector);
+        let view = EpochView::new(node_state.clone(), sampler.clone(), ledger.to_owned(), inspector);
         self.epoch.get_or_init(|| Arc::new(Mutex::new(view)));
         runtime.spawn(async move {
-            while node_state.upgrade().map(|node_state| sampler.sample(&node_state, &store)).is_some() {
+            while node_state.upgrade().map(|node_state| sampler.sample(&node_state, etcd.as_ref())).is_some() {
                 tokio::time::sleep(POLL_EVERY).await;
             }
         });
     }
 }
 
-/// Listens on --dashboard-port, if it is set.
-pub fn serve(config: &Config, content: Arc<Content>, runtime: &Runtime) -> Result<(), Failure> {
-    let Some(address) = config.network.dashboard else { return Ok(()) };
+/// Serves the dashboard on `address` until the runtime ends.
+pub fn serve(address: SocketAddr, content: Arc<Content>, runtime: &Runtime) -> Result<(), Failure> {
     let listener = runtime.block_on(TcpListener::bind(address)).map_err(|error| {
         Failure::failed(format!("listening on {address} for the dashboard: {error}"))
             .remedy("choose another --dashboard-port")
@@ -185,18 +192,18 @@ impl Body for Text {
 
 /// The scripts become one module. Each exports what later ones use, and names what it uses in a `global` comment.
 const PAGE: &str = concat!(
-    include_str!("dashboard/page/head.html"),
+    include_str!("page/head.html"),
     "<style>\n",
-    include_str!("dashboard/page/style.css"),
+    include_str!("page/style.css"),
     "</style>\n",
-    include_str!("dashboard/page/body.html"),
+    include_str!("page/body.html"),
     "<script type=\"module\">\n",
-    include_str!("dashboard/page/text.js"),
-    include_str!("dashboard/page/charts.js"),
-    include_str!("dashboard/page/pair.js"),
-    include_str!("dashboard/page/blocks.js"),
-    include_str!("dashboard/page/epoch.js"),
-    include_str!("dashboard/page/main.js"),
+    include_str!("page/text.js"),
+    include_str!("page/charts.js"),
+    include_str!("page/pair.js"),
+    include_str!("page/blocks.js"),
+    include_str!("page/epoch.js"),
+    include_str!("page/main.js"),
     "</script>\n",
 );
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; \

@@ -1,22 +1,24 @@
 //! Completes the history in etcd: the cost of each change of owner, and what happened to this machine as the owner.
 
 use {
-    super::{chain, history::SlotRecords, sampler::Sampler},
+    crate::store_inspector::{StoreInspector, report::HistoryEntry, terms::SlotCounts},
+    arc_swap::ArcSwap,
     std::{
         fs,
         path::{Path, PathBuf},
         sync::{Arc, Weak},
         time::Duration,
     },
-    tandem_admin::store_inspector::{StoreInspector, report::HistoryEntry},
     tandem_env::{exit::Failure, write_durably},
-    tandem_node_state::NodeState,
     tandem_status::NodeStatus,
 };
 
+/// Lists the terms in the store's history whose cost is final, each with that cost if this process has seen it.
+pub type FinalCosts = Box<dyn Fn(&[HistoryEntry]) -> Vec<(u64, Option<SlotCounts>)> + Send>;
+
 pub struct TermReporter {
     inspector: Arc<StoreInspector>,
-    sampler: Arc<Sampler>,
+    final_costs: FinalCosts,
     /// Holds the term that this machine owns and the id of its boot, so that the next process can tell what happened.
     file: PathBuf,
     owned: Option<u64>,
@@ -28,17 +30,17 @@ pub struct TermReporter {
 
 impl TermReporter {
     /// Reads what the last process on this ledger has left.
-    pub fn new(inspector: Arc<StoreInspector>, sampler: Arc<Sampler>, ledger: &Path) -> Self {
+    pub fn new(inspector: Arc<StoreInspector>, final_costs: FinalCosts, ledger: &Path) -> Self {
         let file = ledger.join("owned-term");
         let ended = fs::read_to_string(&file).ok().and_then(|text| explain_end(&text, &boot_id()));
-        Self { inspector, sampler, file, owned: None, ended: ended.into_iter().collect(), reported: 0 }
+        Self { inspector, final_costs, file, owned: None, ended: ended.into_iter().collect(), reported: 0 }
     }
 
     /// Runs until the node stops. etcd is asked only while a report is outstanding.
-    pub async fn run(mut self, node_state: Weak<NodeState>) {
-        while let Some(node_state) = node_state.upgrade() {
+    pub async fn run(mut self, status: Weak<ArcSwap<NodeStatus>>) {
+        while let Some(status) = status.upgrade() {
             let step = tokio::task::spawn_blocking(move || {
-                if let Err(failure) = self.step(&node_state) {
+                if let Err(failure) = self.step(&status.load_full()) {
                     tracing::debug!("the history of terms cannot be completed now: {failure}");
                 }
                 self
@@ -49,9 +51,8 @@ impl TermReporter {
         }
     }
 
-    fn step(&mut self, node_state: &NodeState) -> Result<(), Failure> {
-        let status = node_state.status.load_full();
-        self.note_own_term(&status)?;
+    fn step(&mut self, status: &NodeStatus) -> Result<(), Failure> {
+        self.note_own_term(status)?;
         // The release of a term may still be on its way while the node steps down.
         let is_unreported = status.owner.as_ref().is_some_and(|owner| owner.term > self.reported && status.caught_up);
         if status.is_stepping_down() || self.ended.is_empty() && !is_unreported {
@@ -68,7 +69,7 @@ impl TermReporter {
             }
             self.ended.pop();
         }
-        if is_unreported { self.store_costs(node_state, &entries) } else { Ok(()) }
+        if is_unreported { self.store_costs(&entries) } else { Ok(()) }
     }
 
     fn note_own_term(&mut self, status: &NodeStatus) -> Result<(), Failure> {
@@ -83,19 +84,13 @@ impl TermReporter {
         write_durably(&self.file, format!("{term} {}\n", boot_id()).as_bytes()).map_err(Failure::failed)
     }
 
-    fn store_costs(&mut self, node_state: &NodeState, entries: &[HistoryEntry]) -> Result<(), Failure> {
-        let (recorded, bank) = (self.sampler.recorded(), node_state.chain.load().finalized.clone());
-        let identity = node_state.vote_account.and_then(|account| bank.identity_of(&account));
-        let (leader_slots, leader_slots_from) = chain::past_leader_slots(&bank, identity.as_ref());
-        let records = SlotRecords { votes: &recorded.votes, leader_slots: &leader_slots, leader_slots_from };
-        for handover in records.handovers(entries).iter().take_while(|handover| handover.is_cost_final) {
-            let is_stored = entries.iter().any(|entry| entry.term == Some(handover.term) && entry.cost.is_some());
-            // A process that has started after the claim leaves the count to one that has seen it.
-            let is_seen = !matches!(recorded.votes.at(handover.slot), super::votes::VoteOutcome::Unseen);
-            if let Some(cost) = handover.cost.filter(|_| !is_stored && is_seen) {
-                self.inspector.store_cost(handover.term, &cost)?;
+    fn store_costs(&mut self, entries: &[HistoryEntry]) -> Result<(), Failure> {
+        for (term, cost) in (self.final_costs)(entries) {
+            let is_stored = entries.iter().any(|entry| entry.term == Some(term) && entry.cost.is_some());
+            if let Some(cost) = cost.filter(|_| !is_stored) {
+                self.inspector.store_cost(term, &cost)?;
             }
-            self.reported = self.reported.max(handover.term);
+            self.reported = self.reported.max(term);
         }
         Ok(())
     }

@@ -1,15 +1,20 @@
 //! Samples the node state for the dashboard's charts. It only reads what the stages publish anyway.
 
 use {
-    super::votes::VoteOutcomes,
-    crate::wiring::store::Store,
+    super::{
+        chain,
+        history::SlotRecords,
+        votes::{VoteOutcome, VoteOutcomes},
+    },
     serde::Serialize,
     std::{
         collections::VecDeque,
         sync::{Mutex, MutexGuard, PoisonError},
         time::{Duration, Instant},
     },
+    tandem_admin::store_inspector::{report::HistoryEntry, terms::SlotCounts},
     tandem_env::wall_clock,
+    tandem_etcd::EtcdKv,
     tandem_node_state::NodeState,
     tandem_telemetry::Histogram,
     tandem_types::Slot,
@@ -58,7 +63,7 @@ struct Timings {
 
 impl Sampler {
     /// Copies the newest vote outcomes, and adds a sample if one is due.
-    pub fn sample(&self, node_state: &NodeState, store: &Store) {
+    pub fn sample(&self, node_state: &NodeState, etcd: Option<&EtcdKv>) {
         let (lines, chain) = (node_state.metrics.recent_slots.newest(), node_state.chain.load_full());
         let counters = Counters {
             at: Instant::now(),
@@ -66,8 +71,9 @@ impl Sampler {
             tip: chain.processed.slot(),
             transactions: chain.finalized.transaction_count(),
             vote_writes: Timings::default().plus(&node_state.metrics.record),
-            etcd_requests: store
-                .with_endpoints(|all| all.iter().fold(Timings::default(), |sum, member| sum.plus(member.answers))),
+            etcd_requests: etcd.map_or_else(Timings::default, |etcd| {
+                etcd.with_endpoints(|all| all.iter().fold(Timings::default(), |sum, member| sum.plus(member.answers)))
+            }),
         };
         let mut recorded = self.lock();
         recorded.votes.record(&lines, node_state.vote_account.is_some() && !chain.finalized.is_alpenglow());
@@ -77,6 +83,17 @@ impl Sampler {
     /// Returns a copy, so that a slow reader never delays the sampling.
     pub fn recorded(&self) -> Recording {
         self.lock().clone()
+    }
+
+    /// Lists the terms whose cost is final. The cost of a claim from before this process started is `None`.
+    pub fn final_costs(&self, node_state: &NodeState, entries: &[HistoryEntry]) -> Vec<(u64, Option<SlotCounts>)> {
+        let (recorded, bank) = (self.recorded(), node_state.chain.load().finalized.clone());
+        let identity = node_state.vote_account.and_then(|account| bank.identity_of(&account));
+        let (leader_slots, leader_slots_from) = chain::past_leader_slots(&bank, identity.as_ref());
+        let records = SlotRecords { votes: &recorded.votes, leader_slots: &leader_slots, leader_slots_from };
+        let is_seen = |slot| recorded.votes.at(slot) != VoteOutcome::Unseen;
+        let handovers = records.handovers(entries).into_iter().take_while(|handover| handover.is_cost_final);
+        handovers.map(|handover| (handover.term, handover.cost.filter(|_| is_seen(handover.slot)))).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, Recording> {
