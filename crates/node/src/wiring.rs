@@ -1,49 +1,31 @@
 //! Starts the node's parts in order, waits for a reason to exit, and stops them in order.
 
-mod announce;
-mod chain;
 mod contacts;
-mod disks;
-mod etcd_survey;
 mod failover;
-mod features;
-mod file_limits;
-mod grpc;
-mod last_seen_file;
-mod last_store;
-mod metrics_port;
-mod notify;
-mod pair;
-mod relay;
-mod restart;
-mod roles;
-mod rpc;
-pub(crate) mod runs;
-mod runtime;
-mod service;
 mod sockets;
 mod stages;
-mod start;
-mod store;
-mod stranded;
-mod watch;
 
-pub use {chain::survey_cluster, runtime::QuicRuntimes};
+pub use crate::startup::{chain::survey_cluster, runtime::QuicRuntimes};
 
 use {
     crate::{
         config::Config,
         divergence,
         release::ReleaseRecorder,
+        services::{disks, etcd_survey, grpc, notify, pair, rpc, stranded},
         shadow::Probe,
         shared::Shared,
         signals,
         stage::ExitLatch,
         stages::{relay::drain, stream::StreamTap},
+        startup::{
+            announce, chain, features, file_limits, restart,
+            roles::{keyring_of, role_of},
+            runs, runtime, store,
+        },
         topology::{self, Bells, RoleInput, StreamOut},
     },
     arc_swap::{ArcSwap, ArcSwapOption},
-    roles::{keyring_of, role_of},
     sockets::Ports,
     stages::Parts,
     std::{
@@ -108,8 +90,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     if let Some(address) = config.network.dashboard {
         tandem_dashboard::serve(address, page.clone(), &clients)?;
     }
-    start::link_incremental_archives(&config)?;
-    let accounts = start::StartAccounts::open(&config, &startup)?;
+    crate::startup::first_bank::link_incremental_archives(&config)?;
+    let accounts = crate::startup::first_bank::StartAccounts::open(&config, &startup)?;
     let kv = store::open(&config, &runtime)?;
     let listening = tandem_bootstrap::GossipSpy::default();
     let fetch = |wanted, root| {
@@ -120,11 +102,12 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         listening.collect_shreds(chain::bootstrap_network(&config, Vec::new()), &config.ledger);
         chain::load_genesis(&config, &reader)
     };
-    let (genesis, first) = start::first_bank(&config, &accounts, &fetch, load_genesis)?;
+    let (genesis, first) = crate::startup::first_bank::first_bank(&config, &accounts, &fetch, load_genesis)?;
     drop(accounts);
     let early_shreds = listening.finish();
     startup.begin("starting the services");
-    let start::Start { root, archives, shred_version } = start::begin_at(&config, &genesis, first, &mut ledger)?;
+    let crate::startup::first_bank::Start { root, archives, shred_version } =
+        crate::startup::first_bank::begin_at(&config, &genesis, first, &mut ledger)?;
     let restarted = restart::begins_after(&config, &root)?;
     let fork = restart::fork_of(&root, restarted, shred_version);
     restart::abandon_others(&mut ledger, &reader, root.slot(), shred_version)?;
@@ -232,7 +215,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     logging::write_first_line();
     file_limits::log_limits(&files);
     notify::start(&config, &node_state)?;
-    start::store_early_shreds(early_shreds, &node_state, writers.shreds.blocking())?;
+    crate::startup::first_bank::store_early_shreds(early_shreds, &node_state, writers.shreds.blocking())?;
     stranded.start()?;
 
     // Accept network traffic only now that the stages run.
@@ -266,7 +249,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         runtime.handle(),
     )?;
 
-    let service = service::Service::ready(node_state.status.clone(), config.init_complete_file.as_deref());
+    let service =
+        crate::services::systemd::Service::ready(node_state.status.clone(), config.init_complete_file.as_deref());
     let reason = divergence::exit_failure(&node_state, service.run(&exit, &node_state.is_restarting));
 
     // Stop admin and client requests first, then packets, then the stages, and finally their storage.

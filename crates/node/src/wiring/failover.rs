@@ -1,10 +1,10 @@
 //! Prepares failover for an identity: its etcd watch and, with `--failover auto`, its keypair.
 
 use {
-    super::store::Store,
     crate::{
         config::Config,
         stages::role::{SharedStore, WatchIdentity},
+        startup::store::Store,
         topology::RoleInput,
     },
     std::sync::Arc,

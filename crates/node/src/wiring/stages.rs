@@ -1,12 +1,7 @@
 //! Constructs each stage with its links and doorbell, and starts its thread.
 
 use {
-    super::{
-        QuicRuntimes, contacts, failover,
-        roles::{Role, role_config_of},
-        sockets::Ports,
-        store,
-    },
+    super::{QuicRuntimes, contacts, failover, sockets::Ports},
     crate::{
         config::Config,
         durable::DurablePoint,
@@ -35,6 +30,10 @@ use {
             tpu::TpuStage,
             voting::{VoteSenders, VotingStage},
             votor::{VotorLinks, VotorPorts, VotorStage},
+        },
+        startup::{
+            roles::{Role, role_config_of},
+            store,
         },
         topology::{
             Bells, BlockEngineOut, GossipOut, ProducerOut, Readers, RepairOut, ReplayOut, RoleOut, RootsOut,
@@ -71,7 +70,7 @@ pub(super) struct Parts<'a> {
     pub(super) cluster: Cluster,
     pub(super) fork: ChainFork,
     pub(super) instance: InstanceId,
-    pub(super) runs: super::runs::History,
+    pub(super) runs: crate::startup::runs::History,
     pub(super) kv: store::Store,
     pub(super) pair_identity: SharedIdentity,
     pub(super) tls: TpuIdentity,

@@ -124,7 +124,16 @@ const LOGGING_MODULE: &str = "tandem_telemetry::logging";
 /// Lists modules of agave, and the modules that do their work here. A later row overrides an earlier one.
 const AGAVE_MODULES: &[(&str, &[&str])] = &[
     ("solana_core", &["tandem_node", "tandem_failover"]),
-    ("solana_core::validator", &["tandem_node::wiring"]),
+    (
+        "solana_core::validator",
+        &[
+            "tandem_node::wiring",
+            "tandem_node::startup",
+            "tandem_node::services",
+            "tandem_dashboard",
+            "tandem_admin::term_reporter",
+        ],
+    ),
     ("solana_core::replay_stage", &["tandem_node::stages::replay", "tandem_node::stages::roots"]),
     ("solana_core::banking_stage", &["tandem_node::stages::producer"]),
     ("solana_core::repair", &["tandem_node::stages::repair"]),

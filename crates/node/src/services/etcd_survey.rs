@@ -1,7 +1,7 @@
 //! Asks etcd's members and reads the certificate files once a second, for the health verdict.
 
 use {
-    super::store::Store,
+    crate::startup::store::Store,
     std::{
         sync::{Arc, Weak},
         thread,

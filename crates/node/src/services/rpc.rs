@@ -1,10 +1,11 @@
 //! Starts the JSON-RPC server and the metrics port, which both read the published node state.
 
 use {
-    super::{metrics_port, store::Store},
+    super::metrics_port,
     crate::{
         config::{Config, OPERATOR_RPC_PATH_FILE},
         stages::role::is_failing_as_owner,
+        startup::store::Store,
         topology::Writers,
     },
     arc_swap::ArcSwap,

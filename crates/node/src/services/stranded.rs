@@ -6,8 +6,13 @@
 mod lag;
 
 use {
-    super::{chain, pair, runtime, store::Store},
-    crate::{config::Config, signals, topology::RoleInput},
+    super::pair,
+    crate::{
+        config::Config,
+        signals,
+        startup::{chain, runtime, store::Store},
+        topology::RoleInput,
+    },
     lag::{Lag, LagWatch},
     std::{
         env,

@@ -1,8 +1,7 @@
 //! Starts the Yellowstone gRPC server, on threads of its own with a low priority.
 
 use {
-    super::runtime,
-    crate::config::Grpc,
+    crate::{config::Grpc, startup::runtime},
     std::{
         sync::{
             Arc,

@@ -1,8 +1,8 @@
 //! Opens the blockstore and transaction history, fetches missing archives, and loads and checks the genesis.
 
 use {
-    super::{pair, runtime, store::Store},
-    crate::config::Config,
+    super::{runtime, store::Store},
+    crate::{config::Config, services::pair},
     std::{path::PathBuf, time::Duration},
     tandem_bank::Bank,
     tandem_bootstrap::{

@@ -7,12 +7,12 @@ use {
     super::{
         relay,
         relay::{Connections, Lookup},
-        store::{CALL_DEADLINE, Store},
     },
     crate::{
         config::{Config, TowerStorage},
         shared::Shared,
         stages::relay::{Hello, RelayLink},
+        startup::store::{CALL_DEADLINE, Store},
         topology::{RelayOut, Writers},
     },
     hyper::{Request, body::Incoming, server::conn::http1, service::service_fn},

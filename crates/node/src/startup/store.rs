@@ -113,7 +113,7 @@ impl Store {
     }
 
     /// Returns the folder of a file store that is not in its default place.
-    pub(super) fn custom_folder(&self, ledger: &Path) -> Option<String> {
+    pub fn custom_folder(&self, ledger: &Path) -> Option<String> {
         let Store::File(folder) = self else { return None };
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let folder = absolute(folder);

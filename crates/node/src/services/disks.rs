@@ -1,8 +1,10 @@
 //! Measures the node's disks and etcd's quota once a minute, for the health verdict and the metrics.
 
 use {
-    super::store::Store,
-    crate::config::{Config, TowerStorage},
+    crate::{
+        config::{Config, TowerStorage},
+        startup::store::Store,
+    },
     std::{
         collections::BTreeMap,
         path,
