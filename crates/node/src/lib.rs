@@ -25,4 +25,7 @@ pub mod topology;
 mod wiring;
 mod workers;
 
-pub use wiring::{QuicRuntimes, run, run_with_probe, survey_cluster};
+pub use {
+    startup::{chain::survey_cluster, runtime::QuicRuntimes},
+    wiring::{run, run_with_probe},
+};

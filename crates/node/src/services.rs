@@ -1,12 +1,88 @@
 //! Starts the servers and background threads that run beside the stages.
 
-pub mod disks;
-pub mod etcd_survey;
-pub mod grpc;
+mod disks;
+mod etcd_survey;
+mod grpc;
 mod metrics_port;
 pub mod notify;
 pub mod pair;
 mod relay;
-pub mod rpc;
+mod rpc;
 pub mod stranded;
 pub mod systemd;
+
+use {
+    crate::{
+        startup::{EarlyServices, LoadedChain, Process, features},
+        topology::RoleInput,
+        wiring::node::Node,
+    },
+    std::{sync::Arc, time::SystemTime},
+    tandem_admin::{AdminContext, AdminServer, pair::PairView, store_inspector::StoreInspector},
+    tandem_env::exit::Failure,
+    tandem_node_state::influx,
+    tandem_rpc::RpcServer,
+    tandem_telemetry::logging,
+    tokio::runtime::Runtime,
+};
+
+/// The services that start before the stages. They report the node as starting until the stages run.
+pub struct Services {
+    pub pair: Arc<PairView>,
+    pub grpc: Option<Runtime>,
+    pub stream_log: Option<Arc<tandem_grpc::Log>>,
+    pub rpc: Option<RpcServer>,
+    inspector: Option<Arc<StoreInspector>>,
+}
+
+impl Services {
+    /// Starts the services. This must precede any claim of the identity, because one of their ports may be taken.
+    pub fn start(process: &Process, early: &EarlyServices, chain: &LoadedChain, node: &Node) -> Result<Self, Failure> {
+        let Process { config, runtime, files, .. } = process;
+        let (node_state, store, root) = (&node.shared.node_state, &chain.store, chain.start.root.slot());
+        let inspector =
+            store.inspector((chain.genesis.hash, chain.fork), node.pair_identity.clone(), config).map(Arc::new);
+        let start = (process.clock.now().since(process.began), chain.restart_slot == Some(root));
+        influx::start(config.influx.clone(), chain.genesis.config.cluster_type, start, node_state, runtime)?;
+        disks::watch(config, store, node_state)?;
+        etcd_survey::start(store, &node_state.metrics.health_inputs)?;
+
+        let (rpc_files, grpc_files) = if config.grpc.is_some() { files.with_grpc() } else { (files.rpc, 0) };
+        let rpc = rpc::start(config, rpc_files, &early.clients, node_state, &node.writers, store)?;
+        let stream_log = config.grpc.as_ref().map(|grpc| Arc::new(grpc.settings.new_log(root)));
+        let start_grpc = |(config, log)| grpc::start(config, log, grpc_files as usize, node_state);
+        let grpc = config.grpc.as_ref().zip(stream_log.clone()).map(start_grpc).transpose()?;
+        pair::serve(config, store, &node.shared, (&node.writers, process.instance), runtime)?;
+
+        let recent_slots = node_state.clone();
+        let recent_slots = Box::new(move || recent_slots.metrics.recent_slots.newest());
+        let pair = Arc::new(PairView::new(node_state.status.clone(), inspector.clone(), recent_slots));
+        if config.network.dashboard.is_some() || inspector.is_some() {
+            early.dashboard.record_epoch(&config.ledger, node_state, inspector.clone(), &early.clients);
+        }
+        early.dashboard.pair.get_or_init(|| pair.clone());
+        Ok(Self { pair, grpc, stream_log, rpc, inspector })
+    }
+
+    /// Opens the admin socket of a node whose stages run.
+    pub fn serve_admin(&self, process: &Process, node: &Node) -> Result<AdminServer, Failure> {
+        let (config, node_state) = (&process.config, &node.shared.node_state);
+        let (role, leading) = (node.writers.role.blocking(), node.shared.leading.clone());
+        let context = AdminContext {
+            rpc_addr: config.network.rpc,
+            started: SystemTime::now(),
+            role: Box::new(move |request| role.send(RoleInput::Request(request))),
+            contact: node_state.contact.clone(),
+            status: node_state.status.clone(),
+            voters: node.keyring.authorized_voters(),
+            set_features: features::setter(config.clone(), node_state.clone()),
+            set_log_filter: Box::new(logging::set_filter),
+            change_setting: Box::new(move |setting| leading.change(setting)),
+            writes_snapshots: config.write_snapshots.is_some(),
+            failover: self.inspector.clone(),
+            pair: self.pair.clone(),
+            flags: config.flags.clone(),
+        };
+        AdminServer::start(&config.ledger, context, process.files.admin, process.runtime.handle())
+    }
+}

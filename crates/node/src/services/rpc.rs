@@ -94,8 +94,8 @@ pub fn start(
         history: node_state.history.clone(),
         transaction_history: config.transaction_history,
         highest_shred: {
-            let ledger = node_state.blockstore.clone();
-            Box::new(move || ledger.highest_slot().unwrap_or_default())
+            let blockstore = node_state.blockstore.clone();
+            Box::new(move || blockstore.highest_slot().unwrap_or_default())
         },
         health,
         verdict,

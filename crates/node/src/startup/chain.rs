@@ -53,14 +53,14 @@ pub fn open_history(config: &Config, root: &Bank) -> Result<Option<DiskWriter>, 
 /// archives that came in several pieces.
 pub fn fetch_missing(
     config: &Config,
-    ledger: &BlockstoreReader,
+    blockstore: &BlockstoreReader,
     (wanted, kept, observer): (ArchiveNeed, Option<(Slot, Duration)>, &dyn Observer),
     (store, listening): (&Store, &GossipSpy),
     runtime: &Runtime,
 ) -> Result<Vec<PathBuf>, Failure> {
     let here = LocalNode {
         folder: &config.ledger,
-        ledger,
+        ledger: blockstore,
         snapshots: config.snapshots.as_deref(),
         kept,
         genesis_hash: config.expected_genesis_hash,
@@ -108,7 +108,7 @@ pub fn bootstrap_network(config: &Config, pair: Vec<Server>) -> Network {
 }
 
 /// Loads the genesis from the ledger folder. Fails if it is not the expected one, or not that of the stored blocks.
-pub fn load_genesis(config: &Config, ledger: &BlockstoreReader) -> Result<Genesis, Failure> {
+pub fn load_genesis(config: &Config, blockstore: &BlockstoreReader) -> Result<Genesis, Failure> {
     let genesis = Genesis::load(&config.ledger).map_err(|error| Failure::caused(Status::Failed, &error))?;
     let genesis = Genesis { features: config.features.clone(), ..genesis };
     if let Some(expected) = &config.expected_genesis_hash
@@ -121,7 +121,7 @@ pub fn load_genesis(config: &Config, ledger: &BlockstoreReader) -> Result<Genesi
         ))
         .remedy("give the ledger folder the cluster's genesis.bin, or correct --expected-genesis-hash"));
     }
-    pin_genesis(config, ledger, &genesis)?;
+    pin_genesis(config, blockstore, &genesis)?;
     // The operator may have copied only genesis.bin, but nodes that join through this one fetch the archive.
     if !config.ledger.join(ARCHIVE_FILE).exists()
         && let Err(error) = genesis.write(&config.ledger)
@@ -154,7 +154,7 @@ pub fn cluster_start(
 
 /// Ties the ledger folder to one genesis hash, since another genesis would invalidate its blocks and its record of our
 /// own slots. The genesis may still be replaced while the blockstore is empty.
-fn pin_genesis(config: &Config, ledger: &BlockstoreReader, genesis: &Genesis) -> Result<(), Failure> {
+fn pin_genesis(config: &Config, blockstore: &BlockstoreReader, genesis: &Genesis) -> Result<(), Failure> {
     let path = config.ledger.join(GENESIS_HASH_FILE);
     let failure = |doing: &str, error: std::io::Error| {
         Failure::failed(format!("{doing} {}: {error}", path.display()))
@@ -168,7 +168,7 @@ fn pin_genesis(config: &Config, ledger: &BlockstoreReader, genesis: &Genesis) ->
     };
     if known == ours {
         Ok(())
-    } else if known.is_empty() || ledger.highest_slot().is_none() {
+    } else if known.is_empty() || blockstore.highest_slot().is_none() {
         std::fs::write(&path, format!("{ours}\n")).map_err(|error| failure("writing", error))
     } else {
         Err(Failure::refused(format!(

@@ -44,7 +44,7 @@ pub type LoadedBank = (FirstBank, Option<TrustedArchives>);
 
 /// Fetches what is missing, and loads the newest state that the node can have. After a long load it asks the cluster
 /// for a newer incremental snapshot, because repair and replay would take much longer for those slots.
-pub fn first_bank(
+pub fn load(
     config: &Config,
     accounts: &StartAccounts<'_>,
     fetch: &Fetch<'_>,
@@ -208,7 +208,7 @@ pub fn begin_at(
     config: &Config,
     genesis: &Genesis,
     loaded: LoadedBank,
-    ledger: &mut Blockstore,
+    blockstore: &mut Blockstore,
 ) -> Result<Start, Failure> {
     let (FirstBank { bank: root, full, deletions }, archives) = loaded;
     let noted = match config.write_snapshots {
@@ -245,7 +245,7 @@ pub fn begin_at(
         ));
     }
     // After a power cut, the blockstore's root may be ahead of the accounts, with some shreds between them missing.
-    ledger.replay_from(root.slot());
+    blockstore.replay_from(root.slot());
     Ok(Start { root, archives, shred_version })
 }
 

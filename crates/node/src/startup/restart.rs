@@ -72,12 +72,13 @@ pub fn fork_of(root: &Bank, begins_after: Option<Slot>, shred_version: u16) -> C
 /// Purges the blocks above the root that have another shred version, because a restarted cluster may reuse their slots.
 pub fn abandon_others(
     blockstore: &mut Blockstore,
-    reader: &BlockstoreReader,
+    blockstore_reader: &BlockstoreReader,
     root: Slot,
     shred_version: u16,
 ) -> Result<(), Failure> {
-    let is_anothers = |slot: &Slot| reader.highest_shred(*slot).is_some_and(|shred| shred.version() != shred_version);
-    let others: Vec<Slot> = reader.slots_from(root).filter(is_anothers).collect();
+    let is_anothers =
+        |slot: &Slot| blockstore_reader.highest_shred(*slot).is_some_and(|shred| shred.version() != shred_version);
+    let others: Vec<Slot> = blockstore_reader.slots_from(root).filter(is_anothers).collect();
     let (Some(first), Some(last)) = (others.first(), others.last()) else { return Ok(()) };
     tracing::warn!(
         first,

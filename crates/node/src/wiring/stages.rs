@@ -1,12 +1,12 @@
 //! Constructs each stage with its links and doorbell, and starts its thread.
 
 use {
-    super::{QuicRuntimes, contacts, failover, sockets::Ports},
+    super::{contacts, failover, node::Node},
     crate::{
-        config::Config,
+        config::SnapshotConfig,
         durable::DurablePoint,
-        shared::Shared,
-        stage::{ExitLatch, Stage, StageThread},
+        services::Services,
+        stage::{Stage, StageThread},
         stages::{
             account_index::AccountIndexStage,
             accounts::AccountsStage,
@@ -31,97 +31,108 @@ use {
             voting::{VoteSenders, VotingStage},
             votor::{VotorLinks, VotorPorts, VotorStage},
         },
-        startup::{
-            roles::{Role, role_config_of},
-            store,
-        },
+        startup::{Process, first_bank::Start, roles::role_config_of, runs, store::Store},
         topology::{
-            Bells, BlockEngineOut, GossipOut, ProducerOut, Readers, RepairOut, ReplayOut, RoleOut, RootsOut,
-            SendTransactionOut, ShredsOut, SnapshotsOut, StoreOut, TpuOut, VoteOut, VotingOut, VotorOut, Writers,
+            BlockEngineOut, GossipCommand, GossipOut, ProducerOut, Readers, RepairOut, ReplayInput, ReplayOut,
+            RoleInput, RoleOut, RootsOut, SendTransactionOut, ShredInput, ShredsOut, SnapshotRequest, SnapshotsOut,
+            StoreOut, TpuOut, VoteOut, VotingOut, VotorOut,
         },
     },
     std::{fmt::Display, sync::Arc},
-    tandem_admin::store_inspector::SharedIdentity,
+    tandem_admin::pair::PairView,
     tandem_bank::Bank,
     tandem_chain::DiskWriter,
-    tandem_env::{Doorbell, MonotonicClock, exit::Failure, random_seed, wall_clock},
-    tandem_failover::{Consensus, OwnerInfo, StoreSetup},
+    tandem_env::{Doorbell, Rx, exit::Failure, random_seed, wall_clock},
+    tandem_failover::{Consensus, OwnerInfo, StoreRequest, StoreSetup, inputs::VotingInput},
     tandem_fence::records::Preference,
     tandem_gossip::Gossip,
-    tandem_identity::Keyring,
-    tandem_ledger::{Blockstore, BlockstoreReader},
-    tandem_net::TpuIdentity,
-    tandem_role::{catch_up::Cluster, config as role_config, machine::Machine},
+    tandem_ledger::Blockstore,
+    tandem_net::{DatagramSender, Packet, TpuSender},
+    tandem_role::{config as role_config, machine::Machine},
+    tandem_rpc::Submission,
     tandem_tower_storage::ChainFork,
-    tandem_types::InstanceId,
 };
 
+/// The parts of the node from which the stages are constructed.
 pub(super) struct Parts<'a> {
-    pub(super) config: &'a Config,
-    pub(super) shared: Shared,
-    pub(super) keyring: &'a Arc<Keyring>,
-    pub(super) writers: &'a Writers,
-    pub(super) readers: Readers,
-    pub(super) bells: Bells,
-    pub(super) consensus: Consensus,
-    pub(super) clock: MonotonicClock,
-    pub(super) exit: ExitLatch,
-    pub(super) role: Role,
-    pub(super) cluster: Cluster,
-    pub(super) fork: ChainFork,
-    pub(super) instance: InstanceId,
-    pub(super) runs: crate::startup::runs::History,
-    pub(super) kv: store::Store,
-    pub(super) pair_identity: SharedIdentity,
-    pub(super) tls: TpuIdentity,
-    pub(super) history: Option<DiskWriter>,
-    pub(super) stream_log: Option<Arc<tandem_grpc::Log>>,
-    pub(super) pair: Arc<tandem_admin::pair::PairView>,
+    pub process: &'a Process,
+    pub node: &'a Node,
+    pub store: Store,
+    pub fork: ChainFork,
+    pub runs: runs::History,
 }
 
 impl Parts<'_> {
-    /// Starts each stage on its own thread, beginning with those nearest to the network.
+    /// Starts each stage on its own thread. Links buffer their input until the reader runs.
     pub(super) fn start(
         self,
-        quic: &QuicRuntimes,
-        ledger: Blockstore,
-        reader: &BlockstoreReader,
-        (root, archives): (Arc<Bank>, Option<TrustedArchives>),
-        ports: &Ports,
+        blockstore: Blockstore,
+        Start { root, archives, .. }: Start,
+        rx: Readers,
+        history: Option<DiskWriter>,
+        services: &mut Services,
     ) -> Result<(Vec<StageThread>, Arc<DurablePoint>), Failure> {
-        let Parts {
-            config,
-            pair,
-            shared,
-            keyring,
-            writers,
-            readers,
-            bells,
-            consensus,
-            clock,
-            exit,
-            role,
-            cluster,
-            fork,
-            instance,
-            runs,
-            kv,
-            pair_identity,
-            tls,
-            history,
-            stream_log,
-        } = self;
-        let mut threads = Vec::new();
-        let mut spawn = |name: &'static str, stage: Box<dyn Stage>, bell: &Doorbell| -> Result<(), Failure> {
-            let thread = StageThread::spawn(name, stage, bell.clone(), clock, exit.clone())
-                .map_err(|error| Failure::failed(format!("starting the {name} stage: {error}")))?;
-            threads.push(thread);
-            Ok(())
-        };
-        let vote_account = shared.node_state.vote_account;
-        let voters = ports.votor_sender(quic.votes_out.handle(), &tls, &shared.node_state)?;
+        let Process { config, quic, .. } = self.process;
+        let Node { shared, writers, bells, ports, tls, .. } = self.node;
+        let mut threads = StageThreads { node: self.node, started: Vec::new() };
+        let voters = ports.votor_sender(quic.votes_out.handle(), tls, &shared.node_state)?;
 
         // The store is opened first, because it may refuse the start.
+        threads.spawn("store", &bells.store, self.store(rx.store, &blockstore)?)?;
+        threads.spawn("promise", &bells.voting, self.voting(rx.voting, voters.clone()))?;
+        // This is the one place that decides who votes. Every other stage just writes to the link `voter`.
+        match self.node.consensus {
+            Consensus::Alpenglow => {
+                let follow = FollowStage::new(shared.clone(), VoteOut::of(writers), rx.vote, root.clone());
+                threads.spawn("follow", &bells.vote, follow)?;
+                let links = VotorLinks { packets: rx.votor_packets, blocks: rx.votor, voter: rx.voter };
+                threads.spawn("ballots", &bells.voter, self.votor(links, voters, &root)?.with_relayed(rx.relayed))?;
+            }
+            Consensus::TowerBft => {
+                threads.spawn(
+                    "vote",
+                    &bells.voter,
+                    self.tower(TowerLinks { chain: rx.vote, voter: rx.voter }, &root),
+                )?;
+            }
+        }
+        threads.spawn("role", &bells.role, self.role(rx.role)?)?;
+
+        let links = ProducerLinks { inbox: rx.producer, transactions: rx.transactions, bundles: rx.bundles };
+        threads.spawn("producer", &bells.producer, self.producer(links, &root)?)?;
+        threads.spawn("block-engine", &bells.block_engine, self.block_engine())?;
+        let earnings = EarningsStage::new(shared.clone(), rx.earnings, config.ledger.clone());
+        threads.spawn("earnings", &bells.earnings, earnings)?;
+
+        let durable = self.start_storage(&mut threads, rx.roots, &root, &blockstore, history)?;
+        if let Some(how) = config.write_snapshots {
+            let stage = self.snapshots(rx.snapshots, &root, how, archives, services.pair.clone(), &durable);
+            threads.spawn("snapshots", &bells.snapshots, stage)?;
+        }
+        if let Some(log) = services.stream_log.take() {
+            let stream = StreamStage::new(rx.stream, shared.node_state.clone(), log, root.slot());
+            threads.spawn("stream", &bells.stream, stream)?;
+        }
+        threads.spawn("replay", &bells.replay, self.replay(rx.replay, root))?;
+
+        threads.spawn("shreds", &bells.shreds, self.shreds((rx.tvu_packets, rx.shreds), blockstore)?)?;
+        let links = RepairLinks { answers: rx.repair_packets, requests: rx.serve_repair_packets, inbox: rx.repair };
+        threads.spawn("repair", &bells.repair, self.repair(links)?)?;
+        let tpu = TpuStage::new(shared.clone(), TpuOut::of(writers), rx.tpu_packets, rx.vote_packets)
+            .map_err(|error| no_threads("tpu", &error))?;
+        threads.spawn("tpu", &bells.tpu, tpu.with_forwarded(rx.tpu_forwards_packets, rx.relayed_transactions))?;
+        let sender = ports.quic_client(quic.transactions.handle(), tls)?;
+        let forwarding = ForwardingStage::new(shared.clone(), rx.forwards, sender.clone());
+        threads.spawn("forwarding", &bells.forwarding, forwarding)?;
+        threads.spawn("courier", &bells.send_transaction, self.send_transaction(rx.send_transaction, sender))?;
+        threads.spawn("gossip", &bells.gossip, self.gossip((rx.gossip_packets, rx.gossip)))?;
+        Ok((threads.started, durable))
+    }
+
+    fn store(&self, inbox: Rx<StoreRequest>, blockstore: &Blockstore) -> Result<StoreStage, Failure> {
+        let Node { shared, writers, keyring, role, .. } = self.node;
+        let (config, instance) = (&self.process.config, self.process.instance);
+        let vote_account = shared.node_state.vote_account;
         let owner = OwnerInfo {
             instance,
             host: config.roles.host.clone(),
@@ -132,177 +143,184 @@ impl Parts<'_> {
             },
             require_tower: config.roles.require_tower,
         };
-        let open = kv.opener(config, (shared.node_state.genesis_hash, fork), vote_account, instance);
+        let open = self.store.opener(config, (shared.node_state.genesis_hash, self.fork), vote_account, instance);
         let (keys, identity) = (keyring.vote_keys(), role.identity);
         let setup = StoreSetup { keys: keys.clone(), open, owner, vote_account, identity, wall_clock };
-        let is_shared = matches!(kv, store::Store::Etcd { .. });
         let files = FileSetup {
             ledger: config.ledger.clone(),
-            tower_folder: kv.custom_folder(&config.ledger).map(Into::into),
+            tower_folder: self.store.custom_folder(&config.ledger).map(Into::into),
             judge: FileChecker {
                 node_state: shared.node_state.clone(),
-                is_alpenglow: root.is_alpenglow(),
-                hard_fork: fork.last,
+                is_alpenglow: matches!(self.node.consensus, Consensus::Alpenglow),
+                hard_fork: self.fork.last,
             },
-            keys: keys.clone(),
+            keys,
             instance,
-            is_shared,
+            is_shared: self.has_shared_store(),
             is_primary: role.configured == role_config::ConfiguredRole::Primary,
             adopts: config.roles.adopt_chain_tower,
         };
-        let store = StoreStage::new(StoreOut::of(writers), readers.store, setup)?;
+        let store = StoreStage::new(StoreOut::of(writers), inbox, setup)?;
         let store = store.with_files(files).publishing_writes(shared.clone());
-        let store = store.keeping(VotedBlocks::new(shared.node_state.clone(), ledger.syncer()));
-        spawn("store", Box::new(store), &bells.store)?;
-        let senders = VoteSenders { tower: ports.vote_sender.clone(), alpenglow: voters.clone() };
-        let voting = VotingStage::new(shared.clone(), VotingOut::of(writers), readers.voting, senders, keys);
-        spawn("promise", Box::new(voting), &bells.voting)?;
+        Ok(store.keeping(VotedBlocks::new(shared.node_state.clone(), blockstore.syncer())))
+    }
 
-        // This is the one place that decides who votes. Every other stage just writes to the link `voter`.
-        let out = VoteOut::of(writers);
-        match consensus {
-            Consensus::Alpenglow => {
-                let follow = FollowStage::new(shared.clone(), out, readers.vote, root.clone());
-                spawn("follow", Box::new(follow), &bells.vote)?;
-                let (ports, sender) = ports.votor.as_ref().zip(voters).expect("invariant: Alpenglow has its ports");
-                let links = VotorLinks { packets: readers.votor_packets, blocks: readers.votor, voter: readers.voter };
-                let ports = VotorPorts { peers: ports.peers.clone(), sender };
-                let votor = VotorStage::new(shared.clone(), VotorOut::of(writers), links, ports, &bells.voter, &root)
-                    .map_err(|error| no_threads("ballots", &error))?;
-                spawn("ballots", Box::new(votor.with_relayed(readers.relayed)), &bells.voter)?;
-            }
-            Consensus::TowerBft => {
-                let config = tandem_vote::Config {
-                    vote_account: vote_account.unwrap_or_default(),
-                    identity: role.identity.unwrap_or_default(),
-                };
-                let links = TowerLinks { chain: readers.vote, voter: readers.voter };
-                spawn(
-                    "vote",
-                    Box::new(TowerStage::new(shared.clone(), out, links, config, root.clone())),
-                    &bells.voter,
-                )?;
-            }
-        }
+    fn voting(&self, inbox: Rx<VotingInput>, voters: Option<DatagramSender>) -> VotingStage {
+        let Node { shared, writers, keyring, ports, .. } = self.node;
+        let senders = VoteSenders { tower: ports.vote_sender.clone(), alpenglow: voters };
+        VotingStage::new(shared.clone(), VotingOut::of(writers), inbox, senders, keyring.vote_keys())
+    }
 
-        let replay_until = reader.highest_slot().filter(|slot| reader.is_complete(*slot)).unwrap_or_default();
-        let machine = Machine::new(role_config_of(config, role), instance, role.identity, keyring.standby())
-            .on_machine(Some(runs.machine_id), runs.dead_runs);
+    fn votor(&self, links: VotorLinks, voters: Option<DatagramSender>, root: &Bank) -> Result<VotorStage, Failure> {
+        let Node { shared, writers, bells, ports, .. } = self.node;
+        let (ports, sender) = ports.votor.as_ref().zip(voters).expect("invariant: Alpenglow has its ports");
+        let ports = VotorPorts { peers: ports.peers.clone(), sender };
+        VotorStage::new(shared.clone(), VotorOut::of(writers), links, ports, &bells.voter, root)
+            .map_err(|error| no_threads("ballots", &error))
+    }
+
+    fn tower(&self, links: TowerLinks, root: &Arc<Bank>) -> TowerStage {
+        let Node { shared, writers, role, .. } = self.node;
+        let vote_account = shared.node_state.vote_account.unwrap_or_default();
+        let config = tandem_vote::Config { vote_account, identity: role.identity.unwrap_or_default() };
+        TowerStage::new(shared.clone(), VoteOut::of(writers), links, config, root.clone())
+    }
+
+    fn role(&self, inbox: Rx<RoleInput>) -> Result<RoleStage, Failure> {
+        let Node { shared, writers, keyring, role, tls, exit, pair_identity, .. } = self.node;
+        let (config, instance) = (&self.process.config, self.process.instance);
+        let blockstore = &shared.node_state.blockstore;
+        let replay_until = blockstore.highest_slot().filter(|slot| blockstore.is_complete(*slot)).unwrap_or_default();
+        let machine = Machine::new(role_config_of(config, *role), instance, role.identity, keyring.standby())
+            .on_machine(Some(self.runs.machine_id.clone()), self.runs.dead_runs.clone());
         let (genesis_hash, to_role) = (shared.node_state.genesis_hash, writers.role.blocking());
-        let mut watch_identity =
-            failover::identity_watcher(config, &kv, genesis_hash, instance, (keyring.clone(), pair_identity), to_role);
+        let keys = (keyring.clone(), pair_identity.clone());
+        let mut watch_identity = failover::identity_watcher(config, &self.store, genesis_hash, instance, keys, to_role);
         let shared_store = role.identity.map(&mut watch_identity).transpose()?.flatten();
         let setup = RoleSetup {
             machine,
-            consensus,
+            consensus: self.node.consensus,
             keyring: keyring.clone(),
             heard: writers.role.blocking(),
             tls: tls.clone(),
-            chain: RoleChainWatch::new(cluster, replay_until.min(reader.root())),
-            store_name: kv.name(),
+            chain: RoleChainWatch::new(self.node.cluster, replay_until.min(blockstore.root())),
+            store_name: self.store.name(),
             shared_store,
             watch_identity,
             commit: config.commit,
         };
-        let role_stage = RoleStage::new(shared.clone(), RoleOut::of(writers), readers.role, exit.clone(), setup);
-        spawn("role", Box::new(role_stage.with_files(is_shared)), &bells.role)?;
+        let stage = RoleStage::new(shared.clone(), RoleOut::of(writers), inbox, exit.clone(), setup);
+        Ok(stage.with_files(self.has_shared_store()))
+    }
 
+    fn producer(&self, links: ProducerLinks, root: &Arc<Bank>) -> Result<ProducerStage, Failure> {
+        let Node { shared, writers, keyring, bells, .. } = self.node;
         let (out, keys) = (ProducerOut::of(writers), keyring.block_keys());
-        let links =
-            ProducerLinks { inbox: readers.producer, transactions: readers.transactions, bundles: readers.bundles };
-        let producer = ProducerStage::new(shared.clone(), out, keys, links, &bells.producer, root.clone())
-            .map_err(|error| no_threads("producer", &error))?;
-        spawn("producer", Box::new(producer), &bells.producer)?;
-        let (out, allows_private) = (BlockEngineOut::of(writers), config.network.allow_private_addresses);
-        let engine = BlockEngineStage::new(shared.clone(), out, keyring.engine_keys(), allows_private);
-        spawn("block-engine", Box::new(engine), &bells.block_engine)?;
-        let earnings = EarningsStage::new(shared.clone(), readers.earnings, config.ledger.clone());
-        spawn("earnings", Box::new(earnings), &bells.earnings)?;
+        ProducerStage::new(shared.clone(), out, keys, links, &bells.producer, root.clone())
+            .map_err(|error| no_threads("producer", &error))
+    }
+
+    fn block_engine(&self) -> BlockEngineStage {
+        let Node { shared, writers, keyring, .. } = self.node;
+        let allows_private = self.process.config.network.allow_private_addresses;
+        BlockEngineStage::new(shared.clone(), BlockEngineOut::of(writers), keyring.engine_keys(), allows_private)
+    }
+
+    /// Starts the stages that write rooted accounts and the transaction history.
+    fn start_storage(
+        &self,
+        threads: &mut StageThreads<'_>,
+        orders: Rx<Arc<Bank>>,
+        root: &Bank,
+        blockstore: &Blockstore,
+        history: Option<DiskWriter>,
+    ) -> Result<Arc<DurablePoint>, Failure> {
+        let (config, Node { shared, writers, bells, exit, .. }) = (&self.process.config, self.node);
         let (forks, node_state, bell) = (root.forks().clone(), shared.node_state.clone(), bells.history.clone());
         let durable =
-            DurablePoint::new(forks.clone(), node_state.clone(), ledger.syncer(), bell, config.write_cache_bytes);
+            DurablePoint::new(forks.clone(), node_state.clone(), blockstore.syncer(), bell, config.write_cache_bytes);
         let durable = Arc::new(durable);
-        let roots = RootStage { orders: readers.roots, out: RootsOut::of(writers), durable: durable.clone() };
-        spawn("roots", Box::new(roots), &bells.roots)?;
+        let roots = RootStage { orders, out: RootsOut::of(writers), durable: durable.clone() };
+        threads.spawn("roots", &bells.roots, roots)?;
         if !config.account_index.by.is_empty() {
             let stage = AccountIndexStage::new(forks.clone(), node_state.clone(), exit.clone());
-            spawn("account-index", Box::new(stage), &Doorbell::default())?;
+            threads.spawn("account-index", &Doorbell::default(), stage)?;
         }
-        spawn(
-            "accounts",
-            Box::new(AccountsStage::new(forks, node_state, durable.clone(), exit.clone())),
-            &bells.accounts,
-        )?;
+        let accounts = AccountsStage::new(forks, node_state, durable.clone(), exit.clone());
+        threads.spawn("accounts", &bells.accounts, accounts)?;
         if let Some(writer) = history {
-            spawn("history", Box::new(HistoryStage::new(shared.clone(), writer)), &bells.history)?;
+            threads.spawn("history", &bells.history, HistoryStage::new(shared.clone(), writer))?;
         }
-        if let Some(how) = config.write_snapshots {
-            let (links, place) = ((SnapshotsOut::of(writers), readers.snapshots), (config.archives.clone(), how));
-            let forks = root.forks().clone();
-            let mut stage = SnapshotStage::new(shared.clone(), links, exit.clone(), forks, place, archives);
-            stage.has_ready_standby = Box::new(move || pair.has_ready_standby());
-            stage.durable = Some(durable.clone());
-            spawn("snapshots", Box::new(stage), &bells.snapshots)?;
-        }
-        if let Some(log) = stream_log {
-            let stream = StreamStage::new(readers.stream, shared.node_state.clone(), log, root.slot());
-            spawn("stream", Box::new(stream), &bells.stream)?;
-        }
-        let due = config.write_snapshots.map(|how| how.intervals);
-        let replay = ReplayStage::new(shared.clone(), ReplayOut::of(writers), readers.replay, root, due);
-        spawn("replay", Box::new(replay), &bells.replay)?;
-        let shreds = ShredStage::new(
-            shared.clone(),
-            ShredsOut::of(writers),
-            (readers.tvu_packets, readers.shreds),
-            &bells.shreds,
-            (ports.tvu.clone(), ports.vote_sender.clone()),
-            ledger,
-            contacts::address_rule(config),
-        );
-        let shreds = shreds.map_err(|error| no_threads("shreds", &error))?;
-        spawn("shreds", Box::new(shreds), &bells.shreds)?;
-        let repair = RepairStage::new(
-            shared.clone(),
-            RepairOut::of(writers),
-            RepairLinks {
-                answers: readers.repair_packets,
-                requests: readers.serve_repair_packets,
-                inbox: readers.repair,
-            },
-            RepairPorts { client: ports.repair.clone(), server: ports.serve_repair.clone() },
-            &bells.repair,
-            [random_seed(), random_seed(), random_seed()],
-        );
-        let repair = repair.map_err(|error| no_threads("repair", &error))?;
-        spawn("repair", Box::new(repair), &bells.repair)?;
-        let tpu = TpuStage::new(shared.clone(), TpuOut::of(writers), readers.tpu_packets, readers.vote_packets)
-            .map_err(|error| no_threads("tpu", &error))?;
-        let tpu = tpu.with_forwarded(readers.tpu_forwards_packets, readers.relayed_transactions);
-        spawn("tpu", Box::new(tpu), &bells.tpu)?;
-        let sender = ports.quic_client(quic.transactions.handle(), &tls)?;
-        let forwarding = ForwardingStage::new(shared.clone(), readers.forwards, sender.clone());
-        spawn("forwarding", Box::new(forwarding), &bells.forwarding)?;
-        let send_transaction = SendTransactionStage::new(
-            shared.clone(),
-            SendTransactionOut::of(writers),
-            readers.send_transaction,
-            sender,
-            config.tpu.clone(),
-        );
-        spawn("courier", Box::new(send_transaction), &bells.send_transaction)?;
+        Ok(durable)
+    }
+
+    fn snapshots(
+        &self,
+        inbox: Rx<SnapshotRequest>,
+        root: &Bank,
+        how: SnapshotConfig,
+        archives: Option<TrustedArchives>,
+        pair: Arc<PairView>,
+        durable: &Arc<DurablePoint>,
+    ) -> SnapshotStage {
+        let Node { shared, writers, exit, .. } = self.node;
+        let (links, place) = ((SnapshotsOut::of(writers), inbox), (self.process.config.archives.clone(), how));
+        let mut stage = SnapshotStage::new(shared.clone(), links, exit.clone(), root.forks().clone(), place, archives);
+        stage.has_ready_standby = Box::new(move || pair.has_ready_standby());
+        stage.durable = Some(durable.clone());
+        stage
+    }
+
+    fn replay(&self, inbox: Rx<ReplayInput>, root: Arc<Bank>) -> ReplayStage {
+        let due = self.process.config.write_snapshots.map(|how| how.intervals);
+        ReplayStage::new(self.node.shared.clone(), ReplayOut::of(&self.node.writers), inbox, root, due)
+    }
+
+    fn shreds(&self, links: (Rx<Packet>, Rx<ShredInput>), blockstore: Blockstore) -> Result<ShredStage, Failure> {
+        let Node { shared, writers, bells, ports, .. } = self.node;
+        let ports = (ports.tvu.clone(), ports.vote_sender.clone());
+        let rule = contacts::address_rule(&self.process.config);
+        ShredStage::new(shared.clone(), ShredsOut::of(writers), links, &bells.shreds, ports, blockstore, rule)
+            .map_err(|error| no_threads("shreds", &error))
+    }
+
+    fn repair(&self, links: RepairLinks) -> Result<RepairStage, Failure> {
+        let Node { shared, writers, bells, ports, .. } = self.node;
+        let ports = RepairPorts { client: ports.repair.clone(), server: ports.serve_repair.clone() };
+        let seeds = [random_seed(), random_seed(), random_seed()];
+        RepairStage::new(shared.clone(), RepairOut::of(writers), links, ports, &bells.repair, seeds)
+            .map_err(|error| no_threads("repair", &error))
+    }
+
+    fn send_transaction(&self, inbox: Rx<Submission>, sender: TpuSender) -> SendTransactionStage {
+        let out = SendTransactionOut::of(&self.node.writers);
+        SendTransactionStage::new(self.node.shared.clone(), out, inbox, sender, self.process.config.tpu.clone())
+    }
+
+    fn gossip(&self, links: (Rx<Packet>, Rx<GossipCommand>)) -> GossipStage {
+        let (config, Node { shared, writers, ports, .. }) = (&self.process.config, self.node);
         let contact = (**shared.node_state.contact.load()).clone();
         let gossip = Gossip::new(contacts::gossip_config(config), contact, random_seed());
-        let gossip = GossipStage::new(
-            shared,
-            GossipOut::of(writers),
-            (readers.gossip_packets, readers.gossip),
-            ports.gossip.clone(),
-            gossip,
-            !config.network.entrypoints.is_empty(),
-        );
-        spawn("gossip", Box::new(gossip), &bells.gossip)?;
-        Ok((threads, durable))
+        let has_entrypoints = !config.network.entrypoints.is_empty();
+        GossipStage::new(shared.clone(), GossipOut::of(writers), links, ports.gossip.clone(), gossip, has_entrypoints)
+    }
+
+    fn has_shared_store(&self) -> bool {
+        matches!(self.store, Store::Etcd { .. })
+    }
+}
+
+struct StageThreads<'a> {
+    node: &'a Node,
+    started: Vec<StageThread>,
+}
+
+impl StageThreads<'_> {
+    fn spawn(&mut self, name: &'static str, bell: &Doorbell, stage: impl Stage + 'static) -> Result<(), Failure> {
+        let Node { shared, exit, .. } = self.node;
+        let thread = StageThread::spawn(name, Box::new(stage), bell.clone(), shared.clock, exit.clone());
+        self.started.push(thread.map_err(|error| Failure::failed(format!("starting the {name} stage: {error}")))?);
+        Ok(())
     }
 }
 

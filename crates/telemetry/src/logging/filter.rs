@@ -123,7 +123,7 @@ const LOGGING_MODULE: &str = "tandem_telemetry::logging";
 
 /// Lists modules of agave, and the modules that do their work here. A later row overrides an earlier one.
 const AGAVE_MODULES: &[(&str, &[&str])] = &[
-    ("solana_core", &["tandem_node", "tandem_failover"]),
+    ("solana_core", &["tandem_node", "tandem_failover", "tandem_dashboard", "tandem_admin::term_reporter"]),
     (
         "solana_core::validator",
         &[
