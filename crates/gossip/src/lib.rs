@@ -13,7 +13,6 @@ mod config;
 mod crds;
 mod events;
 mod machine;
-mod ping_cache;
 mod proof_assembler;
 mod received_cache;
 mod verified_cache;

@@ -19,7 +19,6 @@ use {
         clocks::Clocks,
         config::ACTIVE_MS,
         crds::{Crds, Entry},
-        ping_cache::PingCache,
         proof_assembler::ProofAssembler,
         received_cache::ReceivedCache,
         verified_cache::VerifiedCache,
@@ -38,6 +37,7 @@ use {
         crds::{CrdsData, CrdsValue, Kind, Label},
         gossip::Protocol,
         ping::Ping,
+        ping_cache::PingCache,
     },
 };
 
@@ -122,7 +122,7 @@ impl Gossip {
             carries_duplicate_proofs: true,
             rng: ChaChaRng::from_seed(seed),
             table: Crds::default(),
-            pings: PingCache::default(),
+            pings: PingCache::new(PING_CACHE_CAPACITY),
             verified: VerifiedCache::default(),
             unverified: BTreeMap::new(),
             active_set: ActiveSet::new(),
@@ -344,3 +344,6 @@ impl Step<'_> {
         self.out.push(Effect::Counted(reason));
     }
 }
+
+/// The size limit of the ping cache. It is twice the CRDS origin limit, because a node may change its address.
+const PING_CACHE_CAPACITY: usize = 16_384;

@@ -12,7 +12,6 @@ mod events;
 mod outstanding_requests;
 mod peers;
 mod pending_requests;
-mod ping_cache;
 mod response;
 mod response_time;
 mod server;

@@ -6,7 +6,6 @@ mod tests;
 use {
     crate::{
         Effect, Packet, Reason, ServerEvent, ShredSource, Signer,
-        ping_cache::PingCache,
         response::{ORPHAN_ANSWERS_MAX, verify_response},
         token_bucket::TokenBucket,
         tree_cache::{TreeCache, response_for},
@@ -23,6 +22,7 @@ use {
     tandem_types::{MonoTime, PACKET_BYTES_MAX, Pubkey, Slot, UnixMillis},
     tandem_wire::{
         ping::{Ping, Pong},
+        ping_cache::PingCache,
         repair::{
             AncestorHashesResponse, BlockIdResponse, Nonce, RepairRequest, RepairResponse, RequestKind, with_nonce,
         },
@@ -59,7 +59,7 @@ impl RepairServer {
             rng: ChaChaRng::from_seed(seed),
             stakes: Arc::default(),
             leading: false,
-            pings: PingCache::default(),
+            pings: PingCache::new(PING_CACHE_CAPACITY),
             bytes: TokenBucket::per_second(BYTES_PER_SECOND),
             verifications: TokenBucket::per_second(REQUESTS_OF_ALL),
             requesters: BTreeMap::new(),
@@ -199,7 +199,7 @@ impl RepairServer {
             };
             out.push(Effect::Send { to: asked.from, bytes });
         }
-        if !check.proven {
+        if !check.verified {
             self.bytes.give_back(reserved);
             return Err(Reason::UnverifiedAddress);
         }
@@ -286,3 +286,5 @@ const VERIFIED_MAX: u64 = 2 * ANSWERED_MAX as u64;
 const REQUESTS_OF_ALL: u64 = 10_000;
 /// One address may send this many requests in a second, however busy the server is. agave has no such share.
 const REQUESTS_OF_ONE: u64 = 4_000;
+/// The size limit of the ping cache (`REPAIR_PING_CACHE_CAPACITY` in agave's serve_repair.rs).
+const PING_CACHE_CAPACITY: usize = 65_536;

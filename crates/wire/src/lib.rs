@@ -1,6 +1,7 @@
 //! Encodes and decodes the messages of gossip, repair and ip echo, vote transactions, and agave's tower file. This
-//! crate has no policy and does no I/O. Malformed input gives a `Reject` and never a panic, and allocations are bounded
-//! by the input's size. Read `codec.rs` first, then `crds.rs` and `gossip.rs`.
+//! crate does no I/O, and its only policy is the ping cache that gossip and repair share. Malformed input gives a
+//! `Reject` and never a panic, and allocations are bounded by the input's size. Read `codec.rs` first, then `crds.rs`
+//! and `gossip.rs`.
 //!
 //! It must match agave 4.4.0's solana-gossip, solana-net-utils, serve_repair.rs and consensus/tower_storage.rs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -15,6 +16,7 @@ pub mod gossip;
 pub mod ip_echo;
 mod node_message;
 pub mod ping;
+pub mod ping_cache;
 mod reject;
 pub mod repair;
 #[cfg(test)]
