@@ -8,12 +8,9 @@
 //! `votes` repeats the content of all lists before it. Sets and maps are a count and their members, in any order.
 
 use {
-    crate::{
-        Vote,
-        message::{MessageError, Reader},
-    },
+    crate::Vote,
     std::collections::{BTreeMap, BTreeSet},
-    tandem_types::{BlockId, Hash, Pubkey, Signature, Slot, verify_signature},
+    tandem_types::{BlockId, ByteReader, Pubkey, ReadError, Signature, Slot, verify_signature},
 };
 
 /// An identity's Alpenglow votes for its root slot and all later slots.
@@ -39,8 +36,10 @@ pub enum HistoryError {
     Torn(Slot),
 }
 
-impl From<MessageError> for HistoryError {
-    fn from(_: MessageError) -> Self {
+type Reader<'a> = ByteReader<'a, HistoryError>;
+
+impl From<ReadError> for HistoryError {
+    fn from(_: ReadError) -> Self {
         Self::Form
     }
 }
@@ -64,15 +63,13 @@ impl VoteHistory {
 
     /// Parses a vote history file, and verifies that `identity` has signed it and is named in it.
     pub fn read(bytes: &[u8], identity: &Pubkey) -> Result<Self, HistoryError> {
-        let mut file = Reader(bytes);
-        if u32::from_le_bytes(file.array()?) != CURRENT {
+        let mut file = Reader::new(bytes, "vote history");
+        if file.u32()? != CURRENT {
             return Err(HistoryError::Form);
         }
-        let signature = Signature::from(file.array::<64>()?);
-        let data = file.counted()?;
-        if !file.0.is_empty() {
-            return Err(HistoryError::Form);
-        }
+        let signature = file.signature()?;
+        let data = file.byte_string()?;
+        file.finish()?;
         if !verify_signature(&signature, identity, data) {
             return Err(HistoryError::Signature(*identity));
         }
@@ -84,22 +81,20 @@ impl VoteHistory {
     }
 
     fn read_data(data: &[u8]) -> Result<Self, HistoryError> {
-        let mut input = Reader(data);
-        let node = Pubkey::new_from_array(input.array()?);
-        let first_votes: BTreeSet<Slot> = input.list(8, Reader::slot)?.into_iter().collect();
-        let notarized: BTreeMap<Slot, BlockId> = input.list(40, Reader::block)?.into_iter().collect();
-        let fallbacks = input.list(16, |input| Ok((input.slot()?, input.list(32, Reader::id)?)))?;
-        let _skip_fallbacks = input.list(8, Reader::slot)?;
-        let _bad_windows = input.list(8, Reader::slot)?;
-        let finalized = input.list(8, Reader::slot)?;
-        let of_slot = |input: &mut Reader<'_>| Ok((input.slot()?, input.list(11, Reader::vote)?));
+        let mut input = Reader::new(data, "vote history");
+        let node = input.pubkey()?;
+        let first_votes: BTreeSet<Slot> = input.list(8, Reader::u64)?.into_iter().collect();
+        let notarized: BTreeMap<Slot, BlockId> = input.list(40, read_block)?.into_iter().collect();
+        let fallbacks = input.list(16, |input| Ok((input.u64()?, input.list(32, Reader::block_id)?)))?;
+        let _skip_fallbacks = input.list(8, Reader::u64)?;
+        let _bad_windows = input.list(8, Reader::u64)?;
+        let finalized = input.list(8, Reader::u64)?;
+        let of_slot = |input: &mut Reader<'_>| Ok((input.u64()?, input.list(11, read_vote)?));
         let votes: BTreeMap<Slot, Vec<Vote>> = input.list(16, of_slot)?.into_iter().collect();
-        let _proven = input.list(40, Reader::block)?;
-        let _ready = input.list(16, |input| Ok((input.slot()?, input.list(40, Reader::block)?)))?;
-        let root = input.slot()?;
-        if !input.0.is_empty() {
-            return Err(HistoryError::Form);
-        }
+        let _proven = input.list(40, read_block)?;
+        let _ready = input.list(16, |input| Ok((input.u64()?, input.list(40, read_block)?)))?;
+        let root = input.u64()?;
+        input.finish()?;
         let history = Self { node, root, votes };
         history.check(&first_votes, &notarized, &fallbacks, &finalized)?;
         Ok(history)
@@ -183,47 +178,24 @@ impl VoteHistory {
     }
 }
 
-impl Reader<'_> {
-    fn slot(&mut self) -> Result<Slot, HistoryError> {
-        Ok(u64::from_le_bytes(self.array()?))
-    }
+fn read_block(input: &mut Reader<'_>) -> Result<(Slot, BlockId), HistoryError> {
+    Ok((input.u64()?, input.block_id()?))
+}
 
-    fn id(&mut self) -> Result<BlockId, HistoryError> {
-        Ok(BlockId(Hash::new_from_array(self.array()?)))
-    }
-
-    fn block(&mut self) -> Result<(Slot, BlockId), HistoryError> {
-        Ok((self.slot()?, self.id()?))
-    }
-
-    /// Reads a vote in the encoding of `Vote::signed_bytes`.
-    fn vote(&mut self) -> Result<Vote, HistoryError> {
-        let [kind] = self.array()?;
-        let slot = self.slot()?;
-        let vote = match kind {
-            1 => Vote::Notarize { slot, block: self.id()? },
-            2 => Vote::Finalize { slot },
-            3 => Vote::Skip { slot },
-            4 => Vote::NotarizeFallback { slot, block: self.id()? },
-            5 => Vote::SkipFallback { slot },
-            _unknown => return Err(HistoryError::Form),
-        };
-        self.array::<2>()?;
-        Ok(vote)
-    }
-
-    /// Reads a length-prefixed list. `bytes_min`, the smallest size of an item, bounds the length before allocation.
-    fn list<T>(
-        &mut self,
-        bytes_min: usize,
-        mut read: impl FnMut(&mut Self) -> Result<T, HistoryError>,
-    ) -> Result<Vec<T>, HistoryError> {
-        let count = usize::try_from(self.slot()?).map_err(|_| HistoryError::Form)?;
-        if count > self.0.len() / bytes_min {
-            return Err(HistoryError::Form);
-        }
-        (0..count).map(|_| read(self)).collect()
-    }
+/// Reads a vote in the encoding of `Vote::signed_bytes`.
+fn read_vote(input: &mut Reader<'_>) -> Result<Vote, HistoryError> {
+    let kind = input.u8()?;
+    let slot = input.u64()?;
+    let vote = match kind {
+        1 => Vote::Notarize { slot, block: input.block_id()? },
+        2 => Vote::Finalize { slot },
+        3 => Vote::Skip { slot },
+        4 => Vote::NotarizeFallback { slot, block: input.block_id()? },
+        5 => Vote::SkipFallback { slot },
+        _unknown => return Err(HistoryError::Form),
+    };
+    input.array::<2>()?;
+    Ok(vote)
 }
 
 struct Writer(Vec<u8>);
@@ -263,7 +235,7 @@ const NO_SHRED_VERSION: u16 = 0;
 mod tests {
     use {
         super::*,
-        tandem_types::{Keypair, Signer},
+        tandem_types::{Hash, Keypair, Signer},
     };
 
     fn block(byte: u8) -> BlockId {

@@ -2,7 +2,7 @@
 
 use {
     crate::{Aggregate, CertificateType, Vote},
-    tandem_types::{BlockId, Hash, Slot},
+    tandem_types::{BlockId, ByteReader, ReadError, Slot},
 };
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,27 +49,24 @@ impl Certificate {
 impl Message {
     /// Parses a datagram. The signature is not verified.
     pub fn read(bytes: &[u8], shred_version: u16) -> Result<Self, MessageError> {
-        let mut input = Reader(bytes);
-        let [version] = input.array()?;
+        let mut input = Reader::new(bytes, "consensus message");
+        let version = input.u8()?;
         if version != VERSION {
             return Err(MessageError::Version(version));
         }
-        let [kind] = input.array()?;
+        let kind = input.u8()?;
         let what = MessageKind::read(kind, &mut input)?;
         let signature = input.array()?;
         let message = match what {
             MessageKind::Vote(vote) => Self::Vote { vote, signature },
             MessageKind::Certified(proves) => {
-                let signers = input.counted()?.to_vec();
+                let signers = input.byte_string()?.to_vec();
                 Self::Certificate(Certificate { proves, signature, signers })
             }
         };
-        let meant_for = u16::from_le_bytes(input.array()?);
-        match input.0 {
-            [] if meant_for == shred_version => Ok(message),
-            [] => Err(MessageError::ShredVersion(meant_for)),
-            _more => Err(MessageError::Length),
-        }
+        let meant_for = input.u16()?;
+        input.finish()?;
+        if meant_for == shred_version { Ok(message) } else { Err(MessageError::ShredVersion(meant_for)) }
     }
 
     /// Serializes the message as one datagram.
@@ -102,18 +99,17 @@ impl MessageKind {
         if matches!(kind, 6 | 12) {
             return Err(MessageError::Migration);
         }
-        let slot = u64::from_le_bytes(input.array()?);
-        let mut block = || input.array().map(|id| BlockId(Hash::new_from_array(id)));
+        let slot = input.u64()?;
         Ok(match kind {
-            1 => Self::Vote(Vote::Notarize { slot, block: block()? }),
+            1 => Self::Vote(Vote::Notarize { slot, block: input.block_id()? }),
             2 => Self::Vote(Vote::Finalize { slot }),
             3 => Self::Vote(Vote::Skip { slot }),
-            4 => Self::Vote(Vote::NotarizeFallback { slot, block: block()? }),
+            4 => Self::Vote(Vote::NotarizeFallback { slot, block: input.block_id()? }),
             5 => Self::Vote(Vote::SkipFallback { slot }),
             7 => Self::Certified(CertificateType::Finalized { slot }),
-            8 => Self::Certified(CertificateType::FinalizedFast { slot, block: block()? }),
-            9 => Self::Certified(CertificateType::Notarized { slot, block: block()? }),
-            10 => Self::Certified(CertificateType::NotarizedFallback { slot, block: block()? }),
+            8 => Self::Certified(CertificateType::FinalizedFast { slot, block: input.block_id()? }),
+            9 => Self::Certified(CertificateType::Notarized { slot, block: input.block_id()? }),
+            10 => Self::Certified(CertificateType::NotarizedFallback { slot, block: input.block_id()? }),
             11 => Self::Certified(CertificateType::Skipped { slot }),
             _unknown => return Err(MessageError::Kind(kind)),
         })
@@ -135,21 +131,11 @@ impl MessageKind {
     }
 }
 
-pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
+type Reader<'a> = ByteReader<'a, MessageError>;
 
-impl<'a> Reader<'a> {
-    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], MessageError> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or(MessageError::Length)?;
-        self.0 = rest;
-        Ok(*taken)
-    }
-
-    /// Reads a byte string that has a `u64` length prefix.
-    pub(crate) fn counted(&mut self) -> Result<&'a [u8], MessageError> {
-        let count = usize::try_from(u64::from_le_bytes(self.array()?)).map_err(|_| MessageError::Length)?;
-        let (taken, rest) = self.0.split_at_checked(count).ok_or(MessageError::Length)?;
-        self.0 = rest;
-        Ok(taken)
+impl From<ReadError> for MessageError {
+    fn from(_: ReadError) -> Self {
+        Self::Length
     }
 }
 
@@ -160,6 +146,7 @@ mod tests {
     use {
         super::*,
         solana_bls_signatures::{Keypair, Signature},
+        tandem_types::Hash,
     };
 
     const CLUSTER: u16 = 0x1234;

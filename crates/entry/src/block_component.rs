@@ -10,8 +10,7 @@ use {
         codec::{DecodeError, decode_entries},
         entry::Entry,
     },
-    solana_short_vec::decode_shortu16_len,
-    tandem_types::{BlockId, Hash, Slot},
+    tandem_types::{BlockId, ByteReader, Hash, ReadError, Slot},
 };
 
 /// A parsed component of an Alpenglow block.
@@ -201,116 +200,78 @@ impl Part {
     fn read(component: &[u8]) -> Result<Self, BlockComponentError> {
         match decode_entries(component) {
             Ok(entries) => Ok(Self::Entries(entries)),
-            Err(DecodeError::Marker) => {
-                Self::read_marker(&mut Reader(&component[8..])).ok_or(BlockComponentError::Marker)
-            }
+            Err(DecodeError::Marker) => Self::read_marker(&component[8..]),
             Err(error) => Err(error.into()),
         }
     }
 
     /// Returns the marker that `bytes` begin with. A marker begins with an entry count of zero.
     fn find_marker(bytes: &[u8]) -> Option<Self> {
-        Self::read_marker(&mut Reader(bytes.strip_prefix(&[0; 8])?))
+        Self::read_marker(bytes.strip_prefix(&[0; 8])?).ok()
     }
 
-    fn read_marker(reader: &mut Reader<'_>) -> Option<Self> {
-        let version = u16::from_le_bytes(reader.array()?);
-        let [kind] = reader.array()?;
-        let length = u16::from_le_bytes(reader.array()?);
-        let mut data = Reader(reader.take(length.into())?);
+    fn read_marker(bytes: &[u8]) -> Result<Self, BlockComponentError> {
+        let mut reader = Reader::new(bytes, "block marker");
+        let (version, kind, length) = (reader.u16()?, reader.u8()?, reader.u16()?);
+        let mut data = Reader::new(reader.take(length.into())?, "block marker");
         if version != u16::from(VERSION) {
-            return None;
+            return Err(BlockComponentError::Marker);
         }
         if kind == GENESIS_CERTIFICATE {
-            return Some(Self::Unexpected);
+            return Ok(Self::Unexpected);
         }
-        let [version] = data.array()?;
-        let part = match (kind, version) {
-            (FOOTER, VERSION) => Self::Footer(Box::new(data.footer()?)),
+        let part = match (kind, data.u8()?) {
+            (FOOTER, VERSION) => Self::Footer(Box::new(read_footer(&mut data)?)),
             (HEADER, VERSION) => Self::Header(Header { parent: data.u64()?, parent_id: data.block_id()? }),
             (UPDATE_PARENT, VERSION) => {
                 Self::UpdateParent(UpdateParent { parent: data.u64()?, parent_id: data.block_id()? })
             }
-            _ => return None,
+            _ => return Err(BlockComponentError::Marker),
         };
-        data.0.is_empty().then_some(part)
+        data.finish()?;
+        Ok(part)
     }
 }
 
-struct Reader<'a>(&'a [u8]);
+type Reader<'a> = ByteReader<'a, BlockComponentError>;
 
-impl<'a> Reader<'a> {
-    fn take(&mut self, bytes: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(bytes)?;
-        self.0 = rest;
-        Some(taken)
+impl From<ReadError> for BlockComponentError {
+    fn from(_: ReadError) -> Self {
+        Self::Marker
     }
+}
 
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.take(N)?.try_into().ok()
-    }
+fn read_footer(reader: &mut Reader<'_>) -> Result<Footer, BlockComponentError> {
+    let (bank_hash, time_ns, agent_length) = (reader.hash()?, reader.u64()?, reader.u8()?);
+    Ok(Footer {
+        bank_hash,
+        time_ns,
+        agent: reader.take(agent_length.into())?.to_vec(),
+        finalized: reader.option(|reader| {
+            Ok(FinalCertificate {
+                slot: reader.u64()?,
+                block: reader.block_id()?,
+                votes: read_final_votes(reader)?,
+                notarized: reader.option(read_final_votes)?,
+            })
+        })?,
+        skipped: reader
+            .option(|reader| Ok(RewardCertificate { slot: reader.u64()?, votes: read_reward_votes(reader)? }))?,
+        notarized: reader.option(|reader| {
+            let (slot, block) = (reader.u64()?, reader.block_id()?);
+            Ok((block, RewardCertificate { slot, votes: read_reward_votes(reader)? }))
+        })?,
+    })
+}
 
-    fn u64(&mut self) -> Option<u64> {
-        self.array().map(u64::from_le_bytes)
-    }
+fn read_final_votes(reader: &mut Reader<'_>) -> Result<Aggregate, BlockComponentError> {
+    let (signature, length) = (reader.array()?, reader.u16()?);
+    Ok(Aggregate { signature, signers: reader.take(length.into())?.to_vec() })
+}
 
-    fn hash(&mut self) -> Option<Hash> {
-        self.array().map(Hash::new_from_array)
-    }
-
-    fn block_id(&mut self) -> Option<BlockId> {
-        self.hash().map(BlockId)
-    }
-
-    /// Reads an `Option` with a one-byte tag. The outer `None` means that the input is malformed.
-    fn option<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
-        match self.array()? {
-            [0] => Some(None),
-            [1] => read(self).map(Some),
-            _ => None,
-        }
-    }
-
-    fn footer(&mut self) -> Option<Footer> {
-        let (bank_hash, time_ns) = (self.hash()?, self.u64()?);
-        let [agent_length] = self.array()?;
-        Some(Footer {
-            bank_hash,
-            time_ns,
-            agent: self.take(agent_length.into())?.to_vec(),
-            finalized: self.option(|reader| {
-                Some(FinalCertificate {
-                    slot: reader.u64()?,
-                    block: reader.block_id()?,
-                    votes: reader.aggregate(Self::long_length)?,
-                    notarized: reader.option(|reader| reader.aggregate(Self::long_length))?,
-                })
-            })?,
-            skipped: self.option(|reader| {
-                Some(RewardCertificate { slot: reader.u64()?, votes: reader.aggregate(Self::short_length)? })
-            })?,
-            notarized: self.option(|reader| {
-                let (slot, block) = (reader.u64()?, reader.block_id()?);
-                Some((block, RewardCertificate { slot, votes: reader.aggregate(Self::short_length)? }))
-            })?,
-        })
-    }
-
-    fn aggregate(&mut self, length: impl FnOnce(&mut Self) -> Option<usize>) -> Option<Aggregate> {
-        let signature = self.array()?;
-        let length = length(self)?;
-        Some(Aggregate { signature, signers: self.take(length)?.to_vec() })
-    }
-
-    fn long_length(&mut self) -> Option<usize> {
-        self.array().map(|bytes| u16::from_le_bytes(bytes).into())
-    }
-
-    fn short_length(&mut self) -> Option<usize> {
-        let (length, bytes) = decode_shortu16_len(self.0).ok()?;
-        self.take(bytes)?;
-        Some(length)
-    }
+fn read_reward_votes(reader: &mut Reader<'_>) -> Result<Aggregate, BlockComponentError> {
+    let (signature, length) = (reader.array()?, reader.short_count(1)?);
+    Ok(Aggregate { signature, signers: reader.take(length)?.to_vec() })
 }
 
 const VERSION: u8 = 1;

@@ -2,7 +2,7 @@
 
 use {
     solana_vote_interface::state::{BLS_PUBLIC_KEY_COMPRESSED_SIZE, BlockTimestamp, VoteStateVersions},
-    tandem_types::{Epoch, Pubkey, Slot},
+    tandem_types::{ByteReader, Epoch, Pubkey, ReadError, Slot},
 };
 
 /// The version of a vote state. The number is the tag in the account's first four bytes.
@@ -76,7 +76,7 @@ pub enum VoteLayoutError {
 impl VoteState {
     /// Parses a vote account's data. Trailing bytes are ignored, as in agave, except that V5 allows none.
     pub fn parse(data: &[u8]) -> Result<Self, VoteLayoutError> {
-        let mut reader = Reader { rest: data };
+        let mut reader = Reader::new(data, "vote state");
         match reader.u32()? {
             0 => parse_v0_23_5(&mut reader),
             1 => parse_percent(&mut reader, VoteStateVersion::V1_14_11),
@@ -124,11 +124,11 @@ fn parse_v4(reader: &mut Reader<'_>) -> Result<VoteState, VoteLayoutError> {
         block_revenue_commission_bps: reader.u16()?,
         pending_delegator_rewards: reader.u64()?,
         bls_pubkey: reader.option(|reader| reader.array())?,
-        votes: reader.list(Reader::landed_vote)?,
+        votes: read_list(reader, read_landed_vote)?,
         root: reader.option(Reader::u64)?,
-        authorized_voters: reader.list(Reader::authorized_voter)?,
-        epoch_credits: reader.list(Reader::epoch_credits)?,
-        last_timestamp: reader.timestamp()?,
+        authorized_voters: read_list(reader, read_authorized_voter)?,
+        epoch_credits: read_list(reader, read_epoch_credits)?,
+        last_timestamp: read_timestamp(reader)?,
     })
 }
 
@@ -138,14 +138,14 @@ fn parse_percent(reader: &mut Reader<'_>, version: VoteStateVersion) -> Result<V
     let authorized_withdrawer = reader.pubkey()?;
     let commission = reader.u8()?;
     let votes = match version {
-        VoteStateVersion::V3 | VoteStateVersion::V4 | VoteStateVersion::V5 => reader.list(Reader::landed_vote)?,
-        VoteStateVersion::V0_23_5 | VoteStateVersion::V1_14_11 => reader.list(Reader::lockout)?,
+        VoteStateVersion::V3 | VoteStateVersion::V4 | VoteStateVersion::V5 => read_list(reader, read_landed_vote)?,
+        VoteStateVersion::V0_23_5 | VoteStateVersion::V1_14_11 => read_list(reader, read_lockout)?,
     };
     let root = reader.option(Reader::u64)?;
-    let authorized_voters = reader.list(Reader::authorized_voter)?;
-    reader.skip(PRIOR_VOTERS_BYTES)?;
-    let epoch_credits = reader.list(Reader::epoch_credits)?;
-    let last_timestamp = reader.timestamp()?;
+    let authorized_voters = read_list(reader, read_authorized_voter)?;
+    reader.take(PRIOR_VOTERS_BYTES)?;
+    let epoch_credits = read_list(reader, read_epoch_credits)?;
+    let last_timestamp = read_timestamp(reader)?;
     Ok(VoteState {
         version,
         node,
@@ -169,7 +169,7 @@ fn parse_v0_23_5(reader: &mut Reader<'_>) -> Result<VoteState, VoteLayoutError> 
     let node = reader.pubkey()?;
     let voter = reader.pubkey()?;
     let voter_epoch = reader.u64()?;
-    reader.skip(PRIOR_VOTERS_0_23_5_BYTES)?;
+    reader.take(PRIOR_VOTERS_0_23_5_BYTES)?;
     let authorized_withdrawer = reader.pubkey()?;
     let commission = reader.u8()?;
     Ok(VoteState {
@@ -182,95 +182,56 @@ fn parse_v0_23_5(reader: &mut Reader<'_>) -> Result<VoteState, VoteLayoutError> 
         block_revenue_commission_bps: 10_000,
         pending_delegator_rewards: 0,
         bls_pubkey: None,
-        votes: reader.list(Reader::lockout)?,
+        votes: read_list(reader, read_lockout)?,
         root: reader.option(Reader::u64)?,
         authorized_voters: vec![(voter_epoch, voter)],
-        epoch_credits: reader.list(Reader::epoch_credits)?,
-        last_timestamp: reader.timestamp()?,
+        epoch_credits: read_list(reader, read_epoch_credits)?,
+        last_timestamp: read_timestamp(reader)?,
     })
 }
 
-struct Reader<'a> {
-    rest: &'a [u8],
-}
+type Reader<'a> = ByteReader<'a, VoteLayoutError>;
 
-impl Reader<'_> {
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], VoteLayoutError> {
-        let (head, rest) = self.rest.split_first_chunk().ok_or(VoteLayoutError::TooShort)?;
-        self.rest = rest;
-        Ok(*head)
-    }
-
-    fn skip(&mut self, bytes: usize) -> Result<(), VoteLayoutError> {
-        self.rest = self.rest.get(bytes..).ok_or(VoteLayoutError::TooShort)?;
-        Ok(())
-    }
-
-    fn u8(&mut self) -> Result<u8, VoteLayoutError> {
-        self.array().map(|[byte]| byte)
-    }
-
-    fn u16(&mut self) -> Result<u16, VoteLayoutError> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    fn u32(&mut self) -> Result<u32, VoteLayoutError> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    fn i32(&mut self) -> Result<i32, VoteLayoutError> {
-        self.array().map(i32::from_le_bytes)
-    }
-
-    fn u64(&mut self) -> Result<u64, VoteLayoutError> {
-        self.array().map(u64::from_le_bytes)
-    }
-
-    fn pubkey(&mut self) -> Result<Pubkey, VoteLayoutError> {
-        self.array().map(Pubkey::new_from_array)
-    }
-
-    fn option<T>(
-        &mut self,
-        read: impl FnOnce(&mut Self) -> Result<T, VoteLayoutError>,
-    ) -> Result<Option<T>, VoteLayoutError> {
-        match self.u8()? {
-            0 => Ok(None),
-            1 => read(self).map(Some),
-            tag => Err(VoteLayoutError::BadOption(tag)),
+impl From<ReadError> for VoteLayoutError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::OptionTag(tag) => Self::BadOption(tag),
+            ReadError::Truncated(_) | ReadError::Length(_) | ReadError::TrailingBytes | ReadError::Varint => {
+                Self::TooShort
+            }
         }
     }
+}
 
-    fn list<T>(
-        &mut self,
-        mut read: impl FnMut(&mut Self) -> Result<T, VoteLayoutError>,
-    ) -> Result<Vec<T>, VoteLayoutError> {
-        let len = self.u64()?;
-        // Agave's view keeps the length in a byte (vote_state_view/field_frames.rs), so longer lists are no vote state.
-        let len = u8::try_from(len).map_err(|_| VoteLayoutError::ListTooLong(len))?;
-        (0..len).map(|_| read(self)).collect()
-    }
+fn read_list<T>(
+    reader: &mut Reader<'_>,
+    mut read: impl FnMut(&mut Reader<'_>) -> Result<T, VoteLayoutError>,
+) -> Result<Vec<T>, VoteLayoutError> {
+    let len = reader.u64()?;
+    // Agave's view keeps the length in a byte (vote_state_view/field_frames.rs), so longer lists are no vote state.
+    let len = u8::try_from(len).map_err(|_| VoteLayoutError::ListTooLong(len))?;
+    (0..len).map(|_| read(reader)).collect()
+}
 
-    fn landed_vote(&mut self) -> Result<LandedVote, VoteLayoutError> {
-        let latency = self.u8()?;
-        Ok(LandedVote { latency, ..self.lockout()? })
-    }
+fn read_landed_vote(reader: &mut Reader<'_>) -> Result<LandedVote, VoteLayoutError> {
+    let latency = reader.u8()?;
+    Ok(LandedVote { latency, ..read_lockout(reader)? })
+}
 
-    fn lockout(&mut self) -> Result<LandedVote, VoteLayoutError> {
-        Ok(LandedVote { slot: self.u64()?, confirmation_count: self.u32()?, latency: 0 })
-    }
+fn read_lockout(reader: &mut Reader<'_>) -> Result<LandedVote, VoteLayoutError> {
+    Ok(LandedVote { slot: reader.u64()?, confirmation_count: reader.u32()?, latency: 0 })
+}
 
-    fn authorized_voter(&mut self) -> Result<(Epoch, Pubkey), VoteLayoutError> {
-        Ok((self.u64()?, self.pubkey()?))
-    }
+fn read_authorized_voter(reader: &mut Reader<'_>) -> Result<(Epoch, Pubkey), VoteLayoutError> {
+    Ok((reader.u64()?, reader.pubkey()?))
+}
 
-    fn epoch_credits(&mut self) -> Result<EpochCredits, VoteLayoutError> {
-        Ok(EpochCredits { epoch: self.u64()?, credits: self.u64()?, previous: self.u64()? })
-    }
+fn read_epoch_credits(reader: &mut Reader<'_>) -> Result<EpochCredits, VoteLayoutError> {
+    Ok(EpochCredits { epoch: reader.u64()?, credits: reader.u64()?, previous: reader.u64()? })
+}
 
-    fn timestamp(&mut self) -> Result<BlockTimestamp, VoteLayoutError> {
-        Ok(BlockTimestamp { slot: self.u64()?, timestamp: self.array().map(i64::from_le_bytes)? })
-    }
+fn read_timestamp(reader: &mut Reader<'_>) -> Result<BlockTimestamp, VoteLayoutError> {
+    Ok(BlockTimestamp { slot: reader.u64()?, timestamp: reader.i64()? })
 }
 
 /// The size of the prior voters: 32 x (key, epoch, epoch), an index and an `is_empty` byte.

@@ -1,31 +1,35 @@
-//! The basic types that all crates share: slots, times, hashes, keys and terms.
+//! The basic types that all crates share: slots, times, hashes, keys, terms and a byte reader.
 //!
 //! It holds newtypes without protocol logic, and is the one place that re-exports the Solana SDK's types. Read
 //! `block.rs` first, then `time.rs`.
 
 mod block;
+mod byte_reader;
 mod exit_status;
 mod feature_settings;
 mod signature;
 mod term;
 mod time;
 
-pub use block::{Block, BlockId, BlockKey};
-pub use exit_status::ExitStatus;
-pub use feature_settings::FeatureSettings;
-pub use signature::verify_signature;
-pub use solana_clock::{DEFAULT_TICKS_PER_SLOT, Epoch, Slot, UnixTimestamp};
-pub use solana_epoch_schedule::EpochSchedule;
-pub use solana_hash::Hash;
-pub use solana_keypair::Keypair;
-pub use solana_pubkey::Pubkey;
-pub use solana_signature::Signature;
-pub use solana_signer::Signer;
-pub use solana_transaction::versioned::VersionedTransaction;
-pub use solana_transaction_error::{TransactionError, TransactionResult};
-pub use tandem_ed25519::{is_portable_crypto, use_portable_crypto};
-pub use term::{InstanceId, Term};
-pub use time::{MonoTime, UnixMillis};
+pub use {
+    block::{Block, BlockId, BlockKey},
+    byte_reader::{ByteReader, ReadError},
+    exit_status::ExitStatus,
+    feature_settings::FeatureSettings,
+    signature::verify_signature,
+    solana_clock::{DEFAULT_TICKS_PER_SLOT, Epoch, Slot, UnixTimestamp},
+    solana_epoch_schedule::EpochSchedule,
+    solana_hash::Hash,
+    solana_keypair::Keypair,
+    solana_pubkey::Pubkey,
+    solana_signature::Signature,
+    solana_signer::Signer,
+    solana_transaction::versioned::VersionedTransaction,
+    solana_transaction_error::{TransactionError, TransactionResult},
+    tandem_ed25519::{is_portable_crypto, use_portable_crypto},
+    term::{InstanceId, Term},
+    time::{MonoTime, UnixMillis},
+};
 
 /// The release of agave that this version follows, as gossip, RPC and `--version` report it. The linked execution
 /// engine may be a pre-release of it; `crates/epoch/src/release.rs` lists the differences in their feature gates.

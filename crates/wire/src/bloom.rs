@@ -60,12 +60,8 @@ impl Bloom {
     }
 
     pub(crate) fn read(input: &mut Reader) -> Result<Self, Reject> {
-        let keys = (0..input.count(8)?).map(|_| input.u64()).collect::<Result<Vec<_>, _>>()?;
-        let blocks = if input.some()? {
-            (0..input.count(8)?).map(|_| input.u64()).collect::<Result<Vec<_>, _>>()?
-        } else {
-            Vec::new()
-        };
+        let keys = input.list(8, Reader::u64)?;
+        let blocks = if input.some()? { input.list(8, Reader::u64)? } else { Vec::new() };
         // We reject a bit count beyond the blocks, as bv does under bincode. wincode truncates it instead.
         let (bits, bits_set) = (input.u64()?, input.u64()?);
         if bits > blocks.len() as u64 * 64 {

@@ -3,161 +3,20 @@
 
 use {
     crate::Reject,
-    tandem_types::{Hash, Pubkey, Signature},
+    tandem_types::{ByteReader, ReadError},
 };
 
-/// A cursor over untrusted bytes. It checks each length against the remaining input before anything is allocated.
-#[derive(Clone)]
-pub(crate) struct Reader<'a> {
-    rest: &'a [u8],
-    what: &'static str,
-}
+pub(crate) type Reader<'a> = ByteReader<'a, Reject>;
 
-impl<'a> Reader<'a> {
-    /// Creates a reader. `what` names the message in a `Reject`.
-    pub fn new(bytes: &'a [u8], what: &'static str) -> Self {
-        Self { rest: bytes, what }
-    }
-
-    /// Returns the number of unread bytes.
-    pub fn remaining(&self) -> usize {
-        self.rest.len()
-    }
-
-    /// Returns the bytes that were consumed since `earlier` was cloned from this reader.
-    pub fn read_since(&self, earlier: &Reader<'a>) -> &'a [u8] {
-        &earlier.rest[..earlier.rest.len() - self.rest.len()]
-    }
-
-    /// Fails if any bytes are left unread.
-    pub fn finish(&self) -> Result<(), Reject> {
-        if self.rest.is_empty() { Ok(()) } else { Err(Reject::TrailingBytes) }
-    }
-
-    /// Reads `count` bytes, or fails if fewer are left.
-    pub fn take(&mut self, count: usize) -> Result<&'a [u8], Reject> {
-        let (head, rest) = self.rest.split_at_checked(count).ok_or(Reject::Truncated(self.what))?;
-        self.rest = rest;
-        Ok(head)
-    }
-
-    /// Reads `N` bytes, or fails if fewer are left.
-    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Reject> {
-        let (head, rest) = self.rest.split_first_chunk::<N>().ok_or(Reject::Truncated(self.what))?;
-        self.rest = rest;
-        Ok(*head)
-    }
-
-    /// Reads one byte.
-    pub fn u8(&mut self) -> Result<u8, Reject> {
-        self.array::<1>().map(|[byte]| byte)
-    }
-
-    /// Reads a little-endian `u16`.
-    pub fn u16(&mut self) -> Result<u16, Reject> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    /// Reads a little-endian `u32`.
-    pub fn u32(&mut self) -> Result<u32, Reject> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    /// Reads a little-endian `u64`.
-    pub fn u64(&mut self) -> Result<u64, Reject> {
-        self.array().map(u64::from_le_bytes)
-    }
-
-    /// Reads a little-endian `i64`.
-    pub fn i64(&mut self) -> Result<i64, Reject> {
-        self.array().map(i64::from_le_bytes)
-    }
-
-    /// Reads a 32-byte public key.
-    pub fn pubkey(&mut self) -> Result<Pubkey, Reject> {
-        self.array::<32>().map(Pubkey::new_from_array)
-    }
-
-    /// Reads a 32-byte hash.
-    pub fn hash(&mut self) -> Result<Hash, Reject> {
-        self.array::<32>().map(Hash::new_from_array)
-    }
-
-    /// Reads a 64-byte signature.
-    pub fn signature(&mut self) -> Result<Signature, Reject> {
-        self.array::<64>().map(Signature::from)
-    }
-
-    /// Reads an `Option`'s tag byte, and returns whether it is `Some`.
-    pub fn some(&mut self) -> Result<bool, Reject> {
-        match self.u8()? {
-            0 => Ok(false),
-            1 => Ok(true),
-            tag => Err(Reject::Tag("option", u32::from(tag))),
+impl From<ReadError> for Reject {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Truncated(what) => Self::Truncated(what),
+            ReadError::TrailingBytes => Self::TrailingBytes,
+            ReadError::OptionTag(tag) => Self::Tag("option", u32::from(tag)),
+            ReadError::Length(what) => Self::Length(what),
+            ReadError::Varint => Self::Varint,
         }
-    }
-
-    /// Reads an `Option` whose value `read` decodes.
-    pub fn option<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Reject>) -> Result<Option<T>, Reject> {
-        if self.some()? { read(self).map(Some) } else { Ok(None) }
-    }
-
-    /// Reads a `u64` element count, and rejects it if that many elements cannot fit in the remaining bytes.
-    pub fn count(&mut self, element_bytes_min: usize) -> Result<usize, Reject> {
-        let count = usize::try_from(self.u64()?).map_err(|_| Reject::Length(self.what))?;
-        self.bounded(count, element_bytes_min)
-    }
-
-    /// Reads a `short_vec` element count of one to three bytes. Only the shortest form is valid (solana-short-vec).
-    pub fn short_count(&mut self, element_bytes_min: usize) -> Result<usize, Reject> {
-        let mut value = 0u32;
-        for nth in 0..3u32 {
-            let byte = self.u8()?;
-            if byte == 0 && nth != 0 {
-                return Err(Reject::Varint);
-            }
-            value |= u32::from(byte & 0x7f) << (7 * nth);
-            if byte & 0x80 == 0 {
-                let count = u16::try_from(value).map_err(|_| Reject::Varint)?;
-                return self.bounded(usize::from(count), element_bytes_min);
-            }
-        }
-        Err(Reject::Varint)
-    }
-
-    /// Reads a LEB128 integer of at most `bits` bits. Only the shortest form is valid (solana-serde-varint).
-    pub fn varint(&mut self, bits: u32) -> Result<u64, Reject> {
-        let (mut value, mut shift) = (0u64, 0u32);
-        while shift < bits {
-            let byte = self.u8()?;
-            let part = u64::from(byte & 0x7f);
-            let kept = bits.min(64) - shift;
-            if kept < 7 && part >> kept != 0 {
-                return Err(Reject::Varint);
-            }
-            value |= part << shift;
-            if byte & 0x80 == 0 {
-                return if byte == 0 && shift != 0 { Err(Reject::Varint) } else { Ok(value) };
-            }
-            shift += 7;
-        }
-        Err(Reject::Varint)
-    }
-
-    /// Reads a varint that must fit in a `u16`.
-    pub fn varint_u16(&mut self) -> Result<u16, Reject> {
-        let value = self.varint(u16::BITS)?;
-        u16::try_from(value).map_err(|_| Reject::Varint)
-    }
-
-    /// Reads a varint that must fit in a `u64`.
-    pub fn varint_u64(&mut self) -> Result<u64, Reject> {
-        self.varint(u64::BITS)
-    }
-
-    fn bounded(&self, count: usize, element_bytes_min: usize) -> Result<usize, Reject> {
-        let fits = count.checked_mul(element_bytes_min).is_some_and(|bytes| bytes <= self.rest.len());
-        if fits { Ok(count) } else { Err(Reject::Length(self.what)) }
     }
 }
 

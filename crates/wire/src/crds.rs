@@ -325,7 +325,7 @@ impl EpochSlots {
 
     fn read(input: &mut Reader) -> Result<Self, Reject> {
         let from = input.pubkey()?;
-        let sets = (0..input.count(28)?).map(|_| CompressedSlots::read(input)).collect::<Result<_, _>>()?;
+        let sets = input.list(28, CompressedSlots::read)?;
         Ok(Self { from, sets, wallclock: UnixMillis(input.u64()?) })
     }
 }

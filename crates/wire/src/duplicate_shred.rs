@@ -60,10 +60,7 @@ impl DuplicateProof {
         }
         let bytes: Vec<u8> = chunks.values().flatten().copied().collect();
         let mut input = Reader::new(&bytes, "duplicate shred proof");
-        let mut shred = || {
-            let count = input.count(1)?;
-            input.take(count).map(<[u8]>::to_vec)
-        };
+        let mut shred = || input.byte_string().map(<[u8]>::to_vec);
         let proof = Self { shred1: shred()?, shred2: shred()? };
         if proof.shred1 == proof.shred2 {
             return Err(Reject::Inconsistent("duplicate shred proof: the same shred twice"));
@@ -77,8 +74,7 @@ impl DuplicateShred {
         let (from, wallclock, slot) = (input.pubkey()?, UnixMillis(input.u64()?), input.u64()?);
         let (unused, unused_shred_type) = (input.u32()?, input.u8()?);
         let (num_chunks, chunk_index) = (input.u8()?, input.u8()?);
-        let count = input.count(1)?;
-        let chunk = input.take(count)?.to_vec();
+        let chunk = input.byte_string()?.to_vec();
         if wallclock.0 >= WALLCLOCK_MAX || chunk_index >= num_chunks {
             return Err(Reject::OutOfBounds("duplicate shred"));
         }

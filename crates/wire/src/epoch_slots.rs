@@ -69,10 +69,7 @@ impl CompressedSlots {
             return Err(Reject::OutOfBounds("epoch slots"));
         }
         match tag {
-            0 => {
-                let count = input.count(1)?;
-                Ok(Self::Flate2 { first_slot, num, compressed: input.take(count)?.to_vec() })
-            }
+            0 => Ok(Self::Flate2 { first_slot, num, compressed: input.byte_string()?.to_vec() }),
             1 => {
                 let bits = read_bit_bytes(input)?;
                 Ok(Self::Uncompressed { first_slot, num, bits })
@@ -115,12 +112,7 @@ pub fn largest_prefix(slots: &[Slot]) -> Option<(CompressedSlots, usize)> {
 
 /// Reads a `BitVec<u8>` whose bit count must match its bytes exactly (epoch_slots.rs:Uncompressed::sanitize).
 fn read_bit_bytes(input: &mut Reader) -> Result<Vec<u8>, Reject> {
-    let bits = if input.some()? {
-        let count = input.count(1)?;
-        input.take(count)?.to_vec()
-    } else {
-        Vec::new()
-    };
+    let bits = if input.some()? { input.byte_string()?.to_vec() } else { Vec::new() };
     if input.u64()? != bits.len() as u64 * 8 {
         return Err(Reject::Inconsistent("epoch slots: bit count"));
     }

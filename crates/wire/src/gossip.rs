@@ -115,7 +115,7 @@ impl PruneData {
     /// Reads a prune message, which must name the same sender before and inside its data.
     fn read(input: &mut Reader) -> Result<Self, Reject> {
         let (outer, pubkey) = (input.pubkey()?, input.pubkey()?);
-        let prunes = (0..input.count(32)?).map(|_| input.pubkey()).collect::<Result<_, _>>()?;
+        let prunes = input.list(32, Reader::pubkey)?;
         let (signature, destination, wallclock) = (input.signature()?, input.pubkey()?, UnixMillis(input.u64()?));
         if outer != pubkey {
             return Err(Reject::Inconsistent("prune: sender"));
@@ -156,7 +156,7 @@ pub fn split_values(values: impl IntoIterator<Item = Arc<CrdsValue>>) -> Vec<Vec
 }
 
 fn read_values(input: &mut Reader) -> Result<Vec<Arc<CrdsValue>>, Reject> {
-    (0..input.count(VALUE_BYTES_MIN)?).map(|_| CrdsValue::read(input).map(Arc::new)).collect()
+    input.list(VALUE_BYTES_MIN, |input| CrdsValue::read(input).map(Arc::new))
 }
 
 fn write_values(tag: u32, from: &Pubkey, values: &[Arc<CrdsValue>], out: &mut Writer) {

@@ -40,7 +40,7 @@ impl Request {
             [0, 0, 0, 0] => (),
             header => return Err(Reject::Tag("ip echo request", u32::from_le_bytes(*header))),
         }
-        let mut ports = || Ok([input.u16()?, input.u16()?, input.u16()?, input.u16()?]);
+        let mut ports = || Ok::<_, Reject>([input.u16()?, input.u16()?, input.u16()?, input.u16()?]);
         Ok(Self { tcp_ports: ports()?, udp_ports: ports()? })
     }
 }

@@ -232,7 +232,7 @@ impl AncestorHashesResponse {
                 if count > ANCESTORS_MAX {
                     return Err(Reject::OutOfBounds("ancestor hashes"));
                 }
-                let read = |_| Ok((input.u64()?, input.hash()?));
+                let read = |_| Ok::<_, Reject>((input.u64()?, input.hash()?));
                 Self::Hashes((0..count).map(read).collect::<Result<_, _>>()?)
             }
             1 => Self::Ping(Ping::read(&mut input)?),

@@ -94,8 +94,7 @@ impl SavedTowerFile {
             return Err(Reject::Tag("tower file", version));
         }
         let signature = input.signature()?;
-        let count = input.count(1)?;
-        let data = input.take(count)?.to_vec();
+        let data = input.byte_string()?.to_vec();
         input.finish()?;
         let tower = SavedTower::decode_data(&data, version == CURRENT)?;
         Ok(Self { version, signature, data, tower })
@@ -159,7 +158,7 @@ impl SavedTower {
 impl TowerVoteState {
     fn read(input: &mut Reader) -> Result<Self, Reject> {
         let (node_pubkey, authorized_withdrawer, commission) = (input.pubkey()?, input.pubkey()?, input.u8()?);
-        let votes = (0..input.count(12)?).map(|_| Ok((input.u64()?, input.u32()?))).collect::<Result<_, _>>()?;
+        let votes = input.list(12, |input| Ok((input.u64()?, input.u32()?)))?.into();
         let root = input.option(Reader::u64)?;
         let voters = (0..input.count(40)?).map(|_| Ok((input.u64()?, input.pubkey()?)));
         let authorized_voters = voters.collect::<Result<_, Reject>>()?;
@@ -251,7 +250,7 @@ impl LastVote {
     }
 
     fn read_vote(input: &mut Reader) -> Result<Self, Reject> {
-        let slots = (0..input.count(8)?).map(|_| input.u64()).collect::<Result<_, _>>()?;
+        let slots = input.list(8, Reader::u64)?;
         Ok(Self::Vote { slots, hash: input.hash()?, timestamp: input.option(Reader::i64)? })
     }
 
@@ -312,8 +311,7 @@ mod tests {
         serde::{Deserialize, Serialize},
         solana_vote_interface::{
             authorized_voters::AuthorizedVoters,
-            state as sdk,
-            state::{Lockout, VoteState1_14_11},
+            state::{self as sdk, Lockout, VoteState1_14_11},
         },
         tandem_types::{Keypair, Signer},
     };

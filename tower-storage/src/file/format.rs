@@ -10,6 +10,7 @@ use {
     sha2::{Digest, Sha256},
     std::collections::BTreeMap,
     tandem_fence::memory::MemoryKv,
+    tandem_types::{ByteReader, ReadError},
     thiserror::Error,
 };
 
@@ -56,27 +57,30 @@ pub fn decode(bytes: &[u8]) -> Result<MemoryKv, FormatError> {
     }
     let end = bytes.len().checked_sub(DIGEST_BYTES).ok_or(FormatError::Short(bytes.len()))?;
     let (content, digest) = bytes.split_at(end);
-    let mut input = Input { bytes: content, at: MAGIC.len() };
     if Sha256::digest(content).as_slice() != digest {
         return Err(FormatError::Checksum);
     }
-    let store_id = input.u64()?;
-    let revision = input.u64()?;
+    let body = content.get(MAGIC.len()..).ok_or(FormatError::Short(MAGIC.len()))?;
+    let mut input = ByteReader::new(body, "tower store");
+    let short = |input: &ByteReader<'_, ReadError>| FormatError::Short(end - input.remaining());
+    let store_id = input.u64().map_err(|_| short(&input))?;
+    let revision = input.u64().map_err(|_| short(&input))?;
     // Revisions have the same range as in etcd, which leaves room for all later writes.
     if i64::try_from(revision).is_err() {
         return Err(FormatError::RevisionTooLarge(revision));
     }
-    let count = input.u32()?;
+    let count = input.u32().map_err(|_| short(&input))?;
     let mut entries = BTreeMap::new();
     for _ in 0..count {
-        let key = String::from_utf8(input.bytes()?.to_vec()).map_err(|_| FormatError::Key)?;
-        let changed = input.u64()?;
+        let key = read_bytes(&mut input).map_err(|_| short(&input))?;
+        let key = String::from_utf8(key.to_vec()).map_err(|_| FormatError::Key)?;
+        let changed = input.u64().map_err(|_| short(&input))?;
         if changed == 0 || changed > revision {
             return Err(FormatError::Revision);
         }
-        entries.insert(key, (input.bytes()?.to_vec(), changed));
+        entries.insert(key, (read_bytes(&mut input).map_err(|_| short(&input))?.to_vec(), changed));
     }
-    match content.len() - input.at {
+    match input.remaining() {
         0 => Ok(MemoryKv { store_id, revision, entries }),
         left => Err(FormatError::Trailing(left)),
     }
@@ -92,35 +96,9 @@ fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-struct Input<'a> {
-    bytes: &'a [u8],
-    at: usize,
-}
-
-impl<'a> Input<'a> {
-    fn take(&mut self, count: usize) -> Result<&'a [u8], FormatError> {
-        let end = self.at.checked_add(count).ok_or(FormatError::Short(self.at))?;
-        let taken = self.bytes.get(self.at..end).ok_or(FormatError::Short(self.at))?;
-        self.at = end;
-        Ok(taken)
-    }
-
-    fn u64(&mut self) -> Result<u64, FormatError> {
-        let mut word = [0; 8];
-        word.copy_from_slice(self.take(8)?);
-        Ok(u64::from_le_bytes(word))
-    }
-
-    fn u32(&mut self) -> Result<u32, FormatError> {
-        let mut word = [0; 4];
-        word.copy_from_slice(self.take(4)?);
-        Ok(u32::from_le_bytes(word))
-    }
-
-    fn bytes(&mut self) -> Result<&'a [u8], FormatError> {
-        let count = self.u32()? as usize;
-        self.take(count)
-    }
+fn read_bytes<'a>(input: &mut ByteReader<'a, ReadError>) -> Result<&'a [u8], ReadError> {
+    let count = input.u32()? as usize;
+    input.take(count)
 }
 
 const MAGIC: &[u8; 8] = b"TNDMTWR1";

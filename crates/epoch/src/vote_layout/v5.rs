@@ -9,7 +9,10 @@
 //! | 160, 200 | inflation and revenue commissions: epochs, bps | 592, 608, 618 | last timestamp, rank, zeros |
 
 use {
-    super::{EpochCredits, LandedVote, Reader, VoteLayoutError, VoteState, VoteStateVersion},
+    super::{
+        EpochCredits, LandedVote, Reader, VoteLayoutError, VoteState, VoteStateVersion, read_authorized_voter,
+        read_epoch_credits, read_timestamp,
+    },
     crate::vote_update::ALPENGLOW_MARKER,
     solana_vote_interface::{
         authorized_voters::AuthorizedVoters,
@@ -25,7 +28,7 @@ pub fn has_size_and_tag(data: &[u8]) -> bool {
 
 /// Parses the bytes after the tag. V5 stores only the latest vote, and its credits are lamports.
 pub fn parse(reader: &mut Reader<'_>) -> Result<VoteState, VoteLayoutError> {
-    ensure(reader.rest.len() == BYTES - 4, "another size than 951 bytes")?;
+    ensure(reader.remaining() == BYTES - 4, "another size than 951 bytes")?;
     let (node, authorized_withdrawer) = (reader.pubkey()?, reader.pubkey()?);
     let (inflation_rewards_collector, block_revenue_collector) = (reader.pubkey()?, reader.pubkey()?);
     ensure(is_on_earth([reader.i32()?, reader.i32()?, reader.i32()?]), "a place that is not on the earth's surface")?;
@@ -36,13 +39,13 @@ pub fn parse(reader: &mut Reader<'_>) -> Result<VoteState, VoteLayoutError> {
     let bls_pubkey = Some(reader.array()?);
     let (latest_vote, root) = (slot(reader)?, slot(reader)?);
     let counts = (reader.u32()?, reader.u32()?);
-    let authorized_voters = list(reader, counts.0, 4, 40, Reader::authorized_voter)?;
+    let authorized_voters = list(reader, counts.0, 4, 40, read_authorized_voter)?;
     ensure(authorized_voters.is_sorted_by(|a, b| a.0 < b.0), "voters out of order")?;
-    let epoch_credits = list(reader, counts.1, 5, 24, Reader::epoch_credits)?;
+    let epoch_credits = list(reader, counts.1, 5, 24, read_epoch_credits)?;
     ensure(follow_one_another(&epoch_credits), "sums of lamports that do not follow one another")?;
-    let last_timestamp = reader.timestamp()?;
+    let last_timestamp = read_timestamp(reader)?;
     ensure((reader.u64()?, reader.u16()?) == (u64::MAX, u16::MAX), "a rank")?;
-    zeros(reader, reader.rest.len())?;
+    zeros(reader, reader.remaining())?;
     Ok(VoteState {
         version: VoteStateVersion::V5,
         node,
@@ -108,9 +111,7 @@ fn list<'a, T>(
 }
 
 fn zeros(reader: &mut Reader<'_>, bytes: usize) -> Result<(), VoteLayoutError> {
-    let (head, rest) = reader.rest.split_at_checked(bytes).ok_or(VoteLayoutError::TooShort)?;
-    reader.rest = rest;
-    ensure(head.iter().all(|byte| *byte == 0), "something where zeros belong")
+    ensure(reader.take(bytes)?.iter().all(|byte| *byte == 0), "something where zeros belong")
 }
 
 fn slot(reader: &mut Reader<'_>) -> Result<Option<Slot>, VoteLayoutError> {

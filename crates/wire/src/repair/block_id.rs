@@ -65,8 +65,7 @@ impl BlockIdResponse {
 }
 
 fn proof(input: &mut Reader) -> Result<Vec<u8>, Reject> {
-    let length = input.count(1)?;
-    input.take(length).map(<[u8]>::to_vec)
+    input.byte_string().map(<[u8]>::to_vec)
 }
 
 #[cfg(test)]
