@@ -6,6 +6,7 @@ mod certs;
 mod cluster;
 mod config;
 mod doctor;
+mod duration;
 mod failover;
 mod feature_flags;
 mod features;

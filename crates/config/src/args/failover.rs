@@ -1,7 +1,7 @@
 //! Flags of `validator failover`.
 
 use {
-    super::{OutputFormat, WaitArgs},
+    super::{OutputFormat, WaitArgs, duration},
     clap::{Args, Subcommand, ValueEnum},
     std::{path::PathBuf, time::Duration},
 };
@@ -132,7 +132,7 @@ pub struct HoldArgs {
     pub action: HoldAction,
 
     /// With `on`, how long the hold lasts, such as 90s, 30m, 2h or 1d [default: until `hold off`]
-    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration::hold)]
     pub lasts: Option<Duration>,
 
     /// Reason to record in `failover history`
@@ -190,36 +190,5 @@ fn last_vote(text: &str) -> Result<u64, String> {
     match text {
         "none" => Ok(0),
         _ => text.parse().map_err(|_| format!("{text} is not a slot: give its number, or none")),
-    }
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text} is not a duration: write it as 90s, 30m, 2h or 1d");
-    let unit = match text.chars().last() {
-        Some('s') => 1,
-        Some('m') => 60,
-        Some('h') => 3_600,
-        Some('d') => 86_400,
-        Some(_) | None => return Err(wrong()),
-    };
-    let number: u64 = text[..text.len() - 1].parse().map_err(|_| wrong())?;
-    let seconds = number.checked_mul(unit).filter(|seconds| (1..=LONGEST).contains(seconds));
-    seconds.map(Duration::from_secs).ok_or_else(|| "a hold lasts from a second to a year".to_owned())
-}
-
-const LONGEST: u64 = 366 * 86_400;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn durations_as_people_write_them() {
-        for (text, seconds) in [("90s", 90), ("30m", 1_800), ("2h", 7_200), ("1d", 86_400)] {
-            assert_eq!(duration(text), Ok(Duration::from_secs(seconds)));
-        }
-        for text in ["", "s", "5", "5w", "-1s", "0s", "99999d", "5µ", "18446744073709551615d"] {
-            assert!(duration(text).is_err(), "{text}");
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! Flags of `validator shadow`.
 
 use {
-    super::{Cli, FetchArgs, OutputFormat, PublicCluster, RunArgs, run::KNOWN_VALIDATORS},
+    super::{Cli, FetchArgs, OutputFormat, PublicCluster, RunArgs, duration, run::KNOWN_VALIDATORS},
     clap::{Args, Parser},
     std::{num::NonZeroU64, path::PathBuf, time::Duration},
 };
@@ -37,11 +37,11 @@ pub struct ShadowArgs {
     pub slots: Option<NonZeroU64>,
 
     /// End this long after the snapshot was loaded, for example 90s, 30m, 6h or 2d [default: no limit]
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration::positive)]
     pub duration: Option<Duration>,
 
     /// End with status 6 when no slot could be compared for this long
-    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "5m")]
+    #[arg(long, value_name = "TIME", value_parser = duration::positive, default_value = "5m")]
     pub stall_timeout: Duration,
 
     /// Folder for the snapshot, the ledger, the log and the report. It must be new, empty, or from an earlier shadow
@@ -149,15 +149,6 @@ impl ShadowArgs {
     }
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
-    let units = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)];
-    let with_unit = units.into_iter().find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, seconds)));
-    let (number, unit_seconds) = with_unit.unwrap_or((text, 1));
-    let seconds = number.parse::<u64>().ok().and_then(|number| number.checked_mul(unit_seconds));
-    let seconds = seconds.filter(|seconds| *seconds > 0);
-    seconds.map(Duration::from_secs).ok_or_else(|| "give a whole number above 0 and a unit: 90s, 30m, 6h or 2d".into())
-}
-
 #[cfg(test)]
 mod tests {
     use {
@@ -170,13 +161,6 @@ mod tests {
             Some(Command::Shadow(args)) => Some(*args),
             _other => None,
         }
-    }
-
-    #[test]
-    fn durations_take_a_unit_and_must_be_positive() {
-        let seconds = |text| duration(text).ok().map(|time| time.as_secs());
-        assert_eq!(["90", "90s", "30m", "6h", "2d"].map(seconds), [90, 90, 1_800, 21_600, 172_800].map(Some));
-        assert_eq!(["", "0", "m", "-1s", "1.5h", "5ms", "18446744073709551615d"].map(seconds), [None; 7]);
     }
 
     #[test]
