@@ -1,6 +1,10 @@
 //! Loads the TLS root certificates that this machine trusts.
 
-use rustls::pki_types::{CertificateDer, pem::PemObject};
+use {
+    rustls::pki_types::{CertificateDer, pem::PemObject},
+    std::sync::Arc,
+    ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider},
+};
 
 /// Reads the CA certificates from `SSL_CERT_FILE` or the system's bundle. They may change, so nothing is cached.
 pub fn authorities() -> Result<Vec<CertificateDer<'static>>, String> {
@@ -11,6 +15,17 @@ pub fn authorities() -> Result<Vec<CertificateDer<'static>>, String> {
     found.find(|certificates| !certificates.is_empty()).ok_or_else(|| {
         "this machine has no trusted root certificates (Debian: apt-get install ca-certificates)".to_owned()
     })
+}
+
+/// Returns ureq's settings for HTTPS with this machine's certificate authorities.
+pub fn system_tls() -> Result<TlsConfig, String> {
+    let roots: Vec<_> =
+        authorities()?.iter().map(|certificate| Certificate::from_der(certificate).to_owned()).collect();
+    Ok(TlsConfig::builder()
+        .provider(TlsProvider::Rustls)
+        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .root_certs(RootCerts::Specific(Arc::new(roots)))
+        .build())
 }
 
 /// The CA bundle paths of Debian and Arch, Red Hat, SUSE, and Alpine and the BSDs.

@@ -170,7 +170,7 @@ mod tests {
             let read = stream.read(&mut buffer).unwrap();
             request.push_str(std::str::from_utf8(&buffer[..read]).unwrap());
             let Some((head, body)) = request.split_once("\r\n\r\n") else { continue };
-            let length = head.lines().find_map(|line| line.strip_prefix("Content-Length: ")).unwrap();
+            let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
             if body.len() == length.parse::<usize>().unwrap() {
                 break;
             }
@@ -197,6 +197,28 @@ mod tests {
                 "metrics,host_id=ID points_written=2i,points_lost=0i,num_points=2i",
             ]
         );
+    }
+
+    #[test]
+    fn a_redirect_is_an_error_and_is_not_followed() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let target = target(&listener);
+        let posted = thread::spawn(move || target.post("point"));
+        answer(&listener, "HTTP/1.1 302 Found\r\nLocation: /other\r\n\r\n");
+        assert_eq!(posted.join().unwrap().unwrap_err(), "it answers HTTP/1.1 302 Found");
+    }
+
+    #[test]
+    fn a_silent_server_times_out_and_the_error_omits_the_password() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let posts = ["http", "https"].map(|scheme| {
+            let config = format!("host={scheme}://{},db=dev,u=me,p=secret", listener.local_addr().unwrap());
+            thread::spawn(move || Target::parse(&config).unwrap().post("point"))
+        });
+        for post in posts {
+            let error = post.join().unwrap().unwrap_err();
+            assert!(error.contains("timeout") && !error.contains("secret"), "{error}");
+        }
     }
 
     /// The server accepts the connection and never replies.

@@ -14,7 +14,7 @@ mod tally;
 mod vote_path;
 
 pub use {
-    authorities::authorities,
+    authorities::{authorities, system_tls},
     histogram::{Histogram, Reading},
     page::Page,
     tally::Tally,

@@ -1,15 +1,9 @@
 //! Parses `SOLANA_METRICS_CONFIG`, and posts data points to the InfluxDB that it names.
 
 use {
-    crate::authorities,
-    rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, crypto::ring, pki_types::ServerName},
-    std::{
-        fmt,
-        io::{self, Read, Write},
-        net::{TcpStream, ToSocketAddrs},
-        sync::Arc,
-        time::Duration,
-    },
+    crate::system_tls,
+    std::{fmt, time::Duration},
+    ureq::Agent,
 };
 
 /// The address and credentials of an InfluxDB. Formatting it omits the user and password.
@@ -80,49 +74,26 @@ impl Target {
 
     /// Posts `body` and waits for the server's status. Each network operation times out after a few seconds.
     pub(super) fn post(&self, body: &str) -> Result<(), String> {
-        let tcp = self.connect().map_err(|error| format!("no connection: {error}"))?;
-        if !self.https {
-            return self.exchange(tcp, body);
-        }
-        let name = ServerName::try_from(self.host.clone()).map_err(|_| format!("{} is not a host name", self.host))?;
-        let connection = ClientConnection::new(Arc::new(trust()?), name).map_err(|error| error.to_string())?;
-        self.exchange(StreamOwned::new(connection, tcp), body)
-    }
-
-    fn connect(&self) -> io::Result<TcpStream> {
-        let mut failed = io::Error::other("the name has no address");
-        for address in (self.host.as_str(), self.port).to_socket_addrs()? {
-            match TcpStream::connect_timeout(&address, TIMEOUT) {
-                Ok(stream) => {
-                    stream.set_read_timeout(Some(TIMEOUT))?;
-                    stream.set_write_timeout(Some(TIMEOUT))?;
-                    return Ok(stream);
-                }
-                Err(error) => failed = error,
-            }
-        }
-        Err(failed)
-    }
-
-    fn exchange(&self, mut stream: impl Read + Write, body: &str) -> Result<(), String> {
-        let head = format!(
-            "POST {} HTTP/1.1\r\nHost: {}:{}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: {}\r\n\
-             Connection: close\r\n\r\n",
-            self.path,
-            self.host,
-            self.port,
-            body.len()
-        );
-        let sent = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body.as_bytes()));
-        sent.and_then(|()| stream.flush()).map_err(|error| format!("not sent: {error}"))?;
-        let mut answer = Vec::new();
-        // Only the status line matters, so an unclean close is not an error.
-        let ended = stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer);
-        let answer = String::from_utf8_lossy(&answer);
-        match answer.split(' ').nth(1) {
-            Some(status) if status.starts_with('2') => Ok(()),
-            Some(_) => Err(format!("it answers {}", answer.lines().next().unwrap_or_default())),
-            None => Err(ended.map_or_else(|error| format!("no answer: {error}"), |_| "no answer".to_owned())),
+        // The URL contains the password, so it must not reach a proxy. `timeout_send_request` stays unset, because ureq
+        // would apply it to the whole upload and the answer. The connect timeout also limits the sending of the head.
+        let config = Agent::config_builder()
+            .proxy(None)
+            .max_redirects(0)
+            .http_status_as_error(false)
+            .user_agent("")
+            .accept("")
+            .timeout_connect(Some(TIMEOUT))
+            .timeout_send_body(Some(TIMEOUT))
+            .timeout_recv_response(Some(TIMEOUT));
+        let (scheme, config) = if self.https { ("https", config.tls_config(system_tls()?)) } else { ("http", config) };
+        let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
+        let request = Agent::from(config.build()).post(format!("{scheme}://{host}:{}{}", self.port, self.path));
+        match request.content_type("text/plain; charset=utf-8").header("connection", "close").send(body) {
+            Ok(answer) if answer.status().is_success() => Ok(()),
+            Ok(answer) => Err(format!("it answers {:?} {}", answer.version(), answer.status())),
+            // This error quotes the URL.
+            Err(ureq::Error::BadUri(_)) => Err(format!("{} is not a host name", self.host)),
+            Err(error) => Err(format!("no answer: {}", error.into_io())),
         }
     }
 }
@@ -139,14 +110,6 @@ impl fmt::Debug for Target {
     }
 }
 
-fn trust() -> Result<ClientConfig, String> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(authorities()?);
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    let config = config.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-    Ok(config.with_root_certificates(roots).with_no_client_auth())
-}
-
 /// Percent-encodes the bytes that a URL query does not allow, as browsers do. Existing escapes stay.
 fn query(text: &str) -> String {
     let mut written = String::new();
@@ -161,7 +124,6 @@ fn query(text: &str) -> String {
 
 const VARIABLE: &str = "SOLANA_METRICS_CONFIG";
 const TIMEOUT: Duration = Duration::from_secs(5);
-const ANSWER_BYTES_MAX: u64 = 4_096;
 
 #[cfg(test)]
 mod tests {
