@@ -1,30 +1,25 @@
-//! A growable bit set of shred indices.
+//! A growable bit set of shred indices. Unlike `FixedBitSet`, it accepts indices and ranges beyond its length.
 
-use std::ops::Range;
+use {fixedbitset::FixedBitSet, std::ops::Range};
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Bits {
-    words: Vec<u64>,
-}
+#[derive(Clone, Debug, Default)]
+pub struct Bits(FixedBitSet);
 
 impl Bits {
     /// Returns whether `index` is in the set.
     pub fn contains(&self, index: u32) -> bool {
-        self.words.get(word(index)).is_some_and(|word| word & bit(index) != 0)
+        self.0.contains(index as usize)
     }
 
     /// Adds `index`, growing the set if necessary.
     pub fn insert(&mut self, index: u32) {
-        if self.words.len() <= word(index) {
-            self.words.resize(word(index) + 1, 0);
-        }
-        self.words[word(index)] |= bit(index);
+        self.0.grow_and_insert(index as usize);
     }
 
     /// Removes `index` if it is in the set.
     pub fn remove(&mut self, index: u32) {
-        if let Some(word) = self.words.get_mut(word(index)) {
-            *word &= !bit(index);
+        if self.contains(index) {
+            self.0.remove(index as usize);
         }
     }
 
@@ -35,7 +30,7 @@ impl Bits {
 
     /// Returns the indices in `range` that are in the set, ascending.
     pub fn ones(&self, range: Range<u32>) -> impl Iterator<Item = u32> + '_ {
-        let end = range.end.min(self.limit());
+        let end = range.end.min(self.0.len() as u32);
         (range.start..end).filter(|index| self.contains(*index))
     }
 
@@ -46,36 +41,13 @@ impl Bits {
 
     /// Returns the first index from `start` on that is not in the set.
     pub fn first_zero(&self, start: u32) -> u32 {
-        let mut index = start;
-        while index < self.limit() {
-            // Bits below `index` count as set, so that the word can be looked at as a whole.
-            let below = bit(index) - 1;
-            let free = !(self.words[word(index)] | below);
-            if free != 0 {
-                return (index & !63) + free.trailing_zeros();
-            }
-            index = (index & !63) + 64;
-        }
-        index.max(start)
+        self.zeros(start..u32::MAX).next().unwrap_or(u32::MAX)
     }
 
     /// Returns the highest index plus one, or 0 if the set is empty.
     pub fn end(&self) -> u32 {
-        let last = self.words.iter().rposition(|word| *word != 0);
-        last.map_or(0, |at| at as u32 * 64 + 64 - self.words[at].leading_zeros())
+        self.0.maximum().map_or(0, |last| last as u32 + 1)
     }
-
-    fn limit(&self) -> u32 {
-        self.words.len() as u32 * 64
-    }
-}
-
-fn word(index: u32) -> usize {
-    (index / 64) as usize
-}
-
-fn bit(index: u32) -> u64 {
-    1 << (index % 64)
 }
 
 #[cfg(test)]

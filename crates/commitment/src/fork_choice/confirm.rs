@@ -2,6 +2,7 @@
 
 use {
     super::{VoterIx, is_supermajority, tally::is_duplicate_confirming},
+    fixedbitset::FixedBitSet,
     std::collections::BTreeMap,
     tandem_types::{BlockKey, Hash, Slot},
 };
@@ -15,7 +16,7 @@ pub(super) struct Confirmations {
 #[derive(Debug)]
 struct Version {
     hash: Hash,
-    voters: Bits,
+    voters: FixedBitSet,
     stake: u64,
     duplicate: bool,
     optimistic: bool,
@@ -40,8 +41,9 @@ impl Confirmations {
         stake: u64,
         total: u64,
     ) -> Result<NewThresholds, RivalVersion> {
+        let bit = voter.0 as usize;
         let versions = self.slots.entry(key.slot).or_default();
-        if versions.iter().any(|version| version.hash != key.hash && version.voters.contains(voter)) {
+        if versions.iter().any(|version| version.hash != key.hash && version.voters.contains(bit)) {
             return Err(RivalVersion);
         }
         let at = versions.iter().position(|version| version.hash == key.hash);
@@ -53,7 +55,8 @@ impl Confirmations {
             versions.len() - 1
         });
         let version = &mut versions[at];
-        if !version.voters.insert(voter) {
+        version.voters.grow(bit + 1);
+        if version.voters.put(bit) {
             return Ok(NewThresholds::default());
         }
         version.stake = version.stake.saturating_add(stake);
@@ -77,7 +80,7 @@ impl Confirmations {
         let mut versions = self.slots.get(&key.slot).into_iter().flatten();
         versions
             .find(|version| version.hash == key.hash)
-            .map_or_else(Vec::new, |version| version.voters.iter().collect())
+            .map_or_else(Vec::new, |version| version.voters.ones().map(|bit| VoterIx(bit as u32)).collect())
     }
 
     pub(super) fn forget_before(&mut self, slot: Slot) {
@@ -90,31 +93,7 @@ pub(super) struct RivalVersion;
 
 impl Version {
     fn new(hash: Hash) -> Self {
-        Self { hash, voters: Bits::default(), stake: 0, duplicate: false, optimistic: false, announced: false }
-    }
-}
-
-#[derive(Debug, Default)]
-struct Bits(Vec<u64>);
-
-impl Bits {
-    fn contains(&self, voter: VoterIx) -> bool {
-        self.0.get(voter.0 as usize / 64).is_some_and(|word| word >> (voter.0 % 64) & 1 == 1)
-    }
-
-    fn insert(&mut self, voter: VoterIx) -> bool {
-        let word = voter.0 as usize / 64;
-        if self.0.len() <= word {
-            self.0.resize(word + 1, 0);
-        }
-        let bit = 1 << (voter.0 % 64);
-        let new = self.0[word] & bit == 0;
-        self.0[word] |= bit;
-        new
-    }
-
-    fn iter(&self) -> impl Iterator<Item = VoterIx> + '_ {
-        (0..self.0.len() as u32 * 64).map(VoterIx).filter(|voter| self.contains(*voter))
+        Self { hash, voters: FixedBitSet::default(), stake: 0, duplicate: false, optimistic: false, announced: false }
     }
 }
 
