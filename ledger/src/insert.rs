@@ -7,10 +7,9 @@
 
 use {
     crate::{
-        report::{ConflictKind, DuplicateEvidence, InsertReport, Rejection},
+        report::{ConflictKind, DuplicateEvidence, InsertReport, InvalidFecSet, Rejection},
         source::Source,
         state::{SET, SlotState, range_of_set},
-        strict::InvalidFecSet,
     },
     rayon::{ThreadPool, prelude::*},
     std::collections::{BTreeMap, BTreeSet},

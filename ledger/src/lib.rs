@@ -39,10 +39,10 @@ pub use {
     options::{Limit, Options},
     read_only::ReadOnlyBlockstore,
     reader::BlockstoreReader,
-    report::{ConflictKind, DuplicateEvidence, InsertReport, Progress, Rejection},
+    report::{ConflictKind, DuplicateEvidence, InsertReport, InvalidFecSet, Progress, Rejection},
     source::Source,
     state::{ShredForm, SlotMeta},
-    strict::{FecCheckError, InvalidFecSet},
+    strict::FecCheckError,
     syncer::BlockstoreSyncer,
     update_parent::{ParentUpdate, UpdateParentError},
 };

@@ -1,9 +1,8 @@
 //! The results of inserting shreds into the blockstore.
 
 use {
-    crate::strict::InvalidFecSet,
     std::collections::{BTreeMap, BTreeSet},
-    tandem_shred::Shred,
+    tandem_shred::{Shred, Violation},
     tandem_types::Slot,
 };
 
@@ -69,6 +68,15 @@ pub enum Rejection {
     ConflictLastIndex,
     /// A FEC set's coding shreds do not match its data. This is counted once per set.
     Unrecoverable,
+}
+
+/// A FEC set that breaks a rule of SIMD-0504, which makes its block dead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the FEC set at shred {index} is invalid: {violation}")]
+pub struct InvalidFecSet {
+    /// The index of the set's first data shred.
+    pub index: u32,
+    pub violation: Violation,
 }
 
 impl InsertReport {

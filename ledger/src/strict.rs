@@ -4,20 +4,11 @@
 //! in memory only, so the sets that were stored before a restart, or before the node knew, are checked here.
 
 use {
-    crate::{reader::BlockstoreReader, state::range_of_set},
+    crate::{reader::BlockstoreReader, report::InvalidFecSet, state::range_of_set},
     rayon::prelude::*,
-    tandem_shred::{RecoverError, Violation, check_and_recover},
+    tandem_shred::{RecoverError, check_and_recover},
     tandem_types::Slot,
 };
-
-/// A FEC set that breaks a rule of SIMD-0504, which makes its block dead.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the FEC set at shred {index} is invalid: {violation}")]
-pub struct InvalidFecSet {
-    /// The index of the set's first data shred.
-    pub index: u32,
-    pub violation: Violation,
-}
 
 /// Why a stored block did not pass `BlockstoreReader::check_fec_sets`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

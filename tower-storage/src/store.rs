@@ -61,10 +61,10 @@ use {
     tandem_fence::{
         agave_keys::AgaveView,
         keys::Keys,
-        kv::{Kv, KvError, Revision},
+        kv::{Kv, KvError, Revision, Versioned},
         protocol::{
             self, ClaimOptions, ClaimOutcome, Fault, IntentOutcome, Ownership, Quarantine, ReadLogs, RecordTowerVote,
-            Release, SeenRevision, StoreView, Versioned,
+            Release, SeenRevision, StoreView,
         },
         records::{AccountRecord, IntentRecord, LogRecord, OwnerRecord, Preference, WindowRecord},
         votes::HistoryHead,

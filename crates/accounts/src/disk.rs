@@ -15,6 +15,7 @@ mod bulk_load;
 mod checkpoint;
 mod compaction;
 mod error;
+mod files;
 mod folders;
 mod full_disk;
 mod index;

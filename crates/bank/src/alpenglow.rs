@@ -6,12 +6,13 @@
 mod admission;
 mod aggregate_cache;
 mod epoch;
+mod footer_votes;
 mod votes;
 
 pub(crate) use aggregate_cache::AggregateCache;
 pub use {
     admission::EpochAdmission,
-    votes::{FooterVotes, SlotVoters},
+    footer_votes::{FooterVotes, SlotVoters},
 };
 
 use {

@@ -4,8 +4,8 @@ use {
     crate::{
         BlockhashQueue, Forks, SlotTree,
         alpenglow::{AggregateCache, FooterVotes},
-        epoch::NextEpoch,
-        runtime::RuntimeCaches,
+        engine_shim::syscalls,
+        next_epoch::NextEpoch,
     },
     agave_feature_set::FeatureSet,
     agave_reserved_account_keys::ReservedAccountKeys,
@@ -16,6 +16,7 @@ use {
     solana_inflation::Inflation,
     solana_rent::Rent,
     solana_svm::transaction_processor::TransactionBatchProcessor,
+    solana_svm_feature_set::SVMFeatureSet,
     std::{
         collections::BTreeMap,
         fmt,
@@ -130,6 +131,18 @@ impl EpochEntry {
             let ranks = Ranks::new(self.stakes.vote_accounts());
             self.ranks.get_or_init(|| ranks)
         })
+    }
+}
+
+/// The values that every batch needs from the feature set, computed in advance.
+#[derive(Clone)]
+pub(crate) struct RuntimeCaches {
+    pub(crate) svm_features: SVMFeatureSet,
+}
+
+impl RuntimeCaches {
+    pub(crate) fn new(features: &FeatureSet) -> Self {
+        Self { svm_features: syscalls::svm_features(features) }
     }
 }
 

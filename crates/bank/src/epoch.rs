@@ -6,7 +6,7 @@ use {
     solana_sdk_ids::sysvar,
     std::{
         collections::HashMap,
-        sync::{Arc, Mutex, atomic::Ordering::Relaxed},
+        sync::{Arc, atomic::Ordering::Relaxed},
     },
     tandem_epoch::{
         CommissionAccounts, EpochActivation, EpochRewards, EpochStakes, MAX_EPOCH_STAKES_KEPT, RewardDistribution,
@@ -15,36 +15,6 @@ use {
     },
     tandem_types::{Epoch, Pubkey},
 };
-
-/// The results of the two passes over all delegations, cached in an epoch's last bank. If the next leader is skipped,
-/// another child reuses them. Each cache key has all inputs that can differ between two children.
-#[derive(Default)]
-pub(crate) struct NextEpoch {
-    activation: CachedValue<Epoch, EpochActivation>,
-    rewards: CachedValue<(Epoch, u64, VoteAccounts), RewardsCalculation>,
-}
-
-/// A cache of one computed value, with the key that it was computed for.
-struct CachedValue<Q, A>(Mutex<Option<(Q, A)>>);
-
-impl<Q, A> Default for CachedValue<Q, A> {
-    fn default() -> Self {
-        Self(Mutex::new(None))
-    }
-}
-
-impl<Q: PartialEq, A: Clone> CachedValue<Q, A> {
-    /// Returns the cached value or computes it. `compute` runs unlocked, as the rayon threads it awaits may call this.
-    fn answer(&self, question: Q, compute: impl FnOnce() -> A) -> A {
-        let kept = || self.0.lock().expect("invariant: no panic while it is held");
-        if let Some((_, answer)) = kept().as_ref().filter(|(asked, _)| *asked == question) {
-            return answer.clone();
-        }
-        let answer = compute();
-        *kept() = Some((question, answer.clone()));
-        answer
-    }
-}
 
 impl Bank {
     pub(crate) fn begin_epoch(&mut self, parent: &Bank) {
@@ -284,7 +254,10 @@ mod inflation_tests;
 mod tests {
     use {
         super::*,
-        crate::tests::{finish, world},
+        crate::{
+            next_epoch::CachedValue,
+            tests::{finish, world},
+        },
     };
 
     #[test]

@@ -1,7 +1,7 @@
 //! Activates feature gates. Most apply at once, but those for slot times, shreds and Turbine apply an epoch later.
 
 use {
-    crate::{Bank, runtime},
+    crate::{Bank, bank::RuntimeCaches},
     agave_feature_set::{
         FeatureSet, deprecate_rent_exemption_threshold, double_disinflation_rate, pico_inflation,
         set_lamports_per_byte_to_696, set_lamports_per_byte_to_1322, set_lamports_per_byte_to_2575,
@@ -63,7 +63,7 @@ impl Bank {
         self.reserved = Arc::new(reserved);
         self.epoch_features = EpochFeatures::new(&features, schedule);
         self.slot_params = SlotParamsTable::new(&features, schedule, self.chain.genesis_slot_params);
-        self.runtime = runtime::RuntimeCaches::new(&features);
+        self.runtime = RuntimeCaches::new(&features);
         self.features = Arc::new(features);
         self.apply_cost_limits();
     }

@@ -1,17 +1,17 @@
 //! The state that all banks share, and how setting a root prunes it.
 
 use {
-    crate::{Bank, StatusCache, capture::WriteCapture, deletions::Deletions, save::SavedNotes},
+    crate::{Bank, StatusCache, capture::WriteCapture, deletions::Deletions},
     solana_program_runtime::loaded_programs::{BlockRelation, ForkGraph, ProgramCache},
     std::{
-        collections::HashMap,
+        collections::{BTreeSet, HashMap},
         sync::{
             Arc, Mutex, OnceLock, RwLock,
             atomic::{AtomicBool, AtomicU64, Ordering},
         },
     },
     tandem_accounts::{Accounts, StoreError},
-    tandem_types::{FeatureSettings, Slot},
+    tandem_types::{Epoch, FeatureSettings, Slot},
 };
 
 /// The state that all banks of a chain share, such as the accounts-db, the status cache and the fork graph.
@@ -41,6 +41,13 @@ pub struct RootReport {
     pub rooted: Vec<Slot>,
     /// The slots of the pruned forks.
     pub dropped: Vec<Slot>,
+}
+
+/// The write-once bank metadata that the rooted store already has.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SavedNotes {
+    pub(crate) epochs: BTreeSet<Epoch>,
+    pub(crate) statuses_before: bool,
 }
 
 impl Forks {

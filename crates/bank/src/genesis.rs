@@ -3,10 +3,9 @@
 use {
     crate::{
         Bank, BankError, BlockhashQueue, Forks,
-        bank::{Chain, EpochEntry},
+        bank::{Chain, EpochEntry, RuntimeCaches},
         features::without_exemption_threshold,
-        gates,
-        runtime::{self, RuntimeCaches},
+        gates, runtime,
     },
     agave_feature_set::deprecate_rent_exemption_threshold,
     agave_reserved_account_keys::ReservedAccountKeys,

@@ -26,6 +26,7 @@ mod forks;
 mod freeze;
 mod gates;
 mod genesis;
+mod next_epoch;
 mod prepare;
 mod program_data;
 mod reads;

@@ -6,9 +6,8 @@ mod check;
 use {
     crate::{
         Bank, BankError, BlockhashQueue, Forks, SnapshotStatuses, UnsupportedChain,
-        bank::{Chain, EpochEntry},
-        gates,
-        runtime::{self, RuntimeCaches},
+        bank::{Chain, EpochEntry, RuntimeCaches},
+        gates, runtime,
     },
     agave_reserved_account_keys::ReservedAccountKeys,
     solana_account::AccountSharedData,

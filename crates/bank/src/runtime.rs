@@ -20,24 +20,11 @@ use {
     solana_sdk_ids::{bpf_loader_upgradeable, native_loader},
     solana_svm::transaction_processing_result::TransactionProcessingResult,
     solana_svm_callback::{AccountLoadCallback, InvokeContextCallback, TransactionProcessingCallback},
-    solana_svm_feature_set::SVMFeatureSet,
     solana_syscalls::create_program_runtime_environment,
     std::sync::atomic::Ordering::Relaxed,
     tandem_epoch::gate_ids::SINGLE_RUNTIME_ENV,
     tandem_types::{Epoch, Pubkey},
 };
-
-/// The values that every batch needs from the feature set, computed in advance.
-#[derive(Clone)]
-pub(crate) struct RuntimeCaches {
-    pub(crate) svm_features: SVMFeatureSet,
-}
-
-impl RuntimeCaches {
-    pub(crate) fn new(features: &FeatureSet) -> Self {
-        Self { svm_features: syscalls::svm_features(features) }
-    }
-}
 
 /// Builds the VM configuration and the syscall registry for a feature set. Every environment of a bank is built here.
 pub(crate) fn environment(features: &FeatureSet) -> Result<ProgramRuntimeEnvironment, BankError> {

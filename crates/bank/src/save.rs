@@ -12,7 +12,7 @@
 use {
     crate::{
         Bank, BlockhashQueue, Forks, RestoreError, RestoredBank, RestoredEpochStakes, RestoredStakes, SnapshotStatuses,
-        bank::EpochEntry, deletions::Deletions, status_cache::StatusEntry,
+        bank::EpochEntry, deletions::Deletions, forks::SavedNotes, status_cache::StatusEntry,
     },
     serde::{Deserialize, Serialize, de::DeserializeOwned},
     solana_account::AccountSharedData,
@@ -62,13 +62,6 @@ struct SavedEpoch {
     vote_accounts: Vec<(Pubkey, u64, AccountSharedData)>,
     total_stake: u64,
     authorized_voters: BTreeMap<Pubkey, Pubkey>,
-}
-
-/// The write-once bank metadata that the rooted store already has.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct SavedNotes {
-    epochs: BTreeSet<Epoch>,
-    statuses_before: bool,
 }
 
 impl Forks {

@@ -14,6 +14,7 @@ mod format;
 mod in_place;
 mod machine;
 mod provenance;
+mod reader;
 mod selection;
 mod shell;
 mod start;

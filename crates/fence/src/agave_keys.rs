@@ -9,8 +9,7 @@
 
 use {
     crate::{
-        kv::Revision,
-        protocol::Versioned,
+        kv::{Revision, Versioned},
         records::{Nonce, OwnerRecord, Preference},
     },
     tandem_types::{InstanceId, Pubkey, Term, UnixMillis},

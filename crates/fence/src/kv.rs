@@ -52,6 +52,13 @@ pub struct KeyValue {
     pub mod_revision: Revision,
 }
 
+/// A decoded value with the revision of its last change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Versioned<T> {
+    pub value: T,
+    pub mod_revision: Revision,
+}
+
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct TxnReply {
     pub succeeded: bool,

@@ -31,6 +31,7 @@ mod votes;
 mod writes;
 
 pub use {
+    crate::kv::Versioned,
     claim::{Claim, ClaimOptions, ClaimOutcome, ClaimRequest, ClaimedRecords, CompleteLog, GrantedClaim, Release},
     hints::{DeleteRehearsal, DropTower, PairActivity, ReadActivity, ReadNotes, SetHold, WritePresence},
     intent::{IntentOutcome, ReadAll, ReadLogs, WriteIntent},
@@ -51,12 +52,6 @@ use {
     tandem_types::{InstanceId, Pubkey, Slot, Term},
     thiserror::Error,
 };
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Versioned<T> {
-    pub value: T,
-    pub mod_revision: Revision,
-}
 
 /// All records of an identity, read in one transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]

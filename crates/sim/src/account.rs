@@ -1,7 +1,7 @@
 //! Models the vote account's identity and authorized voter at each slot.
 
 use {
-    crate::node::{identity, identity_key, next_identity, next_identity_key, voter},
+    crate::keys::{identity, identity_key, next_identity, next_identity_key, voter},
     tandem_types::{Keypair, Pubkey, Slot},
 };
 

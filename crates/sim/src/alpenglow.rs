@@ -15,10 +15,12 @@ pub use vote_oracle::VoteOracle;
 use {
     crate::{
         chain::{self, Chain, OTHERS},
+        event::{Event as WorldEvent, NodeEvent, PeerEvent},
+        keys::identity_key,
         messages::ConsensusMessage,
-        node,
+        time::{MS, SECOND, SLOT, Time},
         votor::{ANYBODY, Token},
-        world::{Event as WorldEvent, MS, NodeEvent, SECOND, SLOT, Time, World},
+        world::World,
     },
     std::{
         collections::{BTreeMap, BTreeSet},
@@ -55,19 +57,8 @@ struct Other {
     led: Slot,
 }
 
-/// An event for one of the cluster's other validators.
-pub enum PeerEvent {
-    Timer,
-    Heard(ConsensusMessage),
-    Block(usize),
-    /// The validator has produced a block, or two versions of one slot.
-    Made(Vec<usize>),
-    /// This leader has made a block that reaches only the pair, unless others repair it.
-    Withheld(usize),
-}
-
 static SIGNATURE: LazyLock<AggregateSignature> = LazyLock::new(|| {
-    let secret = BlsSecretKey::derive(&node::identity_key()).expect("invariant: a key in memory signs");
+    let secret = BlsSecretKey::derive(&identity_key()).expect("invariant: a key in memory signs");
     let signature = secret.sign(Vote::Skip { slot: 0 }, 0);
     AggregateSignature::of_verified(signature).expect("invariant: what was signed here is a signature")
 });

@@ -3,8 +3,10 @@
 use {
     crate::{
         alpenglow::VoteOracle,
-        node,
-        world::{NodeEvent, SECOND, Time, World},
+        event::NodeEvent,
+        keys::{self, next_identity},
+        time::{SECOND, Time},
+        world::World,
     },
     tandem_fence::kv::{KvError, TxnReply},
     tandem_role::event::{
@@ -21,7 +23,7 @@ impl World {
         let towers = self.oracle.towers().zip(&self.towers).filter_map(|((identity, key), memo)| {
             let (bytes, _) = self.etcd.memory.entries.get(key)?;
             // A tower that a new identity has inherited is still signed by the previous identity.
-            let signers = [*identity, node::identity()];
+            let signers = [*identity, keys::identity()];
             memo.decode(bytes, || signers.iter().find_map(|by| StoredTower::decode(bytes.clone(), by).ok()))
         });
         let stored = towers.max_by_key(|tower| tower.last_slot());
@@ -228,7 +230,7 @@ impl World {
             self.oracle.violate("names", format!("node {node} unlocked under another name"));
         }
         let look = process.role.chain_status();
-        let is_heir = process.role.machine().identity() == Some(node::next_identity());
+        let is_heir = process.role.machine().identity() == Some(next_identity());
         self.oracle.unlocked(process.instance, term, self.now);
         let told = seen.vote_at_claim.max(look.own_vote_on_chain).max(look.own_vote_in_gossip).max(seen.in_store);
         let config = &self.hosts[node].spec.config;

@@ -3,9 +3,11 @@
 use {
     crate::{
         chain,
+        event::{Event, NodeEvent},
         messages::TowerInput,
         outside_voter::{OUTSIDE_VOTER, OutsideVoter},
-        world::{Event, MS, NodeEvent, SECOND, SLOT, World},
+        time::{MS, SECOND, SLOT},
+        world::World,
     },
     tandem_types::{BlockKey, InstanceId, Slot},
 };

@@ -1,7 +1,7 @@
 //! Models etcd as a client sees it: revisions, compare-and-swap transactions, leases, and its ways of failing.
 
 use {
-    crate::{oracle::Oracle, world::Time},
+    crate::{oracle::Oracle, time::Time},
     std::collections::{BTreeMap, BTreeSet, VecDeque},
     tandem_fence::{
         kv::{KeyValue, Op, Txn, TxnReply, WatchEvent},

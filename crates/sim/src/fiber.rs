@@ -7,7 +7,7 @@
 //! A fiber and the simulator exchange data through a thread-local, because only one of them runs at a time.
 
 use {
-    crate::{messages::RoleInput, voting::FiberInput},
+    crate::messages::{FiberInput, RoleInput},
     generator::{Generator, Gn},
     std::{cell::RefCell, sync::Arc, time::Duration},
     tandem_failover::VoterInput,

@@ -2,17 +2,17 @@
 
 mod blocks;
 
-pub use blocks::OpenBlock;
-
 use {
     crate::{
         alpenglow::{block_of, key_of},
         chain::Chain,
-        messages::{ProducerInput, RoleInput},
+        event::NodeEvent,
+        messages::{FiberInput, ProducerInput, RoleInput},
+        node::OpenBlock,
         profile::{Fault, Profile},
+        time::{MS, SLOT},
         view::NodeView,
-        voting::FiberInput,
-        world::{MS, NodeEvent, SLOT, World},
+        world::World,
     },
     blocks::SETS,
     std::time::Duration,

@@ -3,10 +3,14 @@
 use {
     crate::{
         chain,
+        event::{Event, Job, NodeEvent},
         fiber::{self, Out},
-        node,
-        voting::{FiberInput, LIMITS},
-        world::{Event, MS, NodeEvent, SECOND, World},
+        keys::identity,
+        messages::FiberInput,
+        node::Membership,
+        time::{MS, SECOND},
+        voting::LIMITS,
+        world::World,
     },
     std::{
         sync::{Arc, Mutex, PoisonError},
@@ -21,37 +25,6 @@ use {
     tandem_tower_storage::{RetryClock, StoreSnapshot, VoteStore, VoteStoreConfig, copy_for_rescue},
     tandem_types::{Hash, InstanceId, Slot, UnixMillis},
 };
-
-/// Says how a machine relates to the pair.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Membership {
-    #[default]
-    Member,
-    /// The machine has not been set up yet, or is wiped.
-    Absent,
-    /// The machine still runs and has the keys, but etcd refuses its certificate.
-    ShutOut,
-}
-
-pub enum Job {
-    /// The spare joins with an empty ledger, beside the machine that it replaces.
-    Join,
-    ShutOut,
-    /// The last member gets no more writes, while the other two go on.
-    FallBehind,
-    LoseOthers,
-    /// The operator tries `pair rescue`. `first_tip` is the survivor's tip at the first attempt.
-    Rescue {
-        first_tip: Option<Slot>,
-    },
-}
-
-impl Membership {
-    /// Returns true if a validator can start on the machine.
-    pub fn can_boot(self) -> bool {
-        self != Self::Absent
-    }
-}
 
 impl World {
     /// Schedules a replacement or a rescue for the time of the random faults.
@@ -158,7 +131,7 @@ impl LocalKv {
     fn open(&self) -> VoteStore {
         let opening = VoteStoreConfig {
             genesis_hash: Hash::default(),
-            identity: node::identity(),
+            identity: identity(),
             vote_account: Some(chain::vote_account()),
             instance: InstanceId([0xee; 16]),
             limits: LIMITS,

@@ -4,7 +4,10 @@ use {
     crate::chain::OTHERS,
     std::sync::Arc,
     tandem_bls::{CertificateType, Vote},
-    tandem_failover::inputs::{FailoverInput, PreparedHistory},
+    tandem_failover::{
+        BackgroundRequest, StoreRequest,
+        inputs::{FailoverInput, PreparedHistory, VotingInput},
+    },
     tandem_identity::Permit,
     tandem_role::event::Event,
     tandem_tower_storage::{Claim, LeaderSlotClaim},
@@ -68,3 +71,37 @@ pub enum ProducerInput {
         parent: Block,
     },
 }
+
+/// An input for one of a node's fibers.
+pub enum FiberInput {
+    Order(VotingInput),
+    /// A background request, with the identity whose records it concerns.
+    BackgroundRequest(Box<BackgroundRequest>, Pubkey),
+    Request(Box<StoreRequest>),
+}
+
+impl FiberInput {
+    /// Returns the number of the lane that takes this input.
+    pub fn lane(&self) -> usize {
+        match self {
+            Self::Order(_) => VOTING,
+            Self::BackgroundRequest(request, _) => lane_of(request),
+            Self::Request(_) => RECORDS,
+        }
+    }
+}
+
+/// Returns the lane that performs a background request.
+pub fn lane_of(request: &BackgroundRequest) -> usize {
+    match request {
+        BackgroundRequest::Beat { sign, .. } => HEARTBEATS[sign.beat as usize % HEARTBEATS.len()],
+        _other => BACKGROUND,
+    }
+}
+
+/// The lane of the store worker. The next two are those of the background requests and of the voting driver.
+pub const RECORDS: usize = 0;
+pub const BACKGROUND: usize = 1;
+pub const VOTING: usize = 2;
+/// Heartbeats take turns in these lanes, so that they overlap as in a node.
+pub const HEARTBEATS: [usize; 2] = [3, 4];

@@ -3,22 +3,24 @@
 use {
     crate::{
         chain::{self, Chain},
+        event::Event,
         fiber::Fiber,
-        lead::OpenBlock,
+        keys::{identity_key, next_identity_key, standby_key, voter_key},
+        messages::FiberInput,
+        time::Time,
         view::NodeView,
-        voting::{self, FiberInput, LastSeenFiles},
-        world::Time,
+        voting::{self, LastSeenFiles},
     },
     std::{
         collections::{BTreeSet, HashSet, VecDeque},
-        sync::{Arc, LazyLock},
+        sync::Arc,
         time::Duration,
     },
     tandem_bls::Vote,
     tandem_commitment::commitment_tracker::CommitmentTracker,
     tandem_failover::{AutoSetup, Consensus, LeaderDriver, RoleDriver, TowerDriver, VotorDriver},
     tandem_fence::records::Preference,
-    tandem_identity::Keyring,
+    tandem_identity::{BlockSigner, Keyring},
     tandem_producer::{Leader, tower::WindowConfig},
     tandem_role::{Config, Machine, OnRestart, auto::AutoConfig, event::RequestId},
     tandem_types::{Block, InstanceId, Keypair, MonoTime, Pubkey, Signer, Slot, UnixMillis},
@@ -60,17 +62,35 @@ pub struct Host {
     pub stopped_until: Option<Time>,
     pub stopped_at: Time,
     pub woke_at: Time,
-    pub deferred: Vec<crate::world::Event>,
+    pub deferred: Vec<Event>,
     /// The current fault of the machine's connection to etcd, if any.
     pub etcd_cut: Option<Cut>,
     pub cluster_cut: bool,
-    pub membership: crate::maintenance::Membership,
+    pub membership: Membership,
 }
 
 impl Spec {
     /// Returns the role driver's settings for heartbeats and automatic failover.
     pub fn auto_setup(&self) -> AutoSetup {
         AutoSetup { host: self.config.host.clone(), version: "sim".into(), config: self.auto.clone() }
+    }
+}
+
+/// Says how a machine relates to the pair.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Membership {
+    #[default]
+    Member,
+    /// The machine has not been set up yet, or is wiped.
+    Absent,
+    /// The machine still runs and has the keys, but etcd refuses its certificate.
+    ShutOut,
+}
+
+impl Membership {
+    /// Returns true if a validator can start on the machine.
+    pub fn can_boot(self) -> bool {
+        self != Self::Absent
     }
 }
 
@@ -87,13 +107,6 @@ pub struct Lane {
     pub state: FiberState,
     pub inbox: VecDeque<FiberInput>,
 }
-
-/// The lane of the store worker. The next two are those of the background requests and of the voting driver.
-pub const RECORDS: usize = 0;
-pub const BACKGROUND: usize = 1;
-pub const VOTING: usize = 2;
-/// Heartbeats take turns in these lanes, so that they overlap as in a node.
-pub const HEARTBEATS: [usize; 2] = [3, 4];
 
 impl Lane {
     fn new(fiber: Fiber) -> Self {
@@ -144,6 +157,27 @@ pub struct Process {
     pub seen: Observations,
 }
 
+/// The block that a process has in production.
+pub struct OpenBlock {
+    pub slot: Slot,
+    pub parent: usize,
+    /// The block was begun before `ParentReady`.
+    pub began_early: bool,
+    /// `ParentReady` has not settled the block's parent yet.
+    pub is_optimistic: bool,
+    pub has_marker: bool,
+    pub next_set: u32,
+    pub signer: BlockSigner,
+}
+
+impl OpenBlock {
+    /// Begins a block on `parent`, which is an index into the chain's blocks.
+    pub fn new(parent: usize, signer: BlockSigner) -> Self {
+        let slot = signer.slot();
+        Self { slot, parent, began_early: false, is_optimistic: false, has_marker: false, next_set: 0, signer }
+    }
+}
+
 /// The observations of one process that the oracles check it against, mainly for rollbacks (I6).
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Observations {
@@ -180,46 +214,6 @@ pub struct Observations {
     pub went_back: bool,
     pub claimed: Option<tandem_types::Term>,
     pub prepared: bool,
-}
-
-// The keypairs are cached, because deriving a public key costs more than most simulation steps.
-static IDENTITY: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([77; 32]));
-static NEXT_IDENTITY: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([78; 32]));
-static VOTER: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([88; 32]));
-
-/// Returns the keypair of the pair's first staked identity.
-pub fn identity_key() -> Keypair {
-    IDENTITY.insecure_clone()
-}
-
-/// Returns the public key of the pair's first staked identity.
-pub fn identity() -> Pubkey {
-    IDENTITY.pubkey()
-}
-
-/// Returns the keypair of the identity that the vote account may be moved to.
-pub fn next_identity_key() -> Keypair {
-    NEXT_IDENTITY.insecure_clone()
-}
-
-/// Returns the public key of the identity that the vote account may be moved to.
-pub fn next_identity() -> Pubkey {
-    NEXT_IDENTITY.pubkey()
-}
-
-/// Returns the keypair of the vote account's next authorized voter.
-pub fn voter_key() -> Keypair {
-    VOTER.insecure_clone()
-}
-
-/// Returns the public key of the vote account's next authorized voter.
-pub fn voter() -> Pubkey {
-    VOTER.pubkey()
-}
-
-/// Returns the unstaked identity that a machine uses as a standby.
-pub fn standby_key(node: usize) -> Keypair {
-    Keypair::new_from_array([10 + node as u8; 32])
 }
 
 impl Process {

@@ -2,10 +2,12 @@
 
 use {
     crate::{
+        event::{Event, NodeEvent},
         fiber::{self, Out},
-        node::{next_identity_key, standby_key, voter_key},
-        voting::FiberInput,
-        world::{Event, MS, NodeEvent, SECOND, World},
+        keys::{next_identity_key, standby_key, voter_key},
+        messages::FiberInput,
+        time::{MS, SECOND},
+        world::World,
     },
     tandem_failover::inputs::{RecoveryOverride, StoreCommand, VotingInput},
     tandem_role::event::RoleState,

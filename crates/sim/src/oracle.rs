@@ -5,7 +5,7 @@ mod one_block;
 mod slot_claims;
 
 use {
-    crate::{alpenglow::VoteOracle, node::Process, world::Time},
+    crate::{alpenglow::VoteOracle, node::Process, time::Time},
     std::collections::{BTreeMap, BTreeSet},
     tandem_audit::{Record, RecordKind, Vote},
     tandem_failover::WatchedKeys,

@@ -4,7 +4,7 @@ use {
     crate::{
         chain,
         fiber::SimPace,
-        node::{identity, identity_key, standby_key},
+        keys::{identity, identity_key, standby_key},
         voting::LIMITS,
     },
     std::{sync::Arc, time::Duration},

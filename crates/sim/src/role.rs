@@ -5,12 +5,13 @@ mod effects;
 use {
     crate::{
         chain::{self, Chain},
-        messages::{ProducerInput, RoleInput},
-        node::{BACKGROUND, Host, Spec, wall},
+        event::NodeEvent,
+        messages::{BACKGROUND, FiberInput, ProducerInput, RoleInput, lane_of},
+        node::{Host, Spec, wall},
         profile::Weight,
+        time::{MS, SECOND, SLOT},
         view::NodeView,
-        voting::{FiberInput, lane_of},
-        world::{MS, NodeEvent, SECOND, SLOT, World},
+        world::World,
     },
     std::time::Duration,
     tandem_env::exit::Failure,

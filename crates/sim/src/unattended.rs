@@ -5,9 +5,11 @@ mod property;
 
 use {
     crate::{
+        event::{Action, Event, NodeEvent, VoteLoss},
+        keys::identity,
         messages::RoleInput,
-        node,
-        world::{Event, MS, NodeEvent, SECOND, Time, World},
+        time::{MS, SECOND, Time},
+        world::World,
     },
     property::Property,
     std::rc::Rc,
@@ -35,42 +37,6 @@ struct MachineState {
     /// The supervisor cannot start the validator before this time.
     down_until: Time,
     vote_loss: VoteLoss,
-}
-
-/// Says which of a machine's votes a firewall drops.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum VoteLoss {
-    #[default]
-    None,
-    /// The votes of four leader windows in five are dropped.
-    Most,
-    All,
-}
-
-/// One thing that happens during an incident.
-#[derive(Clone, Copy, Debug)]
-pub enum Action {
-    /// Checks the property, and begins the next incident if it is time to.
-    Check,
-    /// Kills a machine's validator, which stays down for the given time.
-    Kill(usize, Time),
-    /// Stops a machine's validator with SIGTERM.
-    Terminate(usize, Time),
-    /// Runs `validator exit`.
-    Exit(usize),
-    /// Runs `set-identity` with the staked key.
-    TakeOver(usize),
-    /// Runs `set-identity` with an unstaked key.
-    Silence(usize),
-    LoseVotes(usize, VoteLoss),
-    /// Cuts a machine off from the cluster, but not from the store.
-    CutOff(usize, Time),
-    /// Tells the other machines that their link to this one is lost.
-    LoseLink(usize),
-    StoreOutage(Time),
-    Halt(Time),
-    /// Checks that a planned handover has cost no leader slot.
-    CheckBlocks,
 }
 
 impl UnattendedRun {
@@ -170,7 +136,7 @@ impl World {
 
     /// Returns the store's owner record and the machine that it names.
     fn stored_owner(&self) -> Option<(usize, Rc<OwnerRecord>)> {
-        let (bytes, _) = self.etcd.memory.entries.get(&self.oracle.keys(&node::identity())?.owner())?;
+        let (bytes, _) = self.etcd.memory.entries.get(&self.oracle.keys(&identity())?.owner())?;
         let record = self.owner_record.decode(bytes, || OwnerRecord::decode(bytes).ok())?;
         Some((self.hosts.iter().position(|host| host.spec.config.host == record.host)?, record))
     }

@@ -3,10 +3,11 @@
 use {
     crate::{
         chain::{self, Chain},
-        messages::{ProducerInput, RoleInput, TowerInput},
+        event::{Event as WorldEvent, NodeEvent},
+        messages::{FiberInput, ProducerInput, RoleInput, TowerInput},
+        time::MS,
         view::NodeView,
-        voting::FiberInput,
-        world::{Event as WorldEvent, MS, NodeEvent, World},
+        world::World,
     },
     tandem_env::exit::Failure,
     tandem_failover::{

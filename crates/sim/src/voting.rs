@@ -6,8 +6,7 @@ use {
         account::Account,
         chain,
         fiber::{self, Out, SimKv, SimPace},
-        messages::RoleInput,
-        node::{BACKGROUND, HEARTBEATS, RECORDS, VOTING},
+        messages::{FiberInput, RoleInput},
     },
     std::{
         collections::BTreeMap,
@@ -16,8 +15,8 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_failover::{
-        BackgroundRequest, Durability, LastSeenStorage, MissedVote, OwnerInfo, StoreRequest, StoreSetup, StoreWorker,
-        VoterInput, VotingDriver, VotingIo, VotingSetup, check_store_at_start, inputs::VotingInput,
+        Durability, LastSeenStorage, MissedVote, OwnerInfo, StoreRequest, StoreSetup, StoreWorker, VoterInput,
+        VotingDriver, VotingIo, VotingSetup, check_store_at_start, inputs::VotingInput,
     },
     tandem_fence::{keys::Keys, records::Preference},
     tandem_identity::{Keyring, SignedTowerVote, SignedVotes, VoteSigner},
@@ -25,25 +24,6 @@ use {
     tandem_tower_storage::{Claim, LastSeen, LeaderSlotClaim, Limits, RecordError, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, MonoTime, Pubkey, Slot},
 };
-
-/// An input for one of a node's fibers.
-pub enum FiberInput {
-    Order(VotingInput),
-    /// A background request, with the identity whose records it concerns.
-    BackgroundRequest(Box<BackgroundRequest>, Pubkey),
-    Request(Box<StoreRequest>),
-}
-
-impl FiberInput {
-    /// Returns the number of the lane that takes this input.
-    pub fn lane(&self) -> usize {
-        match self {
-            Self::Order(_) => VOTING,
-            Self::BackgroundRequest(request, _) => lane_of(request),
-            Self::Request(_) => RECORDS,
-        }
-    }
-}
 
 /// The settings with which a node's store worker starts.
 pub struct Setup {
@@ -295,12 +275,4 @@ impl VotingIo for SimIo {
     }
 
     fn vote_took(&mut self, _frozen_at: MonoTime, _record_from: MonoTime, _record: Duration) {}
-}
-
-/// Returns the lane that performs a background request.
-pub fn lane_of(request: &BackgroundRequest) -> usize {
-    match request {
-        BackgroundRequest::Beat { sign, .. } => HEARTBEATS[sign.beat as usize % HEARTBEATS.len()],
-        _other => BACKGROUND,
-    }
 }

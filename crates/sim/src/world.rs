@@ -1,26 +1,24 @@
 //! The simulator's scheduler: one queue of events in true time, from which each node's clock is derived. Every message
 //! has a delay, every change is an event, and all randomness comes from the seed.
 
-mod event;
 mod setup;
 mod store;
 
-pub use event::{Event, NodeEvent};
-
 use {
-    self::event::QueuedEvent,
     crate::{
         alpenglow::Cluster,
         chain::Chain,
         etcd::{Etcd, Space},
+        event::{Event, NodeEvent, QueuedEvent},
         fiber::{Answer, Out, Wait},
         memo::Memo,
-        messages::{ProducerInput, TowerInput},
-        node::{self, FiberState, Host, Lane, Process, RECORDS},
+        messages::{ProducerInput, RECORDS, TowerInput},
+        node::{self, FiberState, Host, Lane, Process},
         oracle::Oracle,
         outside_voter::{OUTSIDE_VOTER, OutsideVoter},
         profile::Profile,
         rng::Rng,
+        time::{MS, SECOND, Time},
         unattended::UnattendedRun,
     },
     std::collections::{BTreeMap, BinaryHeap},
@@ -28,13 +26,6 @@ use {
     tandem_tower_storage::StoredTower,
     tandem_types::Slot,
 };
-
-/// The true time in nanoseconds since the start of the simulation.
-pub type Time = u64;
-
-pub const MS: Time = 1_000_000;
-pub const SECOND: Time = 1_000 * MS;
-pub const SLOT: Time = 400 * MS;
 
 pub struct World {
     pub now: Time,

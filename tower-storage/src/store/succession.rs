@@ -5,8 +5,8 @@ use {
     crate::{error::ClaimError, tower::StoredTower},
     tandem_fence::{
         keys::Keys,
-        kv::Revision,
-        protocol::{self, Predecessor, ReadAll, Succession, Versioned, WriteIntent},
+        kv::{Revision, Versioned},
+        protocol::{self, Predecessor, ReadAll, Succession, WriteIntent},
         records::{IntentRecord, OwnerRecord, SEALED_ACCOUNT_SHAPE},
     },
     tandem_types::{InstanceId, Pubkey, Term},

@@ -11,10 +11,10 @@ use {
     tandem_bls::Vote,
     tandem_fence::{
         keys::Keys,
-        kv::Revision,
+        kv::{Revision, Versioned},
         protocol::{
             ClaimLeaderSlot, CloseSlots, HistoryView, InspectHistory, Ownership, ReadHistory, ReadHistoryHead,
-            RecordVotes, Versioned, WINDOWS_MAX,
+            RecordVotes, WINDOWS_MAX,
         },
         votes::{HistoryHead, VOTES_SHAPE, window_of},
     },

@@ -3,6 +3,7 @@
 use {
     super::{
         Access, Damage, StoreError, checkpoint,
+        files::numbered_files,
         index::{Entry, Seed, ShardFile, ShardId},
         segment::Segment,
     },
@@ -13,7 +14,6 @@ use {
         io,
         os::unix::ffi::OsStrExt,
         path::{Path, PathBuf},
-        str::FromStr,
         sync::atomic::{AtomicU64, Ordering::Relaxed},
     },
     tandem_env::{FolderLock, sync_folder},
@@ -155,20 +155,6 @@ pub fn index_bytes(folder: &Path) -> u64 {
         .filter_map(|number| fs::metadata(ShardFile::path(folder, number)).ok())
         .map(|file| file.len())
         .sum()
-}
-
-/// Returns the numbers of the files that are called NUMBER.EXTENSION, in ascending order.
-pub(super) fn numbered_files<N: FromStr + Ord>(folder: &Path, extension: &str) -> Result<Vec<N>, StoreError> {
-    let reading = |source| StoreError::io("reading", folder)(source);
-    let mut numbers = Vec::new();
-    for entry in fs::read_dir(folder).map_err(reading)? {
-        let path = entry.map_err(reading)?.path();
-        if path.extension().is_some_and(|found| found == extension) {
-            numbers.extend(path.file_stem().and_then(|stem| stem.to_str()?.parse::<N>().ok()));
-        }
-    }
-    numbers.sort_unstable();
-    Ok(numbers)
 }
 
 fn read_list(main: &Path) -> Result<Vec<u8>, StoreError> {

@@ -3,7 +3,7 @@
 use {
     super::{
         Access, Damage, StoreError,
-        folders::numbered_files,
+        files::{numbered_files, start_writeback},
         record::{HEAD_BYTES, Header, Location, record_bytes},
     },
     rustix::fs::{Advice, fadvise},
@@ -254,12 +254,6 @@ impl Read for OffsetReader<'_> {
         self.at += count as u64;
         Ok(count)
     }
-}
-
-/// Asks the kernel to start writing these bytes to the disk, so that a later sync has little left to wait for. The
-/// pages stay in the page cache, because this advice drops only clean ones.
-pub(super) fn start_writeback(file: &File, range: Range<u64>) {
-    let _only_a_hint = fadvise(file, range.start, NonZeroU64::new(range.end - range.start), Advice::DontNeed);
 }
 
 const EXTENSION: &str = "log";

@@ -4,6 +4,7 @@ use {
     super::{
         FooterError,
         aggregate_cache::{Statement, signer_accounts},
+        footer_votes::{FooterVotes, SlotVoters},
     },
     crate::{Bank, Verify, bank::EpochEntry},
     rayon::prelude::*,
@@ -13,19 +14,6 @@ use {
     tandem_epoch::{Ranks, VoteAccount, VoteUpdate},
     tandem_types::{Pubkey, Slot},
 };
-
-/// The vote accounts that signed a footer's certificates for one slot.
-pub struct SlotVoters {
-    pub slot: Slot,
-    pub voters: BTreeSet<Pubkey>,
-}
-
-/// The signers of a footer's reward and finalization certificates.
-pub struct FooterVotes {
-    /// The signers of the reward certificates. Only Notarize and Skip votes earn rewards.
-    paid: Option<SlotVoters>,
-    finalized: Option<SlotVoters>,
-}
 
 impl Bank {
     /// Returns the slot and the vote accounts that this block's footer rewards.

@@ -5,8 +5,9 @@ use {
         arguments::{Arguments, PROGRAM},
         format::{Format, format_of},
         parse,
+        reader::start_in,
         shell::is_validator,
-        start::{Access, Launch, ReadFile, Start, open_regular_file, start_in},
+        start::{Access, LOST_LINE, Launch, ReadFile, Start, open_regular_file},
         word::{Location, Word, with_unix_lines},
     },
     crate::args::{AgaveArgs, Cli, FlagOutcome, GrpcArgs},
@@ -139,10 +140,6 @@ impl Conversion {
         }
     }
 }
-
-/// Explains a line that starts with a flag, and is no part of the command.
-pub(super) const LOST_LINE: &str =
-    "the validator never got this line, because a comment or a missing backslash ends the command before it";
 
 pub(super) fn skipped_notes(start: &Start) -> impl Iterator<Item = String> {
     let advice = "is not carried over; if it is still needed, add it to the unit as ExecStartPre=";

@@ -6,12 +6,7 @@
 //! flags.
 
 use {
-    super::{
-        Conversion,
-        start::{Access, start_in},
-        to_toml,
-        word::HOME,
-    },
+    super::{Conversion, reader::start_in, start::Access, to_toml, word::HOME},
     std::{
         fs,
         path::{Path, PathBuf},

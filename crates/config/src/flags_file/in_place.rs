@@ -4,9 +4,10 @@ use {
     super::{
         Setting,
         arguments::Arguments,
-        convert::{LOST_LINE, matches_of, printable, skipped_notes, toml_of},
+        convert::{matches_of, printable, skipped_notes, toml_of},
         parse,
-        start::{Access, Launch, SkippedCommand, Start, start_in},
+        reader::start_in,
+        start::{Access, LOST_LINE, Launch, SkippedCommand, Start},
     },
     clap::Command,
     std::{

@@ -17,8 +17,7 @@ pub use {programs::is_validator, state::Value};
 
 use {
     super::{
-        convert::LOST_LINE,
-        start::{Access, Start},
+        start::{Access, LOST_LINE, Start},
         word::{Field, Location},
     },
     brush_parser::ast::{

@@ -2,14 +2,14 @@
 
 use {
     super::{
-        Fault, Fence, Operation, Ownership, Quarantine, ReadLayout, StoreView, Succession, Versioned, claimed, get,
-        get_all, raw, record, unchanged, view_of,
+        Fault, Fence, Operation, Ownership, Quarantine, ReadLayout, StoreView, Succession, claimed, get, get_all, raw,
+        record, unchanged, view_of,
         votes::{HistoryView, all_windows, votes_of},
     },
     crate::{
         agave_keys::instance_value,
         keys::Keys,
-        kv::{Op, Revision, Txn, TxnReply},
+        kv::{Op, Revision, Txn, TxnReply, Versioned},
         records::{AccountRecord, LogRecord, Nonce, OwnerRecord, Preference, Record, WindowRecord},
         votes::HistoryHead,
     },

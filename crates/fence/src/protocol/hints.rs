@@ -1,11 +1,11 @@
 //! Defines the transactions on advisory records, none of which decides who may sign.
 
 use {
-    super::{Fault, Operation, Quarantine, Versioned, get, raw, record, unchanged},
+    super::{Fault, Operation, Quarantine, get, raw, record, unchanged},
     crate::{
         hints::{HeartbeatRecord, HoldRecord, NoteRecord, PresenceRecord, ReleaseCause},
         keys::Keys,
-        kv::{KeyValue, Op, Revision, Txn, TxnReply},
+        kv::{KeyValue, Op, Revision, Txn, TxnReply, Versioned},
         records::{ChainKey, LogRecord, OwnerRecord, Record},
     },
     tandem_types::{InstanceId, Term},

@@ -1,8 +1,12 @@
 //! Decodes the reads in a transaction's reply.
 
 use {
-    super::{Fault, Quarantine, Versioned},
-    crate::{agave_keys::AgaveView, kv::KeyValue, records::Record},
+    super::{Fault, Quarantine},
+    crate::{
+        agave_keys::AgaveView,
+        kv::{KeyValue, Versioned},
+        records::Record,
+    },
 };
 
 /// A cursor over a reply's reads, in the order in which they were requested.

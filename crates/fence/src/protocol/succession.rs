@@ -14,11 +14,11 @@
 //! copies the tower and leaves that owner alone.
 
 use {
-    super::{Fault, Reads, StoreView, Versioned, get, raw, record, revision_of, unchanged},
+    super::{Fault, Reads, StoreView, get, raw, record, revision_of, unchanged},
     crate::{
         agave_keys::{AgaveView, instance_value, true_owner},
         keys::Keys,
-        kv::{Compare, Op, Revision},
+        kv::{Compare, Op, Revision, Versioned},
         records::{
             ACCOUNT_SHAPE, AccountRecord, ChainKey, ChainRecord, FORKED_ACCOUNT_SHAPE, LogRecord, OwnerRecord,
             REPEATED_FORK_ACCOUNT_SHAPE, Record, SEALED_ACCOUNT_SHAPE,

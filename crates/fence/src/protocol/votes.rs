@@ -9,12 +9,12 @@
 
 use {
     super::{
-        ClaimLeaderSlot, Fault, Fence, Operation, Quarantine, ReadLayout, Versioned, check_owner, get, get_all, owned,
-        record, still_own, unchanged, view_of,
+        ClaimLeaderSlot, Fault, Fence, Operation, Quarantine, ReadLayout, check_owner, get, get_all, owned, record,
+        still_own, unchanged, view_of,
     },
     crate::{
         keys::Keys,
-        kv::{KeyValue, Op, Revision, Txn, TxnReply},
+        kv::{KeyValue, Op, Revision, Txn, TxnReply, Versioned},
         records::Record,
         votes::{HistoryHead, WindowVotes},
     },

@@ -6,7 +6,7 @@ use {
     std::ops::Range,
     tandem_fence::{
         hints::{LEADER_SLOTS_LOST, PresenceRecord},
-        protocol::Versioned,
+        kv::Versioned,
         records::Record,
     },
 };

@@ -2,11 +2,13 @@
 //! identity's own windows belong to the pair (`lead.rs`) and to its twin.
 
 use {
-    super::{PeerEvent, TWIN, key_of},
+    super::{TWIN, key_of},
     crate::{
         chain::OTHERS,
+        event::{Event, PeerEvent},
         messages::ConsensusMessage,
-        world::{Event, MS, SLOT, World},
+        time::{MS, SLOT},
+        world::World,
     },
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };

@@ -3,10 +3,13 @@
 use {
     crate::{
         alpenglow::{TWIN, VoteOracle},
+        event::NodeEvent,
         fiber::{self, Out},
+        messages::FiberInput,
         profile::Weight,
-        voting::{FiberInput, LastSeenFiles},
-        world::{NodeEvent, SECOND, World},
+        time::SECOND,
+        voting::LastSeenFiles,
+        world::World,
     },
     tandem_failover::inputs::{RecoveryOverride, StoreCommand, VotingInput},
     tandem_fence::memory::MemoryKv as Store,

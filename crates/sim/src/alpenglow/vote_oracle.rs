@@ -5,8 +5,8 @@ use {
     crate::{
         chain,
         oracle::{Oracle, Violation},
+        time::Time,
         votor::{are_compatible, signers, votes_in},
-        world::Time,
     },
     std::collections::{BTreeMap, HashSet},
     tandem_bls::{CertificateType, Vote},

@@ -1,32 +1,10 @@
 //! The blocks of the machines: signed FEC sets without transactions, of one shred each.
 
 use {
-    crate::{alpenglow::block_of, world::World},
-    tandem_identity::BlockSigner,
+    crate::{alpenglow::block_of, node::OpenBlock, world::World},
     tandem_producer::Event,
     tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
-
-/// The block that a process has in production.
-pub struct OpenBlock {
-    pub slot: Slot,
-    pub parent: usize,
-    /// The block was begun before `ParentReady`.
-    pub began_early: bool,
-    /// `ParentReady` has not settled the block's parent yet.
-    pub is_optimistic: bool,
-    has_marker: bool,
-    next_set: u32,
-    signer: BlockSigner,
-}
-
-impl OpenBlock {
-    /// Begins a block on `parent`, which is an index into the chain's blocks.
-    pub fn new(parent: usize, signer: BlockSigner) -> Self {
-        let slot = signer.slot();
-        Self { slot, parent, began_early: false, is_optimistic: false, has_marker: false, next_set: 0, signer }
-    }
-}
 
 impl World {
     /// Signs and sends one of the `SETS` ordinary FEC sets of the open block. The last one completes the block.

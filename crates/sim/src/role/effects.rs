@@ -2,7 +2,7 @@
 
 use {
     super::Output,
-    crate::world::{NodeEvent, World},
+    crate::{event::NodeEvent, world::World},
     tandem_failover::VoterInput,
     tandem_role::event::RoleState,
 };

@@ -5,8 +5,11 @@
 //! The checks use what the simulation has done to the machines, and nothing that the machines have concluded.
 
 use {
-    super::VoteLoss,
-    crate::world::{SECOND, Time, World},
+    crate::{
+        event::VoteLoss,
+        time::{SECOND, Time},
+        world::World,
+    },
     tandem_role::{ConfiguredRole, Failback, event::RoleState},
     tandem_types::{Slot, Term},
 };

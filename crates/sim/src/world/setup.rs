@@ -1,18 +1,21 @@
 //! Builds the world of a seed, and schedules its first events.
 
 use {
-    super::{Event, SECOND, SLOT, World},
+    super::World,
     crate::{
         alpenglow::{Cluster, VoteOracle},
         chain::Chain,
         etcd::Etcd,
+        event::{Action, Event},
+        keys::{identity, next_identity},
         memo::Memo,
-        node::{self, Host},
+        node::Host,
         oracle::Oracle,
         outside_voter::OutsideVoter,
         profile::{HistoryLoss, Profile},
         rng::Rng,
-        unattended::{Action, UnattendedRun},
+        time::{SECOND, SLOT},
+        unattended::UnattendedRun,
     },
     std::collections::{BTreeMap, BinaryHeap},
     tandem_types::Hash,
@@ -65,7 +68,7 @@ impl World {
         world.hosts.iter_mut().for_each(|host| host.consensus = tandem_failover::Consensus::Alpenglow);
         world.chain = world.chain.at_genesis();
         world.alpenglow = Some(Cluster::new(&world.chain));
-        world.oracle.votes = world.oracle.keys(&node::identity()).cloned().map(VoteOracle::new);
+        world.oracle.votes = world.oracle.keys(&identity()).cloned().map(VoteOracle::new);
         world.begin_alpenglow();
         world
     }
@@ -75,7 +78,7 @@ impl World {
         hosts.iter_mut().for_each(|host| host.has_voter = rng.permille(700));
         let count = hosts.len();
         // The next identity has records only if the vote account is moved to it.
-        let identities = [node::identity(), node::next_identity()];
+        let identities = [identity(), next_identity()];
         let identities = &identities[..if profile.account.next_identity_from.is_some() { 2 } else { 1 }];
         let mut world = Self {
             now: 0,

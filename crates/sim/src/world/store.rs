@@ -1,10 +1,13 @@
 //! Carries requests, replies and watch events between the nodes and etcd, with delay and loss.
 
 use {
-    super::{Event, MS, NodeEvent, SECOND, World},
+    super::World,
     crate::{
         etcd,
-        node::{Cut, RECORDS},
+        event::{Event, NodeEvent},
+        messages::RECORDS,
+        node::Cut,
+        time::{MS, SECOND},
     },
     std::time::Duration,
     tandem_fence::kv::{KvError, Txn, TxnReply, WatchEvent},

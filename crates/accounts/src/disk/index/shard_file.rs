@@ -10,7 +10,7 @@
 
 use {
     super::{Entry, Seed},
-    crate::disk::{Damage, StoreError, record::Location, segment::start_writeback},
+    crate::disk::{Damage, StoreError, files::start_writeback, record::Location},
     ahash::RandomState,
     memmap2::{Advice, Mmap},
     std::{

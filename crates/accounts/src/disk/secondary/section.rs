@@ -13,7 +13,7 @@ use {
     },
     crate::{
         AccountIndex, IndexKind, OwnerFilter,
-        disk::{StoreError, folders::numbered_files, index::Seed},
+        disk::{StoreError, files::numbered_files, index::Seed},
     },
     std::{fs, path::Path, sync::Arc},
     tandem_types::Pubkey,

@@ -1,12 +1,9 @@
 //! The events of the simulation as a whole, and those of a single node.
 
 use {
-    super::Time,
     crate::{
-        alpenglow,
-        messages::{ConsensusMessage, ProducerInput, RoleInput, TowerInput},
-        unattended::Action,
-        voting::FiberInput,
+        messages::{ConsensusMessage, FiberInput, ProducerInput, RoleInput, TowerInput},
+        time::Time,
     },
     std::cmp::Ordering,
     tandem_failover::VoterInput,
@@ -34,7 +31,7 @@ pub enum Event {
     /// An event for one of the other validators of an Alpenglow cluster.
     Peer {
         other: usize,
-        news: alpenglow::PeerEvent,
+        news: PeerEvent,
     },
     Slot(Slot),
     VoteAtCluster(BlockKey, Box<TowerState>, InstanceId),
@@ -67,7 +64,7 @@ pub enum Event {
     Heal,
     Monitor,
     Act(Action),
-    Maintain(crate::maintenance::Job),
+    Maintain(Job),
 }
 
 pub enum NodeEvent {
@@ -108,8 +105,69 @@ pub enum NodeEvent {
     Behind(Term, Slot),
 }
 
+/// An event for one of the cluster's other validators.
+pub enum PeerEvent {
+    Timer,
+    Heard(ConsensusMessage),
+    Block(usize),
+    /// The validator has produced a block, or two versions of one slot.
+    Made(Vec<usize>),
+    /// This leader has made a block that reaches only the pair, unless others repair it.
+    Withheld(usize),
+}
+
+/// Says which of a machine's votes a firewall drops.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum VoteLoss {
+    #[default]
+    None,
+    /// The votes of four leader windows in five are dropped.
+    Most,
+    All,
+}
+
+/// One thing that happens during an incident.
+#[derive(Clone, Copy, Debug)]
+pub enum Action {
+    /// Checks the property, and begins the next incident if it is time to.
+    Check,
+    /// Kills a machine's validator, which stays down for the given time.
+    Kill(usize, Time),
+    /// Stops a machine's validator with SIGTERM.
+    Terminate(usize, Time),
+    /// Runs `validator exit`.
+    Exit(usize),
+    /// Runs `set-identity` with the staked key.
+    TakeOver(usize),
+    /// Runs `set-identity` with an unstaked key.
+    Silence(usize),
+    LoseVotes(usize, VoteLoss),
+    /// Cuts a machine off from the cluster, but not from the store.
+    CutOff(usize, Time),
+    /// Tells the other machines that their link to this one is lost.
+    LoseLink(usize),
+    StoreOutage(Time),
+    Halt(Time),
+    /// Checks that a planned handover has cost no leader slot.
+    CheckBlocks,
+}
+
+/// One step of a maintenance run.
+pub enum Job {
+    /// The spare joins with an empty ledger, beside the machine that it replaces.
+    Join,
+    ShutOut,
+    /// The last member gets no more writes, while the other two go on.
+    FallBehind,
+    LoseOthers,
+    /// The operator tries `pair rescue`. `first_tip` is the survivor's tip at the first attempt.
+    Rescue {
+        first_tip: Option<Slot>,
+    },
+}
+
 /// A scheduled event, with its time and a sequence number that breaks ties.
-pub(super) struct QueuedEvent {
+pub struct QueuedEvent {
     pub at: Time,
     pub order: u64,
     /// Is boxed because events are large, and the heap moves its entries often.
