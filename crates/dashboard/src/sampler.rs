@@ -64,7 +64,7 @@ struct Timings {
 impl Sampler {
     /// Copies the newest vote outcomes, and adds a sample if one is due.
     pub fn sample(&self, node_state: &NodeState, etcd: Option<&EtcdKv>) {
-        let (lines, chain) = (node_state.metrics.recent_slots.newest(), node_state.chain.load_full());
+        let (lines, chain) = (node_state.metrics.finalized_slots.newest(), node_state.chain.load_full());
         let counters = Counters {
             at: Instant::now(),
             is_caught_up: node_state.status.load().caught_up,

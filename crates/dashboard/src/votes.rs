@@ -1,4 +1,4 @@
-//! Remembers for each finalized slot whether the vote account's vote landed, in one byte a slot.
+//! Archives the vote outcomes of the node's `FinalizedSlots` for two epochs, in one byte a slot.
 
 use {
     std::collections::VecDeque,

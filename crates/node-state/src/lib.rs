@@ -7,6 +7,7 @@
 
 mod counters;
 pub mod earnings;
+mod finalized_slots;
 pub mod influx;
 mod leader_slots;
 pub mod metrics;
@@ -15,9 +16,7 @@ mod node_state;
 mod own_tower_votes;
 mod own_votes;
 mod problems;
-mod recent_slots;
 mod rooted;
-mod vote_inclusion;
 mod vote_notifier;
 
 pub use {
@@ -28,7 +27,6 @@ pub use {
     own_tower_votes::OwnTowerVotes,
     own_votes::OwnVotes,
     problems::Problems,
-    recent_slots::RecentSlots,
     rooted::note_rooted,
     vote_notifier::VoteNotifier,
 };

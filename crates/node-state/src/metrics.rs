@@ -146,7 +146,7 @@ fn slots(page: &mut Page, metrics: &Metrics) {
     let missed = metrics.votes_missed.all();
     page.counters_by("votes_missed", "Blocks without a vote of ours while active, by reason", "reason", &missed);
     let inclusion_help = "Rewarded Alpenglow slots, by where our vote was included: a consensus certificate, only the reward certificate, or none";
-    page.counters_by("votes_counted", inclusion_help, "in", &metrics.vote_inclusion.all.all());
+    page.counters_by("votes_counted", inclusion_help, "in", &metrics.finalized_slots.inclusion.all());
 }
 
 /// Adds the metrics of Alpenglow's connections and of the votes and certificates received.

@@ -4,10 +4,9 @@
 use {
     crate::{
         earnings::{Earnings, SchedulerMetrics},
+        finalized_slots::FinalizedSlots,
         leader_slots::LeaderSlots,
         problems::Problems,
-        recent_slots::RecentSlots,
-        vote_inclusion::VoteInclusion,
     },
     arc_swap::ArcSwap,
     std::sync::{Arc, atomic::AtomicU64},
@@ -37,13 +36,12 @@ pub struct Metrics {
     /// Explains the leader slots that have no finalized block.
     pub leader_slots: LeaderSlots,
     pub votes_missed: Tally<14>,
-    pub vote_inclusion: VoteInclusion,
     /// The Alpenglow votes and certificates received from other nodes, by kind.
     pub alpenglow_received: Tally<10>,
     pub alpenglow_refused: Tally<12>,
     /// Measures the time from the arrival of another voter's vote until the pool counts it.
     pub vote_intake: Histogram,
-    pub recent_slots: RecentSlots,
+    pub finalized_slots: FinalizedSlots,
     /// The block production counts, which the replay stage updates with each root.
     pub production: ArcSwap<Production>,
     /// Holds the lasting conditions that an operator should fix.
@@ -104,7 +102,6 @@ impl Default for Metrics {
                 "threshold",
                 "wrong_account",
             ]),
-            vote_inclusion: VoteInclusion::default(),
             alpenglow_received: Tally::new([
                 "finalize",
                 "finalized",
@@ -132,7 +129,7 @@ impl Default for Metrics {
                 "version",
             ]),
             vote_intake: Histogram::of_short_times(),
-            recent_slots: RecentSlots::default(),
+            finalized_slots: FinalizedSlots::default(),
             production: Default::default(),
             problems: Problems::default(),
             disks: Default::default(),

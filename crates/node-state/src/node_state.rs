@@ -161,7 +161,7 @@ impl NodeState {
     pub fn saw_certified<'a>(&self, slot: Slot, votes: &[Vote], mut signers: impl Iterator<Item = &'a Pubkey>) -> bool {
         let has_ours = signers.any(|signer| Some(*signer) == self.vote_account);
         if has_ours {
-            self.metrics.vote_inclusion.certified(slot);
+            self.metrics.finalized_slots.certified(slot);
         }
         let is_foreign = has_ours && self.own_votes.is_foreign(slot, |vote| votes.contains(vote));
         if is_foreign {

@@ -9,7 +9,7 @@ use {
     std::sync::Arc,
     tandem_bank::Bank,
     tandem_role::event::RoleState,
-    tandem_status::{NodeStatus, slots::InclusionOutcome},
+    tandem_status::NodeStatus,
     tandem_types::{Pubkey, Slot},
 };
 
@@ -29,7 +29,7 @@ pub fn note_rooted(node_state: &NodeState, old_root: Slot, chain: &[Arc<Bank>]) 
             slot += 1;
             let is_own = production.count(bank, slot);
             let has_block = slot == bank.slot();
-            metrics.recent_slots.add(slot, is_own, has_block);
+            metrics.finalized_slots.add(slot, is_own, has_block);
             finalized.push(FinalizedSlot { slot, is_own, has_block });
         }
         let votes = ours.iter().flat_map(|account| &account.state().votes);
@@ -37,7 +37,7 @@ pub fn note_rooted(node_state: &NodeState, old_root: Slot, chain: &[Arc<Bank>]) 
         let landed = votes.filter(|vote| vote.latency > 0 && vote.slot + u64::from(vote.latency) == bank.slot());
         landed.for_each(|vote| {
             metrics.vote_latency.add(vote.latency.into());
-            metrics.recent_slots.voted(vote.slot, InclusionOutcome::Counted);
+            metrics.finalized_slots.counted(vote.slot);
         });
         vote_account.into_iter().for_each(|account| note_votes(metrics, account, bank));
     }
@@ -59,14 +59,12 @@ fn machine_of(status: &NodeStatus, root: Slot) -> Machine {
 /// Records whether the finalization and reward certificates of an Alpenglow block include our vote.
 fn note_votes(metrics: &Metrics, vote_account: &Pubkey, bank: &Bank) {
     if let Some(finalized) = bank.finalizing_votes().filter(|finalized| finalized.voters.contains(vote_account)) {
-        metrics.vote_inclusion.certified(finalized.slot);
-        metrics.recent_slots.voted(finalized.slot, InclusionOutcome::Counted);
+        metrics.finalized_slots.certified(finalized.slot);
+        metrics.finalized_slots.counted(finalized.slot);
     }
     let Some(paid) = bank.paid_votes() else { return };
     if bank.ranks(paid.slot).is_ok_and(|ranks| ranks.voters().iter().any(|voter| voter.vote == *vote_account)) {
-        let is_paid = paid.voters.contains(vote_account);
-        metrics.vote_inclusion.settled(paid.slot, is_paid);
-        metrics.recent_slots.voted(paid.slot, if is_paid { InclusionOutcome::Paid } else { InclusionOutcome::Lost });
+        metrics.finalized_slots.settled(paid.slot, paid.voters.contains(vote_account));
     }
 }
 

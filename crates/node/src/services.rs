@@ -55,7 +55,7 @@ impl Services {
         pair::serve(config, store, &node.shared, (&node.writers, process.instance), runtime)?;
 
         let recent_slots = node_state.clone();
-        let recent_slots = Box::new(move || recent_slots.metrics.recent_slots.newest());
+        let recent_slots = Box::new(move || recent_slots.metrics.finalized_slots.newest());
         let pair = Arc::new(PairView::new(node_state.status.clone(), inspector.clone(), recent_slots));
         if config.network.dashboard.is_some() || inspector.is_some() {
             early.dashboard.record_epoch(&config.ledger, node_state, inspector.clone(), &early.clients);

@@ -14,8 +14,10 @@ impl ReplayStage {
     pub(super) fn check_standing(&self, root: &Bank) {
         let node_state = &self.shared.node_state;
         let Some(vote_account) = node_state.vote_account.filter(|_| root.is_alpenglow()) else { return };
-        let report =
-            AdmissionReport { recent: node_state.metrics.vote_inclusion.recent(), ..report(root, &vote_account) };
+        let report = AdmissionReport {
+            recent: node_state.metrics.finalized_slots.recent_inclusion(),
+            ..report(root, &vote_account)
+        };
         let before = node_state.standing.swap(Some(Arc::new(report.clone())));
         let was = before.as_ref().and_then(|before| before.uncounted_from);
         if let Some(next) = report

@@ -1,0 +1,149 @@
+//! Records the newest finalized slots, and whether our vote account's votes counted, whichever machine cast them.
+//!
+//! The status, the metrics and the dashboard show this record. Failover decides by the role crate's `vote_log.rs`.
+
+use {
+    std::{
+        collections::{BTreeSet, VecDeque},
+        sync::{Mutex, MutexGuard, PoisonError},
+    },
+    tandem_status::{
+        admission::InclusionOutcomes,
+        slots::{InclusionOutcome, SlotLine},
+    },
+    tandem_telemetry::Tally,
+    tandem_types::Slot,
+};
+
+pub struct FinalizedSlots {
+    /// Slots counted by where our vote was included: a consensus `certificate`, only the `reward` one, or `none`.
+    pub inclusion: Tally<3>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The newest slots, with the outcomes that finalized blocks prove.
+    lines: VecDeque<SlotLine>,
+    /// The unsettled slots in which a certificate includes our vote, even one that is in no block.
+    certified: BTreeSet<Slot>,
+    /// The `inclusion` labels of the most recently settled slots.
+    settled: VecDeque<&'static str>,
+}
+
+impl Default for FinalizedSlots {
+    fn default() -> Self {
+        Self { inclusion: Tally::new([CERTIFICATE, NONE, REWARD]), state: Mutex::default() }
+    }
+}
+
+impl FinalizedSlots {
+    /// Appends a finalized or skipped slot. Each slot must be added once, in ascending order.
+    pub fn add(&self, slot: Slot, leads: bool, has_block: bool) {
+        push_bounded(&mut self.lock().lines, SlotLine { slot, owner: None, leads, has_block, vote: None }, LINES_MAX);
+    }
+
+    /// Records that a finalized block has our vote for `slot`, as a transaction or in its finalization certificate.
+    pub fn counted(&self, slot: Slot) {
+        self.lock().set_vote(slot, InclusionOutcome::Counted);
+    }
+
+    /// Records that a certificate for `slot` includes our vote.
+    pub fn certified(&self, slot: Slot) {
+        let mut state = self.lock();
+        state.certified.insert(slot);
+        if state.certified.len() > UNSETTLED_MAX {
+            state.certified.pop_first();
+        }
+    }
+
+    /// Counts the outcome of `slot` once a finalized block has paid its vote rewards. Later certificates do not count.
+    pub fn settled(&self, slot: Slot, is_paid: bool) {
+        let mut state = self.lock();
+        let (outcome, label) = if is_paid { (InclusionOutcome::Paid, REWARD) } else { (InclusionOutcome::Lost, NONE) };
+        let label = if state.certified.contains(&slot) { CERTIFICATE } else { label };
+        state.set_vote(slot, outcome);
+        state.certified = state.certified.split_off(&slot.saturating_add(1));
+        push_bounded(&mut state.settled, label, SETTLED_MAX);
+        self.inclusion.add(label);
+    }
+
+    /// Returns the recent slots, oldest first.
+    pub fn newest(&self) -> Vec<SlotLine> {
+        self.lock().lines.iter().cloned().collect()
+    }
+
+    /// Returns the outcomes of our votes in the last hundred settled slots.
+    pub fn recent_inclusion(&self) -> InclusionOutcomes {
+        let state = self.lock();
+        let count = |label| state.settled.iter().filter(|other| **other == label).count();
+        InclusionOutcomes { in_certificate: count(CERTIFICATE), in_reward: count(REWARD), lost: count(NONE) }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Sets the outcome of our vote for `slot`, unless it is already `Counted`.
+    fn set_vote(&mut self, slot: Slot, outcome: InclusionOutcome) {
+        if let Some(line) = self.lines.iter_mut().rev().find(|line| line.slot == slot)
+            && line.vote != Some(InclusionOutcome::Counted)
+        {
+            line.vote = Some(outcome);
+        }
+    }
+}
+
+fn push_bounded<T>(queue: &mut VecDeque<T>, item: T, length_max: usize) {
+    if queue.len() >= length_max {
+        queue.pop_front();
+    }
+    queue.push_back(item);
+}
+
+const CERTIFICATE: &str = "certificate";
+const REWARD: &str = "reward";
+const NONE: &str = "none";
+/// The number of slots kept, which is about half a minute.
+const LINES_MAX: usize = 96;
+/// The most unsettled slots that are remembered. Rewards normally settle after eight slots.
+const UNSETTLED_MAX: usize = 1_024;
+const SETTLED_MAX: usize = 100;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_is_short_and_knows_the_best_of_each_vote() {
+        let slots = FinalizedSlots::default();
+        (1..=200).for_each(|slot| slots.add(slot, slot % 4 == 0, slot % 5 != 0));
+        slots.counted(198);
+        slots.certified(199);
+        [198, 199, 1].into_iter().for_each(|slot| slots.settled(slot, false));
+        let newest = slots.newest();
+        assert_eq!((newest.len(), newest[0].slot), (LINES_MAX, 105));
+        let [.., before, last, open] = newest.as_slice() else { panic!("it is shorter") };
+        assert_eq!(
+            [before, last, open].map(|line| line.vote),
+            [Some(InclusionOutcome::Counted), Some(InclusionOutcome::Lost), None]
+        );
+        assert!(open.leads && !open.has_block);
+    }
+
+    #[test]
+    fn a_vote_is_in_a_certificate_or_paid_or_lost() {
+        let outcomes = FinalizedSlots::default();
+        (0..5_000).for_each(|slot| outcomes.certified(slot));
+        outcomes.certified(5_002);
+        for (slot, is_paid) in [(4_999, true), (5_000, true), (5_001, false), (5_002, false)] {
+            outcomes.settled(slot, is_paid);
+        }
+        assert_eq!(outcomes.recent_inclusion(), InclusionOutcomes { in_certificate: 2, in_reward: 1, lost: 1 });
+        (6_000..6_200).for_each(|slot| outcomes.settled(slot, false));
+        assert_eq!(outcomes.recent_inclusion(), InclusionOutcomes { in_certificate: 0, in_reward: 0, lost: 100 });
+        assert_eq!(outcomes.inclusion.all(), [(CERTIFICATE, 2), (NONE, 201), (REWARD, 1)]);
+    }
+}
