@@ -31,7 +31,7 @@ use {
 
 pub use {
     auto::{AutoSetup, Fitness, PromotionOutlook},
-    io::RoleIo,
+    io::{RoleCounter, RoleIo},
 };
 
 /// The flags of `set-identity`.
@@ -236,7 +236,7 @@ impl RoleDriver {
         match self.machine.reported_quarantine() {
             Some(SEALED) => tracing::warn!("this node does not vote: {SEALED}"),
             Some(reason) => {
-                io.count("quarantines");
+                io.count(RoleCounter::Quarantines);
                 tracing::error!(
                     "QUARANTINE: {reason}; this node signs nothing and cannot take over until `validator failover recover`"
                 );

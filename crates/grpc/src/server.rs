@@ -19,6 +19,7 @@ use {
         time::Duration,
     },
     tandem_chain::ChainView,
+    tandem_telemetry::Counter,
     tokio::{
         io::{AsyncRead, AsyncWrite},
         sync::{Notify, Semaphore, mpsc},
@@ -40,8 +41,8 @@ pub struct Context {
     pub log: Arc<Log>,
     pub chain: Arc<ArcSwap<ChainView>>,
     pub availability: Box<dyn Fn() -> Availability + Send + Sync>,
-    /// Adds one to the counter of this name.
-    pub count: Box<dyn Fn(&'static str) + Send + Sync>,
+    /// Adds one to a counter.
+    pub count: Box<dyn Fn(Counter) + Send + Sync>,
 }
 
 /// Says whether clients should use this node. The health check answers `SERVING` only in the first state.
@@ -130,7 +131,7 @@ impl Server {
             Some(_) if settings.is_unary_disabled => Status::unimplemented("this node serves only Subscribe"),
             Some(_) => return self.unary.oneshot(request).await,
         };
-        (context.count)("grpc_requests_refused");
+        (context.count)(Counter::GrpcRequestsRefused);
         Ok(refusal.into_http())
     }
 

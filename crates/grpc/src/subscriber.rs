@@ -17,6 +17,7 @@ use {
         time::Duration,
     },
     tandem_stream::Commitment,
+    tandem_telemetry::Counter,
     tokio::{
         sync::{Notify, OwnedSemaphorePermit, mpsc},
         task::yield_now,
@@ -46,15 +47,15 @@ impl Subscriber {
     /// Runs until the stream has ended and the client has taken its status, or has had time to.
     pub(crate) async fn run(self, requests: Streaming<SubscribeRequest>, _place: OwnedSemaphorePermit) {
         let (Ok(last), context) = (self.frames.reserve().await, &self.shared.context) else { return };
-        (context.count)("grpc_subscriptions");
+        (context.count)(Counter::GrpcSubscriptions);
         context.log.subscribers.fetch_add(1, Relaxed);
         let status = tokio::select! {
             Err(status) = self.stream(requests) => status,
             () = self.frames.closed() => Status::cancelled("the client has left"),
         };
         match status.code() {
-            Code::InvalidArgument => (context.count)("grpc_requests_refused"),
-            Code::ResourceExhausted | Code::OutOfRange => (context.count)("grpc_subscribers_too_slow"),
+            Code::InvalidArgument => (context.count)(Counter::GrpcRequestsRefused),
+            Code::ResourceExhausted | Code::OutOfRange => (context.count)(Counter::GrpcSubscribersTooSlow),
             _ => {}
         }
         let mut trailers = HeaderMap::new();
@@ -116,7 +117,7 @@ impl Subscriber {
             let is_leaving = handed_over.is_some_and(|since| since.elapsed() >= settings.handover_time);
             stop = self.send_updates(&filters, &mut cursor, is_leaving).await?;
             if stop == Stop::BetweenBlocks {
-                (context.count)("grpc_subscribers_handed_over");
+                (context.count)(Counter::GrpcSubscribersHandedOver);
                 return Err(Status::unavailable("the other machine of the pair serves now; reconnect with from_slot"));
             }
         }

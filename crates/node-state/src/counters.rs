@@ -1,17 +1,20 @@
-//! Counts by name what a node has received, dropped or refused. Every counter exists from the start.
+//! Counts what a node has received, dropped or refused. Every counter exists from the start.
 
 use {
     std::{
-        collections::{BTreeMap, HashMap, HashSet},
-        sync::{Arc, LazyLock, Mutex, PoisonError, atomic::Ordering::Relaxed},
+        collections::BTreeMap,
+        sync::{
+            Arc,
+            atomic::{AtomicU64, Ordering::Relaxed},
+        },
     },
     tandem_net::{DatagramCounters, DatagramSenderCounters, QuicServerCounters, UdpCounters},
-    tandem_telemetry::logging,
+    tandem_telemetry::{Counter, logging},
 };
 
 #[derive(Default)]
 pub struct Counters {
-    named: Mutex<HashMap<&'static str, u64>>,
+    counts: Counts,
     /// The receiving threads, both QUIC servers and Alpenglow's connections keep their own counters.
     pub udp: Arc<UdpCounters>,
     pub quic: Arc<QuicServerCounters>,
@@ -19,18 +22,26 @@ pub struct Counters {
     pub alpenglow_sent: Arc<DatagramSenderCounters>,
 }
 
+/// The value of each [`Counter`], indexed by its discriminant.
+struct Counts([AtomicU64; Counter::NAMES.len()]);
+
+impl Default for Counts {
+    fn default() -> Self {
+        Self([const { AtomicU64::new(0) }; Counter::NAMES.len()])
+    }
+}
+
 impl Counters {
-    /// Counts `count` more under `name`, which must be one of `NAMES`.
-    pub fn add(&self, name: &'static str, count: u64) {
-        debug_assert!(KNOWN.contains(name), "the counter {name} is not in NAMES");
+    /// Adds `count` to `counter`.
+    pub fn add(&self, counter: Counter, count: u64) {
         if count > 0 {
-            *self.named.lock().unwrap_or_else(PoisonError::into_inner).entry(name).or_default() += count;
+            self.counts.0[counter as usize].fetch_add(count, Relaxed);
         }
     }
 
-    /// Returns what was added under `name`.
-    pub fn get(&self, name: &str) -> u64 {
-        self.named.lock().unwrap_or_else(PoisonError::into_inner).get(name).copied().unwrap_or(0)
+    /// Returns the value of `counter`.
+    pub fn get(&self, counter: Counter) -> u64 {
+        self.counts.0[counter as usize].load(Relaxed)
     }
 
     /// Returns the counts that are not 0.
@@ -74,38 +85,23 @@ impl Counters {
             ("alpenglow_connections_banned", &alpenglow.refused_banned),
             ("alpenglow_connections_too_many", &alpenglow.refused_too_many),
         ];
-        let mut all = BTreeMap::from_iter(NAMES.split_whitespace().map(|name| (name, 0)));
-        all.extend(of_net.map(|(name, count)| (name, count.load(Relaxed))));
+        let counts = Counter::NAMES.iter().copied().zip(&self.counts.0).chain(of_net);
+        let mut all = BTreeMap::from_iter(counts.map(|(name, count)| (name, count.load(Relaxed))));
         all.insert("log_lines_dropped", logging::dropped());
-        all.extend(self.named.lock().unwrap_or_else(PoisonError::into_inner).iter());
         all
     }
 }
 
-static KNOWN: LazyLock<HashSet<&str>> = LazyLock::new(|| NAMES.split_whitespace().collect());
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Lists the counters that the stages add to.
-const NAMES: &str = "
-    account_index_errors automatic_promotions ballots_checked_apart ballots_checked_together bam_batches
-    bam_batches_committed bam_logins bam_sessions_failed block_engine_logins block_engine_packets
-    block_engine_packets_refused block_engine_sessions_failed blocks_dead blocks_dumped blocks_frozen blocks_given_up
-    blocks_produced blocks_synced_before_vote blocks_with_update_parent blocks_with_waived_rule certificates_refused
-    conflicting_votes_received courier_expired courier_full courier_given_up courier_known courier_landed
-    courier_leader_unknown courier_refused courier_sent duplicate_proofs_refused duplicate_proofs_seen duplicate_slots
-    footers_already_finalized footers_refused forwarded_to_leaders forwarded_to_owner forwards_dropped_full
-    forwards_expired gossip_dropped gossip_packets_failed gossip_packets_sent gossip_votes grpc_requests_refused
-    grpc_subscribers_handed_over grpc_subscribers_too_slow grpc_subscriptions history_blocks_lost
-    history_blocks_written history_sync_errors history_write_errors leader_early_starts leader_parent_updates
-    leader_slots_missed ledger_sync_errors own_votes_elsewhere port_checks_failed port_checks_inconclusive
-    port_checks_passed process_slept promises_refused quarantines relay_bytes_sent relay_certificates_received
-    relay_connections relay_frames_dropped relay_frames_ignored relay_shreds_received relay_transactions_received
-    relay_votes_received repair_answers_sent repair_dropped repair_plans_with_gaps repair_requests_limited
-    repair_requests_refused repair_requests_sent repair_shreds repair_shreds_malformed repair_shreds_repeated
-    replay_copied_bytes replay_ignored roots_not_written shred_chains_broken shred_sets_invalid shreds_bad_signature
-    shreds_broadcast shreds_copied shreds_discarded shreds_drawn_ahead shreds_from_load shreds_kept
-    shreds_leader_unknown shreds_received shreds_recovered shreds_refused shreds_repeated shreds_retransmitted
-    shreds_through_turbine snapshots_left_to_standby snapshots_not_written snapshots_written stream_gaps
-    stream_writes_not_captured switch_first_vote_wait_ms switch_first_votes tip_cranks_failed tip_cranks_postponed
-    tpu_below_priority_floor tpu_received tpu_refused tpu_repeated transactions_heavy transactions_late
-    transactions_replayed twin_alarms udp_dropped_kernel vote_port_received vote_port_refused vote_port_repeated
-    voter_ignored votes_dropped_unverified votes_held votes_of_banned_peers votes_released";
+    #[test]
+    fn each_counter_is_exported_under_a_name_of_its_own() {
+        let counters = Counters::default();
+        counters.add(Counter::SendTransactionSent, 2);
+        assert_eq!(counters.all(), [("courier_sent".to_owned(), 2)].into());
+        counters.counts.0.iter().for_each(|count| count.store(1, Relaxed));
+        assert_eq!(counters.all().len(), Counter::NAMES.len());
+    }
+}

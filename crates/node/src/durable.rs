@@ -18,6 +18,7 @@ use {
     tandem_env::Doorbell,
     tandem_ledger::BlockstoreSyncer,
     tandem_node_state::NodeState,
+    tandem_telemetry::Counter,
     tandem_types::Slot,
 };
 
@@ -88,7 +89,7 @@ impl DurablePoint {
     fn sync_blocks(&self, from: Slot, root: Slot) {
         if let Err(error) = self.blockstore.sync(from..=root) {
             tracing::error!(root, "a power cut could take blocks out of the blockstore: {error}");
-            self.node_state.counters.add("ledger_sync_errors", 1);
+            self.node_state.counters.add(Counter::LedgerSyncErrors, 1);
         }
         let (history, deadline) = (&self.node_state.history, Instant::now() + HISTORY_WAIT_MAX);
         while history.unfiled().is_some_and(|block| block.slot <= root) && Instant::now() < deadline {
@@ -101,7 +102,7 @@ impl DurablePoint {
             Err(error) => error.to_string(),
         };
         tracing::error!(root, "a restart now could leave a gap in the transaction history: {cause}");
-        self.node_state.counters.add("history_sync_errors", 1);
+        self.node_state.counters.add(Counter::HistorySyncErrors, 1);
     }
 }
 

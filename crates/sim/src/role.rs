@@ -16,7 +16,7 @@ use {
     std::time::Duration,
     tandem_env::exit::Failure,
     tandem_failover::{
-        AutoSetup, BackgroundRequest, Hint, RoleDriver, RoleIo, VoterInput,
+        AutoSetup, BackgroundRequest, Hint, RoleCounter, RoleDriver, RoleIo, VoterInput,
         inputs::{StoreCommand, VotingInput},
     },
     tandem_fence::kv::WatchEvent,
@@ -58,7 +58,7 @@ enum Output {
     SpeaksAs(Pubkey),
     Transition(Transition),
     Alarm,
-    Count(&'static str),
+    Count(RoleCounter),
     /// The answer to an operator's request, and whether the keys were unlocked at that moment.
     Answer(RequestId, Result<HandoverReport, RoleRefusal>, bool),
     End(ExitStatus),
@@ -155,8 +155,8 @@ impl RoleIo for SimIo<'_> {
         self.said.push(Output::Alarm);
     }
 
-    fn count(&mut self, what: &'static str) {
-        self.said.push(Output::Count(what));
+    fn count(&mut self, counter: RoleCounter) {
+        self.said.push(Output::Count(counter));
     }
 
     fn answer(&mut self, request: RequestId, outcome: Result<HandoverReport, RoleRefusal>) {

@@ -6,6 +6,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod authorities;
+mod counter;
 mod histogram;
 pub mod influx;
 pub mod logging;
@@ -15,6 +16,7 @@ mod vote_path;
 
 pub use {
     authorities::{authorities, system_tls},
+    counter::Counter,
     histogram::{Histogram, Reading},
     page::Page,
     tally::Tally,

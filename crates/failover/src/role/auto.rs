@@ -2,7 +2,7 @@
 //! standby when the policy says so.
 
 use {
-    super::{RoleDriver, RoleIo},
+    super::{RoleCounter, RoleDriver, RoleIo},
     crate::{background_request::BackgroundRequest, inputs::FailoverInput},
     std::{fmt::Display, time::Duration},
     tandem_env::exit::Failure,
@@ -253,7 +253,7 @@ impl RoleDriver {
         };
         monitor.note_promotion(now, &observed);
         tracing::warn!("automatic failover: the owner of term {} {}: taking over", observed.term, monitor.evidence());
-        io.count("automatic_promotions");
+        io.count(RoleCounter::AutomaticPromotions);
         self.event(now, Event::Promote { reason, observed, candidate }, io)
     }
 

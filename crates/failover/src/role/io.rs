@@ -49,8 +49,15 @@ pub trait RoleIo {
     fn phase(&mut self, name: &'static str);
     fn transition(&mut self, transition: Transition);
     fn alarm(&mut self, now: MonoTime, reason: String);
-    fn count(&mut self, what: &'static str);
+    fn count(&mut self, counter: RoleCounter);
     /// Answers a `set-identity` request. It is called once for each request.
     fn answer(&mut self, request: RequestId, outcome: Result<HandoverReport, RoleRefusal>);
     fn end(&mut self, status: ExitStatus, reason: String);
+}
+
+/// An event that the role driver counts for the metrics.
+#[derive(Clone, Copy, Debug)]
+pub enum RoleCounter {
+    AutomaticPromotions,
+    Quarantines,
 }

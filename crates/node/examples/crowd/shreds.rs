@@ -22,6 +22,7 @@ use {
         topology::ShredsOut,
     },
     tandem_shred::{Cursor, DATA_SHREDS_PER_SET, Shredder},
+    tandem_telemetry::Counter,
     tandem_turbine::AddressRule,
     tandem_types::{BlockId, Hash, Pubkey, Signer},
     tandem_wire::contact_info::{ContactInfo, SocketTag, Version},
@@ -63,9 +64,9 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
         change_contacts();
         link.send(packet).map_err(|failure| failure.to_string())
     };
-    let counted = |name| node_state.counters.all().get(name).copied().unwrap_or(0) as f64;
+    let counted = |name| node_state.counters.get(name) as f64;
     let until_through = |count: usize| {
-        while counted("shreds_through_turbine") < count as f64 {
+        while counted(Counter::ShredsThroughTurbine) < count as f64 {
             sleep(Duration::from_micros(100));
         }
     };
@@ -87,11 +88,11 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
         "of {nodes} nodes the one with place {place} by stake: {:.0} shreds a second on {:.1} cores, {:.1} receivers each, {:.0} % recovered",
         count / took,
         worked / took,
-        counted("shreds_retransmitted") / count,
-        100.0 * counted("shreds_recovered") / count,
+        counted(Counter::ShredsRetransmitted) / count,
+        100.0 * counted(Counter::ShredsRecovered) / count,
     );
 
-    let (ahead, mut delays, mut paced) = (counted("shreds_drawn_ahead"), Vec::new(), paced.into_iter().peekable());
+    let (ahead, mut delays, mut paced) = (counted(Counter::ShredsDrawnAhead), Vec::new(), paced.into_iter().peekable());
     while paced.peek().is_some() {
         let began = Instant::now();
         paced.by_ref().take(SET).try_for_each(send)?;
@@ -107,7 +108,7 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     println!(
         "  at {FULL_RATE} a second a set is sent on after {:.1?} (median), {:.0} % were drawn ahead",
         delays[delays.len() / 2],
-        100.0 * (counted("shreds_drawn_ahead") - ahead) / (delays.len() * SET) as f64,
+        100.0 * (counted(Counter::ShredsDrawnAhead) - ahead) / (delays.len() * SET) as f64,
     );
     Ok(())
 }

@@ -37,7 +37,7 @@ fn the_accounts_of_a_root_are_flushed_only_after_the_history_has_its_block() {
         assert!(point.unflushed_bytes() > 0 && durable_slot() == 0);
         settle(&mut history);
     });
-    assert_eq!((point.unflushed_bytes(), durable_slot(), world.count("history_sync_errors")), (0, 1, 0));
+    assert_eq!((point.unflushed_bytes(), durable_slot(), world.count(Counter::HistorySyncErrors)), (0, 1, 0));
     let after_restart = DiskWriter::open(&world.folder.path().join("history"), 1).unwrap();
     assert_eq!(after_restart.disk().slots(0..Slot::MAX, usize::MAX), [0, 1]);
 }
@@ -47,5 +47,5 @@ fn a_full_write_cache_is_flushed_in_spite_of_a_stalled_history_and_that_is_count
     let (world, point, _stalled) = after_one_root(1);
     assert!(point.is_due());
     point.make_room().unwrap();
-    assert_eq!((point.unflushed_bytes(), world.count("history_sync_errors")), (0, 1));
+    assert_eq!((point.unflushed_bytes(), world.count(Counter::HistorySyncErrors)), (0, 1));
 }

@@ -9,6 +9,7 @@ use {
     tandem_bank::Forks,
     tandem_env::exit::Failure,
     tandem_node_state::NodeState,
+    tandem_telemetry::Counter,
     tandem_types::MonoTime,
 };
 
@@ -38,7 +39,7 @@ impl Stage for AccountIndexStage {
         // The node can vote without these indexes, so an error does not end it.
         if let Err(error) = self.forks.accounts().rooted().maintain_secondary_indexes(&|| self.exit.stopping()) {
             tracing::error!("the account indexes cannot be built or merged, which is tried again later: {error}");
-            self.node_state.counters.add("account_index_errors", 1);
+            self.node_state.counters.add(Counter::AccountIndexErrors, 1);
             self.next = Some(now + RETRY_INTERVAL);
         }
         Ok(Progress::Idle(self.next))

@@ -9,6 +9,7 @@ use {
     tandem_bank::Forks,
     tandem_env::exit::{Failure, Status},
     tandem_node_state::NodeState,
+    tandem_telemetry::Counter,
     tandem_types::MonoTime,
 };
 
@@ -57,7 +58,7 @@ impl Stage for AccountsStage {
                 if !std::mem::replace(&mut self.is_disk_full, true) {
                     tracing::error!("the accounts of new roots cannot be written, and wait in memory: {error}");
                 }
-                self.node_state.counters.add("roots_not_written", 1);
+                self.node_state.counters.add(Counter::RootsNotWritten, 1);
                 return Ok(Progress::Idle(None));
             }
             Err(error) => return Err(Failure::caused(Status::Failed, &error)),

@@ -29,6 +29,7 @@ use {
         engine_login::LoginAction,
     },
     tandem_status::problem::ProblemKind,
+    tandem_telemetry::Counter,
     tandem_types::MonoTime,
 };
 
@@ -188,7 +189,7 @@ impl BlockEngineStage {
             self.shared
                 .node_state
                 .counters
-                .add(if service == Service::Bam { "bam_logins" } else { "block_engine_logins" }, 1);
+                .add(if service == Service::Bam { Counter::BamLogins } else { Counter::BlockEngineLogins }, 1);
         }
         self.sources.session_ready(service);
         self.publish_supplier();
@@ -208,9 +209,10 @@ impl BlockEngineStage {
     fn fail(&mut self, service: Service, error: &EngineError) {
         self.sources.session_ended(self.shared.clock.now(), service);
         let (was_accepted, node_state) = (self.end_session(service), &self.shared.node_state);
-        node_state
-            .counters
-            .add(if service == Service::Bam { "bam_sessions_failed" } else { "block_engine_sessions_failed" }, 1);
+        node_state.counters.add(
+            if service == Service::Bam { Counter::BamSessionsFailed } else { Counter::BlockEngineSessionsFailed },
+            1,
+        );
         let before = self.shared.leading.session(service).last_error.replace(error.to_string());
         if let (Service::Engine, EngineError::FeeTooHigh { .. }) = (service, error) {
             let remedy = "raise --block-builder-max-commission, or use another engine".to_owned();

@@ -17,6 +17,7 @@ use {
     tandem_bank::Bank,
     tandem_env::{LossySender, Rx, exit::Failure},
     tandem_net::TpuSender,
+    tandem_telemetry::Counter,
     tandem_types::{MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey},
     tandem_wire::contact_info::SocketTag,
 };
@@ -106,7 +107,7 @@ impl ForwardingStage {
         let Some(address) = bam.or_else(|| self.forwards_port(&node?)) else { return };
         let queue = &mut self.queues[to as usize];
         let sent = std::iter::from_fn(|| queue.pop(now)).filter(|bytes| self.sender.send(address, bytes.clone()));
-        let counter = if to == Destination::Leader { "forwarded_to_leaders" } else { "forwarded_to_owner" };
+        let counter = if to == Destination::Leader { Counter::ForwardedToLeaders } else { Counter::ForwardedToOwner };
         node_state.counters.add(counter, sent.count() as u64);
     }
 
@@ -117,7 +118,7 @@ impl ForwardingStage {
         self.shared
             .node_state
             .counters
-            .add("forwards_expired", (for_owner + for_leaders * usize::from(may_send)) as u64);
+            .add(Counter::ForwardsExpired, (for_owner + for_leaders * usize::from(may_send)) as u64);
         if may_send && self.shared.leading.forwards_to_leaders() {
             let leaders = (0..LEADERS_CONNECTED).filter_map(|ahead| self.leader(bank, ahead));
             leaders.filter_map(|leader| self.forwards_port(&leader)).for_each(|address| self.sender.warm(address));
@@ -131,7 +132,7 @@ impl Stage for ForwardingStage {
         for Forward { to, bytes } in std::iter::from_fn(|| self.inbox.pop()).take(ARRIVALS_PER_STEP) {
             let priority = wincode::deserialize_exact(&bytes).map_or(0, |transaction| priority_of(&bank, transaction));
             if !self.queues[to as usize].push(now, priority, bytes) {
-                self.shared.node_state.counters.add("forwards_dropped_full", 1);
+                self.shared.node_state.counters.add(Counter::ForwardsDroppedFull, 1);
             }
         }
         if now >= self.next_upkeep {

@@ -32,6 +32,7 @@ use {
     tandem_epoch::gate_ids::STRICTER_SHREDS,
     tandem_gossip::{Effect, Event, Gossip, GossipVote, Publication},
     tandem_net::{Packet, UdpPort},
+    tandem_telemetry::Counter,
     tandem_types::{Epoch, MonoTime, Slot, UnixMillis},
     tandem_wire::{contact_info::SocketTag, duplicate_shred::DuplicateProof},
     warning_timer::WarningTimer,
@@ -205,7 +206,7 @@ impl GossipStage {
                 }
                 Effect::Counted(reason) => {
                     tracing::trace!(reason = reason.label(), "gossip dropped something");
-                    counters.add("gossip_dropped", 1);
+                    counters.add(Counter::GossipDropped, 1);
                 }
             }
         }
@@ -214,15 +215,15 @@ impl GossipStage {
         }
         let datagrams: Vec<(SocketAddr, &[u8])> = out.iter().map(|(to, bytes)| (*to, bytes.as_slice())).collect();
         let sent = self.port.send_many(&datagrams);
-        counters.add("gossip_packets_sent", sent.packets as u64);
-        counters.add("gossip_packets_failed", sent.failed as u64);
+        counters.add(Counter::GossipPacketsSent, sent.packets as u64);
+        counters.add(Counter::GossipPacketsFailed, sent.failed as u64);
         Ok(())
     }
 
     fn votes(&self, votes: Vec<GossipVote>) {
         let node_state = &self.shared.node_state;
         let bank = node_state.chain.load().processed.clone();
-        node_state.counters.add("gossip_votes", votes.len() as u64);
+        node_state.counters.add(Counter::GossipVotes, votes.len() as u64);
         let seen: Vec<_> = votes
             .par_iter()
             .filter(|vote| verify_signatures(&vote.transaction).is_ok())
@@ -250,10 +251,10 @@ impl GossipStage {
                 proves_duplicate(proof, slot, node_state.shred_version, &leader, want_full_proofs)
             })
         {
-            node_state.counters.add("duplicate_proofs_seen", 1);
+            node_state.counters.add(Counter::DuplicateProofsSeen, 1);
             return self.out.duplicates.send(ChainInput::DuplicateSlot(slot));
         }
-        node_state.counters.add("duplicate_proofs_refused", 1);
+        node_state.counters.add(Counter::DuplicateProofsRefused, 1);
         Ok(())
     }
 }

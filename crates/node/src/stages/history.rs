@@ -12,6 +12,7 @@ use {
     std::{error::Error, time::Duration},
     tandem_chain::{DiskError, DiskWriter},
     tandem_env::exit::Failure,
+    tandem_telemetry::Counter,
     tandem_types::MonoTime,
 };
 
@@ -44,7 +45,7 @@ impl HistoryStage {
             if let Err(error) = self.writer.merge_index() {
                 let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
                 tracing::warn!("merging the history's index failed, so searches are slower: {error}{cause}");
-                node_state.counters.add("history_write_errors", 1);
+                node_state.counters.add(Counter::HistoryWriteErrors, 1);
             }
         }
         if let Some(block) = node_state.history.unwritten() {
@@ -53,7 +54,7 @@ impl HistoryStage {
         } else if let Some(block) = node_state.history.unfiled() {
             self.writer.finalize(&block)?;
             node_state.history.filed(block.slot);
-            node_state.counters.add("history_blocks_written", 1);
+            node_state.counters.add(Counter::HistoryBlocksWritten, 1);
         } else {
             return Ok(false);
         }
@@ -66,7 +67,7 @@ impl HistoryStage {
             let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
             tracing::error!("the history of transactions cannot be written now: {error}{cause}; it is tried again");
         }
-        self.shared.node_state.counters.add("history_write_errors", 1);
+        self.shared.node_state.counters.add(Counter::HistoryWriteErrors, 1);
         self.again = Some(now + AGAIN_AFTER);
     }
 
@@ -74,7 +75,7 @@ impl HistoryStage {
         let lost = self.shared.node_state.history.lost();
         if lost > self.lost {
             tracing::error!(blocks = lost - self.lost, "the disk is too slow: blocks are missing in the history");
-            self.shared.node_state.counters.add("history_blocks_lost", lost - self.lost);
+            self.shared.node_state.counters.add(Counter::HistoryBlocksLost, lost - self.lost);
             self.lost = lost;
         }
     }

@@ -11,6 +11,7 @@ use {
     tandem_epoch::{VoteAccount, VoteState},
     tandem_node_state::NodeState,
     tandem_role::event::Event as RoleEvent,
+    tandem_telemetry::Counter,
     tandem_types::{BlockKey, Hash, Pubkey, Slot, VersionedTransaction},
     tandem_vote::{FrozenBlock, LandedVote, Lockout, OurVote, TowerState, VoteTime},
     tandem_wire::vote_tx::ParsedVote,
@@ -122,7 +123,7 @@ pub fn note_own_vote(
         && !node_state.status.load().is_stepping_down()
         && node_state.own_tower_votes.is_foreign(slot, signature)
     {
-        node_state.counters.add("own_votes_elsewhere", 1);
+        node_state.counters.add(Counter::OwnVotesElsewhere, 1);
         // The report may be dropped, because a twin votes again in the next slot.
         role.offer(RoleInput::Event(RoleEvent::VoteElsewhere { slot, voter_stopped: false }));
     }

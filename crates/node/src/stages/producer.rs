@@ -26,6 +26,7 @@ use {
     tandem_failover::LeaderDriver,
     tandem_identity::BlockKeys,
     tandem_producer::{Event, Leader, tower::WindowConfig},
+    tandem_telemetry::Counter,
     tandem_types::MonoTime,
 };
 
@@ -115,7 +116,7 @@ impl Stage for ProducerStage {
         let shared = &self.builder.shared;
         if shared.node_state.pulse.slept(shared.clock.now(), &mut self.slept) {
             tracing::warn!("this process did not run for a while: claimed leader slots are given up");
-            shared.node_state.counters.add("process_slept", 1);
+            shared.node_state.counters.add(Counter::ProcessSlept, 1);
             self.lead.slept(now, &mut self.builder)?;
         }
         while let Some(input) = self.links.inbox.pop() {

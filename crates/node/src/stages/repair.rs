@@ -32,6 +32,7 @@ use {
     tandem_net::{Packet, UdpPort},
     tandem_repair::{BlockFetcher, ClientEvent, Effect, Reason, RepairClient, RepairPeer, RepairServer, ServerEvent},
     tandem_shred::Shred,
+    tandem_telemetry::Counter,
     tandem_types::{Epoch, MonoTime, Pubkey, Slot, UnixMillis},
     tandem_votor::Block,
     tandem_wire::{contact_info::SocketTag, repair::PING_RESPONSE_BYTES},
@@ -218,7 +219,7 @@ impl RepairStage {
         let gaps = plan::gaps(&outlook, &known, |slot| bank.leader_at(slot).is_some());
         tracing::trace!(root, tip = outlook.tip, wanted = self.wanted.len(), ?gaps, "repair plan");
         self.wanted.retain(|slot| !known.get(slot).is_some_and(|known| known.complete));
-        node_state.counters.add("repair_plans_with_gaps", u64::from(!gaps.is_empty()));
+        node_state.counters.add(Counter::RepairPlansWithGaps, u64::from(!gaps.is_empty()));
         let is_enforced = bank.is_in_force_for_shreds(&agave_feature_set::enforce_correct_proof_size::ID, root + 1);
         self.fetcher.enforces_proof_length = is_enforced;
         self.candidates.fetcher.enforces_proof_length = is_enforced;
@@ -253,10 +254,10 @@ impl RepairStage {
                 Effect::Request(request) => unsigned.push(request),
                 Effect::Shred { bytes, .. } => match Shred::parse(bytes) {
                     Ok(shred) => {
-                        node_state.counters.add("repair_shreds", 1);
+                        node_state.counters.add(Counter::RepairShreds, 1);
                         self.out.shreds.send(ShredInput::Repaired(shred))?;
                     }
-                    Err(_) => node_state.counters.add("repair_shreds_malformed", 1),
+                    Err(_) => node_state.counters.add(Counter::RepairShredsMalformed, 1),
                 },
                 Effect::Block { slot, id, shreds } => {
                     tracing::info!(slot, block = %id, shreds = shreds.len(), "a block was fetched by its id");
@@ -267,7 +268,7 @@ impl RepairStage {
                 }
                 Effect::Counted(reason) => {
                     tracing::trace!(reason = reason.label(), "repair answer or request dropped");
-                    node_state.counters.add("repair_dropped", 1);
+                    node_state.counters.add(Counter::RepairDropped, 1);
                 }
             }
         }
@@ -277,8 +278,8 @@ impl RepairStage {
                 Effect::Send { to, bytes } => answers.push((to, bytes)),
                 Effect::Counted(reason) => {
                     tracing::trace!(reason = reason.label(), "repair request refused");
-                    node_state.counters.add("repair_requests_refused", 1);
-                    node_state.counters.add("repair_requests_limited", u64::from(reason == Reason::TooMany));
+                    node_state.counters.add(Counter::RepairRequestsRefused, 1);
+                    node_state.counters.add(Counter::RepairRequestsLimited, u64::from(reason == Reason::TooMany));
                 }
                 Effect::Request(_) | Effect::Shred { .. } | Effect::Block { .. } => {
                     unreachable!("the server asks for nothing")
@@ -287,8 +288,8 @@ impl RepairStage {
         }
         // Pongs go first, because a peer ignores our requests until it has one.
         let sent = send(&self.client_port, &requests) + self.signing.send(&unsigned, signer);
-        node_state.counters.add("repair_requests_sent", sent);
-        node_state.counters.add("repair_answers_sent", send(&self.server_port, &answers));
+        node_state.counters.add(Counter::RepairRequestsSent, sent);
+        node_state.counters.add(Counter::RepairAnswersSent, send(&self.server_port, &answers));
         Ok(())
     }
 }

@@ -46,6 +46,7 @@ use {
     },
     tandem_replay::{Config, Effect, Event, Replay},
     tandem_shred::Shred,
+    tandem_telemetry::Counter,
     tandem_types::{BlockId, BlockKey, Hash, MonoTime, Slot, VersionedTransaction},
     tandem_votor::Block,
 };
@@ -196,7 +197,7 @@ impl ReplayStage {
             Effect::Dead { slot } => self.send_to_shreds(ShredInput::Dead(slot))?,
             Effect::Dump { slot, wanted } => {
                 tracing::warn!(slot, %wanted, "the cluster confirmed another version of this block: fetching that one");
-                self.shared.node_state.counters.add("blocks_dumped", 1);
+                self.shared.node_state.counters.add(Counter::BlocksDumped, 1);
                 self.send_to_voter(ChainInput::Purged(slot))?;
                 self.waive_refetched(slot, wanted);
                 self.adopt_activations(slot, wanted);
@@ -207,12 +208,12 @@ impl ReplayStage {
                 let Some(shreds) = self.versions.remove(&slot) else { return Ok(()) };
                 self.dead.reasons.retain(|dead, _| *dead < slot);
                 tracing::warn!(slot, "the cluster agreed on another version of this block: taking that one");
-                self.shared.node_state.counters.add("blocks_dumped", 1);
+                self.shared.node_state.counters.add(Counter::BlocksDumped, 1);
                 self.send_to_voter(ChainInput::Purged(slot))?;
                 self.send_to_shreds(ShredInput::Replace { slot, shreds })?;
             }
             Effect::GaveUp { slot, wanted } => {
-                self.shared.node_state.counters.add("blocks_given_up", 1);
+                self.shared.node_state.counters.add(Counter::BlocksGivenUp, 1);
                 self.disagree(slot, wanted);
             }
             Effect::MissingParent { parent, .. } => {
@@ -221,7 +222,7 @@ impl ReplayStage {
             Effect::Rescan => self.scan(),
             Effect::Ignored { slot, why } => {
                 tracing::trace!(slot, ?why, "replay ignored");
-                self.shared.node_state.counters.add("replay_ignored", 1);
+                self.shared.node_state.counters.add(Counter::ReplayIgnored, 1);
             }
         }
         Ok(())
@@ -239,7 +240,7 @@ impl ReplayStage {
         if let Some(waiver) = self.dead.waivers.get(&slot) {
             building.waive_form(*waiver);
         } else if let Some(id) = hash.is_none().then(|| self.finalized_id(&parent, slot)).flatten() {
-            self.shared.node_state.counters.add("footers_already_finalized", 1);
+            self.shared.node_state.counters.add(Counter::FootersAlreadyFinalized, 1);
             building.trust_footer(id);
         }
         self.stream_created(building.bank());
@@ -323,8 +324,8 @@ impl ReplayStage {
         self.forks.accounts().check().map_err(|error| Failure::caused(Status::Failed, error))?;
         let node_state = self.shared.node_state.clone();
         let (slot, at) = (bank.slot(), self.shared.clock.now());
-        node_state.counters.add("blocks_frozen", 1);
-        node_state.counters.add("transactions_replayed", records.len() as u64);
+        node_state.counters.add(Counter::BlocksFrozen, 1);
+        node_state.counters.add(Counter::TransactionsReplayed, records.len() as u64);
         self.pace.slots += 1;
         self.frozen.insert(slot, bank.clone());
         // Notify Votor first, because each thread that wakes earlier delays the vote.

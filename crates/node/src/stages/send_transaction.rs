@@ -19,6 +19,7 @@ use {
     tandem_env::{Rx, exit::Failure},
     tandem_net::TpuSender,
     tandem_rpc::Submission,
+    tandem_telemetry::Counter,
     tandem_types::{Hash, MonoTime, Pubkey, Signature},
     tandem_wire::contact_info::SocketTag,
 };
@@ -98,15 +99,15 @@ impl SendTransactionStage {
                 Some(transaction) => {
                     self.out.transactions.offer(transaction);
                 }
-                None => counters.add("courier_refused", 1),
+                None => counters.add(Counter::SendTransactionRefused, 1),
             }
         }
         for address in &route.addresses {
             self.sender.send(*address, submission.bytes.clone());
         }
-        counters.add("courier_sent", 1);
+        counters.add(Counter::SendTransactionSent, 1);
         if route.addresses.is_empty() && !route.to_us {
-            counters.add("courier_leader_unknown", 1);
+            counters.add(Counter::SendTransactionLeaderUnknown, 1);
         }
     }
 
@@ -128,7 +129,7 @@ impl SendTransactionStage {
         // A queued transaction is retried anyway. With `maxRetries` 0 it is never queued, so each submission is sent,
         // as in agave's send_transaction_service.rs.
         if self.waiting.has(&submission) {
-            self.shared.node_state.counters.add("courier_known", 1);
+            self.shared.node_state.counters.add(Counter::SendTransactionKnown, 1);
             return;
         }
         self.send(route, &submission);
@@ -140,7 +141,7 @@ impl SendTransactionStage {
     fn wait(&mut self, now: MonoTime, submission: Submission) {
         if !self.waiting.put(now, submission) {
             // It was sent once; the client will ask for its status and send it again.
-            self.shared.node_state.counters.add("courier_full", 1);
+            self.shared.node_state.counters.add(Counter::SendTransactionFull, 1);
         }
     }
 }
@@ -161,17 +162,17 @@ impl Stage for SendTransactionStage {
             let Some(mut submission) = self.waiting.take_due(now) else { break };
             let outcome = |bank: &Bank| bank.signature_status(&submission.signature);
             if outcome(&view.confirmed).is_some() {
-                self.shared.node_state.counters.add("courier_landed", 1);
+                self.shared.node_state.counters.add(Counter::SendTransactionLanded, 1);
                 continue;
             }
             if view.processed.block_height() > submission.last_valid_block_height {
-                self.shared.node_state.counters.add("courier_expired", 1);
+                self.shared.node_state.counters.add(Counter::SendTransactionExpired, 1);
                 continue;
             }
             // A transaction in an unconfirmed block stays queued, but is not sent now.
             if outcome(&view.processed).is_none() {
                 if !may_repeat(&mut submission) {
-                    self.shared.node_state.counters.add("courier_given_up", 1);
+                    self.shared.node_state.counters.add(Counter::SendTransactionGivenUp, 1);
                     continue;
                 }
                 self.send(&route, &submission);

@@ -31,6 +31,7 @@ use {
     tandem_ledger::{Blockstore, BlockstoreError, ConflictKind, DuplicateEvidence, InsertReport, Source},
     tandem_net::{Packet, UdpPort},
     tandem_shred::{Deduper, Shred},
+    tandem_telemetry::Counter,
     tandem_tower_storage::RecordPosition,
     tandem_turbine::AddressRule,
     tandem_types::{MonoTime, Slot},
@@ -102,7 +103,7 @@ impl ShredStage {
             return Ok(false);
         }
         let node_state = self.shared.node_state.clone();
-        node_state.counters.add("shreds_received", packets.len() as u64);
+        node_state.counters.add(Counter::ShredsReceived, packets.len() as u64);
         let mut shreds = self.admission.admit(&node_state, bank, packets);
         shreds.retain(|shred| self.deduper.admit(shred));
         self.note_first_shreds(&shreds);
@@ -149,19 +150,19 @@ impl ShredStage {
     fn insert(&mut self, shreds: Vec<Shred>, source: Source) -> Result<Vec<Shred>, Failure> {
         let report = self.blockstore.insert(shreds, source, wall_clock()).map_err(blockstore_failure)?;
         if source == Source::Repair {
-            self.shared.node_state.counters.add("repair_shreds_repeated", report.duplicates as u64);
+            self.shared.node_state.counters.add(Counter::RepairShredsRepeated, report.duplicates as u64);
         }
         self.note(report)
     }
 
     fn note(&mut self, report: InsertReport) -> Result<Vec<Shred>, Failure> {
         let counters = &self.shared.node_state.counters;
-        counters.add("shreds_kept", report.accepted as u64);
-        counters.add("shreds_recovered", report.recovered.len() as u64);
-        counters.add("shreds_repeated", report.duplicates as u64);
-        counters.add("shreds_refused", report.rejected_count() as u64);
-        counters.add("shred_sets_invalid", report.invalid_sets.len() as u64);
-        counters.add("shred_chains_broken", report.chain_broken.len() as u64);
+        counters.add(Counter::ShredsKept, report.accepted as u64);
+        counters.add(Counter::ShredsRecovered, report.recovered.len() as u64);
+        counters.add(Counter::ShredsRepeated, report.duplicates as u64);
+        counters.add(Counter::ShredsRefused, report.rejected_count() as u64);
+        counters.add(Counter::ShredSetsInvalid, report.invalid_sets.len() as u64);
+        counters.add(Counter::ShredChainsBroken, report.chain_broken.len() as u64);
         for evidence in report.conflicts {
             self.report_duplicate(evidence)?;
         }
@@ -204,7 +205,7 @@ impl ShredStage {
     fn report_duplicate(&self, evidence: DuplicateEvidence) -> Result<(), Failure> {
         let DuplicateEvidence { slot, kind, shred1, shred2 } = evidence;
         tracing::warn!(slot, ?kind, "the leader made two versions of its block");
-        self.shared.node_state.counters.add("duplicate_slots", 1);
+        self.shared.node_state.counters.add(Counter::DuplicateSlots, 1);
         match kind {
             ConflictKind::Root | ConflictKind::LastIndex => {
                 let proof = DuplicateProof { shred1: shred1.payload().to_vec(), shred2: shred2.payload().to_vec() };

@@ -27,6 +27,7 @@ use {
     },
     tandem_gossip::Publication,
     tandem_snapshot::{ArchiveInfo, ArchiveName, Base, Snapshot, WriteError, remove_leftovers, write},
+    tandem_telemetry::Counter,
     tandem_types::{MonoTime, Pubkey},
 };
 
@@ -126,7 +127,7 @@ impl SnapshotStage {
     fn take(&mut self, SnapshotRequest { root, due }: SnapshotRequest) -> Result<(), Failure> {
         let slot = root.bank.slot();
         if self.is_left_to_standby(slot, due) {
-            self.shared.node_state.counters.add("snapshots_left_to_standby", 1);
+            self.shared.node_state.counters.add(Counter::SnapshotsLeftToStandby, 1);
             return Ok(());
         }
         let base = match due {
@@ -143,14 +144,14 @@ impl SnapshotStage {
             Ok(ArchiveInfo { path, bytes, accounts }) => {
                 let seconds = started.elapsed().as_secs_f64();
                 tracing::info!(slot, accounts, bytes, seconds, "wrote {}", path.display());
-                self.shared.node_state.counters.add("snapshots_written", 1);
+                self.shared.node_state.counters.add(Counter::SnapshotsWritten, 1);
                 self.written(&path)
             }
             Err(WriteError::Stopped) => Ok(()),
             Err(error @ WriteError::Write { .. }) => {
                 let failure = Failure::caused(Status::Failed, &error);
                 tracing::error!(slot, "no snapshot of this slot: {failure}");
-                self.shared.node_state.counters.add("snapshots_not_written", 1);
+                self.shared.node_state.counters.add(Counter::SnapshotsNotWritten, 1);
                 Ok(())
             }
             Err(error @ WriteError::Accounts(_)) => Err(Failure::caused(Status::Failed, &error)),

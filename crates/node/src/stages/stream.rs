@@ -19,6 +19,7 @@ use {
     tandem_grpc::Log,
     tandem_node_state::NodeState,
     tandem_stream::{BankRef, Run, Sequencer},
+    tandem_telemetry::Counter,
     tandem_types::{BlockId, MonoTime, Slot},
 };
 
@@ -101,12 +102,12 @@ impl StreamStage {
     fn handle(&mut self, input: Input, unix_nanos: u64) {
         if let Input::Executed(run) = &input {
             let uncaptured = run.transactions.iter().filter(|record| record.info.writes.is_none());
-            self.node_state.counters.add("stream_writes_not_captured", uncaptured.count() as u64);
+            self.node_state.counters.add(Counter::StreamWritesNotCaptured, uncaptured.count() as u64);
         }
         let output = self.sequencer.handle(input);
         if let Some(first_available) = output.gap {
             tracing::warn!(first_available, "the gRPC stream has lost updates, so its subscribers are disconnected");
-            self.node_state.counters.add("stream_gaps", 1);
+            self.node_state.counters.add(Counter::StreamGaps, 1);
         }
         self.log.append(output, unix_nanos);
     }
@@ -148,10 +149,10 @@ mod tests {
         tap.created(&bank, None);
         (0..10_000).for_each(|slot| tap.send(|| Input::FirstShred(slot)));
         settle(&mut stage);
-        assert_eq!((world.count("stream_gaps"), log.stats().first_available), (0, 1));
+        assert_eq!((world.count(Counter::StreamGaps), log.stats().first_available), (0, 1));
         bank.freeze();
         tap.frozen(&bank);
         settle(&mut stage);
-        assert_eq!((world.count("stream_gaps"), log.stats().first_available), (1, 2));
+        assert_eq!((world.count(Counter::StreamGaps), log.stats().first_available), (1, 2));
     }
 }

@@ -17,6 +17,7 @@ use {
     tandem_ledger::Blockstore,
     tandem_net::UdpPort,
     tandem_shred::{Cursor, ShredBatch, Shredder},
+    tandem_telemetry::Counter,
     tandem_types::{BlockId, Hash, Keypair, MonoTime, Signature, Signer, Slot},
     world::TICKS,
 };
@@ -32,9 +33,9 @@ impl World {
         self.folder.path().join("released")
     }
 
-    /// Returns the value of the counter `name`.
-    pub fn count(&self, name: &str) -> u64 {
-        self.shared.node_state.counters.all().get(name).copied().unwrap_or(0)
+    /// Returns the value of `counter`.
+    pub fn count(&self, counter: Counter) -> u64 {
+        self.shared.node_state.counters.get(counter)
     }
 
     /// Returns the nonzero counts of missed votes, by reason.

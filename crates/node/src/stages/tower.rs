@@ -19,6 +19,7 @@ use {
         inputs::{PreparedHistory, VotingInput},
     },
     tandem_role::event::Event as RoleEvent,
+    tandem_telemetry::Counter,
     tandem_types::{BlockKey, MonoTime, Slot},
     tandem_vote::{ClockReadings, Decision, Event, HoldReason, IgnoreReason},
 };
@@ -146,7 +147,7 @@ impl TowerIo for StageIo {
 
     fn held(&mut self, hold: &HoldReason) {
         tracing::debug!(?hold, "vote held");
-        self.shared.node_state.counters.add("votes_held", 1);
+        self.shared.node_state.counters.add(Counter::VotesHeld, 1);
         // The voter repeats a hold whenever the blocking stake changes, so count it only once.
         let why = reasons::of_hold(hold);
         if self.held.replace(why) != Some(why) {
@@ -156,7 +157,7 @@ impl TowerIo for StageIo {
 
     fn ignored(&mut self, what: &IgnoreReason) {
         tracing::trace!(?what, "voter ignored");
-        self.shared.node_state.counters.add("voter_ignored", 1);
+        self.shared.node_state.counters.add(Counter::VoterIgnored, 1);
     }
 }
 

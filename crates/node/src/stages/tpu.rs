@@ -28,6 +28,7 @@ use {
     tandem_env::{Rx, exit::Failure},
     tandem_net::{Packet, TpuPacket},
     tandem_producer::scheduler::priority,
+    tandem_telemetry::Counter,
     tandem_types::{Hash, MonoTime, PACKET_BYTES_MAX, VersionedTransaction},
 };
 
@@ -103,7 +104,7 @@ impl TpuStage {
             }
         }
         let (verified, too_cheap) = (Vec::from_iter(verified.into_iter().flatten()), too_cheap.into_inner());
-        node_state.counters.add("tpu_below_priority_floor", too_cheap as u64);
+        node_state.counters.add(Counter::TpuBelowPriorityFloor, too_cheap as u64);
         self.count("tpu", packets.len(), fresh.len(), verified.len() + too_cheap);
         self.dispatch(bank, verified);
         true
@@ -144,8 +145,8 @@ impl TpuStage {
     fn count(&self, port: &'static str, received: usize, fresh: usize, verified: usize) {
         let counters = &self.shared.node_state.counters;
         let (all, repeated, refused) = match port {
-            "tpu" => ("tpu_received", "tpu_repeated", "tpu_refused"),
-            _vote_port => ("vote_port_received", "vote_port_repeated", "vote_port_refused"),
+            "tpu" => (Counter::TpuReceived, Counter::TpuRepeated, Counter::TpuRefused),
+            _vote_port => (Counter::VotePortReceived, Counter::VotePortRepeated, Counter::VotePortRefused),
         };
         counters.add(all, received as u64);
         counters.add(repeated, (received - fresh) as u64);

@@ -20,6 +20,7 @@ use {
     tandem_net::{DatagramSender, UdpPort},
     tandem_node_state::NodeState,
     tandem_role::event::Event as RoleEvent,
+    tandem_telemetry::Counter,
     tandem_tower_storage::{Claim, LeaderSlotClaim, RecordError},
     tandem_types::{MonoTime, Pubkey, Slot},
     tandem_wire::contact_info::SocketTag,
@@ -110,7 +111,7 @@ impl VotingIo for StageIo {
                 tracing::debug!("vote to {leader}: {error}");
             }
         }
-        self.shared.node_state.counters.add("votes_released", 1);
+        self.shared.node_state.counters.add(Counter::VotesReleased, 1);
         let (slot, transaction) = (vote.slot(), vote.into_transaction());
         self.out.gossip.send(GossipCommand::PublishVote { slot, transaction })
     }
@@ -132,7 +133,7 @@ impl VotingIo for StageIo {
             self.shared.node_state.own_votes.note_sent(*vote);
             self.senders.alpenglow.iter().for_each(|voters| voters.send(bytes.clone()));
             tracing::debug!(?vote, "vote sent");
-            self.shared.node_state.counters.add("votes_released", 1);
+            self.shared.node_state.counters.add(Counter::VotesReleased, 1);
         }
         Ok(())
     }
@@ -146,7 +147,7 @@ impl VotingIo for StageIo {
     }
 
     fn refused(&mut self, _error: &RecordError) {
-        self.shared.node_state.counters.add("promises_refused", 1);
+        self.shared.node_state.counters.add(Counter::VoteRecordsRefused, 1);
     }
 
     fn missed(&mut self, why: MissedVote<'_>) {

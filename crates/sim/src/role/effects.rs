@@ -3,7 +3,7 @@
 use {
     super::Output,
     crate::{event::NodeEvent, world::World},
-    tandem_failover::VoterInput,
+    tandem_failover::{RoleCounter, VoterInput},
     tandem_role::event::RoleState,
 };
 
@@ -51,9 +51,9 @@ impl World {
                         .violate("no false alarm", format!("node {node} takes its own identity's votes for a twin's"));
                 }
             }
-            Output::Count("automatic_promotions") => self.count("automatic promotions begun"),
-            // The other events are counted where they arrive.
-            Output::Count(_) => {}
+            Output::Count(RoleCounter::AutomaticPromotions) => self.count("automatic promotions begun"),
+            // Quarantines are counted where they arrive.
+            Output::Count(RoleCounter::Quarantines) => {}
             Output::Answer(request, outcome, unlocked) => self.answered(node, request, outcome, unlocked),
             Output::End(status) => {
                 self.note(node, "exit", u64::from(status.code()));

@@ -12,6 +12,7 @@ use {
         bam::{Batch, Refusal},
     },
     tandem_entry::VERIFY_BATCH_SIZE,
+    tandem_telemetry::Counter,
 };
 
 pub(super) struct Intake<'a> {
@@ -28,8 +29,8 @@ impl Intake<'_> {
             taken += 1;
             self.out.transactions.offer(verified);
         }
-        counters.add("block_engine_packets", packets.len() as u64);
-        counters.add("block_engine_packets_refused", packets.len() as u64 - taken);
+        counters.add(Counter::BlockEnginePackets, packets.len() as u64);
+        counters.add(Counter::BlockEnginePacketsRefused, packets.len() as u64 - taken);
     }
 
     pub(super) fn take_bundles(&self, bundles: &[Vec<Vec<u8>>]) {
@@ -56,7 +57,7 @@ impl Intake<'_> {
         if batches.is_empty() {
             return false;
         }
-        self.shared.node_state.counters.add("bam_batches", batches.len() as u64);
+        self.shared.node_state.counters.add(Counter::BamBatches, batches.len() as u64);
         let mut verified = self.verify(batches.iter().flat_map(|batch| batch.packets.iter().flatten())).into_iter();
         for Batch { last_slot, is_atomic, packets, reply } in batches {
             let transactions = packets.and_then(|packets| check_batch(verified.by_ref().take(packets.len()).collect()));

@@ -49,14 +49,14 @@ fn a_disk_that_refuses_costs_nothing_but_time() {
     case.block();
     case.block();
     settle(&mut stage);
-    assert_eq!(case.world.count("history_write_errors"), 1);
+    assert_eq!(case.world.count(Counter::HistoryWriteErrors), 1);
     settle(&mut stage);
-    assert_eq!(case.world.count("history_write_errors"), 1, "not tried again at once");
+    assert_eq!(case.world.count(Counter::HistoryWriteErrors), 1, "not tried again at once");
 
     fs::remove_file(&blocks).expect("removed");
     fs::rename(&away, &blocks).expect("renamed");
     while stage.step(MonoTime::from_millis(3_000)).expect("no failure") == Progress::Busy {}
-    assert_eq!(case.world.count("history_blocks_written"), 3);
+    assert_eq!(case.world.count(Counter::HistoryBlocksWritten), 3);
     assert_eq!(case.kept(), [0, 1, 2]);
 }
 

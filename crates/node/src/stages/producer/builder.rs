@@ -51,6 +51,7 @@ use {
     tandem_role::event::Event as RoleEvent,
     tandem_shred::ShredBatch,
     tandem_status::problem::ProblemKind,
+    tandem_telemetry::Counter,
     tandem_types::{Block, Hash, MonoTime, Slot},
     timeline::Timeline,
     tips::BlockTips,
@@ -224,7 +225,7 @@ impl BlockBuilder {
         self.pool.begin_block(&bank, 0);
         match &mut self.pacer {
             Some(pacer) => pacer.begin_block(now, params_of(&bank), bank.max_tick_height(), &mut ticks),
-            None if is_optimistic => self.shared.node_state.counters.add("leader_early_starts", 1),
+            None if is_optimistic => self.shared.node_state.counters.add(Counter::LeaderEarlyStarts, 1),
             None => self.out.votor.send(VotorInput::OwnBegun(slot))?,
         }
         let timeline = Timeline::new(self.shared.threads.block_production, slot_time(&bank));
@@ -250,7 +251,7 @@ impl BlockBuilder {
         let made = match making.end(footer, &mut sign) {
             Err(EndError::Footer(error)) => {
                 tracing::warn!(slot, "own block's footer omits its certificates: {error}");
-                self.shared.node_state.counters.add("footers_refused", 1);
+                self.shared.node_state.counters.add(Counter::FootersRefused, 1);
                 making.end(plain, &mut sign)
             }
             made => made,
@@ -357,7 +358,7 @@ impl BlockBuilder {
         self.end_bundles_after(&bank, bank.slot());
         self.report_block(&bank, (&mut tips, &bam), timeline.describe(accounts), records.len());
         self.last = Some((block_of(&bank), last_root));
-        self.shared.node_state.counters.add("blocks_produced", 1);
+        self.shared.node_state.counters.add(Counter::BlocksProduced, 1);
         self.shared.node_state.metrics.leader_slots.made(bank.slot());
         self.shared.node_state.metrics.build.took(self.shared.clock.now().since(begun_at));
         self.add_frozen(bank.clone());

@@ -16,6 +16,7 @@ use {
         pacer::Pacer,
         tower::{LeaderRange, Reset},
     },
+    tandem_telemetry::Counter,
     tandem_types::{Block, Hash, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot},
 };
 
@@ -41,7 +42,7 @@ impl LeaderIo for BlockBuilder {
     }
 
     fn missed(&mut self, slot: Slot, why: AbandonReason) {
-        self.shared.node_state.counters.add("leader_slots_missed", 1);
+        self.shared.node_state.counters.add(Counter::LeaderSlotsMissed, 1);
         self.count_lost(slot, reasons::of_slot(why));
     }
 

@@ -9,6 +9,7 @@ use {
     crate::{shared::Shared, stage::ExitLatch},
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
     tandem_env::exit::{Failure, Status},
+    tandem_telemetry::Counter,
     tandem_types::MonoTime,
 };
 
@@ -45,7 +46,7 @@ pub fn drain(shared: &Shared, exit: &ExitLatch, reason: &Failure) {
     relay.0.draining.store(true, Relaxed);
     let mut drain = Drain::new(clock.now());
     while relay.has_subscriber() && exit.wait(CHECK_EVERY).is_none() {
-        let shreds = node_state.counters.all().get("shreds_received").copied().unwrap_or(0);
+        let shreds = node_state.counters.get(Counter::ShredsReceived);
         let received = shreds + node_state.counters.alpenglow.received.load(Relaxed);
         let bank = node_state.chain.load().processed.clone();
         let is_own_window = bank.leader_at(bank.slot() + 1).is_some_and(|leader| is_own_leader(node_state, &leader));

@@ -25,6 +25,7 @@ use {
     tandem_failover::inputs::FailoverInput,
     tandem_net::TpuPacket,
     tandem_node_state::NodeState,
+    tandem_telemetry::Counter,
     tandem_types::InstanceId,
     tokio::{
         io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, split},
@@ -87,7 +88,7 @@ impl RelayLink {
 
     /// Hands what the other machine relays to the stages until the connection fails. Returns the reason.
     pub async fn subscribe(&self, peer: InstanceId, stream: impl AsyncRead + AsyncWrite) -> io::Error {
-        self.node_state.counters.add("relay_connections", 1);
+        self.node_state.counters.add(Counter::RelayConnections, 1);
         let (input, mut output) = split(stream);
         let mut input = BufReader::with_capacity(BATCH_BYTES, input);
         let Err(error) = tokio::select! {
@@ -120,22 +121,22 @@ impl RelayLink {
                 Some(Frame::Message(message)) => {
                     let is_vote = message.voter.is_some();
                     self.out.messages.offer(message);
-                    if is_vote { "relay_votes_received" } else { "relay_certificates_received" }
+                    if is_vote { Counter::RelayVotesReceived } else { Counter::RelayCertificatesReceived }
                 }
                 Some(Frame::Shred(shred)) => {
                     self.out.shreds.offer(ShredInput::Relayed(shred));
-                    "relay_shreds_received"
+                    Counter::RelayShredsReceived
                 }
                 Some(Frame::Transaction { bytes, is_staked }) => {
                     let from = (Ipv4Addr::UNSPECIFIED, 0).into();
                     self.out.transactions.offer(TpuPacket { peer: None, from, bytes, is_staked });
-                    "relay_transactions_received"
+                    Counter::RelayTransactionsReceived
                 }
                 Some(Frame::Earnings(message)) => {
                     self.out.earnings.offer(message);
                     continue;
                 }
-                Some(Frame::Hello(_)) | None => "relay_frames_ignored",
+                Some(Frame::Hello(_)) | None => Counter::RelayFramesIgnored,
             };
             self.node_state.counters.add(counter, 1);
         }
@@ -163,9 +164,9 @@ impl RelayLink {
             };
             dropped += fill(&mut batch, messages, BATCH_BYTES) + fill(&mut batch, shreds, BATCH_BYTES);
             dropped += transactions.as_mut().map_or(0, |queue| fill(&mut batch, queue, UNSENT_BYTES_MAX as usize));
-            self.node_state.counters.add("relay_frames_dropped", dropped);
+            self.node_state.counters.add(Counter::RelayFramesDropped, dropped);
             write(output, &batch).await?;
-            self.node_state.counters.add("relay_bytes_sent", batch.len() as u64);
+            self.node_state.counters.add(Counter::RelayBytesSent, batch.len() as u64);
             batch.clear();
         }
     }

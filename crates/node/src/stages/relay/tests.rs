@@ -6,6 +6,7 @@ use {
     },
     std::{io::ErrorKind, time::Duration},
     tandem_failover::inputs::FailoverInput,
+    tandem_telemetry::Counter,
     tandem_types::{Hash, InstanceId, MonoTime},
     tokio::{
         io::{AsyncWriteExt, duplex},
@@ -161,7 +162,7 @@ async fn a_slow_subscriber_loses_the_oldest_frames_and_they_are_counted() {
     (0..100).for_each(|_| owner.relay().vote(VOTER, &[1], true));
     (0..QUEUE_MAX).for_each(|_| owner.relay().vote(VOTER, &[2], true));
     assert_eq!(standby.received().await.0, vec![2; QUEUE_MAX]);
-    assert_eq!(owner.world.count("relay_frames_dropped"), 100);
+    assert_eq!(owner.world.count(Counter::RelayFramesDropped), 100);
 }
 
 #[tokio::test(start_paused = true)]

@@ -68,7 +68,7 @@ impl Node {
         }
         while self.stage.step(now).expect("no failure") == Progress::Busy {}
         while let Some(sent) = self.stage.signing.workers.wait() {
-            self.world.shared.node_state.counters.add("repair_requests_sent", sent);
+            self.world.shared.node_state.counters.add(Counter::RepairRequestsSent, sent);
         }
     }
 
@@ -106,7 +106,7 @@ fn a_late_node_gets_the_blocks_it_missed_from_another() {
         }
     }
     assert_eq!(missing(&lacks), 0);
-    let (asked, received) = (lacks.world.count("repair_requests_sent"), lacks.world.count("repair_shreds"));
+    let (asked, received) = (lacks.world.count(Counter::RepairRequestsSent), lacks.world.count(Counter::RepairShreds));
     assert!(received >= 7 * 32 && asked < 2 * received, "{asked} questions for {received} shreds");
     assert!(!lacks.world.shared.node_state.blockstore.has_shreds(3), "what never was cannot be had");
 }
@@ -147,13 +147,13 @@ fn nothing_more_is_asked_for_of_a_dead_block() {
     let mut now = MonoTime::from_millis(1_000);
     // The serving node has only this block, so every response belongs to it.
     let mut answered = |lacks: &mut Node| {
-        let before = has.world.count("repair_answers_sent");
+        let before = has.world.count(Counter::RepairAnswersSent);
         for _ in 0..100 {
             now = now + Duration::from_millis(10);
             lacks.step(now);
             has.step(now);
         }
-        has.world.count("repair_answers_sent") - before
+        has.world.count(Counter::RepairAnswersSent) - before
     };
     assert!(answered(&mut lacks) > 0, "twelve shreds are missing");
     lacks.blockstore.mark_dead(1).expect("a disk");

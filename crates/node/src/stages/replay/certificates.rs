@@ -14,6 +14,7 @@ use {
     tandem_env::exit::Failure,
     tandem_ledger::BlockstoreReader,
     tandem_role::event::Event as RoleEvent,
+    tandem_telemetry::Counter,
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Slot},
     tandem_votor::Certificate,
 };
@@ -43,7 +44,7 @@ impl ReplayStage {
             }
             Err(error) => {
                 tracing::debug!(slot = progress.slot, "the footer's certificate is invalid: {error}");
-                node_state.counters.add("certificates_refused", 1);
+                node_state.counters.add(Counter::CertificatesRefused, 1);
             }
         }
     }

@@ -13,6 +13,7 @@ use {
     tandem_env::exit::Failure,
     tandem_replay::Event,
     tandem_status::problem::ProblemKind,
+    tandem_telemetry::Counter,
     tandem_types::{Block, BlockId, Hash, MonoTime, Slot},
 };
 
@@ -47,7 +48,7 @@ impl ReplayStage {
         // A block that was dropped in the meantime is not reported.
         if self.machine.is_unfinished(slot) {
             tracing::warn!(slot, reason, "block is dead");
-            self.shared.node_state.counters.add("blocks_dead", 1);
+            self.shared.node_state.counters.add(Counter::BlocksDead, 1);
             self.shared.stream.dead(slot, self.building.get(&slot).map(ReplayingBlock::bank), &reason);
             let _nobody_listens = self.shared.node_state.events.send(ChainEvent::Dead { slot, reason: reason.clone() });
             self.dead.reasons.insert(slot, dead);
@@ -99,7 +100,7 @@ impl ReplayStage {
         }
         let (slot, rule, leader) = (bank.slot(), fault.rule(), bank.leader().identity);
         tracing::error!(slot, rule = rule.name(), %leader, "following a block that breaks a rule: {fault}");
-        self.shared.node_state.counters.add("blocks_with_waived_rule", 1);
+        self.shared.node_state.counters.add(Counter::BlocksWithWaivedRule, 1);
         self.dead.waived_at.insert(rule, self.shared.clock.now());
         let names = Vec::from_iter(self.dead.waived_at.keys().map(|rule| rule.name())).join(", ");
         self.shared.node_state.metrics.problems.raise(

@@ -13,6 +13,7 @@ use {
     tandem_bank::Bank,
     tandem_env::exit::{Failure, Status},
     tandem_replay::Event,
+    tandem_telemetry::Counter,
     tandem_types::{BlockKey, Slot, UnixTimestamp},
 };
 
@@ -68,7 +69,7 @@ impl ReplayStage {
                     blocks_in_memory = self.frozen.len(),
                     "the accounts of a new root cannot be written: {error}. After {UNROOTED_MAX} blocks, or sooner if they are large, this node stops voting until the write succeeds"
                 );
-                self.shared.node_state.counters.add("roots_not_written", 1);
+                self.shared.node_state.counters.add(Counter::RootsNotWritten, 1);
                 self.roots.writing = Some(PendingRoot { is_out: false, is_stuck: true, ..writing });
                 return Ok(());
             }

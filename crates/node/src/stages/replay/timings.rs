@@ -1,6 +1,6 @@
 //! Reports where the time of each replayed block has gone.
 
-use {super::ReplayStage, tandem_bank::ReplayTimings, tandem_types::Slot};
+use {super::ReplayStage, tandem_bank::ReplayTimings, tandem_telemetry::Counter, tandem_types::Slot};
 
 impl ReplayStage {
     /// Adds a block to the metrics, and logs it at the debug level.
@@ -9,7 +9,7 @@ impl ReplayStage {
         let cold_reads = misses - std::mem::replace(&mut self.cold_reads, misses);
         let named = timings.named();
         node_state.metrics.replay_parts.iter().zip(named).for_each(|(histogram, (_, time))| histogram.took(time));
-        node_state.counters.add("replay_copied_bytes", timings.copied_bytes);
+        node_state.counters.add(Counter::ReplayCopiedBytes, timings.copied_bytes);
         self.shared.probe.worked(slot, timings.unattended);
         let micros = || named.map(|(name, time)| format!("{name}_us={}", time.as_micros())).join(" ");
         tracing::debug!(slot, transactions, cold_reads, copied_bytes = timings.copied_bytes, "replayed {}", micros());

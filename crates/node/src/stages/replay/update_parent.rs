@@ -4,6 +4,7 @@ use {
     super::ReplayStage,
     tandem_block_processor::{DeadReason, FormFault, StateFault},
     tandem_replay::Event,
+    tandem_telemetry::Counter,
     tandem_types::Slot,
 };
 
@@ -40,6 +41,6 @@ impl ReplayStage {
     /// Logs and counts the restart of a block whose marker the replay machine has accepted.
     pub(super) fn report_restart(&self, slot: Slot, parent: Slot) {
         tracing::info!(slot, parent, "the block has an UpdateParent marker: replay starts at it, on the new parent");
-        self.shared.node_state.counters.add("blocks_with_update_parent", 1);
+        self.shared.node_state.counters.add(Counter::BlocksWithUpdateParent, 1);
     }
 }

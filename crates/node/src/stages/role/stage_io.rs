@@ -23,7 +23,7 @@ use {
         unix_nanos, wall_clock,
     },
     tandem_failover::{
-        AutoSetup, BackgroundRequest, RoleIo, VoterInput,
+        AutoSetup, BackgroundRequest, RoleCounter, RoleIo, VoterInput,
         inputs::{StoreCommand, VotingInput},
     },
     tandem_identity::{Keyring, Permit},
@@ -33,6 +33,7 @@ use {
         event::{Candidate, RequestId, RoleRefusal, Transition},
     },
     tandem_status::{HandoverReport, StepDownReport},
+    tandem_telemetry::Counter,
     tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{Keypair, MonoTime, Pubkey, Slot, UnixMillis},
     tandem_vote::AdoptedTower,
@@ -214,12 +215,16 @@ impl RoleIo for StageIo {
     }
 
     fn alarm(&mut self, now: MonoTime, reason: String) {
-        self.shared.node_state.counters.add("twin_alarms", 1);
+        self.shared.node_state.counters.add(Counter::TwinAlarms, 1);
         self.twin = Some((reason, now));
     }
 
-    fn count(&mut self, what: &'static str) {
-        self.shared.node_state.counters.add(what, 1);
+    fn count(&mut self, counter: RoleCounter) {
+        let counter = match counter {
+            RoleCounter::AutomaticPromotions => Counter::AutomaticPromotions,
+            RoleCounter::Quarantines => Counter::Quarantines,
+        };
+        self.shared.node_state.counters.add(counter, 1);
     }
 
     fn answer(&mut self, request: RequestId, outcome: Result<tandem_role::event::HandoverReport, RoleRefusal>) {

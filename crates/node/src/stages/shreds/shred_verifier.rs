@@ -8,6 +8,7 @@ use {
     tandem_epoch::gate_ids::STRICTER_SHREDS,
     tandem_node_state::NodeState,
     tandem_shred::{Policy, Shred, ShredHeader, SlotRules, VerifiedRoots, max_slot, peek},
+    tandem_telemetry::Counter,
     tandem_types::Slot,
 };
 
@@ -20,8 +21,8 @@ pub(super) struct ShredVerifier {
     made_of: Option<(Slot, Slot)>,
 }
 
-/// The reason for dropping a shred, as the name of its counter.
-type Refusal = &'static str;
+/// The reason for dropping a shred, as the counter that it adds to.
+type Refusal = Counter;
 
 impl ShredVerifier {
     /// Creates a verifier that uses `pool` for large batches.
@@ -64,13 +65,16 @@ impl ShredVerifier {
         came: Vec<T>,
         wanted: impl Fn(T) -> Option<Shred> + Sync,
     ) -> Vec<Shred> {
-        let judge = |each| self.signed(bank, wanted(each).ok_or("shreds_discarded")?);
+        let judge = |each| self.signed(bank, wanted(each).ok_or(Counter::ShredsDiscarded)?);
         let judged: Vec<_> = if came.len() >= 2 * SHREDS_A_THREAD_MIN {
             self.pool.install(|| came.into_par_iter().with_min_len(SHREDS_A_THREAD_MIN).map(judge).collect())
         } else {
             came.into_iter().map(judge).collect()
         };
-        judged.into_iter().filter_map(|judged| judged.inspect_err(|why| node_state.counters.add(why, 1)).ok()).collect()
+        judged
+            .into_iter()
+            .filter_map(|judged| judged.inspect_err(|&why| node_state.counters.add(why, 1)).ok())
+            .collect()
     }
 
     /// Returns whether the header passes the filter. Slot 0 never does, because it comes from the genesis.
@@ -79,10 +83,10 @@ impl ShredVerifier {
     }
 
     fn signed(&self, bank: &Bank, shred: Shred) -> Result<Shred, Refusal> {
-        let leader = bank.leader_at(shred.slot()).ok_or("shreds_leader_unknown")?.identity;
+        let leader = bank.leader_at(shred.slot()).ok_or(Counter::ShredsLeaderUnknown)?.identity;
         if !self.verified.read().unwrap_or_else(PoisonError::into_inner).knows(&shred, &leader) {
             if !shred.verify(&leader) {
-                return Err(BAD_SIGNATURE);
+                return Err(Counter::ShredsBadSignature);
             }
             self.verified.write().unwrap_or_else(PoisonError::into_inner).remember(&shred, &leader);
         }
@@ -110,7 +114,6 @@ fn policy(root: Slot, shred_version: u16, bank: &Bank) -> Policy {
     Policy { root, max_slot, shred_version, rules }
 }
 
-const BAD_SIGNATURE: Refusal = "shreds_bad_signature";
 /// The smallest batch for one thread. Fewer shreds are verified faster than another thread wakes up.
 const SHREDS_A_THREAD_MIN: usize = 48;
 /// The number of FEC sets whose verified signature is cached, which is about a minute of full blocks.

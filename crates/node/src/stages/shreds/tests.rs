@@ -119,11 +119,11 @@ fn what_the_leader_signed_is_kept_recovered_and_sent_on_once() {
     case.turbine(&half);
     case.turbine(&half);
     assert!(case.is_complete(1), "any half of a set is enough");
-    let sent = case.world.count("shreds_retransmitted");
+    let sent = case.world.count(Counter::ShredsRetransmitted);
     // A tree of two nodes besides the leader: for some shreds the other node is our child, for the rest our parent.
     assert_eq!(received(&case.peer) as u64, sent);
     assert!(sent > 0 && sent < 64, "{sent} of 64");
-    assert_eq!(case.world.count("shreds_kept"), 32);
+    assert_eq!(case.world.count(Counter::ShredsKept), 32);
     let tip = &case.world.shared.node_state.cluster_tip;
     assert_eq!(tip.load(std::sync::atomic::Ordering::Relaxed), 0, "a leader's shreds are one peer's word");
 }
@@ -135,9 +135,9 @@ fn a_retransmitted_shred_has_zeros_as_the_retransmitter_signature() {
     let mut shreds = case.world.block(1).data;
     shreds.iter_mut().for_each(|shred| assert!(shred.resign(&[7; 64].into())));
     case.turbine(&shreds);
-    assert!(case.world.count("shreds_retransmitted") > 0);
+    assert!(case.world.count(Counter::ShredsRetransmitted) > 0);
     let (socket, mut buffer) = (case.peer.socket().expect("a handle"), [0; 2048]);
-    for _ in 0..case.world.count("shreds_retransmitted") {
+    for _ in 0..case.world.count(Counter::ShredsRetransmitted) {
         let size = socket.recv(&mut buffer).expect("a shred");
         assert_eq!(buffer[size - 64..size], [0; 64]);
     }
@@ -151,9 +151,9 @@ fn forged_foreign_and_genesis_shreds_are_not_kept() {
     let forger = Keypair::new_from_array([43; 32]);
     let forged = case.world.shred_as(&forger, 1, 0, case.world.root_id(), &entries, true);
     case.turbine(&forged.data);
-    assert_eq!(case.world.count("shreds_bad_signature"), 32);
+    assert_eq!(case.world.count(Counter::ShredsBadSignature), 32);
     case.turbine(&case.world.shred(0, 0, case.world.root_id(), &entries, true).data);
-    assert_eq!(case.world.count("shreds_discarded"), 32);
+    assert_eq!(case.world.count(Counter::ShredsDiscarded), 32);
     assert!(
         !case.world.shared.node_state.blockstore.has_shreds(0)
             && !case.world.shared.node_state.blockstore.has_shreds(1)
@@ -208,7 +208,7 @@ fn a_block_whose_sets_are_not_chained_is_counted_and_left_to_replay() {
         assert!(!blockstore.is_dead(slot), "slot {slot}");
         assert_eq!(blockstore.shred_form(slot).and_then(|form| form.unchained_set), Some(32));
     }
-    assert_eq!(case.world.count("shred_chains_broken"), 2);
+    assert_eq!(case.world.count(Counter::ShredChainsBroken), 2);
     assert!(case.vote.is_empty() && case.gossip.is_empty(), "it is no proof of two versions");
 }
 
@@ -242,11 +242,11 @@ fn after_a_dump_the_other_version_is_taken_from_repair() {
         case.send(ShredInput::Repaired(shred.clone()));
     }
     assert_eq!(blockstore.block(1).expect("complete").expect("entries").len(), 2);
-    let retransmitted = case.world.count("shreds_retransmitted");
-    assert_eq!(case.world.count("repair_shreds_repeated"), 0);
+    let retransmitted = case.world.count(Counter::ShredsRetransmitted);
+    assert_eq!(case.world.count(Counter::RepairShredsRepeated), 0);
     case.send(ShredInput::Repaired(other.data[0].clone()));
-    assert_eq!(case.world.count("repair_shreds_repeated"), 1);
-    assert_eq!(case.world.count("shreds_retransmitted"), retransmitted, "repair is between two nodes");
+    assert_eq!(case.world.count(Counter::RepairShredsRepeated), 1);
+    assert_eq!(case.world.count(Counter::ShredsRetransmitted), retransmitted, "repair is between two nodes");
 }
 
 #[test]

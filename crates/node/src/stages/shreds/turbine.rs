@@ -27,6 +27,7 @@ use {
     tandem_node_state::NodeState,
     tandem_producer::block_source::Service,
     tandem_shred::{Shred, ShredId},
+    tandem_telemetry::Counter,
     tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Scratch},
     tandem_types::{Epoch, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Signature, Slot},
     tandem_wire::contact_info::{ContactInfo, SocketTag},
@@ -176,7 +177,7 @@ impl Turbine {
             out.extend(peer.map(|to| (to, shred)));
             copies.extend(receivers.iter().filter(|to| Some(**to) != peer).map(|to| (*to, shred)));
         }
-        node_state.counters.add("shreds_broadcast", send(&self.port, out.into_iter()));
+        node_state.counters.add(Counter::ShredsBroadcast, send(&self.port, out.into_iter()));
         self.send_copies(node_state, copies);
     }
 
@@ -216,7 +217,7 @@ impl Turbine {
             self.multicast_port = multicast::sender().ok();
         }
         let to_groups = self.multicast_port.as_ref().map_or(0, |port| send(port, groups.into_iter()));
-        node_state.counters.add("shreds_copied", to_groups + send(&self.port, hosts.into_iter()));
+        node_state.counters.add(Counter::ShredsCopied, to_groups + send(&self.port, hosts.into_iter()));
     }
 
     /// Returns the Turbine address of the leader of the window after that of `slot`, unless that is this node.
@@ -305,9 +306,9 @@ impl RetransmitJob {
         let mut sent = send(&mut ahead.iter().filter_map(|(shred, children)| Some((shred, children.as_ref()?))));
         let drawn = tree.children(late.iter().map(|(shred, _)| shred.id()));
         sent += send(&mut late.iter().map(|(shred, _)| shred).zip(&drawn));
-        node_state.counters.add("shreds_retransmitted", sent);
-        node_state.counters.add("shreds_drawn_ahead", ahead.len() as u64);
-        node_state.counters.add("shreds_through_turbine", shreds.len() as u64);
+        node_state.counters.add(Counter::ShredsRetransmitted, sent);
+        node_state.counters.add(Counter::ShredsDrawnAhead, ahead.len() as u64);
+        node_state.counters.add(Counter::ShredsThroughTurbine, shreds.len() as u64);
     }
 
     /// Returns an upper bound on the job's cost, in steps of the weighted shuffle.

@@ -15,6 +15,7 @@ use {
     tandem_ledger::BlockstoreSyncer,
     tandem_node_state::NodeState,
     tandem_status::problem::ProblemKind,
+    tandem_telemetry::Counter,
     tandem_types::{BlockId, MonoTime, Slot},
 };
 
@@ -56,7 +57,7 @@ impl VotedBlocks {
             let is_new = |slot: &Slot| *slot > durable && self.synced.insert((*slot, blockstore.block_id(*slot)));
             unsynced.extend(chain.take(ANCESTORS_MAX).take_while(is_new));
         }
-        self.node_state.counters.add("blocks_synced_before_vote", unsynced.len() as u64);
+        self.node_state.counters.add(Counter::BlocksSyncedBeforeVote, unsynced.len() as u64);
         self.blockstore.sync_shreds(unsynced).map_err(|error| Failure::caused(Status::Failed, &error))
     }
 

@@ -55,8 +55,8 @@ fn the_vote_port_takes_votes_and_the_voter_hears_of_those_that_count() {
     let taken: Vec<_> = std::iter::from_fn(|| transactions.pop()).collect();
     assert_eq!(taken.len(), 2, "whether it may vote is the vote program's matter");
     assert!(taken.iter().all(|taken| taken.is_vote));
-    assert_eq!(world.count("vote_port_repeated"), 1);
-    assert_eq!(world.count("vote_port_refused"), 2);
+    assert_eq!(world.count(Counter::VotePortRepeated), 1);
+    assert_eq!(world.count(Counter::VotePortRefused), 2);
     assert_eq!(world.shared.node_state.cluster_tip.load(std::sync::atomic::Ordering::Relaxed), 2);
 }
 
@@ -102,7 +102,7 @@ fn an_owner_detects_votes_that_it_did_not_release() {
     // The twin's vote for a slot that we voted for as well, signed with the same keys.
     assert_eq!(arrives(&vote(&stranger, &leader(), 3)), Some(3));
     assert_eq!(arrives(&vote(&stranger, &stranger, 4)), None, "nobody who may vote for us");
-    assert_eq!(world.count("own_votes_elsewhere"), 1);
+    assert_eq!(world.count(Counter::OwnVotesElsewhere), 1);
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn a_busy_producer_loses_nothing_and_a_full_queue_spares_the_signatures_of_cheap
     }
     world.writers.tpu_packets.lossy().offer(packet(1, true));
     settle(&mut stage);
-    assert_eq!(world.count("tpu_received"), 0);
+    assert_eq!(world.count(Counter::TpuReceived), 0);
     while transactions.pop().is_some() {}
 
     let priority = priority_of(&world.root, transaction);
@@ -202,5 +202,5 @@ fn a_busy_producer_loses_nothing_and_a_full_queue_spares_the_signatures_of_cheap
         settle(&mut stage);
         assert_eq!(std::iter::from_fn(|| transactions.pop()).count(), taken);
     }
-    assert_eq!([world.count("tpu_below_priority_floor"), world.count("tpu_refused")], [1, 0]);
+    assert_eq!([world.count(Counter::TpuBelowPriorityFloor), world.count(Counter::TpuRefused)], [1, 0]);
 }

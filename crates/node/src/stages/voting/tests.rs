@@ -184,7 +184,7 @@ fn a_recorded_vote_is_released_once() {
     case.tower = first.tower;
     case.decide(2);
     assert!(case.answer());
-    assert_eq!((case.released(), case.logged(), case.world.count("votes_released")), (vec![2], 2, 2));
+    assert_eq!((case.released(), case.logged(), case.world.count(Counter::VotesReleased)), (vec![2], 2, 2));
     // Each entry has its position in the vote store, so that the logs of several machines can be ordered.
     let log = read_log(&case.world.release_log()).expect("a log");
     let positions: Vec<_> = log.iter().map(|record| record.position.expect("its place")).collect();

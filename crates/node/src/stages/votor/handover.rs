@@ -8,6 +8,7 @@ use {
     },
     std::time::Duration,
     tandem_node_state::NodeState,
+    tandem_telemetry::Counter,
     tandem_types::{MonoTime, Pubkey, Slot},
 };
 
@@ -40,8 +41,8 @@ impl HandoverWatch {
         if let Some(since) = self.waiting_since.take() {
             let ms = now.as_millis().saturating_sub(since.as_millis());
             tracing::info!(ms, %voter, "the first vote since the identity switch has arrived directly");
-            node_state.counters.add("switch_first_votes", 1);
-            node_state.counters.add("switch_first_vote_wait_ms", ms);
+            node_state.counters.add(Counter::SwitchFirstVotes, 1);
+            node_state.counters.add(Counter::SwitchFirstVoteWaitMs, ms);
         }
     }
 }

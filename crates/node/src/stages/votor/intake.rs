@@ -21,6 +21,7 @@ use {
     tandem_env::Rx,
     tandem_epoch::CertificateError,
     tandem_net::{DatagramPeers, PeerDatagram},
+    tandem_telemetry::Counter,
     tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot},
     tandem_votor::{Certificate as Proof, Event, NUM_SLOTS_FOR_REWARD, earns_reward},
 };
@@ -93,7 +94,7 @@ impl Intake {
             let Some(datagram) = self.verifier.has_room().then(|| packets.pop()).flatten() else { break };
             has_read = true;
             if self.banned_at.get(&datagram.peer).is_some_and(|at| datagram.received_at < *at) {
-                self.shared.node_state.counters.add("votes_of_banned_peers", 1);
+                self.shared.node_state.counters.add(Counter::VotesOfBannedPeers, 1);
                 continue;
             }
             match self.take(now, (root, counted), &datagram) {
@@ -117,7 +118,7 @@ impl Intake {
                 events = self.take_verified(now, counted, verified);
             }
             if let dropped @ 1.. = self.verifier.dispatch(now, counted.pool.finalized()) {
-                self.shared.node_state.counters.add("votes_dropped_unverified", dropped as u64);
+                self.shared.node_state.counters.add(Counter::VotesDroppedUnverified, dropped as u64);
             }
         }
         has_read.then_some(events)

@@ -13,6 +13,7 @@ use {
     },
     tandem_net::{DatagramSender, datagram_client::Voters},
     tandem_role::event::Event as RoleEvent,
+    tandem_telemetry::Counter,
     tandem_types::Slot,
     tandem_votor::{Block, Certificate, IgnoreReason},
 };
@@ -92,9 +93,9 @@ impl VotorIo for StageIo {
 
     fn ignored(&mut self, what: &IgnoreReason) {
         tracing::trace!(?what, "the voter ignored");
-        self.shared.node_state.counters.add("voter_ignored", 1);
+        self.shared.node_state.counters.add(Counter::VoterIgnored, 1);
         let is_conflicting = matches!(what, IgnoreReason::Contradiction { .. });
-        self.shared.node_state.counters.add("conflicting_votes_received", is_conflicting.into());
+        self.shared.node_state.counters.add(Counter::ConflictingVotesReceived, is_conflicting.into());
     }
 }
 

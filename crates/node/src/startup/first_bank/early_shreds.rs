@@ -10,6 +10,7 @@ use {
     tandem_env::{BlockingSender, exit::Failure},
     tandem_node_state::NodeState,
     tandem_shred::Shred,
+    tandem_telemetry::Counter,
 };
 
 /// Starts a thread that ends after the last shred, or with the shred stage.
@@ -24,7 +25,7 @@ pub fn store_early_shreds(
         let shreds = spool.into_packets().filter_map(|packet| Shred::parse(packet).ok());
         let mut wanted = shreds.filter(|shred| shred.slot() > node_state.root.load(Relaxed));
         let _the_node_is_ending = wanted.try_for_each(|shred| {
-            node_state.counters.add("shreds_from_load", 1);
+            node_state.counters.add(Counter::ShredsFromLoad, 1);
             stage.send(ShredInput::Relayed(shred))
         });
     };

@@ -16,6 +16,7 @@ use {
     },
     tandem_node_state::NodeState,
     tandem_status::problem::ProblemKind,
+    tandem_telemetry::Counter,
 };
 
 /// Logs the buffer sizes of `port`, and raises a problem if the kernel granted less than the node asked for.
@@ -42,7 +43,7 @@ pub fn count_drops(
         while !stop.load(Ordering::Relaxed) {
             for (port, counted) in ports.iter().zip(&mut counted) {
                 let drops = kernel_drops(port).unwrap_or(*counted);
-                node_state.counters.add("udp_dropped_kernel", u64::from(drops.wrapping_sub(*counted)));
+                node_state.counters.add(Counter::UdpDroppedKernel, u64::from(drops.wrapping_sub(*counted)));
                 *counted = drops;
             }
             thread::sleep(POLL);

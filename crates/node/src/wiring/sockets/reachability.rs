@@ -20,6 +20,7 @@ use {
     },
     tandem_node_state::NodeState,
     tandem_status::problem::ProblemKind,
+    tandem_telemetry::Counter,
     tandem_wire::contact_info::{ContactInfo, SocketTag},
 };
 
@@ -289,9 +290,9 @@ impl Checker {
         // The sockets of a stopping node are no longer read, and its ledger folder may have a new owner.
         let Some(node_state) = self.node_state.upgrade().filter(|_| !self.stop.load(Ordering::Relaxed)) else { return };
         let counter = match verdict {
-            Verdict::Open | Verdict::TcpClosed => "port_checks_passed",
-            Verdict::Unreachable => "port_checks_failed",
-            Verdict::NotChecked => "port_checks_inconclusive",
+            Verdict::Open | Verdict::TcpClosed => Counter::PortChecksPassed,
+            Verdict::Unreachable => Counter::PortChecksFailed,
+            Verdict::NotChecked => Counter::PortChecksInconclusive,
         };
         self.publish(verdict, text);
         node_state.counters.add(counter, 1);

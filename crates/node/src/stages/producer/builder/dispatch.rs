@@ -8,6 +8,7 @@ use {
         pacer::Pacer,
         scheduler::{Outcome, Pause, Queue, paced_cost},
     },
+    tandem_telemetry::Counter,
     tandem_types::{MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS},
 };
 
@@ -66,8 +67,8 @@ impl BlockBuilder {
         }
         for outcome in &completion.outcomes {
             match outcome {
-                Outcome::Heavy { .. } => self.shared.node_state.counters.add("transactions_heavy", 1),
-                Outcome::Late => self.shared.node_state.counters.add("transactions_late", 1),
+                Outcome::Heavy { .. } => self.shared.node_state.counters.add(Counter::TransactionsHeavy, 1),
+                Outcome::Late => self.shared.node_state.counters.add(Counter::TransactionsLate, 1),
                 Outcome::Committed { .. } | Outcome::Retry | Outcome::NextBlock | Outcome::Dropped => {}
             }
         }

@@ -6,6 +6,7 @@ use {
     crate::topology::{ReplayInput, VotorInput},
     tandem_block_processor::UpdateError,
     tandem_env::exit::Failure,
+    tandem_telemetry::Counter,
     tandem_types::{Block, Hash, MonoTime, Slot},
 };
 
@@ -43,7 +44,7 @@ impl BlockBuilder {
         *target = Target::new(making.bank().clone());
         self.pool.flow.abandon_block();
         self.pool.begin_block(making.bank(), making.data_shreds().0);
-        self.shared.node_state.counters.add("leader_parent_updates", 1);
+        self.shared.node_state.counters.add(Counter::LeaderParentUpdates, 1);
         // Replay must learn the new parent from us before it finds the marker in the blockstore.
         self.out.replay.send(ReplayInput::OwnBegun { slot, parent: parent.slot })?;
         self.send_or_lose(now, made)?;

@@ -14,6 +14,7 @@ use {
         earnings::{BlockEarnings, BundleCounts},
         problem::ProblemKind,
     },
+    tandem_telemetry::Counter,
     tandem_tips::{BuilderFee, Crank, PaymentState, TipPrograms},
     tandem_types::{MonoTime, Pubkey, Signature, Slot},
 };
@@ -133,7 +134,7 @@ impl BlockBuilder {
             }
             return;
         }
-        node_state.counters.add("tip_cranks_failed", u64::from(tips.failed.is_empty()));
+        node_state.counters.add(Counter::TipCranksFailed, u64::from(tips.failed.is_empty()));
         tips.failed.push(wanted);
         let cause = result.err().unwrap_or_else(|| "it has not changed the receiver".to_owned());
         let loss = if wanted.account == bank.leader().identity { "no bundles and no tips" } else { "no bundles" };
@@ -149,7 +150,7 @@ impl BlockBuilder {
     pub(super) fn postpone_crank(&mut self) {
         self.pool.clear(Queue::TipCrank);
         self.open.iter_mut().for_each(|open| open.tips.state = TipState::Postponed);
-        self.shared.node_state.counters.add("tip_cranks_postponed", 1);
+        self.shared.node_state.counters.add(Counter::TipCranksPostponed, 1);
     }
 
     /// Notes what became of a crank, a bundle or a batch of BAM. Its accounts must still be locked.

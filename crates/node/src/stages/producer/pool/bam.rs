@@ -8,6 +8,7 @@ use {
     tandem_block_engine::bam::{Refusal, messages},
     tandem_block_processor::CommittedBatch,
     tandem_producer::scheduler::{DropReason, Limit, Outcome, Queue, Unit},
+    tandem_telemetry::Counter,
 };
 
 impl TransactionPool {
@@ -55,7 +56,7 @@ impl TransactionPool {
                     success: info.status.is_ok(),
                 });
                 reply.committed(transactions.collect());
-                self.node_state.counters.add("bam_batches_committed", 1);
+                self.node_state.counters.add(Counter::BamBatchesCommitted, 1);
             }
             Err(refusal) => {
                 reply.refuse(refusal);

@@ -1,6 +1,9 @@
 //! Counts what becomes of every transaction that is offered to the pool, for the waterfall of each block.
 
-use {std::collections::BTreeMap, tandem_node_state::NodeState, tandem_status::earnings::TransactionFlow};
+use {
+    std::collections::BTreeMap, tandem_node_state::NodeState, tandem_status::earnings::TransactionFlow,
+    tandem_telemetry::Counter,
+};
 
 #[derive(Default)]
 pub struct FlowCounts {
@@ -50,5 +53,8 @@ impl FlowCounts {
     }
 }
 
-const BEFORE_THE_POOL: [(&str, &str); 3] =
-    [("tpu_repeated", "duplicate"), ("tpu_refused", "unverified"), ("tpu_below_priority_floor", "queue_full")];
+const BEFORE_THE_POOL: [(Counter, &str); 3] = [
+    (Counter::TpuRepeated, "duplicate"),
+    (Counter::TpuRefused, "unverified"),
+    (Counter::TpuBelowPriorityFloor, "queue_full"),
+];

@@ -80,7 +80,7 @@ fn a_window_is_made_block_on_block_and_followers_get_the_same() {
     assert_eq!(case.claim(true), Some(3), "asked for while the one before it was made");
     case.pass(case.slot_ms());
     assert_eq!(case.told(), ["frozen 1", "begun 2 on 1", "frozen 2", "begun 3 on 2", "frozen 3"]);
-    assert_eq!(case.world.count("blocks_produced"), 3);
+    assert_eq!(case.world.count(Counter::BlocksProduced), 3);
 
     let made = std::mem::take(&mut case.made);
     assert_eq!(made.iter().map(|(_, records)| records.len()).collect::<Vec<_>>(), [1, 0, 0]);
@@ -145,7 +145,7 @@ fn a_footer_that_is_not_true_is_left_out() {
     assert_eq!(case.claim(true), Some(1));
     case.pass(case.slot_ms() * 2);
     assert_eq!(case.told(), ["begun 1 on 0", "frozen 1"]);
-    assert_eq!(case.world.count("footers_refused"), 1);
+    assert_eq!(case.world.count(Counter::FootersRefused), 1);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use {
         stages::testing::{VOTE, world},
         topology::ReplayInput,
     },
+    tandem_telemetry::Counter,
     tandem_types::Term,
 };
 
@@ -48,7 +49,7 @@ fn a_claimed_slot_becomes_a_block_and_the_next_is_claimed_meanwhile() {
     case.pass(case.slot_ms());
     assert_eq!(case.told(), ["frozen 1"]);
     assert!(is_closed(&case.take_sent(1)));
-    assert_eq!(case.world.count("blocks_produced"), 1);
+    assert_eq!(case.world.count(Counter::BlocksProduced), 1);
     assert_eq!(case.world.shared.node_state.metrics.build.read().count(), 1);
 }
 
@@ -92,7 +93,7 @@ fn a_refused_claim_yields_no_shreds() {
     case.pass(case.slot_ms() * 2);
     assert_eq!(case.told(), ["begun 2 on 0", "frozen 2"]);
     assert!(case.take_sent(1).is_empty() && is_closed(&case.take_sent(2)));
-    assert_eq!((case.world.count("leader_slots_missed"), case.world.slots_lost()), (1, vec![("refused", 1)]));
+    assert_eq!((case.world.count(Counter::LeaderSlotsMissed), case.world.slots_lost()), (1, vec![("refused", 1)]));
 }
 
 #[test]
@@ -191,7 +192,7 @@ fn a_stage_that_waited_for_a_disk_keeps_what_it_has_claimed() {
     case.pass(0);
     assert_eq!(case.told(), ["frozen 1"], "late, and whole");
     assert!(is_closed(&case.take_sent(1)));
-    assert_eq!(case.world.count("process_slept"), 0);
+    assert_eq!(case.world.count(Counter::ProcessSlept), 0);
 }
 
 #[test]

@@ -57,6 +57,6 @@ fn a_fault_of_form_is_waived_only_for_the_confirmed_bank_hash() {
             case.send(&mut stage, ReplayInput::Progress(fetched));
         }
         assert_eq!(case.facts()[0], if is_confirmed_hash { "frozen 1" } else { "dead 1" });
-        assert_eq!(case.world.count("blocks_with_waived_rule"), u64::from(is_confirmed_hash));
+        assert_eq!(case.world.count(Counter::BlocksWithWaivedRule), u64::from(is_confirmed_hash));
     }
 }

@@ -90,7 +90,10 @@ impl Chain {
         let block = node_state.history.block(4).unwrap();
         assert_eq!((block.parent, block.transactions.len()), (1, 1));
         assert_eq!(block.transactions[0].info.signature, self.transfer(5_000_000).signatures[0]);
-        assert_eq!((self.case.world.count("blocks_with_update_parent"), self.case.world.count("blocks_dead")), (1, 0));
+        assert_eq!(
+            (self.case.world.count(Counter::BlocksWithUpdateParent), self.case.world.count(Counter::BlocksDead)),
+            (1, 0)
+        );
     }
 
     #[track_caller]

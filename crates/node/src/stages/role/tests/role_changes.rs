@@ -17,6 +17,7 @@ use {
         config::{CHAIN_TOWER_HOLD_SLOTS, Config, ConfiguredRole, Failback, OnLoss, OnRestart},
         event::StoreFacts,
     },
+    tandem_telemetry::Counter,
     tandem_types::{InstanceId, Pubkey, Signer, Term},
     tandem_wire::contact_info::{ContactInfo, SocketTag, Version},
     tokio::sync::oneshot,
@@ -276,7 +277,7 @@ fn a_quarantine_is_reported_once_while_only_its_slot_changes() {
     let mut quarantine = |reason: &str| {
         bench.send(RoleInput::Event(Event::StoreQuarantined { reason: reason.to_owned() }));
         assert_eq!(bench.status("STANDBY").quarantine.as_deref(), Some(reason));
-        bench.world.shared.node_state.counters.all()["quarantines"]
+        bench.world.count(Counter::Quarantines)
     };
     assert_eq!(quarantine("this identity has voted up to slot 99"), 1);
     assert_eq!(quarantine("this identity has voted up to slot 100"), 1);

@@ -41,10 +41,10 @@ impl Crowd {
 
     /// Feeds shreds to the stage, and asserts that it retransmits them to the right sockets.
     fn check(&self, case: &mut Case, shreds: &[Shred]) {
-        let through = case.world.count("shreds_through_turbine") + shreds.len() as u64;
+        let through = case.world.count(Counter::ShredsThroughTurbine) + shreds.len() as u64;
         case.turbine(shreds);
         rest(case);
-        assert_eq!(case.world.count("shreds_through_turbine"), through);
+        assert_eq!(case.world.count(Counter::ShredsThroughTurbine), through);
         let due = self.due(case, shreds);
         assert_eq!(self.ports.each_ref().map(received), due);
         assert!(due.iter().sum::<usize>() > 0, "this node has a child for one of them");
@@ -83,10 +83,10 @@ fn the_same_nodes_get_a_shred_whether_they_were_drawn_ahead_or_not() {
     let mut ahead = Vec::new();
     // Blocks arrive one by one, so the children for the next block's two FEC sets are precomputed.
     for slot in 7..13 {
-        let (block, before) = (blocks(&case, slot..slot + 1), case.world.count("shreds_drawn_ahead"));
+        let (block, before) = (blocks(&case, slot..slot + 1), case.world.count(Counter::ShredsDrawnAhead));
         case.turbine(&block);
         rest(&mut case);
-        assert_eq!(case.world.count("shreds_drawn_ahead") - before, 128);
+        assert_eq!(case.world.count(Counter::ShredsDrawnAhead) - before, 128);
         ahead.extend(block);
     }
     let due = crowd.due(&case, &ahead);
@@ -117,7 +117,7 @@ fn a_changed_address_counts_at_once_and_keeps_the_trees_that_were_drawn_ahead() 
         assert_eq!(crowd.ports.each_ref().map(received), [due, 0, 0], "slot {slot}");
         sent += due;
     }
-    assert_eq!(case.world.count("shreds_drawn_ahead"), 12 * 128);
+    assert_eq!(case.world.count(Counter::ShredsDrawnAhead), 12 * 128);
     assert!(sent > 0, "this node has a child for one of the shreds");
 }
 
@@ -132,7 +132,7 @@ fn what_was_drawn_for_one_identity_is_not_used_by_another() {
     case.world.keyring.stand_by_as(Keypair::new_from_array([44; 32]));
     case.turbine(&both(&sets(&case.world, 2, 1_000)));
     rest(&mut case);
-    assert_eq!(case.world.count("shreds_drawn_ahead"), 0);
+    assert_eq!(case.world.count(Counter::ShredsDrawnAhead), 0);
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn a_burst_is_checked_and_recovered_side_by_side_and_a_forgery_in_it_is_not_kept
     let half = |shreds: &[Shred]| shreds.iter().step_by(2).cloned().collect::<Vec<_>>();
     case.turbine(&[half(&block.code), forged, half(&block.data)].concat());
     let sets: BTreeSet<u32> = block.data.iter().map(Shred::fec_set_index).collect();
-    assert_eq!((sets.len(), case.world.count("shreds_recovered")), (4, 128));
-    assert_eq!(case.world.count("shreds_bad_signature"), 32);
+    assert_eq!((sets.len(), case.world.count(Counter::ShredsRecovered)), (4, 128));
+    assert_eq!(case.world.count(Counter::ShredsBadSignature), 32);
     assert_eq!(case.world.shared.node_state.blockstore.block(1).expect("complete").expect("entries").len(), 2_200);
 }

@@ -48,7 +48,7 @@ fn a_block_with_an_invalid_set_is_dead_from_the_epoch_after_the_activation() {
         case.turbine(&block[..32]);
         assert!(case.is_complete(slot));
         assert_eq!(case.world.shared.node_state.blockstore.is_dead(slot), is_dead, "slot {slot}");
-        assert_eq!(case.world.count("shred_sets_invalid"), u64::from(is_dead), "slot {slot}");
+        assert_eq!(case.world.count(Counter::ShredSetsInvalid), u64::from(is_dead), "slot {slot}");
     }
     assert!(case.vote.is_empty() && case.gossip.is_empty(), "an invalid set is no proof of a duplicate block");
 }
@@ -73,10 +73,10 @@ fn sets_are_checked_on_every_path_into_the_ledger() {
     let mut slots = STRICT_FROM..;
     for (path, deliver) in paths.into_iter().enumerate() {
         for (fault, slot) in faults.into_iter().zip(&mut slots) {
-            let (counted, block) = (case.world.count("shred_sets_invalid"), faulty_block(&case, slot, fault));
+            let (counted, block) = (case.world.count(Counter::ShredSetsInvalid), faulty_block(&case, slot, fault));
             deliver(&mut case, slot, block);
             assert!(blockstore.is_dead(slot), "{fault:?} on path {path}");
-            assert_eq!(case.world.count("shred_sets_invalid"), counted + 1, "{fault:?} on path {path}");
+            assert_eq!(case.world.count(Counter::ShredSetsInvalid), counted + 1, "{fault:?} on path {path}");
             let told = std::iter::from_fn(|| case.replay.pop()).last();
             assert!(matches!(told, Some(ReplayInput::Progress(progress)) if progress.slot == slot));
         }
@@ -107,6 +107,9 @@ fn a_coding_shred_whose_position_does_not_match_its_index_is_dropped() {
     for (slot, kept, discarded) in [(STRICT_FROM - 1, 1, 0), (STRICT_FROM, 1, 1)] {
         let block = faulty_block(&case, slot, Fault::CodeIndex(40));
         case.turbine(&block[40..41]);
-        assert_eq!((case.world.count("shreds_kept"), case.world.count("shreds_discarded")), (kept, discarded));
+        assert_eq!(
+            (case.world.count(Counter::ShredsKept), case.world.count(Counter::ShredsDiscarded)),
+            (kept, discarded)
+        );
     }
 }

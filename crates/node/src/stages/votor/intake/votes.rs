@@ -6,6 +6,7 @@ use {
     std::sync::atomic::Ordering::Relaxed,
     tandem_bls::{AggregateError, AggregateSignature, Vote},
     tandem_failover::VotorDriver,
+    tandem_telemetry::Counter,
     tandem_types::MonoTime,
     tandem_votor::{Event, RewardVotePool},
 };
@@ -35,11 +36,11 @@ impl Intake {
         // The rewards keep votes from further ahead than the pool does, so the pool may still lack this one.
         let is_needed = is_new || pending.is_own || (vote.slot() > finalized && counted.pool.admits(&rank, vote));
         if !is_needed || !self.verifier.add(now, vote, pending, is_new) {
-            self.shared.node_state.counters.add("voter_ignored", 1);
+            self.shared.node_state.counters.add(Counter::VoterIgnored, 1);
             self.shared
                 .node_state
                 .counters
-                .add("conflicting_votes_received", counted.pool.conflicts(rank[0], vote).into());
+                .add(Counter::ConflictingVotesReceived, counted.pool.conflicts(rank[0], vote).into());
         }
     }
 
@@ -56,7 +57,7 @@ impl Intake {
                 let ranks: Vec<usize> = votes.iter().map(|pending| pending.rank).collect();
                 if counted.admits(&ranks, vote) {
                     votes.iter().for_each(|pending| self.note_valid(pending, vote));
-                    self.shared.node_state.counters.add("ballots_checked_together", ranks.len() as u64);
+                    self.shared.node_state.counters.add(Counter::VotesCheckedTogether, ranks.len() as u64);
                     return vec![Event::Votes { ranks, vote, signature: *signature }];
                 }
                 // A conflicting vote was counted meanwhile. An aggregate cannot be split, so the others need a new one.
@@ -68,7 +69,7 @@ impl Intake {
                 }
             }
             VerifyResult::Individual(vote, votes) => {
-                self.shared.node_state.counters.add("ballots_checked_apart", votes.len() as u64);
+                self.shared.node_state.counters.add(Counter::VotesCheckedApart, votes.len() as u64);
                 for (pending, signature) in votes {
                     let Some(signature) = signature else {
                         self.verifier.isolate(now, pending.node);

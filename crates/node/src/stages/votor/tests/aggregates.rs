@@ -1,6 +1,6 @@
 //! Tests aggregate verification of votes: the resulting certificates are valid, and a bad vote discards no good one.
 
-use {super::*, tandem_genesis::bls_pubkey};
+use {super::*, tandem_genesis::bls_pubkey, tandem_telemetry::Counter};
 
 /// Returns a fixture with five equally staked voters, of which this node is voter 0.
 fn five() -> Case {
@@ -46,8 +46,7 @@ impl Case {
 
     /// Returns the numbers of votes verified in aggregate and individually.
     fn checked(&self) -> [u64; 2] {
-        let all = self.world.shared.node_state.counters.all();
-        ["ballots_checked_together", "ballots_checked_apart"].map(|name| all.get(name).copied().unwrap_or(0))
+        [Counter::VotesCheckedTogether, Counter::VotesCheckedApart].map(|counter| self.world.count(counter))
     }
 
     /// Returns the first slot whose votes our block rewards if `we_pay`, or else another leader's block.
@@ -137,7 +136,7 @@ fn repeated_and_conflicting_votes_stay_out_of_the_batch() {
     case.verify();
     case.notarize(5, &[(1, 1), (2, 2), (3, 3), (3, 3), (4, 4)]);
     assert_eq!((case.checked(), case.refused(), case.finals()), ([2, 2], vec![], vec![]));
-    assert_eq!(case.world.shared.node_state.counters.all()["conflicting_votes_received"], 1);
+    assert_eq!(case.world.count(Counter::ConflictingVotesReceived), 1);
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn started_early(transactions: u32) -> (Case, Block) {
     case.pass(case.slot_ms() * 2);
     assert!(case.told().is_empty(), "the block does not end before ParentReady");
     assert_eq!(case.sent.len() > 32, transactions > 0, "transactions are sent before ParentReady");
-    assert_eq!(case.world.count("leader_early_starts"), 1);
+    assert_eq!(case.world.count(Counter::LeaderEarlyStarts), 1);
     (case, optimistic)
 }
 
@@ -45,7 +45,7 @@ fn a_confirmed_parent_needs_no_marker() {
     case.pass(case.slot_ms() / 2);
     assert_eq!(case.told(), ["frozen 4", "begun 5 on 4"]);
     let (bank, records) = &case.made[0];
-    assert_eq!((bank.parent_slot(), records.len(), case.world.count("leader_parent_updates")), (3, 10, 0));
+    assert_eq!((bank.parent_slot(), records.len(), case.world.count(Counter::LeaderParentUpdates)), (3, 10, 0));
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn another_parent_restarts_the_block_with_the_same_transactions() {
     assert_eq!(case.told(), ["frozen 4", "begun 5 on 4"]);
     let (bank, records) = case.made.remove(0);
     assert_eq!((bank.parent_slot(), records.len()), (0, 100 + ARRIVALS_PER_STEP));
-    assert_eq!(case.world.count("leader_parent_updates"), 1);
+    assert_eq!(case.world.count(Counter::LeaderParentUpdates), 1);
 
     case.send(ProducerInput::Halt { abandon: true });
     bank.forks().purge(5);
@@ -139,5 +139,5 @@ fn without_the_gate_nothing_starts_early() {
     assert!(case.asks_for_no_claim() && case.is_quiet());
     case.ready(4, last);
     assert_eq!(case.claim(true), Some(4));
-    assert_eq!((case.told(), case.world.count("leader_early_starts")), (vec!["begun 4 on 3".to_owned()], 0));
+    assert_eq!((case.told(), case.world.count(Counter::LeaderEarlyStarts)), (vec!["begun 4 on 3".to_owned()], 0));
 }

@@ -91,7 +91,7 @@ fn a_block_ends_without_a_batch_that_still_runs_and_the_next_block_has_it() {
     });
     assert!(has_ended && case.made[0].1.is_empty());
     disk.meeting.wait();
-    assert_eq!((pool::finish(&mut case), case.world.count("transactions_late")), (1, 1));
+    assert_eq!((pool::finish(&mut case), case.world.count(Counter::TransactionsLate)), (1, 1));
     while !disk.readers.lock().unwrap().contains(&"prefetch".to_owned()) {
         std::thread::yield_now();
     }
