@@ -2,9 +2,9 @@
 //! error that is not certainly one of the first two has an unknown outcome.
 
 use {
-    crate::{certificate::Certificate, member::ConnectFailure, tls::TlsFiles},
+    crate::{certificate::Certificate, tls::TlsFiles},
     rustls::{AlertDescription, CertificateError, Error as TlsError},
-    std::error::Error,
+    std::{error::Error, io, time::Duration},
     tonic::{Code, Status},
 };
 
@@ -18,6 +18,21 @@ pub(crate) enum Failure {
     LeaseGone,
     /// The request may have been applied.
     Unknown(String),
+}
+
+/// No connection could be made, so nothing was sent.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConnectFailure {
+    #[error("no TCP connection: {0}")]
+    Tcp(#[source] io::Error),
+    #[error("TLS: {0}")]
+    Tls(#[source] io::Error),
+    #[error("no answer within {}", human(.0))]
+    Timeout(Duration),
+    #[error("{0} is not a host name")]
+    Name(String),
+    #[error("the connection has ended")]
+    Ended,
 }
 
 pub(crate) fn classify(error: &etcd_client::Error, tls: Option<&TlsFiles>) -> Failure {
@@ -168,6 +183,10 @@ fn chain(status: &Status) -> String {
         error = at.source();
     }
     text
+}
+
+fn human(span: &Duration) -> String {
+    format!("{} ms", span.as_millis())
 }
 
 const SUPPORTED_KEYS: &str = "an RSA, P-256, P-384 or Ed25519 key";

@@ -8,7 +8,7 @@ use {
     crate::{kv::Core, member::Member, restore_detector::PROBE_KEY},
     etcd_client::{Txn, TxnOp},
     std::{
-        sync::{Arc, Mutex, MutexGuard, PoisonError},
+        sync::{Arc, Mutex, PoisonError},
         time::Duration,
     },
     tokio::{
@@ -16,22 +16,6 @@ use {
         time::{self, Instant},
     },
 };
-
-/// The last two measurements of one member.
-#[derive(Default)]
-pub(crate) struct RoundTrips(Mutex<[Option<Duration>; 2]>);
-
-impl RoundTrips {
-    /// Returns the shorter of the last two measurements, so that one lost packet changes nothing.
-    pub(crate) fn usual(&self) -> Option<Duration> {
-        lock(&self.0).iter().flatten().min().copied()
-    }
-
-    fn record(&self, measured: Option<Duration>) {
-        let mut last = lock(&self.0);
-        *last = [measured, measured.and(last[0])];
-    }
-}
 
 /// The time at which the members are measured next.
 pub(crate) struct Schedule(Mutex<Instant>);
@@ -43,7 +27,7 @@ impl Schedule {
     }
 
     fn take_turn(&self) -> bool {
-        let (mut next, now) = (lock(&self.0), Instant::now());
+        let (mut next, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
         let is_due = now >= *next;
         if is_due {
             *next = now + MEASURE_EVERY;
@@ -104,10 +88,6 @@ impl Core {
         session.client.clone().txn(Txn::new().and_then([TxnOp::get(PROBE_KEY, None)])).await.ok()?;
         Some(asked.elapsed())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const FIRST_AFTER: Duration = Duration::from_millis(500);

@@ -8,7 +8,7 @@
 
 use {
     crate::{
-        latency::RoundTrips,
+        classify::ConnectFailure,
         options::{Address, EtcdOptions},
         restore_detector::{Origin, RestoreDetector},
         tls::TlsFiles,
@@ -85,19 +85,20 @@ struct Health {
     certificate: OnceLock<Vec<u8>>,
 }
 
-/// No connection could be made, so nothing was sent.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ConnectFailure {
-    #[error("no TCP connection: {0}")]
-    Tcp(#[source] io::Error),
-    #[error("TLS: {0}")]
-    Tls(#[source] io::Error),
-    #[error("no answer within {}", human(.0))]
-    Timeout(Duration),
-    #[error("{0} is not a host name")]
-    Name(String),
-    #[error("the connection has ended")]
-    Ended,
+/// The last two measurements of one member.
+#[derive(Default)]
+pub(crate) struct RoundTrips(Mutex<[Option<Duration>; 2]>);
+
+impl RoundTrips {
+    /// Returns the shorter of the last two measurements, so that one lost packet changes nothing.
+    pub(crate) fn usual(&self) -> Option<Duration> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().flatten().min().copied()
+    }
+
+    pub(crate) fn record(&self, measured: Option<Duration>) {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *last = [measured, measured.and(last[0])];
+    }
 }
 
 impl Session {
@@ -358,10 +359,6 @@ impl AsyncWrite for Connection {
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.io.as_mut().poll_shutdown(cx)
     }
-}
-
-fn human(span: &Duration) -> String {
-    format!("{} ms", span.as_millis())
 }
 
 /// The ping interval. etcd may disconnect clients that ping faster than its `--grpc-keepalive-min-time` of 5 s.
