@@ -2,15 +2,12 @@
 
 use {
     crate::{
-        classify::{Failure, is_tls_failure},
         kv::{Core, EtcdKv},
         member::Member,
         pem::FileError,
-        restore_detector::{PROBE_KEY, is_access_denied},
-        scheme,
+        probe::{MemberFailure, Probe, ask_all, within},
     },
-    std::{sync::Arc, time::Duration},
-    tokio::{task::JoinSet, time},
+    std::time::Duration,
 };
 
 /// The result of a check that found etcd usable.
@@ -42,14 +39,18 @@ impl EtcdKv {
             Some(tls) => tls.check().map_err(CheckError::File)?,
             None => vec!["the connection to etcd is not encrypted: use https:// beyond one machine".to_owned()],
         };
-        let core = self.core.clone();
-        let asked = self.threads.run(deadline + Duration::from_millis(100), ask_all(core, deadline));
+        let asked =
+            ask_all(
+                self.core.clone(),
+                move |core, member| async move { (ask(&core, &member, deadline).await, member) },
+            );
+        let asked = self.threads.run(deadline + Duration::from_millis(100), asked);
         let too_busy =
             || CheckError::NoMember { lines: vec!["this machine is too busy to ask".into()], is_outage: true };
         let asked = asked.ok_or_else(too_busy)?;
         let mut found: Vec<(u64, String)> = Vec::new();
         let (mut failures, mut is_outage) = (Vec::new(), false);
-        for (member, result) in asked {
+        for (result, member) in asked {
             match result {
                 Ok((store_id, complaints)) => {
                     found.push((store_id, member.name.clone()));
@@ -76,66 +77,18 @@ impl EtcdKv {
     }
 }
 
-/// Holds a member's cluster id and the warnings about it.
-type Answer = Result<(u64, Vec<String>), MemberFailure>;
-
-/// The reason why a member cannot be used.
-pub(crate) struct MemberFailure {
-    pub reason: String,
-    /// Is false if only another certificate, address or permission can help.
-    is_outage: bool,
-}
-
 /// Tells the operator what is lost where etcd does not answer status requests.
 pub const STATUS_REFUSED: &str = "this etcd shows its status only to root. Votes are recorded as usual, but a restore \
     that keeps the cluster id is noticed only by older revisions and votes";
 
-async fn ask_all(core: Arc<Core>, deadline: Duration) -> Vec<(Arc<Member>, Answer)> {
-    let mut asked = JoinSet::new();
-    for (index, member) in core.members().iter().cloned().enumerate() {
-        let core = core.clone();
-        asked.spawn(async move {
-            let answer = time::timeout(deadline, ask(&core, &member)).await.unwrap_or_else(|_elapsed| {
-                let reason =
-                    format!("no answer within {} ms: it hangs, or its cluster has no leader", deadline.as_millis());
-                Err(MemberFailure { reason, is_outage: true })
-            });
-            (index, member, answer)
-        });
-    }
-    let mut answers = asked.join_all().await;
-    answers.sort_by_key(|(index, _, _)| *index);
-    answers.into_iter().map(|(_, member, answer)| (member, answer)).collect()
-}
-
-async fn ask(core: &Core, member: &Arc<Member>) -> Answer {
-    let read = member.client().await.kv_client().get(PROBE_KEY, None).await;
-    let read = match read {
-        Ok(read) => read,
-        Err(error) => return Err(explain_first_read(core, member, &error).await),
-    };
-    let no_header = || MemberFailure { reason: "its answer has no header".to_owned(), is_outage: false };
-    let store_id = read.header().map(|header| header.cluster_id()).ok_or_else(no_header)?;
-    member.answered();
-    let complaints = match member.client().await.maintenance_client().status().await {
+/// Returns a member's cluster id and the warnings about it.
+async fn ask(core: &Core, member: &Member, deadline: Duration) -> Result<(u64, Vec<String>), MemberFailure> {
+    let report = within(deadline, Probe::default().run(core, member)).await??;
+    let store_id = report.header?.cluster_id();
+    let complaints = match report.status.map_err(|error| MemberFailure::new(error.to_string(), true))? {
         // These are NOSPACE and CORRUPT alarms, in etcd's own words.
-        Ok(status) => status.errors().iter().map(|error| format!("{}: etcd reports {error}", member.name)).collect(),
-        Err(error) if is_access_denied(&error) => vec![format!("{}: {STATUS_REFUSED}", member.name)],
-        Err(error) => return Err(MemberFailure { reason: error.to_string(), is_outage: true }),
+        Some(status) => status.errors().iter().map(|error| format!("{}: etcd reports {error}", member.name)).collect(),
+        None => vec![format!("{}: {STATUS_REFUSED}", member.name)],
     };
     Ok((store_id, complaints))
-}
-
-/// Describes why the first read from a member failed.
-pub(crate) async fn explain_first_read(core: &Core, member: &Member, error: &etcd_client::Error) -> MemberFailure {
-    let (reason, is_outage) = match core.classify(error) {
-        Failure::NotDone(reason) => (reason, !is_tls_failure(error)),
-        Failure::Refused(reason) => (reason, false),
-        Failure::Unknown(reason) => match scheme::find_mistake(&member.name).await {
-            Some(mistake) => (mistake.to_owned(), false),
-            None => (reason, true),
-        },
-        Failure::LeaseGone => (error.to_string(), true),
-    };
-    MemberFailure { reason, is_outage }
 }

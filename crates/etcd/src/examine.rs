@@ -3,18 +3,14 @@
 
 use {
     crate::{
-        check::explain_first_read,
         classify::Failure,
         kv::{Core, EtcdKv},
         member::Member,
-        restore_detector::{PROBE_KEY, is_access_denied},
+        probe::{MemberFailure, Probe, unless_refused, within},
+        restore_detector::PROBE_KEY,
     },
     etcd_client::{AlarmAction, AlarmType, Compare, CompareOp, Txn, TxnOp},
-    std::{
-        sync::Arc,
-        time::{Duration, Instant},
-    },
-    tokio::time,
+    std::time::{Duration, Instant},
 };
 
 /// The result of examining one etcd endpoint.
@@ -60,6 +56,7 @@ impl EtcdKv {
             let (core, endpoint) = (self.core.clone(), member.name.clone());
             let all = deadline * 4 + Duration::from_secs(10);
             let answer = self.threads.run(all, async move { examine(&core, &member, deadline).await });
+            let answer = answer.map(|answer| answer.map_err(|failure| failure.reason));
             let found_here = answer.unwrap_or_else(|| Err("it answers too slowly to be measured".to_owned()));
             found.push(Examination { endpoint, found: found_here });
         }
@@ -67,48 +64,39 @@ impl EtcdKv {
     }
 }
 
-async fn examine(core: &Core, member: &Arc<Member>, deadline: Duration) -> Result<MemberFacts, String> {
-    let late =
-        |_elapsed| format!("no answer within {} ms: it hangs, or its cluster has no leader", deadline.as_millis());
+async fn examine(core: &Core, member: &Member, deadline: Duration) -> Result<MemberFacts, MemberFailure> {
     let say = |error: etcd_client::Error| match core.classify(&error) {
-        Failure::NotDone(reason) | Failure::Refused(reason) | Failure::Unknown(reason) => reason,
-        Failure::LeaseGone => error.to_string(),
+        Failure::NotDone(reason) | Failure::Unknown(reason) => MemberFailure::new(reason, true),
+        Failure::Refused(reason) => MemberFailure::new(reason, false),
+        Failure::LeaseGone => MemberFailure::new(error.to_string(), true),
     };
     let mut kv = member.client().await.kv_client();
-    let first = match time::timeout(deadline, kv.get(PROBE_KEY, None)).await.map_err(late)? {
-        Ok(first) => first,
-        Err(error) => return Err(explain_first_read(core, member, &error).await.reason),
-    };
-    let store_id = first.header().map(|header| header.cluster_id()).ok_or("its answer has no header")?;
+    let report = Probe { lists_members: true, request_timeout: Some(deadline) }.run(core, member).await?;
+    let (store_id, status) = (report.header?.cluster_id(), report.status.map_err(say)?);
     let mut maintenance = member.client().await.maintenance_client();
-    let status = unless_refused(time::timeout(deadline, maintenance.status()).await.map_err(late)?).map_err(say)?;
     let alarms = maintenance.alarm(AlarmAction::Get, AlarmType::None, None);
-    let alarms = unless_refused(time::timeout(deadline, alarms).await.map_err(late)?).map_err(say)?;
+    let alarms = unless_refused(within(deadline, alarms).await?).map_err(say)?;
     let alarms = alarms.iter().flat_map(|answer| answer.alarms()).map(|alarm| match alarm.alarm() {
         AlarmType::None => "none".to_owned(),
         AlarmType::Nospace => "NOSPACE".to_owned(),
         AlarmType::Corrupt => "CORRUPT".to_owned(),
     });
     let alarms: Vec<String> = alarms.collect();
-    let mut cluster = member.client().await.cluster_client();
-    let members = unless_refused(time::timeout(deadline, cluster.member_list()).await.map_err(late)?).map_err(say)?;
+    let members = report.members.map_err(say)?;
     let mut reads = Vec::with_capacity(SAMPLES);
     let mut transactions = Vec::with_capacity(SAMPLES);
     let began = Instant::now();
     while reads.len() < SAMPLES_MIN || (reads.len() < SAMPLES && began.elapsed() < SAMPLING_TIME) {
         let started = Instant::now();
-        time::timeout(deadline, kv.get(PROBE_KEY, None)).await.map_err(late)?.map_err(say)?;
+        within(deadline, kv.get(PROBE_KEY, None)).await?.map_err(say)?;
         reads.push(started.elapsed());
         let started = Instant::now();
-        let answer = time::timeout(deadline, kv.txn(failing_write())).await.map_err(late)?;
+        let answer = within(deadline, kv.txn(failing_write())).await?;
         match answer {
             Ok(_) => transactions.push(started.elapsed()),
             // A cluster that is out of space refuses every write, and its alarm is the clearer report.
-            Err(error) => match core.classify(&error) {
-                Failure::Refused(_) if !alarms.is_empty() => break,
-                Failure::Refused(reason) | Failure::NotDone(reason) | Failure::Unknown(reason) => return Err(reason),
-                Failure::LeaseGone => return Err(error.to_string()),
-            },
+            Err(error) if !alarms.is_empty() && matches!(core.classify(&error), Failure::Refused(_)) => break,
+            Err(error) => return Err(say(error)),
         }
     }
     Ok(MemberFacts {
@@ -123,11 +111,6 @@ async fn examine(core: &Core, member: &Arc<Member>, deadline: Duration) -> Resul
         read: latency(reads),
         transaction: latency(transactions),
     })
-}
-
-/// Turns the refusal of a request that needs root into `None`.
-fn unless_refused<T>(answer: Result<T, etcd_client::Error>) -> Result<Option<T>, etcd_client::Error> {
-    answer.map(Some).or_else(|error| if is_access_denied(&error) { Ok(None) } else { Err(error) })
 }
 
 /// Returns a write whose compare always fails, because no key reaches the highest possible revision.

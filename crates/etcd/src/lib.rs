@@ -19,6 +19,7 @@ mod membership;
 mod options;
 mod pair;
 mod pem;
+mod probe;
 mod quota;
 mod repeat;
 mod restore_detector;

@@ -1,9 +1,9 @@
 //! How much of its quota etcd's database has used. etcd refuses all writes once the quota is reached.
 
 use {
-    crate::kv::EtcdKv,
+    crate::{kv::EtcdKv, probe::ask_all},
     std::time::Duration,
-    tokio::{task::JoinSet, time::timeout},
+    tokio::time::timeout,
 };
 
 /// The size of one member's database, and its quota.
@@ -17,21 +17,15 @@ pub struct QuotaUsage {
 impl EtcdKv {
     /// Returns the usage of the member with the least room, or `None` if no member answers within five seconds.
     pub fn quota_usage(&self) -> Option<QuotaUsage> {
-        let members = self.core.members().to_vec();
-        let ask_all = async move {
-            let mut asked = JoinSet::new();
-            for member in members {
-                asked.spawn(timeout(TIMEOUT, async move {
-                    let status = member.client().await.status().await.ok()?;
-                    let used_bytes = u64::try_from(status.db_size()).ok()?;
-                    let quota_bytes = quota(status.db_size_quota(), used_bytes);
-                    Some(QuotaUsage { endpoint: member.name.clone(), used_bytes, quota_bytes })
-                }));
-            }
-            let answers = asked.join_all().await.into_iter().flatten().flatten();
-            answers.min_by_key(|usage| usage.quota_bytes.saturating_sub(usage.used_bytes))
-        };
-        self.threads.run(2 * TIMEOUT, ask_all).flatten()
+        // The status alone is asked for, because a probe's read would need a leader.
+        let asked = ask_all(self.core.clone(), |_, member| async move {
+            let status = timeout(TIMEOUT, async { member.client().await.status().await }).await.ok()?.ok()?;
+            let used_bytes = u64::try_from(status.db_size()).ok()?;
+            let quota_bytes = quota(status.db_size_quota(), used_bytes);
+            Some(QuotaUsage { endpoint: member.name.clone(), used_bytes, quota_bytes })
+        });
+        let answers = self.threads.run(2 * TIMEOUT, asked)?.into_iter().flatten();
+        answers.min_by_key(|usage| usage.quota_bytes.saturating_sub(usage.used_bytes))
     }
 }
 

@@ -6,19 +6,14 @@
 use {
     crate::{
         certificate::Certificate,
-        check::explain_first_read,
-        classify::NO_LEADER,
         kv::{Core, EtcdKv},
         member::{Member, Tcp},
         options::Address,
-        restore_detector::PROBE_KEY,
+        probe::{Probe, ask_all},
     },
     std::{path::PathBuf, sync::Arc, time::Duration},
     tandem_status::health::{MemberAnswer, MemberOutcome},
-    tokio::{
-        task::JoinSet,
-        time::{Instant, timeout},
-    },
+    tokio::time::{Instant, timeout},
 };
 
 /// Keeps one connection to each endpoint.
@@ -42,19 +37,13 @@ impl Surveyor {
 
     /// Asks all members at once, and blocks for at most three seconds. Returns `None` if this machine is too busy.
     pub fn survey(&mut self) -> Option<Vec<MemberAnswer>> {
-        let (core, mut connections) = (self.kv.core.clone(), std::mem::take(&mut self.connections).into_iter());
-        let ask_all = async move {
-            let mut asked = JoinSet::new();
-            for (index, member) in core.members().iter().enumerate() {
-                let (core, endpoint, connection) = (core.clone(), member.name.clone(), connections.next().flatten());
-                asked.spawn(async move { (index, ask(&core, endpoint, connection).await) });
-            }
-            let mut answers = asked.join_all().await;
-            answers.sort_by_key(|(index, _)| *index);
-            answers.into_iter().map(|(_, answer)| answer).unzip()
-        };
+        let mut connections = std::mem::take(&mut self.connections).into_iter();
+        let asked = ask_all(self.kv.core.clone(), move |core, member| {
+            let connection = connections.next().flatten();
+            async move { ask(&core, member.name.clone(), connection).await }
+        });
         let answers;
-        (answers, self.connections) = self.kv.threads.run(DEADLINE + SLACK, ask_all)?;
+        (answers, self.connections) = self.kv.threads.run(DEADLINE + SLACK, asked)?.into_iter().unzip();
         Some(answers)
     }
 
@@ -85,7 +74,7 @@ async fn ask(core: &Core, endpoint: String, old: Option<Connection>) -> (MemberA
         }
     };
     let silent = |_elapsed| MemberOutcome::Unusable(format!("no answer within {} ms", DEADLINE.as_millis()));
-    let outcome = timeout(DEADLINE, probe(core, &mut connection)).await.unwrap_or_else(silent);
+    let outcome = timeout(DEADLINE, outcome(core, &mut connection)).await.unwrap_or_else(silent);
     let certificate = connection.member.server_certificate().and_then(Certificate::parse);
     let keeps = !matches!(outcome, MemberOutcome::Unusable(_));
     let certificate_expires_unix = certificate.map(|certificate| certificate.not_after);
@@ -99,19 +88,15 @@ async fn connect(core: &Core, endpoint: &str) -> Result<Connection, String> {
     Ok(Connection { member, opened_at: Instant::now(), names: None })
 }
 
-async fn probe(core: &Core, connection: &mut Connection) -> MemberOutcome {
-    let client = connection.member.client().await;
-    let (mut kv, mut maintenance, mut cluster) =
-        (client.kv_client(), client.maintenance_client(), client.cluster_client());
-    let id = match kv.get(PROBE_KEY, None).await {
-        Ok(read) => read.header().map(|header| header.member_id()),
-        Err(etcd_client::Error::GRpcStatus(status)) if status.message() == NO_LEADER => return MemberOutcome::NoLeader,
-        Err(error) => {
-            return MemberOutcome::Unusable(explain_first_read(core, &connection.member, &error).await.reason);
-        }
+async fn outcome(core: &Core, connection: &mut Connection) -> MemberOutcome {
+    let probe = Probe { lists_members: connection.names.is_none(), request_timeout: None };
+    let report = match probe.run(core, &connection.member).await {
+        Ok(report) => report,
+        Err(failure) if failure.has_no_leader => return MemberOutcome::NoLeader,
+        Err(failure) => return MemberOutcome::Unusable(failure.reason),
     };
-    let list = async { if connection.names.is_none() { cluster.member_list().await.ok() } else { None } };
-    let (status, list) = tokio::join!(maintenance.status(), list);
+    let id = report.header.ok().map(|header| header.member_id());
+    let (status, list) = (report.status.ok().flatten(), report.members.ok().flatten());
     // These are the alarms NOSPACE and CORRUPT, in etcd's own words.
     if let Some(alarm) = status.iter().flat_map(|status| status.errors()).find(|error| error.contains("alarm")) {
         return MemberOutcome::Unusable(format!("etcd reports {}", alarm.trim()));
@@ -120,7 +105,7 @@ async fn probe(core: &Core, connection: &mut Connection) -> MemberOutcome {
     let names = connection.names.get_or_insert_with(|| members.map(|it| (it.id(), it.name().to_owned())).collect());
     MemberOutcome::Works {
         name: names.iter().find(|(member, _)| Some(*member) == id).map(|(_, name)| name.clone()),
-        is_leader: status.is_ok_and(|status| Some(status.leader()) == id),
+        is_leader: status.is_some_and(|status| Some(status.leader()) == id),
         cluster_size: Some(names.len()).filter(|size| *size > 0),
     }
 }
