@@ -3,9 +3,8 @@
 use {
     serde::de::DeserializeOwned,
     serde_json::{Value, json},
-    std::{net::SocketAddr, sync::Arc, time::Duration},
-    tandem_telemetry::authorities,
-    ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider},
+    std::{net::SocketAddr, time::Duration},
+    tandem_telemetry::system_tls,
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -82,15 +81,4 @@ pub fn fetch_document(url: &str) -> Result<String, String> {
         return Err(format!("the answer has the status {}", response.status()));
     }
     response.body_mut().with_config().limit(256 << 10).read_to_string().map_err(|error| error.to_string())
-}
-
-/// Returns ureq's settings for HTTPS with this machine's certificate authorities.
-pub fn system_tls() -> Result<TlsConfig, String> {
-    let roots: Vec<_> =
-        authorities()?.iter().map(|certificate| Certificate::from_der(certificate).to_owned()).collect();
-    Ok(TlsConfig::builder()
-        .provider(TlsProvider::Rustls)
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .root_certs(RootCerts::Specific(Arc::new(roots)))
-        .build())
 }

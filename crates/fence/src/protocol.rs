@@ -31,7 +31,6 @@ mod votes;
 mod writes;
 
 pub use {
-    crate::kv::Versioned,
     claim::{Claim, ClaimOptions, ClaimOutcome, ClaimRequest, ClaimedRecords, CompleteLog, GrantedClaim, Release},
     hints::{DeleteRehearsal, DropTower, PairActivity, ReadActivity, ReadNotes, SetHold, WritePresence},
     intent::{IntentOutcome, ReadAll, ReadLogs, WriteIntent},
@@ -44,7 +43,7 @@ use {
     crate::{
         agave_keys::{AgaveView, is_ours, true_owner},
         keys::Keys,
-        kv::{Compare, KeyValue, KvError, Op, Revision, Txn, TxnReply},
+        kv::{Compare, KeyValue, KvError, Op, Revision, Txn, TxnReply, Versioned},
         records::{AccountRecord, BadRecord, IntentRecord, OwnerRecord, WindowRecord},
         votes::HistoryHead,
     },

@@ -4,7 +4,7 @@ use {
     crate::SendError,
     serde_json::Value,
     std::{io::Read, time::Duration},
-    tandem_admin::rpc_client::system_tls,
+    tandem_telemetry::system_tls,
     ureq::{Agent, http::Uri},
 };
 

@@ -19,6 +19,7 @@ use {
     tandem_genesis::Genesis,
     tandem_identity::read_existing_keypair,
     tandem_types::{Pubkey, Signer, UnixMillis},
+    time::UtcDateTime,
 };
 
 /// Runs a subcommand of `validator failover`.
@@ -104,21 +105,10 @@ fn or_none(slot: Option<u64>) -> String {
     slot.map_or("none".to_owned(), |slot| slot.to_string())
 }
 
-/// Formats a time in UTC, such as `2026-01-31 12:00:05Z`.
+/// Formats a time in UTC, such as `2026-01-31 12:00:05Z`. A time after the year 9999 is shown as that year's end.
 pub fn date(at: UnixMillis) -> String {
-    let seconds = at.0 / 1_000;
-    let (days, second) = (seconds / 86_400, seconds % 86_400);
-    // Days since 1 March of year 0, in eras of 400 years: leap days come last in such a year.
-    let shifted = days + 719_468;
-    let (era, day) = (shifted / 146_097, shifted % 146_097);
-    let year_of_era = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day_of_year = day - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day_of_month = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    let (hour, minute) = (second / 3_600, second / 60 % 60);
-    format!("{year:04}-{month:02}-{day_of_month:02} {hour:02}:{minute:02}:{:02}Z", second % 60)
+    let at = UtcDateTime::from_unix_timestamp((at.0 / 1_000).cast_signed()).unwrap_or(UtcDateTime::MAX);
+    format!("{} {:02}:{:02}:{:02}Z", at.date(), at.hour(), at.minute(), at.second())
 }
 
 #[cfg(test)]
@@ -133,6 +123,7 @@ mod tests {
             (951_782_400, "2000-02-29 00:00:00Z"),
             (1_709_251_200, "2024-03-01 00:00:00Z"),
             (1_767_225_599, "2025-12-31 23:59:59Z"),
+            (u64::MAX / 1_000, "9999-12-31 23:59:59Z"),
         ] {
             assert_eq!(date(UnixMillis(seconds * 1_000)), text);
         }

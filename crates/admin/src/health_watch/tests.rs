@@ -10,7 +10,8 @@ use {
     tandem_env::machine::DiskSpace,
     tandem_fence::{
         hints::PresenceRecord,
-        protocol::{PairActivity, Versioned},
+        kv::Versioned,
+        protocol::PairActivity,
         records::{OwnerRecord, Preference},
     },
     tandem_identity::Keyring,

@@ -44,7 +44,8 @@ fn points_reach_the_server_that_agaves_variable_names() {
         while line != "\r\n" {
             line.clear();
             stream.read_line(&mut line).unwrap();
-            length = line.strip_prefix("Content-Length: ").map_or(length, |text| text.trim().parse().unwrap());
+            line.make_ascii_lowercase();
+            length = line.strip_prefix("content-length: ").map_or(length, |text| text.trim().parse().unwrap());
         }
         let mut body = vec![0; length];
         stream.read_exact(&mut body).unwrap();
