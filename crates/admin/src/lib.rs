@@ -7,7 +7,6 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod client;
-mod connection_table;
 mod context;
 pub mod disks;
 pub mod earnings_folder;

@@ -2,7 +2,6 @@
 
 use {
     super::{
-        connection_table::{ConnectionGuard, ConnectionTable},
         framing::{Frame, take_frame},
         methods::methods,
         secret::Buffer,
@@ -19,6 +18,7 @@ use {
         time::Duration,
     },
     tandem_env::exit::Failure,
+    tandem_net::connection_limit::{Activity, ConnectionLimit, Room},
     tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::{UnixListener, UnixStream},
@@ -83,7 +83,7 @@ impl AdminServer {
         let listener = UnixListener::bind(&path).map_err(|error| failure("listening on the admin socket", error))?;
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600))
             .map_err(|error| failure("restricting the admin socket", error))?;
-        let accepting = runtime.spawn(accept(listener, ConnectionTable::new(connections_max), Arc::new(service)));
+        let accepting = runtime.spawn(accept(listener, ConnectionLimit::new(connections_max), Arc::new(service)));
         Ok(Self { path, accepting })
     }
 }
@@ -96,7 +96,7 @@ impl Drop for AdminServer {
     }
 }
 
-async fn accept(listener: UnixListener, connections: Arc<ConnectionTable>, service: Arc<Service>) {
+async fn accept(listener: UnixListener, mut connections: ConnectionLimit<()>, service: Arc<Service>) {
     // SAFETY: geteuid has no preconditions and cannot fail.
     let owner = unsafe { libc::geteuid() };
     loop {
@@ -113,25 +113,24 @@ async fn accept(listener: UnixListener, connections: Arc<ConnectionTable>, servi
             warn!("admin socket: connection of another user refused");
             continue;
         }
-        let Some(guard) = connections.take() else {
-            warn!("admin socket: refused a connection, because all others are busy");
-            continue;
-        };
+        match connections.make_room().await {
+            Room::Free => {}
+            Room::Evicted => debug!("closed an idle admin connection to admit a new one"),
+            Room::AllBusy => {
+                warn!("admin socket: refused a connection, because all others are busy");
+                continue;
+            }
+        }
         let service = service.clone();
-        tokio::spawn(async move {
-            tokio::select! {
-                served = serve(stream, &guard, service) => {
-                    if let Err(error) = served {
-                        debug!("admin connection: {error}");
-                    }
-                }
-                () = guard.evicted() => debug!("closed an idle admin connection to admit a new one"),
+        connections.insert((), |activity| async move {
+            if let Err(error) = serve(stream, &activity, service).await {
+                debug!("admin connection: {error}");
             }
         });
     }
 }
 
-async fn serve(mut stream: UnixStream, guard: &ConnectionGuard, service: Arc<Service>) -> std::io::Result<()> {
+async fn serve(mut stream: UnixStream, activity: &Activity, service: Arc<Service>) -> std::io::Result<()> {
     // Requests can contain keypairs, so both buffers are zeroed.
     let mut buffer = Buffer::default();
     let mut chunk = Zeroizing::new([0u8; 4096]);
@@ -154,7 +153,7 @@ async fn serve(mut stream: UnixStream, guard: &ConnectionGuard, service: Arc<Ser
                     return timeout(IO_TIMEOUT, stream.write_all(format!("{reply}\n").as_bytes())).await?;
                 }
                 Frame::Message(request) => {
-                    guard.note(true);
+                    activity.set_busy(true);
                     let reply = match service.methods.raw_json_request(&request, SUBSCRIPTION_MESSAGES).await {
                         Ok((reply, _)) => reply.get().to_owned(),
                         Err(_) => r#"{"jsonrpc":"2.0","error":{"code":-32600,"message":"Invalid request"},"id":null}"#
@@ -162,7 +161,7 @@ async fn serve(mut stream: UnixStream, guard: &ConnectionGuard, service: Arc<Ser
                     };
                     let reply = service.startup.iter().fold(reply, |reply, startup| startup::explain(startup, reply));
                     timeout(IO_TIMEOUT, stream.write_all(format!("{reply}\n").as_bytes())).await??;
-                    guard.note(false);
+                    activity.set_busy(false);
                 }
             }
         }
