@@ -1,6 +1,7 @@
 //! Logs to standard error or a file. RUST_LOG sets the filter, and `set-log-filter` changes it at run time.
 
 mod filter;
+mod moved_modules;
 mod writer;
 
 pub use filter::LogFilter;

@@ -3,6 +3,7 @@
 //! A log filter's directive applies to each module whose name starts with its target. The longest target wins.
 
 use {
+    super::moved_modules::{self, closeness},
     std::collections::BTreeMap,
     tracing_subscriber::{
         EnvFilter,
@@ -42,6 +43,11 @@ impl LogFilter {
             levels.extend(OWN_PREFIXES.map(|prefix| (prefix.to_owned(), LevelFilter::ERROR)));
         }
         levels.entry(String::new()).or_insert(LevelFilter::ERROR);
+        for (module, level) in moved_modules::levels(&levels) {
+            if level_of(&levels, module) != level {
+                levels.insert(module.to_owned(), level);
+            }
+        }
         // The warnings about a filter must pass that filter.
         let own_level = level_of(&levels, LOGGING_MODULE).max(LevelFilter::WARN);
         levels.insert(LOGGING_MODULE.to_owned(), own_level);
@@ -100,7 +106,7 @@ fn translate(given: &BTreeMap<String, LevelFilter>) -> BTreeMap<String, LevelFil
         }
     }
     // A directive for one of our own modules overrides what was translated for the modules inside it.
-    levels.retain(|module, _| !given.keys().any(|target| is_own(target) && module.starts_with(target)));
+    levels.retain(|module, _| !given.keys().any(|target| is_own(target) && closeness(target, module).is_some()));
     levels
 }
 
@@ -191,6 +197,24 @@ mod tests {
             // One more directive limits the HTTP client.
             assert_eq!(parsed.to_env_filter().to_string().split(',').count(), parsed.levels.len() + 1, "{filter}");
         }
+    }
+
+    #[test]
+    fn a_moved_module_is_selected_by_its_former_path_and_by_its_current_one() {
+        let level = |filter: &str, module| level_of(&LogFilter::parse(filter).levels, module);
+        let moved = moved_modules::MOVED_MODULES;
+        assert!(moved.is_sorted());
+        for (current, former) in moved {
+            assert_eq!(level(&format!("tandem=warn,{current}=debug"), current), Level::DEBUG);
+            for target in former.match_indices("::").map(|(end, _)| &former[..end]).chain([*former]) {
+                assert_eq!(level(&format!("{target}=debug"), current), Level::DEBUG, "{target}");
+                assert_eq!(level(&format!("solana=info,{target}=off"), current), Level::OFF, "{target}");
+            }
+        }
+        let influx = "tandem_node_state::influx";
+        assert_eq!(level("info,tandem_node=off", influx), Level::INFO);
+        assert_eq!(level("solana=info,solana_metrics=off,tandem_node=debug", influx), Level::OFF);
+        assert_eq!(level("solana_metrics=off,tandem_views=debug", influx), Level::DEBUG);
     }
 
     #[test]
