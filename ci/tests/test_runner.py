@@ -32,6 +32,7 @@ class RunnerTest(unittest.TestCase):
         for command in f"{FULL} {RELEASE} {TOOLS}".split():
             self.write(command, STAND_IN)
         self.write("scripts/prove-deps", "#!/bin/sh\nexit 1\n")
+        self.write("ci/test-times.txt", "# tier\nfull 9 1 a medium\nrelease 99 1 a slowest\n")
         for script in ["ci/test", ".ci/run", "ci/time-test"]:
             self.write(script, (TOP / script).read_text())
 
@@ -71,6 +72,16 @@ class RunnerTest(unittest.TestCase):
         self.assert_has(self.calls(), *full, but_not=[*RELEASE.split(), "--profile release", "--profile quick"])
         self.run_ci("--release")
         self.assert_has(self.calls(), *full, *RELEASE.split(), "--profile release")
+
+    def test_a_slow_test_is_left_to_its_tier_unless_it_is_asked_for(self):
+        self.run_ci("--quick")
+        self.assertRegex(self.calls(), r"nextest run.*\(not \(.*=medium.*=slowest")
+        self.run_ci("tests")
+        self.assert_has(self.calls(), "=slowest", but_not=["=medium"])
+        self.run_ci("slow")
+        self.assert_has(self.calls(), "--filterset (binary_id(=a) & test(=slowest) | none())")
+        self.run_ci("--filter", "all()", status=1)
+        self.assert_has(self.calls(), "nextest run", but_not=["=slowest"])
 
     def test_a_named_step_runs_with_only_what_it_needs(self):
         self.run_ci("guide")

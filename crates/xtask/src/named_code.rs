@@ -14,6 +14,12 @@ pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
         let text = fs::read_to_string(root.join(file)).with_context(|| format!("reading {file}"))?;
         breaches.extend(missing(file, &names_in(&text), &modules));
     }
+    let times = fs::read_to_string(root.join(TEST_TIMES)).with_context(|| format!("reading {TEST_TIMES}"))?;
+    for test in times.lines().filter(|row| !row.starts_with('#')).filter_map(|row| row.rsplit([' ', ':']).next()) {
+        if !sources.iter().any(|source| source.text.contains(&format!("fn {test}("))) {
+            breaches.push(format!("{TEST_TIMES} names {test}, which does not exist"));
+        }
+    }
     Ok(breaches)
 }
 
@@ -44,6 +50,10 @@ fn log_targets(text: &str) -> Vec<String> {
     between(table.unwrap_or_default(), "\"tandem_", "\"").collect()
 }
 
+fn moved_modules(text: &str) -> Vec<String> {
+    between(&text.replace([' ', '\n'], ""), "(\"tandem_", "\"").collect()
+}
+
 fn test_filters(text: &str) -> Vec<String> {
     let executables = between(text, "tandem-validator::", ")");
     let modules = between(text, "test(/^", ":").map(|name| format!("::{name}"));
@@ -60,7 +70,9 @@ fn optimized_crates(text: &str) -> Vec<String> {
 
 type NameExtractor = fn(&str) -> Vec<String>;
 
-const LISTS: [(&str, NameExtractor); 4] = [
+const TEST_TIMES: &str = "ci/test-times.txt";
+const LISTS: [(&str, NameExtractor); 5] = [
+    ("crates/telemetry/src/logging/moved_modules.rs", moved_modules),
     ("crates/telemetry/src/logging/filter.rs", log_targets),
     (".config/nextest.toml", test_filters),
     ("ci/test", |text| test_filters(&text.replace("tandem-validator::$need", ""))),
