@@ -62,6 +62,7 @@ pub(crate) fn random(world: &mut World, rng: &mut ChainRng, is_alpenglow: bool) 
         // With warm-up, the epochs have 32, 64, 64, … slots.
         0 => EpochSchedule::custom(64, 64, true),
         _ => {
+            // agave's leader schedule panics if an epoch is not a multiple of four slots.
             let slots = 32 + 4 * rng.below(4);
             EpochSchedule::custom(slots, slots, false)
         }

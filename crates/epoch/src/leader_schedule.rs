@@ -134,7 +134,7 @@ mod tests {
         schedule.iter().map(|leader| char::from(b'a' + leader.identity.to_bytes()[0])).collect()
     }
 
-    /// The expected values are from solana-leader-schedule 4.4.0 (`test_repeated_leader_schedule_specific`).
+    /// The values are from solana-leader-schedule 4.4.0 (vote_keyed.rs: test_repeated_leader_schedule_specific).
     #[test]
     fn agave_golden_schedule() {
         assert_eq!(letters(&schedule(8, 1, &[(0, 2), (1, 1)])), "aaabaaaa");

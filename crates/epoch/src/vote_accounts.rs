@@ -56,7 +56,7 @@ impl VoteAccounts {
     }
 
     /// Returns the `count_max` most staked accounts that have stake, a BLS key and the `balance_min` for their size
-    /// (SIMD-0357; agave's `clone_and_filter_for_vat`). A tie at the cutoff excludes all tied accounts, so that
+    /// (SIMD-0357; vote_account.rs: clone_and_filter_for_vat). A tie at the cutoff excludes all tied accounts, so that
     /// addresses never decide. With `revenue_is_shared`, pending delegator rewards do not count as balance (SIMD-0123).
     pub fn admitted(
         &self,

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Returns whether gossip may send to `addr` (agave's `is_valid_address` and `SocketAddrSpace::check`).
+/// Returns whether gossip may send to `addr` (contact_info.rs:is_valid_address, socket_addr_space.rs:check).
 pub fn is_sendable(addr: &SocketAddr, allow_private: bool) -> bool {
     let IpAddr::V4(ip) = addr.ip() else { return false };
     let public = !ip.is_private() && !ip.is_loopback();

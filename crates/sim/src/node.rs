@@ -325,7 +325,7 @@ pub fn pace(now: MonoTime) -> Duration {
     Duration::from_nanos(now.0)
 }
 
-/// The time without a new root after which a node is no longer caught up (`joining.rs` in `crates/role`).
+/// The time without a new root after which a node is no longer caught up (`catch_up.rs` in `crates/role`).
 pub const ROOT_STALE: Time = 15_000_000_000;
 /// The timing of leader slot claims under Tower BFT, as in `stages/producer.rs` in `crates/node`.
 const WINDOW: WindowConfig = WindowConfig { claim_lead: Duration::from_millis(150) };

@@ -18,7 +18,7 @@ pub struct SavedTowerFile {
     pub tower: SavedTower,
 }
 
-/// The serialized fields of agave's `Tower1_14_11`.
+/// The serialized fields of agave's `Tower1_14_11` (tower1_14_11.rs).
 #[derive(Clone, PartialEq, Debug)]
 pub struct SavedTower {
     pub node_pubkey: Pubkey,
@@ -29,7 +29,7 @@ pub struct SavedTower {
     pub last_timestamp: BlockTimestamp,
 }
 
-/// agave's `VoteState1_14_11`. A tower uses only the votes and the root, and the rest is preserved as read.
+/// The vote state (vote_state_1_14_11.rs). A tower uses only the votes and the root; the rest is preserved as read.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TowerVoteState {
     pub node_pubkey: Pubkey,
@@ -57,7 +57,7 @@ pub struct BlockTimestamp {
     pub timestamp: UnixTimestamp,
 }
 
-/// The tower's last vote (`VoteTransaction`). agave 4.4.0 writes only `TowerSync`, and older files have the others.
+/// The tower's last vote (vote_transaction.rs). agave 4.4.0 writes only `TowerSync`; older files have the others.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LastVote {
     Vote { slots: Vec<Slot>, hash: Hash, timestamp: Option<UnixTimestamp> },

@@ -3,7 +3,8 @@
 //! Compaction waits until the log has a certain share of garbage, so that accounts that change often have died by
 //! then. It copies the survivors to a cold segment, where no fresh record lies beside them, so an account that rests is
 //! copied once. The cold segment lies before the checkpoint's position, and no start replays it. The next checkpoint
-//! therefore commits the move, and only then is the old segment removed.
+//! therefore commits the move, and only then is the old segment removed. Large accounts have no segments of their own,
+//! because a batch lies in one segment.
 
 use {
     super::{
