@@ -37,7 +37,7 @@ pub enum FileKvError {
         "the tower store {folder} is in use by another process; stop that validator, or give this one its own with --tower"
     )]
     Locked { folder: PathBuf },
-    #[error("cannot lock the tower store {folder}; it must be on a local disk that knows flock")]
+    #[error("cannot lock the tower store {folder}; it must be on a local disk that supports flock")]
     Lock {
         folder: PathBuf,
         #[source]

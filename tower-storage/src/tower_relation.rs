@@ -23,7 +23,9 @@ pub enum TowerRelation {
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Contradiction {
     #[error(
-        "the vote for slot {by} forbids other forks until slot {until}, and the newer tower, which ends with slot {last:?}, does not have it"
+        "the vote for slot {by} forbids other forks until slot {until}, and the newer tower, which ends with {}, \
+         does not have it",
+        crate::check::slot_or_none(*last)
     )]
     Forgotten { by: Slot, until: Slot, last: Option<Slot> },
     #[error(
@@ -32,7 +34,7 @@ pub enum Contradiction {
     Invented { slot: Slot, last: Slot },
     #[error("the vote for slot {slot} lost confirmations: {from}, and then {to}")]
     Weakened { slot: Slot, from: u32, to: u32 },
-    #[error("the root went back from {from} to {to:?}")]
+    #[error("the root went back from slot {from} to {}", crate::check::slot_or_none(*to))]
     RootWentBack { from: Slot, to: Option<Slot> },
 }
 

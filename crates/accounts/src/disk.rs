@@ -353,6 +353,6 @@ fn note_key(name: &str) -> Pubkey {
 
 const NO_PANIC: &str = "invariant: no panic while this is held";
 /// Says why a store is broken. The error itself goes to the caller of the sync.
-const SYNC_FAILED: &str = "their disk has failed a sync";
+const SYNC_FAILED: &str = "a sync of their disk failed";
 const SEGMENTS_ABOUT: u64 = 64;
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;

@@ -57,7 +57,7 @@ pub fn usable_socket_path(ledger: &Path) -> Result<PathBuf, Failure> {
     let bytes = path.as_os_str().as_bytes().len();
     if bytes > SOCKET_PATH_BYTES_MAX {
         return Err(Failure::usage(format!(
-            "the admin socket would be {}, a path of {bytes} bytes, and that of a Unix socket has {SOCKET_PATH_BYTES_MAX} \
+            "the admin socket would be {}, a path of {bytes} bytes, and a socket path can have {SOCKET_PATH_BYTES_MAX} \
              at most",
             path.display()
         ))

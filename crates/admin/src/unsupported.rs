@@ -28,7 +28,7 @@ pub const UNSUPPORTED: &[UnsupportedCommand] = &[
     UnsupportedCommand {
         methods: &["setRepairWhitelist"],
         command: "repair-whitelist",
-        reason: "repair prefers no peer",
+        reason: "repair has no whitelist",
         remedy: "nothing to do: peers that answer are asked again",
     },
     UnsupportedCommand {

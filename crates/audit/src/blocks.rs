@@ -140,18 +140,18 @@ impl Block {
         }
         let before = shred.set.checked_sub(SHREDS_PER_SET).and_then(|before| self.sets.get(&before));
         if let Some(set) = before.filter(|set| set.first.root != shred.chained_root) {
-            return Some((set.first, seen, "a set that does not continue the one before"));
+            return Some((set.first, seen, "a FEC set is not chained to the previous one"));
         }
         let after = shred.set.checked_add(SHREDS_PER_SET).and_then(|after| self.sets.get(&after));
         if let Some(set) = after.filter(|set| set.chained_root != shred.root) {
-            return Some((set.first, seen, "a set that is not continued by the one after"));
+            return Some((set.first, seen, "the next FEC set is not chained to this one"));
         }
         let beyond = match (shred.is_data, shred.is_last) {
             (true, true) => self.highest.filter(|highest| highest.index > shred.index),
             (true, false) => self.last.filter(|last| last.index < shred.index),
             (false, _) => None,
         };
-        beyond.map(|other| (other, seen, "a data shred behind the last one"))
+        beyond.map(|other| (other, seen, "a data shred after the slot's last one"))
     }
 }
 

@@ -92,9 +92,7 @@ pub enum RestoreError {
     StakeHistory(&'static str),
     #[error("the snapshot has no stakes of epoch {0}, or nobody may lead in it; fetch another one")]
     EpochStakes(Epoch),
-    #[error(
-        "the snapshot's list of processed transactions does not fit its slot history at slot {0}; fetch another one"
-    )]
+    #[error("the snapshot's status cache does not match its slot history at slot {0}; fetch another one")]
     Statuses(Slot),
     #[error("the snapshot is of a cluster that this version cannot follow: {0}")]
     UnsupportedChain(UnsupportedChain),

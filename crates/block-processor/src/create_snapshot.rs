@@ -89,7 +89,7 @@ pub fn create_snapshot(order: &SnapshotOptions, progress: &mut dyn FnMut(Step)) 
     }
     if order.folder.is_dir() {
         remove_leftovers(&order.folder)
-            .map_err(|error| Failure::failed(format!("clearing up {}: {error}", order.folder.display())))?;
+            .map_err(|error| Failure::failed(format!("cleaning up {}: {error}", order.folder.display())))?;
     }
     let genesis = Genesis::load(&order.ledger).map_err(|error| failed(&error))?;
     let genesis = Genesis { features: order.features.clone(), ..genesis };

@@ -48,7 +48,7 @@ pub enum FormFault {
     Components(BlockComponentError),
     #[error("{0}")]
     Ticks(TickError),
-    #[error("its entries do not follow from each other")]
+    #[error("its entries do not follow the PoH chain")]
     EntryChain,
     #[error("{0}")]
     UpdateParent(UpdateParentError),

@@ -136,9 +136,8 @@ pub fn genesis_bank(genesis: &Genesis, accounts: Accounts) -> Result<Arc<Bank>, 
     bank.freeze();
     bank.forks().accounts().check().map_err(|error| Failure::caused(Status::Failed, error))?;
     if let Some(beyond) = bank.unsupported_chain() {
-        return Err(Failure::refused(format!("this version cannot follow the genesis' cluster: {beyond}")).remedy(
-            "see `validator doctor`; a node that goes on without a rule of its cluster votes for a fork of its own",
-        ));
+        return Err(Failure::refused(format!("this version cannot follow the genesis' cluster: {beyond}"))
+            .remedy("see `validator doctor`; a node that lacks an active feature forks off from its cluster"));
     }
     Ok(bank)
 }

@@ -127,7 +127,8 @@ async fn receive(
             (measured_at, measured_bytes) = (Instant::now(), bytes);
             let here = part.bytes + bytes;
             let left = part.of.map(|length| length.saturating_sub(here) / speed.max(1));
-            tracing::info!(bytes = here, of = part.of, "{name}: {:.1} MB/s, {left:?} s left", speed as f64 / 1e6);
+            let left = left.map_or(String::new(), |seconds| format!(", {seconds} s left"));
+            tracing::info!(bytes = here, of = part.of, "{name}: {:.1} MB/s{left}", speed as f64 / 1e6);
             if speed < speed_min {
                 return Err(DownloadError::Slow { name: name.to_owned(), speed });
             }

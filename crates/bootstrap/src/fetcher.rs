@@ -125,7 +125,7 @@ impl<'a> Fetcher<'a> {
                 }
                 NextStep::Start { behind: None } => break Ok(()),
                 NextStep::Start { behind: Some(behind) } => {
-                    tracing::warn!(behind, "no node gave a recent snapshot: going on behind the cluster");
+                    tracing::warn!(behind, "no node gave a recent snapshot: starting from older state");
                     break Ok(());
                 }
                 NextStep::GiveUp(what) => {
@@ -285,7 +285,7 @@ impl<'a> Fetcher<'a> {
         let reasons = self.failures.iter().take(REASONS_MAX);
         let reasons: String = reasons.map(|(source, why)| format!("; {}: {why}", self.server(*source))).collect();
         let status = if self.failures.is_empty() { Status::TimedOut } else { Status::Failed };
-        Failure::new(status, format!("{what} ({} nodes were heard{reasons})", table.peers.len()))
+        Failure::new(status, format!("{what} ({} nodes seen in gossip{reasons})", table.peers.len()))
     }
 }
 

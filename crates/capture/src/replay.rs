@@ -194,7 +194,7 @@ fn execute(bank: &Arc<Bank>, last_hash: Hash, entries: Vec<Entry>, options: Repl
     let mut ticks = TickVerifier::new(bank.max_tick_height() - bank.tick_height(), bank.hashes_per_tick());
     ticks.check(&entries, true).map_err(|error| error.to_string())?;
     if matches!(options.verify, Verify::Signatures) && !verify_chain(&last_hash, &entries) {
-        return Err("its entries do not follow from each other".into());
+        return Err("its entries do not follow the PoH chain".into());
     }
     let transactions = entries.iter().map(|entry| entry.transactions.len()).sum();
     if options.in_parallel {

@@ -66,7 +66,7 @@ impl EtcdKv {
             return Err(CheckError::NoMember { lines: failures, is_outage });
         };
         if found.iter().any(|(other, _)| *other != store_id) {
-            let ids = found.iter().map(|(id, endpoint)| format!("{endpoint} is of {id:x}"));
+            let ids = found.iter().map(|(id, endpoint)| format!("{endpoint} is in {id:x}"));
             return Err(CheckError::TwoClusters(ids.collect::<Vec<_>>().join(", ")));
         }
         if found.len() == 1 && failures.is_empty() {

@@ -76,7 +76,7 @@ impl TlsFiles {
             Ok(None) => current.complained = None,
             Err(error) => {
                 if current.complained.as_ref() != Some(&error) {
-                    tracing::warn!("etcd certificates: {error}; going on with the earlier content");
+                    tracing::warn!("etcd certificates: {error}; still using the previous ones");
                     current.complained = Some(error);
                 }
             }

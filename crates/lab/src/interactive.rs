@@ -63,7 +63,7 @@ pub fn watch(cluster: &mut Cluster, engine: Option<&Engine>) {
             let node = &mut cluster.nodes[index];
             let Some(status) = node.process.as_mut().and_then(|process| process.try_wait()) else { continue };
             node.process = None;
-            println!("{} ended with {status}; started again it does what the guide says. Start it with", node.name);
+            println!("{} ended with {status}; the guide describes what a restart does. Start it with", node.name);
             let mut command = Command::new(&cluster.program);
             command.args(cluster.nodes[index].command_line());
             println!("  {command:?}");

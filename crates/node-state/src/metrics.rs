@@ -152,7 +152,7 @@ fn slots(page: &mut Page, metrics: &Metrics) {
 /// Adds the metrics of Alpenglow's connections and of the votes and certificates received.
 fn alpenglow(page: &mut Page, node_state: &NodeState) {
     let (metrics, open) = (&node_state.metrics, node_state.counters.alpenglow.open.load(Relaxed));
-    page.gauge("alpenglow_connections", "Connections by which voters send to this node", open as i64);
+    page.gauge("alpenglow_connections", "Inbound connections from other voters", open as i64);
     let reached = node_state.counters.alpenglow_sent.open.load(Relaxed);
     page.gauge("alpenglow_voters_reached", "Voters that this node can send to", reached as i64);
     let received = metrics.alpenglow_received.all();
@@ -176,7 +176,7 @@ fn show_links(page: &mut Page, links: &[LinkState]) {
         |of: fn(&LinkState) -> u64| -> Vec<(&str, u64)> { links.iter().map(|link| (link.name, of(link))).collect() };
     page.gauges_by(
         "link_waiting",
-        "Items that wait in a link between stages",
+        "Items queued in a channel between stages",
         "link",
         &by_name(|link| link.waiting as u64),
     );
@@ -202,7 +202,7 @@ fn gauges(status: &NodeStatus) -> Vec<(&'static str, &'static str, u64)> {
             "Next leader slot of the identity, 0 when the schedule has none",
             status.next_leader_slot.unwrap_or_default(),
         ),
-        ("peers", "Nodes heard of in gossip within a minute", status.peers as u64),
+        ("peers", "Nodes seen in gossip within a minute", status.peers as u64),
         (
             "cannot_vote",
             "1 when the vote account does not exist, or names another identity, as of the root",

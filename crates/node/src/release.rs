@@ -33,7 +33,8 @@ impl ReleaseRecorder {
                     tracing::warn!(
                         file = %path.display(),
                         bytes = log.torn(),
-                        "the release log ended in a half-written record, as a killed process leaves it: cut off, nothing of it was sent"
+                        "the release log ended in a half-written record, probably after a kill; it was never sent, and \
+                         is removed"
                     );
                 }
                 Ok(Self { log: Some(Mutex::new(log)), new_cluster_marker })

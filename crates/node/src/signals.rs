@@ -158,7 +158,7 @@ fn end(signal: libc::c_int) {
     let name = ENDING.iter().find(|(number, _)| *number == signal).map_or("a signal", |(_, name)| name);
     match ROLE.get() {
         Some(role) => {
-            tracing::info!("{name}: releasing the identity, then ending");
+            tracing::info!("{name}: releasing the identity, then exiting");
             if !matches!(signal, libc::SIGINT | libc::SIGQUIT) {
                 give_up(format!("asked to stop by {name}"));
                 return;
@@ -168,7 +168,7 @@ fn end(signal: libc::c_int) {
             let _ = role.send(RoleInput::Request(RoleRequest::Exit { reply }));
         }
         None => {
-            tracing::info!("{name} during the start: nothing has been claimed, ending");
+            tracing::info!("{name} during the start: nothing has been claimed, exiting");
             logging::flush();
             std::process::exit(Status::Done as i32);
         }

@@ -167,7 +167,7 @@ impl<'a> Change<'a> {
             match state.next() {
                 Decision::Done => return self.report_leftovers(&state),
                 Decision::Refuse(why) if state.scope != Scope::Apply => {
-                    self.out.warn(&format!("not all is in effect, because {why}"));
+                    self.out.warn(&format!("the change is incomplete, because {why}"));
                     return self.report_leftovers(&state);
                 }
                 Decision::Refuse(why) => {

@@ -206,7 +206,7 @@ impl Manifest {
             storages: unique(accounts.storages, "a slot that is listed twice")?,
             epoch_stakes: unique(
                 epoch_stakes.into_iter().map(|(epoch, VersionedEpochStakes::Current(stakes))| (epoch, stakes)),
-                "stakes of an epoch that are there twice",
+                "duplicate epoch stakes",
             )?,
             bank,
             lamports_per_signature,

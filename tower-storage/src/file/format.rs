@@ -22,7 +22,7 @@ pub enum FormatError {
     Short(usize),
     #[error("its checksum does not fit its content")]
     Checksum,
-    #[error("a key in it is no text")]
+    #[error("a key in it is not UTF-8")]
     Key,
     #[error("there are {0} bytes after its end")]
     Trailing(usize),

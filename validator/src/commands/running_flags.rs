@@ -36,7 +36,7 @@ pub fn of_process(pid: u32) -> Option<RunArgs> {
 
 /// Returns the command line of a validator on this machine, with the settings that its files have now.
 pub fn command_line_of(pid: u32) -> Result<Vec<OsString>, Failure> {
-    let hidden = |error| Failure::failed(format!("process {pid} cannot be looked at: {error}")).remedy("use sudo");
+    let hidden = |error| Failure::failed(format!("process {pid} cannot be inspected: {error}")).remedy("use sudo");
     let words = fs::read(format!("/proc/{pid}/cmdline")).map_err(hidden)?;
     let words = words.strip_suffix(b"\0").unwrap_or(&words).split(|byte| *byte == 0);
     let words = words.map(|word| OsString::from_vec(word.to_vec())).collect();

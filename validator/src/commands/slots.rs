@@ -216,7 +216,7 @@ pub fn purge(ledger: &Path, args: &PurgeArgs) -> Result<(), Failure> {
             let needed = writer.syncer().durable_root().map(|durable| durable + 1).filter(|needed| *needed < below);
             if let Some(needed) = needed {
                 eprintln!(
-                    "warning: the blocks from slot {needed} on stay, because the validator was not stopped in order and \
+                    "warning: the blocks from slot {needed} on stay, because the validator was not stopped cleanly and \
                      its next start replays them; start it, stop it, and purge again"
                 );
             }

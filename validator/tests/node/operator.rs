@@ -227,7 +227,7 @@ fn the_tools_around_a_validator_under_tower_bft_and_its_etcd() {
     bench.text("tower diff --ledger @ledger + store @last.bin");
     bench.text("tower diff @last.json @last.bin");
     let out = bench.fails("tower diff @early.bin @last.bin", 1, &["differ"]);
-    assert!(out.contains("last.bin can have grown out of"), "{out}");
+    assert!(out.contains("last.bin can be a successor of"), "{out}");
     bench.fails("tower import --ledger @ledger + @early.bin", REFUSED, &["keep the stored tower"]);
     assert!(bench.text("tower import --ledger @ledger + @last.bin").contains("nothing was written"));
 

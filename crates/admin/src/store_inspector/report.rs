@@ -284,21 +284,22 @@ impl RecoverReport {
     pub fn advise(mut self) -> Self {
         self.advice = match (&self.quarantined, self.safe_from) {
             (None, _) if self.unrecorded.is_some() => {
-                let back = "first choice: bring the store back that has its record (its members, or its newest data folder); if the cluster goes on without this \
-                            identity, it claims by itself once it has seen that";
+                let back = "first choice: restore the store with its vote history (its members, or its newest data \
+                            folder); if the cluster goes on without this identity, this node claims it automatically";
                 iter::once(back.to_owned()).chain(last_vote()).collect()
             }
             (None, _) => vec!["nothing to recover: the store is as new as anything known".to_owned()],
             (Some(_), safe_from) => {
                 let mut advice = vec![
-                    "first choice: bring the newer store back (its members, or its newest data folder); if this is it, moved without \
-                     a loss: `validator failover recover --accept-store` on each machine"
+                    "first choice: bring the newer store back (its members, or its newest data folder); if this store \
+                     is a complete copy of it: `validator failover recover --accept-store` on each machine"
                         .to_owned(),
                     match self.voted_since {
                         Some(slot) => format!(
                             "if it is lost for good: another machine has taken over since, and has voted up to slot {slot}"
                         ),
-                        None => "if it is lost for good, let no machine vote meanwhile (a quarantined one does not)".to_owned(),
+                        None => "if it is lost for good, let no machine vote meanwhile (a quarantined one does not)"
+                            .to_owned(),
                     },
                 ];
                 if self.is_indispensable {
@@ -308,8 +309,8 @@ impl RecoverReport {
                 }
                 if let Some(slot) = safe_from {
                     advice.push(format!(
-                        "then wait until the cluster has passed slot {slot}: from there on no lockout of a vote that may be \
-                         unknown binds this identity{}",
+                        "then wait until the cluster has passed slot {slot}: from there on the lockouts of lost votes \
+                         have expired{}",
                         match self.tip {
                             Some(tip) if tip >= slot => " (it has)".to_owned(),
                             Some(tip) => format!(" (now at {tip}, {} slots to go)", slot - tip),
@@ -319,13 +320,14 @@ impl RecoverReport {
                 }
                 advice.push(match self.safe_from {
                     Some(slot) if self.voted_since.is_some() => format!(
-                        "then, here: `validator failover recover --accept-slot {slot}`; the votes of an owner at work stay, and this machine believes the store again"
+                        "then, here: `validator failover recover --accept-slot {slot}`; the votes of an owner at work \
+                         stay, and this machine trusts the store again"
                     ),
                     Some(slot) => format!(
-                        "then, on each machine, when it has caught up: `validator failover recover --accept-slot {slot}`; \
-                         it forgets the old tower, and whoever is made active then takes the chain's"
+                        "then, on each machine, when it has caught up: `validator failover recover --accept-slot \
+                         {slot}`; it discards the old tower, and the next owner adopts the on-chain tower"
                     ),
-                    None => "no vote is known from anywhere on this node: run this on one that follows the chain".to_owned(),
+                    None => "this node knows none of its votes: run this on one that follows the chain".to_owned(),
                 });
                 advice
             }
@@ -339,10 +341,11 @@ fn last_vote() -> impl Iterator<Item = String> {
     [
         "if the cluster waits for it: find out the last slot it has voted for or skipped (its log, `tandem_last_vote_slot` where metrics are kept, other \
          validators' logs), with no machine voting under it; then `validator failover recover --last-vote SLOT`",
-        "a slot that is too early can make this identity contradict itself; one that is too late is safe, but it stays silent up to there, and the cluster may be \
-         waiting in one of those",
-        "if nobody knows that slot, or the cluster still stands after it: the others cannot end a slot without this identity, so all of them have to restart with a hard fork, \
-         after which no lost vote binds (`validator ledger create-snapshot --hard-fork SLOT`; the book: When the whole cluster restarts)",
+        "a slot that is too early can make this identity contradict itself; one that is too late is safe, but no vote \
+         is cast up to it, and the cluster may need one of those votes",
+        "if nobody knows that slot, or the cluster stays halted: the others cannot advance without this identity, so \
+         all of them have to restart with a hard fork, after which lost votes are void (`validator ledger \
+         create-snapshot --hard-fork SLOT`; the book: When the whole cluster restarts)",
     ]
     .into_iter()
     .map(str::to_owned)

@@ -194,7 +194,8 @@ impl GossipStage {
                 Effect::DuplicateProof { slot, proof, .. } => self.duplicate(slot, &proof)?,
                 Effect::IdentityElsewhere { .. } if self.shared.node_state.status.load().is_stepping_down() => {}
                 Effect::IdentityElsewhere { contact, alive, .. } => {
-                    tracing::warn!(identity = %contact.pubkey, alive, gossip = ?contact.gossip(), "our identity is in gossip from elsewhere");
+                    tracing::warn!(identity = %contact.pubkey, alive, gossip = ?contact.gossip(),
+                        "another node uses our identity in gossip");
                     self.out.role.offer(RoleInput::SeenElsewhere { alive });
                 }
                 Effect::ShredVersionLearned(version) => {

@@ -115,7 +115,7 @@ impl Stage for ProducerStage {
         // stage that only waited for a disk or a full link continues, subject to each slot's deadline.
         let shared = &self.builder.shared;
         if shared.node_state.pulse.slept(shared.clock.now(), &mut self.slept) {
-            tracing::warn!("this process did not run for a while: claimed leader slots are given up");
+            tracing::warn!("this process was paused, so its claimed leader slots are given up");
             shared.node_state.counters.add(Counter::ProcessSlept, 1);
             self.lead.slept(now, &mut self.builder)?;
         }

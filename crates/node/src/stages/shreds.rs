@@ -232,7 +232,7 @@ impl ShredStage {
                     tracing::warn!(
                         slot,
                         ms = took.as_millis(),
-                        "the ledger's disk is slow: our shreds are late by that much"
+                        "the ledger's disk is slow: it delays the broadcast of our shreds"
                     );
                 }
             }

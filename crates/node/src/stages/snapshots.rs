@@ -101,7 +101,7 @@ impl SnapshotStage {
         if self.folder.is_dir()
             && let Err(error) = remove_leftovers(&self.folder)
         {
-            tracing::warn!("clearing up {}: {error}", self.folder.display());
+            tracing::warn!("cleaning up {}: {error}", self.folder.display());
         }
         match &self.trusted {
             Some(trusted) => self.keep(trusted.keep(&self.forks))?,
@@ -175,7 +175,7 @@ impl SnapshotStage {
         match deletions.map_err(|error| Failure::caused(Status::Failed, &error))? {
             Some(deletions) => Ok(Some(Base { slot: full, deletions })),
             None => {
-                tracing::info!(slot, full, "no incremental snapshot: what was deleted since the full one is not known");
+                tracing::info!(slot, full, "no incremental snapshot: accounts deleted since the full one are unknown");
                 Ok(None)
             }
         }

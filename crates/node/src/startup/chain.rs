@@ -172,7 +172,7 @@ fn pin_genesis(config: &Config, blockstore: &BlockstoreReader, genesis: &Genesis
         std::fs::write(&path, format!("{ours}\n")).map_err(|error| failure("writing", error))
     } else {
         Err(Failure::refused(format!(
-            "the ledger {} is of the cluster with genesis hash {known}, but the genesis in it now has hash {ours}",
+            "the ledger {} is from the cluster with genesis hash {known}, but the genesis in it now has hash {ours}",
             config.ledger.display()
         ))
         .remedy("put the ledger's own genesis.bin back, or give the other cluster an empty folder with --ledger"))

@@ -217,7 +217,7 @@ pub fn begin_at(
     };
     noted.map_err(|error| Failure::caused(Status::Failed, &error))?;
     for gate in root.gate_accounts().iter().filter(|gate| gate.is_tolerated) {
-        tracing::warn!(%gate, since = gate.activated_at, "an unknown feature is taken to have no rules");
+        tracing::warn!(%gate, since = gate.activated_at, "an unknown feature is assumed to have no effect");
     }
     if root.feature_set().is_active(&RETRANSMITTER_SIGNATURE) && !config.network.entrypoints.is_empty() {
         tracing::warn!(
@@ -314,7 +314,7 @@ fn newer_bank(
         }
         first_failure.get_or_insert(failure);
     }
-    let failure = first_failure.unwrap_or_else(|| Failure::failed("the snapshot archives were taken away"));
+    let failure = first_failure.unwrap_or_else(|| Failure::failed("the snapshot archives were removed"));
     let Some(root) = local else { return Err(failure) };
     tracing::error!(root, "going on from the last run's root, because the newer snapshot cannot be used: {failure}");
     resume(genesis, accounts)

@@ -89,7 +89,7 @@ fn check_is_ours(kv: &mut FileKv, keys: &Keys) -> Result<(), Failure> {
     let (cluster, identity) = (parts.next().unwrap_or("?"), parts.next().unwrap_or("?"));
     Err(Failure::refused(format!(
         "the tower store {} is of another identity, {identity} on the cluster with genesis hash {cluster}, and has \
-         nothing of ours",
+         none of our votes",
         kv.describe()
     ))
     .remedy("give this validator its own store with --tower DIR, or bring its own folder back"))

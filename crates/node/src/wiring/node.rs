@@ -83,7 +83,7 @@ impl Node {
             vote_account: config.vote_account.filter(|_| config.voting),
             restart_slot: chain.restart_slot,
             pause_detector: PauseDetector::start(clock)
-                .map_err(|error| Failure::failed(format!("starting the pulse: {error}")))?,
+                .map_err(|error| Failure::failed(format!("starting the pause detector: {error}")))?,
         }));
         probe.started(&node_state, &exit, &writers, root);
         let shared = Shared {

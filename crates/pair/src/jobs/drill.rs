@@ -44,7 +44,7 @@ pub fn drill(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
     let Some(term) = await_takeover(&mut machines.0[standby]) else {
         take_over(&mut machines.0[standby])?;
         let what =
-            format!("the {new} did not take over by itself within {} s, and was made to", TAKEOVER_MAX.as_secs());
+            format!("the {new} did not take over by itself within {} s, so it was forced", TAKEOVER_MAX.as_secs());
         return Err(Failure::new(Status::TimedOut, what).remedy("see `validator pair explain`"));
     };
     let claim = machines.history()?.entries.into_iter().find(|entry| entry.term == Some(term));
@@ -113,7 +113,7 @@ fn await_recovery(
             break (is_back, told);
         }
         out.waiting(&if is_back {
-            "a receiver has not been told".to_owned()
+            "a receiver has not been notified".to_owned()
         } else {
             format!("the {name} is not ready again")
         });
@@ -124,7 +124,7 @@ fn await_recovery(
         if is_back { "stands by again" } else { "is not ready yet; see `validator pair status`" }
     ));
     if told.is_empty() {
-        out.warn("nobody was told, because no receiver is configured; see \"Getting a message\" in the book");
+        out.warn("nobody was notified, because no receiver is configured; see \"Getting a message\" in the book");
     }
     for (service, is_told) in &told {
         out.say(&format!("Notification to {service}: {}.", if *is_told { "accepted" } else { "NOT DELIVERED" }));
@@ -133,7 +133,7 @@ fn await_recovery(
     match told.values().all(|is_told| *is_told) {
         true => Ok(()),
         false => {
-            Err(Failure::failed("a receiver was not told").remedy("run `validator notify test` on both validators"))
+            Err(Failure::failed("a receiver was not notified").remedy("run `validator notify test` on both validators"))
         }
     }
 }

@@ -34,11 +34,7 @@ pub fn explain(term: Option<u64>, args: &PairFolderArgs, out: &mut Output) -> Re
     out.say(&format!("Cause:  {}", if claim.what == "restart" { "its validator started" } else { &claim.what }));
     if let Some(before) = before {
         let end = before.failure.clone().or(before.ended.as_deref().map(in_plain_words));
-        out.say(&format!(
-            "Before: {}: {}",
-            before.host,
-            end.as_deref().unwrap_or("it has not said what happened to it")
-        ));
+        out.say(&format!("Before: {}: {}", before.host, end.as_deref().unwrap_or("it has not reported a cause")));
     }
     out.say(&format!("Cost:   {}", claim.cost.map_or("not recorded".to_owned(), |cost| cost.to_string())));
 

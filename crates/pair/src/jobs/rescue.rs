@@ -109,7 +109,7 @@ pub fn rescue(name: &str, is_confirmed: bool, args: &ChangeArgs, out: &mut Outpu
     folder.commit()?;
     out.set("owner", name);
     out.say(&format!("The {name} votes. Wipe {others} before they boot."));
-    out.say("Nothing can stand in for it yet, so run `validator pair replace NAME --with HOST` for each of the two.");
+    out.say("It has no standby yet, so run `validator pair replace NAME --with HOST` for each of the two.");
     Ok(())
 }
 
@@ -143,7 +143,7 @@ fn require_silence(survivor: &mut Remote, out: &mut Output) -> Result<(), Failur
         let (now, newest) = (following(survivor)?, known.chain_last_vote.max(known.gossip_last_vote).unwrap_or(0));
         if newest > first.tip + SILENT_SLOTS / 2 {
             return Err(Failure::refused(format!(
-                "the identity has just voted for slot {newest}, so the other machines live"
+                "the identity has just voted for slot {newest}, so another machine is running"
             ))
             .remedy("a rescue would vote twice; repair the network between the machines"));
         }

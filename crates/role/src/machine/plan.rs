@@ -67,7 +67,7 @@ impl Recovery {
             );
         };
         if slot < safe_from {
-            return Err(format!("slot {slot} is before {safe_from}: a vote that is not known here may still bind it"));
+            return Err(format!("slot {slot} is before {safe_from}: the lockout of a lost vote may still apply"));
         }
         if self.tip < slot {
             let left = slot - self.tip;
@@ -137,9 +137,9 @@ impl Machine {
         let (tip, is_alpenglow, has_voted) =
             (self.chain.tip, self.chain.under_alpenglow, self.newest_known_vote().is_some());
         let first = match facts.owner.as_ref().map(|owner| (owner, &owner.host, owner.term)) {
-            None => ("nobody owns the identity: nobody is asked".into(), None),
+            None => ("nobody owns the identity: no handover is needed".into(), None),
             Some((owner, host, term)) if owner.released => {
-                (format!("{host} gave the identity back at term {term}: nobody is asked"), None)
+                (format!("{host} gave the identity back at term {term}: no handover is needed"), None)
             }
             Some((owner, host, term)) if owner.accepts_handover_claim() => (
                 format!(
@@ -153,18 +153,18 @@ impl Machine {
             ),
         };
         let term = facts.owner.as_ref().map_or(1, |owner| owner.term.0 + 1);
-        let claim = (format!("claim term {term} in one transaction that nobody else can win too"), None);
+        let claim = (format!("claim term {term} in one transaction that only one machine can win"), None);
         let hold = self.hold_slots();
         let adopt = match (facts.has_record, facts.last_vote) {
             (true, Some(slot)) if slot > tip && !is_alpenglow => (
                 format!("adopt the tower up to the vote for slot {slot}, and replay to it from {tip}"),
                 Some(self.config.replay_deadline),
             ),
-            (true, Some(slot)) => (format!("adopt what was recorded, up to the vote for slot {slot}"), None),
-            (true, None) => ("adopt the record, which has no vote".into(), None),
+            (true, Some(slot)) => (format!("adopt the vote history, up to the vote for slot {slot}"), None),
+            (true, None) => ("adopt the vote history, which is empty".into(), None),
             (false, _) if has_voted && is_alpenglow => (
                 format!(
-                    "the store has no record: begin one after every slot that may have a vote, and listen for {hold} slots"
+                    "no vote history: begin one after every slot that may have a vote, and listen for {hold} slots"
                 ),
                 None,
             ),
@@ -174,9 +174,9 @@ impl Machine {
                 ),
                 None,
             ),
-            (false, _) => ("begin a new record: this identity has never voted".into(), None),
+            (false, _) => ("begin a new vote history: this identity has never voted".into(), None),
         };
-        let vote = ("show this node in gossip under the identity, unlock its keys, vote and lead".into(), None);
+        let vote = ("announce this node in gossip under the identity, unlock its keys, vote and lead".into(), None);
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         [first, claim, adopt, vote].map(|(what, limit)| PlanStep { what, at_most_ms: limit.map(millis) }).into()
     }

@@ -355,12 +355,12 @@ impl Machine {
 fn remedy_after_release(kind: RefusalKind) -> &'static str {
     match kind {
         RefusalKind::Twin => twin::REMEDY,
-        RefusalKind::TooLong => "wait until `catchup` reports 0 and ask again; what was claimed was given back",
+        RefusalKind::TooLong => "wait until `catchup` reports 0 and ask again; the identity was given back",
         RefusalKind::TakenMeanwhile => "look at `failover status` before you ask again",
-        RefusalKind::WrongVoteAccount => "see `solana vote-account`; what was claimed was given back",
+        RefusalKind::WrongVoteAccount => "see `solana vote-account`; the identity was given back",
         RefusalKind::NoRecord => {
-            "ask again once others make blocks final; if the cluster waits for this identity, see `failover recover`; \
-             what was claimed was given back"
+            "ask again once others finalize blocks; if the cluster waits for this identity, see `failover recover`; \
+             the identity was given back"
         }
         _ => RECOVER,
     }

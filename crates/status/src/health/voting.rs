@@ -122,7 +122,7 @@ fn check_votes(evidence: &Evidence) -> Check {
     };
     let voting = format!("{host} votes, last for slot {slot}");
     if evidence.votes.deserve_warning() {
-        return warn(format!("{voting}, but {missing} of the last {judged} blocks have no vote of it"), diagnose);
+        return warn(format!("{voting}, but {missing} of the last {judged} blocks lack its vote"), diagnose);
     }
     match exclusion {
         Some((_, text, remedy)) => warn(format!("{voting}, but its votes will not count {text}"), remedy),

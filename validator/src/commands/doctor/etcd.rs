@@ -197,7 +197,7 @@ fn quorum(first: &MemberFacts, good: &[&MemberFacts], named: usize, findings: &m
         Finding::warn(
             "etcd quorum",
             fact,
-            format!("the cluster has {all} members, {named} are named: this machine cannot go on without those"),
+            format!("the cluster has {all} members, {named} are named: this machine cannot use the others"),
             "name every member, one --etcd-endpoint for each",
         )
     } else if all == 1 {

@@ -27,8 +27,7 @@ fn judge(gates: &Gates) -> Finding {
     }
     if let Some((slot, ending)) = gates.end() {
         let fact = format!("{} waiting that this version does not have: {}", ending.len(), names(ending));
-        let reason =
-            format!("they begin with the next epoch: this node ends at slot {slot}, and gives its identity back");
+        let reason = format!("they activate next epoch: this node exits at slot {slot}, and gives its identity back");
         return Finding::fail(SUBJECT, fact, reason, gates.remedy_for_alpenglow().unwrap_or(UPGRADE));
     }
     let unheard_of = gates.unheard_of().count();

@@ -44,7 +44,7 @@ pub fn inspect(ledger: &Path, findings: &mut Vec<Finding>) -> Option<RunningNode
         findings.push(Finding::warn(
             subject,
             "not there",
-            "no validator runs with this ledger: what only a running one knows is not checked",
+            "no validator runs with this ledger: the checks that need one are skipped",
             format!("start it, or name its ledger folder: validator --ledger DIR doctor (now {})", ledger.display()),
         ));
         return None;
@@ -54,7 +54,7 @@ pub fn inspect(ledger: &Path, findings: &mut Vec<Finding>) -> Option<RunningNode
         findings.push(Finding::fail(
             &subject,
             format!("mode {mode:o}"),
-            "others than its owner can hand this identity over or stop the validator",
+            "other users can hand this identity over or stop the validator",
             format!("chmod 600 {}", path.display()),
         ));
     }

@@ -186,13 +186,13 @@ pub fn recover(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
             or_none(report.store_revision)
         );
         if report.tip.is_some() {
-            println!("  earlier  {} (the most this node has seen in the store)", or_none(report.seen_in_store));
+            println!("  earlier  {} (the newest this node has seen in the store)", or_none(report.seen_in_store));
             println!("  chain    {}", or_none(report.chain_last_vote));
             println!("  gossip   {}", or_none(report.gossip_last_vote));
             println!("tip        {}", or_none(report.tip));
             println!("safe from  {}", or_none(report.safe_from));
         } else {
-            println!("  no validator runs at this ledger: what the chain and gossip know is not known here");
+            println!("  no validator runs at this ledger: votes on chain and in gossip were not checked");
         }
         for line in &report.advice {
             println!("- {line}");

@@ -29,7 +29,7 @@ pub fn check(ledger: &Path, args: &DoctorArgs) -> Result<(), Failure> {
         Ok(()) => {}
         Err(failure) => findings.push(Finding::fail(
             "pair",
-            "cannot be looked at from here",
+            "cannot be checked from here",
             failure.what,
             failure.remedy.unwrap_or_else(|| "start the validator, and ask again".to_owned()),
         )),

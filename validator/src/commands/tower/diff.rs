@@ -53,8 +53,8 @@ fn judge(
             ("contradiction", "the last votes are for one slot and two different blocks".to_owned())
         }
         TowerRelation::Same => ("same", "the same votes".to_owned()),
-        TowerRelation::Newer => ("newer", format!("{} can have grown out of {}", names[1], names[0])),
-        TowerRelation::Older => ("older", format!("{} can have grown out of {}", names[0], names[1])),
+        TowerRelation::Newer => ("newer", format!("{} can be a successor of {}", names[1], names[0])),
+        TowerRelation::Older => ("older", format!("{} can be a successor of {}", names[0], names[1])),
         TowerRelation::Contradiction(why) => {
             ("contradiction", format!("neither tower can follow from the other: {why}"))
         }

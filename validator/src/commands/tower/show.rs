@@ -162,7 +162,7 @@ fn print(value: &Value) {
     }
     println!("Watermark:  {} (highest leader slot claimed)", text(&value["watermark"]));
     if !value["intent"].is_null() {
-        println!("Intent:     {} asked {} to let go", text(&value["intent"]["to"]), text(&value["intent"]["from"]));
+        println!("Intent:     {} asked {} to hand over", text(&value["intent"]["to"]), text(&value["intent"]["from"]));
     }
     println!("Store:      revision {}, id {}", value["revision"], text(&value["storeId"]));
 }

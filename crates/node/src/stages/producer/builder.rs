@@ -210,7 +210,7 @@ impl BlockBuilder {
             return self.lose(now, slot, "other_fork");
         };
         let last_root = self.last_root(&bank).ok_or_else(|| {
-            Failure::failed(format!("slot {} is to be built on, but its block id is not known", parent.slot))
+            Failure::failed(format!("cannot build on slot {}, because its block id is unknown", parent.slot))
         })?;
         if !self.has_rules_for(&bank, slot)? {
             return self.lose(now, slot, "refused");
@@ -273,7 +273,7 @@ impl BlockBuilder {
         // The bank must be dropped before replay learns that the block is abandoned.
         let Some(OpenBlock { making, target, signer, tips, .. }) = self.open.take() else { return Ok(()) };
         self.end_bundles_after(making.bank(), signer.slot());
-        self.shared.stream.dead(signer.slot(), Some(making.bank()), "its leader has given it up");
+        self.shared.stream.dead(signer.slot(), Some(making.bank()), "its leader abandoned it");
         let (slot, records) = (signer.slot(), making.discard());
         drop(target);
         self.discarded.extend(records.into_iter().filter(|record| !tips.bundled.contains(&record.info.signature)));

@@ -29,7 +29,7 @@ impl ReplayStage {
 
     pub(super) fn drop_own(&mut self, slot: Slot) {
         self.make_room(slot);
-        self.handle(Event::Failed { slot, reason: "given up by our producer".into() });
+        self.handle(Event::Failed { slot, reason: "abandoned by our producer".into() });
     }
 
     /// Purges the state of an abandoned block of ours, unless another version of the slot is in use.

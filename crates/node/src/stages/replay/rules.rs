@@ -75,7 +75,7 @@ impl ReplayStage {
         self.shared.probe.gave_up(slot, &wanted);
         let node_state = self.shared.node_state.clone();
         let mut said =
-            format!("this node's result for slot {slot} differs from the cluster's ({wanted}), whatever it fetches");
+            format!("this node's result for slot {slot} differs from the cluster's ({wanted}), even after repair");
         if let Some(reason) = self.dead.reasons.get(&slot) {
             said += &format!("; it is dead here, because {reason}");
         }
@@ -90,8 +90,7 @@ impl ReplayStage {
         }
         let settings = self.forks.feature_settings().describe().join(", ");
         if !settings.is_empty() {
-            said +=
-                &format!("; one of the new feature gates [{settings}] may have other rules than this node was told");
+            said += &format!("; one of the new feature gates [{settings}] may have other rules than those configured");
         }
         let names = GateForecast::of(&node_state, &node_state.chain.load().finalized).missing_names();
         if !names.is_empty() {

@@ -33,7 +33,7 @@ impl Supermajority {
         let slot = self.slot;
         if self.is_here {
             shared.node_state.awaited_stake.store(None);
-            tracing::info!(slot, "{percent:.1} % of the stake is here: the cluster begins after slot {slot}");
+            tracing::info!(slot, "{percent:.1} % of the stake is here: the cluster resumes after slot {slot}");
             return false;
         }
         shared.node_state.awaited_stake.store(Some(Arc::new(AwaitedStake { slot, percent })));
@@ -44,7 +44,7 @@ impl Supermajority {
             let named: Vec<String> = missing.iter().take(NAMED_MAX).map(name).collect();
             tracing::info!(
                 slot,
-                "waiting for {SUPERMAJORITY_PERCENT} % of the stake, {percent:.1} % is here; the largest that are not: {}",
+                "waiting for {SUPERMAJORITY_PERCENT} % of the stake, {percent:.1} % is here; the largest absent: {}",
                 named.join(", ")
             );
         }

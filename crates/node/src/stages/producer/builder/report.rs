@@ -56,7 +56,7 @@ impl BlockBuilder {
         let (leading, problems, slot) = (&self.shared.leading, &self.shared.node_state.metrics.problems, bank.slot());
         let why_not = |service| {
             let session = leading.session(service);
-            let cause = || session.last_error.clone().unwrap_or_else(|| "the login has not ended yet".to_owned());
+            let cause = || session.last_error.clone().unwrap_or_else(|| "the login has not completed yet".to_owned());
             session.terms.is_none().then(cause)
         };
         if source == Source::Bam {
@@ -64,7 +64,7 @@ impl BlockBuilder {
         }
         if leading.server(Service::Bam).is_some() {
             let otherwise =
-                if bam.has_stalled { "it sent no batch that could run" } else { "its builder was not in force" };
+                if bam.has_stalled { "it sent no batch that could run" } else { "its builder was not set on chain" };
             let cause = why_not(Service::Bam).unwrap_or_else(|| otherwise.to_owned());
             let what = format!("the block of slot {slot} was made without BAM: {cause}");
             problems.raise(
