@@ -3,8 +3,9 @@
 use std::process::Command;
 
 fn main() {
-    let said = Command::new("git").args(["rev-parse", "--short=10", "HEAD"]).output();
-    let commit = said.ok().filter(|said| said.status.success()).and_then(|said| String::from_utf8(said.stdout).ok());
+    let output = Command::new("git").args(["rev-parse", "--short=10", "HEAD"]).output();
+    let commit =
+        output.ok().filter(|output| output.status.success()).and_then(|output| String::from_utf8(output.stdout).ok());
     println!("cargo:rustc-env=TANDEM_COMMIT={}", commit.as_deref().map_or("unknown", str::trim));
     // This file changes with each commit and checkout. Without it, there is nothing to watch.
     let log = "../.git/logs/HEAD";

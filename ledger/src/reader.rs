@@ -157,13 +157,13 @@ impl BlockstoreReader {
 
     /// Returns the lowest slot that has a data shred.
     pub fn lowest_slot(&self) -> Option<Slot> {
-        let from = |slot: Slot| self.shared.ends_of(slot..).map(|(first, _)| first);
+        let from = |slot: Slot| self.shared.bounds_in(slot..).map(|(first, _)| first);
         std::iter::successors(from(0), |slot| from(slot.checked_add(1)?)).find(|slot| self.has_shreds(*slot))
     }
 
     /// Returns the highest slot that has a data shred.
     pub fn highest_slot(&self) -> Option<Slot> {
-        let up_to = |slot: Slot| self.shared.ends_of(..=slot).map(|(_, last)| last);
+        let up_to = |slot: Slot| self.shared.bounds_in(..=slot).map(|(_, last)| last);
         std::iter::successors(up_to(Slot::MAX), |slot| up_to(slot.checked_sub(1)?)).find(|slot| self.has_shreds(*slot))
     }
 

@@ -131,7 +131,7 @@ impl Shared {
     }
 
     /// Returns the first and the last slot in the range.
-    pub fn ends_of(&self, range: impl std::ops::RangeBounds<Slot> + Clone) -> Option<(Slot, Slot)> {
+    pub fn bounds_in(&self, range: impl std::ops::RangeBounds<Slot> + Clone) -> Option<(Slot, Slot)> {
         let slots = unpoisoned(self.slots.read());
         Some((*slots.range(range.clone()).next()?.0, *slots.range(range).next_back()?.0))
     }
@@ -178,10 +178,10 @@ impl Shared {
     }
 
     /// Calls `look` with the slot's state, loading it if necessary. Returns `None` if it is unknown or unreadable.
-    pub fn with<R>(&self, slot: Slot, look: impl FnOnce(&SlotState) -> R) -> Option<R> {
+    pub fn with<R>(&self, slot: Slot, visit: impl FnOnce(&SlotState) -> R) -> Option<R> {
         let cell = self.cell(slot)?;
         if let Some(state) = cell.read().as_ref() {
-            return Some(look(state));
+            return Some(visit(state));
         }
         let result = {
             let mut guard = cell.write();
@@ -189,7 +189,7 @@ impl Shared {
                 Some(state) => state,
                 empty => empty.insert(Box::new(self.report_error(slot, self.load(slot))?)),
             };
-            look(state)
+            visit(state)
         };
         self.note_cold(slot);
         Some(result)

@@ -50,7 +50,7 @@ struct Table {
 struct Activity {
     from: IpAddr,
     has_asked: AtomicBool,
-    heard: AtomicU64,
+    heard_at: AtomicU64,
     /// The time of the first byte of the unanswered request, or `NEVER` if there is none.
     asks_since: AtomicU64,
     /// Whether the connection is being evicted.
@@ -63,7 +63,7 @@ impl Activity {
         Self {
             from,
             has_asked: AtomicBool::new(false),
-            heard: AtomicU64::new(now),
+            heard_at: AtomicU64::new(now),
             asks_since: AtomicU64::new(NEVER),
             is_evicted: AtomicBool::new(false),
             reader: AtomicWaker::new(),
@@ -72,7 +72,7 @@ impl Activity {
 
     /// Returns the time since which the connection counts as idle. The value never decreases.
     fn quiet_since(&self) -> Millis {
-        self.heard.load(Relaxed).min(self.asks_since.load(Relaxed).saturating_add(ANSWER_TIME_MAX))
+        self.heard_at.load(Relaxed).min(self.asks_since.load(Relaxed).saturating_add(ANSWER_TIME_MAX))
     }
 
     /// Returns the time from which the connection can be evicted if it stays idle.
@@ -189,7 +189,7 @@ impl<S> AdmittedStream<S> {
     }
 
     fn has_asked_at(&self, now: Millis) {
-        self.activity.heard.store(now, Relaxed);
+        self.activity.heard_at.store(now, Relaxed);
         if self.activity.asks_since.load(Relaxed) == NEVER {
             self.activity.asks_since.store(now, Relaxed);
         }
@@ -197,7 +197,7 @@ impl<S> AdmittedStream<S> {
     }
 
     fn is_answered_at(&self, now: Millis) {
-        self.activity.heard.store(now, Relaxed);
+        self.activity.heard_at.store(now, Relaxed);
         self.activity.asks_since.store(NEVER, Relaxed);
     }
 }

@@ -65,7 +65,7 @@ pub struct Submission {
     pub repeats_max: Option<usize>,
 }
 
-type Submit = dyn Fn(Submission) -> Result<(), SubmitError> + Send + Sync;
+type SubmitFn = dyn Fn(Submission) -> Result<(), SubmitError> + Send + Sync;
 
 /// The switches for the costly `blockSubscribe` and `voteSubscribe`, which the operator must enable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -106,7 +106,7 @@ pub struct Context {
     /// Returns the body of `GET /metrics`.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
     /// Queues a transaction for sending to the leaders.
-    pub submit: Box<Submit>,
+    pub submit: Box<SubmitFn>,
     pub events: broadcast::Sender<ChainEvent>,
     pub arrivals: broadcast::Sender<Arc<ReceivedSignatures>>,
     pub votes: broadcast::Sender<Arc<ObservedVote>>,

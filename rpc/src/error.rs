@@ -43,7 +43,7 @@ pub fn internal(reason: impl fmt::Display) -> Error {
 }
 
 /// Returns the result of `read`, or an error in the rare case that it could not keep to the accounts of its slot.
-pub fn of_one_slot<T>(read: impl FnOnce() -> Reply<T>) -> Reply<T> {
+pub fn consistent_read<T>(read: impl FnOnce() -> Reply<T>) -> Reply<T> {
     let lost = || Err(internal("the node no longer has the accounts of this request's slot; try again"));
     tandem_accounts::read_one_slot(read).unwrap_or_else(lost)
 }

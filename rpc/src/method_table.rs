@@ -3,7 +3,7 @@
 use {
     crate::{
         context::Context,
-        error::{self, Reply, of_one_slot},
+        error::{self, Reply, consistent_read},
         protocol::{Answer, CallHandler, Params},
         responses::ResponseMemory,
         scans::{self, Scan},
@@ -141,13 +141,13 @@ impl CallHandler for &MethodTable {
                 Work::Long(rest) => rest(context),
             }))
         } else {
-            of_one_slot(|| run(params, &self.context))?
+            consistent_read(|| run(params, &self.context))?
         };
         match work {
             Work::Done(answer) => Ok(answer),
             Work::Long(rest) => {
                 let context = self.context.clone();
-                let answered = tokio::task::spawn_blocking(move || of_one_slot(|| rest(&context)));
+                let answered = tokio::task::spawn_blocking(move || consistent_read(|| rest(&context)));
                 answered.await.unwrap_or_else(|_panicked| Err(error::internal("Internal error")))
             }
         }

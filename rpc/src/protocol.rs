@@ -47,7 +47,7 @@ impl Calls {
             (calls.into_iter().map(RequestItem::Call).collect(), true)
         } else {
             match serde_json::from_str(text) {
-                Ok(Request::One(said)) => (vec![said], false),
+                Ok(Request::One(item)) => (vec![item], false),
                 Ok(Request::Several(all)) => (all, true),
                 Err(_) => (vec![RequestItem::Unreadable], false),
             }
@@ -69,9 +69,9 @@ impl Calls {
     pub async fn next_part(&mut self, callee: &mut (impl CallHandler + Send)) -> ResponseText {
         let mut part = ResponseText::default();
         while part.size() < PIECE_BYTES
-            && let Some(said) = self.left.next()
+            && let Some(item) = self.left.next()
         {
-            let Some(answer) = answer_one(said, callee).await else { continue };
+            let Some(answer) = answer_one(item, callee).await else { continue };
             let is_first = !std::mem::replace(&mut self.has_answered, true);
             if !self.is_batch {
                 return answer;
@@ -95,8 +95,8 @@ pub async fn answer(text: &str, callee: &mut (impl CallHandler + Send)) -> Optio
     calls.has_answered().then_some(whole)
 }
 
-async fn answer_one(said: RequestItem, callee: &mut (impl CallHandler + Send)) -> Option<ResponseText> {
-    match said {
+async fn answer_one(item: RequestItem, callee: &mut (impl CallHandler + Send)) -> Option<ResponseText> {
+    match item {
         RequestItem::Unreadable => Some(refusal(Some(Version::V2), &error::unreadable(), &Id::Null)),
         RequestItem::Call(Call { jsonrpc: None, id, .. }) => {
             Some(refusal(None, &error::refused("Unsupported JSON-RPC protocol version"), &id))
@@ -189,11 +189,11 @@ enum Id {
 impl TryFrom<Value> for Id {
     type Error = &'static str;
 
-    fn try_from(said: Value) -> Result<Self, Self::Error> {
-        match said {
+    fn try_from(item: Value) -> Result<Self, Self::Error> {
+        match item {
             Value::Null => Ok(Self::Null),
             Value::String(text) => Ok(Self::Text(text)),
-            said => said.as_u64().map(Self::Number).ok_or("a call is named by a text or a whole number"),
+            item => item.as_u64().map(Self::Number).ok_or("a call is named by a text or a whole number"),
         }
     }
 }
@@ -211,8 +211,8 @@ pub enum Params {
 impl TryFrom<Value> for Params {
     type Error = &'static str;
 
-    fn try_from(said: Value) -> Result<Self, Self::Error> {
-        match said {
+    fn try_from(item: Value) -> Result<Self, Self::Error> {
+        match item {
             Value::Array(given) => Ok(Self::Array(given)),
             Value::Object(given) => Ok(Self::Map(given)),
             Value::Null => Ok(Self::None),

@@ -4,7 +4,7 @@
 use {
     crate::{
         context::Context,
-        error::{Reply, internal, of_one_slot, scan_too_large},
+        error::{Reply, consistent_read, internal, scan_too_large},
         responses::ResponseMemory,
     },
     solana_account::{AccountSharedData, ReadableAccount},
@@ -59,7 +59,7 @@ pub(crate) async fn run<T: Send + 'static>(
             let (context, work, is_abandoned) = (context.clone(), work.clone(), client.is_gone.clone());
             let answered = spawn_blocking(move || {
                 let scan = context.scans.begin(&is_abandoned, turn.as_ref().is_some());
-                let reply = of_one_slot(|| work(&context, &scan));
+                let reply = consistent_read(|| work(&context, &scan));
                 (!scan.needs_turn.get()).then_some(reply)
             });
             if let Some(reply) = answered.await.unwrap_or_else(|_panicked| Some(Err(internal("Internal error")))) {

@@ -318,7 +318,7 @@ impl VoteStore {
             };
             let view = if self.follow(&refused) { *refused } else { self.read_all().map_err(claim_error)? };
             let snapshot = self.snapshot(view).map_err(|reason| claim_error(self.distrust(reason)))?;
-            match self.seen.take_if(|now| now.is_only_a_vote_later(&seen)) {
+            match self.seen.take_if(|now| now.only_tower_changed(&seen)) {
                 // The vote account's previous identity has voted between our read and our claim.
                 Some(now) if self.retry_clock.now() < until => seen = now,
                 Some(_) | None => return Err(ClaimError::Refused(Box::new(snapshot))),

@@ -41,7 +41,7 @@ pub(crate) struct HistoryWindows {
 
 impl HistoryWindows {
     /// Returns the votes of `slot` in the order in which they were cast.
-    pub fn said(&self, slot: Slot) -> &[Vote] {
+    pub fn votes_in(&self, slot: Slot) -> &[Vote] {
         let window = self.windows.get(&window_of(slot));
         window.and_then(|window| window.0.get(&slot)).map_or(&[], Vec::as_slice)
     }
@@ -70,12 +70,12 @@ impl HistoryWindows {
 
     /// Adds votes that were cast elsewhere, and returns the changed windows. It checks only for contradictions, because
     /// only the original voter could check each vote's preconditions.
-    pub fn add_imported(&mut self, root: Slot, said: &[Vote]) -> Result<BTreeSet<u64>, VoteViolation> {
+    pub fn add_imported(&mut self, root: Slot, votes_in: &[Vote]) -> Result<BTreeSet<u64>, VoteViolation> {
         let mut changed = BTreeSet::new();
         // The root's votes determine what is allowed in the next slot.
-        for vote in said.iter().filter(|vote| vote.slot() >= root.max(self.closed)) {
+        for vote in votes_in.iter().filter(|vote| vote.slot() >= root.max(self.closed)) {
             let slot = vote.slot();
-            if !check_conflicts(self.said(slot), *vote)? {
+            if !check_conflicts(self.votes_in(slot), *vote)? {
                 continue;
             }
             self.windows.entry(window_of(slot)).or_default().0.entry(slot).or_default().push(*vote);

@@ -39,7 +39,7 @@ impl Voter {
             None => {
                 let refresh = choice.same_fork.and_then(|tip| self.refresh(active, &tip));
                 self.refresh_at = refresh.is_some().then_some(active.refresh_after);
-                refresh.filter(|_| now.tick >= active.refresh_after)
+                refresh.filter(|_| now.mono >= active.refresh_after)
             }
         };
         if let (Some(pending), Role::Active(active)) = (pending, &mut self.role) {

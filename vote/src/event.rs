@@ -10,7 +10,7 @@ use {
 /// The current monotonic and wall-clock time. The wall clock is used only for vote timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ClockReadings {
-    pub tick: MonoTime,
+    pub mono: MonoTime,
     pub wall: UnixMillis,
 }
 
@@ -162,8 +162,8 @@ pub enum Effect {
 }
 
 impl From<fork_choice::Effect> for Effect {
-    fn from(told: fork_choice::Effect) -> Self {
-        match told {
+    fn from(emitted: fork_choice::Effect) -> Self {
+        match emitted {
             fork_choice::Effect::OptimisticallyConfirmed(block) => Self::OptimisticallyConfirmed(block),
             fork_choice::Effect::DuplicateConfirmed(block) => Self::DuplicateConfirmed(block),
             fork_choice::Effect::SupermajorityRoot(slot) => Self::SupermajorityRoot(slot),

@@ -128,7 +128,9 @@ impl Voter {
             Event::Purged(slot) => self.follower.handle_purged(slot),
             Event::GossipVote { vote_account, block } => self.handle_gossip_vote(&vote_account, block, out),
             Event::DuplicateSlot(slot) => self.follower.handle_duplicate(slot),
-            Event::DuplicateConfirmed(key) => self.follow(out, |follower, told| follower.agree(key, told)),
+            Event::DuplicateConfirmed(key) => {
+                self.follow(out, |follower, emitted| follower.mark_confirmed(key, emitted))
+            }
             Event::Recorded { id } => self.handle_recorded(now, id, out),
             Event::Refused { id } => self.handle_refused(now, id, out),
             Event::Adopt(adopted) => self.handle_adopt(now, adopted, out),
@@ -194,8 +196,8 @@ impl Voter {
         if !is_held && self.reset_may_lead {
             return false;
         }
-        let at = *self.recheck_at.get_or_insert(now.tick + RECHECK_INTERVAL);
-        now.tick >= at
+        let at = *self.recheck_at.get_or_insert(now.mono + RECHECK_INTERVAL);
+        now.mono >= at
     }
 
     pub(crate) fn forks(&self) -> &Forks {
@@ -208,15 +210,15 @@ impl Voter {
         out: &mut Vec<Effect>,
         act: impl FnOnce(&mut ForkChoice<BlockInfo>, &mut Vec<fork_choice::Effect>) -> T,
     ) -> T {
-        let mut told = Vec::new();
-        let done = act(&mut self.follower, &mut told);
-        out.extend(told.into_iter().map(Effect::from));
+        let mut emitted = Vec::new();
+        let done = act(&mut self.follower, &mut emitted);
+        out.extend(emitted.into_iter().map(Effect::from));
         done
     }
 
     fn handle_frozen(&mut self, block: &FrozenBlock, out: &mut Vec<Effect>) {
         let info = |voters: &[_]| BlockInfo::new(block, voters);
-        if !self.follow(out, |follower, told| follower.handle_frozen(&block.followed(), info, told)) {
+        if !self.follow(out, |follower, emitted| follower.handle_frozen(&block.followed(), info, emitted)) {
             return;
         }
         if let Some(parent) = self.follower.info_mut(&block.parent) {
@@ -234,7 +236,7 @@ impl Voter {
         if *account == self.config.vote_account {
             self.check_own_gossip(key, out);
         }
-        self.follow(out, |follower, told| follower.handle_vote(account, key, told));
+        self.follow(out, |follower, emitted| follower.handle_vote(account, key, emitted));
     }
 
     fn handle_adopt(&mut self, now: ClockReadings, adopted: AdoptedTower, out: &mut Vec<Effect>) {
@@ -261,7 +263,7 @@ impl Voter {
             last_timestamp: adopted.last_timestamp.into_iter().chain(landed).max_by_key(later),
             outlived: adopted.outlived,
             sent_height: None,
-            refresh_after: now.tick + REFRESH_INTERVAL,
+            refresh_after: now.mono + REFRESH_INTERVAL,
             pending: None,
             refused: None,
         }));
@@ -319,7 +321,7 @@ impl Voter {
         active.sent_height = Some(sent_height);
         match decision.kind {
             DecisionKind::Vote => active.last_height = Some(sent_height),
-            DecisionKind::Refresh => active.refresh_after = now.tick + REFRESH_INTERVAL,
+            DecisionKind::Refresh => active.refresh_after = now.mono + REFRESH_INTERVAL,
         }
         active.tower = decision.tower;
         active.refused = None;
@@ -334,7 +336,7 @@ impl Voter {
         {
             match pending.decision.kind {
                 DecisionKind::Vote => active.refused = Some(pending.decision.slot),
-                DecisionKind::Refresh => active.refresh_after = now.tick + REFRESH_INTERVAL,
+                DecisionKind::Refresh => active.refresh_after = now.mono + REFRESH_INTERVAL,
             }
         } else {
             out.push(Effect::Ignored(IgnoreReason::StaleAnswer(id)));

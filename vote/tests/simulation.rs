@@ -75,7 +75,7 @@ impl Cluster {
             blocks: BTreeMap::from([(0, genesis)]),
             nodes: Vec::new(),
             sent: vec![None; stakes.len()],
-            now: ClockReadings { tick: MonoTime(0), wall: UnixMillis(1_000_000) },
+            now: ClockReadings { mono: MonoTime(0), wall: UnixMillis(1_000_000) },
             is_split: false,
             confirmed: BTreeSet::new(),
             stakes,
@@ -266,7 +266,7 @@ fn simulate(stakes: Vec<u64>, bytes: &[u8], slots: Slot, chaos: usize, split: st
     let mut cluster = Cluster::new(stakes);
     let count = cluster.stakes.len();
     for slot in 1..=slots {
-        cluster.now.tick = MonoTime::from_millis(slot * 400);
+        cluster.now.mono = MonoTime::from_millis(slot * 400);
         cluster.now.wall = UnixMillis(1_000_000 + slot * 400);
         cluster.is_split = split.contains(&slot);
         // The last quarter of the run is calm: everybody gets everything.

@@ -16,12 +16,12 @@ use {
 
 /// Prints one line for each form of a restart at the root of a Tandem ledger that begins at its genesis.
 pub fn print_restarts(folder: &Path) -> Result<(), Box<dyn Error>> {
-    let (genesis, ledger) = (Genesis::load(folder)?, ReadOnlyBlockstore::open(folder)?);
-    let (root, gate) = (ledger.reader().root(), raise_block_limits_to_100m::ID);
+    let (genesis, blockstore) = (Genesis::load(folder)?, ReadOnlyBlockstore::open(folder)?);
+    let (root, gate) = (blockstore.reader().root(), raise_block_limits_to_100m::ID);
     for (fork, deactivates) in [(root + 1, true), (root, true), (root, false), (root + 1, false)] {
         let oracle = Oracle::new(&genesis)?;
         oracle.bank(0)?.register_hard_fork(fork);
-        let mut bank = replay(&oracle, &ledger.reader(), compute_shred_version(&genesis.hash, None))?;
+        let mut bank = replay(&oracle, &blockstore.reader(), compute_shred_version(&genesis.hash, None))?;
         let mut flags = format!("--slot {root} --hard-fork {fork}");
         if deactivates {
             flags += &format!(" --deactivate-feature-gate {gate} --enable-capitalization-change");
@@ -38,11 +38,11 @@ pub fn print_restarts(folder: &Path) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn replay(oracle: &Oracle, ledger: &BlockstoreReader, shred_version: u16) -> Result<Arc<Bank>, Box<dyn Error>> {
-    let parent = |slot: &Slot| ledger.slot_meta(*slot)?.parent.filter(|parent| parent < slot);
-    for pair in Vec::from_iter(iter::successors(Some(ledger.root()), parent)).windows(2).rev() {
+fn replay(oracle: &Oracle, blockstore: &BlockstoreReader, shred_version: u16) -> Result<Arc<Bank>, Box<dyn Error>> {
+    let parent = |slot: &Slot| blockstore.slot_meta(*slot)?.parent.filter(|parent| parent < slot);
+    for pair in Vec::from_iter(iter::successors(Some(blockstore.root()), parent)).windows(2).rev() {
         let bank = oracle.child(pair[1], pair[0])?;
-        for component in ledger.components(bank.slot(), 0) {
+        for component in blockstore.components(bank.slot(), 0) {
             if let Some(footer) = Footer::find(&component.bytes) {
                 oracle.apply_footer(&bank, &footer, shred_version)?;
             }
@@ -55,5 +55,5 @@ fn replay(oracle: &Oracle, ledger: &BlockstoreReader, shred_version: u16) -> Res
         }
         bank.freeze();
     }
-    Ok(oracle.bank(ledger.root())?)
+    Ok(oracle.bank(blockstore.root())?)
 }

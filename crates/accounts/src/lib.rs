@@ -22,23 +22,25 @@ mod store;
 mod totals;
 mod write_cache;
 
-pub use account_ref::AccountRef;
-pub use ancestors::Ancestors;
-pub use block_writes::{BlockWrites, WriteWatch};
-pub use disk::{
-    Damage, DiskStore, Progress, READ_CACHE_BYTES_MIN, ReadCacheStats, StoreError, StoreOptions,
-    bypass_read_cache_on_this_thread, default_read_cache_bytes, index_bytes,
+pub use {
+    account_ref::AccountRef,
+    ancestors::Ancestors,
+    block_writes::{BlockWrites, WriteWatch},
+    disk::{
+        Damage, DiskStore, Progress, READ_CACHE_BYTES_MIN, ReadCacheStats, StoreError, StoreOptions,
+        bypass_read_cache_on_this_thread, default_read_cache_bytes, index_bytes,
+    },
+    lattice::{ElementCache, LatticeSum, LtHash, RunningSum, account_element},
+    load::{AccountChunk, Chunks, LoadSummary},
+    overlay::OverlayStore,
+    owners::OwnerFilter,
+    pins::{Pin, read_one_slot},
+    rooted::{
+        Batch, FrozenAccounts, IndexedVisitor, Keys, MemoryStore, Note, RefVisitor, RootedStore, Version, Visitor,
+        WriteStats,
+    },
+    secondary::{AccountIndex, IndexKey, IndexKind, Selection, TOKEN_PROGRAMS},
+    store::{Accounts, shrunk_to_fit},
+    totals::Totals,
+    write_cache::WriteCache,
 };
-pub use lattice::{ElementCache, LatticeSum, LtHash, RunningSum, account_element};
-pub use load::{AccountChunk, Chunks, LoadSummary};
-pub use overlay::OverlayStore;
-pub use owners::OwnerFilter;
-pub use pins::{Pin, read_one_slot};
-pub use rooted::{
-    Batch, FrozenAccounts, IndexedVisitor, Keys, MemoryStore, Note, RefVisitor, RootedStore, Version, Visitor,
-    WriteStats,
-};
-pub use secondary::{AccountIndex, IndexKey, IndexKind, Selection, TOKEN_PROGRAMS};
-pub use store::{Accounts, without_spare_room};
-pub use totals::Totals;
-pub use write_cache::WriteCache;

@@ -47,7 +47,7 @@ impl Pin {
             let found = load(key);
             let bytes = ENTRY_BYTES + found.as_ref().map_or(0, |(account, _)| account.data().len());
             if old.bytes_of_all.load(SeqCst) + bytes > PINNED_BYTES_MAX {
-                self.distrust_from(old.ancestors.tip().map_or(0, |tip| tip + 1));
+                self.invalidate_from(old.ancestors.tip().map_or(0, |tip| tip + 1));
                 old.is_full.store(true, SeqCst);
             } else if let Entry::Vacant(entry) = old.values.entry(*key) {
                 entry.insert(found);
@@ -58,7 +58,7 @@ impl Pin {
     }
 
     /// Notes that values of `slot` and later slots may belong to other blocks than the pinned one and its ancestors.
-    pub(crate) fn distrust_from(&self, slot: Slot) {
+    pub(crate) fn invalidate_from(&self, slot: Slot) {
         self.0.trusted_below.fetch_min(slot, SeqCst);
     }
 

@@ -78,7 +78,7 @@ impl Accounts {
         }
         let mut added = 0;
         let store = |(pubkey, account): &(Pubkey, AccountSharedData)| {
-            let account = without_spare_room(account);
+            let account = shrunk_to_fit(account);
             added += account.capacity() as u64;
             let mut versions = self.unrooted.entry(*pubkey).or_insert_with(|| Vec::with_capacity(1));
             match versions.binary_search_by_key(&slot, |version| version.slot) {
@@ -179,7 +179,7 @@ impl Accounts {
     pub fn purge(&self, slot: Slot) {
         for pin in self.pins.all().iter().filter(|pin| pin.ancestors().contains(slot)) {
             self.keep_for(pin, slot);
-            pin.distrust_from(slot);
+            pin.invalidate_from(slot);
         }
         self.remove_slot(slot);
     }
@@ -298,7 +298,7 @@ impl Accounts {
 
 /// Returns the account in a buffer that fits it. The engine's buffers have room to grow, and keep their size when a
 /// program shrinks the account, but every cache after this point counts the length of the data.
-pub fn without_spare_room(account: &AccountSharedData) -> AccountSharedData {
+pub fn shrunk_to_fit(account: &AccountSharedData) -> AccountSharedData {
     let data = account.data();
     if account.capacity() <= data.len() + data.len() / 8 {
         return account.clone();

@@ -49,7 +49,7 @@ impl AdminClient {
 
     /// Returns a handle to the validator's process, so that a waiting command notices its exit.
     pub fn running(&self) -> ProcessHandle {
-        ProcessHandle::behind(&self.stream, &self.path)
+        ProcessHandle::of_peer(&self.stream, &self.path)
     }
 
     /// Calls an admin method. A refusal becomes a `Failure` with the validator's exit status and remedy.

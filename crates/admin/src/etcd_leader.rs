@@ -62,7 +62,7 @@ impl Schedule {
     fn record(&mut self, outcome: Option<LeadershipMove>, now: Instant) {
         let pause = match outcome {
             Some(LeadershipMove::Postponed) => POLL_EVERY,
-            Some(LeadershipMove::AlreadyHere) => LOOK_EVERY,
+            Some(LeadershipMove::AlreadyHere) => RECHECK_EVERY,
             Some(LeadershipMove::Moved) | None => BETWEEN_MOVES,
         };
         if let Some((_, at)) = &mut self.next {
@@ -80,7 +80,7 @@ fn is_good_moment(status: &NodeStatus) -> bool {
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// The first votes of a new owner, and the old owner's last writes, must not be disturbed.
 const AFTER_TAKEOVER: Duration = Duration::from_secs(3);
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const RECHECK_EVERY: Duration = Duration::from_secs(5);
 /// A transfer delays votes, so a leadership that keeps drifting away is not chased more often than this.
 const BETWEEN_MOVES: Duration = Duration::from_secs(60);
 /// Covers a transfer and one write that is lost in it, at slots of 200 ms.

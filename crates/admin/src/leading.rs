@@ -84,8 +84,8 @@ pub fn read_stake_overrides(path: &Path) -> Result<HashMap<Pubkey, u64>, String>
 const OVERRIDES_BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodError> {
-    type Parse = fn(&Params<'_>) -> Reply<Setting>;
-    let methods: [(&'static str, Parse); 6] = [
+    type Parser = fn(&Params<'_>) -> Reply<Setting>;
+    let methods: [(&'static str, Parser); 6] = [
         ("manageBlockProduction", pacing),
         ("setBlockEngineConfig", |params| {
             let mut params = params.sequence();

@@ -22,7 +22,7 @@ pub struct ProcessHandle {
 
 impl ProcessHandle {
     /// Opens a handle to the process at the other end of `stream`.
-    pub(crate) fn behind(stream: &UnixStream, socket: &Path) -> Self {
+    pub(crate) fn of_peer(stream: &UnixStream, socket: &Path) -> Self {
         Self { socket: socket.to_owned(), process: process_of(stream).ok() }
     }
 
@@ -31,11 +31,11 @@ impl ProcessHandle {
         let deadline = Instant::now() + timeout;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let look = left.min(POLL_INTERVAL);
+            let pause = left.min(POLL_INTERVAL);
             let ended = match &self.process {
-                Some(process) => has_ended(process, look),
+                Some(process) => has_ended(process, pause),
                 None => {
-                    thread::sleep(look);
+                    thread::sleep(pause);
                     UnixStream::connect(&self.socket).is_err()
                 }
             };

@@ -286,8 +286,8 @@ fn admission_tickets_are_told_in_agaves_words() {
         next_failure: Some(TicketFailure::InsufficientFundsInVoteAccount(1, 2)),
         ..AdmissionReport::default()
     };
-    let told = NodeStatus { vote_account: Some(vote_account.to_string()), standing: Some(standing), ..status() };
-    bench.status.store(Arc::new(told));
+    let reported = NodeStatus { vote_account: Some(vote_account.to_string()), standing: Some(standing), ..status() };
+    bench.status.store(Arc::new(reported));
     let expected = json!({
         "vote_account": vote_account,
         "voting_enabled": !bench.keyring.voters().is_empty(),

@@ -67,9 +67,9 @@ impl AlpenglowVotes {
     }
 
     fn insert(&mut self, slot: u64, new: SeenVote) {
-        let said = self.0.entry(slot).or_default();
-        if !said.iter().any(|known| (known.vote(), known.voter) == (new.vote(), new.voter)) {
-            said.push(new);
+        let cast = self.0.entry(slot).or_default();
+        if !cast.iter().any(|known| (known.vote(), known.voter) == (new.vote(), new.voter)) {
+            cast.push(new);
         }
     }
 
@@ -80,9 +80,9 @@ impl AlpenglowVotes {
         id: [u8; 32],
         places: &InputNames,
     ) -> Option<Item> {
-        let is_other = |said: &&SeenVote| matches!(said.kind, Kind::Notarize(block) if block != id);
-        let said = self.0.get(&slot)?.iter().filter(|said| said.version == Some(version)).find(is_other)?;
-        Some(Item { what: format!("{} for slot {slot}", name(said.kind)), seen: places.name(said.place) })
+        let is_other = |cast: &&SeenVote| matches!(cast.kind, Kind::Notarize(block) if block != id);
+        let cast = self.0.get(&slot)?.iter().filter(|cast| cast.version == Some(version)).find(is_other)?;
+        Some(Item { what: format!("{} for slot {slot}", name(cast.kind)), seen: places.name(cast.place) })
     }
 
     /// Returns each two votes that contradict each other, unless they are known to be of different voters.
@@ -103,9 +103,9 @@ impl AlpenglowVotes {
     }
 
     fn pairs(&self) -> impl Iterator<Item = (u64, &SeenVote, &SeenVote)> {
-        self.0.iter().flat_map(|(slot, said)| {
-            let later = |number: usize| said[number + 1..].iter();
-            said.iter().enumerate().flat_map(move |(number, one)| later(number).map(move |other| (*slot, one, other)))
+        self.0.iter().flat_map(|(slot, cast)| {
+            let later = |number: usize| cast[number + 1..].iter();
+            cast.iter().enumerate().flat_map(move |(number, one)| later(number).map(move |other| (*slot, one, other)))
         })
     }
 }
@@ -118,7 +118,7 @@ impl SeenVote {
 
 fn finding((slot, one, other): (u64, &SeenVote, &SeenVote), places: &InputNames) -> Finding {
     let item =
-        |said: &SeenVote| Item { what: format!("{} for slot {slot}", name(said.kind)), seen: places.name(said.place) };
+        |cast: &SeenVote| Item { what: format!("{} for slot {slot}", name(cast.kind)), seen: places.name(cast.place) };
     Finding {
         kind: FindingKind::ConflictingVotes,
         account: String::new(),

@@ -35,7 +35,7 @@ pub struct Auditor {
     unordered: bool,
     alpenglow_votes: AlpenglowVotes,
     /// Is false if all Alpenglow votes are taken to be of one validator.
-    tells_voters_apart: bool,
+    splits_voters: bool,
     blocks: Blocks,
     machines: usize,
     verdict: Verdict,
@@ -59,7 +59,7 @@ impl Auditor {
 
     /// Allows inputs from several validators: Alpenglow votes of provably different voters do not conflict.
     pub fn for_several_validators(self) -> Self {
-        Self { tells_voters_apart: true, ..self }
+        Self { splits_voters: true, ..self }
     }
 
     /// Adds one machine's release log under a generated name. Call it once for each machine.
@@ -89,7 +89,7 @@ impl Auditor {
                     }
                 },
                 RecordKind::AlpenglowVote => {
-                    let position = record.position.filter(|_| self.tells_voters_apart);
+                    let position = record.position.filter(|_| self.splits_voters);
                     let voter =
                         position.map_or(Voter::Any, |at| Voter::Run { log: machine, store: at.store, term: at.term });
                     match self.alpenglow_votes.add(&record.bytes, voter, place) {
@@ -114,7 +114,7 @@ impl Auditor {
         self.verdict.votes_checked += count;
         let source = self.places.add(name, "vote");
         // Identities that are named together have voted for one account.
-        let is_apart = self.tells_voters_apart && self.identities.is_empty();
+        let is_apart = self.splits_voters && self.identities.is_empty();
         let voter = if is_apart { Voter::Identity(history.identity) } else { Voter::Any };
         for (number, (slot, kind)) in (1..).zip(&history.alpenglow_votes) {
             self.alpenglow_votes.add_from_history(*slot, *kind, voter, Location { source, number });

@@ -146,12 +146,12 @@ impl Block {
         if let Some(set) = after.filter(|set| set.chained_root != shred.root) {
             return Some((set.first, seen, "the next FEC set is not chained to this one"));
         }
-        let beyond = match (shred.is_data, shred.is_last) {
+        let past_end = match (shred.is_data, shred.is_last) {
             (true, true) => self.highest.filter(|highest| highest.index > shred.index),
             (true, false) => self.last.filter(|last| last.index < shred.index),
             (false, _) => None,
         };
-        beyond.map(|other| (other, seen, "a data shred after the slot's last one"))
+        past_end.map(|other| (other, seen, "a data shred after the slot's last one"))
     }
 }
 

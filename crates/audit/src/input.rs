@@ -96,7 +96,7 @@ impl Auditor {
             self.add_history(&path.display().to_string(), &history);
             return input("vote history", history.alpenglow_votes.len() as u64);
         }
-        if log::may_begin(first) {
+        if log::is_log_prefix(first) {
             let records = log::read_log(path)?;
             let items = records.len() as u64;
             self.add_log(&path.display().to_string(), records);

@@ -136,7 +136,7 @@ fn whole_bytes(path: &Path, file: &File, length: u64) -> Result<u64, LogError> {
 }
 
 /// Returns whether a release log may begin with these bytes. An empty file is a valid log.
-pub(crate) fn may_begin(bytes: &[u8]) -> bool {
+pub(crate) fn is_log_prefix(bytes: &[u8]) -> bool {
     bytes.first().is_none_or(|kind| kind_of(*kind).is_some())
 }
 

@@ -16,7 +16,7 @@ pub use {
 };
 
 use {
-    crate::{Bank, Verify},
+    crate::{Bank, VerifyMode},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_clock::Clock,
     solana_rent::Rent,
@@ -76,19 +76,19 @@ impl Bank {
     /// Checks and applies a block's footer, after all transactions and before the tick. The caller compares the
     /// footer's bank hash once the bank is frozen.
     pub fn apply_footer(&self, footer: &Footer, shred_version: u16) -> Result<(), FooterError> {
-        self.check_footer(footer, shred_version, Verify::Signatures)?;
+        self.check_footer(footer, shred_version, VerifyMode::Signatures)?;
         self.apply_votes(footer.time_ns, self.votes_of(footer)?)
     }
 
     /// Checks a footer's time and certificates. No transaction of the block changes the result.
-    pub fn check_footer(&self, footer: &Footer, shred_version: u16, verify: Verify) -> Result<(), FooterError> {
+    pub fn check_footer(&self, footer: &Footer, shred_version: u16, verify: VerifyMode) -> Result<(), FooterError> {
         self.checked_time(footer.time_ns).ok_or(FooterError::Time)?;
         self.check_certificates(footer, shred_version, verify)
     }
 
     /// Applies a footer's time and votes without the checks of `check_footer`.
     pub fn apply_votes(&self, time_ns: u64, votes: FooterVotes) -> Result<(), FooterError> {
-        let _open = self.hold_open().expect("invariant: a footer comes before the bank is frozen");
+        let _open = self.freeze_guard().expect("invariant: a footer comes before the bank is frozen");
         let time_ns = i64::try_from(time_ns).map_err(|_| FooterError::Time)?;
         // A leader may retry with another footer, so the time is written only after every step that can fail.
         self.record_votes(&votes, time_ns)?;

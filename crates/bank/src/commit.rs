@@ -14,7 +14,7 @@ use {
     solana_transaction_context::transaction::TransactionReturnData,
     solana_transaction_error::TransactionError,
     std::sync::atomic::Ordering::Relaxed,
-    tandem_accounts::without_spare_room,
+    tandem_accounts::shrunk_to_fit,
     tandem_types::{Pubkey, Signature},
 };
 
@@ -64,7 +64,7 @@ pub struct TokenBalance {
 impl Bank {
     /// Commits the batch and returns each transaction's result. `Err` means it was not processed and wrote nothing.
     pub fn commit(&self, mut batch: ExecutedBatch<'_>) -> Vec<Result<CommitInfo, TransactionError>> {
-        let _open = self.hold_open().expect("invariant: what is committed was executed before the bank froze");
+        let _open = self.freeze_guard().expect("invariant: what is committed was executed before the bank froze");
         let results = std::mem::take(&mut batch.results);
         let balances = std::mem::take(&mut batch.balances);
         for ((tx, used), reserved) in batch.txs.iter().zip(&batch.used).zip(&mut batch.reserved) {
@@ -116,7 +116,7 @@ impl Bank {
         self.work.copied_bytes.fetch_add(accounts.iter().map(|(_, it)| it.data().len() as u64).sum(), Relaxed);
         if self.forks.captures_writes() {
             // The stream then shares each value with the accounts store.
-            accounts.iter_mut().for_each(|(_, account)| *account = without_spare_room(account));
+            accounts.iter_mut().for_each(|(_, account)| *account = shrunk_to_fit(account));
         }
         self.write(&accounts);
         self.update_stakes(txs, results);
@@ -242,7 +242,7 @@ fn is_stake_or_vote(account: &AccountSharedData) -> bool {
 mod tests {
     use {
         crate::{
-            Bank, Verify,
+            Bank, VerifyMode,
             tests::{SOL, World, new_key, payers, transfer, world_with},
         },
         solana_account::AccountSharedData,
@@ -274,7 +274,7 @@ mod tests {
         )
         .into();
         for (tx, has_message) in [(by_blockhash, true), (by_nonce, false)] {
-            bank.execute_entry(vec![tx.clone()], Verify::Signatures).unwrap();
+            bank.execute_entry(vec![tx.clone()], VerifyMode::Signatures).unwrap();
             let statuses = bank.forks.statuses.read().unwrap();
             let message = statuses.is_processed(&tx.message.hash(), tx.message.recent_blockhash(), &bank.ancestors);
             assert_eq!(message, has_message);

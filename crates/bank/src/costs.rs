@@ -134,7 +134,7 @@ mod tests {
     use {
         super::*,
         crate::{
-            Verify,
+            VerifyMode,
             tests::{World, new_key, transfer, world},
         },
     };
@@ -144,7 +144,7 @@ mod tests {
     fn what_was_asked_under_other_features_is_computed_anew() {
         let World { start, payers, .. } = world();
         let bank = Bank::child(&start, 1);
-        let tx = bank.prepare(transfer(&bank, &payers[0], new_key(50), 1), Verify::Signatures).unwrap();
+        let tx = bank.prepare(transfer(&bank, &payers[0], new_key(50), 1), VerifyMode::Signatures).unwrap();
         let asked = |features| RequestedCost {
             cost: CostModel::calculate_cost_for_executed_transaction(&tx, 1, 0, &bank.features),
             features,

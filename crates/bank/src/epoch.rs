@@ -24,7 +24,7 @@ impl Bank {
         let (mut activation, admitted) = self.plan_epoch(parent);
         let mut closing_stakes = std::mem::take(&mut activation.closing_stakes);
         if self.ended_under_alpenglow(parent_epoch) {
-            closing_stakes = self.keep_closing_stakes(&closing_stakes, &admitted, parent_epoch);
+            closing_stakes = self.store_closing_stakes(&closing_stakes, &admitted, parent_epoch);
         }
         let calculation = self.rewards_of(parent, &activation, &admitted, &closing_stakes);
         self.stakes

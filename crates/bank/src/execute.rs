@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        Bank, CommitInfo, DeadBlock, PreparedTx, RequestedCost, TransactionBalances, Verify,
+        Bank, CommitInfo, DeadBlock, PreparedTx, RequestedCost, TransactionBalances, VerifyMode,
         checks::{AGE_MAX, CheckRules},
         costs::CostWaiver,
         engine_shim::batch_gates::BatchGates,
@@ -171,7 +171,11 @@ impl Bank {
     }
 
     /// Executes and commits one replayed entry. The block is dead unless every transaction is processed and fits.
-    pub fn execute_entry(&self, txs: Vec<VersionedTransaction>, verify: Verify) -> Result<Vec<CommitInfo>, DeadBlock> {
+    pub fn execute_entry(
+        &self,
+        txs: Vec<VersionedTransaction>,
+        verify: VerifyMode,
+    ) -> Result<Vec<CommitInfo>, DeadBlock> {
         let prepare = |tx| {
             let dead = DeadBlock::caused_by(&tx);
             self.prepare(tx, verify).map_err(dead)
@@ -196,7 +200,7 @@ impl Bank {
     }
 
     /// Executes and commits transactions from any entries, and returns the result that each would have on its own.
-    pub(crate) fn execute_in_turn(
+    pub(crate) fn execute_in_order(
         &self,
         txs: &[PreparedTx],
         waiver: Option<&CostWaiver>,
@@ -207,7 +211,7 @@ impl Bank {
         }
         // The failure may come from our batching and not from the leader's block, so retry one by one.
         drop(batch);
-        txs.chunks(1).flat_map(|alone| self.execute_in_turn(alone, waiver)).collect()
+        txs.chunks(1).flat_map(|alone| self.execute_in_order(alone, waiver)).collect()
     }
 
     fn commit_and_charge(
@@ -262,12 +266,12 @@ impl Bank {
             let checked = checks.clone();
             let output =
                 self.processor.load_and_execute_sanitized_transactions(&accounts, txs, checked, &environment, config);
-            let miscounted = accounts.miscounted(&output.processing_results);
-            if miscounted.is_empty() {
+            let undercounted = accounts.undercounted(&output.processing_results);
+            if undercounted.is_empty() {
                 return output;
             }
             // Run the batch again without the miscounted transactions.
-            miscounted.into_iter().for_each(|index| checks[index] = Err(TransactionError::AccountInUse));
+            undercounted.into_iter().for_each(|index| checks[index] = Err(TransactionError::AccountInUse));
         }
     }
 
@@ -303,7 +307,7 @@ mod tests {
         let mut txs = vec![transfer(&bank, &payers[0], funded.pubkey(), 10 * SOL)];
         txs.extend((1..5).map(|n| transfer(&bank, &funded, new_key(50 + n), SOL)));
         change(&bank, &payers[0], &mut txs);
-        let txs: Vec<_> = txs.into_iter().map(|tx| bank.prepare(tx, Verify::Signatures).unwrap()).collect();
+        let txs: Vec<_> = txs.into_iter().map(|tx| bank.prepare(tx, VerifyMode::Signatures).unwrap()).collect();
         let executed = bank.execute(&txs, Mode::Bundle(&[]));
         let outcomes = executed.outcomes().collect();
         let committed = bank.commit(executed).into_iter().flatten().count();

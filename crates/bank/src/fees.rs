@@ -163,7 +163,7 @@ mod tests {
     use {
         super::*,
         crate::{
-            Verify,
+            VerifyMode,
             tests::{SLOTS_PER_EPOCH, SOL, World, assert_capitalization, finish, lamports, new_key, transfer, world},
         },
         solana_sdk_ids::sysvar::epoch_rewards,
@@ -178,7 +178,7 @@ mod tests {
             |bank: &Bank| VoteAccount::parse(&bank.account(&vote).unwrap()).unwrap().state().pending_delegator_rewards;
         let bank = Bank::child(&start, 1);
         let tx = transfer(&bank, &payers[0], new_key(50), SOL);
-        bank.execute_entry(vec![tx], Verify::Signatures).unwrap();
+        bank.execute_entry(vec![tx], VerifyMode::Signatures).unwrap();
         finish(&bank);
         assert_eq!((held(&bank), lamports(&bank, &vote)), (1_500, lamports(&start, &vote) + 1_500));
         assert_capitalization(&bank);

@@ -241,7 +241,7 @@ mod tests {
     use {
         super::*,
         crate::{
-            Verify,
+            VerifyMode,
             tests::{SOL, World, assert_capitalization, finish, lamports, new_key, transfer, world},
         },
     };
@@ -288,10 +288,10 @@ mod tests {
         let one = Bank::child(&start, 1);
         finish(&one);
         let two = Bank::child(&one, 2);
-        two.execute_entry(vec![transfer(&one, &payers[0], new_key(50), SOL)], Verify::Signatures).unwrap();
+        two.execute_entry(vec![transfer(&one, &payers[0], new_key(50), SOL)], VerifyMode::Signatures).unwrap();
         finish(&two);
         let three = Bank::child(&one, 3);
-        three.execute_entry(vec![transfer(&one, &payers[1], new_key(51), SOL)], Verify::Signatures).unwrap();
+        three.execute_entry(vec![transfer(&one, &payers[1], new_key(51), SOL)], VerifyMode::Signatures).unwrap();
         finish(&three);
         let report = start.forks().set_root(&two).unwrap();
         assert_eq!((report.rooted.as_slice(), report.dropped.as_slice()), (&[1, 2][..], &[3][..]));

@@ -12,14 +12,14 @@ use {
 
 impl Bank {
     /// Returns a guard that keeps the bank from freezing during a write, or `None` if it is already frozen.
-    pub(crate) fn hold_open(&self) -> Option<RwLockReadGuard<'_, ()>> {
+    pub(crate) fn freeze_guard(&self) -> Option<RwLockReadGuard<'_, ()>> {
         let gate = self.gate.read().expect("invariant: freezing does not panic");
         (!self.is_frozen()).then_some(gate)
     }
 
     /// Counts a tick, and registers the block's last one as its blockhash. Calls must not be concurrent.
     pub fn register_tick(&self, hash: &Hash) {
-        let _open = self.hold_open().expect("invariant: ticks come before the bank is frozen");
+        let _open = self.freeze_guard().expect("invariant: ticks come before the bank is frozen");
         assert!(!self.is_complete(), "slot {} has all its ticks", self.slot);
         let is_last = self.tick_height() + 1 == self.max_tick_height;
         if is_last {

@@ -63,7 +63,7 @@ pub use {
         activations::UnknownActivations,
         placeholders::{BindError, feature_settings},
     },
-    prepare::{PrepareToken, Verify},
+    prepare::{PrepareToken, VerifyMode},
     replay::{BlockExecution, ReplayTimings, ReplayedTx},
     restart::{RestartChanges, RestartError},
     restore::{RestoreError, RestoredBank, RestoredEpochStakes, RestoredStakes},

@@ -18,7 +18,7 @@ use {
 
 /// The choice of whether signatures still need verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verify {
+pub enum VerifyMode {
     /// The signatures must be verified now.
     Signatures,
     /// The signatures are already verified, or a simulation skips them.
@@ -32,11 +32,11 @@ pub struct PrepareToken(Arc<ReservedAccountKeys>);
 
 impl Bank {
     /// Sanitizes, verifies and resolves a transaction (bank.rs: `verify_transaction_with_serialized_message`).
-    pub fn prepare(&self, tx: VersionedTransaction, verify: Verify) -> Result<PreparedTx, TransactionError> {
+    pub fn prepare(&self, tx: VersionedTransaction, verify: VerifyMode) -> Result<PreparedTx, TransactionError> {
         check_transaction(&tx)?;
         let hash = match verify {
-            Verify::Signatures => verify_signatures(&tx)?,
-            Verify::Done => VersionedMessage::hash_raw_message(&tx.message.serialize()),
+            VerifyMode::Signatures => verify_signatures(&tx)?,
+            VerifyMode::Done => VersionedMessage::hash_raw_message(&tx.message.serialize()),
         };
         self.resolve(tx, hash)
     }
@@ -141,7 +141,8 @@ mod tests {
             }],
             ..v0::Message::default()
         });
-        let tx = with.prepare(VersionedTransaction::try_new(message, &[&payers[0]]).unwrap(), Verify::Done).unwrap();
+        let tx =
+            with.prepare(VersionedTransaction::try_new(message, &[&payers[0]]).unwrap(), VerifyMode::Done).unwrap();
         assert_eq!(
             without.prepare_again(tx, &with.prepared_by()).err(),
             Some(TransactionError::AddressLookupTableNotFound)

@@ -38,7 +38,7 @@ impl<'a> PaddingLoader<'a> {
 
     /// Returns the indexes of the transactions whose loaded size was undercounted. Each references a program whose
     /// ProgramData account is referenced by another transaction, and was too short at some point of the batch.
-    pub(crate) fn miscounted(&self, results: &[TransactionProcessingResult]) -> Vec<usize> {
+    pub(crate) fn undercounted(&self, results: &[TransactionProcessingResult]) -> Vec<usize> {
         // The engine does not call this loader for programs that the batch itself deploys.
         let deployed = accounts_after(results).filter_map(|(key, account)| self.program(key, account));
         let mut short: HashSet<(Pubkey, Pubkey)> = self.programs.borrow().iter().copied().chain(deployed).collect();
@@ -126,7 +126,7 @@ mod tests {
     use {
         super::*,
         crate::{
-            Mode, TxOutcome, Verify,
+            Mode, TxOutcome, VerifyMode,
             tests::{SOL, World, lamports, transfer, world_with},
         },
         solana_feature_gate_interface::{self as feature, Feature},
@@ -173,7 +173,7 @@ mod tests {
 
     fn loaded(bank: &Bank, payer: &Keypair, keys: &[Pubkey]) -> u32 {
         let tx = naming(bank, payer, keys, 1 << 20);
-        bank.execute_entry(vec![tx], Verify::Signatures).unwrap()[0].loaded_accounts_bytes
+        bank.execute_entry(vec![tx], VerifyMode::Signatures).unwrap()[0].loaded_accounts_bytes
     }
 
     /// Returns the bytes that referencing `keys` adds to a transaction's loaded data size.
@@ -210,7 +210,7 @@ mod tests {
             [(1, sum, Ok(())), (2, sum - 1, Err(TransactionError::MaxLoadedAccountsDataSizeExceeded))]
         {
             let tx = naming(&bank, &payers[payer], &[PROGRAM], bytes_max);
-            let info = bank.execute_entry(vec![tx], Verify::Signatures).unwrap().remove(0);
+            let info = bank.execute_entry(vec![tx], VerifyMode::Signatures).unwrap().remove(0);
             assert_eq!((info.status, info.loaded_accounts_bytes), (status, bytes_max));
         }
     }
@@ -227,14 +227,14 @@ mod tests {
         let entry = vec![before, touch, after];
 
         let txs: Vec<PreparedTx> =
-            entry.iter().map(|tx| bank.prepare(tx.clone(), Verify::Signatures).unwrap()).collect();
+            entry.iter().map(|tx| bank.prepare(tx.clone(), VerifyMode::Signatures).unwrap()).collect();
         let outcomes: Vec<TxOutcome> = bank.execute(&txs, Mode::Leader(&[])).outcomes().collect();
         assert!(
             matches!(outcomes[..], [TxOutcome::Retryable, TxOutcome::Processed { .. }, TxOutcome::Retryable]),
             "{outcomes:?}"
         );
 
-        let infos = bank.execute_entry(entry, Verify::Signatures).unwrap();
+        let infos = bank.execute_entry(entry, VerifyMode::Signatures).unwrap();
         assert_eq!([0, 2].map(|index: usize| infos[index].loaded_accounts_bytes), [usual; 2]);
         assert_eq!(lamports(&bank, &DATA), SOL);
     }

@@ -13,7 +13,7 @@ pub(crate) use timings::BankWork;
 pub use {timings::ReplayTimings, workers::ReplayedTx};
 
 use {
-    crate::{Bank, DeadBlock, PreparedTx, Verify, engine_shim::transaction::v1_bytes_max},
+    crate::{Bank, DeadBlock, PreparedTx, VerifyMode, engine_shim::transaction::v1_bytes_max},
     ahash::AHashSet,
     rayon::prelude::*,
     solana_runtime_transaction::transaction_meta::TransactionMeta,
@@ -61,13 +61,15 @@ impl BlockExecution {
     /// their order. It waits for the others only at the block's last tick, or to find the first fault.
     ///
     /// Signatures are verified beside the execution. After an error the bank may hold what nobody has signed.
-    pub fn feed(&mut self, entries: Vec<Entry>, verify: Verify) -> Result<Vec<ReplayedTx>, DeadBlock> {
+    pub fn feed(&mut self, entries: Vec<Entry>, verify: VerifyMode) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let ticks: Vec<Hash> = entries.iter().filter(|entry| entry.is_tick()).map(|entry| entry.hash).collect();
         let began = Instant::now();
         let prepared = self.bank.prepare_entries(entries);
         self.preparing += began.elapsed();
         match prepared {
-            Ok((txs, signed)) => self.workers.add(txs, if verify == Verify::Signatures { signed } else { Vec::new() }),
+            Ok((txs, signed)) => {
+                self.workers.add(txs, if verify == VerifyMode::Signatures { signed } else { Vec::new() })
+            }
             Err(dead) => return self.wait().and(Err(dead)),
         }
         // Transactions see no tick but the last, which registers the blockhash.
@@ -99,7 +101,7 @@ impl Bank {
     pub fn execute_entries(
         self: &Arc<Self>,
         entries: Vec<Entry>,
-        verify: Verify,
+        verify: VerifyMode,
     ) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let mut execution = BlockExecution::new(self);
         let mut replayed = execution.feed(entries, verify)?;

@@ -209,7 +209,7 @@ impl Bank {
         let next = self.chain.epoch_schedule.get_leader_schedule_epoch(self.slot);
         let rewarded_epoch = self.epoch.saturating_sub(1);
         let votes_of = |epoch: Epoch| self.epoch_stakes.get(&epoch).map(|entry| entry.stakes.vote_accounts());
-        let closing_stakes = self.kept_closing_stakes();
+        let closing_stakes = self.load_closing_stakes();
         let recalculated = {
             let stakes = self.stakes.read().expect("invariant: no panic while the stakes are held");
             let inputs = RewardInputs {

@@ -32,7 +32,7 @@ impl Bank {
     pub(crate) fn write(&self, accounts: &[(Pubkey, AccountSharedData)]) {
         let (all, parent_view) = (&self.forks.accounts, self.ancestors.without_tip());
         let replaced = all.store(self.slot, accounts);
-        self.running_sum.wrote(accounts, replaced, |key| all.load(key, &parent_view).map(|(account, _)| account));
+        self.running_sum.note_writes(accounts, replaced, |key| all.load(key, &parent_view).map(|(account, _)| account));
     }
 
     /// Returns the rules for updating the stakes cache (bank.rs: `in_epoch_rewards_period`). An epoch's first block

@@ -1,7 +1,7 @@
 //! Tests the bank on a small chain with one validator.
 
 use {
-    crate::{Bank, DeadBlock, Mode, PreparedTx, TxOutcome, Verify},
+    crate::{Bank, DeadBlock, Mode, PreparedTx, TxOutcome, VerifyMode},
     solana_account::{Account, AccountSharedData, ReadableAccount},
     solana_cost_model::cost_tracker::CostTrackerLimits,
     solana_feature_gate_interface::{self as feature, Feature},
@@ -122,7 +122,7 @@ pub(crate) fn transfer(bank: &Bank, from: &Keypair, to: Pubkey, lamports: u64) -
 }
 
 fn prepared(bank: &Bank, txs: &[VersionedTransaction]) -> Vec<PreparedTx> {
-    txs.iter().map(|tx| bank.prepare(tx.clone(), Verify::Signatures).unwrap()).collect()
+    txs.iter().map(|tx| bank.prepare(tx.clone(), VerifyMode::Signatures).unwrap()).collect()
 }
 
 pub(crate) fn lamports(bank: &Bank, pubkey: &Pubkey) -> u64 {
@@ -143,7 +143,7 @@ fn a_transfer_moves_lamports_and_half_its_fee_burns() {
     let World { start, payers, identity } = world();
     let bank = Bank::child(&start, 1);
     let tx = transfer(&bank, &payers[0], new_key(50), SOL);
-    let infos = bank.execute_entry(vec![tx.clone()], Verify::Signatures).unwrap();
+    let infos = bank.execute_entry(vec![tx.clone()], VerifyMode::Signatures).unwrap();
     assert_eq!((infos[0].status.clone(), infos[0].fee), (Ok(()), 5000));
     assert_eq!(lamports(&bank, &new_key(50)), SOL);
     assert_eq!(lamports(&bank, &payers[0].pubkey()), 99 * SOL - 5000);
@@ -161,7 +161,7 @@ fn a_failing_transfer_pays_and_changes_nothing_else() {
     let World { start, payers, .. } = world();
     let bank = Bank::child(&start, 1);
     let tx = transfer(&bank, &payers[0], new_key(50), 1000 * SOL);
-    let infos = bank.execute_entry(vec![tx], Verify::Signatures).unwrap();
+    let infos = bank.execute_entry(vec![tx], VerifyMode::Signatures).unwrap();
     assert!(matches!(infos[0].status, Err(TransactionError::InstructionError(0, _))));
     assert_eq!(lamports(&bank, &payers[0].pubkey()), 100 * SOL - 5000);
     assert_eq!(bank.account(&new_key(50)), None);
@@ -174,13 +174,13 @@ fn an_entry_with_one_bad_transaction_kills_the_block_and_commits_nothing() {
     let good = transfer(&bank, &payers[0], new_key(50), SOL);
     let unknown_blockhash: VersionedTransaction =
         solana_system_transaction::transfer(&payers[1], &new_key(51), 1, Hash::new_from_array([1; 32])).into();
-    let dead = bank.execute_entry(vec![good.clone(), unknown_blockhash], Verify::Signatures).unwrap_err();
+    let dead = bank.execute_entry(vec![good.clone(), unknown_blockhash], VerifyMode::Signatures).unwrap_err();
     assert!(matches!(dead, DeadBlock::Transaction { error: TransactionError::BlockhashNotFound, .. }));
     assert_eq!(bank.account(&new_key(50)), None);
 
     let mut forged = good;
     forged.signatures[0] = Default::default();
-    let dead = bank.execute_entry(vec![forged], Verify::Signatures).unwrap_err();
+    let dead = bank.execute_entry(vec![forged], VerifyMode::Signatures).unwrap_err();
     assert!(matches!(dead, DeadBlock::Transaction { error: TransactionError::SignatureFailure, .. }));
 }
 
@@ -191,16 +191,16 @@ fn a_transaction_is_processed_once_per_fork() {
     let World { start, payers, .. } = world();
     let one = Bank::child(&start, 1);
     let tx = transfer(&one, &payers[0], new_key(50), SOL);
-    let twice = one.execute_entry(vec![tx.clone(), tx.clone()], Verify::Signatures).unwrap_err();
+    let twice = one.execute_entry(vec![tx.clone(), tx.clone()], VerifyMode::Signatures).unwrap_err();
     assert!(matches!(twice, DeadBlock::Transaction { error: TransactionError::AlreadyProcessed, .. }));
     finish(&one);
     let two = Bank::child(&one, 2);
-    two.execute_entry(vec![tx.clone()], Verify::Signatures).unwrap();
-    let again = two.execute_entry(vec![tx.clone()], Verify::Signatures).unwrap_err();
+    two.execute_entry(vec![tx.clone()], VerifyMode::Signatures).unwrap();
+    let again = two.execute_entry(vec![tx.clone()], VerifyMode::Signatures).unwrap_err();
     assert!(matches!(again, DeadBlock::Transaction { error: TransactionError::AlreadyProcessed, .. }));
     let three = Bank::child(&one, 3);
     assert_eq!(three.signature_status(&tx.signatures[0]), None);
-    three.execute_entry(vec![tx], Verify::Signatures).unwrap();
+    three.execute_entry(vec![tx], VerifyMode::Signatures).unwrap();
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn batches_committed_from_many_threads_end_in_the_same_bank() {
         payers.iter().zip(50..).map(|(payer, n)| transfer(&start, payer, new_key(n), SOL)).collect();
     let sequential = Bank::child(&start, 1);
     for tx in &txs {
-        sequential.execute_entry(vec![tx.clone()], Verify::Signatures).unwrap();
+        sequential.execute_entry(vec![tx.clone()], VerifyMode::Signatures).unwrap();
     }
     let expected = finish(&sequential);
     start.forks().purge(1);
@@ -234,7 +234,7 @@ fn batches_committed_from_many_threads_end_in_the_same_bank() {
     let replayed = Bank::child(&start, 1);
     let entry = |transactions| Entry { num_hashes: 1, hash: Hash::default(), transactions };
     let entries = txs.iter().map(|tx| entry(vec![tx.clone()])).collect();
-    assert_eq!(replayed.execute_entries(entries, Verify::Signatures).unwrap().len(), txs.len());
+    assert_eq!(replayed.execute_entries(entries, VerifyMode::Signatures).unwrap().len(), txs.len());
     assert_eq!(finish(&replayed), expected);
 }
 
@@ -247,7 +247,7 @@ fn entries_that_conflict_run_in_order() {
     let first = transfer(&bank, &payers[0], between.pubkey(), 2 * SOL);
     let second = transfer(&bank, &between, new_key(60), SOL);
     let entry = |transactions| Entry { num_hashes: 1, hash: Hash::default(), transactions };
-    bank.execute_entries(vec![entry(vec![first]), entry(vec![]), entry(vec![second])], Verify::Signatures).unwrap();
+    bank.execute_entries(vec![entry(vec![first]), entry(vec![]), entry(vec![second])], VerifyMode::Signatures).unwrap();
     assert_eq!(lamports(&bank, &new_key(60)), SOL);
     assert_eq!(bank.tick_height(), start.tick_height() + 1);
 }
@@ -294,14 +294,14 @@ fn a_full_block_refuses_ours_and_kills_theirs() {
 fn freezing_waits_for_whoever_holds_the_bank_open() {
     let bank = Bank::child(&world().start, 1);
     std::thread::scope(|scope| {
-        let open = bank.hold_open().unwrap();
+        let open = bank.freeze_guard().unwrap();
         let freezer = scope.spawn(|| bank.freeze());
         bank.store_and_count(&new_key(50), AccountSharedData::new(SOL, 0, &new_key(51)));
         assert!(!bank.is_frozen());
         drop(open);
         freezer.join().unwrap();
     });
-    assert!(bank.is_frozen() && bank.hold_open().is_none());
+    assert!(bank.is_frozen() && bank.freeze_guard().is_none());
     assert_eq!(lamports(&bank, &new_key(50)), SOL, "what was written before the end is in the block");
     assert_capitalization(&bank);
 }
@@ -311,7 +311,7 @@ fn a_simulation_changes_nothing() {
     let World { start, payers, .. } = world();
     let bank = Bank::child(&start, 1);
     finish(&bank);
-    let tx = bank.prepare(transfer(&bank, &payers[0], new_key(50), SOL), Verify::Done).unwrap();
+    let tx = bank.prepare(transfer(&bank, &payers[0], new_key(50), SOL), VerifyMode::Done).unwrap();
     let simulated = bank.simulate(&tx, true);
     assert_eq!((simulated.err, simulated.fee), (None, Some(5000)));
     assert!(simulated.logs.iter().any(|line| line.contains("success")));
@@ -330,7 +330,7 @@ fn a_blockhash_is_good_for_150_blocks() {
     for slot in 1..=151 {
         bank = Bank::child(&bank, slot);
         if slot == 151 {
-            bank.execute_entry(vec![old.clone()], Verify::Signatures).unwrap();
+            bank.execute_entry(vec![old.clone()], VerifyMode::Signatures).unwrap();
         }
         finish(&bank);
         if slot % 40 == 0 {
@@ -339,7 +339,7 @@ fn a_blockhash_is_good_for_150_blocks() {
     }
     assert!(!bank.is_blockhash_valid(&hash));
     let next = Bank::child(&bank, 152);
-    let dead = next.execute_entry(vec![old], Verify::Signatures).unwrap_err();
+    let dead = next.execute_entry(vec![old], VerifyMode::Signatures).unwrap_err();
     assert!(matches!(dead, DeadBlock::Transaction { error: TransactionError::BlockhashNotFound, .. }));
 }
 
@@ -424,7 +424,7 @@ fn pending_features_take_effect_at_the_boundary() {
     let tx =
         Transaction::new_signed_with_payer(&[call], Some(&payers[0].pubkey()), &[&payers[0]], second.last_blockhash());
     start.forks().record_transactions(true);
-    let infos = second.execute_entry(vec![tx.into()], Verify::Signatures).unwrap();
+    let infos = second.execute_entry(vec![tx.into()], VerifyMode::Signatures).unwrap();
     let logs = infos[0].logs.clone().unwrap();
     assert!(logs.iter().any(|line| line.contains("invoke [1]")) && infos[0].compute_units > 0, "{logs:?}");
     assert!(!logs.iter().any(|line| line.contains("not deployed")), "{logs:?}");

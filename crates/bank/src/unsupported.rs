@@ -225,8 +225,8 @@ mod tests {
         let retired = Pubkey::from_str_const("7411E6gFQLDhQkdRjmpXwM1hzHMMoYQUjHicmvGPC1Nf");
         check(retired, feature_account(Some(1)), None);
         let start = world_with(vec![(retired, feature_account(Some(0)))]).start;
-        let said = start.unsupported_chain().unwrap().to_string();
-        assert!(said.contains("sysvar_via_syscall (until agave 1.8) is active in its genesis"), "{said}");
+        let message = start.unsupported_chain().unwrap().to_string();
+        assert!(message.contains("sysvar_via_syscall (until agave 1.8) is active in its genesis"), "{message}");
         let start = world_with(vec![(retired, feature_account(None))]).start;
         assert!(start.unsupported_gates().is_empty() && start.ends_at().is_none());
         assert_eq!(Bank::child(&start, SLOTS_PER_EPOCH).feature(&retired).unwrap().activated_at, None);
@@ -274,8 +274,8 @@ mod tests {
     #[test]
     fn a_gate_that_was_heard_of_is_named() {
         let start = world_with(vec![(KEY, feature_account(Some(0))), (TEST_GATE, feature_account(Some(0)))]).start;
-        let said = start.unsupported_chain().unwrap().to_string();
-        assert!(said.starts_with("2 active feature(s) are unknown to this version, the first "), "{said}");
+        let message = start.unsupported_chain().unwrap().to_string();
+        assert!(message.starts_with("2 active feature(s) are unknown to this version, the first "), "{message}");
         let named = format!("{TEST_GATE} test_gate_without_rules (agave unreleased)");
         assert!(
             start.unsupported_gates().iter().any(|gate| gate.to_string() == named),
@@ -343,7 +343,10 @@ mod tests {
         let start = world_with(vec![(TEST_GATE, feature_account(None)), (KEY, feature_account(None))]).start;
         assert_eq!((start.unsupported_chain(), start.unsupported_at(SLOTS_PER_EPOCH - 1)), (None, None));
         assert_eq!(start.ends_at(), Some(SLOTS_PER_EPOCH));
-        let said = start.unsupported_at(SLOTS_PER_EPOCH).unwrap().to_string();
-        assert!(said.starts_with(&format!("{TEST_GATE} test_gate_without_rules (agave unreleased) begins")), "{said}");
+        let message = start.unsupported_at(SLOTS_PER_EPOCH).unwrap().to_string();
+        assert!(
+            message.starts_with(&format!("{TEST_GATE} test_gate_without_rules (agave unreleased) begins")),
+            "{message}"
+        );
     }
 }

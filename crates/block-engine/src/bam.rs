@@ -11,7 +11,7 @@ pub use batch::{Batch, Refusal, Reply};
 use {
     crate::{
         EngineError, Event, SessionTerms,
-        calls::{call, converse, method_of},
+        calls::{call, method_of, open_duplex},
         session::Driver,
     },
     futures_util::stream,
@@ -75,7 +75,7 @@ pub(crate) async fn run(driver: &Driver<'_>, batches: &mpsc::Sender<Batch>) -> R
     tokio::select! {
         biased;
         ended = session.receive(unsent) => ended,
-        ended = session.speak(unreported) => ended,
+        ended = session.send_loop(unreported) => ended,
         ended = session.expect_heartbeats() => ended,
         ended = session.follow_config() => ended,
     }
@@ -96,7 +96,7 @@ impl Session<'_> {
         let wrap = |message| UpEnvelope { v0: Some(UpBody { message: Some(message) }) };
         let outgoing = stream::poll_fn(move |context| unsent.poll_recv(context).map(|message| message.map(wrap)));
         let failed = |status| EngineError::of_call(SCHEDULER_STREAM, &status);
-        let mut incoming = converse(self.driver.channel, SCHEDULER_STREAM, outgoing).await.map_err(failed)?;
+        let mut incoming = open_duplex(self.driver.channel, SCHEDULER_STREAM, outgoing).await.map_err(failed)?;
         while let Some(DownEnvelope { v0 }) = incoming.message().await.map_err(failed)? {
             match v0.ok_or(EngineError::Malformed("a message of an unknown version"))?.message {
                 Some(Down::Heartbeat(_)) => _ = self.heard_at.send_replace(Some(Instant::now())),
@@ -128,7 +128,7 @@ impl Session<'_> {
     }
 
     /// Logs in, and then sends heartbeats, the leader's state and the results.
-    async fn speak(&self, mut results: mpsc::Receiver<BatchResult>) -> Result<Infallible, EngineError> {
+    async fn send_loop(&self, mut results: mpsc::Receiver<BatchResult>) -> Result<Infallible, EngineError> {
         let (Challenge { challenge }, authority) =
             (call(self.driver.channel, GET_CHALLENGE, (), None).await?, self.driver.authority);
         self.driver.check_owner()?;

@@ -103,7 +103,7 @@ pub(crate) async fn subscribe<A: Message + Default + 'static>(
 }
 
 /// Opens a stream in each direction. The server may answer only after our first message.
-pub(crate) async fn converse<Q: Message + 'static, A: Message + Default + 'static>(
+pub(crate) async fn open_duplex<Q: Message + 'static, A: Message + Default + 'static>(
     channel: &Channel,
     path: &'static str,
     outgoing: impl Stream<Item = Q> + Send + 'static,

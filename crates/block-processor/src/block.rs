@@ -12,7 +12,7 @@ use {
         sync::Arc,
         time::{Duration, Instant},
     },
-    tandem_bank::{Bank, BlockExecution, ReplayTimings, ReplayedTx, Verify},
+    tandem_bank::{Bank, BlockExecution, ReplayTimings, ReplayedTx, VerifyMode},
     tandem_chain::TransactionRecord,
     tandem_entry::{BlockComponent, Entry, Footer, TickError, TickVerifier, verify_chain},
     tandem_ledger::BlockstoreReader,
@@ -155,23 +155,23 @@ impl ReplayingBlock {
         let slot = self.bank.slot();
         blockstore.check_parent_update(slot).or_else(|error| self.form.report(FormFault::UpdateParent(error)))?;
         match (&self.rules, self.parent_id, blockstore.parent_block_id(slot)) {
-            (Rules::Tower(_), Some(parent), Some(said)) if parent != said => {
-                self.form.report(FormFault::ParentBlockId { said, parent })
+            (Rules::Tower(_), Some(parent), Some(claimed)) if parent != claimed => {
+                self.form.report(FormFault::ParentBlockId { claimed, parent })
             }
             _ => Ok(()),
         }
     }
 
     /// Compares the parent's block id with the one in the header. agave does not do so for a child of slot 0.
-    fn check_parent_id(&mut self, said: BlockId) -> Result<(), DeadReason> {
+    fn check_parent_id(&mut self, claimed: BlockId) -> Result<(), DeadReason> {
         let slot = self.bank.parent_slot();
-        match self.parent_id.filter(|parent| slot > 0 && *parent != said) {
+        match self.parent_id.filter(|parent| slot > 0 && *parent != claimed) {
             None => Ok(()),
             // A root has no other version. But its id may come from the tool that made a restart's snapshot.
             Some(parent) if slot <= self.bank.forks().root() => {
-                self.form.report(FormFault::ParentBlockId { said, parent })
+                self.form.report(FormFault::ParentBlockId { claimed, parent })
             }
-            Some(parent) => Err(DeadReason::OtherParent { said, parent }),
+            Some(parent) => Err(DeadReason::OtherParent { claimed, parent }),
         }
     }
 
@@ -187,7 +187,7 @@ impl ReplayingBlock {
         let dead = self.execution.wait().map_or_else(DeadReason::from, |_| dead);
         let is_last = components.last().is_some_and(|component| component.last_in_slot);
         match &self.rules {
-            Rules::Alpenglow(marked) if !is_last && marked.may_be_discarded(&self.bank) => {
+            Rules::Alpenglow(markers) if !is_last && markers.may_be_discarded(&self.bank) => {
                 self.deferred_failure = Some(dead);
                 Ok(())
             }
@@ -212,7 +212,7 @@ impl ReplayingBlock {
                         .or_else(|error| self.form.report(FormFault::Ticks(error)))?;
                     entries
                 }
-                Rules::Alpenglow(marked) => match marked.read(component, &self.bank, &mut self.form)? {
+                Rules::Alpenglow(markers) => match markers.read(component, &self.bank, &mut self.form)? {
                     None => continue,
                     Some(BlockComponent::Header(header)) => {
                         self.check_parent_id(header.parent_id)?;
@@ -234,7 +234,7 @@ impl ReplayingBlock {
 
     /// Executes the last entries, verifies the footer's certificates while they run, and then applies the footer.
     fn run_to_footer(&mut self, entries: Vec<Entry>, footer: &Footer) -> Result<(), DeadReason> {
-        let (bank, verify) = (self.bank.clone(), if self.trusts_footer { Verify::Done } else { self.verify() });
+        let (bank, verify) = (self.bank.clone(), if self.trusts_footer { VerifyMode::Done } else { self.verify() });
         self.run(entries)?;
         bank.check_footer(footer, self.shred_version, verify)
             .or_else(|error| self.form.report(FormFault::Footer(error)))?;
@@ -251,7 +251,9 @@ impl ReplayingBlock {
     fn run(&mut self, mut entries: Vec<Entry>) -> Result<(), DeadReason> {
         let Some(last) = entries.last() else { return Ok(()) };
         // After a waived fault, nothing bounds the number of hashes any more.
-        if self.verify() == Verify::Signatures && self.form.waived.is_none() && !verify_chain(&self.last_hash, &entries)
+        if self.verify() == VerifyMode::Signatures
+            && self.form.waived.is_none()
+            && !verify_chain(&self.last_hash, &entries)
         {
             self.form.report(FormFault::EntryChain)?;
         }
@@ -284,7 +286,7 @@ impl ReplayingBlock {
     }
 
     /// Returns the next entries that have been executed and verified, for the stream.
-    pub fn take_run(&mut self) -> Option<Run<TransactionRecord>> {
+    pub fn take_entries(&mut self) -> Option<Run<TransactionRecord>> {
         if !self.has_unstreamed() {
             return None;
         }
@@ -301,8 +303,8 @@ impl ReplayingBlock {
         &self.bank
     }
 
-    fn verify(&self) -> Verify {
-        if self.checked_before.is_some() { Verify::Done } else { Verify::Signatures }
+    fn verify(&self) -> VerifyMode {
+        if self.checked_before.is_some() { VerifyMode::Done } else { VerifyMode::Signatures }
     }
 
     /// Makes the final checks of a complete block and its shreds, and freezes the bank. Call it only once.
@@ -315,7 +317,7 @@ impl ReplayingBlock {
         self.record(replayed);
         let (id, footer_hash) = match &self.rules {
             Rules::Tower(_) => (blockstore.block_id(bank.slot()), None),
-            Rules::Alpenglow(marked) => (marked.block_id(blockstore, bank.slot()), Some(marked.bank_hash()?)),
+            Rules::Alpenglow(markers) => (markers.block_id(blockstore, bank.slot()), Some(markers.bank_hash()?)),
         };
         self.complete_bank()?;
         let id = id.ok_or(DeadReason::Gone)?;
@@ -328,14 +330,14 @@ impl ReplayingBlock {
             self.form.report(FormFault::Cost(excess))?;
         }
         if self.checked_before.is_none() {
-            self.form.judge(check_shreds(&bank, blockstore))?;
+            self.form.check_or_waive(check_shreds(&bank, blockstore))?;
         }
         let began = Instant::now();
         bank.freeze();
         let timings = ReplayTimings { footer: self.footer_time, freeze: began.elapsed(), ..self.execution.timings() };
         let mut expected = footer_hash.filter(|_| !self.has_new_hash).into_iter().chain(confirmed_hash);
-        if let Some(said) = expected.find(|said| *said != bank.hash()) {
-            return Err(StateFault::BankHash { ours: bank.hash(), said }.into());
+        if let Some(claimed) = expected.find(|claimed| *claimed != bank.hash()) {
+            return Err(StateFault::BankHash { ours: bank.hash(), claimed }.into());
         }
         bank.set_block_id(id);
         let (records, own_tower_votes) = (std::mem::take(&mut self.records), std::mem::take(&mut self.own_tower_votes));

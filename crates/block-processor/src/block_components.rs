@@ -49,7 +49,7 @@ impl BlockComponentProcessor {
             match self.reader.read(&component.bytes) {
                 Ok(part) => Some(part),
                 Err(error) => {
-                    form.judge(Err(error.into()))?;
+                    form.check_or_waive(Err(error.into()))?;
                     BlockComponent::out_of_order(&component.bytes)
                 }
             }

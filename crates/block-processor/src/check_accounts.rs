@@ -66,9 +66,9 @@ pub fn check_accounts(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Resu
         uncommitted_bytes: store.uncommitted_bytes(),
         index_entries,
     };
-    let differs = |what: &str, ours: &dyn std::fmt::Display, said: &dyn std::fmt::Display| {
+    let differs = |what: &str, ours: &dyn std::fmt::Display, claimed: &dyn std::fmt::Display| {
         Failure::failed(format!(
-            "the {what} of the accounts in {} is {ours}, but the root of slot {slot} has {said}",
+            "the {what} of the accounts in {} is {ours}, but the root of slot {slot} has {claimed}",
             folder.display()
         ))
         .remedy("move that folder away for a report; the node begins again from a snapshot")

@@ -135,7 +135,7 @@ fn make_from(
                 .remedy("make a full one first: leave --incremental out"));
         }
     };
-    let line = line_to(ledger, first.slot(), slot.max(first.slot()))?;
+    let line = path_to(ledger, first.slot(), slot.max(first.slot()))?;
     let blocks = line.len() as u64;
     let (from, until) = (first.slot(), slot);
     let mut bank = first;
@@ -192,7 +192,7 @@ fn last_root(order: &SnapshotOptions, genesis: &Genesis) -> Result<Option<FirstB
 }
 
 /// Returns the chain of slots after `from` up to `slot`, oldest first. Fails if a block is incomplete or dead.
-fn line_to(ledger: &BlockstoreReader, from: Slot, slot: Slot) -> Result<Vec<Slot>, Failure> {
+fn path_to(ledger: &BlockstoreReader, from: Slot, slot: Slot) -> Result<Vec<Slot>, Failure> {
     let mut line = Vec::new();
     let mut next = slot;
     while next > from {

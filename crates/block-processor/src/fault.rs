@@ -20,8 +20,8 @@ pub enum DeadReason {
     #[error("{0} (rule {rule})", rule = .0.rule().name())]
     State(#[from] StateFault),
     /// This is no verdict on the block: the parent here may be the wrong version of a duplicate block.
-    #[error("its header or UpdateParent marker names block {said}, but its parent's id here is {parent}")]
-    OtherParent { said: BlockId, parent: BlockId },
+    #[error("its header or UpdateParent marker names block {claimed}, but its parent's id here is {parent}")]
+    OtherParent { claimed: BlockId, parent: BlockId },
     /// This is no verdict on the block either.
     #[error("its shreds are not in the ledger any more")]
     Gone,
@@ -40,8 +40,8 @@ pub enum FormFault {
     ProofLength,
     #[error("its shreds name different parent slots")]
     ShredParent,
-    #[error("it is chained to block id {said}, but its parent's is {parent}")]
-    ParentBlockId { said: BlockId, parent: BlockId },
+    #[error("it is chained to block id {claimed}, but its parent's is {parent}")]
+    ParentBlockId { claimed: BlockId, parent: BlockId },
     #[error("its first shred does not hold its whole header")]
     HeaderPosition,
     #[error("{0}")]
@@ -81,8 +81,8 @@ pub enum StateFault {
     Footer(FooterError),
     #[error("{0}")]
     Transaction(DeadBlock),
-    #[error("its bank hash is {ours} here, and {said} according to its leader or its voters")]
-    BankHash { ours: Hash, said: Hash },
+    #[error("its bank hash is {ours} here, and {claimed} according to its leader or its voters")]
+    BankHash { ours: Hash, claimed: Hash },
 }
 
 macro_rules! block_rules {
@@ -214,7 +214,7 @@ impl FormCheck {
     }
 
     /// Passes a failure on, unless it is a fault of form and the block has a waiver.
-    pub fn judge(&mut self, result: Result<(), DeadReason>) -> Result<(), DeadReason> {
+    pub fn check_or_waive(&mut self, result: Result<(), DeadReason>) -> Result<(), DeadReason> {
         match result {
             Err(DeadReason::Form(fault)) => self.report(fault),
             other => other,

@@ -28,7 +28,7 @@ pub struct FirstBank {
 
 impl FirstBank {
     /// Wraps a bank that was not loaded from a snapshot.
-    pub fn alone(bank: Arc<Bank>) -> Self {
+    pub fn from_bank(bank: Arc<Bank>) -> Self {
         Self { bank, full: None, deletions: Vec::new() }
     }
 }
@@ -52,7 +52,7 @@ pub fn first_bank(
     match source {
         Some(source) => snapshot_bank(&source, genesis, accounts, &|_| {})
             .map_err(|error| scratch_failure(&error).unwrap_or_else(|| refused(&error))),
-        None => Ok(FirstBank::alone(genesis_bank(genesis, accounts)?)),
+        None => Ok(FirstBank::from_bank(genesis_bank(genesis, accounts)?)),
     }
 }
 
@@ -97,11 +97,11 @@ fn load_and_save(
     load: impl FnOnce(&mut (dyn FnMut(tandem_snapshot::Progress) + '_)) -> Result<LoadedSnapshot, SnapshotError>,
 ) -> Result<FirstBank, SnapshotError> {
     let started = Instant::now();
-    let mut said = started;
+    let mut logged_at = started;
     let loaded = load(&mut |progress| {
         report(Progress { doing: "loading a snapshot", done: progress.bytes, of: progress.bytes_total, unit: "bytes" });
-        if said.elapsed() >= PROGRESS_EVERY {
-            said = Instant::now();
+        if logged_at.elapsed() >= PROGRESS_EVERY {
+            logged_at = Instant::now();
             tracing::info!("snapshot: {}", progress.describe(started.elapsed()));
         }
     })?;
@@ -135,8 +135,8 @@ pub fn genesis_bank(genesis: &Genesis, accounts: Accounts) -> Result<Arc<Bank>, 
     bank.set_block_id(slot_zero.block_id);
     bank.freeze();
     bank.forks().accounts().check().map_err(|error| Failure::caused(Status::Failed, error))?;
-    if let Some(beyond) = bank.unsupported_chain() {
-        return Err(Failure::refused(format!("this version cannot follow the genesis' cluster: {beyond}"))
+    if let Some(unsupported) = bank.unsupported_chain() {
+        return Err(Failure::refused(format!("this version cannot follow the genesis' cluster: {unsupported}"))
             .remedy("see `validator doctor`; a node that lacks an active feature forks off from its cluster"));
     }
     Ok(bank)

@@ -250,7 +250,7 @@ impl BlockInProgress {
     }
 
     /// Returns the entries that were cut into shreds since the last call, for the stream.
-    pub fn take_run(&mut self) -> Option<Run<TransactionRecord>> {
+    pub fn take_entries(&mut self) -> Option<Run<TransactionRecord>> {
         self.capture.take(&mut self.records)
     }
 

@@ -66,10 +66,10 @@ impl StoredState {
         let damaged = |error: &dyn std::error::Error| {
             Failure::caused(Status::Failed, error).remedy(format!("see {}; {REMEDY}", folder.display()))
         };
-        let mut said = started;
+        let mut logged_at = started;
         let store = open(&options, &mut |progress| {
-            if said.elapsed() >= PROGRESS_EVERY {
-                said = Instant::now();
+            if logged_at.elapsed() >= PROGRESS_EVERY {
+                logged_at = Instant::now();
                 tracing::info!("{}", progress.describe(started.elapsed()));
             }
         })
@@ -109,7 +109,7 @@ impl StoredState {
     }
 
     /// Replaces the store with an empty one, for a start that has no root to lose.
-    pub fn begin_again(self) -> Result<Accounts, Failure> {
+    pub fn recreate(self) -> Result<Accounts, Failure> {
         self.replace(Ok)
     }
 

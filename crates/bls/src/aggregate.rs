@@ -89,9 +89,9 @@ mod tests {
         let (short, long) = (SignatureCompressed::from(sum).0, Signature::from(sum).0);
         let check = |vote, version, keys: &[u8]| {
             let signed: Vec<_> = keys.iter().map(|n| (vote, key(*n))).collect();
-            let said = Aggregate { signature: &short, signers: &[] }.verify(&signed, version);
-            assert_eq!(Aggregate { signature: &long, signers: &[] }.verify(&signed, version), said);
-            said
+            let result = Aggregate { signature: &short, signers: &[] }.verify(&signed, version);
+            assert_eq!(Aggregate { signature: &long, signers: &[] }.verify(&signed, version), result);
+            result
         };
         assert_eq!(check(NOTARIZE, 9, &[1, 2]), Ok(()));
         let wrong = Err(AggregateError::Signature);

@@ -109,26 +109,26 @@ impl VoteHistory {
         fallbacks: &[(Slot, Vec<BlockId>)],
         finalized: &[Slot],
     ) -> Result<(), HistoryError> {
-        let said = |slot: Slot, vote: Vote| self.votes.get(&slot).is_some_and(|said| said.contains(&vote));
+        let cast = |slot: Slot, vote: Vote| self.votes.get(&slot).is_some_and(|cast| cast.contains(&vote));
         let torn = |slot: &Slot| HistoryError::Torn(*slot);
-        let misplaced = self.votes.iter().find(|(slot, said)| said.iter().any(|vote| vote.slot() != **slot));
+        let misplaced = self.votes.iter().find(|(slot, cast)| cast.iter().any(|vote| vote.slot() != **slot));
         if let Some((slot, _)) = misplaced {
             return Err(torn(slot));
         }
         for slot in first_votes.iter().filter(|slot| **slot > self.root) {
             let block = notarized.get(slot);
             let first = block.map_or(Vote::Skip { slot: *slot }, |block| Vote::Notarize { slot: *slot, block: *block });
-            if !said(*slot, first) {
+            if !cast(*slot, first) {
                 return Err(torn(slot));
             }
         }
         for (slot, blocks) in fallbacks.iter().filter(|(slot, _)| *slot > self.root) {
-            if !blocks.iter().all(|block| said(*slot, Vote::NotarizeFallback { slot: *slot, block: *block })) {
+            if !blocks.iter().all(|block| cast(*slot, Vote::NotarizeFallback { slot: *slot, block: *block })) {
                 return Err(torn(slot));
             }
         }
-        let unsaid = |slot: &&Slot| **slot > self.root && !said(**slot, Vote::Finalize { slot: **slot });
-        finalized.iter().find(unsaid).map_or(Ok(()), |slot| Err(torn(slot)))
+        let unvoted = |slot: &&Slot| **slot > self.root && !cast(**slot, Vote::Finalize { slot: **slot });
+        finalized.iter().find(unvoted).map_or(Ok(()), |slot| Err(torn(slot)))
     }
 
     /// Returns the bytes of the vote history file. `sign` must sign with the identity key.
@@ -166,9 +166,9 @@ impl VoteHistory {
         out.slots(&slots_of(|vote| matches!(vote, Vote::SkipFallback { .. })));
         out.slots(&slots_of(|vote| !matches!(vote, Vote::Notarize { .. } | Vote::Finalize { .. })));
         out.slots(&slots_of(|vote| matches!(vote, Vote::Finalize { .. })));
-        out.list(&self.votes, |out, (slot, said)| {
+        out.list(&self.votes, |out, (slot, cast)| {
             out.slot(*slot);
-            out.list(said, |out, vote| out.0.extend(vote.signed_bytes(NO_SHRED_VERSION)));
+            out.list(cast, |out, vote| out.0.extend(vote.signed_bytes(NO_SHRED_VERSION)));
         });
         // Notarized blocks and ready parents stay empty, because the reader learns them again from certificates.
         out.list([(); 0], |_, ()| {});
@@ -247,12 +247,12 @@ mod tests {
     }
 
     fn history() -> VoteHistory {
-        let said = [
+        let cast = [
             (7, vec![Vote::Notarize { slot: 7, block: block(7) }, Vote::Finalize { slot: 7 }]),
             (8, vec![Vote::Notarize { slot: 8, block: block(8) }, Vote::SkipFallback { slot: 8 }]),
             (9, vec![Vote::Skip { slot: 9 }, Vote::NotarizeFallback { slot: 9, block: block(9) }]),
         ];
-        VoteHistory { node: identity().pubkey(), root: 7, votes: said.into() }
+        VoteHistory { node: identity().pubkey(), root: 7, votes: cast.into() }
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub struct Fetcher<'a> {
     runtime: &'a Runtime,
     /// Holds the answers of the servers that are asked over HTTP, and the time of the next question.
     listed: (Vec<Peer>, Instant),
-    said_at: Instant,
+    logged_at: Instant,
     /// Holds the last failure of each server, for the message of a start that gives up.
     failures: BTreeMap<Source, String>,
 }
@@ -51,8 +51,8 @@ impl<'a> Fetcher<'a> {
         observer: &'a dyn Observer,
         runtime: &'a Runtime,
     ) -> Self {
-        let (listed, said_at) = ((Vec::new(), Instant::now()), Instant::now());
-        Self { network, listening, rules, observer, runtime, listed, said_at, failures: BTreeMap::new() }
+        let (listed, logged_at) = ((Vec::new(), Instant::now()), Instant::now());
+        Self { network, listening, rules, observer, runtime, listed, logged_at, failures: BTreeMap::new() }
     }
 
     /// Downloads the genesis into `folder`. It fails early if the whole cluster has another genesis than `expected`.
@@ -273,8 +273,8 @@ impl<'a> Fetcher<'a> {
 
     fn wait(&mut self, what: &'static str, table: &Table) {
         self.observer.waiting(what);
-        if self.said_at.elapsed() >= SAY_EVERY {
-            self.said_at = Instant::now();
+        if self.logged_at.elapsed() >= LOG_EVERY {
+            self.logged_at = Instant::now();
             let with_snapshot = table.peers.iter().filter(|peer| peer.full.is_some()).count();
             tracing::info!(nodes = table.peers.len(), with_snapshot, failed = self.failures.len(), "{what}");
         }
@@ -325,7 +325,7 @@ const OWN_TIME_MAX: Duration = Duration::from_secs(10);
 /// After the first answer, a server with a newer archive has this long to answer too.
 const GRACE: Duration = Duration::from_millis(300);
 const LIST_EVERY: Duration = Duration::from_secs(3);
-const SAY_EVERY: Duration = Duration::from_secs(10);
+const LOG_EVERY: Duration = Duration::from_secs(10);
 const REASONS_MAX: usize = 5;
 /// The size limit of an archive, which is several times the size of mainnet's full snapshot.
 const ARCHIVE_BYTES_MAX: u64 = 1 << 40;

@@ -118,7 +118,7 @@ impl<'a> Search<'a> {
         let has_announced =
             |known: &Pubkey| table.peers.iter().any(|it| it.identity == Some(*known) && it.full.is_some());
         let known = &self.rules.known_validators;
-        if !table.is_heard_for(LISTEN_MIN) && (known.is_empty() || !known.iter().all(has_announced)) {
+        if !table.has_listened_for(LISTEN_MIN) && (known.is_empty() || !known.iter().all(has_announced)) {
             return NextStep::Wait("listening to gossip");
         }
         let (waited, newest) = (now.saturating_sub(self.progress_at), self.newest_slot(table));
@@ -162,7 +162,7 @@ impl<'a> Search<'a> {
     pub fn record(&mut self, now: Duration, Offer { source, archive }: Offer, outcome: Outcome) {
         let (Outcome::Failed { bytes } | Outcome::Slow { bytes }) = outcome else {
             (self.progress_at, self.begun) = (now, None);
-            self.backoff.forgive(source);
+            self.backoff.clear_failures(source);
             let is_only_a_name = |slot: &Slot| *slot > archive.snapshot.0.saturating_add(AHEAD_MAX);
             self.local.slot = self.local.slot.filter(|slot| !is_only_a_name(slot)).max(Some(archive.snapshot.0));
             if archive.base.is_none() {
@@ -174,7 +174,7 @@ impl<'a> Search<'a> {
         };
         if bytes >= self.begun.map_or(0, |(_, most)| most) + GAIN_MIN {
             (self.progress_at, self.begun) = (now, Some((archive, bytes)));
-            self.backoff.forgive(source);
+            self.backoff.clear_failures(source);
         }
         self.slow_downloads += u32::from(matches!(outcome, Outcome::Slow { .. }));
         self.backoff.add(now, source);
@@ -201,7 +201,7 @@ impl<'a> Search<'a> {
         };
         let credible = table.peers.iter().filter(is_credible).filter_map(Peer::slot).max();
         // The known validators have the last word, once the table has had the time to show them all.
-        let is_decided = !self.trusted.is_empty() && table.is_heard_for(FILL_TIME_MAX);
+        let is_decided = !self.trusted.is_empty() && table.has_listened_for(FILL_TIME_MAX);
         credible.max(slots.get(slots.len().saturating_sub(1) / 2).copied().filter(|_| !is_decided))
     }
 
@@ -209,7 +209,7 @@ impl<'a> Search<'a> {
         let has_known = !self.rules.known_validators.is_empty();
         let what = if has_known { NO_KNOWN } else { "waiting for a node that announces a snapshot" };
         let needs_snapshot = self.local.slot.is_none() && (has_known || self.local.is_public);
-        let has_listened = table.is_complete() && (!has_known || table.is_heard_for(FILL_TIME_MAX));
+        let has_listened = table.is_complete() && (!has_known || table.has_listened_for(FILL_TIME_MAX));
         match needs_snapshot {
             true if waited >= SEARCH_TIMEOUT => NextStep::GiveUp(what),
             false if has_listened || self.local.wants_only_increment => NextStep::Start { behind: None },

@@ -73,14 +73,14 @@ impl Peer {
 
 impl Table {
     /// Returns true if gossip has been heard for `time`, or if nobody seems to be there.
-    pub fn is_heard_for(&self, time: Duration) -> bool {
+    pub fn has_listened_for(&self, time: Duration) -> bool {
         self.gossip.is_none_or(|heard| heard.since_first_node.map_or(heard.since_start >= SILENCE_MAX, |it| it >= time))
     }
 
     /// Returns true if the absence of an offer means that there is none. A large cluster takes a minute to be heard.
     pub fn is_complete(&self) -> bool {
         let is_quiet = self.gossip.is_none_or(|heard| heard.since_last_new_node >= QUIET_FOR);
-        self.is_heard_for(if is_quiet { ONE_ROUND } else { FILL_TIME_MAX })
+        self.has_listened_for(if is_quiet { ONE_ROUND } else { FILL_TIME_MAX })
     }
 }
 
@@ -102,7 +102,7 @@ impl Backoff {
     }
 
     /// Forgets the failures of a server that has delivered something.
-    pub fn forgive(&mut self, source: Source) {
+    pub fn clear_failures(&mut self, source: Source) {
         self.0.remove(&source);
     }
 

@@ -8,7 +8,7 @@ use {
         sync::Arc,
         time::{Duration, Instant},
     },
-    tandem_bank::{Bank, Verify},
+    tandem_bank::{Bank, VerifyMode},
     tandem_block_processor::replay_block,
     tandem_entry::{Entry, TickVerifier, verify_chain},
     tandem_types::{Hash, Slot},
@@ -19,7 +19,7 @@ use {
 pub struct ReplayOptions {
     /// The distance in slots at which the root follows replay, along the fork that agave rooted.
     pub root_lag: u64,
-    pub verify: Verify,
+    pub verify: VerifyMode,
     pub in_parallel: bool,
     pub stop_at_difference: bool,
 }
@@ -193,7 +193,7 @@ fn descends_from(parents: &BTreeMap<Slot, Slot>, mut slot: Slot, root: Slot) -> 
 fn execute(bank: &Arc<Bank>, last_hash: Hash, entries: Vec<Entry>, options: ReplayOptions) -> Result<usize, String> {
     let mut ticks = TickVerifier::new(bank.max_tick_height() - bank.tick_height(), bank.hashes_per_tick());
     ticks.check(&entries, true).map_err(|error| error.to_string())?;
-    if matches!(options.verify, Verify::Signatures) && !verify_chain(&last_hash, &entries) {
+    if matches!(options.verify, VerifyMode::Signatures) && !verify_chain(&last_hash, &entries) {
         return Err("its entries do not follow the PoH chain".into());
     }
     let transactions = entries.iter().map(|entry| entry.transactions.len()).sum();

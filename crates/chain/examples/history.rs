@@ -38,9 +38,9 @@ fn main() {
     println!("{} bytes a transaction, and {} in the index", of_blocks / count, of_index / count);
 
     let disk = writer.disk();
-    let each = |what: &str, look: &dyn Fn(&Signature, &Pubkey) -> bool| {
+    let each = |what: &str, query: &dyn Fn(&Signature, &Pubkey) -> bool| {
         let start = Instant::now();
-        assert!(some.iter().all(|(signature, address)| look(signature, address)), "{what}");
+        assert!(some.iter().all(|(signature, address)| query(signature, address)), "{what}");
         println!("{what}: {:?}", start.elapsed() / some.len() as u32);
     };
     each("a transaction by its signature", &|signature, _| disk.transaction(signature).is_some());

@@ -44,7 +44,7 @@ struct Inner {
     /// The slots in `blocks` that are not on disk yet.
     unwritten: BTreeSet<Slot>,
     /// The rooted slots in `blocks` that are not yet marked as finalized on disk.
-    unfiled: BTreeSet<Slot>,
+    next_to_finalize: BTreeSet<Slot>,
     lost: u64,
 }
 
@@ -116,7 +116,7 @@ impl History {
                 // A transaction may also have been in a block of a dead fork, so its signature is indexed again.
                 inner.index(&block);
                 if self.disk.is_some() {
-                    inner.unfiled.insert(slot);
+                    inner.next_to_finalize.insert(slot);
                 }
             }
             inner.rooted.insert(slot, time);
@@ -235,21 +235,21 @@ impl History {
     }
 
     /// Returns the oldest rooted block that is not yet marked as finalized on disk.
-    pub fn unfiled(&self) -> Option<Arc<BlockRecord>> {
+    pub fn next_to_finalize(&self) -> Option<Arc<BlockRecord>> {
         let inner = self.read();
-        inner.unfiled.first().and_then(|slot| inner.blocks.get(slot)).cloned()
+        inner.next_to_finalize.first().and_then(|slot| inner.blocks.get(slot)).cloned()
     }
 
     /// Makes the final blocks up to `slot` durable, as far as they are on disk. Returns whether all of them are.
     pub fn sync(&self, slot: Slot) -> Result<bool, tandem_env::DiskError> {
         let Some(disk) = &self.disk else { return Ok(true) };
-        let missing = self.read().unfiled.first().copied().filter(|missing| *missing <= slot);
+        let missing = self.read().next_to_finalize.first().copied().filter(|missing| *missing <= slot);
         disk.sync(missing.map_or(slot, |missing| missing.saturating_sub(1))).map(|()| missing.is_none())
     }
 
     /// Notes that the block of `slot` is now marked as finalized on disk.
-    pub fn filed(&self, slot: Slot) {
-        self.write().unfiled.remove(&slot);
+    pub fn mark_finalized(&self, slot: Slot) {
+        self.write().next_to_finalize.remove(&slot);
     }
 
     /// Returns the estimated memory of the blocks that are kept in memory.
@@ -288,13 +288,13 @@ impl Inner {
 
     fn is_filed(&self, slot: Slot) -> bool {
         let is_rooted = self.rooted.keys().next_back().is_some_and(|highest| slot <= *highest);
-        is_rooted && !self.unwritten.contains(&slot) && !self.unfiled.contains(&slot)
+        is_rooted && !self.unwritten.contains(&slot) && !self.next_to_finalize.contains(&slot)
     }
 
     fn remove(&mut self, slot: Slot) -> Option<Arc<BlockRecord>> {
         let block = self.blocks.remove(&slot)?;
         self.unwritten.remove(&slot);
-        self.unfiled.remove(&slot);
+        self.next_to_finalize.remove(&slot);
         self.bytes -= block.bytes();
         for record in &block.transactions {
             if self.by_signature.get(&record.info.signature).is_some_and(|(known, _)| *known == slot) {

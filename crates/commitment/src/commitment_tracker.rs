@@ -89,8 +89,8 @@ impl CommitmentTracker {
         let Some(above) = self.blocks.get_mut(&parent) else { return };
         above.children.insert(block);
         self.blocks.insert(block, Node { parent: Some(parent), children: BTreeSet::new() });
-        let told = finalizes.and_then(|slot| self.line_of(block).find(|ancestor| ancestor.slot == slot));
-        if let Some(root) = self.awaited.take_if(|awaited| *awaited == block).or(told) {
+        let reported = finalizes.and_then(|slot| self.lineage(block).find(|ancestor| ancestor.slot == slot));
+        if let Some(root) = self.awaited.take_if(|awaited| *awaited == block).or(reported) {
             self.set_root(root);
         }
     }
@@ -106,7 +106,7 @@ impl CommitmentTracker {
     }
 
     fn set_root(&mut self, root: Block) {
-        assert!(self.line_of(root).any(|block| block == self.root), "a root descends from the one before");
+        assert!(self.lineage(root).any(|block| block == self.root), "a root descends from the one before");
         self.blocks = self.take_subtree(root);
         self.blocks.entry(root).and_modify(|node| node.parent = None);
         self.root = root;
@@ -130,7 +130,7 @@ impl CommitmentTracker {
     }
 
     /// Iterates over a block and its ancestors, down to the root.
-    fn line_of(&self, block: Block) -> impl Iterator<Item = Block> {
+    fn lineage(&self, block: Block) -> impl Iterator<Item = Block> {
         successors(Some(block), |block| self.blocks.get(block)?.parent)
     }
 

@@ -174,7 +174,7 @@ impl<I> ForkChoice<I> {
         for key in path.iter().take_while(|key| self.forks.get(key).is_some_and(|node| !node.confirmed)) {
             let tally = &self.forks.get(&block.key).expect("invariant: it was just added").tally;
             if is_duplicate_confirming(tally.stake_voted(key.slot), tally.total_stake) {
-                self.agree(*key, out);
+                self.mark_confirmed(*key, out);
                 break;
             }
         }
@@ -245,7 +245,7 @@ impl<I> ForkChoice<I> {
         match self.confirmations.add(voter, key, node.is_some(), stake, total) {
             Ok(reached) => {
                 if reached.duplicate {
-                    self.agree(key, out);
+                    self.mark_confirmed(key, out);
                 }
                 if reached.optimistic {
                     self.announce(key, out);
@@ -263,7 +263,7 @@ impl<I> ForkChoice<I> {
     }
 
     /// Marks a block as duplicate-confirmed, and the other versions of its slot as invalid.
-    pub fn agree(&mut self, key: BlockKey, out: &mut Vec<Effect>) {
+    pub fn mark_confirmed(&mut self, key: BlockKey, out: &mut Vec<Effect>) {
         let root = self.forks.root().slot;
         if key.slot <= root || key.slot > root.saturating_add(VOTE_DISTANCE_MAX) || self.agreed.contains_key(&key.slot)
         {

@@ -14,7 +14,7 @@ use {
         collections::{BTreeMap, VecDeque},
         sync::Arc,
     },
-    tandem_bank::{Bank, BankError, CommitInfo, DeadBlock, Verify},
+    tandem_bank::{Bank, BankError, CommitInfo, DeadBlock, VerifyMode},
     tandem_entry::{Entry, Footer},
     tandem_genesis::Genesis,
     tandem_types::{Epoch, Hash, Pubkey, Slot, VersionedTransaction},
@@ -129,7 +129,7 @@ impl Chain {
             // The first blocks can reward nobody.
             let turnout = if refused.len() < 3 { self.turnout.1 } else { 0 };
             let footer = self.footers.random(bank, &mut self.rng, turnout);
-            if bank.check_footer(&footer, SHRED_VERSION, Verify::Signatures).is_ok() {
+            if bank.check_footer(&footer, SHRED_VERSION, VerifyMode::Signatures).is_ok() {
                 bank.apply_footer(&footer, SHRED_VERSION).expect("a footer that passes its checks can be applied");
                 return footer;
             }
@@ -299,7 +299,7 @@ impl BlockBuilder<'_> {
         if txs.is_empty() {
             return;
         }
-        match self.bank.execute_entry(txs.clone(), Verify::Done) {
+        match self.bank.execute_entry(txs.clone(), VerifyMode::Done) {
             Ok(infos) => self.push(txs, infos.iter().map(outcome).collect()),
             Err(DeadBlock::Transaction { error, .. }) if txs.len() == 1 => {
                 self.steps.extend(txs.into_iter().map(|tx| Step::Refused(tx, error.clone())));

@@ -3,7 +3,7 @@
 
 use {
     std::{collections::BTreeMap, sync::Arc, thread},
-    tandem_bank::{Bank, BankError, Verify},
+    tandem_bank::{Bank, BankError, VerifyMode},
     tandem_conformance::{Block, Chain, ChainHash, Genesis, SHRED_VERSION},
     tandem_types::Slot,
 };
@@ -66,10 +66,11 @@ impl Follower {
         let bank = Bank::child(&self.0[&block.parent], block.slot);
         let mut entries = block.entries();
         if let Some(footer) = &block.footer {
-            bank.execute_entries(entries.drain(..entries.len() - 1).collect(), Verify::Done).expect("valid entries");
+            bank.execute_entries(entries.drain(..entries.len() - 1).collect(), VerifyMode::Done)
+                .expect("valid entries");
             bank.apply_footer(footer, SHRED_VERSION).expect("a valid footer");
         }
-        bank.execute_entries(entries, Verify::Done).expect("the block is good");
+        bank.execute_entries(entries, VerifyMode::Done).expect("the block is good");
         bank.freeze();
         assert_eq!(bank.hash(), block.result.hash, "slot {} side by side", block.slot);
         self.0.insert(block.slot, bank);

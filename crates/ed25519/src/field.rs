@@ -17,7 +17,7 @@ pub type Number = [u128; 2];
 /// A SIMD vector of N field elements. Its constructors panic if the CPU lacks the required instructions.
 pub trait Field<const N: usize>: Copy {
     /// The storage form of one field element, for lookup tables.
-    type Packed: Copy;
+    type PackedLimbs: Copy;
 
     /// Returns whether this CPU has the instructions that the backend needs.
     fn is_available() -> bool;
@@ -26,9 +26,9 @@ pub trait Field<const N: usize>: Copy {
     /// Loads the low 255 bits of each number into its lane.
     fn of(numbers: [Number; N]) -> Self;
     /// Gathers N stored elements into one vector.
-    fn unpacked(packed: [&Self::Packed; N]) -> Self;
+    fn unpacked(packed: [&Self::PackedLimbs; N]) -> Self;
     /// Returns each lane in its storage form.
-    fn packed(&self) -> [Self::Packed; N];
+    fn packed(&self) -> [Self::PackedLimbs; N];
     /// Returns the fully reduced value of each lane.
     fn numbers(&self) -> [Number; N];
     /// Adds lane by lane. The limb bound of the result is the sum of the operands' bounds.
@@ -89,7 +89,7 @@ pub trait Field<const N: usize>: Copy {
 macro_rules! field {
     ($type:ty, $lanes:literal, $packed:ty, $($feature:tt)*) => {
         impl super::Field<$lanes> for $type {
-            type Packed = $packed;
+            type PackedLimbs = $packed;
 
             #[inline(always)]
             fn is_available() -> bool {

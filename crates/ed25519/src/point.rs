@@ -43,7 +43,7 @@ pub struct Summand<F: Field<N>, const N: usize> {
 
 /// One point of a lookup table, stored as Y + X, Y - X, 2dT, -2dT (for its negation) and 2Z.
 #[derive(Clone, Copy)]
-pub struct Entry<F: Field<N>, const N: usize>([F::Packed; 5]);
+pub struct Entry<F: Field<N>, const N: usize>([F::PackedLimbs; 5]);
 
 /// A lookup table with the multiples 0 to 8 of a point.
 pub type Multiples<F, const N: usize> = [Entry<F, N>; 9];

@@ -80,14 +80,14 @@ mod tests {
             (8, 18, Some(7), 10, 100),
         ]);
         let vote = |byte| Pubkey::new_from_array([byte; 32]);
-        let said = |byte| all.exclusion(&vote(byte), |_| 100, false);
+        let reason = |byte| all.exclusion(&vote(byte), |_| 100, false);
         assert_eq!(
-            [1, 2, 3, 9].map(said),
+            [1, 2, 3, 9].map(reason),
             [None, Some(ExclusionReason::NoStake), Some(ExclusionReason::NoKey), Some(ExclusionReason::NoStake)]
         );
-        assert_eq!(said(4), Some(ExclusionReason::Balance { has: 99, needs: 100 }));
-        assert_eq!([5, 6].map(said), [6, 5].map(|other| Some(ExclusionReason::SharedNode(vote(other)))));
-        assert_eq!([7, 8].map(said), [8, 7].map(|other| Some(ExclusionReason::SharedKey(vote(other)))));
+        assert_eq!(reason(4), Some(ExclusionReason::Balance { has: 99, needs: 100 }));
+        assert_eq!([5, 6].map(reason), [6, 5].map(|other| Some(ExclusionReason::SharedNode(vote(other)))));
+        assert_eq!([7, 8].map(reason), [8, 7].map(|other| Some(ExclusionReason::SharedKey(vote(other)))));
 
         let ranks = Ranks::new(&all.admitted(100, |_| 100, false));
         let counted: Vec<Pubkey> = ranks.voters().iter().map(|voter| voter.vote).collect();

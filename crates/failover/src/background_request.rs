@@ -17,7 +17,7 @@ use {
 /// One call to the store. `asked` is when the role driver asked for it.
 pub enum BackgroundRequest {
     /// Writes the owner's heartbeat.
-    Beat { asked: MonoTime, deadline: Duration, heartbeat_writer: HeartbeatWriter, sign: HeartbeatStatus },
+    Heartbeat { asked: MonoTime, deadline: Duration, heartbeat_writer: HeartbeatWriter, sign: HeartbeatStatus },
     /// Writes this machine's presence record.
     Announce { asked: MonoTime, presence: Box<PresenceRecord> },
     /// Reads the owner, the hold and the other machines' presence records.
@@ -33,7 +33,7 @@ impl BackgroundRequest {
     /// Blocks until the store has answered or the deadline has passed. Returns what the role driver is to be told.
     pub fn run(self, kv: &mut dyn Kv, keys: &Keys, instance: InstanceId, wall: UnixMillis) -> Option<FailoverInput> {
         match self {
-            BackgroundRequest::Beat { asked, deadline, heartbeat_writer, sign } => {
+            BackgroundRequest::Heartbeat { asked, deadline, heartbeat_writer, sign } => {
                 let first = heartbeat_writer.beat(kv, deadline, sign, wall);
                 let is_timed = first.is_ok();
                 // After a failure the client prefers another etcd member, so a second attempt is worth making at once.
@@ -43,7 +43,7 @@ impl BackgroundRequest {
                 };
                 match outcome {
                     Err(HeartbeatError::Fenced { by, successor }) => {
-                        Some(FailoverInput::BeatFenced { term: heartbeat_writer.term(), by, successor })
+                        Some(FailoverInput::HeartbeatFenced { term: heartbeat_writer.term(), by, successor })
                     }
                     Ok(()) | Err(HeartbeatError::NoAnswer { .. }) => {
                         is_timed.then_some(FailoverInput::Written { asked })

@@ -128,7 +128,7 @@ pub enum FailoverInput {
     /// The owner wrote a heartbeat, a tower or a leader slot claim at this revision.
     OwnerWrite(Revision),
     /// The heartbeat of an owner that may vote.
-    Beat(HeartbeatRecord),
+    Heartbeat(HeartbeatRecord),
     Owner {
         record: Box<OwnerRecord>,
         revision: Revision,
@@ -159,7 +159,7 @@ pub enum FailoverInput {
         pulse: Option<Box<PairActivity>>,
     },
     /// A heartbeat was refused. `successor` is the new owner's record if its claim was a planned handover.
-    BeatFenced {
+    HeartbeatFenced {
         term: Term,
         by: String,
         successor: Option<Box<OwnerRecord>>,

@@ -156,7 +156,7 @@ impl LeaderDriver {
         after: Option<Slot>,
         io: &mut impl LeaderIo,
     ) -> Result<(), Failure> {
-        self.authority.give(identity, permit);
+        self.authority.grant(identity, permit);
         (self.is_halting, self.leads_after) = (false, after);
         if let Some((first, parent)) = self.parents.first().copied() {
             self.report_windows(first, parent, io)?;

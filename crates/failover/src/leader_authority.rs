@@ -29,7 +29,7 @@ impl LeaderAuthority {
     }
 
     /// Lets this node lead for `identity` as long as the permit is valid.
-    pub fn give(&mut self, identity: Pubkey, permit: Permit) {
+    pub fn grant(&mut self, identity: Pubkey, permit: Permit) {
         self.identity = Some((identity, permit));
     }
 

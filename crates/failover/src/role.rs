@@ -136,7 +136,7 @@ impl RoleDriver {
     }
 
     /// Passes the chain's current status to the role machine. It must be called often.
-    pub fn look(&mut self, now: MonoTime, status: ChainStatus, io: &mut impl RoleIo) -> Result<(), Failure> {
+    pub fn poll(&mut self, now: MonoTime, status: ChainStatus, io: &mut impl RoleIo) -> Result<(), Failure> {
         self.chain = status;
         self.event(now, Event::Chain(status), io)
     }

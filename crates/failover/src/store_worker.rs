@@ -125,7 +125,7 @@ impl StoreResult {
     }
 
     /// Returns the term under which the store accepted this request's write, or `None` if nothing was written.
-    pub fn written_under(&self) -> Option<Term> {
+    pub fn written_term(&self) -> Option<Term> {
         match self {
             Self::Written { batch: Ok(RecordedBatch { claims, votes }), .. } => {
                 claims.first().map(LeaderSlotClaim::term).or_else(|| Some(votes.iter().flatten().next()?.term()))

@@ -102,9 +102,9 @@ impl VotorDriver {
     ) -> Result<(), Failure> {
         self.event(now, Event::Received { block, parent }, io)?;
         self.frozen = Some((block.slot, at));
-        let told = self.event(now, Event::Frozen(block), io);
+        let result = self.event(now, Event::Frozen(block), io);
         self.frozen = None;
-        told
+        result
     }
 
     /// Handles an input of the role driver or the voting driver. The caller counts `VoterInput::Signed` itself, because

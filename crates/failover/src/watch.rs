@@ -49,7 +49,7 @@ impl WatchedKeys {
     pub fn hints(&self, event: WatchEvent) -> Vec<Hint> {
         let mut hints = Vec::new();
         if let WatchEvent::Put(entry) = &event {
-            hints.extend(self.beat(entry).map(FailoverInput::Beat).map(Hint::Failover));
+            hints.extend(self.heartbeat(entry).map(FailoverInput::Heartbeat).map(Hint::Failover));
             hints.extend(self.sign(entry).map(Hint::Failover));
         }
         hints.extend(self.event(event).map(Box::new).map(Hint::Event));
@@ -57,13 +57,15 @@ impl WatchedKeys {
     }
 
     /// Decodes a heartbeat. That of an owner that cannot vote is ignored, as it must not delay a takeover.
-    fn beat(&self, entry: &KeyValue) -> Option<HeartbeatRecord> {
-        (entry.key == self.alive).then(|| HeartbeatRecord::decode(&entry.value).ok())?.filter(|beat| beat.may_vote)
+    fn heartbeat(&self, entry: &KeyValue) -> Option<HeartbeatRecord> {
+        (entry.key == self.alive)
+            .then(|| HeartbeatRecord::decode(&entry.value).ok())?
+            .filter(|heartbeat| heartbeat.may_vote)
     }
 
     fn sign(&self, entry: &KeyValue) -> Option<FailoverInput> {
         let revision = entry.mod_revision;
-        let is_mute = || HeartbeatRecord::decode(&entry.value).is_ok_and(|beat| !beat.may_vote);
+        let is_mute = || HeartbeatRecord::decode(&entry.value).is_ok_and(|heartbeat| !heartbeat.may_vote);
         if entry.key == self.alive && is_mute() {
             None
         } else if self.signs.contains(&entry.key) {

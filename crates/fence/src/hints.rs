@@ -252,7 +252,7 @@ mod tests {
     fn the_released_version_reads_our_presence_record() {
         /// The record as version 0.1.0 declares it.
         #[derive(Serialize, Deserialize)]
-        struct Released {
+        struct OldRecord {
             host: String,
             version: String,
             role: String,
@@ -263,12 +263,12 @@ mod tests {
             auto: Option<String>,
             at: UnixMillis,
         }
-        impl Record for Released {
+        impl Record for OldRecord {
             const KIND: &'static str = "machine";
         }
         let (commit, objection) = (Some("0123456789".into()), Some("no key; add it".into()));
         let ours = PresenceRecord { tip: 5, commit, objection, problem_kinds: vec!["k".into()], ..Default::default() };
-        assert_eq!(Released::decode(&ours.encode()).expect("it can be read").tip, 5);
+        assert_eq!(OldRecord::decode(&ours.encode()).expect("it can be read").tip, 5);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use {
         path::{Path, PathBuf},
         sync::{Arc, LazyLock},
     },
-    tandem_bank::{Bank, Verify},
+    tandem_bank::{Bank, VerifyMode},
     tandem_chain::{BlockRecord, History, TransactionRecord},
     tandem_genesis::{DevelopmentGenesis, Genesis, ValidatorSpec, bls_pubkey},
     tandem_types::{Hash, Keypair, Pubkey, Signature, Signer, VersionedTransaction},
@@ -134,7 +134,7 @@ pub(crate) static CHAIN: LazyLock<Chain> = LazyLock::new(|| {
         root = Bank::child(&root, slot);
         let transaction = transfer(lamports, root.last_blockhash());
         last_signature = transaction.signatures[0];
-        let prepared = [root.prepare(transaction, Verify::Signatures).unwrap()];
+        let prepared = [root.prepare(transaction, VerifyMode::Signatures).unwrap()];
         let results = root.execute_prepared(&prepared).unwrap();
         freeze(&root);
         let records = prepared.into_iter().zip(results).map(|(one, result)| TransactionRecord::new(one, result));

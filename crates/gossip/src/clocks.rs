@@ -10,27 +10,27 @@ use {
 #[derive(Default)]
 pub struct Clocks {
     /// The time of each node's last sample, and how many milliseconds its clock was ahead of ours.
-    heard: BTreeMap<Pubkey, (MonoTime, i64)>,
+    offsets: BTreeMap<Pubkey, (MonoTime, i64)>,
 }
 
 impl Clocks {
     /// Records a clock sample. `theirs` is the wallclock of a contact info that `node` pushed, up to 7.5 s old.
-    pub fn hear(&mut self, now: MonoTime, ours: UnixMillis, node: Pubkey, theirs: UnixMillis) {
-        if self.heard.len() >= NODES_MAX && !self.heard.contains_key(&node) {
-            self.heard.retain(|_, (at, _)| is_recent(now, *at));
-            if self.heard.len() >= NODES_MAX {
+    pub fn record(&mut self, now: MonoTime, ours: UnixMillis, node: Pubkey, theirs: UnixMillis) {
+        if self.offsets.len() >= NODES_MAX && !self.offsets.contains_key(&node) {
+            self.offsets.retain(|_, (at, _)| is_recent(now, *at));
+            if self.offsets.len() >= NODES_MAX {
                 return;
             }
         }
         let ahead = i64::try_from(i128::from(theirs.0) - i128::from(ours.0)).unwrap_or(i64::MAX);
-        self.heard.insert(node, (now, ahead));
+        self.offsets.insert(node, (now, ahead));
     }
 
     /// Returns how many milliseconds the peers' clocks are ahead of ours, if that exceeds gossip's tolerance. The
     /// result is a median, so it takes half of the peers to mislead us.
-    pub fn apart(&self, now: MonoTime) -> Option<i64> {
+    pub fn skew_ms(&self, now: MonoTime) -> Option<i64> {
         let mut ahead: Vec<i64> =
-            self.heard.values().filter(|(at, _)| is_recent(now, *at)).map(|(_, ahead)| *ahead).collect();
+            self.offsets.values().filter(|(at, _)| is_recent(now, *at)).map(|(_, ahead)| *ahead).collect();
         ahead.sort_unstable();
         // With two middle samples, use the smaller offset.
         let middle = [ahead.get(ahead.len().saturating_sub(1) / 2)?, ahead.get(ahead.len() / 2)?];
@@ -56,31 +56,31 @@ mod tests {
     #[test]
     fn half_of_the_others_have_to_agree_that_we_are_off() {
         let [now, later] = [MonoTime::from_millis(1_000), MonoTime::from_millis(62_000)];
-        let apart = |ahead: &[i64]| {
+        let skew_ms = |ahead: &[i64]| {
             let mut clocks = Clocks::default();
             for ahead in ahead {
                 let theirs = UnixMillis(1_000_000_u64.saturating_add_signed(*ahead));
-                clocks.hear(now, UnixMillis(1_000_000), Pubkey::new_unique(), theirs);
+                clocks.record(now, UnixMillis(1_000_000), Pubkey::new_unique(), theirs);
             }
-            assert_eq!(clocks.apart(later), None, "too long ago");
-            clocks.apart(now)
+            assert_eq!(clocks.skew_ms(later), None, "too long ago");
+            clocks.skew_ms(now)
         };
-        assert_eq!(apart(&[]), None);
-        assert_eq!(apart(&[-7_000, -3_000, 0]), None, "as old as records may be");
-        assert_eq!(apart(&[-60_000, -61_000, -62_000]), Some(-61_000));
-        assert_eq!(apart(&[60_000, 0]), None);
-        assert_eq!(apart(&[60_000, 61_000, 0]), Some(60_000));
-        assert_eq!(apart(&[i64::MAX]), Some(i64::MAX));
+        assert_eq!(skew_ms(&[]), None);
+        assert_eq!(skew_ms(&[-7_000, -3_000, 0]), None, "as old as records may be");
+        assert_eq!(skew_ms(&[-60_000, -61_000, -62_000]), Some(-61_000));
+        assert_eq!(skew_ms(&[60_000, 0]), None);
+        assert_eq!(skew_ms(&[60_000, 61_000, 0]), Some(60_000));
+        assert_eq!(skew_ms(&[i64::MAX]), Some(i64::MAX));
     }
 
     #[test]
     fn who_has_many_names_takes_no_more_room_than_there_is() {
         let mut clocks = Clocks::default();
         for count in 0..1_000 {
-            clocks.hear(MonoTime::from_millis(count), UnixMillis(0), Pubkey::new_unique(), UnixMillis(0));
+            clocks.record(MonoTime::from_millis(count), UnixMillis(0), Pubkey::new_unique(), UnixMillis(0));
         }
-        assert_eq!(clocks.heard.len(), NODES_MAX);
-        clocks.hear(MonoTime::from_millis(100_000), UnixMillis(0), Pubkey::new_unique(), UnixMillis(0));
-        assert_eq!(clocks.heard.len(), 1);
+        assert_eq!(clocks.offsets.len(), NODES_MAX);
+        clocks.record(MonoTime::from_millis(100_000), UnixMillis(0), Pubkey::new_unique(), UnixMillis(0));
+        assert_eq!(clocks.offsets.len(), 1);
     }
 }

@@ -181,7 +181,7 @@ impl Crds {
     }
 
     /// Returns the entries whose hash prefix is in `prefixes`.
-    pub fn in_part(&self, prefixes: RangeInclusive<u64>) -> impl Iterator<Item = &Entry> {
+    pub fn in_prefix_range(&self, prefixes: RangeInclusive<u64>) -> impl Iterator<Item = &Entry> {
         let range = (*prefixes.start(), 0)..=(*prefixes.end(), u64::MAX);
         self.by_hash.range(range).filter_map(|(_, label)| self.entries.get(label))
     }
@@ -200,7 +200,7 @@ impl Crds {
     }
 
     /// Notes that `origin` is alive, which delays the expiry of all its values (crds.rs:update_record_timestamp).
-    pub fn heard_of(&mut self, origin: &Pubkey, now: UnixMillis) {
+    pub fn mark_alive(&mut self, origin: &Pubkey, now: UnixMillis) {
         if let Some(entry) = self.entries.get_mut(&Label { origin: *origin, kind: Kind::ContactInfo }) {
             entry.heard_at = entry.heard_at.max(now);
         }
@@ -350,7 +350,7 @@ mod tests {
             table.insert(lowest(&Keypair::new(), n, 1), now, Route::Pull);
         }
         let part = |n: u64| (n << 60)..=(n << 60 | u64::MAX >> 4);
-        let sum: usize = (0..16).map(|n| table.in_part(part(n)).count()).sum();
+        let sum: usize = (0..16).map(|n| table.in_prefix_range(part(n)).count()).sum();
         assert_eq!(sum, 50);
     }
 

@@ -219,7 +219,7 @@ impl Gossip {
 
     /// Returns how many milliseconds the peers' clocks are ahead of ours, if that exceeds gossip's tolerance.
     pub fn clock_offset(&self, now: MonoTime) -> Option<i64> {
-        self.clocks.apart(now)
+        self.clocks.skew_ms(now)
     }
 
     /// Returns all other nodes of our shred version, including staked ones that were silent for up to two days.

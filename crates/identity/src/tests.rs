@@ -207,8 +207,8 @@ fn votes_are_signed_with_the_key_that_they_are_checked_with() {
     let (identity, vote_account) = (key(IDENTITY).pubkey(), key(9).pubkey());
     let votes = vec![ProposedVote { vote, parent: None }];
     let recorded = store.record_votes(VoteDecision { identity, vote_account, votes, root: 0 }).unwrap();
-    for whose in [IDENTITY, VOTER] {
-        let secret = BlsSecretKey::derive(&key(whose)).unwrap();
+    for signer in [IDENTITY, VOTER] {
+        let secret = BlsSecretKey::derive(&key(signer)).unwrap();
         let voter = Some(VoteSigner::Key(secret.public_key()));
         let signed = keyring.sign_votes(&recorded, &permit, |_| voter, &unhashed()).unwrap().signed;
         assert_eq!(signed.votes(), [(vote, secret.sign(vote, 3))]);

@@ -49,20 +49,20 @@ pub fn play(cluster: &mut Cluster, args: &DevArgs, started: Instant) -> Report {
     let store_delay = handover_delay(args.store_round_trip());
     let mut demo = Demo { cluster, started, triggers: Vec::new(), store_delay };
     let sampler = Sampler::start(&demo.cluster.nodes);
-    demo.say(&format!("airdrop, then {} transfers a second through JSON-RPC", args.transfers_per_second));
+    demo.print(&format!("airdrop, then {} transfers a second through JSON-RPC", args.transfers_per_second));
     let load = Load::start(demo.cluster.rpc(VOTER_A), args.transfers_per_second);
-    let told = match &load {
+    let message = match &load {
         Ok(_) => demo.run_handovers(args.planned_handovers),
         Err(failure) => Err(Failure::failed(failure)),
     };
-    if let Err(failure) = told {
-        demo.say(&format!("FAILED: {failure}"));
+    if let Err(failure) = message {
+        demo.print(&format!("FAILED: {failure}"));
         failures.push(failure.to_string());
     }
     let wait_max = if failures.is_empty() { FINALIZE_TIME_MAX } else { Duration::ZERO };
     let transfers = load.map(|load| demo.finish(load, wait_max)).unwrap_or_default();
     let nodes = sampler.finish();
-    demo.say("auditing everything the machines released");
+    demo.print("auditing everything the machines released");
     let audit = demo.cluster.audit().unwrap_or_else(|failure| {
         failures.push(failure.to_string());
         Verdict::default()
@@ -80,13 +80,13 @@ impl Demo<'_> {
         self.planned("planned", SETTLE)?;
         self.reclaim("reclaim after restart", SETTLE)?;
 
-        self.say("kill -9 of the primary, then set-identity on the secondary");
+        self.print("kill -9 of the primary, then set-identity on the secondary");
         self.cluster.kill(PRIMARY);
         self.take_over("forced after kill -9")?;
         interrupt::pause(SETTLE)?;
         self.reclaim("reclaim after kill -9", SETTLE)?;
 
-        self.say("SIGSTOP of the owner, set-identity on the secondary, then SIGCONT: the old owner wakes up");
+        self.print("SIGSTOP of the owner, set-identity on the secondary, then SIGCONT: the old owner wakes up");
         self.cluster.signal(PRIMARY, Signal::STOP);
         self.take_over("forced after SIGSTOP")?;
         interrupt::pause(SETTLE)?;
@@ -95,7 +95,7 @@ impl Demo<'_> {
         self.reclaim("reclaim after SIGSTOP", SETTLE)?;
 
         for round in 1..=planned_handovers {
-            self.say(&format!("planned handover {round} of {planned_handovers}"));
+            self.print(&format!("planned handover {round} of {planned_handovers}"));
             self.planned("planned", SETTLE_SHORT)?;
             self.reclaim("reclaim after restart", SETTLE_SHORT)?;
         }
@@ -104,7 +104,7 @@ impl Demo<'_> {
 
     /// Runs `wait-for-restart-window` and `set-identity` on the secondary. The primary then exits as fenced.
     fn planned(&mut self, kind: &str, settle: Duration) -> Result<(), Failure> {
-        self.say("on the secondary: wait-for-restart-window --identity K && set-identity K");
+        self.print("on the secondary: wait-for-restart-window --identity K && set-identity K");
         let mut wait = self.cluster.command(SECONDARY);
         // The window must hold the whole handover, and a longer window is rarer.
         let idle_minutes = (IDLE_TIME_MIN + self.store_delay).as_secs_f64() / 60.0;
@@ -129,7 +129,7 @@ impl Demo<'_> {
 
     /// Restarts the primary, which catches up and reclaims. The secondary exits, and restarts as a standby.
     fn reclaim(&mut self, kind: &str, settle: Duration) -> Result<(), Failure> {
-        self.say("the primary is restarted: it catches up and reclaims; the secondary ends");
+        self.print("the primary is restarted: it catches up and reclaims; the secondary ends");
         self.cluster.start(PRIMARY)?;
         let status =
             self.cluster.wait_for(PRIMARY, "reclaimed its identity", CATCH_UP_TIME_MAX + self.store_delay, active)?;
@@ -137,7 +137,7 @@ impl Demo<'_> {
         let report = report.ok_or_else(|| Failure::failed("the primary is ACTIVE but reports no takeover"))?;
         self.note(kind, SECONDARY, PRIMARY, None, report);
         self.fenced(SECONDARY)?;
-        self.say("the secondary is restarted under its own identity");
+        self.print("the secondary is restarted under its own identity");
         self.cluster.start(SECONDARY)?;
         self.cluster.wait_for(SECONDARY, "caught up", CATCH_UP_TIME_MAX, standing_by)?;
         interrupt::pause(settle)
@@ -145,21 +145,21 @@ impl Demo<'_> {
 
     fn note(&mut self, kind: &str, from: usize, to: usize, command_ms: Option<f64>, report: HandoverReport) {
         let name = &self.cluster.nodes[to].name;
-        self.say(&format!("  {name} is ACTIVE in {:.1} ms, term {}", report.ms, report.term.unwrap_or_default()));
+        self.print(&format!("  {name} is ACTIVE in {:.1} ms, term {}", report.ms, report.term.unwrap_or_default()));
         self.triggers.push(Trigger { kind: kind.to_owned(), from, to, command_ms, report });
     }
 
     /// Waits for the exit of a node that has lost the identity.
     fn fenced(&mut self, index: usize) -> Result<(), Failure> {
         self.cluster.gone(index, &[Status::Fenced], END_TIME_MAX + self.store_delay)?;
-        self.say(&format!("  {} ended: it is fenced", self.cluster.nodes[index].name));
+        self.print(&format!("  {} ended: it is fenced", self.cluster.nodes[index].name));
         Ok(())
     }
 
     fn finish(&self, load: Load, wait_max: Duration) -> TransferCounts {
-        self.say("waiting until every transfer is finalized");
+        self.print("waiting until every transfer is finalized");
         load.finish(wait_max, |counts, pending| {
-            self.say(&format!("  {} sent, {} finalized, {pending} on their way", counts.sent, counts.finalized));
+            self.print(&format!("  {} sent, {} finalized, {pending} on their way", counts.sent, counts.finalized));
         })
     }
 
@@ -167,7 +167,7 @@ impl Demo<'_> {
         measure::handovers(self.cluster, &self.triggers)
     }
 
-    fn say(&self, what: &str) {
+    fn print(&self, what: &str) {
         println!("[{:>5.1} s] {what}", self.started.elapsed().as_secs_f64());
     }
 }

@@ -40,7 +40,7 @@ struct Kills<'a> {
 pub fn play(cluster: &mut Cluster, args: &DevArgs, kills: u32, started: Instant) -> KillsReport {
     let store_delay = handover_delay(args.store_round_trip());
     let mut run = Kills { cluster, started, restarts: Vec::new(), looks: Vec::new(), root: 0, store_delay };
-    run.say(&format!("airdrop, then {} transfers and program calls a second", args.transfers_per_second));
+    run.print(&format!("airdrop, then {} transfers and program calls a second", args.transfers_per_second));
     let load = Load::start_with(run.cluster.rpc(VOTER_A), args.transfers_per_second, Work::WithPrograms);
     let gone = match &load {
         Ok(_) => run.go(kills),
@@ -48,11 +48,11 @@ pub fn play(cluster: &mut Cluster, args: &DevArgs, kills: u32, started: Instant)
     };
     let mut failures = Vec::new();
     if let Err(failure) = gone {
-        run.say(&format!("FAILED: {failure}"));
+        run.print(&format!("FAILED: {failure}"));
         failures.push(failure.to_string());
     }
     let wait_max = if failures.is_empty() { FINALIZE_TIME_MAX } else { Duration::ZERO };
-    run.say("waiting until every transaction is finalized");
+    run.print("waiting until every transaction is finalized");
     let transfers = load.map(|load| load.finish(wait_max, |_, _| {})).unwrap_or_default();
     let audit = run.cluster.audit().unwrap_or_else(|failure| {
         failures.push(failure.to_string());
@@ -68,7 +68,7 @@ pub fn play(cluster: &mut Cluster, args: &DevArgs, kills: u32, started: Instant)
 
 impl Kills<'_> {
     fn go(&mut self, kills: u32) -> Result<(), Failure> {
-        self.say("waiting for the primary's first root: a kill before it costs nothing");
+        self.print("waiting for the primary's first root: a kill before it costs nothing");
         self.cluster.wait_for(PRIMARY, "rooted a block", STEP_TIME_MAX, |status| status.root > 0)?;
         interrupt::pause(ROOT_TO_DISK)?;
         let every = (kills / 20).max(1);
@@ -87,13 +87,13 @@ impl Kills<'_> {
             }
             self.note_restart()?;
             if round % every == 0 {
-                self.look(round);
+                self.sample(round);
             }
         }
         if !is_noted {
             self.note_restart()?;
         }
-        self.look(kills);
+        self.sample(kills);
         Ok(())
     }
 
@@ -122,15 +122,15 @@ impl Kills<'_> {
         Ok(())
     }
 
-    fn look(&mut self, after: u32) {
+    fn sample(&mut self, after: u32) {
         let slot = self.cluster.status(VOTER_A).map(|status| status.tip).unwrap_or_default();
         let nodes = self.cluster.nodes.iter().filter_map(|node| Some((node.name.clone(), usage(node)?))).collect();
-        let look = UsageSample { after, slot, seconds: self.started.elapsed().as_secs_f64(), nodes };
-        self.say(&look.text());
-        self.looks.push(look);
+        let sample = UsageSample { after, slot, seconds: self.started.elapsed().as_secs_f64(), nodes };
+        self.print(&sample.text());
+        self.looks.push(sample);
     }
 
-    fn say(&self, what: &str) {
+    fn print(&self, what: &str) {
         println!("[{:>5.1} s] {what}", self.started.elapsed().as_secs_f64());
     }
 }

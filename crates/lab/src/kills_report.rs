@@ -92,7 +92,7 @@ impl KillsReport {
 
     /// Describes the nodes whose memory or disk use kept growing. Each kill resets the primary's memory.
     fn grown(&self) -> Vec<String> {
-        let rested = self.looks.iter().find(|look| look.slot >= AT_REST_FROM);
+        let rested = self.looks.iter().find(|sample| sample.slot >= AT_REST_FROM);
         let (Some(rested), Some(end)) = (rested, self.looks.last()) else { return Vec::new() };
         let mut grown = Vec::new();
         for (name, before) in &rested.nodes {
@@ -123,7 +123,7 @@ impl KillsReport {
         for (from, spread) in &self.active_ms_from {
             line(format!("    from slot {from:<6} {}", spread.text()));
         }
-        self.looks.iter().for_each(|look| line(look.text()));
+        self.looks.iter().for_each(|sample| line(sample.text()));
         evidence::lines(&self.audit, &self.transfers).into_iter().for_each(&mut line);
         self.failures.iter().for_each(|failure| line(format!("FAILED: {failure}")));
         line(format!("verdict: {}, {} kills, {:.0} s", self.verdict, self.asked_for, self.seconds));
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     fn judged(change: impl FnOnce(&mut KillsReport)) -> KillsReport {
-        let look = |after: u32, slot: Slot, disk_mb: u64| UsageSample {
+        let sample = |after: u32, slot: Slot, disk_mb: u64| UsageSample {
             after,
             slot,
             seconds: 1.0,
@@ -146,7 +146,7 @@ mod tests {
         let mut report = KillsReport {
             asked_for: 3,
             restarts: vec![restart(100), restart(900), restart(2_000)],
-            looks: vec![look(1, 100, 10), look(2, 1_600, 300), look(3, 2_000, 310)],
+            looks: vec![sample(1, 100, 10), sample(2, 1_600, 300), sample(3, 2_000, 310)],
             transfers: TransferCounts { sent: 5, confirmed: 5, finalized: 5, ..TransferCounts::default() },
             audit: Verdict { votes_checked: 9, shreds_checked: 9, ..Verdict::default() },
             ..KillsReport::default()

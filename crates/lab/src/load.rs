@@ -116,14 +116,14 @@ impl Load {
     pub fn finish(mut self, wait_max: Duration, progress: impl Fn(&TransferCounts, usize)) -> TransferCounts {
         self.shared.stop_sending.store(true, Ordering::Relaxed);
         let deadline = Instant::now() + wait_max;
-        let mut told = Instant::now();
+        let mut logged_at = Instant::now();
         loop {
             let pending = lock(&self.shared.pending).len();
             if pending == 0 || Instant::now() >= deadline || interrupt::interrupted() {
                 break;
             }
-            if told.elapsed() >= REPORT_EVERY {
-                told = Instant::now();
+            if logged_at.elapsed() >= REPORT_EVERY {
+                logged_at = Instant::now();
                 progress(&lock(&self.shared.counts).clone(), pending);
             }
             thread::sleep(Duration::from_millis(100));
@@ -152,7 +152,7 @@ fn airdrop(rpc: &RpcClient, accounts: &[Pubkey]) -> Result<(), Failure> {
             .map_err(|error| Failure::failed(format!("airdrop: {error}")))?;
     }
     let started = Instant::now();
-    let mut told = started;
+    let mut logged_at = started;
     for (index, account) in accounts.iter().enumerate() {
         while !has_lamports(rpc, account) {
             if started.elapsed() > AIRDROP_TIME_MAX {
@@ -160,8 +160,8 @@ fn airdrop(rpc: &RpcClient, accounts: &[Pubkey]) -> Result<(), Failure> {
                     "the airdrop to {account} was not confirmed within {AIRDROP_TIME_MAX:?}"
                 )));
             }
-            if told.elapsed() >= REPORT_EVERY {
-                told = Instant::now();
+            if logged_at.elapsed() >= REPORT_EVERY {
+                logged_at = Instant::now();
                 println!(
                     "  {index} of {} airdrops are confirmed ({:.0} s)",
                     accounts.len(),

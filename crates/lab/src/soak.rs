@@ -57,20 +57,20 @@ pub fn play(cluster: &mut Cluster, args: &DevArgs, handovers: u32, started: Inst
     let (unasked, store_delay) = (args.unasked, handover_delay(args.store_round_trip()));
     let mut soak = Soak { cluster, started, owner: PRIMARY, unasked, store_delay, stops: 0, triggers, turns, memory };
     let sampler = Sampler::start(&soak.cluster.nodes);
-    soak.say(&format!("airdrop, then {} transfers a second through JSON-RPC", args.transfers_per_second));
+    soak.print(&format!("airdrop, then {} transfers a second through JSON-RPC", args.transfers_per_second));
     let load = Load::start(soak.cluster.rpc(VOTER_A), args.transfers_per_second);
     let gone = match &load {
         Ok(_) => soak.go(handovers, args.stops),
         Err(failure) => Err(Failure::failed(failure)),
     };
     if let Err(failure) = gone {
-        soak.say(&format!("FAILED: {failure}"));
+        soak.print(&format!("FAILED: {failure}"));
         failures.push(failure.to_string());
     }
     let wait_max = if failures.is_empty() { FINALIZE_TIME_MAX } else { Duration::ZERO };
     let transfers = load.map(|load| soak.finish(load, wait_max)).unwrap_or_default();
     let nodes = sampler.finish();
-    soak.say("auditing everything the machines released");
+    soak.print("auditing everything the machines released");
     let (audit, after_loss) = soak.audit().unwrap_or_else(|failure| {
         failures.push(failure.to_string());
         (Verdict::default(), LateSends::default())
@@ -198,7 +198,7 @@ impl Soak<'_> {
         let mut ms: Vec<f64> = self.triggers.iter().map(|trigger| trigger.report.ms).collect();
         ms.sort_by(f64::total_cmp);
         let worst = ms.last().copied().unwrap_or_default();
-        self.say(&format!(
+        self.print(&format!(
             "{round} of {handovers}: {} to the {} in {:.1} ms, term {}; so far p50 {:.1} ms, worst {worst:.1} ms",
             last.kind,
             self.cluster.nodes[last.to].name,
@@ -209,9 +209,9 @@ impl Soak<'_> {
     }
 
     fn finish(&self, load: Load, wait_max: Duration) -> TransferCounts {
-        self.say("waiting until every transfer is finalized");
+        self.print("waiting until every transfer is finalized");
         load.finish(wait_max, |counts, pending| {
-            self.say(&format!("  {} sent, {} finalized, {pending} on their way", counts.sent, counts.finalized));
+            self.print(&format!("  {} sent, {} finalized, {pending} on their way", counts.sent, counts.finalized));
         })
     }
 
@@ -246,7 +246,7 @@ impl Soak<'_> {
         }
     }
 
-    fn say(&self, what: &str) {
+    fn print(&self, what: &str) {
         println!("[{:>5.1} s] {what}", self.started.elapsed().as_secs_f64());
     }
 }

@@ -93,9 +93,9 @@ impl DatagramSender {
     /// Sets the voters to stay connected to. Connections to all others are closed.
     pub fn connect(&self, voters: Voters) {
         self.voters.send_if_modified(|known| {
-            let is_news = *known != voters;
+            let is_changed = *known != voters;
             *known = voters;
-            is_news
+            is_changed
         });
     }
 

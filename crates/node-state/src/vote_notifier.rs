@@ -56,18 +56,18 @@ mod tests {
 
     #[test]
     fn each_vote_is_told_once() {
-        let (news, voter, account) = (VoteNotifier::new(8), Keypair::new(), Pubkey::new_unique());
+        let (notifier, voter, account) = (VoteNotifier::new(8), Keypair::new(), Pubkey::new_unique());
         let vote = |slot| -> VersionedTransaction {
             let sync =
                 vote_tx::tower_sync(&[(slot - 1, 2), (slot, 1)], None, Hash::default(), Some(7), Hash::default());
             let instruction = vote_tx::tower_sync_instruction(&account, &voter.pubkey(), sync, None);
             Transaction::new_signed_with_payer(&[instruction], Some(&voter.pubkey()), &[&voter], Hash::default()).into()
         };
-        news.notify(&vote(3));
-        let mut told = news.subscribers.subscribe();
+        notifier.notify(&vote(3));
+        let mut receiver = notifier.subscribers.subscribe();
         // The same vote arrives by gossip and by the vote port, followed by an outdated one.
-        [5, 5, 4, 6].map(vote).iter().for_each(|vote| news.notify(vote));
-        let slots: Vec<_> = std::iter::from_fn(|| told.try_recv().ok()).map(|vote| vote.slots.clone()).collect();
+        [5, 5, 4, 6].map(vote).iter().for_each(|vote| notifier.notify(vote));
+        let slots: Vec<_> = std::iter::from_fn(|| receiver.try_recv().ok()).map(|vote| vote.slots.clone()).collect();
         assert_eq!(slots, [[4, 5], [5, 6]]);
     }
 }

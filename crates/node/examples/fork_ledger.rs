@@ -18,11 +18,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         return Err("usage: fork_ledger LEDGER_FOLDER LEADER_KEYPAIR".into());
     };
     let key = read_keypair_file(Path::new(key))?;
-    let (mut ledger, reader) = Blockstore::open(folder.as_ref(), Options::default())?;
+    let (mut blockstore, reader) = Blockstore::open(folder.as_ref(), Options::default())?;
     let executed = reader.slots_from(reader.root()).take_while(|slot| reader.bank_hash(*slot).is_some());
     let parent = executed.last().unwrap_or(reader.root());
     let slot = parent + 1;
-    ledger.purge_slot(slot)?;
+    blockstore.purge_slot(slot)?;
     let tree = block_tree(&reader, parent).ok_or("the last block is none of Alpenglow")?;
     let last_root = reader.set_roots(parent).and_then(|roots| roots.last().copied()).ok_or("no sets")?;
     let version = reader.shred(parent, 0).ok_or("no shred")?.version();
@@ -33,11 +33,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let begun = shredder.make(sign, Cursor::start(BlockId(last_root)), &header, false)?;
     // Replay will find that the block has no footer.
     let rest = shredder.make(sign, begun.next, &[0; 64], true)?;
-    let report = ledger.insert([begun.data, rest.data].concat(), Source::Turbine, wall_clock())?;
+    let report = blockstore.insert([begun.data, rest.data].concat(), Source::Turbine, wall_clock())?;
     if !reader.is_complete(slot) {
         return Err(format!("the ledger did not take it: {} shreds were refused", report.rejected_count()).into());
     }
-    ledger.sync()?;
+    blockstore.sync()?;
     println!("{slot}");
     Ok(())
 }

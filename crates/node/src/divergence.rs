@@ -8,15 +8,15 @@ use {
 };
 
 /// Returns the exit reason for a chain that is unsupported, and records whether an upgrade is needed.
-pub fn exit_reason(node_state: &NodeState, what: impl Display, beyond: &UnsupportedChain) -> String {
-    match beyond {
+pub fn exit_reason(node_state: &NodeState, what: impl Display, unsupported: &UnsupportedChain) -> String {
+    match unsupported {
         // This version supports Alpenglow, and can start from a snapshot taken after the migration.
         UnsupportedChain::Alpenglow { .. } => {}
         UnsupportedChain::Features(_) | UnsupportedChain::Older(_) | UnsupportedChain::Begins(_) => {
             node_state.lacks_rules.store(true, Relaxed)
         }
     }
-    format!("{what}: {beyond}")
+    format!("{what}: {unsupported}")
 }
 
 /// Changes the role machine's exit status `Refused` to `CannotFollow` if this version lacks the cluster's rules.

@@ -92,7 +92,7 @@ impl DurablePoint {
             self.node_state.counters.add(Counter::LedgerSyncErrors, 1);
         }
         let (history, deadline) = (&self.node_state.history, Instant::now() + HISTORY_WAIT_MAX);
-        while history.unfiled().is_some_and(|block| block.slot <= root) && Instant::now() < deadline {
+        while history.next_to_finalize().is_some_and(|block| block.slot <= root) && Instant::now() < deadline {
             self.history_bell.ring();
             thread::sleep(HISTORY_POLL_INTERVAL);
         }

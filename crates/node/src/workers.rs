@@ -57,7 +57,7 @@ impl<Job: Send + 'static, Done: Send + 'static> Workers<Job, Done> {
     }
 
     /// Submits a job without blocking. Panics unless `has_room` is true.
-    pub fn give(&mut self, job: Job) {
+    pub fn submit(&mut self, job: Job) {
         assert!(self.has_room() && self.jobs.try_send(job).is_ok(), "a job is given when there is room");
         self.out += 1;
     }
@@ -110,7 +110,7 @@ mod tests {
         let meet = |all: Arc<Barrier>| _ = all.wait();
         let (mut workers, all) =
             (Workers::start(THREE, &Doorbell::default(), meet).unwrap(), Arc::new(Barrier::new(4)));
-        (0..3).for_each(|_| workers.give(all.clone()));
+        (0..3).for_each(|_| workers.submit(all.clone()));
         assert!(!workers.has_room() && workers.take().is_none());
         all.wait();
         assert_eq!(std::iter::from_fn(|| workers.wait()).count(), 3);
@@ -121,7 +121,7 @@ mod tests {
     #[should_panic(expected = "in a job")]
     fn a_panic_is_the_stages() {
         let mut workers = Workers::<(), ()>::start(THREE, &Doorbell::default(), |()| panic!("in a job")).unwrap();
-        workers.give(());
+        workers.submit(());
         workers.wait();
     }
 }

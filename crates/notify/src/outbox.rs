@@ -82,9 +82,9 @@ impl Outbox {
             self.settle(state);
             return None;
         }
-        let is_news = message.has_worse_check() || message.owner_change.is_some();
+        let is_changed = message.has_worse_check() || message.owner_change.is_some();
         let lasted = now.saturating_sub(*self.differs_since.get_or_insert(now));
-        (lasted >= if is_news { GATHER_FOR } else { RECOVERED_AFTER }).then_some((message, state))
+        (lasted >= if is_changed { GATHER_FOR } else { RECOVERED_AFTER }).then_some((message, state))
     }
 
     fn settle(&mut self, sent: SentState) {

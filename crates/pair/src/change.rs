@@ -93,8 +93,8 @@ impl<'a> Change<'a> {
         let label = |index: &usize| self.machines.0[*index].machine.label();
         lines.extend(firewalls.iter().map(|index| format!("{}: load the firewall rules", label(index))));
         let edited = self.show_differences();
-        self.out.say(if lines.is_empty() { "The machines need no change." } else { "Plan:" });
-        (1..).zip(&lines).for_each(|(number, line)| self.out.say(&format!("{number:>3}. {line}")));
+        self.out.line(if lines.is_empty() { "The machines need no change." } else { "Plan:" });
+        (1..).zip(&lines).for_each(|(number, line)| self.out.line(&format!("{number:>3}. {line}")));
         self.out.set("plan", &lines);
         self.out.set("done", [""; 0]);
         if let (Decision::Refuse(why), Scope::Apply) = (end, self.survey.scope) {
@@ -189,7 +189,7 @@ impl<'a> Change<'a> {
                         }
                         _ => *times += 1,
                     }
-                    self.out.say_of(state.place(step), &state.describe(step));
+                    self.out.line_for(state.place(step), &state.describe(step));
                     self.take(step)?;
                     self.out.push("done", &format!("{}: {}", state.place(step), state.describe(step)));
                     waiting = None;
@@ -208,7 +208,7 @@ impl<'a> Change<'a> {
                         );
                     }
                     self.out.waiting(&state.describe_wait(wait));
-                    thread::sleep(LOOK_EVERY);
+                    thread::sleep(RECHECK_EVERY);
                 }
             }
         }
@@ -217,7 +217,7 @@ impl<'a> Change<'a> {
     /// Lets the other machine vote, and puts the earlier package back on the one that has failed.
     fn give_up(&mut self, failed: usize, how: &str) -> Failure {
         let name = self.machines.0[failed].machine.label();
-        self.out.say_of(&name, &format!("the validator {how}"));
+        self.out.line_for(&name, &format!("the validator {how}"));
         let mut what = format!("after the change, the validator of the {name} {how}");
         let state = self.state();
         let other = state.own_validators().find(|(at, it)| *at != failed && it.service == Service::Running);
@@ -251,7 +251,7 @@ impl<'a> Change<'a> {
                     self.out.warn(&format!("the {name} could not take over: {why}"));
                 }
                 (_, Service::Disabled) if !self.left_to_others.contains(&Step::StartValidator(index)) => {
-                    self.out.say_of(name, "the validator is disabled, and stays stopped");
+                    self.out.line_for(name, "the validator is disabled, and stays stopped");
                 }
                 _ => {}
             }
@@ -288,7 +288,7 @@ impl<'a> Change<'a> {
     }
 }
 
-const LOOK_EVERY: Duration = Duration::from_millis(800);
+const RECHECK_EVERY: Duration = Duration::from_millis(800);
 const SETTLE_TIME: Duration = Duration::from_secs(20);
 const LOST_FOR: Duration = Duration::from_millis(1_500);
 /// This limits each wait for etcd, for the chain, or for a standby that has caught up and is unfit.

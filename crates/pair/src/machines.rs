@@ -133,17 +133,17 @@ impl Remote {
         let etcd = self.etcd.clone();
         thread::scope(|scope| {
             let view = scope.spawn(|| etcd?.member_view().ok());
-            self.look_at_machine();
+            self.query_machine();
             self.view = view.join().expect("invariant: asking etcd does not panic");
         });
     }
 
-    fn look_at_machine(&mut self) {
+    fn query_machine(&mut self) {
         let data_dir = self.machine.setting(DATA_DIR).to_owned();
         self.facts = self
             .session
             .is_some()
-            .then(|| self.call(&["facts", &data_dir], LOOK_TIME_MAX).ok())
+            .then(|| self.call(&["facts", &data_dir], QUERY_TIMEOUT).ok())
             .flatten()
             .map(|it| Facts::parse(&it.output));
         let running = self.facts.as_ref().filter(|facts| facts.report.is_some());
@@ -176,7 +176,7 @@ impl Remote {
 
     /// Runs a command of the machine's validator, and parses its JSON whatever its exit status.
     pub fn json<T: serde::de::DeserializeOwned>(&mut self, command: &[&str]) -> Option<T> {
-        let reply = self.call(&[&["cli"], command, &["--output", "json"]].concat(), LOOK_TIME_MAX).ok()?;
+        let reply = self.call(&[&["cli"], command, &["--output", "json"]].concat(), QUERY_TIMEOUT).ok()?;
         reply.output.lines().find_map(|line| serde_json::from_str(line).ok())
     }
 
@@ -224,6 +224,6 @@ const GAP_SLOTS: u64 = 24;
 /// BAM does not publish how long before a window it refuses a login, so this is a guess.
 const BAM_GAP_SLOTS: u64 = 50;
 const GAP_TIME_MAX: Duration = Duration::from_secs(30);
-pub const LOOK_TIME_MAX: Duration = Duration::from_secs(180);
+pub const QUERY_TIMEOUT: Duration = Duration::from_secs(180);
 /// apt may wait for its lock, and a takeover under Tower BFT for 512 slots. ssh notices a dead machine much sooner.
 const STEP_TIME_MAX: Duration = Duration::from_secs(900);

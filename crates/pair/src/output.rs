@@ -26,13 +26,13 @@ impl Output {
     }
 
     /// Prints text. It may come from a machine, so its control characters are escaped.
-    pub fn say(&mut self, text: &str) {
+    pub fn line(&mut self, text: &str) {
         self.heading = None;
         self.print(text);
     }
 
     /// Prints text below the name of a machine.
-    pub fn say_of(&mut self, machine: &str, text: &str) {
+    pub fn line_for(&mut self, machine: &str, text: &str) {
         if self.heading.replace(machine.to_owned()).as_deref() != Some(machine) {
             self.print(&format!("{machine}:"));
         }

@@ -70,8 +70,9 @@ impl Change<'_> {
     pub fn call(&mut self, index: usize, words: &[&str]) -> Result<Option<String>, Failure> {
         let remote = &mut self.machines.0[index];
         let output = remote.run(words)?;
-        let (started, said): (Vec<&str>, Vec<&str>) = output.lines().partition(|line| line.starts_with("invocation "));
-        said.iter().for_each(|line| self.out.say_of(&remote.machine.label(), line));
+        let (started, printed): (Vec<&str>, Vec<&str>) =
+            output.lines().partition(|line| line.starts_with("invocation "));
+        printed.iter().for_each(|line| self.out.line_for(&remote.machine.label(), line));
         Ok(started.first().and_then(|line| line.split(' ').nth(1)).map(str::to_owned))
     }
 
@@ -109,7 +110,7 @@ impl Change<'_> {
     /// Puts back the package that this change has replaced, and waits a while for the validator to stand by.
     pub fn restore_package(&mut self, index: usize, package: Package) -> Result<(), Failure> {
         let name = self.machines.0[index].machine.label();
-        self.out.say_of(&name, "install the earlier package, and restart the validator");
+        self.out.line_for(&name, "install the earlier package, and restart the validator");
         // A former owner needs a moment to notice that it is none any more.
         let began = Instant::now();
         while self.machines.0[index].status().is_some_and(|it| it.role != "STANDBY") && began.elapsed() < RETRY_MAX {
@@ -239,7 +240,7 @@ impl Change<'_> {
         }
         for old in self.folder.machines.iter().filter(|machine| machine.is_retired && !machine.is_lost) {
             let keys = if old.has_validator { " Wipe it, because it still has the identity's key." } else { "" };
-            self.out.say(&format!("{} is no longer part of the pair, and etcd refuses it.{keys}", old.place));
+            self.out.line(&format!("{} is no longer part of the pair, and etcd refuses it.{keys}", old.place));
         }
         self.folder.replace(RETIRED, None);
         self.folder.commit()

@@ -21,8 +21,8 @@ impl Run {
     pub(crate) fn at(&mut self, ms: u64, event: Event, expect: &str) {
         let mut out = Vec::new();
         self.window.handle(MonoTime::from_millis(ms), event, &mut out);
-        let told: Vec<String> = out.iter().map(describe).collect();
-        assert_eq!(told.join(", "), expect);
+        let outputs: Vec<String> = out.iter().map(describe).collect();
+        assert_eq!(outputs.join(", "), expect);
     }
 
     #[track_caller]

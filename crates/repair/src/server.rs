@@ -97,13 +97,13 @@ impl RepairServer {
         // Verifying a signature costs more than sending most responses. So verify only twice as many requests as the
         // byte budget could serve, which still leaves room to prefer staked ones.
         let affordable = 2 * self.bytes.left(now) / (PACKET_BYTES_MAX as u64 * self.cost_of_byte());
-        let looked_at = affordable.min(VERIFIED_MAX);
+        let examined = affordable.min(VERIFIED_MAX);
         let me = signer.pubkey();
         let (mut senders, mut requests) = (Vec::new(), Vec::new());
         self.forget_requesters(now);
         let mut count = 0;
         for packet in packets {
-            let checked = if count >= looked_at || self.verifications.left(now) == 0 {
+            let checked = if count >= examined || self.verifications.left(now) == 0 {
                 Err(Reason::Overload)
             } else if self.may_ask(now, packet.from) {
                 count += 1;

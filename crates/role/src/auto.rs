@@ -89,7 +89,7 @@ struct Lag {
     slot: Slot,
     since: MonoTime,
     /// The numbers of the first and of the newest heartbeat that showed it.
-    beats: (u64, u64),
+    heartbeats: (u64, u64),
 }
 
 impl Monitor {
@@ -137,7 +137,7 @@ impl Monitor {
         if let Some(owner) = self.owner.as_mut().filter(|owner| revision > owner.newest_write) {
             (owner.newest_write, owner.slot_at_write) = (revision, self.tip.max(self.newest_vote.0));
             (owner.probed_vote, self.hold_down_until) = (None, self.hold_down_until.min(now));
-            self.silence.heard(now);
+            self.silence.note_alive(now);
         }
     }
 
@@ -149,10 +149,10 @@ impl Monitor {
     }
 
     /// Notes what a heartbeat says about the owner's tip.
-    pub fn note_beat(&mut self, beat: &HeartbeatRecord) {
+    pub fn note_heartbeat(&mut self, beat: &HeartbeatRecord) {
         let Some(owner) = self.owner.as_mut().filter(|owner| owner.record.term == beat.term) else { return };
         owner.lag.take_if(|lag| beat.tip >= lag.slot);
-        owner.lag.iter_mut().for_each(|lag| lag.beats.1 = lag.beats.1.max(beat.beat));
+        owner.lag.iter_mut().for_each(|lag| lag.heartbeats.1 = lag.heartbeats.1.max(beat.beat));
     }
 
     /// Notes a read of the store. A read does not prove silence: only [`Self::note_probe`] does.
@@ -165,14 +165,14 @@ impl Monitor {
         self.note_write(now, newest_write);
         pulse.release_cause.into_iter().for_each(|cause| self.note_release(term, cause));
         let beat = pulse.beat.as_ref().map(|beat| &beat.value).filter(|beat| beat.term == term);
-        beat.into_iter().for_each(|beat| self.note_beat(beat));
+        beat.into_iter().for_each(|beat| self.note_heartbeat(beat));
         let Some(owner) = self.owner.as_mut().filter(|owner| owner.record.term == term) else { return };
         let presence = pulse.owner_presence.as_ref();
         owner.is_present = presence.is_some_and(|presence| presence.role != "STANDBY");
         owner.is_active |= presence.is_some_and(|presence| presence.role == "ACTIVE");
         owner.loses_blocks = presence.is_some_and(|presence| presence.reports_lost_blocks());
         // A lag begins with a read, because the watch may deliver old heartbeats.
-        let lag = |beat: &HeartbeatRecord| Lag { slot: self.tip, since: now, beats: (beat.beat, beat.beat) };
+        let lag = |beat: &HeartbeatRecord| Lag { slot: self.tip, since: now, heartbeats: (beat.beat, beat.beat) };
         owner.lag = owner.lag.or(beat.filter(|beat| beat.tip < self.tip).map(lag));
     }
 
@@ -181,11 +181,11 @@ impl Monitor {
         let Some(pulse) = pulse else { return self.silence.failed(now) };
         self.silence.answered(asked, now);
         self.note_read(now, pulse);
-        self.owner.iter_mut().for_each(|owner| owner.probed_heartbeat = pulse.beat_revision);
+        self.owner.iter_mut().for_each(|owner| owner.probed_heartbeat = pulse.heartbeat_revision);
         // The watch does not show Alpenglow votes, so only a change between two probes proves that one is new.
         let before = self.owner.as_mut().and_then(|owner| owner.probed_vote.replace(pulse.vote_revision));
         if before.is_some_and(|before| pulse.vote_revision > before) {
-            self.silence.heard(now);
+            self.silence.note_alive(now);
         }
         // Versions up to 0.2.0 stop their heartbeat when the cluster halts, but go on renewing their presence.
         let is_present = self.owner.as_ref().is_some_and(|owner| owner.is_present) && !self.silence.is_link_lost();
@@ -213,14 +213,14 @@ impl Monitor {
             owner.judged_after = owner.judged_after.max(chain.tip);
         }
         let votes = votes.summary(owner.judged_after);
-        if votes.do_count() {
+        if votes.mostly_counted() {
             (owner.have_votes_counted, self.failed_terms) = (true, 0);
         }
         // A cluster that cannot finalize without this identity shows lost votes by standing still.
         let stalls_cluster = chain.is_indispensable && chain.stands_still && !chain.begins && !chain.awaits_others;
         // In a halt this machine may have one window of blocks that nobody else has, so its chain must go further.
-        let is_behind = |Lag { slot, since, beats }: Lag| {
-            beats.1 >= beats.0 + LAG_BEATS
+        let is_behind = |Lag { slot, since, heartbeats }: Lag| {
+            heartbeats.1 >= heartbeats.0 + LAG_HEARTBEATS
                 && now.since(since) >= LAG_MIN
                 && chain.tip >= slot + NUM_CONSECUTIVE_LEADER_SLOTS
         };
@@ -316,7 +316,7 @@ impl Monitor {
 
     /// Returns when `probe_due` or `update` should be called next.
     pub fn next_deadline(&self, now: MonoTime) -> MonoTime {
-        let latest = now + BEAT_EVERY;
+        let latest = now + HEARTBEAT_EVERY;
         self.next_probe().filter(|at| *at > now).map_or(latest, |at| at.min(latest))
     }
 
@@ -349,14 +349,14 @@ impl Owner {
 }
 
 /// The interval of the owner's heartbeat.
-pub const BEAT_EVERY: Duration = Duration::from_millis(150);
+pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(150);
 const HOLD_DOWN: Duration = Duration::from_secs(10);
 /// A tip that has not moved for this long counts as a halt. An owner of 0.2.0 stops its heartbeat a second later.
 const HALTED_AFTER: Duration = Duration::from_secs(3);
 /// A shorter gap is only a few skipped leader windows, and leaves the evidence of lost votes valid.
 const HALT_SLOTS: u32 = 15;
 /// An owner that needs this many heartbeats to reach a slot votes too late for its reward.
-const LAG_BEATS: u64 = 16;
+const LAG_HEARTBEATS: u64 = 16;
 const LAG_MIN: Duration = Duration::from_secs(2);
 /// An owner skips a whole leader window at once, and this machine may be a window behind it.
 const VOTES_AHEAD_MAX: Slot = 8;

@@ -39,7 +39,7 @@ pub enum Cluster {
     /// It begins with this start of this node: nobody has voted in it.
     Begun,
     /// Nothing. This node may be its first voter that comes again, and may have lost all that it knew.
-    Unsaid,
+    Unspecified,
     /// The cluster restarts after this slot, the newest one here. The other voters may have restarted already.
     Restarted(Slot),
 }
@@ -49,7 +49,7 @@ impl Cluster {
     fn first(self) -> Slot {
         match self {
             Self::Restarted(slot) => slot,
-            Self::Joined | Self::Begun | Self::Unsaid => 0,
+            Self::Joined | Self::Begun | Self::Unspecified => 0,
         }
     }
 }
@@ -122,10 +122,10 @@ pub struct CatchUp {
     /// Since when there has been a shred that is newer than that, and than all that others have said.
     outrun: ConditionTimer,
     /// The cluster's tip was known once. From then on it is the others who say where it is.
-    has_met: bool,
+    has_seen_tip: bool,
     has_arrived: bool,
     /// When somebody, and be it this identity's own owner, last reached a newer slot.
-    told_at: Option<MonoTime>,
+    reported_at: Option<MonoTime>,
     /// Tips that were heard of and are not replayed yet, with the time they were first heard of; the oldest first.
     awaited: VecDeque<(Slot, MonoTime)>,
     on_time: ConditionTimer,
@@ -134,7 +134,7 @@ pub struct CatchUp {
     watches: ConditionTimer,
     /// Since when gossip has had peers without a break.
     connected: ConditionTimer,
-    looked_at: Option<MonoTime>,
+    polled_at: Option<MonoTime>,
     /// This process stood still until then, and has had no news since that can be trusted to be of now.
     woke_at: Option<MonoTime>,
     /// The end of the last pause of this process. Silence counts from here, because a paused process hears nothing.
@@ -165,36 +165,36 @@ impl CatchUp {
             held: None,
             found_nothing: false,
             outrun: ConditionTimer::default(),
-            has_met: false,
+            has_seen_tip: false,
             has_arrived: false,
-            told_at: None,
+            reported_at: None,
             awaited: VecDeque::new(),
             on_time: ConditionTimer::default(),
             near: ConditionTimer::default(),
             watches: ConditionTimer::default(),
             connected: ConditionTimer::default(),
-            looked_at: None,
+            polled_at: None,
             woke_at: None,
             awake_since: MonoTime::ZERO,
         }
     }
 
     /// To be called many times a second: what happens between two looks is not seen.
-    pub fn look(&mut self, now: MonoTime, sample: &ClusterSample) -> CatchUpStatus {
+    pub fn poll(&mut self, now: MonoTime, sample: &ClusterSample) -> CatchUpStatus {
         self.note_pause(now, sample);
         self.note(now, sample);
-        let may_begin = matches!(self.start.cluster, Cluster::Unsaid | Cluster::Restarted(_));
+        let may_begin = matches!(self.start.cluster, Cluster::Unspecified | Cluster::Restarted(_));
         self.found_nothing |= may_begin && self.finds_nothing(now);
-        let news = if sample.tip >= self.start.replay_until { self.news(now) } else { TipState::None };
-        self.has_met |= news == TipState::Tip;
-        let is_known = news != TipState::None;
+        let tip_state = if sample.tip >= self.start.replay_until { self.tip_state(now) } else { TipState::None };
+        self.has_seen_tip |= tip_state == TipState::Tip;
+        let is_known = tip_state != TipState::None;
         let behind = sample.cluster_tip.saturating_sub(sample.tip);
         let is_near = behind <= self.start.near_slots_max;
         self.on_time.note(now, is_known && self.is_on_time(now));
         self.near.note(now, is_known && is_near);
         let is_stuck = sample.holds_third && self.is_stuck(now);
-        let is_silent = news == TipState::Silence && is_near;
-        let begins = self.begins(now, news);
+        let is_silent = tip_state == TipState::Silence && is_near;
+        let begins = self.begins(now, tip_state);
         self.has_arrived |= is_known && (behind <= ARRIVED_WITHIN || self.near.lasts(now, ON_TIME_FOR) || is_stuck);
         self.watches.note(now, is_silent || is_known && self.has_arrived);
         let root_advancing = self.finality_moved_at.is_some_and(|at| now.since(at) < FINALITY_STALE);
@@ -202,7 +202,7 @@ impl CatchUp {
         self.connected.note(now, sample.has_peers);
         let is_informed = self.connected.lasts(now, ALONE_AFTER) && !self.is_outrun(now);
         CatchUpStatus {
-            slots_behind: match news {
+            slots_behind: match tip_state {
                 TipState::None => u64::MAX,
                 TipState::Silence | TipState::Tip if is_silent || self.woke_at.is_some() => u64::MAX,
                 // A tip that nobody delivers is not the cluster's.
@@ -222,15 +222,15 @@ impl CatchUp {
 
     /// Detects a pause of the process, after which both tips and the packets waiting in its sockets are stale.
     fn note_pause(&mut self, now: MonoTime, sample: &ClusterSample) {
-        let looked_at = self.looked_at.replace(now);
-        if now.since(looked_at.unwrap_or(MonoTime::ZERO)) >= PAUSE_MIN {
-            self.woke_at = looked_at.and(Some(now));
+        let polled_at = self.polled_at.replace(now);
+        if now.since(polled_at.unwrap_or(MonoTime::ZERO)) >= PAUSE_MIN {
+            self.woke_at = polled_at.and(Some(now));
             self.awake_since = now;
             for unbroken in [&mut self.outrun, &mut self.on_time, &mut self.near, &mut self.watches] {
                 unbroken.note(now, false);
             }
         }
-        let is_over = if sample.cluster_tip > self.seen.cluster_tip { FIRST_NEWS_FOR } else { HEARD_FOR };
+        let is_over = if sample.cluster_tip > self.seen.cluster_tip { FIRST_TIP_TTL } else { TIP_TTL };
         self.woke_at = self.woke_at.filter(|at| now.since(*at) < is_over);
     }
 
@@ -243,10 +243,10 @@ impl CatchUp {
         let before = std::mem::replace(&mut self.seen, *sample);
         // A third of the stake trails the newest leader only slightly. Before any vote is heard, each new shred counts.
         let ahead = if sample.others_heard { NEWEST_AHEAD } else { 0 };
-        let told = sample.cluster_tip.max(sample.tip).saturating_add(ahead);
+        let reported = sample.cluster_tip.max(sample.tip).saturating_add(ahead);
         let held = *self.held.get_or_insert(sample.newest_shred.max(sample.tip));
-        self.outrun.note(now, sample.newest_shred > told.max(held));
-        if self.hears_finality(now) && (sample.root > before.root || sample.confirmed > before.confirmed) {
+        self.outrun.note(now, sample.newest_shred > reported.max(held));
+        if self.sees_finality(now) && (sample.root > before.root || sample.confirmed > before.confirmed) {
             self.finality_moved_at = Some(now);
         }
         if (sample.tip, sample.cluster_tip, sample.newest_shred)
@@ -259,10 +259,10 @@ impl CatchUp {
         }
         if sample.others_heard {
             let since = *self.others_since.get_or_insert(now);
-            self.others_go_on |= sample.cluster_tip > before.cluster_tip && now.since(since) >= FIRST_NEWS_FOR;
+            self.others_go_on |= sample.cluster_tip > before.cluster_tip && now.since(since) >= FIRST_TIP_TTL;
         }
         if sample.cluster_tip > before.cluster_tip {
-            self.told_at = Some(now);
+            self.reported_at = Some(now);
             // When it is full, the oldest alone say that we are late.
             if self.awaited.len() < AWAITED_MAX {
                 self.awaited.push_back((sample.cluster_tip, now));
@@ -278,22 +278,22 @@ impl CatchUp {
         match self.start.cluster {
             Cluster::Joined => true,
             Cluster::Begun => false,
-            Cluster::Unsaid => self.held == Some(0) && !self.found_nothing,
+            Cluster::Unspecified => self.held == Some(0) && !self.found_nothing,
             Cluster::Restarted(_) => !self.found_nothing,
         }
     }
 
     /// Returns whether local finality reflects the cluster. Replaying the blockstore does not, as an isolated node does
     /// that too. Nor do blocks from before other voters were heard, unless our own votes can have finalized them.
-    fn hears_finality(&self, now: MonoTime) -> bool {
+    fn sees_finality(&self, now: MonoTime) -> bool {
         let is_ours = (!self.joins() || self.seen.holds_third) && self.seen.tip >= self.start.replay_until;
-        self.news(now) != TipState::None && (self.seen.others_heard || is_ours)
+        self.tip_state(now) != TipState::None && (self.seen.others_heard || is_ours)
     }
 
     /// Returns whether the cluster's tip is known, since silence must not pass for slot 0. The first data may be stale,
     /// but a vote cast while this node listens is not, and a current shred exposes repaired blocks as old.
-    fn news(&self, now: MonoTime) -> TipState {
-        if !self.joins() || self.has_met {
+    fn tip_state(&self, now: MonoTime) -> TipState {
+        if !self.joins() || self.has_seen_tip {
             return TipState::Tip;
         }
         let listens_for = self.awake_for(now, self.peers_since.unwrap_or(MonoTime::ZERO));
@@ -301,9 +301,9 @@ impl CatchUp {
         let is_enough = listens_for >= if self.seen.others_asked { ASKED_FOR } else { ALONE_AFTER };
         match self.seen.others_heard {
             _ if is_outrun => TipState::None,
-            true if self.others_go_on || listens_for >= HEARD_FOR => TipState::Tip,
+            true if self.others_go_on || listens_for >= TIP_TTL => TipState::Tip,
             // Where the owner has all the stake, nobody else is there to speak.
-            false if is_enough && self.told_at.is_some_and(|at| now.since(at) < ALONE_AFTER) => TipState::Tip,
+            false if is_enough && self.reported_at.is_some_and(|at| now.since(at) < ALONE_AFTER) => TipState::Tip,
             false if is_enough => TipState::Silence,
             true | false => TipState::None,
         }
@@ -325,14 +325,14 @@ impl CatchUp {
 
     /// Returns whether the cluster has finalized no block yet, so that this identity cannot have voted before. Every
     /// voter is needed then, however small its stake.
-    fn begins(&self, now: MonoTime, news: TipState) -> bool {
+    fn begins(&self, now: MonoTime, tip_state: TipState) -> bool {
         let ClusterSample { tip, root, confirmed, others_asked, has_certificate, under_alpenglow, .. } = self.seen;
         // After the first leader window, a leader needs certificates to complete a block. Such a block proves that
         // somebody has voted, even if no footer carries the certificates yet.
         let first_window_end = self.start.cluster.first().saturating_add(1) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
         let has_certificate = has_certificate || (under_alpenglow && tip > first_window_end);
         let is_quiet = self.moved_at.is_none_or(|at| self.awake_for(now, at) >= QUIET_FOR);
-        let has_none = match news {
+        let has_none = match tip_state {
             TipState::None => false,
             TipState::Tip if !self.joins() => self.start.cluster == Cluster::Begun || self.found_nothing,
             TipState::Tip => self.follows(now),
@@ -366,9 +366,9 @@ impl CatchUp {
 /// The time without finality after which the root counts as stalled. Two lost leader windows take under 4 s.
 const FINALITY_STALE: Duration = Duration::from_secs(15);
 /// The cluster's tip is known once peers have had this long to send shreds and votes.
-const HEARD_FOR: Duration = Duration::from_millis(1_500);
+const TIP_TTL: Duration = Duration::from_millis(1_500);
 /// The time within which the data that peers already had arrives, in any order.
-const FIRST_NEWS_FOR: Duration = Duration::from_millis(250);
+const FIRST_TIP_TTL: Duration = Duration::from_millis(250);
 /// The shortest pause after which the node is no longer near the tip, with slots of 200 ms.
 const PAUSE_MIN: Duration = Duration::from_millis(1_500);
 /// Peers that have not said anything by then have nothing to say, or cannot be heard.

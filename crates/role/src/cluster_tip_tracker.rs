@@ -16,7 +16,7 @@ use {
 /// The latest voted slot of each vote account, from votes whose signature and authorized voter were verified.
 #[derive(Debug, Default)]
 pub struct ClusterTipTracker {
-    said: BTreeMap<Pubkey, LatestVote>,
+    latest: BTreeMap<Pubkey, LatestVote>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -29,15 +29,15 @@ struct LatestVote {
 impl ClusterTipTracker {
     /// Notes a vote. Votes arrive out of order, so a lower slot only replaces one that has not been seen for a while.
     pub fn note(&mut self, now: MonoTime, vote_account: Pubkey, slot: Slot) {
-        let said = self.said.entry(vote_account).or_insert(LatestVote { slot, at: now });
-        if slot >= said.slot || now.since(said.at) >= TAKEN_BACK_AFTER {
-            *said = LatestVote { slot, at: now };
+        let latest = self.latest.entry(vote_account).or_insert(LatestVote { slot, at: now });
+        if slot >= latest.slot || now.since(latest.at) >= TAKEN_BACK_AFTER {
+            *latest = LatestVote { slot, at: now };
         }
     }
 
     /// 0 while nobody knows. `stake_of` is the bank's; who has none is forgotten.
     pub fn slot(&mut self, stake_of: impl Fn(&Pubkey) -> u64, total: u64) -> Slot {
-        self.said.retain(|vote_account, _| stake_of(vote_account) > 0);
+        self.latest.retain(|vote_account, _| stake_of(vote_account) > 0);
         self.reached(stake_of, total)
     }
 
@@ -49,9 +49,9 @@ impl ClusterTipTracker {
 
     fn reached(&self, stake_of: impl Fn(&Pubkey) -> u64, total: u64) -> Slot {
         let mut by_slot: Vec<(Slot, u64)> = self
-            .said
+            .latest
             .iter()
-            .map(|(vote_account, said)| (said.slot, stake_of(vote_account)))
+            .map(|(vote_account, latest)| (latest.slot, stake_of(vote_account)))
             .filter(|(_, stake)| *stake > 0)
             .collect();
         by_slot.sort_unstable_by(|one, other| other.cmp(one));
@@ -78,13 +78,13 @@ mod tests {
     }
 
     /// `stakes` of voters 1, 2, … ; `said` in order: (second, voter, slot).
-    fn check(stakes: &[u64], said: &[(u64, u8, Slot)], expected: Slot) {
+    fn check(stakes: &[u64], latest: &[(u64, u8, Slot)], expected: Slot) {
         let mut reach = ClusterTipTracker::default();
-        for (second, name, slot) in said {
+        for (second, name, slot) in latest {
             reach.note(MonoTime::from_millis(second * 1_000), voter(*name), *slot);
         }
         let stake_of = |account: &Pubkey| stakes.get(usize::from(account.to_bytes()[0]) - 1).copied().unwrap_or(0);
-        assert_eq!(reach.slot(stake_of, stakes.iter().sum()), expected, "{stakes:?} {said:?}");
+        assert_eq!(reach.slot(stake_of, stakes.iter().sum()), expected, "{stakes:?} {latest:?}");
     }
 
     #[test]
@@ -98,8 +98,8 @@ mod tests {
     fn whoever_has_less_than_a_third_changes_nothing() {
         let honest = [(0, 2, 40), (0, 3, 40), (0, 4, 40)];
         for far in [41, 300, 1 << 40, Slot::MAX] {
-            let said: Vec<_> = honest.into_iter().chain([(0, 1, far), (1, 1, far)]).collect();
-            check(&[33, 25, 25, 17], &said, 40);
+            let latest: Vec<_> = honest.into_iter().chain([(0, 1, far), (1, 1, far)]).collect();
+            check(&[33, 25, 25, 17], &latest, 40);
             check(&[33, 67], &[(0, 1, far)], 0);
             // Nor does it hold anybody up afterwards.
             check(&[33, 34, 33], &[(0, 1, far), (0, 2, 50), (0, 3, 50), (9, 2, 80), (9, 3, 80)], 80);

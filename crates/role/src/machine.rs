@@ -85,7 +85,7 @@ pub struct Machine {
     seen: SeenState,
     seen_in_other_stores: BTreeMap<Pubkey, SeenState>,
     watermark: Option<Slot>,
-    read: Read,
+    read: LastRead,
     /// The identity whose store is being opened, and the last error of such an attempt.
     opening: Option<Pubkey>,
     open_error: Option<String>,
@@ -120,7 +120,7 @@ struct SeenState {
 
 /// The latest read of the store.
 #[derive(Debug, Default)]
-struct Read {
+struct LastRead {
     id: ReadId,
     sent_at: MonoTime,
     /// The newest vote that was known when the read was sent. The answer must not be older.
@@ -163,7 +163,7 @@ impl Machine {
             seen: SeenState::default(),
             seen_in_other_stores: BTreeMap::new(),
             watermark: None,
-            read: Read::default(),
+            read: LastRead::default(),
             opening: None,
             open_error: None,
             poll_at: None,

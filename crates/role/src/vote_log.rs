@@ -32,12 +32,12 @@ pub struct Votes {
 
 impl Votes {
     /// Returns true if enough votes are missing for a warning.
-    pub fn deserve_warning(self) -> bool {
+    pub fn needs_warning(self) -> bool {
         self.missing >= MISSING_FOR_WARNING
     }
 
     /// Returns true if the blocks prove that most of the owner's votes count.
-    pub fn do_count(self) -> bool {
+    pub fn mostly_counted(self) -> bool {
         !self.are_lost && self.judged >= BLOCKS_KEPT / 2 && self.missing * 2 < self.judged
     }
 }
@@ -166,7 +166,7 @@ mod tests {
         assert!(!summary("+++-----------", 0, false).are_lost && summary("+++------------", 0, false).are_lost);
         let long = summary(&"++-".repeat(100), 0, true);
         assert_eq!((long.judged, long.missing), (BLOCKS_KEPT, 11));
-        assert!(long.deserve_warning() && long.do_count());
+        assert!(long.needs_warning() && long.mostly_counted());
     }
 
     #[test]
@@ -174,7 +174,7 @@ mod tests {
         let blocks = "++++----------------".repeat(5);
         for end in 32..blocks.len() {
             let votes = summary(&blocks[..end], 0, true);
-            assert!(votes.are_lost && !votes.do_count(), "{end}: {votes:?}");
+            assert!(votes.are_lost && !votes.mostly_counted(), "{end}: {votes:?}");
         }
     }
 }

@@ -164,7 +164,7 @@ mod tests {
         reed_solomon_erasure::galois_8::ReedSolomon,
     };
 
-    fn marked<'a>(shards: &'a mut [Vec<u8>], is_present: &[bool]) -> Vec<(&'a mut [u8], bool)> {
+    fn with_presence<'a>(shards: &'a mut [Vec<u8>], is_present: &[bool]) -> Vec<(&'a mut [u8], bool)> {
         shards.iter_mut().map(Vec::as_mut_slice).zip(is_present.iter().copied()).collect()
     }
 
@@ -181,9 +181,9 @@ mod tests {
                 is_present.shuffle(&mut rng);
             }
             let mut theirs = ours.clone();
-            let is_recovered = library.reconstruct(&mut marked(&mut theirs, &is_present)).is_ok();
+            let is_recovered = library.reconstruct(&mut with_presence(&mut theirs, &is_present)).is_ok();
             assert_eq!(
-                (reconstruct(&mut marked(&mut ours, &is_present)), is_recovered),
+                (reconstruct(&mut with_presence(&mut ours, &is_present)), is_recovered),
                 (missing <= 32, missing <= 32)
             );
             assert_eq!(ours, theirs, "recovery in round {round}");

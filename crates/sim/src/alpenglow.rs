@@ -36,7 +36,7 @@ use {
 };
 
 pub struct Cluster {
-    others: Vec<Other>,
+    others: Vec<PeerVoter>,
     /// The highest slot that any of the other validators knows to be finalized.
     pub finalized: Slot,
     /// The slots for which the cluster has received a vote of our identity, from any process.
@@ -49,7 +49,7 @@ pub struct Cluster {
     pub parts: BTreeSet<Slot>,
 }
 
-struct Other {
+struct PeerVoter {
     voter: Voter<Token>,
     blocks: BTreeSet<usize>,
     wake: Option<Time>,
@@ -77,7 +77,7 @@ impl Cluster {
     /// Returns the other validators, each rooted at the chain's first block.
     pub fn new(chain: &Chain) -> Self {
         Self {
-            others: (0..OTHERS).map(|_| Other::new(chain, 0, MonoTime::ZERO)).collect(),
+            others: (0..OTHERS).map(|_| PeerVoter::new(chain, 0, MonoTime::ZERO)).collect(),
             finalized: 0,
             own_voted: BTreeSet::new(),
             footers: BTreeMap::new(),
@@ -97,7 +97,7 @@ impl Cluster {
     }
 }
 
-impl Other {
+impl PeerVoter {
     /// Returns a validator that has all blocks up to `root`, and has not voted yet.
     fn new(chain: &Chain, root: usize, now: MonoTime) -> Self {
         // The first effects are dropped, because the validator has no block to build on yet.
@@ -170,7 +170,7 @@ impl World {
     /// Starts a twin with the identity's keys and its own vote history. Returns false under Tower BFT.
     pub(super) fn begin_alpenglow_twin(&mut self) -> bool {
         let Some(cluster) = &mut self.alpenglow else { return false };
-        cluster.others.push(Other::new(&self.chain, self.chain.tip(), MonoTime(self.now)));
+        cluster.others.push(PeerVoter::new(&self.chain, self.chain.tip(), MonoTime(self.now)));
         self.after(0, WorldEvent::Peer { other: TWIN, news: PeerEvent::Timer });
         true
     }
@@ -188,7 +188,7 @@ impl World {
                 it.wake = None;
                 self.send_to_other(other, Event::Timer);
             }
-            PeerEvent::Heard(heard) => self.send_to_other(other, heard.event(ANYBODY)),
+            PeerEvent::Message(heard) => self.send_to_other(other, heard.event(ANYBODY)),
             PeerEvent::Block(block) => {
                 for block in self.chain.complete(block, &mut it.blocks) {
                     let (block, parent) = self.chain.with_parent(block);
@@ -206,9 +206,9 @@ impl World {
         let Some(cluster) = &mut self.alpenglow else { return };
         let mut effects = vec![];
         cluster.others[other].voter.handle(MonoTime(self.now), event, &mut effects);
-        effects.into_iter().for_each(|effect| self.other_said(other, effect));
+        effects.into_iter().for_each(|effect| self.on_peer_effect(other, effect));
         let Some(cluster) = &mut self.alpenglow else { return };
-        let Other { voter, wake, .. } = &mut cluster.others[other];
+        let PeerVoter { voter, wake, .. } = &mut cluster.others[other];
         let at = voter.next_deadline().0.max(self.now + MS);
         if wake.is_none_or(|wake| at < wake) {
             *wake = Some(at);
@@ -216,7 +216,7 @@ impl World {
         }
     }
 
-    fn other_said(&mut self, other: usize, effect: Effect<Token>) {
+    fn on_peer_effect(&mut self, other: usize, effect: Effect<Token>) {
         if let Some(log) = &mut self.log
             && !matches!(effect, Effect::Certificate(_))
         {
@@ -291,7 +291,7 @@ impl World {
         let all = self.alpenglow.as_ref().map_or(0, |cluster| cluster.others.len());
         for other in (0..all).filter(|other| Some(*other) != from) {
             let delay = self.rng.between(5 * MS, 120 * MS);
-            self.after(delay, WorldEvent::Peer { other, news: PeerEvent::Heard(heard.clone()) });
+            self.after(delay, WorldEvent::Peer { other, news: PeerEvent::Message(heard.clone()) });
         }
     }
 
@@ -301,6 +301,6 @@ impl World {
             return;
         }
         let delay = self.rng.between(5 * MS, 120 * MS);
-        self.node_after(delay, node, NodeEvent::Heard(heard));
+        self.node_after(delay, node, NodeEvent::Message(heard));
     }
 }

@@ -34,14 +34,14 @@ pub struct Block {
     towers: Vec<Arc<TowerState>>,
 }
 
-struct Other {
+struct PeerVoter {
     tower: TowerState,
     sent: VecDeque<(usize, Arc<TowerState>)>,
 }
 
 pub struct Chain {
     pub blocks: Vec<Block>,
-    others: Vec<Other>,
+    others: Vec<PeerVoter>,
     main: usize,
     side: Option<usize>,
     /// The slot at which the side fork began. No fork lives long enough to lock a voter out permanently.
@@ -99,7 +99,7 @@ impl Chain {
         let mut towers = vec![Arc::new(own)];
         towers.extend(STAKES.iter().map(|_| Arc::new(full.clone())));
         let root = Block { key: key(ROOT_SLOT), parent: 0, height: ROOT_SLOT, own_leader: false, towers };
-        let others = STAKES.iter().map(|_| Other { tower: full.clone(), sent: VecDeque::new() }).collect();
+        let others = STAKES.iter().map(|_| PeerVoter { tower: full.clone(), sent: VecDeque::new() }).collect();
         Self {
             blocks: vec![root],
             others,
@@ -280,7 +280,7 @@ impl Chain {
         }
     }
 
-    fn may_vote(&self, other: &Other, tip: usize) -> bool {
+    fn may_vote(&self, other: &PeerVoter, tip: usize) -> bool {
         self.ignores_lockouts || self.allows(&other.tower, tip)
     }
 

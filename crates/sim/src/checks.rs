@@ -136,24 +136,25 @@ impl World {
     /// Checks that a node claims the identity only when its own view of the chain shows that it could vote.
     pub fn check_claim(&mut self, node: usize) {
         let Some(process) = self.hosts[node].process.as_ref() else { return };
-        let look = process.role.chain_status();
+        let status = process.role.chain_status();
         let near = process.role.machine().caught_up_slots_max();
-        let is_behind = !is_near(&look, near) || !is_final(&look);
+        let is_behind = !is_near(&status, near) || !is_final(&status);
         // The owner's fresh heartbeat may show that it follows the cluster better than this node does.
         let knows_better =
-            |owner: OwnerHeartbeat| owner.tip > look.tip + near || owner.finalizes && !look.root_advancing;
+            |owner: OwnerHeartbeat| owner.tip > status.tip + near || owner.finalizes && !status.root_advancing;
         if is_behind {
-            self.oracle.violate("order", format!("node {node} claims and has not caught up: {look:?}"));
+            self.oracle.violate("order", format!("node {node} claims and has not caught up: {status:?}"));
         } else if !self.chain.needs_us()
             && process.view.others(&self.chain) == 0
-            && !self.begins_now(look.begins)
-            && !self.has_halted(&look)
+            && !self.begins_now(status.begins)
+            && !self.has_halted(&status)
         {
-            self.oracle.violate("order", format!("node {node} claims and has heard nothing of the cluster: {look:?}"));
-        } else if look.owner.is_some_and(knows_better) {
             self.oracle
-                .violate("order", format!("node {node} claims from an owner that follows the cluster: {look:?}"));
-        } else if !look.candidate.authorized_voter_held
+                .violate("order", format!("node {node} claims and has heard nothing of the cluster: {status:?}"));
+        } else if status.owner.is_some_and(knows_better) {
+            self.oracle
+                .violate("order", format!("node {node} claims from an owner that follows the cluster: {status:?}"));
+        } else if !status.candidate.authorized_voter_held
             && !process.view.candidate(&self.chain, None).authorized_voter_held
         {
             self.oracle.violate("order", format!("node {node} claims without the key that signs its votes"));
@@ -161,8 +162,8 @@ impl World {
     }
 
     /// Returns true if the node says that the cluster has halted, and the simulation has halted it.
-    fn has_halted(&self, look: &ChainStatus) -> bool {
-        look.is_halted && self.unattended.as_ref().is_some_and(|run| self.now < run.halted_until + SECOND)
+    fn has_halted(&self, status: &ChainStatus) -> bool {
+        status.is_halted && self.unattended.as_ref().is_some_and(|run| self.now < run.halted_until + SECOND)
     }
 
     /// Checks that a node signs or releases within 30 s of its claim, not counting the waits that safety needs.
@@ -207,7 +208,7 @@ impl World {
         let plan = machine.plan(&identity, &process.view.candidate(&self.chain, None), &nothing_wrong(), known_vote);
         if plan.refused.iter().any(|(kind, ..)| *kind == RefusalKind::Quarantined) {
             process.seen.silent_since = None;
-        } else if now - *process.seen.silent_since.get_or_insert(now) > TOLD_AFTER {
+        } else if now - *process.seen.silent_since.get_or_insert(now) > REPORT_AFTER {
             let what = format!("node {node} does not believe its store, and its plan does not say so: {plan:?}");
             self.oracle.violate("told", what);
         }
@@ -229,34 +230,38 @@ impl World {
         if Some(process.keyring.node().pubkey()) != process.role.machine().identity() {
             self.oracle.violate("names", format!("node {node} unlocked under another name"));
         }
-        let look = process.role.chain_status();
+        let status = process.role.chain_status();
         let is_heir = process.role.machine().identity() == Some(next_identity());
         self.oracle.unlocked(process.instance, term, self.now);
-        let told = seen.vote_at_claim.max(look.own_vote_on_chain).max(look.own_vote_in_gossip).max(seen.in_store);
+        let seen_vote =
+            seen.vote_at_claim.max(status.own_vote_on_chain).max(status.own_vote_in_gossip).max(seen.in_store);
         let config = &self.hosts[node].spec.config;
         let hold = config.chain_tower_hold_slots;
         // The tower from the chain may lack votes that never landed, once their lockouts have expired.
-        let outlived = seen.source == Some(TowerSource::Chain) && told.is_some_and(|slot| look.tip >= slot + hold);
-        if told > adopted && !outlived {
-            self.oracle.violate("I6", format!("node {node} adopted {adopted:?}, but had seen a vote for {told:?}"));
+        let outlived =
+            seen.source == Some(TowerSource::Chain) && seen_vote.is_some_and(|slot| status.tip >= slot + hold);
+        if seen_vote > adopted && !outlived {
+            self.oracle
+                .violate("I6", format!("node {node} adopted {adopted:?}, but had seen a vote for {seen_vote:?}"));
         }
-        let after_claim = told.filter(|slot| *slot > seen.tip_at_answer + 2 * config.caught_up_slots_max);
+        let after_claim = seen_vote.filter(|slot| *slot > seen.tip_at_answer + 2 * config.caught_up_slots_max);
         if let Some(slot) = after_claim.filter(|_| seen.source == Some(TowerSource::Chain)) {
             self.oracle
                 .violate("I7", format!("node {node} unlocked, though somebody voted for {slot} after its claim"));
         }
         let on_block =
             adopted_vote.is_none_or(|block| process.view.bank_hash(block.slot, &self.chain) == Some(block.hash));
-        if !on_block && look.tip < seen.free_from {
-            let what = format!("node {node} unlocked at {} without the block of {adopted:?}", look.tip);
+        if !on_block && status.tip < seen.free_from {
+            let what = format!("node {node} unlocked at {} without the block of {adopted:?}", status.tip);
             self.oracle.violate("order", what);
         }
-        if !is_near(&look, config.caught_up_slots_max) || !is_final(&look) {
-            self.oracle.violate("order", format!("node {node} unlocked and had not caught up: {look:?}"));
+        if !is_near(&status, config.caught_up_slots_max) || !is_final(&status) {
+            self.oracle.violate("order", format!("node {node} unlocked and had not caught up: {status:?}"));
         }
         let held = seen.tip_at_claim + hold;
-        if seen.source == Some(TowerSource::Chain) && look.tip < held {
-            self.oracle.violate("order", format!("node {node} did not hold the chain's tower: {} < {held}", look.tip));
+        if seen.source == Some(TowerSource::Chain) && status.tip < held {
+            self.oracle
+                .violate("order", format!("node {node} did not hold the chain's tower: {} < {held}", status.tip));
         }
         if is_heir {
             self.count("takeovers from another identity");
@@ -351,13 +356,13 @@ impl World {
 }
 
 /// Returns whether a node is within `near` slots of the cluster, or the silent cluster is halted or needs our stake.
-fn is_near(look: &ChainStatus, near: Slot) -> bool {
-    look.slots_behind <= near || look.is_silent && (look.root_needs_us || look.is_halted)
+fn is_near(status: &ChainStatus, near: Slot) -> bool {
+    status.slots_behind <= near || status.is_silent && (status.root_needs_us || status.is_halted)
 }
 
 /// Returns whether the cluster's root advances, or cannot because the cluster is halted or needs our stake.
-fn is_final(look: &ChainStatus) -> bool {
-    look.root_advancing || look.root_needs_us || look.is_halted
+fn is_final(status: &ChainStatus) -> bool {
+    status.root_advancing || status.root_needs_us || status.is_halted
 }
 
 /// Returns the state of a vote store that would not block a takeover.
@@ -383,6 +388,6 @@ const JUDGED_WITHIN: Time = 8 * SECOND;
 /// The time allowed from a claim to the first signature: 30 s on the slowest clock, plus a margin for pauses.
 const FIRST_SIGNATURE_WITHIN: Time = 60 * SECOND;
 /// The time within which a standby must report a quarantine. It covers several polls of the store, and a slow one.
-const TOLD_AFTER: Time = 10 * SECOND;
+const REPORT_AFTER: Time = 10 * SECOND;
 /// The number of consecutive unsigned votes after which an owner must step down. It equals the threshold depth.
 const UNSIGNED_MAX: u32 = 8;

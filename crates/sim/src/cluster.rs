@@ -46,14 +46,14 @@ impl World {
 
     /// Gossips the other validators' latest votes. One of them, with less than a third of the stake, may lie.
     fn gossip_other_votes(&mut self, slot: Slot) {
-        let mut said = self.chain.others_last_votes();
+        let mut latest = self.chain.others_last_votes();
         if self.profile.liar {
-            said[0] = slot + self.rng.pick(&[0, 20, 400, 1 << 40]);
+            latest[0] = slot + self.rng.pick(&[0, 20, 400, 1 << 40]);
         }
         for node in 0..self.hosts.len() {
             if !self.hosts[node].cluster_cut && !self.rng.permille(100) {
                 let delay = self.rng.between(20 * MS, 250 * MS);
-                self.node_after(delay, node, NodeEvent::Vote(TowerInput::Others(said)));
+                self.node_after(delay, node, NodeEvent::Vote(TowerInput::Others(latest)));
             }
         }
     }
@@ -95,7 +95,7 @@ impl World {
                 2..6 => self.rng.between(20 * MS, 250 * MS),
                 _ => self.rng.between(250 * MS, 30 * SECOND),
             };
-            self.after(span, Event::Hears { node, block });
+            self.after(span, Event::Receives { node, block });
         }
     }
 

@@ -152,9 +152,9 @@ impl World {
 
     /// Returns whether the machine has begun a login.
     fn run_machine(&mut self, index: usize) -> bool {
-        let (now, tick, machine) = (self.now, MonoTime::from_millis(self.now), &mut self.machines[index]);
+        let (now, mono, machine) = (self.now, MonoTime::from_millis(self.now), &mut self.machines[index]);
         if std::mem::take(&mut machine.paused_until) > 0 {
-            machine.sources.doubt_ownership(tick);
+            machine.sources.doubt_ownership(mono);
         }
         for (service, session) in Service::ALL.into_iter().zip(&mut machine.sessions) {
             match *session {
@@ -164,7 +164,7 @@ impl World {
                 }
                 Some(Session::Ended { by, heard_at }) if heard_at <= now => {
                     (*session, machine.displaced_by) = (None, by.max(machine.displaced_by));
-                    machine.sources.session_ended(tick, service);
+                    machine.sources.session_ended(mono, service);
                 }
                 Some(Session::LoggingIn { .. } | Session::Open(_) | Session::Ended { .. }) | None => {}
             }
@@ -175,12 +175,12 @@ impl World {
             None => {}
         }
         if let Some(term) = machine.permit.filter(|_| machine.in_flight.is_none()) {
-            let (write, lands_at) = (AcceptedWrite { term, submitted_at: tick }, now + self.rng.between(0, 200));
+            let (write, lands_at) = (AcceptedWrite { term, submitted_at: mono }, now + self.rng.between(0, 200));
             let answered_at = lands_at + self.rng.between(0, 600);
             machine.in_flight = Some(Write { write, lands_at, answered_at, is_accepted: None });
         }
         let mut has_logged_in = false;
-        while let Some((service, action)) = machine.sources.poll(tick, machine.permit, machine.accepted) {
+        while let Some((service, action)) = machine.sources.poll(mono, machine.permit, machine.accepted) {
             let term = machine.permit.filter(|_| action == LoginAction::LogIn);
             has_logged_in |= term.is_some();
             machine.sessions[service as usize] =

@@ -36,7 +36,7 @@ pub enum Event {
     Slot(Slot),
     VoteAtCluster(BlockKey, Box<TowerState>, InstanceId),
     /// Gossip delivers an earlier vote of our identity to whichever process now runs on the node.
-    Hears {
+    Receives {
         node: usize,
         block: BlockKey,
     },
@@ -71,7 +71,7 @@ pub enum NodeEvent {
     Role(RoleInput),
     Vote(TowerInput),
     /// An Alpenglow vote or certificate arrives from the cluster.
-    Heard(ConsensusMessage),
+    Message(ConsensusMessage),
     Voter(VoterInput),
     Producer(ProducerInput),
     Voting(FiberInput),
@@ -82,7 +82,7 @@ pub enum NodeEvent {
     Go {
         call: u64,
     },
-    Look,
+    Poll,
     RoleTimer,
     VoteTimer,
     Watch(WatchEvent),
@@ -108,7 +108,7 @@ pub enum NodeEvent {
 /// An event for one of the cluster's other validators.
 pub enum PeerEvent {
     Timer,
-    Heard(ConsensusMessage),
+    Message(ConsensusMessage),
     Block(usize),
     /// The validator has produced a block, or two versions of one slot.
     Made(Vec<usize>),

@@ -80,7 +80,7 @@ impl World {
         for block in kept {
             self.executed(node, block);
         }
-        self.node_after(100 * MS, node, NodeEvent::Look);
+        self.node_after(100 * MS, node, NodeEvent::Poll);
     }
 
     /// Kills a node's process. Its memory is lost, but its requests in flight can still arrive.
@@ -322,10 +322,10 @@ impl World {
         let impostor = |host: &Host| active(host) && host.process.as_ref().map(|process| process.instance) != owner;
         // This is the vote account's final identity.
         let named = self.chain.account.identity(Slot::MAX);
-        let speaks = |host: &Host| {
+        let is_gossiping = |host: &Host| {
             active(host) && host.process.as_ref().and_then(|process| process.role.machine().identity()) == Some(named)
         };
-        if voting && self.hosts.iter().any(speaks) && !self.hosts.iter().any(impostor) {
+        if voting && self.hosts.iter().any(is_gossiping) && !self.hosts.iter().any(impostor) {
             self.count("live after the faults");
             self.done = true;
             return;

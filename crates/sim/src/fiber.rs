@@ -45,7 +45,7 @@ pub enum Answer {
 }
 
 /// An output that a fiber produced before it yielded.
-pub enum Out {
+pub enum FiberOutput {
     Role(RoleInput),
     Voter(VoterInput),
     /// A request for the store worker, or its result for the voting driver.
@@ -73,7 +73,7 @@ struct Mailbox {
     answer: Option<Answer>,
     now: Duration,
     wall: UnixMillis,
-    out: Vec<Out>,
+    out: Vec<FiberOutput>,
 }
 
 thread_local! {
@@ -100,7 +100,7 @@ impl Fiber {
     }
 
     /// Runs until the fiber waits again. `now` is its clock, `wall` its wall clock.
-    pub fn resume(&mut self, now: Duration, wall: UnixMillis, answer: Answer) -> (Wait, Vec<Out>) {
+    pub fn resume(&mut self, now: Duration, wall: UnixMillis, answer: Answer) -> (Wait, Vec<FiberOutput>) {
         MAILBOX.with_borrow_mut(|mailbox| *mailbox = Mailbox { answer: Some(answer), now, wall, out: Vec::new() });
         let ask = self.coroutine.resume().unwrap_or(Wait::Ended);
         (ask, MAILBOX.with_borrow_mut(|mailbox| std::mem::take(&mut mailbox.out)))
@@ -132,7 +132,7 @@ pub fn point(name: &'static str) {
 }
 
 /// Queues an output, which the simulator handles when the fiber next yields.
-pub fn send(out: Out) {
+pub fn send(out: FiberOutput) {
     MAILBOX.with_borrow_mut(|mailbox| mailbox.out.push(out));
 }
 

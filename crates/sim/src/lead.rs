@@ -35,7 +35,7 @@ pub struct SimIo<'a> {
     /// The block to build on, under Tower BFT.
     parent: Option<usize>,
     producing: &'a mut Option<OpenBlock>,
-    said: Vec<Output>,
+    output: Vec<Output>,
 }
 
 enum Output {
@@ -63,7 +63,7 @@ impl SimIo<'_> {
 
 impl LeaderIo for SimIo<'_> {
     fn send_to_voting(&mut self, input: VotingInput) -> Result<(), Failure> {
-        self.said.push(Output::Post(Box::new(NodeEvent::Voting(FiberInput::Order(input)))));
+        self.output.push(Output::Post(Box::new(NodeEvent::Voting(FiberInput::Order(input)))));
         Ok(())
     }
 
@@ -112,7 +112,7 @@ impl LeaderIo for SimIo<'_> {
         let slot = signer.slot();
         if let Some(parent) = self.chain.find(&key_of(parent)) {
             *self.producing = Some(OpenBlock::new(parent, signer));
-            self.said.push(Output::Begun(slot));
+            self.output.push(Output::Begun(slot));
         }
         Ok(())
     }
@@ -125,7 +125,7 @@ impl LeaderIo for SimIo<'_> {
         self.begin(now, parent, signer)?;
         if let Some(producing) = self.producing {
             (producing.began_early, producing.is_optimistic) = (true, true);
-            self.said.push(Output::BegunEarly(producing.slot));
+            self.output.push(Output::BegunEarly(producing.slot));
         }
         Ok(())
     }
@@ -139,28 +139,28 @@ impl LeaderIo for SimIo<'_> {
         let Some(producing) = self.producing else { return Ok(()) };
         producing.parent = self.chain.find(&key_of(parent)).expect("invariant: a frozen block is in the chain");
         producing.is_optimistic = false;
-        self.said.push(Output::Updated(producing.slot));
+        self.output.push(Output::Updated(producing.slot));
         Ok(())
     }
 
     fn end(&mut self, _now: MonoTime, slot: Slot) -> Result<(), Failure> {
-        self.said.push(Output::End(slot));
+        self.output.push(Output::End(slot));
         Ok(())
     }
 
     fn give_up(&mut self, _now: MonoTime, _slot: Slot, _why: AbandonReason) -> Result<(), Failure> {
         if self.producing.take().is_some_and(|producing| producing.began_early) {
-            self.said.push(Output::GivenUpEarly);
+            self.output.push(Output::GivenUpEarly);
         }
         Ok(())
     }
 
     fn missed(&mut self, _slot: Slot, _why: AbandonReason) {
-        self.said.push(Output::Missed);
+        self.output.push(Output::Missed);
     }
 
     fn halted(&mut self) -> Result<(), Failure> {
-        self.said.push(Output::Post(Box::new(NodeEvent::Role(RoleInput::ProducerHalted))));
+        self.output.push(Output::Post(Box::new(NodeEvent::Role(RoleInput::ProducerHalted))));
         Ok(())
     }
 }
@@ -174,18 +174,18 @@ impl World {
     ) {
         let now = self.now;
         let Some(process) = self.hosts[node].process.as_mut() else { return };
-        let tick = process.tick(now);
+        let mono = process.mono(now);
         let mut io = SimIo {
             chain: &self.chain,
             profile: &self.profile,
             view: &process.view,
             parent: process.lead_parent,
             producing: &mut process.producing,
-            said: Vec::new(),
+            output: Vec::new(),
         };
-        let done = act(&mut process.lead, tick, &mut io);
-        for said in io.said {
-            match said {
+        let done = act(&mut process.lead, mono, &mut io);
+        for output in io.output {
+            match output {
                 Output::Post(what) => self.post(node, *what),
                 Output::Begun(slot) => {
                     self.note(node, "leads", slot);

@@ -130,11 +130,11 @@ fn main() -> ExitCode {
             })
             .collect();
         scope.spawn(|| {
-            let mut said = Instant::now();
+            let mut logged_at = Instant::now();
             while !done.load(Relaxed) {
                 thread::sleep(Duration::from_millis(50));
-                if said.elapsed() >= Duration::from_secs(10) {
-                    said = Instant::now();
+                if logged_at.elapsed() >= Duration::from_secs(10) {
+                    logged_at = Instant::now();
                     let ran = next.load(Relaxed).min(end) - args.first_seed;
                     eprintln!("{ran} seeds, {:.0}/s", ran as f64 / start.elapsed().as_secs_f64());
                 }

@@ -4,7 +4,7 @@ use {
     crate::{
         chain,
         event::{Event, Job, NodeEvent},
-        fiber::{self, Out},
+        fiber::{self, FiberOutput},
         keys::identity,
         messages::FiberInput,
         node::Membership,
@@ -102,7 +102,8 @@ impl World {
         (self.is_quorum_lost, self.votes_at_heal) = (false, self.oracle.released_votes());
         self.count("rescues");
         self.note(SURVIVOR, "rescued", tip);
-        let reply = Box::new(|done: Result<_, _>| fiber::send(Out::StoreRecovery { done: done.ok(), as_it_is: true }));
+        let reply =
+            Box::new(|done: Result<_, _>| fiber::send(FiberOutput::StoreRecovery { done: done.ok(), as_it_is: true }));
         let command = StoreCommand::RecoveryOverride { recovery_override: RecoveryOverride::Store, reply };
         self.post(SURVIVOR, NodeEvent::Voting(FiberInput::Order(VotingInput::Store(command))));
     }

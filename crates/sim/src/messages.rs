@@ -94,7 +94,7 @@ impl FiberInput {
 /// Returns the lane that performs a background request.
 pub fn lane_of(request: &BackgroundRequest) -> usize {
     match request {
-        BackgroundRequest::Beat { sign, .. } => HEARTBEATS[sign.beat as usize % HEARTBEATS.len()],
+        BackgroundRequest::Heartbeat { sign, .. } => HEARTBEATS[sign.beat as usize % HEARTBEATS.len()],
         _other => BACKGROUND,
     }
 }

@@ -142,7 +142,7 @@ pub struct Process {
     pub own_votes: HashSet<Vote>,
     pub lanes: [Lane; 5],
     /// The identity whose vote store this machine watches and announces itself in.
-    pub met: Option<Pubkey>,
+    pub watched: Option<Pubkey>,
     /// Requests of operators that were not answered yet.
     pub requests: BTreeSet<RequestId>,
     pub lead: LeaderDriver,
@@ -278,7 +278,7 @@ impl Process {
                 Lane::new(Fiber::spawn(move || voting::run_background(instance))),
             ],
             requests: BTreeSet::new(),
-            met: known,
+            watched: known,
             lead_parent: None,
             producing: None,
             ready_parents: BTreeSet::new(),
@@ -289,19 +289,19 @@ impl Process {
     }
 
     /// Returns the reading of this process's drifting monotonic clock at the true time `now`.
-    pub fn tick(&self, now: Time) -> MonoTime {
+    pub fn mono(&self, now: Time) -> MonoTime {
         MonoTime(now.saturating_sub(self.boot) * (1_000_000 + self.clock_ppm) as u64 / 1_000_000)
     }
 
     /// Converts a reading of this process's monotonic clock to true time.
-    pub fn time_of(&self, tick: MonoTime) -> Time {
-        let age = i128::from(tick.0) * 1_000_000 / i128::from(1_000_000 + self.clock_ppm);
+    pub fn time_of(&self, mono: MonoTime) -> Time {
+        let age = i128::from(mono.0) * 1_000_000 / i128::from(1_000_000 + self.clock_ppm);
         self.boot + age as u64 + 1
     }
 
     /// Returns this process's monotonic and wall-clock readings at the true time `now`.
     pub fn now(&self, now: Time, wall_skew_ms: i64) -> ClockReadings {
-        ClockReadings { tick: self.tick(now), wall: wall(now, wall_skew_ms) }
+        ClockReadings { mono: self.mono(now), wall: wall(now, wall_skew_ms) }
     }
 
     /// Disarms a timer if it is due, and returns whether it was. A timer that was moved to a later time is not due.

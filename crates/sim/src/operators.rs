@@ -3,7 +3,7 @@
 use {
     crate::{
         event::{Event, NodeEvent},
-        fiber::{self, Out},
+        fiber::{self, FiberOutput},
         keys::{next_identity_key, standby_key, voter_key},
         messages::FiberInput,
         time::{MS, SECOND},
@@ -82,8 +82,9 @@ impl World {
                 Some(_) | None => RecoveryOverride::Store,
             };
             let as_it_is = matches!(recovery_override, RecoveryOverride::Store);
-            let reply =
-                Box::new(move |done: Result<_, _>| fiber::send(Out::StoreRecovery { done: done.ok(), as_it_is }));
+            let reply = Box::new(move |done: Result<_, _>| {
+                fiber::send(FiberOutput::StoreRecovery { done: done.ok(), as_it_is })
+            });
             self.post(
                 node,
                 NodeEvent::Voting(FiberInput::Order(VotingInput::Store(StoreCommand::RecoveryOverride {

@@ -207,12 +207,12 @@ impl Profile {
         };
         let is_late = matches!(blank, Some(HistoryLoss::Late(_)));
         // A node that is cut off from the cluster could not detect the twin.
-        let is_told = |fault: &Fault| !is_late || !matches!(fault, Fault::CutCluster | Fault::CutGossip);
+        let is_reported = |fault: &Fault| !is_late || !matches!(fault, Fault::CutCluster | Fault::CutGossip);
         Self {
             weight,
             blank,
             fast_handover: rng.permille(750),
-            faults: self.faults.iter().copied().filter(is_told).collect(),
+            faults: self.faults.iter().copied().filter(is_reported).collect(),
             account: if blank.is_some() { Account::default() } else { self.account.sooner(ROOT_SLOT) },
             history: false,
             strays: false,

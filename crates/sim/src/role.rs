@@ -40,10 +40,10 @@ pub struct SimIo<'a> {
     view: &'a NodeView,
     wall: UnixMillis,
     spec: &'a Spec,
-    met: &'a mut Option<Pubkey>,
+    watched: &'a mut Option<Pubkey>,
     /// The number of background requests that wait in each lane.
     waiting: [usize; 5],
-    said: Vec<Output>,
+    output: Vec<Output>,
 }
 
 const BACKGROUND_WAITING_MAX: usize = 4;
@@ -55,7 +55,7 @@ enum Output {
     Claims(Term),
     Asks(Term),
     Unlocked(Permit),
-    SpeaksAs(Pubkey),
+    GossipsAs(Pubkey),
     Transition(Transition),
     Alarm,
     Count(RoleCounter),
@@ -66,7 +66,7 @@ enum Output {
 
 impl SimIo<'_> {
     fn post(&mut self, what: NodeEvent) -> Result<(), Failure> {
-        self.said.push(Output::Post(what));
+        self.output.push(Output::Post(what));
         Ok(())
     }
 }
@@ -98,15 +98,15 @@ impl RoleIo for SimIo<'_> {
         if self.spec.auto.is_some() {
             keyring.select_identity(&identity);
         }
-        *self.met = Some(identity);
+        *self.watched = Some(identity);
         Ok(Some(self.spec.auto_setup()))
     }
 
     fn store(&mut self, command: StoreCommand) -> Result<(), Failure> {
         match &command {
-            StoreCommand::Claim { term_seen, .. } => self.said.push(Output::Claims(*term_seen)),
-            StoreCommand::WriteIntent { term_seen, .. } => self.said.push(Output::Asks(*term_seen)),
-            StoreCommand::AdoptChainTower { .. } => self.said.push(Output::Adopted(TowerSource::Chain)),
+            StoreCommand::Claim { term_seen, .. } => self.output.push(Output::Claims(*term_seen)),
+            StoreCommand::WriteIntent { term_seen, .. } => self.output.push(Output::Asks(*term_seen)),
+            StoreCommand::AdoptChainTower { .. } => self.output.push(Output::Adopted(TowerSource::Chain)),
             _other => {}
         }
         self.post(NodeEvent::Voting(FiberInput::Order(VotingInput::Store(command))))
@@ -115,12 +115,13 @@ impl RoleIo for SimIo<'_> {
     fn request(&mut self, request: BackgroundRequest) -> bool {
         let lane = lane_of(&request);
         let room = if lane == BACKGROUND { BACKGROUND_WAITING_MAX } else { 1 };
-        let whose = self.met.filter(|_| self.waiting[lane] < room);
-        if let Some(identity) = whose {
+        let key_owner = self.watched.filter(|_| self.waiting[lane] < room);
+        if let Some(identity) = key_owner {
             self.waiting[lane] += 1;
-            self.said.push(Output::Post(NodeEvent::Voting(FiberInput::BackgroundRequest(Box::new(request), identity))));
+            self.output
+                .push(Output::Post(NodeEvent::Voting(FiberInput::BackgroundRequest(Box::new(request), identity))));
         }
-        whose.is_some()
+        key_owner.is_some()
     }
 
     fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
@@ -128,7 +129,7 @@ impl RoleIo for SimIo<'_> {
     }
 
     fn allow_lead(&mut self, identity: Pubkey, permit: Permit, after: Option<Slot>) -> Result<(), Failure> {
-        self.said.push(Output::Unlocked(permit.clone()));
+        self.output.push(Output::Unlocked(permit.clone()));
         self.post(NodeEvent::Producer(ProducerInput::Allow { identity, permit, after }))
     }
 
@@ -137,7 +138,7 @@ impl RoleIo for SimIo<'_> {
     }
 
     fn set_gossip_identity(&mut self, node: Pubkey) -> Result<(), Failure> {
-        self.said.push(Output::SpeaksAs(node));
+        self.output.push(Output::GossipsAs(node));
         Ok(())
     }
 
@@ -148,23 +149,23 @@ impl RoleIo for SimIo<'_> {
     fn phase(&mut self, _name: &'static str) {}
 
     fn transition(&mut self, transition: Transition) {
-        self.said.push(Output::Transition(transition));
+        self.output.push(Output::Transition(transition));
     }
 
     fn alarm(&mut self, _now: MonoTime, _reason: String) {
-        self.said.push(Output::Alarm);
+        self.output.push(Output::Alarm);
     }
 
     fn count(&mut self, counter: RoleCounter) {
-        self.said.push(Output::Count(counter));
+        self.output.push(Output::Count(counter));
     }
 
     fn answer(&mut self, request: RequestId, outcome: Result<HandoverReport, RoleRefusal>) {
-        self.said.push(Output::Answer(request, outcome, self.view.keyring.is_unlocked()));
+        self.output.push(Output::Answer(request, outcome, self.view.keyring.is_unlocked()));
     }
 
     fn end(&mut self, status: ExitStatus, _reason: String) {
-        self.said.push(Output::End(status));
+        self.output.push(Output::End(status));
     }
 }
 
@@ -177,20 +178,20 @@ impl World {
     ) {
         let (now, skew) = (self.now, self.hosts[node].wall_skew_ms);
         let Host { process: Some(process), spec, .. } = &mut self.hosts[node] else { return };
-        let tick = process.tick(now);
+        let mono = process.mono(now);
         let mut io = SimIo {
             chain: &self.chain,
             view: &process.view,
             wall: wall(now, skew),
             spec,
-            met: &mut process.met,
+            watched: &mut process.watched,
             waiting: process.lanes.each_ref().map(|lane| lane.inbox.len()),
-            said: Vec::new(),
+            output: Vec::new(),
         };
-        let done = act(&mut process.role, tick, &mut io);
+        let done = act(&mut process.role, mono, &mut io);
         let forgotten = !process.role.has_pending_request() && process.role.pending_key_count() > 0;
-        for said in io.said {
-            self.perform_role(node, said);
+        for output in io.output {
+            self.perform_role(node, output);
         }
         if forgotten {
             self.oracle.violate("keys", format!("node {node} keeps a key that came with an answered request"));
@@ -245,8 +246,8 @@ impl World {
     fn arm_role(&mut self, node: usize) {
         let now = self.now;
         let Some(process) = self.process(node) else { return };
-        let tick = process.tick(now);
-        let Some(deadline) = process.role.next_deadline(tick) else { return };
+        let mono = process.mono(now);
+        let Some(deadline) = process.role.next_deadline(mono) else { return };
         let at = process.time_of(deadline).max(now + MS);
         if process.timers[0].is_none_or(|armed| at < armed) {
             process.timers[0] = Some(at);
@@ -267,21 +268,21 @@ impl World {
     }
 
     /// Reports a node's chain status to its role driver, and schedules the next poll in 100 ms.
-    pub fn look(&mut self, node: usize) {
-        self.node_after(100 * MS, node, NodeEvent::Look);
+    pub fn poll(&mut self, node: usize) {
+        self.node_after(100 * MS, node, NodeEvent::Poll);
         self.ask_for_more(node);
         let (now, is_cut) = (self.now, self.hosts[node].cluster_cut);
         let Some(process) = self.hosts[node].process.as_mut() else { return };
-        let tick = process.tick(now);
-        let (adopted, owner) = (process.role.adopted_vote(), process.role.owner_heartbeat(tick));
+        let mono = process.mono(now);
+        let (adopted, owner) = (process.role.adopted_vote(), process.role.owner_heartbeat(mono));
         let status = match &self.alpenglow {
             None => {
                 let is_heard = process.view.others(&self.chain) > 0;
-                process.view.status(tick, &self.chain, adopted, owner, (is_heard, is_heard), false)
+                process.view.status(mono, &self.chain, adopted, owner, (is_heard, is_heard), false)
             }
             Some(cluster) => {
                 let is_answered = process.asks_since.is_some_and(|since| now - since >= SECOND);
-                let status = process.view.status(tick, &self.chain, adopted, owner, (!is_cut, is_answered), true);
+                let status = process.view.status(mono, &self.chain, adopted, owner, (!is_cut, is_answered), true);
                 ChainStatus {
                     is_indispensable: self.profile.weight == Weight::Needed,
                     own_vote_on_chain: cluster.own_paid(status.tip),
@@ -299,7 +300,7 @@ impl World {
         self.check_reported(node);
         self.check_named(node);
         self.role(node, |driver, now, io| {
-            driver.look(now, status, io)?;
+            driver.poll(now, status, io)?;
             driver.poll_failover(now, io)
         });
     }
@@ -330,7 +331,7 @@ impl World {
     /// Delivers an etcd watch event to a node's role driver.
     pub fn watch_event(&mut self, node: usize, event: WatchEvent) {
         // A secondary watches nothing until it knows the staked identity.
-        let Some(identity) = self.process(node).and_then(|process| process.met) else { return };
+        let Some(identity) = self.process(node).and_then(|process| process.watched) else { return };
         let Some(watched) = self.oracle.watched(&identity) else { return };
         for hint in watched.hints(event) {
             match hint {

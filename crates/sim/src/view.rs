@@ -98,7 +98,7 @@ impl NodeView {
         under_alpenglow: bool,
     ) -> ChainStatus {
         let (tip, others) = (self.tip(chain), self.others(chain));
-        let catch_up_status = self.joining.look(
+        let catch_up_status = self.joining.poll(
             now,
             &catch_up::ClusterSample {
                 tip,

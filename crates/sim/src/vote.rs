@@ -24,7 +24,7 @@ use {
 pub struct SimIo<'a> {
     chain: &'a Chain,
     view: &'a mut NodeView,
-    said: Vec<Output>,
+    output: Vec<Output>,
 }
 
 enum Output {
@@ -45,31 +45,31 @@ impl TowerIo for SimIo<'_> {
     }
 
     fn record(&mut self, decision: Decision, _frozen_at: Option<MonoTime>) -> Result<(), Failure> {
-        self.said.push(Output::Decided(decision));
+        self.output.push(Output::Decided(decision));
         Ok(())
     }
 
     fn prepared(&mut self, prepared: PreparedHistory) -> Result<(), Failure> {
-        self.said.push(Output::Role(RoleInput::Prepared(prepared)));
+        self.output.push(Output::Role(RoleInput::Prepared(prepared)));
         Ok(())
     }
 
     fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
-        self.said.push(Output::Role(RoleInput::Event(event)));
+        self.output.push(Output::Role(RoleInput::Event(event)));
         Ok(())
     }
 
     fn reset(&mut self, to: BlockKey, may_lead: bool) -> Result<(), Failure> {
         if let Some(block) = self.chain.blocks.iter().rposition(|block| block.key == to) {
             self.view.processed = block;
-            self.said.push(Output::Reset(block, may_lead));
+            self.output.push(Output::Reset(block, may_lead));
         }
         Ok(())
     }
 
     fn root(&mut self, block: BlockKey, _majority: Option<Slot>) -> Result<(), Failure> {
         self.view.root = block.slot;
-        self.said.push(Output::Rooted(block));
+        self.output.push(Output::Rooted(block));
         Ok(())
     }
 
@@ -84,7 +84,7 @@ impl TowerIo for SimIo<'_> {
     }
 
     fn held(&mut self, _hold: &HoldReason) {
-        self.said.push(Output::Held);
+        self.output.push(Output::Held);
     }
 
     fn ignored(&mut self, _what: &IgnoreReason) {}
@@ -100,10 +100,10 @@ impl World {
         let (now, skew) = (self.now, self.hosts[node].wall_skew_ms);
         let Some(process) = self.hosts[node].process.as_mut() else { return };
         let at = process.now(now, skew);
-        let mut io = SimIo { chain: &self.chain, view: &mut process.view, said: Vec::new() };
+        let mut io = SimIo { chain: &self.chain, view: &mut process.view, output: Vec::new() };
         let done = act(&mut process.vote, at, &mut io);
-        for said in io.said {
-            self.vote_said(node, said);
+        for output in io.output {
+            self.on_vote_output(node, output);
         }
         if let Err(failure) = done {
             self.oracle.violate("order", format!("node {node}: the Tower driver failed: {failure}"));
@@ -119,7 +119,7 @@ impl World {
                 let Some(process) = self.process(node) else { return };
                 process.view.own_vote_replayed = process.view.own_vote_replayed.max(landed);
                 process.view.replayed.insert(frozen.key.slot, frozen.key);
-                self.vote(node, |driver, now, io| driver.frozen(now, frozen, now.tick, io));
+                self.vote(node, |driver, now, io| driver.frozen(now, frozen, now.mono, io));
             }
             TowerInput::Seen { block, by } => {
                 let at = self.now;
@@ -136,14 +136,14 @@ impl World {
                     self.must_yield(node, block.slot);
                 }
             }
-            TowerInput::Others(said) => {
+            TowerInput::Others(output) => {
                 let now = self.now;
                 let Some(process) = self.process(node) else { return };
-                let tick = process.tick(now);
+                let mono = process.mono(now);
                 let votes =
-                    said.into_iter().enumerate().map(|(voter, slot)| (chain::account(voter + 1), chain::key(slot)));
+                    output.into_iter().enumerate().map(|(voter, slot)| (chain::account(voter + 1), chain::key(slot)));
                 for (account, block) in votes.clone() {
-                    process.view.reach.note(tick, account, block.slot);
+                    process.view.reach.note(mono, account, block.slot);
                 }
                 // The voter needs the other validators' gossip votes only to resolve duplicate blocks.
                 if self.profile.duplicates {
@@ -164,8 +164,8 @@ impl World {
         }
     }
 
-    fn vote_said(&mut self, node: usize, said: Output) {
-        match said {
+    fn on_vote_output(&mut self, node: usize, output: Output) {
+        match output {
             Output::Decided(decision) => {
                 if decision.kind == DecisionKind::Refresh {
                     self.count("refreshes");

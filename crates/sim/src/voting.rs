@@ -5,7 +5,7 @@ use {
     crate::{
         account::Account,
         chain,
-        fiber::{self, Out, SimKv, SimPace},
+        fiber::{self, FiberOutput, SimKv, SimPace},
         messages::{FiberInput, RoleInput},
     },
     std::{
@@ -100,7 +100,7 @@ impl LastSeenStorage for LastSeenFile {
 /// Runs the store worker for as long as the process lives.
 pub fn run_worker(setup: Setup) {
     let Err(failure) = serve(setup);
-    fiber::send(Out::Failed(failure.to_string()));
+    fiber::send(FiberOutput::Failed(failure.to_string()));
 }
 
 fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
@@ -109,7 +109,7 @@ fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
     let lock = Arc::new(());
     let open = move |identity: &Pubkey| {
         if Arc::strong_count(&lock) > 1 {
-            fiber::send(Out::Broken(format!(
+            fiber::send(FiberOutput::Broken(format!(
                 "one store: that of {identity} is opened, and the one before was not let go"
             )));
         }
@@ -138,7 +138,7 @@ fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
     loop {
         if let FiberInput::Request(request) = fiber::next_input() {
             let result = Box::new(worker.perform(*request)?);
-            fiber::send(Out::Lane(FiberInput::Order(VotingInput::Completed(result))));
+            fiber::send(FiberOutput::Lane(FiberInput::Order(VotingInput::Completed(result))));
         }
     }
 }
@@ -150,7 +150,7 @@ pub fn run_driver(keyring: Arc<Keyring>, account: Account) {
     loop {
         let FiberInput::Order(input) = fiber::next_input() else { continue };
         if let Err(failure) = driver.take(input).and_then(|()| driver.submit_next()) {
-            return fiber::send(Out::Broken(format!("the voting driver failed: {failure}")));
+            return fiber::send(FiberOutput::Broken(format!("the voting driver failed: {failure}")));
         }
     }
 }
@@ -160,12 +160,12 @@ pub fn run_background(instance: InstanceId) {
     let mut keys: Option<(Pubkey, Keys)> = None;
     loop {
         let FiberInput::BackgroundRequest(request, identity) = fiber::next_input() else { continue };
-        let (_, keys) = match keys.take().filter(|(whose, _)| *whose == identity) {
+        let (_, keys) = match keys.take().filter(|(key_owner, _)| *key_owner == identity) {
             Some(same) => keys.insert(same),
             None => keys.insert((identity, Keys::new(&Hash::default(), &identity))),
         };
-        if let Some(heard) = request.run(&mut SimKv { _lock: None }, keys, instance, fiber::wall_clock()) {
-            fiber::send(Out::Role(RoleInput::Failover(heard)));
+        if let Some(hint) = request.run(&mut SimKv { _lock: None }, keys, instance, fiber::wall_clock()) {
+            fiber::send(FiberOutput::Role(RoleInput::Failover(hint)));
         }
     }
 }
@@ -181,13 +181,13 @@ struct SimIo {
 impl SimIo {
     fn over(&mut self, why: &'static str) {
         self.owed = Some(why);
-        fiber::send(Out::Over(why));
+        fiber::send(FiberOutput::Over(why));
     }
 
     /// Checks that a failed write was reported to the role driver before the stage that waits for it is answered.
     fn check_reported(&mut self) {
         if let Some(why) = self.owed.take() {
-            fiber::send(Out::Broken(format!("{why}, and the role driver was not told")));
+            fiber::send(FiberOutput::Broken(format!("{why}, and the role driver was not told")));
         }
     }
 }
@@ -198,7 +198,7 @@ impl VotingIo for SimIo {
     }
 
     fn submit(&mut self, request: StoreRequest) -> Result<(), Failure> {
-        fiber::send(Out::Lane(FiberInput::Request(Box::new(request))));
+        fiber::send(FiberOutput::Lane(FiberInput::Request(Box::new(request))));
         Ok(())
     }
 
@@ -212,10 +212,13 @@ impl VotingIo for SimIo {
 
     fn send_tower_vote(&mut self, vote: SignedTowerVote) -> Result<(), Failure> {
         if !self.keyring.is_unlocked() {
-            fiber::send(Out::Broken(format!("locked first: a vote for {} was signed with locked keys", vote.slot())));
+            fiber::send(FiberOutput::Broken(format!(
+                "locked first: a vote for {} was signed with locked keys",
+                vote.slot()
+            )));
         }
         fiber::point("signed");
-        fiber::send(Out::Release(Box::new(vote)));
+        fiber::send(FiberOutput::Release(Box::new(vote)));
         Ok(())
     }
 
@@ -225,28 +228,28 @@ impl VotingIo for SimIo {
             RoleEvent::RecordFenced { .. } | RoleEvent::RecordTimeout { .. } => self.owed = None,
             _other => {}
         }
-        fiber::send(Out::Role(RoleInput::Event(event)));
+        fiber::send(FiberOutput::Role(RoleInput::Event(event)));
         Ok(())
     }
 
     fn claimed(&mut self, claim: Claim) -> Result<(), Failure> {
-        fiber::send(Out::Role(RoleInput::Claimed(Box::new(claim))));
+        fiber::send(FiberOutput::Role(RoleInput::Claimed(Box::new(claim))));
         Ok(())
     }
 
     fn send_votes(&mut self, votes: &SignedVotes) -> Result<(), Failure> {
         if !self.keyring.is_unlocked() {
             let what = format!("locked first: {:?} were signed with locked keys", votes.votes());
-            fiber::send(Out::Broken(what));
+            fiber::send(FiberOutput::Broken(what));
         }
         fiber::point("signed");
-        fiber::send(Out::ReleaseVotes(votes.clone()));
+        fiber::send(FiberOutput::ReleaseVotes(votes.clone()));
         Ok(())
     }
 
     fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
         self.check_reported();
-        fiber::send(Out::Voter(input));
+        fiber::send(FiberOutput::Voter(input));
         Ok(())
     }
 
@@ -257,16 +260,18 @@ impl VotingIo for SimIo {
         if claim.is_some() {
             fiber::point("slot claimed");
         }
-        fiber::send(claim.map_or(Out::SlotRefused(slot), Out::SlotClaimed));
+        fiber::send(claim.map_or(FiberOutput::SlotRefused(slot), FiberOutput::SlotClaimed));
         Ok(())
     }
 
     fn refused(&mut self, error: &RecordError) {
         // The store's check repeats the voter's rules, so a refusal means a bug in one of them.
         match error {
-            RecordError::Violation(violation) => fiber::send(Out::Broken(format!("the check said no: {violation}"))),
+            RecordError::Violation(violation) => {
+                fiber::send(FiberOutput::Broken(format!("the check said no: {violation}")))
+            }
             RecordError::Contradicts(_) | RecordError::HistoryNotOpen | RecordError::TooManyOpenSlots { .. } => {
-                fiber::send(Out::Broken(format!("the check said no: {error}")));
+                fiber::send(FiberOutput::Broken(format!("the check said no: {error}")));
             }
             RecordError::Fenced { .. } => self.over("a record was refused by the fence"),
             RecordError::StoreLost { .. } => self.over("a record could not be written"),

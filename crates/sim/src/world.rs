@@ -10,7 +10,7 @@ use {
         chain::Chain,
         etcd::{Etcd, Space},
         event::{Event, NodeEvent, QueuedEvent},
-        fiber::{Answer, Out, Wait},
+        fiber::{Answer, FiberOutput, Wait},
         memo::Memo,
         messages::{ProducerInput, RECORDS, TowerInput},
         node::{self, FiberState, Host, Lane, Process},
@@ -164,7 +164,7 @@ impl World {
             }
             Event::Twin => self.begin_twin(),
             Event::LoseAll => self.lose_all(),
-            Event::Hears { node, block } => {
+            Event::Receives { node, block } => {
                 self.node_after(0, node, NodeEvent::Vote(TowerInput::Seen { block, by: OUTSIDE_VOTER }));
             }
             Event::Boot { node } => self.boot(node),
@@ -195,7 +195,7 @@ impl World {
         match what {
             NodeEvent::Role(input) => self.role_take(node, input),
             NodeEvent::Vote(input) => self.vote_take(node, input),
-            NodeEvent::Heard(heard) => self.hear(node, heard),
+            NodeEvent::Message(heard) => self.receive(node, heard),
             NodeEvent::Voter(input) => self.voter_take(node, input),
             NodeEvent::Producer(input) => self.producer_take(node, input),
             NodeEvent::Voting(input) => {
@@ -225,7 +225,7 @@ impl World {
                     self.drive(node, lane, Answer::Go);
                 }
             }
-            NodeEvent::Look => self.look(node),
+            NodeEvent::Poll => self.poll(node),
             NodeEvent::RoleTimer => self.role_timer(node),
             NodeEvent::VoteTimer => self.vote_timer(node),
             NodeEvent::Watch(event) => self.watch_event(node, event),
@@ -252,10 +252,10 @@ impl World {
             let (now, skew) = (self.now, self.hosts[node].wall_skew_ms);
             let Some(process) = self.process(node) else { return };
             let Some(mut fiber) = process.lanes[lane].fiber.take() else { return };
-            let (ask, outs) = fiber.resume(node::pace(process.tick(now)), node::wall(now, skew), answer);
+            let (ask, outs) = fiber.resume(node::pace(process.mono(now)), node::wall(now, skew), answer);
             process.lanes[lane].fiber = Some(fiber);
             for out in outs {
-                self.fiber_said(node, out);
+                self.on_fiber_output(node, out);
             }
             let call = self.next_call + 1;
             match ask {
@@ -300,31 +300,31 @@ impl World {
         call
     }
 
-    fn fiber_said(&mut self, node: usize, out: Out) {
+    fn on_fiber_output(&mut self, node: usize, out: FiberOutput) {
         match out {
-            Out::Role(input) => self.post(node, NodeEvent::Role(input)),
-            Out::Voter(input) => self.post(node, NodeEvent::Voter(input)),
-            Out::Lane(input) => self.post(node, NodeEvent::Voting(input)),
-            Out::SlotClaimed(claim) => self.post(node, NodeEvent::Producer(ProducerInput::Claimed(claim))),
-            Out::SlotRefused(slot) => self.post(node, NodeEvent::Producer(ProducerInput::Refused(slot))),
-            Out::Release(vote) => self.release_vote(node, &vote),
-            Out::ReleaseVotes(votes) => self.release_votes(node, &votes),
-            Out::Over(why) => {
+            FiberOutput::Role(input) => self.post(node, NodeEvent::Role(input)),
+            FiberOutput::Voter(input) => self.post(node, NodeEvent::Voter(input)),
+            FiberOutput::Lane(input) => self.post(node, NodeEvent::Voting(input)),
+            FiberOutput::SlotClaimed(claim) => self.post(node, NodeEvent::Producer(ProducerInput::Claimed(claim))),
+            FiberOutput::SlotRefused(slot) => self.post(node, NodeEvent::Producer(ProducerInput::Refused(slot))),
+            FiberOutput::Release(vote) => self.release_vote(node, &vote),
+            FiberOutput::ReleaseVotes(votes) => self.release_votes(node, &votes),
+            FiberOutput::Over(why) => {
                 let term = self.process(node).and_then(|process| process.role.machine().term());
                 if let Some(term) = term {
-                    self.node_after(TOLD_WITHIN, node, NodeEvent::OverBy(term, why, self.now));
+                    self.node_after(REPORT_WITHIN, node, NodeEvent::OverBy(term, why, self.now));
                 }
             }
-            Out::StoreRecovery { done, as_it_is } => self.check_recovery(node, done, as_it_is),
-            Out::Failed(why) => {
+            FiberOutput::StoreRecovery { done, as_it_is } => self.check_recovery(node, done, as_it_is),
+            FiberOutput::Failed(why) => {
                 self.note(node, &why, 0);
                 self.count("processes that could not go on");
                 self.end(node);
             }
-            Out::Broken(what) => self.oracle.violate("assertions agree", format!("node {node}: {what}")),
+            FiberOutput::Broken(what) => self.oracle.violate("assertions agree", format!("node {node}: {what}")),
         }
     }
 }
 
 /// The time within which news from one stage of a node reaches its other stages.
-const TOLD_WITHIN: Time = 100 * MS;
+const REPORT_WITHIN: Time = 100 * MS;

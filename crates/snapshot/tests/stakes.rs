@@ -120,7 +120,7 @@ fn a_damaged_stake_history_sysvar_is_refused_with_a_reason() {
                 bytes[start + word * 8..][..8].copy_from_slice(&value.to_le_bytes());
             }
         });
-        let said = refusal.unwrap_err().source().unwrap().to_string();
-        assert!(said.contains(reason) && said.contains("fetch another one"), "word {word}: {said}");
+        let message = refusal.unwrap_err().source().unwrap().to_string();
+        assert!(message.contains(reason) && message.contains("fetch another one"), "word {word}: {message}");
     }
 }

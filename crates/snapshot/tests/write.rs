@@ -14,7 +14,7 @@ use {
         path::{Path, PathBuf},
         sync::Arc,
     },
-    tandem_bank::{Bank, RootView, SnapshotStatuses, Verify},
+    tandem_bank::{Bank, RootView, SnapshotStatuses, VerifyMode},
     tandem_epoch::{DOUBLE_DISINFLATION, RewardType, gate_ids::INTEGER_INFLATION},
     tandem_genesis::{DevelopmentGenesis, Genesis, ValidatorSpec},
     tandem_snapshot::{
@@ -131,7 +131,7 @@ impl Chain {
         let slot = self.tip.slot() + 1;
         let bank = Bank::child(&self.tip, slot);
         let transfer = solana_system_transaction::transfer(from, to, lamports, bank.last_blockhash());
-        let infos = bank.execute_entry(vec![transfer.into()], Verify::Signatures).unwrap();
+        let infos = bank.execute_entry(vec![transfer.into()], VerifyMode::Signatures).unwrap();
         assert_eq!(infos[0].status.is_ok(), lamports < TOO_MUCH);
         while !bank.is_complete() {
             bank.register_tick(&Hash::new_from_array([slot as u8; 32]));

@@ -36,10 +36,10 @@ struct GateSections {
 /// Checks that each gate is in one section, that our code reads ours, and that the node reports the engine's release.
 pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
     let text = fs::read_to_string(root.join(FILE)).with_context(|| format!("reading {FILE}"))?;
-    let looked_at: GateSections = toml::from_str(&text).with_context(|| format!("parsing {FILE}"))?;
+    let sections: GateSections = toml::from_str(&text).with_context(|| format!("parsing {FILE}"))?;
     let engine = engine(root)?;
     let listed = gate_list::read(&fetch_feature_set(&engine)?)?;
-    let mut breaches = breaches(&looked_at, &listed, sources);
+    let mut breaches = breaches(&sections, &listed, sources);
     let types = fs::read_to_string(root.join(TYPES)).with_context(|| format!("reading {TYPES}"))?;
     // With a pre-release the node reports the release before it, which `release.rs` in crates/epoch checks.
     if !engine.contains('-') && !types.contains(&format!("AGAVE_RELEASE: &str = \"{engine}\"")) {
@@ -48,8 +48,8 @@ pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
     Ok(breaches)
 }
 
-fn breaches(looked_at: &GateSections, listed: &[ListedGate], sources: &[Source]) -> Vec<String> {
-    let GateSections { engine, ours, both, told, without, always } = looked_at;
+fn breaches(sections: &GateSections, listed: &[ListedGate], sources: &[Source]) -> Vec<String> {
+    let GateSections { engine, ours, both, told, without, always } = sections;
     let known: BTreeMap<&str, &str> =
         [engine, ours, both, told, without, always].into_iter().flatten().map(|(name, id)| (&**id, &**name)).collect();
     let unseen = listed.iter().filter(|gate| !known.contains_key(&*gate.id)).map(|gate| {
@@ -85,16 +85,16 @@ mod tests {
     #[test]
     fn a_gate_that_nobody_looked_at_is_a_breach() {
         let text = "[engine]\nsyscall = 'S1'\n[ours]\ninflation = 'I1'\n[both]\n[told]\n[without]\n[always]\n";
-        let looked_at = toml::from_str(text).expect("parts");
+        let sections = toml::from_str(text).expect("parts");
         let with = |line: &str| sources::made(&[("crates/bank/src/features.rs", line)]);
         let asks = with("features.is_active(&inflation::id())");
         let mut listed = vec![gate("syscall", "S1"), gate("inflation", "I1")];
-        assert_eq!(breaches(&looked_at, &listed, &asks), [""; 0]);
-        let unasked = breaches(&looked_at, &listed, &with("// inflation::id()"));
+        assert_eq!(breaches(&sections, &listed, &asks), [""; 0]);
+        let unasked = breaches(&sections, &listed, &with("// inflation::id()"));
         assert_eq!(unasked, ["crates/bank/gates.toml: the rules of inflation are ours, and no code here asks for it"]);
         // The same name with another id is another gate.
         listed[1].id = "I2".into();
-        let found = breaches(&looked_at, &listed, &asks);
+        let found = breaches(&sections, &listed, &asks);
         assert!(found.len() == 2 && found[0].starts_with("agave-feature-set lists inflation (I2), and"), "{found:?}");
         assert!(found[1].ends_with("does not list inflation (I1) any more"), "{found:?}");
     }

@@ -146,8 +146,11 @@ impl PlantedBuild {
         // A property test that fails would otherwise save its case in the checkout.
         command.args(arguments).env("PLANTED", bug).env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
         let ran = command.output().context("starting a test")?;
-        let said = String::from_utf8_lossy(&ran.stdout);
-        ensure!(said.contains(" 1 passed") || said.contains(" 1 failed"), "{target} ran no test {arguments:?}: {said}");
+        let printed = String::from_utf8_lossy(&ran.stdout);
+        ensure!(
+            printed.contains(" 1 passed") || printed.contains(" 1 failed"),
+            "{target} ran no test {arguments:?}: {printed}"
+        );
         Ok(ran.status.success())
     }
 

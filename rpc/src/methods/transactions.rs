@@ -28,7 +28,7 @@ use {
     solana_transaction_status::{
         UiInnerInstructions, UiTransactionEncoding, map_inner_instructions, parse_ui_inner_instructions,
     },
-    tandem_bank::{Bank, PreparedTx, SimulationResult, Verify},
+    tandem_bank::{Bank, PreparedTx, SimulationResult, VerifyMode},
     tandem_entry::verify_signatures,
     tandem_types::{Hash, Pubkey, Signature, TransactionError, VersionedTransaction},
 };
@@ -89,7 +89,7 @@ fn fee(bank: &Bank, message: VersionedMessage) -> Reply<Option<u64>> {
     };
     let signatures = vec![Signature::default(); usize::from(message.header().num_required_signatures)];
     let transaction = VersionedTransaction { signatures, message };
-    let prepared = bank.prepare(transaction, Verify::Done).map_err(|error| unfit(error.to_string()))?;
+    let prepared = bank.prepare(transaction, VerifyMode::Done).map_err(|error| unfit(error.to_string()))?;
     Ok(bank.fee_for_message(&prepared))
 }
 
@@ -159,7 +159,7 @@ fn send(context: &Context, text: &str, config: RpcSendTransactionConfig) -> Repl
 
 /// Sanitizes a transaction. The inner error is `AccountLoadedTwice`, which clients expect as a simulation error.
 fn prepare(bank: &Bank, transaction: VersionedTransaction) -> Reply<Result<PreparedTx, TransactionError>> {
-    match bank.prepare(transaction, Verify::Done) {
+    match bank.prepare(transaction, VerifyMode::Done) {
         Err(error) if error != TransactionError::AccountLoadedTwice => {
             Err(invalid(format!("invalid transaction: {error}")))
         }

@@ -64,9 +64,9 @@ impl Connection {
             }
             return;
         }
-        let told = state.begin(&batch).map(|()| state.write(&mut Context::from_waker(Waker::noop())));
-        if !matches!(told, Ok(Poll::Ready(Ok(())))) {
-            state.is_lost = !matches!(told, Ok(Poll::Pending));
+        let written = state.begin(&batch).map(|()| state.write(&mut Context::from_waker(Waker::noop())));
+        if !matches!(written, Ok(Poll::Ready(Ok(())))) {
+            state.is_lost = !matches!(written, Ok(Poll::Pending));
             // The connection's task waits until the socket is writable, or closes it.
             state.idle.take().into_iter().for_each(Waker::wake);
         }

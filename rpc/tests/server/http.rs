@@ -1,5 +1,7 @@
 //! Tests JSON-RPC over HTTP.
 
+mod framing;
+
 use {
     crate::node::{Node, SOL, agent, key},
     base64::{Engine, prelude::BASE64_STANDARD},
@@ -302,8 +304,11 @@ fn the_node_names_itself_and_its_health() {
     let node = Node::start();
     let version: RpcVersionInfo = read(node.result("getVersion", json!([])));
     assert_eq!((version.solana_core.as_str(), version.feature_set), (AGAVE_RELEASE, Some(7)));
-    let told = &node.result("getClusterNodes", json!([]))[0];
-    assert_eq!((&told["pubkey"], &told["tpuVote"]), (&json!(node.identity.to_string()), &json!("127.0.0.1:8005")));
+    let reported = &node.result("getClusterNodes", json!([]))[0];
+    assert_eq!(
+        (&reported["pubkey"], &reported["tpuVote"]),
+        (&json!(node.identity.to_string()), &json!("127.0.0.1:8005"))
+    );
     assert_eq!(node.result("getIdentity", json!([])), json!({ "identity": node.identity.to_string() }));
     assert_eq!(node.result("getHealth", json!([])), "ok");
     let health = || {
@@ -358,43 +363,4 @@ fn signatures_are_listed_between_two_bounds() {
     // Even with the bounds reversed, the older transactions in the block of `before` are listed.
     assert_eq!(between(Some(d), Some(e), 9), [c].map(String::clone));
     assert_eq!(between(Some(c), Some(d), 9), Vec::<String>::new());
-}
-
-#[test]
-fn requests_of_every_form_are_answered() {
-    let node = Node::start();
-    let ask = |body: &str| {
-        let (status, text) = node.post(body);
-        assert_eq!(status, 200, "{text}");
-        serde_json::from_str::<Value>(&text).unwrap()
-    };
-    assert_eq!(
-        ask(r#"{"jsonrpc":"2.0","id":"a","method":"getSlot"}"#),
-        json!({ "jsonrpc": "2.0", "id": "a", "result": 0 })
-    );
-    assert_eq!(ask(r#"{"jsonrpc":"2.0","id":null,"method":"getSlot","params":null}"#)["result"], 0);
-    let batch =
-        ask(r#"[{"jsonrpc":"2.0","id":1,"method":"getSlot"},{"jsonrpc":"2.0","id":2,"method":"getNothing"},{}]"#);
-    let codes: Vec<&Value> = batch.as_array().unwrap().iter().map(|reply| &reply["error"]["code"]).collect();
-    assert_eq!(codes, [&Value::Null, &json!(-32601), &json!(-32600)]);
-    assert_eq!(node.post(r#"{"jsonrpc":"2.0","method":"getSlot"}"#), (200, String::new()), "a notification");
-    assert_eq!(ask(r#"{"jsonrpc":"2.0","id":1,"method":"getNothing"}"#)["error"]["message"], "Method not found");
-    assert_eq!(ask("{")["error"]["code"], -32700);
-    let message = |params: &str| {
-        ask(&format!(r#"{{"jsonrpc":"2.0","id":1,"method":"getBalance","params":{params}}}"#))["error"].take()
-    };
-    assert_eq!(message("[]")["message"], "`params` should have at least 1 argument(s)");
-    assert_eq!(message("[5]")["message"], "Invalid params: invalid type: integer `5`, expected a string.");
-    assert_eq!(message(r#"["x"]"#)["message"], "Invalid param: WrongSize");
-    assert_eq!(message("{}")["code"], -32602);
-    assert_eq!(node.post(&" ".repeat(60 * 1024)).0, 413);
-}
-
-#[test]
-fn browsers_may_ask_from_anywhere() {
-    let node = Node::start();
-    let request = agent().post(format!("http://{}/", node.address)).header("content-type", "application/json");
-    let reply =
-        request.header("origin", "http://wallet.example").send(r#"{"jsonrpc":"2.0","id":1,"method":"getSlot"}"#);
-    assert_eq!(reply.unwrap().headers()["access-control-allow-origin"], "*");
 }

@@ -6,7 +6,7 @@ use {
     serde_json::{Value, json},
     solana_message::{MessageHeader, VersionedMessage, compiled_instruction::CompiledInstruction, v0, v1},
     solana_sdk_ids::{compute_budget, system_program},
-    tandem_bank::Verify,
+    tandem_bank::VerifyMode,
     tandem_epoch::{DOUBLE_DISINFLATION, gate_ids::V1_ACCOUNT_LIMIT_96},
     tandem_types::{Hash, Signer, VersionedTransaction},
 };
@@ -73,7 +73,7 @@ fn version_1_messages_have_the_account_limit_of_the_bank_and_no_other() {
             let transaction = VersionedTransaction::try_new(message.clone(), &[&node.faucet]).unwrap();
             let sent =
                 json!([BASE64_STANDARD.encode(wincode::serialize(&transaction).unwrap()), { "encoding": "base64" }]);
-            let is_valid = bank.prepare(transaction.clone(), Verify::Signatures).is_ok();
+            let is_valid = bank.prepare(transaction.clone(), VerifyMode::Signatures).is_ok();
             assert_eq!(is_valid, accounts <= if is_gate_active { 96 } else { 64 });
             if is_valid {
                 assert_eq!(node.result("getFeeForMessage", params(&message))["value"], 5_000);

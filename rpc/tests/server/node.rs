@@ -12,7 +12,7 @@ use {
         },
     },
     tandem_accounts::Accounts,
-    tandem_bank::{Bank, Verify},
+    tandem_bank::{Bank, VerifyMode},
     tandem_chain::{BlockRecord, ChainEvent, ChainView, History, ObservedVote, ReceivedSignatures, TransactionRecord},
     tandem_genesis::{DevelopmentGenesis, GenesisConfig, ValidatorSpec, bls_pubkey},
     tandem_rpc::{
@@ -179,7 +179,7 @@ impl Node {
         let root = self.chain.load().finalized.slot();
         let _ = self.events.send(ChainEvent::Created { slot: bank.slot(), parent: parent.slot(), root });
         let prepared: Vec<_> =
-            transactions.iter().map(|tx| bank.prepare(tx.clone(), Verify::Signatures).unwrap()).collect();
+            transactions.iter().map(|tx| bank.prepare(tx.clone(), VerifyMode::Signatures).unwrap()).collect();
         let infos = bank.execute_prepared(&prepared).unwrap();
         finish(&bank);
         let records = prepared.into_iter().zip(infos).map(|(tx, info)| TransactionRecord::new(tx, info)).collect();

@@ -68,12 +68,12 @@ fn a_signature_is_told_once_it_is_confirmed() {
     let id = client.subscribe("signatureSubscribe", json!([transfer.signatures[0].to_string(), config]));
     let signatures = vec![Signature::from([9; 64]), transfer.signatures[0]];
     node.arrivals.send(Arc::new(ReceivedSignatures { slot: 2, signatures })).unwrap();
-    let told = client.expect("signatureNotification", id);
-    assert_eq!(told, json!({ "context": { "slot": 2 }, "value": "receivedSignature" }));
+    let notice = client.expect("signatureNotification", id);
+    assert_eq!(notice, json!({ "context": { "slot": 2 }, "value": "receivedSignature" }));
     let bank = node.block(std::slice::from_ref(&transfer));
     node.confirm(&bank);
-    let told = client.expect("signatureNotification", id);
-    assert_eq!(told, json!({ "context": { "slot": 2 }, "value": { "err": null } }));
+    let notice = client.expect("signatureNotification", id);
+    assert_eq!(notice, json!({ "context": { "slot": 2 }, "value": { "err": null } }));
     // A late subscriber is told at once.
     let id = client
         .subscribe("signatureSubscribe", json!([transfer.signatures[0].to_string(), { "commitment": "processed" }]));
@@ -90,8 +90,8 @@ fn account_and_program_subscriptions_report_writes() {
     node.confirm(&first);
     let second = node.block(&[node.transfer(key(50), SOL)]);
     node.confirm(&second);
-    let told = client.expect("accountNotification", account);
-    assert_eq!((&told["context"]["slot"], &told["value"]["lamports"]), (&json!(2), &json!(SOL)));
+    let notice = client.expect("accountNotification", account);
+    assert_eq!((&notice["context"]["slot"], &notice["value"]["lamports"]), (&json!(2), &json!(SOL)));
     assert_eq!(client.call("accountUnsubscribe", json!([account]))["result"], true);
 
     let config = json!({ "commitment": "finalized", "encoding": "base64", "filters": [{ "dataSize": 0 }] });
@@ -137,9 +137,9 @@ fn logs_slots_and_roots() {
     let tip = node.block(std::slice::from_ref(&transfer));
     node.confirm(&bank);
     node.finalize(&tip);
-    let told = client.expect("logsNotification", logs);
-    assert_eq!(told["value"]["signature"], transfer.signatures[0].to_string());
-    assert!(told["value"]["logs"][0].as_str().unwrap().starts_with("Program 11111111111111111111111111111111"));
+    let notice = client.expect("logsNotification", logs);
+    assert_eq!(notice["value"]["signature"], transfer.signatures[0].to_string());
+    assert!(notice["value"]["logs"][0].as_str().unwrap().starts_with("Program 11111111111111111111111111111111"));
     let roots = client.subscribe("rootSubscribe", json!([]));
     let tip = node.block(&[]);
     node.finalize(&tip);
@@ -183,12 +183,12 @@ fn slots_are_told_when_they_begin() {
     let bank = node.block(&[node.transfer(key(50), SOL)]);
     node.confirm(&bank);
     node.finalize(&bank);
-    let mut told = || client.expect("slotsUpdatesNotification", id);
-    assert_eq!([told(), told()].map(|update| update["type"].clone()), ["firstShredReceived", "completed"]);
-    let created = told();
+    let mut notice = || client.expect("slotsUpdatesNotification", id);
+    assert_eq!([notice(), notice()].map(|update| update["type"].clone()), ["firstShredReceived", "completed"]);
+    let created = notice();
     assert_eq!((&created["type"], &created["slot"], &created["parent"]), (&json!("createdBank"), &json!(1), &json!(0)));
-    assert_eq!(told()["stats"]["numSuccessfulTransactions"], 1);
-    assert_eq!([told(), told()].map(|update| update["type"].clone()), ["optimisticConfirmation", "root"]);
+    assert_eq!(notice()["stats"]["numSuccessfulTransactions"], 1);
+    assert_eq!([notice(), notice()].map(|update| update["type"].clone()), ["optimisticConfirmation", "root"]);
 }
 
 #[test]
@@ -226,9 +226,9 @@ fn blocks_and_votes_are_there_if_the_operator_wants() {
     let transfer = node.transfer(key(50), SOL);
     let bank = node.block(&[node.transfer(key(51), 5), transfer.clone()]);
     node.confirm(&bank);
-    let told = client.expect("blockNotification", blocks);
-    assert_eq!((&told["context"], &told["value"]["slot"]), (&json!({ "slot": 2 }), &json!(2)));
-    assert_eq!(told["value"]["block"]["signatures"], json!([transfer.signatures[0].to_string()]));
+    let notice = client.expect("blockNotification", blocks);
+    assert_eq!((&notice["context"], &notice["value"]["slot"]), (&json!({ "slot": 2 }), &json!(2)));
+    assert_eq!(notice["value"]["block"]["signatures"], json!([transfer.signatures[0].to_string()]));
 
     let votes = client.subscribe("voteSubscribe", json!([]));
     let (vote_account, hash, signature) = (node.vote, Hash::new_from_array([3; 32]), Signature::from([4; 64]));
@@ -296,6 +296,6 @@ fn who_reads_late_misses_nothing_and_who_reads_too_late_is_cut_off() {
         }
     }
     publish(0..2_500);
-    let told = std::iter::from_fn(|| late.0.read().ok()).count();
-    assert!((1..2_500).contains(&told), "{told}");
+    let notice = std::iter::from_fn(|| late.0.read().ok()).count();
+    assert!((1..2_500).contains(&notice), "{notice}");
 }

@@ -57,15 +57,15 @@ mod tests {
         let place = folder.path().join("store");
         let read = Txn { then: vec![Op::Get { key: "k".into() }], ..Txn::default() };
         let put = Txn { then: vec![Op::Put { key: "k".into(), value: b"v".to_vec() }], ..Txn::default() };
-        let mut look = FileKvReader::new(&place);
-        assert_eq!(look.txn(&read, Duration::ZERO).unwrap().reads, vec![vec![]], "nobody has voted yet");
+        let mut reader = FileKvReader::new(&place);
+        assert_eq!(reader.txn(&read, Duration::ZERO).unwrap().reads, vec![vec![]], "nobody has voted yet");
         assert!(!place.exists(), "looking makes no folder");
         let mut store = FileKv::open(&place).unwrap();
         store.txn(&put, Duration::ZERO).unwrap();
-        assert_eq!(look.txn(&read, Duration::ZERO).unwrap().reads[0][0].value, b"v");
-        assert!(matches!(look.txn(&put, Duration::ZERO), Err(KvError::Refused { .. })));
+        assert_eq!(reader.txn(&read, Duration::ZERO).unwrap().reads[0][0].value, b"v");
+        assert!(matches!(reader.txn(&put, Duration::ZERO), Err(KvError::Refused { .. })));
         fs::write(place.join(STATE), b"damaged").unwrap();
-        let error = look.txn(&read, Duration::ZERO).unwrap_err().to_string();
+        let error = reader.txn(&read, Duration::ZERO).unwrap_err().to_string();
         assert!(error.contains("damaged") && error.contains(STATE), "{error}");
     }
 }

@@ -424,23 +424,23 @@ fn an_agave_node_under_the_old_identity_is_fenced_and_its_tower_taken() {
 // Random sequences of actions.
 
 #[derive(Clone, Debug)]
-enum Act {
+enum Action {
     Claim,
-    Look,
-    ClaimOnOldLook,
+    Read,
+    ClaimOnOldRead,
     Vote { gap: u64 },
     Release,
     Deliver(usize),
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> impl Strategy<Value = Action> {
     prop_oneof![
-        3 => Just(Act::Claim),
-        1 => Just(Act::Look),
-        1 => Just(Act::ClaimOnOldLook),
-        8 => (1u64..40).prop_map(|gap| Act::Vote { gap }),
-        1 => Just(Act::Release),
-        2 => (0usize..3).prop_map(Act::Deliver),
+        3 => Just(Action::Claim),
+        1 => Just(Action::Read),
+        1 => Just(Action::ClaimOnOldRead),
+        8 => (1u64..40).prop_map(|gap| Action::Vote { gap }),
+        1 => Just(Action::Release),
+        2 => (0usize..3).prop_map(Action::Deliver),
     ]
 }
 
@@ -467,20 +467,20 @@ proptest! {
         let kv = SharedKv::new();
         let letters = [A, A, B, C];
         let mut nodes = [open(&kv, 1, A), open(&kv, 2, A), open(&kv, 3, B), open(&kv, 4, C)];
-        let mut looks: [Option<StoreSnapshot>; 4] = [const { None }; 4];
+        let mut reads: [Option<StoreSnapshot>; 4] = [const { None }; 4];
         let mut votes: Vec<TowerVoteDecision> = Vec::new();
         let mut terms = BTreeSet::new();
         for (who, act, network) in acts {
             kv.plan(&network);
             let node = &mut nodes[who];
             let claimed = match act {
-                Act::Claim => node.read().ok().and_then(|snapshot| node.claim(request(&snapshot)).ok()),
-                Act::Look => {
-                    looks[who] = node.read().ok();
+                Action::Claim => node.read().ok().and_then(|snapshot| node.claim(request(&snapshot)).ok()),
+                Action::Read => {
+                    reads[who] = node.read().ok();
                     None
                 }
-                Act::ClaimOnOldLook => looks[who].take().and_then(|snapshot| node.claim(request(&snapshot)).ok()),
-                Act::Vote { gap } => {
+                Action::ClaimOnOldRead => reads[who].take().and_then(|snapshot| node.claim(request(&snapshot)).ok()),
+                Action::Vote { gap } => {
                     let slot = node.tower().and_then(StoredTower::last_slot).unwrap_or(0) + gap;
                     if let Ok(recorded) = record(node, slot, letters[who]) {
                         let new = recorded.decision();
@@ -491,11 +491,11 @@ proptest! {
                     }
                     None
                 }
-                Act::Release => {
+                Action::Release => {
                     let _not_the_owner = node.release(UnixMillis(0));
                     None
                 }
-                Act::Deliver(n) => {
+                Action::Deliver(n) => {
                     kv.deliver(n);
                     None
                 }

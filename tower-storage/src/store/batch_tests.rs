@@ -66,7 +66,10 @@ fn a_decision_is_checked_against_those_before_it_in_the_batch() {
     let votes = [&[Notarize { slot: 4, block: A }][..], &[Skip { slot: 8 }, Skip { slot: 4 }], &[Skip { slot: 5 }]];
     let decisions = votes.map(|votes| decision(votes, 3)).to_vec();
     let recorded = store.record_batch(Batch { decisions, ..Batch::default() }).unwrap();
-    assert!(matches!(recorded.votes[..], [Ok(_), Err(RecordError::Contradicts(VoteViolation::Said { .. })), Ok(_)]));
+    assert!(matches!(
+        recorded.votes[..],
+        [Ok(_), Err(RecordError::Contradicts(VoteViolation::Conflict { .. })), Ok(_)]
+    ));
     let stored = store.inspect_history().unwrap().unwrap().votes;
     assert_eq!(stored, [Notarize { slot: 4, block: A }, Skip { slot: 5 }], "nothing of the refused decision");
 }

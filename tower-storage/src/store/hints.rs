@@ -18,7 +18,7 @@ use {
 };
 
 /// The time within which a live owner writes a heartbeat. It starts right after its claim, and writes six a second.
-const BEAT_WITHIN: Duration = Duration::from_secs(1);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The writer of one term's heartbeats. It works on any thread, so that no vote waits for a heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -171,7 +171,7 @@ impl VoteStore {
         let before = self.keys.before().map(|(_, keys)| keys.clone());
         let mut found = vec![];
         for keys in iter::once(self.keys.clone()).chain(before) {
-            let mut last_look = None;
+            let mut last_read = None;
             let (owner, tower_revision) = loop {
                 let PairActivity { owner, beat, tower_revision, .. } = self.answered(ReadActivity::new(&keys))?;
                 let is_anothers = |owner: &OwnerRecord| {
@@ -181,10 +181,10 @@ impl VoteStore {
                     break (owner, tower_revision);
                 };
                 let beat = beat.filter(|beat| beat.value.term == other.value.term).map(|beat| beat.mod_revision);
-                match last_look.replace((other.mod_revision, beat)) {
-                    Some((_, last_beat)) if beat > last_beat => return Ok(None),
+                match last_read.replace((other.mod_revision, beat)) {
+                    Some((_, last_heartbeat)) if beat > last_heartbeat => return Ok(None),
                     Some((last_owner, _)) if last_owner == other.mod_revision => break (owner, tower_revision),
-                    Some(_) | None => self.retry_clock.pause(BEAT_WITHIN),
+                    Some(_) | None => self.retry_clock.pause(HEARTBEAT_TIMEOUT),
                 }
             };
             found.push(IdleOwner { keys, revision: owner.map_or(0, |owner| owner.mod_revision), tower_revision });

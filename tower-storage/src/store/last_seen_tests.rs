@@ -2,7 +2,7 @@
 
 use {
     super::{
-        recover_tests::beating,
+        recover_tests::heartbeating,
         tests::{claim, owner, record},
         *,
     },
@@ -182,7 +182,7 @@ fn the_tower_of_an_owner_at_work_is_not_forgotten() {
     let _ = record(&mut active, 1).unwrap();
     // This machine has seen newer votes in another store.
     let mut other = open(&kv, 2);
-    other.retry_clock = beating(&kv, claimed.heartbeat_writer);
+    other.retry_clock = heartbeating(&kv, claimed.heartbeat_writer);
     other.remember(&LastSeen { store_id: Some(1), term: Term(8), newest_vote: Some(90), ..LastSeen::default() });
     is_quarantined(&mut other);
     assert!(other.trust().is_err());

@@ -25,7 +25,7 @@ fn slots_that_were_given_up_beside_an_owner_at_work_are_closed_for_the_next_one(
     let _ = active.record_votes(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
 
     let mut other = open(&kv, 2);
-    other.retry_clock = beating(&kv, claimed.heartbeat_writer);
+    other.retry_clock = heartbeating(&kv, claimed.heartbeat_writer);
     let note = NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() };
     assert_eq!(other.forget_tower(20, None, &note), Ok(true));
     let _ = active.record_votes(decision(&[Notarize { slot: 9, block: A }], 0)).expect("it goes on");
@@ -64,7 +64,7 @@ fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     claim(&mut other);
     assert_eq!(other.open_history(0).unwrap().closed, 25);
 
-    other.retry_clock = beating(&kv, claim(&mut open(&kv, 3)).heartbeat_writer);
+    other.retry_clock = heartbeating(&kv, claim(&mut open(&kv, 3)).heartbeat_writer);
     assert_eq!(other.begin_after(40, &note), Err(RecoverError::Owned));
 }
 
@@ -74,15 +74,15 @@ fn what_is_on_record_may_be_said_again_in_a_closed_slot() {
     let kv = SharedKv::new();
     let note = NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() };
     let mut store = beginner(&kv, 1, 0);
-    let said = [Notarize { slot: 4, block: A }, Notarize { slot: 5, block: A }];
-    let _ = store.record_votes(decision(&said, 0)).unwrap();
+    let cast = [Notarize { slot: 4, block: A }, Notarize { slot: 5, block: A }];
+    let _ = store.record_votes(decision(&cast, 0)).unwrap();
     store.begin_after(5, &note).unwrap();
     claim(&mut store);
     assert_eq!(store.open_history(0).unwrap().closed, 5);
     refused(&mut store, &[Finalize { slot: 5 }]);
-    refused(&mut store, &[said[1], Skip { slot: 5 }]);
-    let again = store.record_votes(decision(&[said[1], Skip { slot: 6 }], 0)).unwrap();
-    assert_eq!(again.votes(), [said[1], Skip { slot: 6 }]);
+    refused(&mut store, &[cast[1], Skip { slot: 5 }]);
+    let again = store.record_votes(decision(&[cast[1], Skip { slot: 6 }], 0)).unwrap();
+    assert_eq!(again.votes(), [cast[1], Skip { slot: 6 }]);
 }
 
 /// A test clock that runs a closure whenever the store pauses.
@@ -103,7 +103,7 @@ impl<F: FnMut() + Send> RetryClock for PauseHook<F> {
 }
 
 /// Returns a clock that writes an owner's heartbeat whenever the store pauses.
-pub(super) fn beating(kv: &SharedKv, heartbeat_writer: HeartbeatWriter) -> Box<dyn RetryClock> {
+pub(super) fn heartbeating(kv: &SharedKv, heartbeat_writer: HeartbeatWriter) -> Box<dyn RetryClock> {
     let (mut kv, sign) = (kv.clone(), HeartbeatStatus { beat: 1, tip: 8, may_vote: true, finalizes: true });
     Box::new(PauseHook(move || heartbeat_writer.beat(&mut kv, Duration::from_secs(1), sign, UnixMillis(9)).unwrap()))
 }
@@ -113,7 +113,7 @@ pub(super) fn beating(kv: &SharedKv, heartbeat_writer: HeartbeatWriter) -> Box<d
 fn a_heartbeat_that_a_backup_has_brought_back_does_not_count() {
     let kv = SharedKv::new();
     let mut dead = open(&kv, 1);
-    beating(&kv, claim(&mut dead).heartbeat_writer).pause(Duration::ZERO);
+    heartbeating(&kv, claim(&mut dead).heartbeat_writer).pause(Duration::ZERO);
     dead.open_history(7).unwrap();
     let backup = kv.memory();
     let _ = dead.record_votes(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
@@ -135,7 +135,7 @@ fn an_owner_that_has_just_claimed_is_at_work() {
     let mut owner = open(&kv, 1);
     let heartbeat_writer = claim(&mut owner).heartbeat_writer;
     let mut other = open(&kv, 2);
-    other.retry_clock = beating(&kv, heartbeat_writer);
+    other.retry_clock = heartbeating(&kv, heartbeat_writer);
     assert_eq!(other.begin_after(20, &note), Err(RecoverError::Owned));
     assert_eq!(owner.open_history(0), Ok(StoredHistory { closed: 0, newest: None, votes: vec![] }));
 }

@@ -61,7 +61,7 @@ impl VoteStore {
             Some(known) => self.kv.txn_in(known, txn, deadline),
             None => self.kv.txn(txn, deadline),
         };
-        retry_budget.ran(asked_at, deadline, self.retry_clock.now());
+        retry_budget.extend_if_paused(asked_at, deadline, self.retry_clock.now());
         answer
     }
 

@@ -55,7 +55,7 @@ impl VoteStore {
                 }
             }
             let paused_at = self.retry_clock.now();
-            if !retry_budget.outlasts(pause, paused_at) {
+            if !retry_budget.allows_retry(pause, paused_at) {
                 self.gave_up_at = Some(paused_at);
                 return Err(OperationError::TimedOut { unresolved: flight.unresolved(), source });
             }
@@ -63,7 +63,7 @@ impl VoteStore {
                 tracing::warn!(store = self.kv.describe(), error = %source, "the vote store did not answer, asking again");
             }
             self.retry_clock.pause(pause);
-            retry_budget.ran(paused_at, pause, self.retry_clock.now());
+            retry_budget.extend_if_paused(paused_at, pause, self.retry_clock.now());
             pause = (pause * 2).min(RETRY_PAUSE_MAX);
         }
     }

@@ -26,17 +26,17 @@ impl RetryBudget {
     }
 
     /// Extends the budget if a step took so much longer than `at_most` that the process must have been paused.
-    pub fn ran(&mut self, began: Duration, at_most: Duration, now: Duration) {
-        let beyond = now.saturating_sub(began + at_most);
+    pub fn extend_if_paused(&mut self, began: Duration, at_most: Duration, now: Duration) {
+        let overrun = now.saturating_sub(began + at_most);
         // It is extended only once, because a disk that fails slowly looks the same and must time out.
-        if beyond > self.call_deadline && !self.was_stopped {
+        if overrun > self.call_deadline && !self.was_stopped {
             self.was_stopped = true;
-            self.until += beyond;
+            self.until += overrun;
         }
     }
 
     /// Returns whether time is left for another attempt after `pause`.
-    pub fn outlasts(&self, pause: Duration, now: Duration) -> bool {
+    pub fn allows_retry(&self, pause: Duration, now: Duration) -> bool {
         now + pause < self.until
     }
 }

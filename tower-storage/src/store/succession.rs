@@ -44,7 +44,7 @@ impl ClaimBasis {
     }
 
     /// Returns whether only a tower has changed since `earlier`, because the account's previous identity has voted.
-    pub fn is_only_a_vote_later(&self, earlier: &Self) -> bool {
+    pub fn only_tower_changed(&self, earlier: &Self) -> bool {
         let owners = |seen: &Self| {
             let before = seen.view.before.as_ref();
             let account = seen.view.account.as_ref().map(|account| account.mod_revision);
@@ -105,9 +105,9 @@ impl VoteStore {
     pub(super) fn follow(&mut self, view: &StoreView) -> bool {
         let is_of_chain = self.is_of_chain(view);
         let named = view.account.as_ref().map(|account| account.value.identity).filter(|named| *named != self.identity);
-        let looked_at = view.before.as_ref().map(|before| before.identity);
+        let examined = view.before.as_ref().map(|before| before.identity);
         self.keys = self.keys.clone().after(named);
-        is_of_chain && named == looked_at
+        is_of_chain && named == examined
     }
 
     /// Returns the read that a claim is based on, or `None` if another identity has claimed since the request's term.

@@ -393,8 +393,8 @@ fn intents_logs_and_history() {
     assert!(changed.owner.clone().unwrap().released);
     standby.claim(request(&changed)).unwrap();
     let history = standby.history().unwrap();
-    let told: Vec<_> = history.iter().map(|log| (log.term.0, log.last_vote_slot, log.watermark)).collect();
-    assert_eq!(told, [(1, Some(7), Some(3)), (2, None, None)]);
+    let actual: Vec<_> = history.iter().map(|log| (log.term.0, log.last_vote_slot, log.watermark)).collect();
+    assert_eq!(actual, [(1, Some(7), Some(3)), (2, None, None)]);
     assert_eq!((history[0].reason.as_str(), history[0].ended.as_deref()), ("test", Some("restart, 26 ms")));
     assert_eq!(history[0].released_at, Some(UnixMillis(99)));
 }

@@ -70,11 +70,11 @@ fn what_other_software_has_said_binds_and_comes_whole_or_not_at_all() {
     let torn = [Notarize { slot: 8, block: A }, Skip { slot: 8 }];
     assert!(matches!(tool.import_votes(7, &torn), Err(RecordError::Contradicts(_))));
     assert_eq!(tool.read().unwrap().record(), None, "an empty record would bind nobody");
-    let said = [Notarize { slot: 7, block: A }, Notarize { slot: 8, block: A }, Skip { slot: 9 }];
-    assert_eq!(tool.import_votes(7, &said), Ok(()));
+    let cast = [Notarize { slot: 7, block: A }, Notarize { slot: 8, block: A }, Skip { slot: 9 }];
+    assert_eq!(tool.import_votes(7, &cast), Ok(()));
     let mut owner = open(&kv, 2);
     claim(&mut owner);
-    assert_eq!(owner.open_history(90), Ok(StoredHistory { closed: 7, newest: Some(9), votes: said.to_vec() }));
+    assert_eq!(owner.open_history(90), Ok(StoredHistory { closed: 7, newest: Some(9), votes: cast.to_vec() }));
     refused(&mut owner, &[Notarize { slot: 9, block: A }]);
     // The identity comes back with the votes that it has cast since.
     let _ = owner.record_votes(decision(&[Skip { slot: 10 }], 0)).unwrap();
@@ -129,15 +129,15 @@ fn no_two_votes_of_a_slot_contradict_each_other() {
         }
     }
     // What may follow the first vote, but not each other.
-    for (said, new) in [
+    for (cast, new) in [
         (vec![Notarize { slot, block: A }, Finalize { slot }], SkipFallback { slot }),
         (vec![Notarize { slot, block: A }, Finalize { slot }], NotarizeFallback { slot, block: B }),
         (vec![Notarize { slot, block: A }, SkipFallback { slot }], Finalize { slot }),
         (vec![Notarize { slot, block: A }, NotarizeFallback { slot, block: B }], Finalize { slot }),
     ] {
         let mut store = beginner(&SharedKv::new(), 1, 7);
-        let _ = store.record_votes(decision(&said, 0)).unwrap();
-        assert!(matches!(refused(&mut store, &[new]), VoteViolation::Said { .. }), "{said:?}, then {new:?}");
+        let _ = store.record_votes(decision(&cast, 0)).unwrap();
+        assert!(matches!(refused(&mut store, &[new]), VoteViolation::Conflict { .. }), "{cast:?}, then {new:?}");
     }
 }
 
@@ -218,23 +218,23 @@ fn a_late_copy_takes_nothing_back() {
 }
 
 #[derive(Clone, Debug)]
-enum Act {
+enum Action {
     Claim,
     /// Records votes, each given by its kind, a slot from 8 on, and one of two blocks.
-    Say(Vec<(u8, Slot, bool)>),
+    Record(Vec<(u8, Slot, bool)>),
     Repeat,
     Release,
     Deliver(usize),
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> impl Strategy<Value = Action> {
     let vote = (0u8..5, 8u64..14, any::<bool>());
     prop_oneof![
-        2 => Just(Act::Claim),
-        12 => proptest::collection::vec(vote, 1..3).prop_map(Act::Say),
-        1 => Just(Act::Repeat),
-        1 => Just(Act::Release),
-        2 => (0usize..3).prop_map(Act::Deliver),
+        2 => Just(Action::Claim),
+        12 => proptest::collection::vec(vote, 1..3).prop_map(Action::Record),
+        1 => Just(Action::Repeat),
+        1 => Just(Action::Release),
+        2 => (0usize..3).prop_map(Action::Deliver),
     ]
 }
 
@@ -274,7 +274,7 @@ proptest! {
             kv.plan(&network);
             let node = &mut nodes[who];
             match act {
-                Act::Claim => {
+                Action::Claim => {
                     if let Ok(snapshot) = node.read()
                         && node.claim(request(&snapshot)).is_ok()
                     {
@@ -282,7 +282,7 @@ proptest! {
                         let _ = node.open_history(0);
                     }
                 }
-                Act::Say(votes) => {
+                Action::Record(votes) => {
                     let votes = votes.into_iter().map(|(kind, slot, is_a)| {
                         let block = if is_a { A } else { B };
                         match kind {
@@ -295,13 +295,13 @@ proptest! {
                     });
                     release(node.record_votes(decision(&votes.collect::<Vec<_>>(), 0))).map_err(TestCaseError::fail)?;
                 }
-                Act::Repeat => {
+                Action::Repeat => {
                     if let Ok(recorded) = node.open_history(0) {
                         release(node.record_votes(decision(&recorded.votes, 0))).map_err(TestCaseError::fail)?;
                     }
                 }
-                Act::Release => _ = node.release(UnixMillis(0)),
-                Act::Deliver(n) => kv.deliver(n),
+                Action::Release => _ = node.release(UnixMillis(0)),
+                Action::Deliver(n) => kv.deliver(n),
             }
             kv.plan(&[]);
         }

@@ -227,12 +227,12 @@ impl VoteStore {
 
     /// Adds votes that other software has cast, and closes the slots up to `root`. It uses a single write, because a
     /// history that lacked some of these votes would allow contradicting them.
-    pub fn import_votes(&mut self, root: Slot, said: &[Vote]) -> Result<(), RecordError> {
+    pub fn import_votes(&mut self, root: Slot, cast: &[Vote]) -> Result<(), RecordError> {
         let held = self.owned_term()?.held;
         let found = self.read_history(&held)?;
         let none = HistoryWindows { closed: self.accepted.unwrap_or(0), ..HistoryWindows::default() };
         let (mut history, revision) = found.map_or((none, 0), |votes| (votes.history, votes.revision));
-        let changed = history.add_imported(root, said)?;
+        let changed = history.add_imported(root, cast)?;
         if changed.len() > IMPORTED_MAX || history.windows.len() > WINDOWS_MAX {
             return Err(RecordError::TooManyOpenSlots { closed: history.closed });
         }

@@ -17,7 +17,7 @@ pub enum VoteViolation {
     #[error("slot {slot} is closed: no vote is cast up to slot {closed}")]
     Closed { slot: Slot, closed: Slot },
     #[error("{new:?} contradicts {before:?}")]
-    Said { before: Vote, new: Vote },
+    Conflict { before: Vote, new: Vote },
     #[error("{0:?} needs another vote of that slot first")]
     First(Vote),
     #[error("a fourth block of slot {0} for which this account would fall back")]
@@ -31,23 +31,23 @@ pub enum VoteViolation {
 /// Checks that a vote is legal. Returns false if it is already recorded.
 pub(super) fn admissible(history: &HistoryWindows, cast: &ProposedVote) -> Result<bool, VoteViolation> {
     let (new, slot) = (cast.vote, cast.vote.slot());
-    let said = history.said(slot);
+    let votes_in = history.votes_in(slot);
     // A recorded vote may be repeated, because the cluster may be stalled in a slot that an operator has closed.
-    if slot <= history.closed && !said.contains(&new) {
+    if slot <= history.closed && !votes_in.contains(&new) {
         return Err(VoteViolation::Closed { slot, closed: history.closed });
     }
-    if !check_conflicts(said, new)? {
+    if !check_conflicts(votes_in, new)? {
         return Ok(false);
     }
-    let notarized = said.iter().any(|vote| matches!(vote, Notarize { .. }));
-    let skipped = said.contains(&Skip { slot });
+    let notarized = votes_in.iter().any(|vote| matches!(vote, Notarize { .. }));
+    let skipped = votes_in.contains(&Skip { slot });
     match new {
         Skip { .. } => Ok(true),
         Finalize { .. } | SkipFallback { .. } if notarized => Ok(true),
         Finalize { .. } | SkipFallback { .. } => Err(VoteViolation::First(new)),
         NotarizeFallback { .. } if !notarized && !skipped => Err(VoteViolation::First(new)),
         NotarizeFallback { .. } => {
-            let fallbacks = said.iter().filter(|vote| matches!(vote, NotarizeFallback { .. })).count();
+            let fallbacks = votes_in.iter().filter(|vote| matches!(vote, NotarizeFallback { .. })).count();
             if fallbacks < FALLBACKS_MAX { Ok(true) } else { Err(VoteViolation::Fallbacks(slot)) }
         }
         // Certificates determine the parent of a window's first block, and slot 1 builds on the genesis.
@@ -55,19 +55,19 @@ pub(super) fn admissible(history: &HistoryWindows, cast: &ProposedVote) -> Resul
         Notarize { .. } => {
             let parent = cast.parent.map(|(slot, block)| (slot, Notarize { slot, block }));
             let is_own =
-                parent.is_some_and(|(parent, vote)| parent + 1 == slot && history.said(parent).contains(&vote));
+                parent.is_some_and(|(parent, vote)| parent + 1 == slot && history.votes_in(parent).contains(&vote));
             if is_own { Ok(true) } else { Err(VoteViolation::Parent(slot)) }
         }
     }
 }
 
 /// Returns whether `new` is not yet among its slot's votes. Fails if it contradicts one of them.
-pub(super) fn check_conflicts(said: &[Vote], new: Vote) -> Result<bool, VoteViolation> {
-    if said.contains(&new) {
+pub(super) fn check_conflicts(votes_in: &[Vote], new: Vote) -> Result<bool, VoteViolation> {
+    if votes_in.contains(&new) {
         return Ok(false);
     }
-    let before = said.iter().find(|before| contradict(**before, new));
-    before.map_or(Ok(true), |before| Err(VoteViolation::Said { before: *before, new }))
+    let before = votes_in.iter().find(|before| contradict(**before, new));
+    before.map_or(Ok(true), |before| Err(VoteViolation::Conflict { before: *before, new }))
 }
 
 /// Returns whether two different votes of one slot conflict. docs/failover.md gives the reason for each pair.

@@ -14,13 +14,13 @@ use {
 pub fn check_accounts(ledger: &Path, args: &CheckAccountsArgs) -> Result<(), Failure> {
     let folder = args.accounts.clone().unwrap_or_else(|| ledger.join("accounts"));
     let started = Instant::now();
-    let (mut said, mut doing, mut since) = (started, "", started);
+    let (mut logged_at, mut doing, mut since) = (started, "", started);
     let checked = tandem_block_processor::check_accounts(&folder, &mut |progress| {
         if doing != progress.doing {
             (doing, since) = (progress.doing, Instant::now());
         }
-        if said.elapsed() >= PROGRESS_EVERY {
-            said = Instant::now();
+        if logged_at.elapsed() >= PROGRESS_EVERY {
+            logged_at = Instant::now();
             eprintln!("{}", progress.describe(since.elapsed()));
         }
     });

@@ -27,8 +27,9 @@ pub fn check_snapshot(ledger: &Path, args: &CheckSnapshotArgs) -> Result<(), Fai
         .map_err(|error| scratch_failure(&error).unwrap_or_else(|| Failure::caused(Status::Failed, &error)))?;
     let (bank, seconds) = (&loaded.bank, started.elapsed().as_secs_f64());
     let checksum = bank.lt_hash_checksum().map(|checksum| checksum.to_string()).unwrap_or_default();
-    let refusal =
-        bank.unsupported_chain().map(|beyond| Failure::caused(Status::Failed, &RestoreError::UnsupportedChain(beyond)));
+    let refusal = bank
+        .unsupported_chain()
+        .map(|unsupported| Failure::caused(Status::Failed, &RestoreError::UnsupportedChain(unsupported)));
     if args.format.json() {
         println!(
             "{}",
@@ -57,10 +58,10 @@ pub fn check_snapshot(ledger: &Path, args: &CheckSnapshotArgs) -> Result<(), Fai
 /// Returns a callback that prints the loading progress to standard error every two seconds.
 pub fn progress_printer() -> impl FnMut(Progress) {
     let started = Instant::now();
-    let mut said = started;
+    let mut logged_at = started;
     move |progress| {
-        if said.elapsed() >= PROGRESS_EVERY {
-            said = Instant::now();
+        if logged_at.elapsed() >= PROGRESS_EVERY {
+            logged_at = Instant::now();
             eprintln!("{}", progress.describe(started.elapsed()));
         }
     }

@@ -43,13 +43,13 @@ pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), F
         scratch: args.scratch.folder.clone(),
     };
     let started = Instant::now();
-    let mut said = started;
+    let mut logged_at = started;
     let CreatedSnapshot { bank, shred_version, archive, base, from, blocks } =
         tandem_block_processor::create_snapshot(&order, &mut |step| {
-            if said.elapsed() < PROGRESS_EVERY {
+            if logged_at.elapsed() < PROGRESS_EVERY {
                 return;
             }
-            said = Instant::now();
+            logged_at = Instant::now();
             match step {
                 Step::Replayed { slot, until } => eprintln!("replayed slot {slot} of {until}"),
                 Step::Written { accounts, of } => eprintln!("{accounts} of {of} accounts written"),

@@ -67,8 +67,8 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
     let of_starting = || running_flags::of_process(starting.filter(|_| given.identity.is_none())?);
     let run = match running::flags(node.as_ref(), &given).or_else(of_starting) {
         Some(flags) => {
-            let whose = if pending.is_empty() { "the running validator" } else { "the validator's next start" };
-            findings.push(Finding::ok("flags", format!("those of {whose}")));
+            let subject = if pending.is_empty() { "the running validator" } else { "the validator's next start" };
+            findings.push(Finding::ok("flags", format!("those of {subject}")));
             flags
         }
         None => args.run.clone(),

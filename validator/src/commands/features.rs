@@ -111,20 +111,20 @@ fn support_label(account: &GateAccount) -> &'static str {
 mod tests {
     use {
         super::*,
-        crate::commands::gates::tests::{ALPENGLOW, ANNOUNCED, UNHEARD_OF, gates},
+        crate::commands::gates::tests::{ALPENGLOW, ANNOUNCED, UNKNOWN, gates},
         tandem_genesis::{AgaveRelease, gate_ids::INTEGER_INFLATION},
         tandem_types::Pubkey,
     };
 
     #[test]
     fn a_gate_is_shown_with_who_has_it_and_since_when() {
-        let all = gates(&[(ALPENGLOW, Some(40)), (ANNOUNCED, None), (UNHEARD_OF, None)]);
+        let all = gates(&[(ALPENGLOW, Some(40)), (ANNOUNCED, None), (UNKNOWN, None)]);
         let lines: Vec<String> = all.accounts.iter().map(|account| line(&all, account)).collect();
         assert!(lines[0].starts_with("known      active since slot 40, epoch 1 "), "{}", lines[0]);
         assert!(
             lines[1].starts_with("announced  waiting for epoch 1 ") && lines[1].contains("test_gate_without_rules")
         );
-        assert!(lines[2].starts_with("foreign ") && lines[2].ends_with(&UNHEARD_OF.to_string()));
+        assert!(lines[2].starts_with("foreign ") && lines[2].ends_with(&UNKNOWN.to_string()));
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn it_fails_where_this_version_cannot_follow() {
-        assert!(judge(&gates(&[(ALPENGLOW, Some(1)), (UNHEARD_OF, None)])).is_ok());
+        assert!(judge(&gates(&[(ALPENGLOW, Some(1)), (UNKNOWN, None)])).is_ok());
         let waits = gates(&[(ANNOUNCED, None)]);
         let failure = judge(&waits).unwrap_err();
         assert!(failure.what.contains("from slot 32 on"), "{failure}");
@@ -155,7 +155,7 @@ mod tests {
         assert!(judge(&gates(&[(given_up, Some(9))])).is_ok(), "a public cluster's");
         let older = judge(&gates(&[(given_up, Some(0))])).unwrap_err();
         assert!(older.remedy.as_ref().is_some_and(|remedy| remedy.contains("the version of the time")), "{older}");
-        let failure = judge(&gates(&[(UNHEARD_OF, Some(9))])).unwrap_err();
+        let failure = judge(&gates(&[(UNKNOWN, Some(9))])).unwrap_err();
         assert!(failure.what.contains("since slot 9"), "{failure}");
     }
 }

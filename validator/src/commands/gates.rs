@@ -56,7 +56,7 @@ impl Gates {
     }
 
     /// Returns the unknown pending accounts that are not allowed by a flag. They may not be real gates.
-    pub fn unheard_of(&self) -> impl Iterator<Item = &GateAccount> {
+    pub fn unrecognized(&self) -> impl Iterator<Item = &GateAccount> {
         self.accounts.iter().filter(|gate| gate.activated_at.is_none() && gate.gate.is_none() && !gate.is_tolerated)
     }
 }
@@ -86,7 +86,7 @@ pub mod tests {
     /// A gate that this version knows by name, and whose rules it lacks.
     pub const ANNOUNCED: Pubkey = tandem_genesis::gate_ids::TEST_GATE;
     pub const ALPENGLOW: Pubkey = Pubkey::from_str_const("A1pengvuM6JEcyNuTnMqepBKhwHE3N6PmUrdATGawhJS");
-    pub const UNHEARD_OF: Pubkey = Pubkey::new_from_array([7; 32]);
+    pub const UNKNOWN: Pubkey = Pubkey::new_from_array([7; 32]);
 
     /// Builds a cluster's gates as seen in epoch 0, with 32 slots per epoch.
     pub fn gates(accounts: &[(Pubkey, Option<Slot>)]) -> Gates {
@@ -124,12 +124,12 @@ pub mod tests {
 
     #[test]
     fn only_what_the_cluster_means_ends_this_version() {
-        let all = gates(&[(ALPENGLOW, Some(3)), (ANNOUNCED, None), (UNHEARD_OF, None)]);
+        let all = gates(&[(ALPENGLOW, Some(3)), (ANNOUNCED, None), (UNKNOWN, None)]);
         assert_eq!(all.foreign().count(), 0);
         let (slot, ending) = all.end().unwrap();
         assert_eq!((slot, names(ending)), (32, format!("{ANNOUNCED} test_gate_without_rules (agave unreleased)")));
-        assert_eq!(names(all.unheard_of()), UNHEARD_OF.to_string());
-        let active = gates(&[(ANNOUNCED, Some(3)), (UNHEARD_OF, Some(4))]);
+        assert_eq!(names(all.unrecognized()), UNKNOWN.to_string());
+        let active = gates(&[(ANNOUNCED, Some(3)), (UNKNOWN, Some(4))]);
         assert!(active.end().is_none() && active.foreign().count() == 2);
         assert!(gates(&[(ALPENGLOW, None)]).end().is_some());
     }

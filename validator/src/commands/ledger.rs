@@ -10,7 +10,7 @@ use {
         path::Path,
         time::{Duration, Instant},
     },
-    tandem_bank::Verify,
+    tandem_bank::VerifyMode,
     tandem_capture::{Capture, Difference, ReplayOptions},
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
@@ -40,23 +40,23 @@ pub fn ledger(ledger: &Path, command: &LedgerCommand) -> Result<(), Failure> {
 
 fn verify(args: &VerifyArgs) -> Result<(), Failure> {
     let started = Instant::now();
-    let mut said = started;
-    let mut say = |line: String| {
-        if said.elapsed() >= PROGRESS_EVERY {
-            said = Instant::now();
+    let mut logged_at = started;
+    let mut emit = |line: String| {
+        if logged_at.elapsed() >= PROGRESS_EVERY {
+            logged_at = Instant::now();
             eprintln!("{line}");
         }
     };
     let failed = |error| Failure::caused(Status::Failed, &error);
-    let capture = Capture::read(&args.capture, &mut |shreds| say(format!("{shreds} shreds in our ledger")));
+    let capture = Capture::read(&args.capture, &mut |shreds| emit(format!("{shreds} shreds in our ledger")));
     let capture = capture.map_err(failed)?;
     let how = ReplayOptions {
         root_lag: ROOT_LAG_SLOTS,
-        verify: Verify::Signatures,
+        verify: VerifyMode::Signatures,
         in_parallel: true,
         stop_at_difference: true,
     };
-    let report = capture.replay(how, &mut |done, of| say(format!("{done} of {of} slots replayed"))).map_err(failed)?;
+    let report = capture.replay(how, &mut |done, of| emit(format!("{done} of {of} slots replayed"))).map_err(failed)?;
     // Replay stops at a difference, so what is to be compared is counted from the capture.
     let (equal, compared) = (report.equal, report.compared);
     if args.format.json() {
@@ -84,7 +84,9 @@ fn verify(args: &VerifyArgs) -> Result<(), Failure> {
         Some(difference) => {
             let what = format!("slot {} differs from agave's", difference.slot);
             Err(match report.last.as_ref().and_then(|bank| bank.unsupported_chain()) {
-                Some(beyond) => Failure::failed(format!("{what}, whose rules this version does not have: {beyond}")),
+                Some(unsupported) => {
+                    Failure::failed(format!("{what}, whose rules this version does not have: {unsupported}"))
+                }
                 None => Failure::failed(what).remedy("do not run this version; report it with the capture"),
             })
         }

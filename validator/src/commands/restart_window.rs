@@ -34,12 +34,12 @@ pub fn wait_for_restart_window(ledger: &Path, args: &WaitArgs) -> Result<(), Fai
         );
     }
     let started = Instant::now();
-    let mut told: Option<Instant> = None;
+    let mut logged_at: Option<Instant> = None;
     loop {
         let verdict = watch.poll().unwrap_or_else(|error| Verdict::wait(error.to_string()));
         let timed_out = args.timeout.is_some_and(|timeout| started.elapsed() >= Duration::from_secs(timeout));
-        if verdict.ready || timed_out || told.is_none_or(|told| told.elapsed() >= REPORT_EVERY) {
-            told = Some(Instant::now());
+        if verdict.ready || timed_out || logged_at.is_none_or(|logged_at| logged_at.elapsed() >= REPORT_EVERY) {
+            logged_at = Some(Instant::now());
             verdict.print(started.elapsed(), args.format.json());
         }
         if verdict.ready {

@@ -142,7 +142,7 @@ pub fn shreds(ledger: &Path, args: &SlotArgs) -> Result<(), Failure> {
 pub fn stats(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
     let (read_only, reader) = open(ledger)?;
     let slots = reader.slots();
-    let (started, mut said) = (Instant::now(), Instant::now());
+    let (started, mut logged_at) = (Instant::now(), Instant::now());
     let (mut shreds, mut bytes, mut incomplete, mut dead) = (0u64, 0u64, 0u64, 0u64);
     let mut damaged = Vec::new();
     for (number, slot) in slots.iter().enumerate() {
@@ -154,8 +154,8 @@ pub fn stats(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
         if found.is_damaged() {
             damaged.push((*slot, found));
         }
-        if said.elapsed() >= PROGRESS_EVERY {
-            said = Instant::now();
+        if logged_at.elapsed() >= PROGRESS_EVERY {
+            logged_at = Instant::now();
             let rate = bytes as f64 / started.elapsed().as_secs_f64() / 1e6;
             eprintln!("{} of {} slots read, {rate:.0} MB/s", number + 1, slots.len());
         }

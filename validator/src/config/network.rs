@@ -298,7 +298,7 @@ mod tests {
     /// DNS may come up later than the validator after a boot.
     #[test]
     fn dns_that_does_not_answer_yet_is_asked_again() {
-        let said = |words: &str| {
+        let message = |words: &str| {
             let error = io::Error::other(format!("failed to lookup address information: {words}"));
             ResolveError::of("--entrypoint", "e.example:8001", &error, "give HOST:PORT")
         };
@@ -306,12 +306,12 @@ mod tests {
         let asked = Cell::new(0);
         let found = retry_dns(|| {
             asked.set(asked.get() + 1);
-            if asked.get() == 1 { Err(said(late)) } else { Ok(asked.get()) }
+            if asked.get() == 1 { Err(message(late)) } else { Ok(asked.get()) }
         });
         assert_eq!(found.unwrap(), 2);
         // systemd restarts the validator after `Failed`, but not after `Usage`.
-        assert_eq!(said(late).failure().status, Status::Failed);
-        let unknown = retry_dns(|| Err::<(), _>(said("Name or service not known")));
+        assert_eq!(message(late).failure().status, Status::Failed);
+        let unknown = retry_dns(|| Err::<(), _>(message("Name or service not known")));
         assert_eq!(unknown.unwrap_err().status, Status::Usage);
     }
 }

@@ -222,7 +222,11 @@ fn one_entrypoint_that_has_an_address_is_enough() {
     let line = "--identity @identity.json --entrypoint no-such-host.invalid:8001 --entrypoint 127.0.0.1:8001";
     let config = Bench::new().config(line).expect("one is there");
     assert_eq!(config.network.entrypoints, [SocketAddr::from(([127, 0, 0, 1], 8001))]);
-    assert!(config.warnings.iter().any(|told| told.contains("no-such-host.invalid:8001")), "{:?}", config.warnings);
+    assert!(
+        config.warnings.iter().any(|message| message.contains("no-such-host.invalid:8001")),
+        "{:?}",
+        config.warnings
+    );
     Bench::new().failure(&format!("{line} --entrypoint nowhere"), Status::Usage, &["nowhere", "has no port"]);
 }
 

@@ -30,9 +30,9 @@ pub fn assert_results(results: &[Value], offers: &Offers, chain: &Chain) -> usiz
         let metas = Vec::from_iter(offer.signatures.iter().filter_map(|it| chain.get(it)).map(|it| &it.2));
         let on_chain =
             metas.iter().map(|it| json!([it["computeUnitsConsumed"], it["postBalances"][0], it["err"].is_null()]));
-        let told = result["committed"].as_array().into_iter().flatten();
-        let told = told.map(|it| json!([it["computeUnits"], it["payerBalance"], it["success"]]));
-        assert_eq!(Vec::from_iter(told), Vec::from_iter(on_chain), "{result}");
+        let reported = result["committed"].as_array().into_iter().flatten();
+        let reported = reported.map(|it| json!([it["computeUnits"], it["payerBalance"], it["success"]]));
+        assert_eq!(Vec::from_iter(reported), Vec::from_iter(on_chain), "{result}");
         if result["refused"].is_object() && result["refused"]["kind"] != "scheduling" {
             assert_eq!(result["refused"]["transaction"], json!({ "index": offer.failing, "reason": 8 }), "{result}");
         }

@@ -68,11 +68,11 @@ fn take_over_with_the_emergency_line(bench: &Bench, cluster: &mut Cluster) {
         let output = process::run(command, LIMIT).unwrap();
         (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };
-    let (status, said) = run("set-identity misspelled.json");
-    assert!(status == Some(USAGE) && said.contains("misspelled.json") && !said.contains("keygen"), "{said}");
-    let (status, said) = run("set-identity validator-keypair.json");
-    assert_eq!(status, Some(0), "{said}");
-    assert!(said.contains("secondary.toml") && said.contains("keys/validator-keypair.json"), "{said}");
+    let (status, message) = run("set-identity misspelled.json");
+    assert!(status == Some(USAGE) && message.contains("misspelled.json") && !message.contains("keygen"), "{message}");
+    let (status, message) = run("set-identity validator-keypair.json");
+    assert_eq!(status, Some(0), "{message}");
+    assert!(message.contains("secondary.toml") && message.contains("keys/validator-keypair.json"), "{message}");
     let tip = cluster.wait(SECONDARY, "become ACTIVE", active).unwrap().tip;
     cluster.wait(SECONDARY, "voted", |status| status.last_vote > Some(tip)).unwrap();
     cluster.gone(PRIMARY, &[Status::Fenced], LIMIT).unwrap();
@@ -83,9 +83,9 @@ fn check_the_stopped_primary(bench: &Bench, identity: Pubkey) {
     assert!(status["node"].is_null() && status["store"]["last_vote"].as_u64() >= Some(24), "{status}");
     assert_eq!(status["store"]["identity"], identity.to_string());
     for command in ["doctor", "pair check"] {
-        let said = String::from_utf8(bench.run(&format!("--config @primary.toml {command}")).stdout).unwrap();
-        assert!(said.contains(&format!("{identity} (--identity)")) && said.contains("owned by"), "{said}");
-        assert!(!said.contains("none is given") && !said.contains("starting:"), "{said}");
+        let message = String::from_utf8(bench.run(&format!("--config @primary.toml {command}")).stdout).unwrap();
+        assert!(message.contains(&format!("{identity} (--identity)")) && message.contains("owned by"), "{message}");
+        assert!(!message.contains("none is given") && !message.contains("starting:"), "{message}");
     }
 }
 
@@ -113,8 +113,11 @@ fn import_and_start_on_a_new_machine(bench: &Bench, last_vote: Option<u64>) {
     fs::write(bench.path("new/snapshot-100-H.tar.zst.1000.part"), [0; 120]).unwrap();
     let doctor = String::from_utf8(bench.run("--config @new.toml doctor").stdout).unwrap();
     let pair_check = bench.fails("--config @new.toml pair check", 1, &[]);
-    for said in [&doctor, &pair_check] {
-        assert!(said.contains("starting: fetching the snapshot, 12 %") && !said.contains("none is given"), "{said}");
+    for message in [&doctor, &pair_check] {
+        assert!(
+            message.contains("starting: fetching the snapshot, 12 %") && !message.contains("none is given"),
+            "{message}"
+        );
     }
     assert!(pair_check.contains("pair: not ready yet"), "{pair_check}");
     starting.kill();

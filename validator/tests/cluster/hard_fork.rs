@@ -33,8 +33,8 @@ fn a_restart_is_the_way_out_when_the_cluster_waits_for_a_lost_vote_history() -> 
     cluster.empty_ledger(PRIMARY)?;
     cluster.start(PRIMARY)?;
     cluster.until("the way out is named", |cluster| {
-        let said = cluster.run(PRIMARY, "failover recover")?.stdout;
-        Ok(String::from_utf8_lossy(&said).contains("create-snapshot --hard-fork").then_some(()))
+        let message = cluster.run(PRIMARY, "failover recover")?.stdout;
+        Ok(String::from_utf8_lossy(&message).contains("create-snapshot --hard-fork").then_some(()))
     })?;
     [PRIMARY, VOTER_B, VOTER_A].into_iter().try_for_each(|node| cluster.stop(node))?;
 

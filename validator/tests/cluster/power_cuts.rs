@@ -104,10 +104,10 @@ impl Machines {
         let names = &NAMES[..self.disks.len()];
         let goes_on = self.cluster.until("the cluster goes on, or a node says why not", |cluster| {
             let has_moved = |name: &&str| cluster.node(*name).finalized_slot().is_ok_and(|slot| slot > finalized + 8);
-            let says_why = |name: &&str| {
+            let logs_reason = |name: &&str| {
                 cluster.status(*name).is_ok_and(|status| problem(&status, ProblemKind::VotedBlocksMissing).is_some())
             };
-            Ok(names.iter().all(has_moved).then_some(true).or(names.iter().any(says_why).then_some(false)))
+            Ok(names.iter().all(has_moved).then_some(true).or(names.iter().any(logs_reason).then_some(false)))
         })?;
         if goes_on {
             names.iter().try_for_each(|name| self.check_history(name, finalized))?;

@@ -91,13 +91,13 @@ fn a_genesis_has_the_gates_of_agave_4_5_unless_another_release_is_named() {
 #[test]
 fn who_leaves_off_a_feature_that_is_always_obeyed_is_told() {
     let bench = bench();
-    for (folder, feature, is_told) in [("a", FEATURES_ALWAYS_OBEYED[2], true), ("b", ALPENGLOW, false)] {
+    for (folder, feature, is_reported) in [("a", FEATURES_ALWAYS_OBEYED[2], true), ("b", ALPENGLOW, false)] {
         let line = format!(
             "genesis -l @{folder} --bootstrap-validator @i.json @v.json @s.json --deactivate-feature {feature}"
         );
         let output = bench.run(&line);
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!((output.status.code(), said.contains(&feature.to_string())), (Some(0), is_told), "{said}");
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert_eq!((output.status.code(), message.contains(&feature.to_string())), (Some(0), is_reported), "{message}");
     }
 }
 
@@ -174,8 +174,8 @@ fn the_playground_is_a_program_of_its_own() {
     fs::set_permissions(here.join("tandem-lab"), fs::Permissions::from_mode(0o755)).unwrap();
     let output = start();
     let validator = here.canonicalize().unwrap().join("validator");
-    let said = format!("dev --failover-demo --help by {}\n", validator.display());
-    assert_eq!((output.status.code(), String::from_utf8(output.stdout).unwrap()), (Some(6), said));
+    let message = format!("dev --failover-demo --help by {}\n", validator.display());
+    assert_eq!((output.status.code(), String::from_utf8(output.stdout).unwrap()), (Some(6), message));
 }
 
 /// Uses archives written by agave 4.4.0. The snapshot crate tests their contents.

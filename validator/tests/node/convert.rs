@@ -24,13 +24,14 @@ fn a_script_is_converted_or_used_in_place_and_what_is_left_out_is_named() {
     let bench = bench_with("start.sh", SCRIPT);
     let run = |line: &str| {
         let output = bench.command(line).env_remove("SOLANA_METRICS_CONFIG").output().unwrap();
-        let [printed, said] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-        assert!(output.status.success(), "{said}");
+        let [printed, message] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        assert!(output.status.success(), "{message}");
         assert!(
-            said.contains("start.sh:2: SOLANA_METRICS_CONFIG") && said.contains("start.sh:4: the command `touch`"),
-            "{said}"
+            message.contains("start.sh:2: SOLANA_METRICS_CONFIG")
+                && message.contains("start.sh:4: the command `touch`"),
+            "{message}"
         );
-        assert!(!said.contains("secret") && !printed.contains("secret"), "{said}{printed}");
+        assert!(!message.contains("secret") && !printed.contains("secret"), "{message}{printed}");
         printed
     };
     fs::write(bench.path("validator.toml"), run("config convert start.sh")).unwrap();
@@ -111,9 +112,9 @@ fn convert_and_show_warn_about_a_part_of_a_configuration() {
             [&format!("config convert -- {flags}"), "config convert start.sh", "config show --config start.sh"]
         {
             let output = bench.run(command);
-            let [printed, said] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-            assert!(output.status.success() && printed.contains(key), "{flags}: {command}: {printed}{said}");
-            assert!(said.contains("warning: a start needs more flags"), "{flags}: {command}: {said}");
+            let [printed, message] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+            assert!(output.status.success() && printed.contains(key), "{flags}: {command}: {printed}{message}");
+            assert!(message.contains("warning: a start needs more flags"), "{flags}: {command}: {message}");
         }
     }
 }

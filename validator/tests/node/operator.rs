@@ -39,7 +39,7 @@ fn block(text: &str, start: &str) -> Vec<String> {
 #[test]
 fn certificates_are_made_once_kept_private_and_renewed() {
     let bench = bench();
-    let told =
+    let message =
         bench.text("certs init --dir @certs --member etcd1.example,10.0.0.1 --member etcd2.example --machine primary");
     for part in [
         "etcd-1=https://etcd1.example:2380,etcd-2=https://etcd2.example:2380",
@@ -49,7 +49,7 @@ fn certificates_are_made_once_kept_private_and_renewed() {
         "--listen-client-urls=https://10.0.0.1:2379 --advertise-client-urls=https://etcd1.example:2379",
         "--listen-client-urls=https://0.0.0.0:2379 --advertise-client-urls=https://etcd2.example:2379",
     ] {
-        assert!(told.contains(part), "{told}");
+        assert!(message.contains(part), "{message}");
     }
     for file in fs::read_dir(bench.path("certs")).unwrap() {
         let file = file.unwrap();
@@ -122,15 +122,15 @@ fn doctor_finds_what_is_missing_and_says_what_to_do() {
 fn the_tools_around_a_validator_under_tower_bft_and_its_etcd() {
     let mut bench = bench();
     let (client, peer) = (bench.port(0), bench.port(1));
-    let told = bench.text("certs init --dir @certs");
+    let message = bench.text("certs init --dir @certs");
     let ours = |words: Vec<String>| -> Vec<String> {
         // Split first, so that an inserted port such as 23801 is not replaced again as 2380.
         let peers = |part: &str| part.replace(":2380", &format!(":{peer}"));
         let ports = |word: String| word.split(":2379").map(peers).collect::<Vec<_>>().join(&format!(":{client}"));
         words.into_iter().map(ports).collect()
     };
-    let command = ours(block(&told, "etcd --name"));
-    bench.store = ours(block(&told, "--tower-storage"));
+    let command = ours(block(&message, "etcd --name"));
+    bench.store = ours(block(&message, "--tower-storage"));
     let start_etcd = || {
         let mut etcd = Command::new(&command[0]);
         etcd.args(&command[1..]).arg("--data-dir").arg(bench.path("etcd-data")).current_dir(bench.folder());
@@ -301,22 +301,22 @@ fn a_service_manager_hears_when_it_is_ready_that_it_lives_and_where_it_stands() 
     let mut command = bench.validator("");
     command.env("NOTIFY_SOCKET", bench.path("notify"));
     let mut process = bench.spawn("log", command);
-    let hears = |wanted: &[&str]| {
-        let (mut heard, until) = (String::new(), Instant::now() + Duration::from_secs(60));
-        while !wanted.iter().all(|part| heard.contains(part)) {
-            assert!(Instant::now() < until, "{wanted:?} were not all in {heard}");
+    let receives = |wanted: &[&str]| {
+        let (mut received, until) = (String::new(), Instant::now() + Duration::from_secs(60));
+        while !wanted.iter().all(|part| received.contains(part)) {
+            assert!(Instant::now() < until, "{wanted:?} were not all in {received}");
             let mut buffer = [0; 4096];
             if let Ok(size) = socket.recv(&mut buffer) {
-                heard.push_str(&String::from_utf8_lossy(&buffer[..size]));
-                heard.push('\n');
+                received.push_str(&String::from_utf8_lossy(&buffer[..size]));
+                received.push('\n');
             }
         }
-        heard
+        received
     };
-    let heard = hears(&["READY=1", "WATCHDOG=1", "STATUS=ACTIVE, slot ", "caught up, last vote "]);
-    assert!(heard.starts_with("READY=1"), "{heard}");
+    let received = receives(&["READY=1", "WATCHDOG=1", "STATUS=ACTIVE, slot ", "caught up, last vote "]);
+    assert!(received.starts_with("READY=1"), "{received}");
     process.ask_to_end();
-    hears(&["STOPPING=1"]);
+    receives(&["STOPPING=1"]);
 }
 
 #[test]

@@ -27,9 +27,12 @@ fn sealed_store() -> (Bench, Etcd, u64) {
     bench.fails(&format!("{seal} --take-from-owner @backup/"), REFUSED, &["is there already"]);
     assert_eq!(bench.json(&format!("vote-history show {STORE}"))["sealed"], false, "a refusal seals nothing");
 
-    let said = bench.text(&format!("{seal} --take-from-owner @out/"));
+    let message = bench.text(&format!("{seal} --take-from-owner @out/"));
     let shown = bench.json(&format!("vote-history show {STORE}"));
-    assert!(shown["sealed"] == true && said.contains(&format!("last vote {},", shown["lastVote"])), "{said}{shown}");
+    assert!(
+        shown["sealed"] == true && message.contains(&format!("last vote {},", shown["lastVote"])),
+        "{message}{shown}"
+    );
     bench.text(&format!("{seal} @again/"));
     (bench, etcd, shown["lastVote"].as_u64().unwrap())
 }

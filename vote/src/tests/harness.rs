@@ -69,7 +69,7 @@ impl World {
         let root = block("0");
         let parents = BTreeMap::new();
         let accounts = BTreeMap::from([(root, BTreeMap::new())]);
-        let now = ClockReadings { tick: MonoTime::ZERO, wall: UnixMillis(1_000_000) };
+        let now = ClockReadings { mono: MonoTime::ZERO, wall: UnixMillis(1_000_000) };
         let mut world = Self {
             stakes: BTreeMap::new(),
             parents,
@@ -125,7 +125,7 @@ impl World {
             "refused" => self.answer(false, &mut out),
             "time" => {
                 let ms: u64 = rest.parse().expect("milliseconds");
-                self.now.tick = MonoTime(self.now.tick.0 + ms * 1_000_000);
+                self.now.mono = MonoTime(self.now.mono.0 + ms * 1_000_000);
                 self.now.wall = UnixMillis(self.now.wall.0 + ms);
                 self.send(Event::Timer, &mut out);
             }

@@ -38,7 +38,7 @@ struct DeferredAccount {
 impl RunningSum {
     /// Notes writes of the slot. `replaced` has for each what the slot itself had written there before, and `parent`
     /// reads an account as the parent sees it.
-    pub fn wrote(
+    pub fn note_writes(
         &self,
         accounts: &[(Pubkey, AccountSharedData)],
         replaced: Vec<Option<AccountSharedData>>,
@@ -170,7 +170,7 @@ mod tests {
             for _batch in 0..rng.random_range(0..8) {
                 let batch: Vec<_> = (0..rng.random_range(0..5)).map(|_| any_write(&mut rng)).collect();
                 let replaced = batch.iter().map(|(key, account)| written.insert(*key, account.clone())).collect();
-                running.wrote(&batch, replaced, |key| state.get(key).filter(|it| it.lamports() > 0).cloned());
+                running.note_writes(&batch, replaced, |key| state.get(key).filter(|it| it.lamports() > 0).cloned());
                 // Idle threads begin at any time, and end before later writes, after them, or not before the end.
                 while let Some(key) = rng.random_bool(0.6).then(|| running.take_stale(|_| true)).flatten() {
                     hashing.push((key, written[&key].clone()));
@@ -189,7 +189,7 @@ mod tests {
     fn nothing_is_left_for_the_end_of_a_small_account_that_was_written_once() {
         let written = [(Pubkey::default(), AccountSharedData::new(1, 165, &Pubkey::default()))];
         let running = RunningSum::default();
-        running.wrote(&written, vec![None], |_| None);
+        running.note_writes(&written, vec![None], |_| None);
         let sum = running.end(|key| panic!("{key} is looked at again"), &ElementCache::default());
         assert_eq!(sum, sum_of(&written.into()));
     }

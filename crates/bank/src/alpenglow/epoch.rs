@@ -57,7 +57,7 @@ impl Bank {
 
     /// Stores and returns the end-of-epoch stakes of the admitted vote accounts. A node that starts during the reward
     /// distribution needs them (alpenglow_epoch_type.rs).
-    pub(crate) fn keep_closing_stakes(
+    pub(crate) fn store_closing_stakes(
         &self,
         closing: &HashMap<Pubkey, u64>,
         admitted: &VoteAccounts,
@@ -77,7 +77,7 @@ impl Bank {
     }
 
     /// Reads the stored end-of-epoch stakes, for a start from a snapshot taken during the reward distribution.
-    pub(crate) fn kept_closing_stakes(&self) -> HashMap<Pubkey, u64> {
+    pub(crate) fn load_closing_stakes(&self) -> HashMap<Pubkey, u64> {
         let data = self.load(&CLOSING_STAKES).map(|(account, _)| account.data().to_vec()).unwrap_or_default();
         let (stakes, _) = data.get(16..).unwrap_or_default().as_chunks::<40>();
         let read = |item: &[u8; 40]| {

@@ -6,7 +6,7 @@ use {
         aggregate_cache::{Statement, signer_accounts},
         footer_votes::{FooterVotes, SlotVoters},
     },
-    crate::{Bank, Verify, bank::EpochEntry},
+    crate::{Bank, VerifyMode, bank::EpochEntry},
     rayon::prelude::*,
     std::collections::BTreeSet,
     tandem_bls::{CertificateType, Vote},
@@ -26,12 +26,13 @@ impl Bank {
         self.footer_votes.get()?.finalized.as_ref()
     }
 
-    /// Checks the slot of the reward certificates, and with `Verify::Signatures` the signatures of all certificates.
+    /// Checks the slot of the reward certificates, and with `VerifyMode::Signatures` the signatures of all
+    /// certificates.
     pub(super) fn check_certificates(
         &self,
         footer: &Footer,
         shred_version: u16,
-        verify: Verify,
+        verify: VerifyMode,
     ) -> Result<(), FooterError> {
         let [paid, finalized] = certificates(footer);
         for slot in paid.iter().map(|(statement, _)| statement.slot()) {
@@ -41,7 +42,7 @@ impl Bank {
                 return Err(FooterError::NotPaidHere(slot));
             }
         }
-        if verify == Verify::Signatures {
+        if verify == VerifyMode::Signatures {
             self.verify_aggregates(&[&paid[..], &finalized].concat(), shred_version)?;
         }
         Ok(())

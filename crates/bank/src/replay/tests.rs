@@ -16,7 +16,7 @@ fn crowded(bank: &Bank, payers: &[Keypair]) -> Vec<VersionedTransaction> {
 fn replay_on(threads: usize, bank: &Arc<Bank>, txs: &[VersionedTransaction]) -> Result<Vec<ReplayedTx>, DeadBlock> {
     let entries = txs.chunks(7).map(|txs| Entry { num_hashes: 1, hash: Hash::default(), transactions: txs.to_vec() });
     let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
-    pool.install(|| bank.execute_entries(entries.collect(), Verify::Signatures))
+    pool.install(|| bank.execute_entries(entries.collect(), VerifyMode::Signatures))
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn any_number_of_threads_gives_what_one_after_the_other_gives() {
     let World { start, payers, .. } = world();
     let (bank, txs) = (Bank::child(&start, 1), crowded(&start, &payers));
     let alone =
-        |tx: &VersionedTransaction| bank.execute_entry(vec![tx.clone()], Verify::Done).unwrap().remove(0).status;
+        |tx: &VersionedTransaction| bank.execute_entry(vec![tx.clone()], VerifyMode::Done).unwrap().remove(0).status;
     let expected = (txs.iter().map(alone).collect::<Vec<_>>(), finish(&bank));
     assert!(expected.0.iter().any(Result::is_ok) && expected.0.iter().any(Result::is_err));
     for threads in (1..=16).chain([48]) {
@@ -60,7 +60,7 @@ fn the_first_fault_among_many_transactions_is_the_one_named() {
 fn replay_with_faulty_verifier(bank: &Arc<Bank>, txs: &[VersionedTransaction]) -> Result<Vec<ReplayedTx>, DeadBlock> {
     let entry = Entry { num_hashes: 1, hash: Hash::default(), transactions: txs.to_vec() };
     let mut execution = BlockExecution::with_verifier(bank, |batch| vec![false; batch.len()]);
-    let finished = execution.feed(vec![entry], Verify::Signatures)?;
+    let finished = execution.feed(vec![entry], VerifyMode::Signatures)?;
     Ok(finished.into_iter().chain(execution.wait()?).collect())
 }
 

@@ -327,7 +327,7 @@ impl Task {
     fn run(self, bank: &Bank, shared: &Shared) -> Outcome {
         match self {
             Self::Execute(numbers, txs) => {
-                let results = bank.execute_in_turn(&txs, shared.cost_waiver.get());
+                let results = bank.execute_in_order(&txs, shared.cost_waiver.get());
                 let replayed = txs.into_iter().zip(results).map(|(tx, result)| result.map(|info| (tx, info)));
                 Outcome::Executed(numbers, replayed.collect())
             }

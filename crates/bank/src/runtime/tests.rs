@@ -10,7 +10,7 @@ mod secp256r1;
 
 use {
     crate::{
-        Bank, CommitInfo, Verify,
+        Bank, CommitInfo, VerifyMode,
         tests::{payers, world_with},
     },
     agave_feature_set::{disable_sbpf_v0_v1_v2_deployment, enable_big_mod_exp_syscall},
@@ -149,7 +149,7 @@ fn transaction(bank: &Bank, instructions: &[Instruction], units: u64) -> Version
 }
 
 fn commit(bank: &Bank, tx: VersionedTransaction) -> CommitInfo {
-    bank.execute_entry(vec![tx], Verify::Signatures).unwrap().remove(0)
+    bank.execute_entry(vec![tx], VerifyMode::Signatures).unwrap().remove(0)
 }
 
 fn send_with_units(bank: &Bank, instructions: &[Instruction], units: u64) -> Outcome {

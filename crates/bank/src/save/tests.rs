@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        Bank, DeadBlock, SavedBank, Verify,
+        Bank, DeadBlock, SavedBank, VerifyMode,
         tests::{GENESIS_HASH, SLOTS_PER_EPOCH, finish, genesis_with, lamports, new_key, payers, transfer},
     },
     solana_hard_forks::HardForks,
@@ -40,7 +40,7 @@ fn grow(parent: &Arc<Bank>, slot: Slot) -> (Arc<Bank>, VersionedTransaction) {
     let bank = Bank::child(parent, slot);
     let payers = payers();
     let tx = transfer(&bank, &payers[slot as usize % payers.len()], new_key(50 + slot as u8 % 5), 1_000_000 + slot);
-    bank.execute_entry(vec![tx.clone()], Verify::Signatures).unwrap()[0].status.clone().unwrap();
+    bank.execute_entry(vec![tx.clone()], VerifyMode::Signatures).unwrap()[0].status.clone().unwrap();
     finish(&bank);
     (bank, tx)
 }
@@ -68,7 +68,7 @@ fn restarts_leave_no_trace_in_the_chain() {
             assert_eq!((restarted.slot(), restarted.hash()), (slot, steady.hash()));
             let child = Bank::child(&restarted, slot + 1);
             for (age, tx) in (0..).zip(sent.iter().rev().take(30)) {
-                let dead = child.execute_entry(vec![tx.clone()], Verify::Signatures).unwrap_err();
+                let dead = child.execute_entry(vec![tx.clone()], VerifyMode::Signatures).unwrap_err();
                 let is_known = matches!(dead, DeadBlock::Transaction { error: TransactionError::AlreadyProcessed, .. });
                 assert!(is_known, "slot {slot}, a transaction of {age} slots before: {dead}");
             }
@@ -88,7 +88,7 @@ fn deletions_are_known_through_restarts_until_a_full_snapshot_makes_them_needles
         bank = Bank::child(&parent, slot);
         let payer = &payers[slot as usize];
         let all = lamports(&bank, &payer.pubkey()) - 5_000;
-        bank.execute_entry(vec![transfer(&bank, payer, new_key(60), all)], Verify::Signatures).unwrap()[0]
+        bank.execute_entry(vec![transfer(&bank, payer, new_key(60), all)], VerifyMode::Signatures).unwrap()[0]
             .status
             .clone()
             .unwrap();

@@ -18,9 +18,9 @@ fn replay(parent: &Arc<Bank>, block: &RecordedBlock) -> Result<Arc<Bank>, DeadRe
     let mut replaying = ReplayingBlock::begin(parent, block.slot, None, None);
     replaying.execute(&block.components, |_| {})?;
     replaying.bank.freeze();
-    let Rules::Alpenglow(marked) = &replaying.rules else { panic!("a block of Alpenglow") };
-    let (ours, said) = (replaying.bank.hash(), marked.bank_hash()?);
-    if ours == said { Ok(replaying.bank) } else { Err(StateFault::BankHash { ours, said }.into()) }
+    let Rules::Alpenglow(markers) = &replaying.rules else { panic!("a block of Alpenglow") };
+    let (ours, claimed) = (replaying.bank.hash(), markers.bank_hash()?);
+    if ours == claimed { Ok(replaying.bank) } else { Err(StateFault::BankHash { ours, claimed }.into()) }
 }
 
 /// The chain crosses two epoch boundaries, which reward an epoch with a Tower BFT slot and a pure Alpenglow epoch.

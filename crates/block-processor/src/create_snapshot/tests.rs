@@ -208,7 +208,7 @@ fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone(
     let expected = make(&SnapshotOptions { folder: home.path().join("from-genesis"), ..restart.clone() });
     let accounts = StoredState::open((&order.accounts, &[]), Some(Default::default()), 1 << 20, &|_| {})
         .unwrap()
-        .begin_again()
+        .recreate()
         .unwrap();
     let root = crate::genesis_bank(&chain.genesis, accounts).unwrap();
     let (ledger, reader) = Blockstore::open(&order.ledger, Options::default()).unwrap();
@@ -237,7 +237,7 @@ fn a_restart_on_another_fork_than_the_last_root_begins_with_the_archives() {
     let (chain, _home, order) = stopped();
     let accounts = StoredState::open((&order.accounts, &[]), Some(Default::default()), 1 << 20, &|_| {})
         .unwrap()
-        .begin_again()
+        .recreate()
         .unwrap();
     let root = crate::genesis_bank(&chain.genesis, accounts).unwrap();
     let abandoned = Bank::child(&root, 2);

@@ -10,7 +10,7 @@ use {
         testing::{RecordedBlock, recorded, start},
     },
     std::{convert::Infallible, thread},
-    tandem_bank::Verify,
+    tandem_bank::VerifyMode,
     tandem_entry::{BlockComponent, BlockComponentReader, DecodeError},
     tandem_env::wall_clock,
     tandem_ledger::{Blockstore, BlockstoreReader, Options, Source},
@@ -20,7 +20,7 @@ use {
 
 struct Follower {
     tip: Arc<Bank>,
-    ledger: Blockstore,
+    blockstore: Blockstore,
     reader: BlockstoreReader,
     _folder: TempDir,
 }
@@ -28,13 +28,13 @@ struct Follower {
 impl Follower {
     fn new() -> Self {
         let folder = TempDir::new().unwrap();
-        let (ledger, reader) = Blockstore::open(folder.path(), Options::default()).unwrap();
-        Self { tip: start(), ledger, reader, _folder: folder }
+        let (blockstore, reader) = Blockstore::open(folder.path(), Options::default()).unwrap();
+        Self { tip: start(), blockstore, reader, _folder: folder }
     }
 
-    fn hear(&mut self, slot: Slot, shreds: &[ShredBatch]) -> Result<Arc<Bank>, DeadReason> {
+    fn receive(&mut self, slot: Slot, shreds: &[ShredBatch]) -> Result<Arc<Bank>, DeadReason> {
         let data = shreds.iter().flat_map(|shreds| shreds.data.clone()).collect();
-        self.ledger.insert(data, Source::Turbine, wall_clock()).unwrap();
+        self.blockstore.insert(data, Source::Turbine, wall_clock()).unwrap();
         replay_block(&self.tip, slot, &self.reader).map(|finished| finished.bank)
     }
 }
@@ -89,7 +89,7 @@ fn make(parent: &Arc<Bank>, parent_root: Hash, block: &RecordedBlock) -> (BlockI
             BlockComponent::Header(_) | BlockComponent::Tick(_) => {}
             BlockComponent::Entries(entries) => {
                 let bank = making.bank().clone();
-                let prepare = |tx| bank.prepare(tx, Verify::Signatures).unwrap();
+                let prepare = |tx| bank.prepare(tx, VerifyMode::Signatures).unwrap();
                 let mut together: Vec<Vec<VersionedTransaction>> = Vec::new();
                 let mut run = |together: &mut Vec<Vec<VersionedTransaction>>| {
                     let batches = together.drain(..).map(|txs| txs.into_iter().map(prepare).collect());
@@ -127,7 +127,8 @@ fn from_what_agave_had_we_make_the_blocks_that_it_made() {
         (tip, records) = making.finish();
         transactions += records.len();
 
-        let replayed = follower.hear(block.slot, &shreds).unwrap_or_else(|dead| panic!("slot {}: {dead}", block.slot));
+        let replayed =
+            follower.receive(block.slot, &shreds).unwrap_or_else(|dead| panic!("slot {}: {dead}", block.slot));
         assert_eq!((replayed.hash(), replayed.block_id()), (tip.hash(), tip.block_id()));
         follower.tip = replayed;
         let made = follower.reader.components(block.slot, 0);
@@ -147,7 +148,7 @@ fn a_clock_that_is_off_makes_no_dead_block() {
         // Slots 1 and 2 were skipped.
         let mut making = BlockInProgress::begin(&parent, 3, parent.block_id().unwrap().0).unwrap();
         let shreds = making.end(footer(time_ns), &mut sign).unwrap();
-        let replayed = follower.hear(3, &shreds).unwrap_or_else(|dead| panic!("{time_ns}: {dead}"));
+        let replayed = follower.receive(3, &shreds).unwrap_or_else(|dead| panic!("{time_ns}: {dead}"));
         assert_eq!(replayed.hash(), making.bank().hash());
     }
 }
@@ -159,20 +160,21 @@ fn footer(time_ns: u64) -> Footer {
 #[test]
 fn a_false_certificate_is_left_out_or_the_block_given_up() {
     let blocks = recorded();
-    let said = blocks.iter().rev().find_map(|block| Footer::find(&block.components[block.components.len() - 2].bytes));
+    let last_footer =
+        blocks.iter().rev().find_map(|block| Footer::find(&block.components[block.components.len() - 2].bytes));
     let parent = start();
     let begin = || BlockInProgress::begin(&parent, 1, parent.block_id().unwrap().0).unwrap();
     let mut making = begin();
     let mut shreds = making.cut(MonoTime::from_millis(1_000), &mut sign).unwrap();
     // This footer rewards a future slot.
-    assert!(matches!(making.end(said.unwrap(), &mut sign), Err(EndError::Footer(FooterError::NotPaidHere(_)))));
+    assert!(matches!(making.end(last_footer.unwrap(), &mut sign), Err(EndError::Footer(FooterError::NotPaidHere(_)))));
     shreds.extend(making.end(footer(0), &mut sign).unwrap());
-    assert_eq!(Follower::new().hear(1, &shreds).unwrap().hash(), making.bank().hash());
+    assert_eq!(Follower::new().receive(1, &shreds).unwrap().hash(), making.bank().hash());
 
     parent.forks().purge(1);
     let mut making = begin();
     let mut shreds = making.cut(MonoTime::from_millis(1_000), &mut sign).unwrap();
     shreds.extend(making.abort(&mut sign).unwrap());
-    let dead = Follower::new().hear(1, &shreds).err().unwrap();
+    let dead = Follower::new().receive(1, &shreds).err().unwrap();
     assert!(matches!(dead, DeadReason::State(crate::StateFault::Entries(DecodeError::Aborted))), "{dead}");
 }

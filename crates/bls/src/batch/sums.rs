@@ -22,12 +22,12 @@ pub(super) fn sum_of_signatures(signatures: &[blst_p2_affine], weights: &[u64], 
     sum.into()
 }
 
-type Multiply<Point, Sum> =
+type MultiplyFn<Point, Sum> =
     unsafe extern "C" fn(*mut Sum, *const *const Point, usize, *const *const u8, usize, *mut limb_t);
 
 /// Runs a multi-scalar multiplication. `multiply` and `scratch_bytes` must be blst's functions for the same group.
 fn sum<Point, Sum: Default>(
-    multiply: Multiply<Point, Sum>,
+    multiply: MultiplyFn<Point, Sum>,
     scratch_bytes: unsafe extern "C" fn(usize) -> usize,
     points: &[Point],
     weights: &[u64],

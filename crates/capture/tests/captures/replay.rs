@@ -2,7 +2,7 @@
 
 use {
     crate::{ALPENGLOW, TOWER},
-    tandem_bank::Verify,
+    tandem_bank::VerifyMode,
     tandem_capture::{Capture, ReplayOptions, test_capture},
 };
 
@@ -25,7 +25,7 @@ fn check(name: &str, variants: &[(u64, bool)]) {
     for (root_lag, in_parallel) in variants {
         let how = ReplayOptions {
             root_lag: *root_lag,
-            verify: Verify::Signatures,
+            verify: VerifyMode::Signatures,
             in_parallel: *in_parallel,
             stop_at_difference: false,
         };

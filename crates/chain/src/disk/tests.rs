@@ -127,7 +127,7 @@ fn runs_that_have_grown_become_files_and_are_searched_there() {
     // Every third slot was skipped.
     let slots: Vec<Slot> = (1..=14_000).filter(|slot| slot % 3 > 0).collect();
     put(&mut writer, slots.iter().map(|slot| block(*slot, &[(slot % 251) as u8])));
-    let look = |disk: &DiskHistory| {
+    let query = |disk: &DiskHistory| {
         assert_eq!(disk.read().runs.len(), 2);
         assert_eq!(disk.slots(0..Slot::MAX, usize::MAX), slots);
         assert_eq!(disk.slots(6_001..Slot::MAX, 3), [6_001, 6_002, 6_004]);
@@ -143,10 +143,10 @@ fn runs_that_have_grown_become_files_and_are_searched_there() {
         let newest = slots.iter().rev().filter(|slot| **slot % 251 == 100).take(2).copied();
         assert_eq!(of_payer.iter().map(|found| found.slot).collect::<Vec<_>>(), newest.collect::<Vec<_>>());
     };
-    look(writer.disk());
+    query(writer.disk());
     drop(writer);
     let mut writer = DiskWriter::open(folder.path(), 14_000).unwrap();
-    look(writer.disk());
+    query(writer.disk());
 
     writer.purge_below(7_000).unwrap();
     let disk = writer.disk();

@@ -96,9 +96,9 @@ fn what_is_not_on_disk_yet_stays_until_there_is_far_too_much_of_it() {
         writer.write(&next).unwrap();
         history.written(&next);
     }
-    while let Some(next) = history.unfiled() {
+    while let Some(next) = history.next_to_finalize() {
         writer.finalize(&next).unwrap();
-        history.filed(next.slot);
+        history.mark_finalized(next.slot);
     }
     add(&history, 5);
     assert_eq!(history.newest(9, 9).last().map(|block| block.slot), Some(3), "those that are final may go");

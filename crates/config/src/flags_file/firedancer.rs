@@ -80,7 +80,7 @@ const BUNDLE_VALUES: [(&str, &str); 5] = [
 ];
 
 /// Returns whether a TOML file has one of Firedancer's keys and none that is spelled like a flag.
-pub fn is_its_configuration(table: &DeTable<'_>) -> bool {
+pub fn is_config(table: &DeTable<'_>) -> bool {
     let keys = keys_of(table, "");
     let is_flag =
         |key: &str| key.contains('-') || ["identity", "entrypoint"].contains(&key.rsplit('.').next().unwrap_or(key));

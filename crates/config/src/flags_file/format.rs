@@ -30,7 +30,7 @@ pub fn format_of(text: &str) -> Format<'_> {
     } else if let Some(name) = flags_variable(&lines) {
         Format::Environment(name)
     } else if let Ok(table) = DeTable::parse(text) {
-        if super::firedancer::is_its_configuration(table.get_ref()) { Format::Firedancer } else { Format::Toml }
+        if super::firedancer::is_config(table.get_ref()) { Format::Firedancer } else { Format::Toml }
     } else if first.starts_with('-') {
         Format::Flags
     } else if lines.iter().any(|line| is_header(line) || is_toml_setting(line)) {

@@ -77,7 +77,7 @@ fn the_command_line_wins_and_other_commands_take_it_too() {
 
 #[test]
 fn what_is_wrong_is_named_with_its_line() {
-    for (text, said) in [
+    for (text, message) in [
         ("\nidentty = \"a\"", ":2: the validator has no flag `identty`; is it `identity`?"),
         ("[a]\nrpc_port = 1", ":2: the validator has no flag `rpc_port`; is it `rpc-port`?"),
         ("rpc-port = 1\nrpc-port = 2", ":2: duplicate key"),
@@ -99,7 +99,7 @@ fn what_is_wrong_is_named_with_its_line() {
     ] {
         let failure = parsed(text, "").err().unwrap_or_else(|| panic!("{text} was taken"));
         assert_eq!(failure.status, Status::Usage);
-        assert!(failure.what.contains(said), "{text}: {failure}");
+        assert!(failure.what.contains(message), "{text}: {failure}");
     }
     let missing = expand(["validator", "--config", "/no/such/file"].map(OsString::from).to_vec()).unwrap_err();
     assert!(missing.what.contains("/no/such/file"), "{missing}");
@@ -185,7 +185,7 @@ fn start_scripts_become_a_file() {
     }
     let made = flags_in(Path::new("start.sh"), "solana-validator -i ~/id.json --log $HOME/log").unwrap();
     assert_eq!(made, ["-i", "~/id.json", "--log", "~/log"]);
-    for (text, said) in [
+    for (text, message) in [
         ("echo hello\n", "no line of it starts a validator"),
         (
             "agave-validator --identity $KEY\n",
@@ -194,7 +194,7 @@ fn start_scripts_become_a_file() {
         ("agave-validator --identity a\nagave-validator --identity b\n", "more than one line"),
     ] {
         let failure = flags_in(Path::new("start.sh"), text).unwrap_err();
-        assert!(failure.what.contains(said), "{failure}");
+        assert!(failure.what.contains(message), "{failure}");
     }
 }
 
@@ -206,7 +206,7 @@ fn a_start_script_is_taken_as_it_is_unless_something_of_it_would_be_lost() {
     let read = expand_on(&Machine::current(Some("/home/sol")), words).unwrap().taken;
     let read: Vec<_> = read.iter().map(|setting| (setting.line, setting.words[0].to_str().unwrap())).collect();
     assert_eq!(read, [(6, "--ledger=/home/sol/ledger"), (7, "--rpc-port=8899")]);
-    for (before, after, said) in [
+    for (before, after, message) in [
         ("set -e", "ln -sf unstaked.json id.json\nagave-validator -i ./id.json; exit", ":2: "),
         ("ledger \\", "ledger", ":7: "),
         ("ledger \\", "ledger \\ ", ":7: "),
@@ -215,7 +215,7 @@ fn a_start_script_is_taken_as_it_is_unless_something_of_it_would_be_lost() {
         ("--rpc-port", "--rpc-prot", "validator.toml:7: unknown flag --rpc-prot (is it --rpc-port?)"),
     ] {
         let failure = parsed(&script.replace(before, after), "").expect_err(after);
-        assert!(failure.what.contains(said), "{after}: {failure}");
+        assert!(failure.what.contains(message), "{after}: {failure}");
     }
 }
 

@@ -71,7 +71,7 @@ pub(crate) fn change(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Opti
 /// Deactivates the stakes that are delegated to one random validator.
 pub(crate) fn abandon(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
     let vote = rng.pick(&world.votes)?;
-    let leaving = world.stakes.iter().rev().take(LOOKED_AT).filter_map(|stake| {
+    let leaving = world.stakes.iter().rev().take(SCANNED_MAX).filter_map(|stake| {
         let delegation = delegation(bank, stake).filter(|delegation| delegation.voter_pubkey == vote)?;
         (delegation.deactivation_epoch == Epoch::MAX)
             .then_some(stake::deactivate_stake(stake, &authorities(bank, stake)?.0))
@@ -83,7 +83,7 @@ pub(crate) fn abandon(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Opt
 pub(crate) fn touch_ended(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
     let payer = world.payer(rng);
     let ended =
-        world.stakes.iter().rev().take(LOOKED_AT).filter(|stake| {
+        world.stakes.iter().rev().take(SCANNED_MAX).filter(|stake| {
             delegation(bank, stake).is_some_and(|delegation| delegation.deactivation_epoch < bank.epoch())
         });
     Some(ended.take(STAKES_IN_ONE_MAX).map(|stake| system::transfer(&payer, stake, 1)).collect())
@@ -100,6 +100,6 @@ fn authorities(bank: &Bank, account: &Pubkey) -> Option<(Pubkey, Pubkey)> {
 }
 
 /// The number of newest stake accounts that are searched. Some chains have thousands.
-const LOOKED_AT: usize = 100;
+const SCANNED_MAX: usize = 100;
 /// The most stake accounts that fit into one transaction.
 const STAKES_IN_ONE_MAX: usize = 8;

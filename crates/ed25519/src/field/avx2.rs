@@ -13,7 +13,7 @@ pub struct Avx2Field([__m256i; 10]);
 
 type Lanes<T> = [T; 4];
 
-field!(Avx2Field, 4, Packed, "avx2");
+field!(Avx2Field, 4, PackedLimbs, "avx2");
 
 macro_rules! sum {
     ($a:ident * $b:ident $(+ $c:ident * $d:ident)*) => {{
@@ -177,7 +177,7 @@ impl Avx2Field {
 
     #[target_feature(enable = "avx2")]
     #[inline]
-    fn packed(&self) -> Lanes<Packed> {
+    fn packed(&self) -> Lanes<PackedLimbs> {
         let digits = &self.0;
         let pair = |place: usize| _mm256_or_si256(digits[place], _mm256_slli_epi64::<32>(digits[place + 1]));
         let [a, b, c, d] = quarters(pair(0), pair(2));
@@ -188,7 +188,7 @@ impl Avx2Field {
 
     #[target_feature(enable = "avx2")]
     #[inline]
-    fn unpacked([a, b, c, d]: Lanes<&Packed>) -> Self {
+    fn unpacked([a, b, c, d]: Lanes<&PackedLimbs>) -> Self {
         let none = _mm256_setzero_si256();
         let mut digits = [none; 10];
         for part in 0..3 {
@@ -208,7 +208,7 @@ impl Avx2Field {
 }
 
 /// The ten limbs of one field element, two in each 64-bit word.
-type Packed = [__m128i; 3];
+type PackedLimbs = [__m128i; 3];
 
 /// The bit offset of each limb in a field element.
 const START: [u32; 10] = [0, 26, 51, 77, 102, 128, 153, 179, 204, 230];

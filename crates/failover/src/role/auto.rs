@@ -11,7 +11,7 @@ use {
         protocol::PairActivity,
     },
     tandem_role::{
-        auto::{AutoConfig, BEAT_EVERY, Monitor, Observation, StoreLatency},
+        auto::{AutoConfig, HEARTBEAT_EVERY, Monitor, Observation, StoreLatency},
         event::{Candidate, Event, OwnerHeartbeat, RoleState},
         policy::{Decision, Wait},
     },
@@ -90,7 +90,7 @@ const PRESENCE_EVERY: Duration = Duration::from_secs(1);
 /// The longest presence interval. It grows with a slow store, so that calls do not queue up and distort the latency.
 const PRESENCE_EVERY_MAX: Duration = Duration::from_millis(2_500);
 /// How long the content of a heartbeat is believed, with a store that has no latency.
-const BEAT_FRESH: Duration = Duration::from_secs(2);
+const HEARTBEAT_FRESH: Duration = Duration::from_secs(2);
 /// etcd's leader may have died with the owner. A probe waits for the election, and is answered right after it.
 const ELECTION_MAX: Duration = Duration::from_secs(2);
 
@@ -130,7 +130,7 @@ impl AutoFailover {
 impl RoleDriver {
     /// Returns the content of the owner's last heartbeat, if that is recent.
     pub fn owner_heartbeat(&self, now: MonoTime) -> Option<OwnerHeartbeat> {
-        let fresh_for = BEAT_FRESH + 2 * self.auto.latency;
+        let fresh_for = HEARTBEAT_FRESH + 2 * self.auto.latency;
         self.auto.beat.filter(|(at, _)| now.since(*at) < fresh_for).map(|(_, sign)| sign)
     }
 
@@ -161,10 +161,10 @@ impl RoleDriver {
             FailoverInput::OwnerWrite(revision) => {
                 self.auto.notify_monitor(|monitor| monitor.note_write(now, revision))
             }
-            FailoverInput::Beat(beat) => {
+            FailoverInput::Heartbeat(beat) => {
                 self.auto.beat =
                     Some((now, OwnerHeartbeat { term: beat.term, tip: beat.tip, finalizes: beat.finalizes }));
-                self.auto.notify_monitor(|monitor| monitor.note_beat(&beat));
+                self.auto.notify_monitor(|monitor| monitor.note_heartbeat(&beat));
             }
             FailoverInput::Owner { record, revision } => {
                 self.auto.notify_monitor(|it| it.note_owner(now, &record, revision))
@@ -184,13 +184,13 @@ impl RoleDriver {
                 self.auto.notify_monitor(|monitor| monitor.note_probe(asked, now, pulse.as_deref()));
             }
             // A refused heartbeat of an earlier term proves nothing about the current one.
-            FailoverInput::BeatFenced { term, by, successor } if self.machine.term() == Some(term) => {
+            FailoverInput::HeartbeatFenced { term, by, successor } if self.machine.term() == Some(term) => {
                 if successor.is_some() {
                     self.event(now, Event::OwnerChanged(successor), io)?;
                 }
                 return self.event(now, Event::RecordFenced { by }, io);
             }
-            FailoverInput::BeatFenced { .. } => {}
+            FailoverInput::HeartbeatFenced { .. } => {}
         }
         Ok(())
     }
@@ -266,12 +266,12 @@ impl RoleDriver {
         let (last, due_at) = self.auto.heart.unwrap_or((0, now));
         if now >= due_at {
             let beat = last + 1;
-            self.auto.heart = Some((beat, now + BEAT_EVERY));
+            self.auto.heart = Some((beat, now + HEARTBEAT_EVERY));
             let heartbeat_writer = claim.heartbeat_writer.clone();
             let may_vote = self.machine.may_vote(now);
             let finalizes = self.chain.root_advancing;
             let sign = HeartbeatStatus { beat, tip, may_vote, finalizes };
-            io.request(BackgroundRequest::Beat {
+            io.request(BackgroundRequest::Heartbeat {
                 asked: now,
                 deadline: self.auto.own_latency.call_deadline(),
                 heartbeat_writer,
@@ -281,7 +281,7 @@ impl RoleDriver {
     }
 
     fn objection_to_promotion(&self, candidate: &Candidate) -> Option<String> {
-        self.machine.objection_to_itself(candidate).or_else(|| self.lacks_key())
+        self.machine.local_objection(candidate).or_else(|| self.lacks_key())
     }
 
     /// Returns why this standby could not take over. `by_hand` describes it with the key that `set-identity` brings,
@@ -292,16 +292,16 @@ impl RoleDriver {
         } else if self.auto.monitor.is_some() {
             self.objection_to_promotion(&io.candidate(None))
         } else {
-            self.machine.objection_to_itself(by_hand)
+            self.machine.local_objection(by_hand)
         }
     }
 
     /// Returns an objection if the identity's key is missing, because no operator supplies it in an automatic failover.
     fn lacks_key(&self) -> Option<String> {
         let identity = self.machine.identity()?;
-        let said =
+        let message =
             || format!("the keypair of identity {identity} is not on this machine; add it with `authorized-voter add`");
-        (!self.keyring.knows_identity(&identity)).then(said)
+        (!self.keyring.knows_identity(&identity)).then(message)
     }
 
     /// Returns whether and why this node would promote itself, or `None` without `--failover auto`.

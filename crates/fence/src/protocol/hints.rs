@@ -22,7 +22,7 @@ pub struct PairActivity {
     pub owner_presence: Option<PresenceRecord>,
     pub tower_revision: Revision,
     /// The revision of the heartbeat key, also if its value cannot be read.
-    pub beat_revision: Revision,
+    pub heartbeat_revision: Revision,
     /// The revision of the newest write that only an owner can have made.
     pub newest_owner_write: Revision,
     pub revision: Revision,
@@ -80,8 +80,8 @@ impl Operation for ReadActivity {
         let revision_of = |read: &[KeyValue]| read.first().map_or(0, |entry| entry.mod_revision);
         let beat: Option<Versioned<HeartbeatRecord>> = record(alive).ok().flatten();
         let is_mute = beat.as_ref().is_some_and(|beat| !beat.value.may_vote);
-        let beat_revision = revision_of(alive);
-        let alive = if is_mute { 0 } else { beat_revision };
+        let heartbeat_revision = revision_of(alive);
+        let alive = if is_mute { 0 } else { heartbeat_revision };
         let newest_owner_write = [owner, tower, window].map(|read| revision_of(read)).into_iter().fold(alive, u64::max);
         let hold = raw(hold)?.map(|found| Versioned {
             value: HoldRecord::decode(&found.value).unwrap_or_else(|_| HoldRecord::unreadable()),
@@ -105,7 +105,7 @@ impl Operation for ReadActivity {
             hold,
             machines: machines.iter().filter_map(|entry| PresenceRecord::decode(&entry.value).ok()).collect(),
             tower_revision: revision_of(tower),
-            beat_revision,
+            heartbeat_revision,
             newest_owner_write,
             revision: reply.revision,
         })

@@ -66,8 +66,8 @@ impl WriteIntent {
         Self::to(keys, before, compares, intent)
     }
 
-    fn to(keys: &Keys, whose: &Keys, compares: Vec<Compare>, intent: IntentRecord) -> Self {
-        let then = vec![Op::Put { key: whose.intent(), value: intent.encode() }];
+    fn to(keys: &Keys, target: &Keys, compares: Vec<Compare>, intent: IntentRecord) -> Self {
+        let then = vec![Op::Put { key: target.intent(), value: intent.encode() }];
         Self { txn: Txn { compares, then, otherwise: get_all(keys) }, shape: ReadLayout::of(keys) }
     }
 }

@@ -145,10 +145,10 @@ impl Succession {
     }
 
     fn new(view: &StoreView, identity: Pubkey, tower: TowerOrigin) -> Self {
-        let spoke = view.account.as_ref().map_or(Term(0), |account| account.value.term);
+        let voted_term = view.account.as_ref().map_or(Term(0), |account| account.value.term);
         let owned =
             view.before.as_ref().and_then(|before| before.owner.as_ref()).map_or(Term(0), |owner| owner.value.term);
-        let term_seen = view.term().max(spoke).max(owned);
+        let term_seen = view.term().max(voted_term).max(owned);
         let forks = view.account.as_ref().map_or_else(Vec::new, |account| account.value.forks.clone());
         let chains = view.account.as_ref().map_or_else(Vec::new, |account| account.value.chains.clone());
         let account = revision_of(view.account.as_ref());

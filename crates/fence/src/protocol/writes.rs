@@ -141,8 +141,8 @@ pub struct WriteHeartbeat {
 
 impl WriteHeartbeat {
     /// Builds the write. The heartbeat's number changes each time, so that a watch sees it.
-    pub fn new(keys: &Keys, fence: Fence, beat: &HeartbeatRecord) -> Self {
-        let value = beat.encode();
+    pub fn new(keys: &Keys, fence: Fence, heartbeat: &HeartbeatRecord) -> Self {
+        let value = heartbeat.encode();
         let txn = Txn {
             compares: owned(keys, &fence),
             then: vec![Op::PutLeased { key: keys.alive(), value }],

@@ -118,7 +118,7 @@ impl Gossip {
     /// Returns whether a pushed value is recent, and samples the sender's clock. It precedes the ping check.
     fn is_in_time(&mut self, step: &mut Step, sender: &Pubkey, value: &CrdsValue) -> bool {
         if value.contact_info().is_some_and(|info| info.pubkey == *sender) {
-            self.clocks.hear(step.now, step.wall, *sender, value.wallclock());
+            self.clocks.record(step.now, step.wall, *sender, value.wallclock());
         }
         let in_time = value.wallclock().0.abs_diff(step.wall.0) <= TIMEOUT_MS;
         if !in_time {
@@ -199,7 +199,7 @@ impl Gossip {
 
     /// Inserts pulled values. Old ones need their origin's contact info (crds_gossip_pull.rs:filter_pull_responses).
     fn handle_pull_response(&mut self, step: &mut Step, values: Vec<Arc<CrdsValue>>) {
-        let mut news = NewVotes::default();
+        let mut new_votes = NewVotes::default();
         for value in values {
             let origin = value.origin();
             let fresh = step.wall.0 <= value.wallclock().0.saturating_add(self.timeout_ms(&origin));
@@ -207,20 +207,20 @@ impl Gossip {
                 self.table.remember_purged(*value.hash(), step.wall);
                 continue;
             }
-            let inserted = self.insert(step, value, Route::Pull, &mut news);
+            let inserted = self.insert(step, value, Route::Pull, &mut new_votes);
             if fresh && matches!(inserted, InsertOutcome::Inserted(_)) {
-                self.table.heard_of(&origin, step.wall);
+                self.table.mark_alive(&origin, step.wall);
             }
         }
-        self.report_votes(step, news);
+        self.report_votes(step, new_votes);
     }
 
     fn handle_push(&mut self, step: &mut Step, sender: Pubkey, values: Vec<Arc<CrdsValue>>) {
-        let mut news = NewVotes::default();
+        let mut new_votes = NewVotes::default();
         let mut origins = BTreeSet::new();
         for value in values {
             let origin = value.origin();
-            let earlier = match self.insert(step, value, Route::Push(sender), &mut news) {
+            let earlier = match self.insert(step, value, Route::Push(sender), &mut new_votes) {
                 InsertOutcome::Inserted(_) => {
                     origins.insert(origin);
                     0
@@ -230,11 +230,17 @@ impl Gossip {
             };
             self.received.record(&mut self.rng, origin, sender, earlier);
         }
-        self.report_votes(step, news);
+        self.report_votes(step, new_votes);
         self.send_prunes(step, origins);
     }
 
-    fn insert(&mut self, step: &mut Step, value: Arc<CrdsValue>, route: Route, news: &mut NewVotes) -> InsertOutcome {
+    fn insert(
+        &mut self,
+        step: &mut Step,
+        value: Arc<CrdsValue>,
+        route: Route,
+        new_votes: &mut NewVotes,
+    ) -> InsertOutcome {
         let inserted = self.table.insert(Arc::clone(&value), step.wall, route);
         let InsertOutcome::Inserted(old) = &inserted else { return inserted };
         let foreign = value.origin() != self.me.pubkey;
@@ -248,7 +254,7 @@ impl Gossip {
             // Votes of our own identity are reported too: here they come from a twin or a previous owner.
             CrdsData::Vote(_, vote) => {
                 let (transaction, parsed) = (vote.transaction.clone(), vote.parsed.clone());
-                news.votes.push(GossipVote { from: vote.from, transaction, vote: parsed });
+                new_votes.votes.push(GossipVote { from: vote.from, transaction, vote: parsed });
             }
             CrdsData::DuplicateShred(_, chunk) if foreign => {
                 if let Some(proof) = self.proofs.add(chunk) {
@@ -268,14 +274,14 @@ impl Gossip {
 
     /// Inserts a contact info that came with a pull request or was waiting for a pong.
     pub(super) fn accept_contact(&mut self, step: &mut Step, value: Arc<CrdsValue>) {
-        let mut news = NewVotes::default();
-        self.insert(step, value, Route::Pull, &mut news);
-        self.report_votes(step, news);
+        let mut new_votes = NewVotes::default();
+        self.insert(step, value, Route::Pull, &mut new_votes);
+        self.report_votes(step, new_votes);
     }
 
-    fn report_votes(&self, step: &mut Step, news: NewVotes) {
-        if !news.votes.is_empty() {
-            step.out.push(Effect::Votes(news.votes));
+    fn report_votes(&self, step: &mut Step, new_votes: NewVotes) {
+        if !new_votes.votes.is_empty() {
+            step.out.push(Effect::Votes(new_votes.votes));
         }
     }
 

@@ -78,7 +78,7 @@ impl Gossip {
         let newest = caller_wallclock.saturating_add(self.rng.random_range(0..TIMEOUT_MS / 4));
         let mut values: Vec<_> = self
             .table
-            .in_part(filter.prefix_range())
+            .in_prefix_range(filter.prefix_range())
             .map(|entry| &entry.value)
             .filter(|value| value.wallclock().0 <= newest && !filter.bloom.contains(value.hash()))
             .filter(|value| self.should_retain(value, Direction::PullResponse))

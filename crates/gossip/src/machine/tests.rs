@@ -299,8 +299,8 @@ fn publications_can_be_read_elsewhere() {
         assert_eq!(gossip.epoch_slots(&from, 6).collect::<Vec<_>>(), [6, 9, 10, 12]);
         assert_eq!(gossip.newest_slot(&from), Some(110));
         assert_eq!(gossip.snapshot_hashes(&from).map(|hashes| hashes.full.0), Some(100));
-        let told = Effect::DuplicateProof { from, slot: 9, proof: proof.clone() };
-        assert_eq!(net.nodes[at].seen.iter().filter(|effect| **effect == told).count(), 1);
+        let reported = Effect::DuplicateProof { from, slot: 9, proof: proof.clone() };
+        assert_eq!(net.nodes[at].seen.iter().filter(|effect| **effect == reported).count(), 1);
     }
     net.handle(1, Event::Publish(Publication::DuplicateShred { slot: 9, proof }));
     net.run(200);
@@ -383,10 +383,10 @@ fn an_identity_moves() {
     // The old machine wakes up: it learns that its identity lives elsewhere; the others do not go back to it.
     net.nodes[1].up = true;
     net.run(10_000);
-    let told = net.nodes[1].seen.iter().any(
+    let reported = net.nodes[1].seen.iter().any(
         |effect| matches!(effect, Effect::IdentityElsewhere { contact, .. } if contact.gossip() == Some(addr_of(3))),
     );
-    assert!(told, "the deposed machine is told");
+    assert!(reported, "the deposed machine is told");
     assert_eq!(net.nodes[0].gossip.contact(&moved).and_then(ContactInfo::gossip), Some(addr_of(3)));
 }
 

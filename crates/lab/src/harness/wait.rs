@@ -16,7 +16,7 @@ pub fn until<T>(
     mut probe: impl FnMut() -> Result<T, String>,
 ) -> Result<T, Failure> {
     let started = Instant::now();
-    let mut told = started;
+    let mut logged_at = started;
     loop {
         let seen = match probe() {
             Ok(found) => return Ok(found),
@@ -33,8 +33,8 @@ pub fn until<T>(
             watched.iter().for_each(|process| println!("{}", process.log_tail(LOG_LINES)));
             return Err(Failure::failed(format!("not so after {limit:?}: {seen}")));
         }
-        if told.elapsed() >= REPORT_EVERY {
-            told = Instant::now();
+        if logged_at.elapsed() >= REPORT_EVERY {
+            logged_at = Instant::now();
             println!("  not yet after {:.0} s: {seen}", started.elapsed().as_secs_f64());
         }
         // A probe costs both sides processor time, so a long wait looks less often. That lengthens it by 2 % at most.

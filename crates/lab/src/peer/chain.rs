@@ -6,7 +6,7 @@
 use {
     std::{collections::BTreeMap, sync::Arc},
     tandem_accounts::Accounts,
-    tandem_bank::{Bank, Verify},
+    tandem_bank::{Bank, VerifyMode},
     tandem_block_processor::signatures_of,
     tandem_entry::{Entry, Footer, Header, decode_entries, verify_chain},
     tandem_env::exit::Failure,
@@ -133,7 +133,7 @@ impl Chain {
     pub(super) fn execute(&self, bank: &Arc<Bank>, entries: Vec<Entry>, footer: &Footer) -> Result<Entry, Failure> {
         let last_hash = entries.last().map_or_else(|| bank.last_blockhash(), |entry| entry.hash);
         let tick = Entry::after(&last_hash, 1, Vec::new());
-        bank.execute_entries(entries, Verify::Signatures).map_err(Failure::failed)?;
+        bank.execute_entries(entries, VerifyMode::Signatures).map_err(Failure::failed)?;
         bank.apply_footer(footer, self.shred_version).map_err(Failure::failed)?;
         bank.register_tick(&tick.hash);
         bank.freeze();

@@ -45,7 +45,7 @@ impl Voter {
     }
 
     /// Waits for a datagram with these bytes, and returns its sender.
-    fn hears(&self, bytes: &[u8]) -> Pubkey {
+    fn receives(&self, bytes: &[u8]) -> Pubkey {
         loop {
             let datagram = self.inbox.recv_timeout(TIMEOUT).expect("a message in time");
             if datagram.bytes == bytes {
@@ -79,9 +79,9 @@ fn a_message_reaches_all_voters_under_the_name_that_holds_now() {
     sender.connect(all.clone().into_iter().chain([(key(50).pubkey(), voters[0].to)]).collect());
     let is_open = |count| counters.open.load(Relaxed) == count;
     wait_until("both are connected", || is_open(2));
-    assert_eq!(voters.each_ref().map(|voter| voter.hears(b"early")), [key(50).pubkey(); 2], "said a moment before");
+    assert_eq!(voters.each_ref().map(|voter| voter.receives(b"early")), [key(50).pubkey(); 2], "said a moment before");
     sender.send(&b"one"[..]);
-    assert_eq!(voters.each_ref().map(|voter| voter.hears(b"one")), [key(50).pubkey(); 2]);
+    assert_eq!(voters.each_ref().map(|voter| voter.receives(b"one")), [key(50).pubkey(); 2]);
 
     identity.set(&key(51));
     wait_until("they know the new name", || {
@@ -122,8 +122,8 @@ fn a_burst_of_votes_after_catching_up_arrives_whole() {
     sender.connect(Voters::from([(voter.key.pubkey(), voter.to)]));
     wait_until("the voter is connected", || counters.open.load(Relaxed) == 1);
     (0..80).for_each(|number| sender.send(vec![number]));
-    let heard: HashSet<u8> = (0..80).map(|_| voter.inbox.recv_timeout(TIMEOUT).unwrap().bytes[0]).collect();
-    assert_eq!(heard.len(), 80);
+    let received: HashSet<u8> = (0..80).map(|_| voter.inbox.recv_timeout(TIMEOUT).unwrap().bytes[0]).collect();
+    assert_eq!(received.len(), 80);
 }
 
 /// The timeout of every wait, which is long enough for a loaded machine.

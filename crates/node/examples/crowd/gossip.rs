@@ -48,15 +48,15 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     let link = world.writers.gossip_packets.lossy();
 
     let (began, mut all_known, mut worked) = (Instant::now(), None, vec![processor_time()?]);
-    let (mut said, mut pulls, mut answers) = (VecDeque::new(), 0, 0);
+    let (mut pushed, mut pulls, mut answers) = (VecDeque::new(), 0, 0);
     for second in 0..2 * PHASE_S {
         for (step, some) in (1..).zip(others.chunks(others.len().div_ceil(STEPS as usize))) {
-            let values: Vec<_> = some.iter().flat_map(|node| node.say(second)).collect();
-            said.extend(values.iter().map(|value| *value.hash()));
-            said.drain(..said.len().saturating_sub(REMEMBERED_S * others.len()));
+            let values: Vec<_> = some.iter().flat_map(|node| node.emit(second)).collect();
+            pushed.extend(values.iter().map(|value| *value.hash()));
+            pushed.drain(..pushed.len().saturating_sub(REMEMBERED_S * others.len()));
             for node in some.iter().take(PULLS_A_STEP) {
                 pulls += 1;
-                node.pull(pulls, &said).into_iter().for_each(|packet| _ = link.offer(packet));
+                node.pull(pulls, &pushed).into_iter().for_each(|packet| _ = link.offer(packet));
             }
             for (values, senders) in split_values(values).into_iter().zip(some.windows(2)) {
                 let push = |sender: &Node| sender.packet(&Protocol::PushMessage(sender.key.pubkey(), values.clone()));
@@ -103,26 +103,26 @@ impl Node {
         Ok(Self { key, socket, contact })
     }
 
-    fn say(&self, second: u64) -> impl Iterator<Item = Arc<CrdsValue>> {
+    fn emit(&self, second: u64) -> impl Iterator<Item = Arc<CrdsValue>> {
         let (from, wallclock, mut contact) = (self.key.pubkey(), wall_clock(), self.contact.clone());
         contact.wallclock = wallclock;
         let sets = Vec::from_iter(CompressedSlots::deflate(&Vec::from_iter(1..=5 * (second + 1))));
         let contact = second.is_multiple_of(5).then_some(CrdsData::ContactInfo(contact));
-        let said = contact.into_iter().chain([CrdsData::EpochSlots(0, EpochSlots { from, sets, wallclock })]);
-        said.map(|data| Arc::new(CrdsValue::signed(data, |message| self.key.sign_message(message))))
+        let pushed = contact.into_iter().chain([CrdsData::EpochSlots(0, EpochSlots { from, sets, wallclock })]);
+        pushed.map(|data| Arc::new(CrdsValue::signed(data, |message| self.key.sign_message(message))))
     }
 
     /// Builds a pull request for the partition of the hash space that `number` selects.
-    fn pull(&self, number: u64, said: &VecDeque<Hash>) -> Option<Packet> {
+    fn pull(&self, number: u64, pushed: &VecDeque<Hash>) -> Option<Packet> {
         let mut contact = self.contact.clone();
         contact.wallclock = wall_clock();
         let caller = CrdsValue::signed(CrdsData::ContactInfo(contact), |message| self.key.sign_message(message));
-        let plan = FilterPlan::new(said.len(), CALLER_BYTES);
+        let plan = FilterPlan::new(pushed.len(), CALLER_BYTES);
         let bloom = Bloom::new(plan.shape.bits, (number..).take(plan.shape.keys).collect());
         let mask = CrdsFilter::mask_of(number % plan.parts(), plan.mask_bits);
         let mut filter = CrdsFilter { bloom, mask, mask_bits: plan.mask_bits };
         let known: Vec<_> =
-            said.iter().filter(|hash| filter.covers(hash) && hash.as_ref()[31] >= LACKED_OF_256).collect();
+            pushed.iter().filter(|hash| filter.covers(hash) && hash.as_ref()[31] >= LACKED_OF_256).collect();
         known.into_iter().for_each(|hash| filter.bloom.add(hash));
         self.packet(&Protocol::PullRequest(filter, Arc::new(caller)))
     }

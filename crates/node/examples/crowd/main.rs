@@ -101,8 +101,8 @@ fn shuffle<T>(items: &mut [T], mut seed: u64) {
 
 /// Returns the CPU time of all threads except this one, which simulates the network. The resolution is 10 ms.
 fn processor_time() -> Outcome<Duration> {
-    let ticks = |whose: &str| -> Outcome<u64> {
-        let stat = std::fs::read_to_string(format!("/proc/{whose}/stat"))?;
+    let ticks = |task: &str| -> Outcome<u64> {
+        let stat = std::fs::read_to_string(format!("/proc/{task}/stat"))?;
         let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
         Ok(fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?)
     };

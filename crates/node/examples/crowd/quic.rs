@@ -151,7 +151,7 @@ impl Run {
     /// Returns the votes and the transactions of the run with this number, in the order in which they are sent.
     fn traffic(self, number: usize, others: &OtherVoters, voters: &[Keypair]) -> (Vec<PeerDatagram>, Vec<Vec<u8>>) {
         let repeaters = Vec::from_iter(voters.iter().rev().take(self.repeaters).map(Signer::pubkey));
-        let votes = (1..=SLOTS).flat_map(|slot| others.say((number * SLOTS + slot) as u64));
+        let votes = (1..=SLOTS).flat_map(|slot| others.emit((number * SLOTS + slot) as u64));
         let repeat = |vote: PeerDatagram| vec![vote.clone(); if repeaters.contains(&vote.peer) { 3 } else { 1 }];
         let transfer = |at: usize| {
             let (payer, to) = (&voters[at % voters.len()], Pubkey::from(numbered(5, at)));

@@ -25,11 +25,11 @@ use {
 pub fn measure(cluster: Cluster) -> Outcome {
     let others = OtherVoters::of(&cluster);
     let Cluster { world, readers, voters, .. } = cluster;
-    let slots: Vec<_> = (1..=SLOTS).map(|slot| others.say(slot)).collect();
+    let slots: Vec<_> = (1..=SLOTS).map(|slot| others.emit(slot)).collect();
     let ranks = world.root.ranks(1)?;
     let signers = others.voters.iter().filter(|node| **node != others.voters[others.own_place]);
     let ranks: Vec<usize> = signers.filter_map(|node| ranks.rank_of(node)).collect();
-    let (flood, certificate) = (others.say(SLOTS + 1), others.certify(SLOTS + 2, &ranks));
+    let (flood, certificate) = (others.emit(SLOTS + 1), others.certify(SLOTS + 2, &ranks));
 
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let sender =
@@ -52,7 +52,8 @@ pub fn measure(cluster: Cluster) -> Outcome {
     }
     sleep(SLOT);
     let each = (processor_time()? - worked) / SLOTS as u32;
-    let finals = std::iter::from_fn(|| readers.vote.pop()).filter(|told| matches!(told, ChainInput::Final(_))).count();
+    let finals =
+        std::iter::from_fn(|| readers.vote.pop()).filter(|reported| matches!(reported, ChainInput::Final(_))).count();
     assert_eq!(finals, SLOTS as usize, "the votes have finalized every block");
     println!("{} votes of {} voters in a slot of {SLOT:?}: {each:.0?} of processor time", flood.len(), voters.len());
 
@@ -90,13 +91,13 @@ impl OtherVoters {
     }
 
     /// Returns all Notarize votes for `slot` in a random order, and then all Finalize votes.
-    pub fn say(&self, slot: Slot) -> Vec<PeerDatagram> {
-        let all_say = |vote| {
+    pub fn emit(&self, slot: Slot) -> Vec<PeerDatagram> {
+        let all_vote = |vote| {
             let mut signed = self.sign(vote);
             shuffle(&mut signed, slot);
             signed.into_iter().map(move |(peer, signature)| self.sent(peer, &Message::Vote { vote, signature }))
         };
-        [Vote::Notarize { slot, block: BLOCK }, Vote::Finalize { slot }].into_iter().flat_map(all_say).collect()
+        [Vote::Notarize { slot, block: BLOCK }, Vote::Finalize { slot }].into_iter().flat_map(all_vote).collect()
     }
 
     fn certify(&self, slot: Slot, ranks: &[usize]) -> PeerDatagram {

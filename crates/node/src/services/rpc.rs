@@ -188,12 +188,12 @@ mod tests {
         let families = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
         let series = page.lines().filter_map(|line| line.split(['{', ' ']).next());
         let there: BTreeSet<&str> = series.chain(families).collect();
-        let told = concat!(
+        let message = concat!(
             include_str!("../../../../packaging/prometheus/tandem.rules.yml"),
             include_str!("../../../../packaging/grafana/tandem.json")
         );
         let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
-        let wanted: BTreeSet<&str> = told
+        let wanted: BTreeSet<&str> = message
             .split(|letter| !is_part(letter))
             .filter(|word| word.starts_with("tandem_") || word.starts_with("solana_"))
             .collect();

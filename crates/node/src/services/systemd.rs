@@ -25,7 +25,7 @@ pub struct Service {
     status: Arc<ArcSwap<NodeStatus>>,
     /// The last polled status. Holding it keeps a newer one from being allocated at the same address.
     seen: Arc<NodeStatus>,
-    said: String,
+    last_line: String,
 }
 
 impl Service {
@@ -37,7 +37,7 @@ impl Service {
             tracing::error!("--init-complete-file {}: {error}; scripts that wait for it will hang", file.display());
         }
         notify_systemd(&[NotifyState::Ready]);
-        Self { seen: status.load_full(), status, said: String::new() }
+        Self { seen: status.load_full(), status, last_line: String::new() }
     }
 
     /// Runs until the node is to end, and returns why. The manager must not hear of a stop that only precedes a restart
@@ -75,9 +75,9 @@ impl Service {
         // The ping is harmless if no watchdog is configured.
         notify_systemd(&[NotifyState::Watchdog]);
         let line = line(&status);
-        if line != self.said {
+        if line != self.last_line {
             notify_systemd(&[NotifyState::Status(&line)]);
-            self.said = line;
+            self.last_line = line;
         }
         self.seen = status;
     }

@@ -129,7 +129,7 @@ impl Probe {
     }
 
     /// Reports time that the workers have spent on a block while the stage did something else.
-    pub(crate) fn worked(&self, slot: Slot, time: Duration) {
+    pub(crate) fn add_work_time(&self, slot: Slot, time: Duration) {
         self.send(|| Observation::Worked { slot, time });
     }
 

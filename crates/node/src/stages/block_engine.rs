@@ -140,8 +140,8 @@ impl BlockEngineStage {
         if now >= self.next_route_check {
             self.next_route_check = now + CHECK_ROUTES_EVERY;
             let Shared { leading, node_state, .. } = &self.shared;
-            let looks = !leading.ignores_multicast_routes && self.lines.iter().any(|line| line.client.is_some());
-            let groups = looks.then(|| Groups::read(&node_state.genesis_hash));
+            let checks_route = !leading.ignores_multicast_routes && self.lines.iter().any(|line| line.client.is_some());
+            let groups = checks_route.then(|| Groups::read(&node_state.genesis_hash));
             let before = leading.multicast.swap(groups.map(Arc::new));
             if groups.unwrap_or_default() != before.as_deref().copied().unwrap_or_default() {
                 tracing::info!(?groups, "the multicast groups that get copies of shreds have changed");

@@ -49,7 +49,7 @@ pub struct GossipStage {
     signer: NodeSigner,
     effects: Vec<Effect>,
     next_poll: MonoTime,
-    looks: u64,
+    polls: u64,
     /// The epoch whose stakes were last given to `gossip`.
     epoch: Option<Epoch>,
     /// The highest slot that was published in EpochSlots.
@@ -85,7 +85,7 @@ impl GossipStage {
             signer,
             effects: Vec::new(),
             next_poll: MonoTime::ZERO,
-            looks: 0,
+            polls: 0,
             epoch: None,
             published: 0,
             expects_others,
@@ -131,7 +131,7 @@ impl GossipStage {
         if migration::is_over(&self.shared.node_state.chain.load().finalized) {
             self.handle(now, wall, Event::FullAlpenglowEpoch);
         }
-        if self.looks.is_multiple_of(2) {
+        if self.polls.is_multiple_of(2) {
             let (mut complete, mut next) = (Vec::new(), Some(bank));
             while let Some(bank) = next.filter(|bank| bank.slot() > self.published && complete.len() < SLOTS_A_TIME) {
                 complete.push(bank.slot());
@@ -146,10 +146,10 @@ impl GossipStage {
                 self.handle(now, wall, Event::Publish(Publication::LowestSlot(lowest)));
             }
         }
-        if self.looks.is_multiple_of(DISTANCE_EVERY) {
+        if self.polls.is_multiple_of(DISTANCE_EVERY) {
             self.estimate_cluster_tip(now);
         }
-        self.looks += 1;
+        self.polls += 1;
         contacts::publish_activity(&self.shared.node_state, &self.gossip);
         self.warn_if_isolated(now);
         let (node_state, unreachable_percent) = (&self.shared.node_state, self.gossip.unreachable_stake_percent());

@@ -51,9 +51,9 @@ impl HistoryStage {
         if let Some(block) = node_state.history.unwritten() {
             self.writer.write(&block)?;
             node_state.history.written(&block);
-        } else if let Some(block) = node_state.history.unfiled() {
+        } else if let Some(block) = node_state.history.next_to_finalize() {
             self.writer.finalize(&block)?;
-            node_state.history.filed(block.slot);
+            node_state.history.mark_finalized(block.slot);
             node_state.counters.add(Counter::HistoryBlocksWritten, 1);
         } else {
             return Ok(false);

@@ -167,10 +167,10 @@ mod tests {
     #[test]
     fn only_blocks_of_unknown_voters_say_how_far_the_cluster_is() {
         let (world, _, _) = world();
-        let told = |slot| far_ahead(&world.root, |node| (*node == leader().pubkey()).then_some(slot));
+        let reported = |slot| far_ahead(&world.root, |node| (*node == leader().pubkey()).then_some(slot));
         let first_unknown = world.root.epoch_schedule().get_first_slot_in_epoch(2);
-        assert_eq!(told(first_unknown - 1), []);
-        assert_eq!(told(first_unknown), [(VOTE, BlockKey::new(first_unknown, Hash::default()))]);
+        assert_eq!(reported(first_unknown - 1), []);
+        assert_eq!(reported(first_unknown), [(VOTE, BlockKey::new(first_unknown, Hash::default()))]);
         assert_eq!(far_ahead(&world.root, |_| None), []);
     }
 }

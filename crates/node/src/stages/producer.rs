@@ -99,8 +99,8 @@ impl ProducerStage {
 
     /// Passes the builder's queued block events to the leader driver.
     fn flush_events(&mut self, now: MonoTime) -> Result<(), Failure> {
-        while !self.builder.news.is_empty() {
-            for event in std::mem::take(&mut self.builder.news) {
+        while !self.builder.outbox.is_empty() {
+            for event in std::mem::take(&mut self.builder.outbox) {
                 self.lead.event(now, event, &mut self.builder)?;
             }
         }
@@ -137,7 +137,7 @@ impl Stage for ProducerStage {
         }
         self.flush_events(now)?;
         let progress = self.builder.produce(now, self.lead.next_deadline())?;
-        busy |= !self.builder.news.is_empty();
+        busy |= !self.builder.outbox.is_empty();
         self.flush_events(now)?;
         Ok(match progress {
             Progress::Busy => Progress::Busy,

@@ -82,7 +82,7 @@ impl Relay {
     }
 
     /// Turns the forwarding of all votes and of other leaders' shreds on or off.
-    pub fn set_everything(&self, everything: bool) {
+    pub fn set_relay_all(&self, everything: bool) {
         self.0.everything.store(everything, Relaxed);
     }
 

@@ -19,7 +19,7 @@ use {
     candidates::Candidates,
     plan::PlanInputs,
     request_signer::{RequestSigner, send},
-    source::{CompleteSlot, Source, look_at},
+    source::{CompleteSlot, Source, inspect_slot},
     std::{
         collections::{BTreeMap, BTreeSet},
         io,
@@ -192,7 +192,9 @@ impl RepairStage {
         let mut known = BTreeMap::new();
         let mut holes = 0;
         for slot in node_state.blockstore.slots_from(root).take(SLOTS_MAX) {
-            let Some(mut found) = look_at(&node_state.blockstore, slot, wall, &mut self.complete) else { continue };
+            let Some(mut found) = inspect_slot(&node_state.blockstore, slot, wall, &mut self.complete) else {
+                continue;
+            };
             if !found.complete && holes < plan::HOLES_MAX {
                 found.missing = node_state.blockstore.missing(slot, HOLES_A_SLOT);
                 found.missing.retain(|index| !self.client.has_received(slot, *index));

@@ -266,7 +266,7 @@ impl ReplayStage {
         components.truncate(wanted);
         let arrivals = &self.shared.node_state.arrivals;
         building.execute(&components, |entries| report_arrived(arrivals, slot, || signatures_of(entries)))?;
-        self.shared.stream.executed(building.take_run());
+        self.shared.stream.executed(building.take_entries());
         Ok(())
     }
 

@@ -76,7 +76,7 @@ pub struct RoleSetup {
     pub consensus: Consensus,
     pub keyring: Arc<Keyring>,
     /// The link on which background requests to etcd return their results.
-    pub heard: BlockingSender<RoleInput>,
+    pub role_sender: BlockingSender<RoleInput>,
     pub tls: TpuIdentity,
     pub chain: ChainWatch,
     pub store_name: String,
@@ -93,7 +93,7 @@ impl RoleStage {
             machine,
             consensus,
             keyring,
-            heard,
+            role_sender,
             tls,
             chain,
             store_name,
@@ -101,7 +101,7 @@ impl RoleStage {
             watch_identity,
             commit,
         } = setup;
-        let setup = stage_io::Setup { keyring: keyring.clone(), heard, tls, store_name, watch_identity };
+        let setup = stage_io::Setup { keyring: keyring.clone(), role_sender, tls, store_name, watch_identity };
         let mut io = StageIo::new(shared, out, exit, setup);
         let auto = shared_store.and_then(|shared_store| io.start_background(shared_store));
         let driver = RoleDriver::new(keyring, machine, consensus, auto);
@@ -182,8 +182,8 @@ impl RoleStage {
 
     fn poll_chain(&mut self, now: MonoTime) -> Result<(), Failure> {
         let (adopted, owner) = (self.driver.adopted_vote(), self.driver.owner_heartbeat(now));
-        match self.chain.look(now, &self.io.shared, &self.io.keyring, adopted, owner) {
-            Some(status) => self.driver.look(now, status, &mut self.io),
+        match self.chain.poll(now, &self.io.shared, &self.io.keyring, adopted, owner) {
+            Some(status) => self.driver.poll(now, status, &mut self.io),
             None => Ok(()),
         }
     }

@@ -42,7 +42,7 @@ pub struct SnapshotStage {
     how: SnapshotConfig,
     /// The archives to announce, or `None` before the first full snapshot.
     trusted: Option<TrustedArchives>,
-    told: Option<(Pubkey, TrustedArchives)>,
+    announced: Option<(Pubkey, TrustedArchives)>,
     is_ready: bool,
     /// Says whether this machine is the owner, and a standby could write the snapshots.
     pub has_ready_standby: Box<dyn Fn() -> bool + Send>,
@@ -75,8 +75,11 @@ impl TrustedArchives {
     }
 
     fn publication(&self) -> Publication {
-        let said = |name: &ArchiveName| (name.slot, name.hash);
-        Publication::SnapshotHashes { full: said(&self.full), incremental: self.incremental.iter().map(said).collect() }
+        let slot_hash = |name: &ArchiveName| (name.slot, name.hash);
+        Publication::SnapshotHashes {
+            full: slot_hash(&self.full),
+            incremental: self.incremental.iter().map(slot_hash).collect(),
+        }
     }
 }
 
@@ -90,9 +93,22 @@ impl SnapshotStage {
         (folder, how): (PathBuf, SnapshotConfig),
         began_with: Option<TrustedArchives>,
     ) -> Self {
-        let (trusted, told, is_ready) = (began_with, None, false);
+        let (trusted, announced, is_ready) = (began_with, None, false);
         let has_ready_standby = Box::new(|| false);
-        Self { shared, out, inbox, exit, forks, folder, how, trusted, told, is_ready, has_ready_standby, durable: None }
+        Self {
+            shared,
+            out,
+            inbox,
+            exit,
+            forks,
+            folder,
+            how,
+            trusted,
+            announced,
+            is_ready,
+            has_ready_standby,
+            durable: None,
+        }
     }
 
     /// Lowers the stage thread's priority, removes unfinished archives, and loads or saves the trusted archives' names.
@@ -117,9 +133,9 @@ impl SnapshotStage {
     fn publish_hashes(&mut self) -> Result<(), Failure> {
         let Some(trusted) = self.trusted else { return Ok(()) };
         let now = (**self.shared.node_state.identity.load(), trusted);
-        if self.told != Some(now) {
+        if self.announced != Some(now) {
             self.out.gossip.send(GossipCommand::Publish(trusted.publication()))?;
-            self.told = Some(now);
+            self.announced = Some(now);
         }
         Ok(())
     }

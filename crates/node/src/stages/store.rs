@@ -39,7 +39,7 @@ impl StoreStage {
     }
 
     /// Lets the stage keep the blocks that it records votes for.
-    pub fn keeping(self, blocks: VotedBlocks) -> Self {
+    pub fn with_voted_blocks(self, blocks: VotedBlocks) -> Self {
         Self { blocks: Some(blocks), ..self }
     }
 
@@ -52,7 +52,7 @@ impl StoreStage {
 impl Stage for StoreStage {
     fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         let Some(request) = self.requests.pop() else {
-            self.blocks.iter_mut().for_each(|blocks| blocks.look_for_missing(now));
+            self.blocks.iter_mut().for_each(|blocks| blocks.check_missing(now));
             return Ok(Progress::Idle(None));
         };
         self.blocks.iter_mut().try_for_each(|blocks| blocks.before_votes(&request.voted_blocks()))?;
@@ -60,7 +60,7 @@ impl Stage for StoreStage {
         if let Some((blocks, slot)) = self.blocks.as_mut().zip(result.block_voted_before()) {
             blocks.expect(slot, now);
         }
-        if let (Some(term), Some(Shared { leading, .. })) = (result.written_under(), &self.shared) {
+        if let (Some(term), Some(Shared { leading, .. })) = (result.written_term(), &self.shared) {
             leading.newest_write.store(Some(Arc::new(AcceptedWrite { term, submitted_at: now })));
             leading.bell.ring();
         }

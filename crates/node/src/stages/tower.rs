@@ -79,7 +79,7 @@ impl TowerStage {
 
 impl Stage for TowerStage {
     fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
-        let now = ClockReadings { tick: now, wall: wall_clock() };
+        let now = ClockReadings { mono: now, wall: wall_clock() };
         if let Some(input) = self.inbox.pop() {
             self.take(now, input)?;
             self.io.flush_events()?;
@@ -92,7 +92,7 @@ impl Stage for TowerStage {
             return Ok(Progress::Busy);
         }
         let deadline = self.driver.next_deadline();
-        if deadline.is_none_or(|deadline| deadline > now.tick) {
+        if deadline.is_none_or(|deadline| deadline > now.mono) {
             return Ok(Progress::Idle(deadline));
         }
         let is_busy = self.driver.timer(now, &mut self.io)?;

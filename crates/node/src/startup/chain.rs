@@ -147,7 +147,7 @@ pub fn cluster_start(
         (Some(slot), ..) => Cluster::Restarted(slot),
         (None, true, _) => Cluster::Joined,
         (None, false, true) => Cluster::Begun,
-        (None, false, false) => Cluster::Unsaid,
+        (None, false, false) => Cluster::Unspecified,
     };
     Ok((cluster, new_cluster_marker))
 }

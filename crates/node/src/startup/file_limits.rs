@@ -37,16 +37,16 @@ pub fn divide_limit() -> Result<FileLimits, Failure> {
 /// Logs the shares. It is called once nothing else can refuse the start.
 pub fn log_limits(shares: &FileLimits) {
     let FileLimits { ledger, admin, echo, rpc, allowed } = shares;
-    let told = format!(
+    let message = format!(
         "up to {allowed} open files: {rpc} JSON-RPC and {rpc} WebSocket connections, {admin} of the admin socket, {echo} of ip \
          echo, {ledger} slot files"
     );
     if *allowed < RESERVE + OUTSIDE_MIN {
-        tracing::warn!("{told}; the node itself may run out of files below {}: {REMEDY}", RESERVE + OUTSIDE_MIN);
+        tracing::warn!("{message}; the node itself may run out of files below {}: {REMEDY}", RESERVE + OUTSIDE_MIN);
     } else if *rpc < RPC_MAX {
-        tracing::warn!("{told}: {REMEDY}");
+        tracing::warn!("{message}: {REMEDY}");
     } else {
-        tracing::info!("{told}");
+        tracing::info!("{message}");
     }
 }
 

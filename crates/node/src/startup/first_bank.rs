@@ -115,7 +115,7 @@ fn newest_bank(
     } else if accounts.root()?.is_some() {
         resume(genesis, accounts)
     } else {
-        Ok((FirstBank::alone(genesis_bank(genesis, accounts.take()?.begin_again()?)?), None))
+        Ok((FirstBank::from_bank(genesis_bank(genesis, accounts.take()?.recreate()?)?), None))
     }
 }
 
@@ -161,7 +161,7 @@ fn resume(genesis: &Genesis, accounts: &StartAccounts<'_>) -> Result<LoadedBank,
     accounts.report_stakes();
     let bank = kept.resume(genesis)?;
     let full = accounts.verified_full.get().filter(|full| full.slot == bank.slot());
-    Ok((FirstBank::alone(bank), full.map(|full| TrustedArchives { full, incremental: None })))
+    Ok((FirstBank::from_bank(bank), full.map(|full| TrustedArchives { full, incremental: None })))
 }
 
 fn increment_on(config: &Config, root: Slot) -> Result<Option<(ArchiveName, PathBuf)>, Failure> {

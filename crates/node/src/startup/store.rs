@@ -46,7 +46,7 @@ pub const CALL_DEADLINE: Duration = Duration::from_millis(1_000);
 /// A start waits this long for etcd's first answer.
 const CHECK_DEADLINE: Duration = Duration::from_secs(5);
 /// The most keys read to find a file store's identity. It has a handful, plus an audit entry for each recent term.
-const KEYS_LOOKED_AT: u32 = 10_000;
+const SCANNED_KEYS_MAX: u32 = 10_000;
 
 /// Opens and checks the store, so that a wrong certificate is reported now and not at the first vote. With
 /// `--on-store-loss standby`, a node starts during an outage of etcd and follows the chain meanwhile.
@@ -72,7 +72,7 @@ pub fn open(config: &Config, _runtime: &tokio::runtime::Runtime) -> Result<Store
 /// Fails if the file store holds only records of another identity or cluster. The operator has then mixed up folders,
 /// and starting empty would forget the votes already cast.
 fn check_is_ours(kv: &mut FileKv, keys: &Keys) -> Result<(), Failure> {
-    let everything = Op::GetPrefix { prefix: String::new(), limit: KEYS_LOOKED_AT };
+    let everything = Op::GetPrefix { prefix: String::new(), limit: SCANNED_KEYS_MAX };
     let reply = kv
         .txn(&Txn { then: vec![everything], ..Txn::default() }, CALL_DEADLINE)
         .map_err(|error| Failure::caused(Status::Failed, &error))?;

@@ -162,7 +162,7 @@ impl Parts<'_> {
         };
         let store = StoreStage::new(StoreOut::of(writers), inbox, setup)?;
         let store = store.with_files(files).publishing_writes(shared.clone());
-        Ok(store.keeping(VotedBlocks::new(shared.node_state.clone(), blockstore.syncer())))
+        Ok(store.with_voted_blocks(VotedBlocks::new(shared.node_state.clone(), blockstore.syncer())))
     }
 
     fn voting(&self, inbox: Rx<VotingInput>, voters: Option<DatagramSender>) -> VotingStage {
@@ -201,7 +201,7 @@ impl Parts<'_> {
             machine,
             consensus: self.node.consensus,
             keyring: keyring.clone(),
-            heard: writers.role.blocking(),
+            role_sender: writers.role.blocking(),
             tls: tls.clone(),
             chain: RoleChainWatch::new(self.node.cluster, replay_until.min(blockstore.root())),
             store_name: self.store.name(),

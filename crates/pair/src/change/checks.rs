@@ -95,14 +95,14 @@ impl Change<'_> {
             for (target, file) in self.survey.changed(index, facts).filter(|(target, _)| is_set_up && is_text(target)) {
                 let place = format!("{target} on the {}", remote.machine.name);
                 let is_edited = facts.is_edited(&target);
-                self.out.say(&format!("{place}{}:", if is_edited { ", which was edited there" } else { "" }));
+                self.out.line(&format!("{place}{}:", if is_edited { ", which was edited there" } else { "" }));
                 let differences =
                     text::differences(&target, facts.text(&target), &String::from_utf8_lossy(&file.bytes));
                 if differences.is_empty() {
-                    self.out.say("  only comments or the layout differ");
+                    self.out.line("  only comments or the layout differ");
                 }
                 for (_, line) in differences {
-                    self.out.say(&format!("  {line}"));
+                    self.out.line(&format!("  {line}"));
                     self.out.push("differences", &format!("{place}: {line}"));
                 }
                 edited.extend(is_edited.then_some(place));

@@ -198,7 +198,7 @@ impl Source<'_> {
         };
         match asker.piped_ahead(&parse).map_or_else(|| parse(&self.old.locate(named)), Ok) {
             Ok(value) => Ok(value),
-            Err(failure) => asker.instead(unusable(self.old, self.flag, &failure), question, parse),
+            Err(failure) => asker.ask_again(unusable(self.old, self.flag, &failure), question, parse),
         }
     }
 }

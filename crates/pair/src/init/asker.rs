@@ -59,7 +59,7 @@ impl Asker {
     }
 
     /// Asks again for a value that the old flags name but that cannot be used. Without an answer, `why` is the error.
-    pub fn instead<T>(
+    pub fn ask_again<T>(
         &mut self,
         why: Failure,
         question: &str,

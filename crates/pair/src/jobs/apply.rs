@@ -39,7 +39,7 @@ pub fn upgrade(file: &Path, args: &ChangeArgs, out: &mut Output) -> Result<(), F
     let mut change = Change::begin(Folder::lock(&args.folder.dir)?, &[], Scope::Apply, out)?;
     for index in validators(&change) {
         let remote = &mut change.machines.0[index];
-        change.out.say_of(&remote.machine.name, "copy and check the package");
+        change.out.line_for(&remote.machine.name, "copy and check the package");
         remote.run(&["upload"])?;
         let (mut source, mut part) = (File::open(file).map_err(|error| unreadable(&error))?, Vec::new());
         while source.by_ref().take(PART_BYTES).read_to_end(&mut part).map_err(|error| unreadable(&error))? > 0 {
@@ -90,7 +90,7 @@ fn install(change: &mut Change<'_>, package: Package, args: &ChangeArgs) -> Resu
     for index in validators(change) {
         let remote = &change.machines.0[index];
         let installed = remote.facts.as_ref().and_then(|facts| facts.package.as_deref()).unwrap_or("no package");
-        change.out.say(&format!("The {} has {installed}, and is to have {wanted}.", remote.machine.name));
+        change.out.line(&format!("The {} has {installed}, and is to have {wanted}.", remote.machine.name));
     }
     change.out.set("package", wanted);
     change.package = Some(package);
@@ -136,7 +136,7 @@ pub fn add_voter(file: &Path, args: &ChangeArgs, out: &mut Output) -> Result<(),
         folder.replace(&in_folder(&name), Some(serde_json::json!(voter.to_bytes().as_slice()).to_string().into()));
         folder.write(&machine.toml(), edited);
     }
-    out.say(&format!("Authorized voter: {}", voter.pubkey()));
+    out.line(&format!("Authorized voter: {}", voter.pubkey()));
     out.set("voter", voter.pubkey().to_string());
     Change::begin(folder, &[], Scope::Apply, out)?.run(args.dry_run)
 }

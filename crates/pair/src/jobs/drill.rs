@@ -33,14 +33,14 @@ pub fn drill(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
         format!("{old}: kill the validator, outside the identity's leader slots"),
         format!("{new}: take over by itself"),
     ];
-    out.say(&format!("Plan:\n  1. {}\n  2. {}", plan[0], plan[1]));
+    out.line(&format!("Plan:\n  1. {}\n  2. {}", plan[0], plan[1]));
     out.set("plan", plan);
     if args.dry_run {
         return Ok(());
     }
     machines.await_gap();
     let killed_at: u64 = machines.0[owner].run(&["kill_validator"])?.trim().parse().unwrap_or_default();
-    out.say_of(&old, "the validator is killed, and systemd restarts it");
+    out.line_for(&old, "the validator is killed, and systemd restarts it");
     let Some(term) = await_takeover(&mut machines.0[standby]) else {
         take_over(&mut machines.0[standby])?;
         let what =
@@ -49,7 +49,7 @@ pub fn drill(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
     };
     let claim = machines.history()?.entries.into_iter().find(|entry| entry.term == Some(term));
     let took_ms = claim.map(|claim| claim.at_unix_ms.saturating_sub(killed_at));
-    out.say_of(
+    out.line_for(
         &new,
         &format!("took over in term {term}, {} ms later by the machines' clocks", took_ms.unwrap_or_default()),
     );
@@ -105,12 +105,12 @@ fn await_recovery(
     out: &mut Output,
 ) -> Result<(), Failure> {
     let began = Instant::now();
-    let (is_back, told) = loop {
+    let (is_back, notified) = loop {
         machines.refresh();
         let role = machines.0[old].facts.as_ref().map(survey::role);
-        let (is_back, told) = (matches!(role, Some(Role::Ready | Role::Owner)), receivers(machines, term));
-        if is_back && told.values().all(|is_told| *is_told) || began.elapsed() > RECOVERY_MAX {
-            break (is_back, told);
+        let (is_back, notified) = (matches!(role, Some(Role::Ready | Role::Owner)), receivers(machines, term));
+        if is_back && notified.values().all(|is_sent| *is_sent) || began.elapsed() > RECOVERY_MAX {
+            break (is_back, notified);
         }
         out.waiting(&if is_back {
             "a receiver has not been notified".to_owned()
@@ -119,18 +119,18 @@ fn await_recovery(
         });
         thread::sleep(Duration::from_secs(1));
     };
-    out.say(&format!(
+    out.line(&format!(
         "The {name} {}.",
         if is_back { "stands by again" } else { "is not ready yet; see `validator pair status`" }
     ));
-    if told.is_empty() {
+    if notified.is_empty() {
         out.warn("nobody was notified, because no receiver is configured; see \"Getting a message\" in the book");
     }
-    for (service, is_told) in &told {
-        out.say(&format!("Notification to {service}: {}.", if *is_told { "accepted" } else { "NOT DELIVERED" }));
+    for (service, is_sent) in &notified {
+        out.line(&format!("Notification to {service}: {}.", if *is_sent { "accepted" } else { "NOT DELIVERED" }));
     }
-    out.set("notified", &told);
-    match told.values().all(|is_told| *is_told) {
+    out.set("notified", &notified);
+    match notified.values().all(|is_sent| *is_sent) {
         true => Ok(()),
         false => {
             Err(Failure::failed("a receiver was not notified").remedy("run `validator notify test` on both validators"))
@@ -143,11 +143,11 @@ fn receivers(machines: &Machines, term: u64) -> BTreeMap<String, bool> {
     let stores = machines.0.iter().filter_map(|remote| remote.facts.as_ref()?.store());
     let shared =
         stores.flat_map(|store| &store.machines).filter_map(|presence| presence.health.as_ref()?.get("deliveries"));
-    let mut told = BTreeMap::new();
+    let mut notified = BTreeMap::new();
     for delivery in shared.flat_map(|list| serde_json::from_value::<Vec<Delivery>>(list.clone()).unwrap_or_default()) {
-        *told.entry(delivery.service).or_default() |= delivery.sent.owner.is_some_and(|owner| owner.term >= term);
+        *notified.entry(delivery.service).or_default() |= delivery.sent.owner.is_some_and(|owner| owner.term >= term);
     }
-    told
+    notified
 }
 
 const TAKEOVER_MAX: Duration = Duration::from_secs(15);

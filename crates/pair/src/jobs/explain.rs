@@ -30,13 +30,13 @@ pub fn explain(term: Option<u64>, args: &PairFolderArgs, out: &mut Output) -> Re
     })?;
     let (claim, before) = (&claims[index], index.checked_sub(1).map(|index| &claims[index]));
     let [term, slot] = [claim.term, claim.slot_at_claim].map(Option::unwrap_or_default);
-    out.say(&format!("Term {term}: {} claimed the identity at slot {slot}.", claim.host));
-    out.say(&format!("Cause:  {}", if claim.what == "restart" { "its validator started" } else { &claim.what }));
+    out.line(&format!("Term {term}: {} claimed the identity at slot {slot}.", claim.host));
+    out.line(&format!("Cause:  {}", if claim.what == "restart" { "its validator started" } else { &claim.what }));
     if let Some(before) = before {
         let end = before.failure.clone().or(before.ended.as_deref().map(in_plain_words));
-        out.say(&format!("Before: {}: {}", before.host, end.as_deref().unwrap_or("it has not reported a cause")));
+        out.line(&format!("Before: {}: {}", before.host, end.as_deref().unwrap_or("it has not reported a cause")));
     }
-    out.say(&format!("Cost:   {}", claim.cost.map_or("not recorded".to_owned(), |cost| cost.to_string())));
+    out.line(&format!("Cost:   {}", claim.cost.map_or("not recorded".to_owned(), |cost| cost.to_string())));
 
     let at = claim.at_unix_ms / 1_000;
     let [from, to] = [at.saturating_sub(SECONDS_BEFORE), at + SECONDS_AFTER].map(|time| time.to_string());
@@ -50,9 +50,9 @@ pub fn explain(term: Option<u64>, args: &PairFolderArgs, out: &mut Output) -> Re
     }
     events.sort_by_key(|event| event.after_ms);
     events.dedup_by(|later, earlier| later.machine == earlier.machine && later.text == earlier.text);
-    out.say(&format!("\n{:>8}  {:<10} event", "seconds", "machine"));
+    out.line(&format!("\n{:>8}  {:<10} event", "seconds", "machine"));
     for Event { after_ms, machine, text } in &events {
-        out.say(&format!("{:>+8.3}  {machine:<10} {text:.200}", *after_ms as f64 / 1e3));
+        out.line(&format!("{:>+8.3}  {machine:<10} {text:.200}", *after_ms as f64 / 1e3));
     }
     out.set("claim", claim);
     out.set("before", before);

@@ -29,7 +29,7 @@ pub fn handover(to: Option<&str>, gap_slots: Option<u64>, args: &ChangeArgs, out
         return Err(Failure::usage(format!("the {name} runs no validator")));
     }
     if owner == Some(index) {
-        out.say(&format!("The {name} votes already."));
+        out.line(&format!("The {name} votes already."));
         out.set("owner", name);
         return Ok(());
     }
@@ -41,7 +41,7 @@ pub fn handover(to: Option<&str>, gap_slots: Option<u64>, args: &ChangeArgs, out
         out.warn(&format!("the {name} may not be able to vote: {why}"));
     }
     let step = format!("{name}: take over the identity, outside its leader slots");
-    out.say(&format!("Plan:\n  1. {step}"));
+    out.line(&format!("Plan:\n  1. {step}"));
     out.set("plan", [step]);
     if args.dry_run {
         return Ok(());
@@ -49,7 +49,7 @@ pub fn handover(to: Option<&str>, gap_slots: Option<u64>, args: &ChangeArgs, out
     machines.await_gap_of(gap_slots);
     take_over(&mut machines.0[index])?;
     let term = machines.0[index].status().and_then(|node| node.term).unwrap_or_default();
-    out.say(&format!("The {name} votes, in term {term}."));
+    out.line(&format!("The {name} votes, in term {term}."));
     out.set("owner", name);
     out.set("term", term);
     report_cost(&mut machines, term, out);
@@ -67,7 +67,7 @@ pub fn report_cost(machines: &mut Machines, term: u64, out: &mut Output) {
         cost = entries.iter().find(|entry| entry.term == Some(term)).and_then(|entry| entry.cost);
     }
     out.set("cost", cost);
-    out.say(&match cost {
+    out.line(&match cost {
         Some(cost) => format!("Cost: {cost}."),
         None if is_recorded => "The cost is not known yet; `validator pair explain` shows it later.".to_owned(),
         None => "The cost is not known, because this version of the validators does not record it.".to_owned(),

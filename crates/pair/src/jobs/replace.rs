@@ -5,7 +5,7 @@ use {
         change::Change,
         facts::Facts,
         folder::{Folder, LOST, MACHINES, Machine, RETIRED},
-        machines::LOOK_TIME_MAX,
+        machines::QUERY_TIMEOUT,
         output::Output,
         plan::Scope,
         ssh::Session,
@@ -49,7 +49,7 @@ fn needs_edit(folder: &Folder, old: &Machine, place: &str, host: &str) -> Result
     if folder.machines.iter().any(|machine| machine.is_retired && machine.name == old.name) {
         return Ok(false);
     }
-    let facts = Facts::parse(&Session::open(place)?.call(&["facts", ""], LOOK_TIME_MAX)?.output);
+    let facts = Facts::parse(&Session::open(place)?.call(&["facts", ""], QUERY_TIMEOUT)?.output);
     Ok(!facts.digests.contains_key("/etc/etcd/member.pem"))
 }
 

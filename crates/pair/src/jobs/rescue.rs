@@ -57,7 +57,7 @@ pub fn rescue(name: &str, is_confirmed: bool, args: &ChangeArgs, out: &mut Outpu
     if let Some(other) = journal.as_ref().map(|journal| &journal.survivor).filter(|other| *other != name) {
         return Err(Failure::refused(format!("a rescue from the {other} is unfinished")).remedy("run that one again"));
     }
-    out.say("Looking at the machines and at the chain");
+    out.line("Looking at the machines and at the chain");
     let mut machines = Machines::connect(&folder, |other| journal.is_none() || other.name == name && !other.is_retired);
     machines.0[index].run(&["true"])?;
     machines.lock()?;
@@ -74,14 +74,14 @@ pub fn rescue(name: &str, is_confirmed: bool, args: &ChangeArgs, out: &mut Outpu
     }
     let others: Vec<&str> = folder.current().filter(|other| other.name != name).map(|other| other.host()).collect();
     let others = others.join(" and ");
-    out.say("Plan:");
-    (1..).zip(PLAN).for_each(|(number, step)| out.say(&format!("{number:>3}. {name}: {step}")));
+    out.line("Plan:");
+    (1..).zip(PLAN).for_each(|(number, step)| out.line(&format!("{number:>3}. {name}: {step}")));
     out.set("plan", PLAN);
     if args.dry_run {
         return Ok(());
     }
     if !is_resumed && !is_confirmed {
-        out.say(&format!("If {others} both boot again with their disks, they form a second pair and vote twice."));
+        out.line(&format!("If {others} both boot again with their disks, they form a second pair and vote twice."));
         if out.ask("Type \"wiped\" to confirm that both will be wiped before they boot:").as_deref() != Some("wiped") {
             return Err(Failure::refused(
                 "nothing was changed, because it is not confirmed that the others will be wiped",
@@ -108,8 +108,8 @@ pub fn rescue(name: &str, is_confirmed: bool, args: &ChangeArgs, out: &mut Outpu
     folder.replace(RESCUE, None);
     folder.commit()?;
     out.set("owner", name);
-    out.say(&format!("The {name} votes. Wipe {others} before they boot."));
-    out.say("It has no standby yet, so run `validator pair replace NAME --with HOST` for each of the two.");
+    out.line(&format!("The {name} votes. Wipe {others} before they boot."));
+    out.line("It has no standby yet, so run `validator pair replace NAME --with HOST` for each of the two.");
     Ok(())
 }
 
@@ -154,7 +154,7 @@ fn require_silence(survivor: &mut Remote, out: &mut Output) -> Result<(), Failur
             .remedy("see \"Losing two machines\" in the book"));
         }
         if now.root > first.root && now.root >= newest + SILENT_SLOTS {
-            out.say(&format!("The identity's last vote is for slot {newest}, and slot {} is finalized.", now.root));
+            out.line(&format!("The identity's last vote is for slot {newest}, and slot {} is finalized.", now.root));
             return Ok(());
         }
         out.waiting("the chain has not shown yet that the identity is silent");
@@ -198,7 +198,7 @@ fn edit_folder(folder: &mut Folder, journal: &Journal) -> Result<(), Failure> {
 fn build_store(survivor: &mut Remote, old_data_dir: &str, out: &mut Output) -> Result<Slot, Failure> {
     let machine = survivor.machine.clone();
     let mut etcd = survivor.etcd.clone().ok_or_else(|| Failure::failed("the folder has no usable certificates"))?;
-    out.say_of(&machine.name, PLAN[0]);
+    out.line_for(&machine.name, PLAN[0]);
     let copy = format!("{old_data_dir}.copy");
     survivor.run(&["kill_etcd"])?;
     survivor.run(&["staged", "install_etcd"])?;
@@ -209,7 +209,7 @@ fn build_store(survivor: &mut Remote, old_data_dir: &str, out: &mut Output) -> R
     let node = following(survivor)?;
     let opening = find_identity(&entries, &node)?;
 
-    out.say_of(&machine.name, PLAN[1]);
+    out.line_for(&machine.name, PLAN[1]);
     survivor.run(&["kill_etcd"])?;
     survivor.run(&["copy_of_etcd_data", "", &copy])?;
     survivor.run(&[
@@ -223,7 +223,7 @@ fn build_store(survivor: &mut Remote, old_data_dir: &str, out: &mut Output) -> R
     let mut store = VoteStore::open(Box::new(etcd), Box::new(SystemRetryClock::start()), opening);
     let closed = store.rescue(node.tip.max(node.cluster_tip), node.standing.is_some(), wall_clock());
     let closed = closed.map_err(|error| Failure::caused(Status::Failed, &error))?;
-    out.say_of(&machine.name, &format!("{} (up to slot {closed})", PLAN[2]));
+    out.line_for(&machine.name, &format!("{} (up to slot {closed})", PLAN[2]));
     Ok(closed)
 }
 
@@ -250,7 +250,7 @@ fn find_identity(entries: &[KeyValue], node: &NodeStatus) -> Result<VoteStoreCon
 
 /// Gives the validator its new certificates, ends its quarantine, and waits for a vote on chain.
 fn resume_voting(survivor: &mut Remote, closed: Slot, out: &mut Output) -> Result<(), Failure> {
-    out.say_of(&survivor.machine.name.clone(), PLAN[3]);
+    out.line_for(&survivor.machine.name.clone(), PLAN[3]);
     survivor.run(&["staged", "install_validator"])?;
     retry(TOWER_WAIT_MAX, || {
         let node = following(survivor)?;

@@ -4,7 +4,7 @@ use {
     crate::{
         change::Change,
         folder::{Folder, Machine},
-        machines::{LOOK_TIME_MAX, Machines},
+        machines::{Machines, QUERY_TIMEOUT},
         output::Output,
         plan::Scope,
         ssh,
@@ -54,7 +54,7 @@ pub fn copy(args: &MachinesArgs, out: &mut Output) -> Result<(), Failure> {
                 .filter(|status| !status.success())
                 .map_or(Ok(()), |it| Err(failed(&it)))?;
         }
-        out.say(&format!("{}: copied to {}", machine.name, machine.place));
+        out.line(&format!("{}: copied to {}", machine.name, machine.place));
     }
     Ok(())
 }
@@ -67,10 +67,10 @@ pub fn check(args: &MachinesArgs, out: &mut Output) -> Result<(), Failure> {
     let is_wanted = |machine: &Machine| names.contains(&machine.name) && !machine.is_retired;
     let mut wrong = Vec::new();
     for remote in Machines::connect(&folder, is_wanted).0.iter_mut().filter(|remote| is_wanted(&remote.machine)) {
-        out.say(&format!("{}:", remote.machine.name));
+        out.line(&format!("{}:", remote.machine.name));
         let reply =
-            remote.call(&["validator", "--config", "/etc/tandem/validator.toml", "pair", "check"], LOOK_TIME_MAX);
-        out.say(reply.as_ref().map_or_else(|failure| &failure.what, |reply| &reply.output));
+            remote.call(&["validator", "--config", "/etc/tandem/validator.toml", "pair", "check"], QUERY_TIMEOUT);
+        out.line(reply.as_ref().map_or_else(|failure| &failure.what, |reply| &reply.output));
         if !reply.is_ok_and(|reply| reply.status == 0) {
             wrong.push(remote.machine.name.clone());
         }

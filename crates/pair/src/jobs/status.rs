@@ -46,18 +46,18 @@ pub fn status(args: &PairFolderArgs, out: &mut Output) -> Result<(), Failure> {
     let rows: Vec<Row> = machines.0.iter().zip(&state.machines).map(|(remote, machine)| row(remote, machine)).collect();
     print_table(&rows, out);
     for Row { name, error, unsaved_voters, .. } in &rows {
-        error.iter().for_each(|error| out.say(&format!("{name}: {error}")));
+        error.iter().for_each(|error| out.line(&format!("{name}: {error}")));
         for voter in unsaved_voters {
-            out.say(&format!(
+            out.line(&format!(
                 "{name}: a restart would lose the authorized voter {voter}; use `validator pair add-voter`"
             ));
         }
     }
     if rows.iter().any(|row| !row.changed_files.is_empty() || !row.pending.is_empty()) || folder.has(RETIRED) {
-        out.say("`validator pair apply` brings the machines in line with the folder.");
+        out.line("`validator pair apply` brings the machines in line with the folder.");
     }
     if folder.has(RESCUE) {
-        out.say("A rescue is unfinished: run `validator pair rescue` again.");
+        out.line("A rescue is unfinished: run `validator pair rescue` again.");
     }
     out.set("machines", rows);
     out.set("owner", machines.owner().map(|index| &state.machines[index].name));
@@ -143,20 +143,20 @@ fn print_table(rows: &[Row], out: &mut Output) {
     let width = |column: usize| table.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
     for line in &table {
         let padded = line.iter().enumerate().map(|(column, cell)| format!("{cell:<0$}", width(column)));
-        out.say(padded.collect::<Vec<_>>().join("  ").trim_end());
+        out.line(padded.collect::<Vec<_>>().join("  ").trim_end());
     }
-    out.say("");
+    out.line("");
 }
 
 fn print_verdict(health: Option<&Health>, out: &mut Output) -> Result<(), Failure> {
     let Some(health) = health else {
-        out.say("Verdict: critical: no validator answers");
+        out.line("Verdict: critical: no validator answers");
         return Err(Failure::failed("the verdict is red").remedy("start the machines, or see \"Runbook\" in the book"));
     };
     let (word, is_red) = health.summary();
-    out.say(&format!("Verdict: {word}: {}", health.headline().text));
+    out.line(&format!("Verdict: {word}: {}", health.headline().text));
     for check in health.checks.iter().filter(|check| !check.is_unknown) {
-        check.remedy.iter().for_each(|remedy| out.say(&format!("  to fix {}: {remedy}", check.name)));
+        check.remedy.iter().for_each(|remedy| out.line(&format!("  to fix {}: {remedy}", check.name)));
     }
     if is_red { Err(Failure::failed("the verdict is red")) } else { Ok(()) }
 }

@@ -82,7 +82,7 @@ impl CostTracker {
 
     /// Returns the first limit that has no room for the unit.
     pub fn exceeded(&self, unit: &Unit) -> Option<Limit> {
-        if !self.fits_block(unit) || self.copying_obstacle(unit).is_some() {
+        if !self.fits_block(unit) || self.copy_limit_hit(unit).is_some() {
             Some(Limit::Block)
         } else if !self.fits_allocation(unit) {
             Some(Limit::Allocation)
@@ -105,7 +105,7 @@ impl CostTracker {
     }
 
     /// Returns the written account that has no room for the bytes that the unit copies, or `Some(None)` for the block.
-    pub fn copying_obstacle(&self, unit: &Unit) -> Option<Option<Pubkey>> {
+    pub fn copy_limit_hit(&self, unit: &Unit) -> Option<Option<Pubkey>> {
         let BlockLimits { copied_bytes, account_copied_bytes, .. } = self.limits;
         self.copies(unit).find_map(|(key, bytes)| {
             let limit = if key.is_some() { account_copied_bytes } else { copied_bytes };

@@ -109,7 +109,7 @@ impl Scheduler {
         if !costs.fits_allocation(unit) {
             return Some(Obstacle::Limit(Group::Allocation { bytes_class: size_class(unit.alloc_bytes) }));
         }
-        if let Some(key) = costs.copying_obstacle(unit) {
+        if let Some(key) = costs.copy_limit_hit(unit) {
             return Some(Obstacle::Limit(Group::Copying { key, bytes_class: size_class(unit.copied_bytes) }));
         }
         if let Some(full) = costs.full_accounts(unit).min_by_key(|key| own_account != Some((**key, true))) {

@@ -94,9 +94,9 @@ fn the_right_one_of_two_blocks_comes_whole() {
                 Effect::Shred { .. } => panic!("nobody asked for it"),
             };
             let (key, store, server) = &mut peers[usize::from(to == addr(1))];
-            let (request, mut said) = (Packet { from: addr(9), bytes }, vec![]);
-            server.handle(now, wall, ServerEvent::Requests(vec![request]), store, key, &mut said);
-            for effect in said {
+            let (request, mut sent) = (Packet { from: addr(9), bytes }, vec![]);
+            server.handle(now, wall, ServerEvent::Requests(vec![request]), store, key, &mut sent);
+            for effect in sent {
                 let Effect::Send { mut bytes, .. } = effect else { continue };
                 if bytes.len() == PING_RESPONSE_BYTES {
                     fetcher.pinged(to);

@@ -230,12 +230,12 @@ fn a_flood_is_not_even_looked_at() {
     let overload = effects.iter().filter(|effect| **effect == Effect::Counted(Reason::Overload)).count();
     assert_eq!((effects.len(), overload), (5000, 5000 - VERIFIED_MAX as usize));
     // The limit also holds for small batches from many addresses.
-    let mut looked_at = 0;
+    let mut examined = 0;
     for n in 0..5_000 {
         case.now = case.now + Duration::from_micros(200);
         let from = SocketAddr::from(([10, 1, (n / 250) as u8, (n % 250) as u8], 9000));
         let effects = case.handle(ServerEvent::Requests(vec![Packet { from, bytes: vec![0; 10] }; 10]));
-        looked_at += effects.iter().filter(|effect| **effect != Effect::Counted(Reason::Overload)).count();
+        examined += effects.iter().filter(|effect| **effect != Effect::Counted(Reason::Overload)).count();
     }
-    assert!(looked_at as u64 <= 2 * REQUESTS_OF_ALL, "{looked_at} in a second");
+    assert!(examined as u64 <= 2 * REQUESTS_OF_ALL, "{examined} in a second");
 }

@@ -123,11 +123,11 @@ proptest! {
                 replay.handle(executor.answer(choice / 3), &mut out);
             } else {
                 let at = choice / 3 % left.len();
-                let (slot, told) = left[at];
+                let (slot, reported) = left[at];
                 let (parent, components, _) = blockstore.blocks[&slot];
-                let upto = told.map_or(0, |told| told + 1);
+                let upto = reported.map_or(0, |reported| reported + 1);
                 if upto == components { left.swap_remove(at); } else { left[at].1 = Some(upto); }
-                if told.is_none() { replay.handle(Event::Seen { slot, parent }, &mut out); }
+                if reported.is_none() { replay.handle(Event::Seen { slot, parent }, &mut out); }
                 if slot > replay.root() && upto > 0 {
                     replay.handle(Event::Ready { slot, upto, complete: upto == components }, &mut out);
                 }

@@ -4,7 +4,7 @@
 //! the owner's keys, because etcd can answer reads while it commits nothing. Only time that probes have covered counts
 //! as silence, so the watch may lose events without harm.
 
-use {super::BEAT_EVERY, std::time::Duration, tandem_types::MonoTime};
+use {super::HEARTBEAT_EVERY, std::time::Duration, tandem_types::MonoTime};
 
 #[derive(Debug)]
 pub(super) struct Silence {
@@ -51,7 +51,7 @@ impl Silence {
     }
 
     /// Notes a write of the owner.
-    pub fn heard(&mut self, now: MonoTime) {
+    pub fn note_alive(&mut self, now: MonoTime) {
         (self.heard_at, self.has_heard) = (self.heard_at.max(now), true);
         self.link_doubts = self.link_doubts.saturating_sub(1);
         self.restart(now);
@@ -59,7 +59,7 @@ impl Silence {
 
     /// Notes the claim of a new owner.
     pub fn owner_changed(&mut self, now: MonoTime) {
-        self.heard(now);
+        self.note_alive(now);
         (self.has_heard, self.link_doubts) = (false, 0);
     }
 
@@ -141,7 +141,7 @@ impl Silence {
     /// but the claim still fails if the next one comes first.
     pub fn threshold(&self) -> Duration {
         if self.is_link_lost() {
-            return self.turn + BEAT_EVERY + BEAT_JITTER;
+            return self.turn + HEARTBEAT_EVERY + HEARTBEAT_JITTER;
         }
         let usual = self.turn + SILENCE_MIN + 3 * self.latency;
         let is_recovering = self.disturbed_at.is_some_and(|at| self.heard_at < at + RECOVERS_FOR);
@@ -171,7 +171,7 @@ impl Silence {
 
 /// Covers one heartbeat that times out on a dead etcd member and is repeated on the next member.
 const SILENCE_MIN: Duration = Duration::from_millis(500);
-const BEAT_JITTER: Duration = Duration::from_millis(40);
+const HEARTBEAT_JITTER: Duration = Duration::from_millis(40);
 const LATE_WRITES_MAX: u8 = 2;
 /// A heartbeat is late when this much time has passed since the one before.
 const LATE_AFTER: Duration = Duration::from_millis(250);

@@ -132,7 +132,7 @@ impl Model {
         let is_up = !self.outage.contains(&ms);
         if is_up && ms.is_multiple_of(150) && !self.silent.contains(&ms) {
             self.sign = ms;
-            self.monitor.note_beat(&self.beat());
+            self.monitor.note_heartbeat(&self.beat());
             self.monitor.note_write(now, ms);
         }
         if is_up && ms.is_multiple_of(1_000) {

@@ -14,9 +14,9 @@ fn first_after_pause(
 ) -> Option<u64> {
     let mut catch_up = CatchUp::new(Start { cluster, replay_until: 0, near_slots_max: 8 });
     for ms in (0..before_ms).step_by(20) {
-        catch_up.look(MonoTime::from_millis(ms), &sample);
+        catch_up.poll(MonoTime::from_millis(ms), &sample);
     }
-    (0..30_000).step_by(20).find(|ms| holds(catch_up.look(MonoTime::from_millis(before_ms + PAUSE_MS + ms), &sample)))
+    (0..30_000).step_by(20).find(|ms| holds(catch_up.poll(MonoTime::from_millis(before_ms + PAUSE_MS + ms), &sample)))
 }
 
 fn asked() -> ClusterSample {
@@ -27,9 +27,9 @@ fn asked() -> ClusterSample {
 fn a_pause_is_not_taken_for_a_cluster_that_has_not_begun() {
     let begins = |catch_up_status: CatchUpStatus| catch_up_status.begins;
     assert_eq!(first_after_pause(Cluster::Joined, asked(), 100, begins), Some(3_000));
-    assert_eq!(first_after_pause(Cluster::Unsaid, ClusterSample::default(), 100, begins), Some(6_000));
+    assert_eq!(first_after_pause(Cluster::Unspecified, ClusterSample::default(), 100, begins), Some(6_000));
     assert_eq!(
-        first_after_pause(Cluster::Unsaid, ClusterSample::default(), 0, begins),
+        first_after_pause(Cluster::Unspecified, ClusterSample::default(), 0, begins),
         Some(6_000),
         "before the first look"
     );
@@ -37,7 +37,7 @@ fn a_pause_is_not_taken_for_a_cluster_that_has_not_begun() {
 
 #[test]
 fn a_cluster_that_had_not_begun_may_have_begun_during_the_pause() {
-    for cluster in [Cluster::Begun, Cluster::Unsaid] {
+    for cluster in [Cluster::Begun, Cluster::Unspecified] {
         assert_eq!(first_after_pause(cluster, asked(), 10_000, |catch_up_status| catch_up_status.begins), Some(1_500));
     }
 }

@@ -11,7 +11,7 @@ pub(super) fn check(start: &str, lines: &str) {
             Some("joins") => Cluster::Joined,
             Some("first") => Cluster::Begun,
             Some("restarted") => Cluster::Restarted(50),
-            _ => Cluster::Unsaid,
+            _ => Cluster::Unspecified,
         },
         replay_until: start.split_once("replay=").map_or(0, |(_, slot)| number(slot)),
         near_slots_max: 8,
@@ -28,7 +28,7 @@ pub(super) fn check(start: &str, lines: &str) {
             for (key, from, to) in &runs {
                 set(&mut sample, key, from + (to - from) * (now - since) / span);
             }
-            catch_up.look(MonoTime::from_millis(now), &sample);
+            catch_up.poll(MonoTime::from_millis(now), &sample);
             now += 20;
         }
         for (key, _, to) in std::mem::take(&mut runs) {
@@ -52,7 +52,7 @@ pub(super) fn check(start: &str, lines: &str) {
                 None => panic!("unknown word `{word}`"),
             }
         }
-        let catch_up_status = catch_up.look(MonoTime::from_millis(at), &sample);
+        let catch_up_status = catch_up.poll(MonoTime::from_millis(at), &sample);
         assert_eq!(text(&catch_up_status), expected.trim(), "`{line}`: {catch_up:#?}");
     }
 }
@@ -382,6 +382,6 @@ fn what_the_ledger_held_of_the_next_slot_is_no_news() {
         holds_third: true,
         ..ClusterSample::default()
     };
-    let silent = (0..=300).map(|step| catch_up.look(MonoTime::from_millis(20 * step), &sample).is_silent);
+    let silent = (0..=300).map(|step| catch_up.poll(MonoTime::from_millis(20 * step), &sample).is_silent);
     assert_eq!(silent.filter(|silent| *silent).count(), 1, "after six seconds, as without it");
 }

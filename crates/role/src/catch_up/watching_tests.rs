@@ -10,7 +10,7 @@ fn a_number_is_of_now_or_it_is_old() {
     let mut deaf_from = None;
     for step in 0..=1_000 {
         let now = MonoTime::from_millis(20 * step);
-        let is_deaf = catch_up.look(now, &heard(1 + (20 * step).min(9_000) / 400)).is_deaf;
+        let is_deaf = catch_up.poll(now, &heard(1 + (20 * step).min(9_000) / 400)).is_deaf;
         assert!(deaf_from.is_none() || is_deaf);
         deaf_from = deaf_from.or(is_deaf.then_some(20 * step));
     }
@@ -46,7 +46,7 @@ fn a_cluster_stands_still_for_whom_has_watched_it() {
             has_peers: true,
             ..ClusterSample::default()
         };
-        catch_up.look(MonoTime::from_millis(*ms), &sample).stands_still
+        catch_up.poll(MonoTime::from_millis(*ms), &sample).stands_still
     });
     assert_eq!(stands_still_from, Some(25_000));
 }
@@ -56,13 +56,13 @@ fn a_cluster_stands_still_for_whom_has_watched_it() {
 fn after_a_pause_nobody_knows_where_the_cluster_is() {
     let known_again = |pause_ms: u64, cluster_tip: fn(u64) -> Slot| {
         let mut catch_up = CatchUp::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
-        let mut look = |ms, cluster_tip| {
+        let mut poll = |ms, cluster_tip| {
             let sample =
                 ClusterSample { tip: 50, cluster_tip, others_heard: true, has_peers: true, ..ClusterSample::default() };
-            catch_up.look(MonoTime::from_millis(ms), &sample).slots_behind
+            catch_up.poll(MonoTime::from_millis(ms), &sample).slots_behind
         };
-        assert_eq!((0..=500).map(|step| look(20 * step, 50)).last(), Some(0));
-        let after = (0..200).map(|step| 20 * step).map(|ms| (ms, look(10_000 + pause_ms + ms, cluster_tip(ms))));
+        assert_eq!((0..=500).map(|step| poll(20 * step, 50)).last(), Some(0));
+        let after = (0..200).map(|step| 20 * step).map(|ms| (ms, poll(10_000 + pause_ms + ms, cluster_tip(ms))));
         after.into_iter().find(|(_, behind)| *behind != u64::MAX)
     };
     assert_eq!(known_again(1_000, |_| 50), Some((0, 0)), "a moment's delay is none");
@@ -78,7 +78,7 @@ fn halted_from(cluster: Cluster, change: fn(u64, &mut ClusterSample)) -> Option<
         let mut sample =
             ClusterSample { tip: 50, root: 49, has_peers: true, under_alpenglow: true, ..ClusterSample::default() };
         change(*ms, &mut sample);
-        catch_up.look(MonoTime::from_millis(*ms), &sample).is_halted
+        catch_up.poll(MonoTime::from_millis(*ms), &sample).is_halted
     })
 }
 
@@ -86,14 +86,14 @@ fn halted_from(cluster: Cluster, change: fn(u64, &mut ClusterSample)) -> Option<
 fn a_cluster_is_halted_once_peers_have_finalized_nothing_for_15_seconds() {
     assert_eq!(halted_from(Cluster::Joined, |_, _| {}), Some(21_000));
     assert_eq!(halted_from(Cluster::Joined, |_, sample| sample.others_asked = true), Some(18_000));
-    assert_eq!(halted_from(Cluster::Unsaid, |_, _| {}), Some(15_000));
-    assert_eq!(halted_from(Cluster::Unsaid, |ms, sample| sample.has_peers = ms >= 30_000), Some(36_000));
-    assert_eq!(halted_from(Cluster::Unsaid, |ms, sample| sample.newest_shred = ms.min(20) * 10), Some(20_020));
+    assert_eq!(halted_from(Cluster::Unspecified, |_, _| {}), Some(15_000));
+    assert_eq!(halted_from(Cluster::Unspecified, |ms, sample| sample.has_peers = ms >= 30_000), Some(36_000));
+    assert_eq!(halted_from(Cluster::Unspecified, |ms, sample| sample.newest_shred = ms.min(20) * 10), Some(20_020));
 }
 
 #[test]
 fn a_cluster_is_not_halted_for_a_node_that_is_alone_or_behind_or_under_tower_bft() {
-    for cluster in [Cluster::Joined, Cluster::Unsaid] {
+    for cluster in [Cluster::Joined, Cluster::Unspecified] {
         assert_eq!(halted_from(cluster, |_, sample| sample.has_peers = false), None);
         assert_eq!(halted_from(cluster, |_, sample| (sample.cluster_tip, sample.others_heard) = (900, true)), None);
         assert_eq!(halted_from(cluster, |_, sample| sample.under_alpenglow = false), None);

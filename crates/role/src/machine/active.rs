@@ -19,7 +19,7 @@ pub(super) struct ActiveOwner {
     pub inherited_until: Option<Slot>,
     /// Gossip shows the identity elsewhere. This node announces itself again once the store confirms its term.
     pub must_announce: bool,
-    pub doubt: Option<Doubt>,
+    pub doubt: Option<StopCause>,
     pub alarmed_at: Option<MonoTime>,
     /// Counts the decisions in a row whose vote was not sent.
     unsent: u32,
@@ -29,7 +29,7 @@ pub(super) struct ActiveOwner {
 
 /// A reason to stop that would also be explained by another machine's claim.
 #[derive(Debug)]
-pub(super) enum Doubt {
+pub(super) enum StopCause {
     /// The voter cannot use its vote history.
     History(String),
     /// Another process has voted for this slot.
@@ -90,7 +90,7 @@ impl Machine {
         reason.extend(safe_from.map(|slot| format!(" (voting is safe again from slot {slot})")));
         self.cancel_takeover(RefusalKind::Quarantined, &reason);
         if let State::Active(active) = &mut self.state {
-            active.doubt = Some(Doubt::History(reason));
+            active.doubt = Some(StopCause::History(reason));
             self.read_store();
         }
     }
@@ -118,11 +118,11 @@ impl Machine {
     pub(super) fn active_read(&mut self, facts: &StoreFacts) {
         let (true, State::Active(active)) = (self.confirm_term(facts), &mut self.state) else { return };
         match active.doubt.take() {
-            Some(Doubt::History(reason)) => return self.store_quarantined(&reason),
-            Some(Doubt::Twin { slot, has_voter_stopped }) if has_voter_stopped || facts.last_vote < Some(slot) => {
+            Some(StopCause::History(reason)) => return self.store_quarantined(&reason),
+            Some(StopCause::Twin { slot, has_voter_stopped }) if has_voter_stopped || facts.last_vote < Some(slot) => {
                 return self.stop_at_once(Loss::Twin, &twin::with_remedy(&twin::voted(slot)));
             }
-            Some(Doubt::Twin { slot, .. }) => self.raise_alarm(slot),
+            Some(StopCause::Twin { slot, .. }) => self.raise_alarm(slot),
             None => {}
         }
         let State::Active(active) = &mut self.state else { return };
@@ -137,8 +137,8 @@ impl Machine {
     pub(super) fn active_unavailable(&mut self, error: &str) {
         let State::Active(active) = &mut self.state else { return };
         let doubt = match active.doubt.take() {
-            Some(Doubt::History(reason)) => reason,
-            Some(Doubt::Twin { slot, .. }) => twin::voted(slot),
+            Some(StopCause::History(reason)) => reason,
+            Some(StopCause::Twin { slot, .. }) => twin::voted(slot),
             None => {
                 let request = active.request.take();
                 let reason =

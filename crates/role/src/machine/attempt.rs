@@ -5,7 +5,7 @@ use {
     super::{Machine, State, objections::Objection},
     crate::{
         ExitStatus,
-        auto::{BEAT_EVERY, Observation},
+        auto::{HEARTBEAT_EVERY, Observation},
         config::ConfiguredRole,
         event::{Effect, NodeIdentity, ReadId, RefusalKind, RequestId, SetIdentity, StoreCall, StoreFacts},
         policy::{Decision, Reason},
@@ -158,7 +158,7 @@ impl Machine {
             attempt.heartbeat = (facts.beat, self.now);
         }
         // A living owner sends four heartbeats in this time. If the heartbeat has expired, it is seconds old already.
-        let silence_max = BEAT_EVERY * if facts.beat == 0 { 1 } else { 4 } + 4 * self.store_latency;
+        let silence_max = HEARTBEAT_EVERY * if facts.beat == 0 { 1 } else { 4 } + 4 * self.store_latency;
         let is_silent = self.now.since(attempt.heartbeat.1) >= silence_max;
         match &mut attempt.step {
             Step::Reading(read) if *read == id => self.choose_step(facts),

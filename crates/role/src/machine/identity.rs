@@ -3,7 +3,7 @@
 
 use {
     super::{
-        Machine, Read, State,
+        LastRead, Machine, State,
         objections::{Objection, vote_account_objection},
     },
     crate::{
@@ -62,7 +62,7 @@ impl Machine {
             self.seen = self.seen_in_other_stores.remove(&identity).unwrap_or_default();
             (self.quarantine, self.logged_objection, self.open_error) = (None, None, None);
             (self.is_claim_unresolved, self.last_term, self.successor) = (false, None, None);
-            self.read = Read { id: ReadId(self.read.id.0 + 1), ..Read::default() };
+            self.read = LastRead { id: ReadId(self.read.id.0 + 1), ..LastRead::default() };
         } else if self.open_error.is_none() || self.opening.is_some() {
             return;
         }

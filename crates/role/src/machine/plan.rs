@@ -101,7 +101,7 @@ const STATED_AHEAD_MAX: Slot = 4_096;
 
 impl Machine {
     /// Returns why `set-identity` would be refused here, without reading the store.
-    pub fn objection_to_itself(&self, candidate: &Candidate) -> Option<String> {
+    pub fn local_objection(&self, candidate: &Candidate) -> Option<String> {
         let Some(identity) = self.identity else {
             return Some("this node does not know the identity: it has no vote account of this cluster".into());
         };

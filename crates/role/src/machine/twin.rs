@@ -7,7 +7,7 @@
 use {
     super::{
         Machine, State,
-        active::Doubt,
+        active::StopCause,
         step_down::{End, Loss},
     },
     crate::{
@@ -40,13 +40,13 @@ impl Machine {
             State::Active(active) => {
                 let is_worse = match active.doubt {
                     None => true,
-                    Some(Doubt::Twin { slot: known, has_voter_stopped: had }) => {
+                    Some(StopCause::Twin { slot: known, has_voter_stopped: had }) => {
                         slot > known || has_voter_stopped && !had
                     }
-                    Some(Doubt::History(_)) => false,
+                    Some(StopCause::History(_)) => false,
                 };
                 if is_worse {
-                    active.doubt = Some(Doubt::Twin { slot, has_voter_stopped });
+                    active.doubt = Some(StopCause::Twin { slot, has_voter_stopped });
                     self.read_store();
                 }
             }

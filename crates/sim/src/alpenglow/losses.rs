@@ -4,7 +4,7 @@ use {
     crate::{
         alpenglow::{TWIN, VoteOracle},
         event::NodeEvent,
-        fiber::{self, Out},
+        fiber::{self, FiberOutput},
         messages::FiberInput,
         profile::Weight,
         time::SECOND,
@@ -54,15 +54,16 @@ impl World {
         self.count("last votes stated");
         self.note(node, "last vote stated", slot);
         self.alpenglow.iter_mut().for_each(|cluster| cluster.is_stated = true);
-        let reply =
-            Box::new(move |done: Result<_, _>| fiber::send(Out::StoreRecovery { done: done.ok(), as_it_is: false }));
+        let reply = Box::new(move |done: Result<_, _>| {
+            fiber::send(FiberOutput::StoreRecovery { done: done.ok(), as_it_is: false })
+        });
         let command = StoreCommand::RecoveryOverride { recovery_override: RecoveryOverride::LastVote(slot), reply };
         self.post(node, NodeEvent::Voting(FiberInput::Order(VotingInput::Store(command))));
     }
 
-    /// Returns whether a node both reports a new cluster (`is_said`) and is right that nothing was finalized yet.
-    pub fn begins_now(&self, is_said: bool) -> bool {
-        is_said && self.alpenglow.as_ref().is_some_and(|cluster| cluster.finalized == 0)
+    /// Returns whether a node both reports a new cluster (`is_declared`) and is right that nothing was finalized yet.
+    pub fn begins_now(&self, is_declared: bool) -> bool {
+        is_declared && self.alpenglow.as_ref().is_some_and(|cluster| cluster.finalized == 0)
     }
 
     /// Returns whether only a cluster restart helps, because it waits for votes of ours that were lost for good.

@@ -62,8 +62,8 @@ impl VoteOracle {
     /// Notes the loss of all machines and etcd. Undelivered votes are forgotten, and the others must be respected.
     pub fn all_lost(&mut self) {
         self.is_strict = true;
-        self.released.values_mut().for_each(|said| said.retain(|vote| self.arrived.contains(vote)));
-        self.released.retain(|_, said| !said.is_empty());
+        self.released.values_mut().for_each(|cast| cast.retain(|vote| self.arrived.contains(vote)));
+        self.released.retain(|_, cast| !cast.is_empty());
     }
 
     /// Makes every later conflict a violation, even one with a vote that the store has lost.
@@ -86,14 +86,14 @@ impl VoteOracle {
 
     /// Returns the highest slot that the pair or its twin has voted in.
     pub fn last_voted(&self) -> Option<Slot> {
-        let last = |said: &BTreeMap<Slot, Vec<Vote>>| said.last_key_value().map(|(slot, _)| *slot);
+        let last = |cast: &BTreeMap<Slot, Vec<Vote>>| cast.last_key_value().map(|(slot, _)| *slot);
         last(&self.released).max(last(&self.elsewhere))
     }
 
     /// Returns the number of slots with our notarize vote. Skip votes do not count, as an isolated node casts them too.
     pub fn notarized(&self) -> usize {
         let is_notarize = |vote: &Vote| matches!(vote, Vote::Notarize { .. });
-        self.released.values().filter(|said| said.iter().any(is_notarize)).count()
+        self.released.values().filter(|cast| cast.iter().any(is_notarize)).count()
     }
 
     /// Returns the slot up to which the stored vote history allows no new votes.
@@ -231,9 +231,9 @@ impl VoteOracle {
             if let Some(other) = before.iter().find(forbids) {
                 return Err(found("I1", format!("{vote:?} after {other:?}")));
             }
-            let said = self.released.entry(slot).or_default();
-            said.push(*vote);
-            if said.iter().filter(|vote| matches!(vote, Vote::NotarizeFallback { .. })).count() > 3 {
+            let cast = self.released.entry(slot).or_default();
+            cast.push(*vote);
+            if cast.iter().filter(|vote| matches!(vote, Vote::NotarizeFallback { .. })).count() > 3 {
                 return Err(found("I1", format!("a fourth fallback: {vote:?}")));
             }
         }
@@ -245,8 +245,8 @@ impl VoteOracle {
         let (first, fallback) = votes_in(proves);
         for (_, is_fallback) in signers(bitmap).into_iter().filter(|(rank, _)| *rank == OWN_RANK) {
             let vote = fallback.filter(|_| is_fallback).unwrap_or(first);
-            let said = |by: &BTreeMap<Slot, Vec<Vote>>| by.get(&first.slot()).is_some_and(|said| said.contains(&vote));
-            if !said(&self.released) && !said(&self.elsewhere) {
+            let cast = |by: &BTreeMap<Slot, Vec<Vote>>| by.get(&first.slot()).is_some_and(|cast| cast.contains(&vote));
+            if !cast(&self.released) && !cast(&self.elsewhere) {
                 return Err(found("recorded", format!("{vote:?} is in a certificate, and was not released")));
             }
         }

@@ -39,39 +39,39 @@ enum Output {
 }
 
 impl SimIo {
-    fn say(&mut self, said: Output) -> Result<(), Failure> {
-        self.0.push(said);
+    fn emit(&mut self, output: Output) -> Result<(), Failure> {
+        self.0.push(output);
         Ok(())
     }
 }
 
 impl VotorIo for SimIo {
     fn send_to_voting(&mut self, input: VotingInput) -> Result<(), Failure> {
-        self.say(Output::Voting(input))
+        self.emit(Output::Voting(input))
     }
 
     fn prepared(&mut self, prepared: PreparedHistory) -> Result<(), Failure> {
-        self.say(Output::Role(RoleInput::Prepared(prepared)))
+        self.emit(Output::Role(RoleInput::Prepared(prepared)))
     }
 
     fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
-        self.say(Output::Role(RoleInput::Event(event)))
+        self.emit(Output::Role(RoleInput::Event(event)))
     }
 
     fn broadcast_certificate(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure> {
-        self.say(Output::PassOn(certificate.proves, certificate.signers.clone()))
+        self.emit(Output::PassOn(certificate.proves, certificate.signers.clone()))
     }
 
     fn finalized(&mut self, block: Block) -> Result<(), Failure> {
-        self.say(Output::Finalized(block))
+        self.emit(Output::Finalized(block))
     }
 
     fn fetch(&mut self, block: Block) -> Result<(), Failure> {
-        self.say(Output::Fetch(block))
+        self.emit(Output::Fetch(block))
     }
 
     fn parent_ready(&mut self, first: Slot, parent: Block) -> Result<(), Failure> {
-        self.say(Output::ParentReady(first, parent))
+        self.emit(Output::ParentReady(first, parent))
     }
 
     fn ignored(&mut self, what: &IgnoreReason) {
@@ -84,11 +84,11 @@ impl World {
     fn votes(&mut self, node: usize, act: impl FnOnce(&mut VotorDriver, MonoTime, &mut SimIo) -> Result<(), Failure>) {
         let now = self.now;
         let Some(process) = self.hosts[node].process.as_mut() else { return };
-        let tick = process.tick(now);
+        let mono = process.mono(now);
         let Some(driver) = &mut process.votes else { return };
         let mut io = SimIo::default();
-        let done = act(driver, tick, &mut io);
-        io.0.into_iter().for_each(|said| self.votor_said(node, said));
+        let done = act(driver, mono, &mut io);
+        io.0.into_iter().for_each(|output| self.on_votor_output(node, output));
         if let Err(failure) = done {
             self.oracle.violate("order", format!("node {node}: the Votor driver failed: {failure}"));
         }
@@ -112,7 +112,7 @@ impl World {
     }
 
     /// Gives a node's Votor a vote or a certificate of the cluster.
-    pub fn hear(&mut self, node: usize, heard: ConsensusMessage) {
+    pub fn receive(&mut self, node: usize, heard: ConsensusMessage) {
         self.heard(node, &heard);
         self.votes(node, |driver, now, io| driver.event(now, heard.event(*SIGNATURE), io));
     }
@@ -135,7 +135,7 @@ impl World {
     fn heard(&mut self, node: usize, heard: &ConsensusMessage) {
         let now = self.now;
         let Some(process) = self.process(node) else { return };
-        let tick = process.tick(now);
+        let mono = process.mono(now);
         match heard {
             ConsensusMessage::Vote { voter: OWN_RANK, vote } => self.own_elsewhere(node, *vote),
             ConsensusMessage::Vote { .. } => {}
@@ -143,7 +143,7 @@ impl World {
                 process.view.has_certificate = true;
                 if !matches!(proves, CertificateType::Skipped { .. } | CertificateType::NotarizedFallback { .. }) {
                     for (rank, _) in signers(bitmap) {
-                        process.view.reach.note(tick, chain::account(rank), proves.slot());
+                        process.view.reach.note(mono, chain::account(rank), proves.slot());
                     }
                 }
                 let (first, fallback) = votes_in(*proves);
@@ -172,8 +172,8 @@ impl World {
         self.post(node, NodeEvent::Role(RoleInput::Event(event)));
     }
 
-    fn votor_said(&mut self, node: usize, said: Output) {
-        match said {
+    fn on_votor_output(&mut self, node: usize, output: Output) {
+        match output {
             Output::Voting(order) => self.post(node, NodeEvent::Voting(FiberInput::Order(order))),
             Output::Role(input) => {
                 if let RoleInput::Event(event) = &input {
@@ -229,7 +229,7 @@ impl World {
         self.follow(node, commitment_tracker::Event::Frozen { block, parent, finalizes: None });
         self.votes(node, |driver, now, io| driver.frozen(now, (block, parent), now, io));
         for proof in footer {
-            self.hear(node, proof);
+            self.receive(node, proof);
         }
         self.lead_block(node, block);
     }

@@ -29,16 +29,16 @@ impl World {
                 self.check_takeover(node, term);
                 // Votes that the node sees after this are checked when it unlocks its keys.
                 let Some(process) = self.process(node) else { return };
-                let look = process.role.chain_status();
-                process.seen.vote_at_claim = look.own_vote_on_chain.max(look.own_vote_in_gossip);
-                process.seen.tip_at_claim = look.tip;
+                let chain_status = process.role.chain_status();
+                process.seen.vote_at_claim = chain_status.own_vote_on_chain.max(chain_status.own_vote_in_gossip);
+                process.seen.tip_at_claim = chain_status.tip;
                 process.seen.claim_out = true;
                 self.check_claim(node);
                 // An operator who migrates stops the old validator first.
                 self.before = None;
             }
             Output::Unlocked(permit) => self.check_unlock(node, permit.term()),
-            Output::SpeaksAs(name) => {
+            Output::GossipsAs(name) => {
                 let Some(process) = self.process(node) else { return };
                 if Some(name) != process.role.machine().identity() && process.keyring.is_unlocked() {
                     self.oracle.violate("locked first", format!("node {node} speaks as another while unlocked"));

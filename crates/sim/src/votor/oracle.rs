@@ -108,15 +108,15 @@ impl VotorOracle {
         let (first, fallback) = votes_in(certificate.proves);
         let percent = if matches!(certificate.proves, CertificateType::FinalizedFast { .. }) { 80 } else { 60 };
         let slot = first.slot();
-        let (mut sum, mut stake, mut all_said_so) = (Token::default(), 0, true);
+        let (mut sum, mut stake, mut all_voted) = (Token::default(), 0, true);
         for (rank, is_fallback) in signers(&certificate.signers) {
             let (voter, vote) = (self.cluster.voter(rank, slot), if is_fallback { fallback } else { Some(first) });
             let Some(vote) = vote else { return self.fail("V3", format!("{certificate:?} counts a fallback")) };
             sum.add(&sign(voter, vote));
             stake += self.cluster.stakes[voter];
-            all_said_so &= self.released.get(&slot).is_some_and(|released| released.contains(&(voter, vote)));
+            all_voted &= self.released.get(&slot).is_some_and(|released| released.contains(&(voter, vote)));
         }
-        if !all_said_so || sum != certificate.signature || stake * 100 < self.cluster.total() * percent {
+        if !all_voted || sum != certificate.signature || stake * 100 < self.cluster.total() * percent {
             self.fail("V3", format!("{certificate:?} does not hold: {stake} of {}", self.cluster.total()));
         }
     }

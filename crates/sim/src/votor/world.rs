@@ -47,7 +47,7 @@ enum SimEvent {
     LocalEvent {
         node: usize,
         process: u32,
-        what: Own,
+        what: LocalEvent,
     },
     Start(usize),
     Fault(Fault),
@@ -63,7 +63,7 @@ enum Message {
 }
 
 #[derive(Clone, Debug)]
-enum Own {
+enum LocalEvent {
     Timer,
     Adopt,
     Execute(Block),
@@ -192,7 +192,7 @@ impl World {
         }
         let is_lost = self.nodes[at].disk.record.is_none();
         let claim = if is_lost { SILENCE } else { Duration::from_millis(self.rng.between(5, 400)) };
-        self.own_after(at, claim, Own::Adopt);
+        self.own_after(at, claim, LocalEvent::Adopt);
         self.wake(at);
     }
 
@@ -227,15 +227,15 @@ impl World {
         }
     }
 
-    fn own(&mut self, at: usize, what: Own) {
+    fn own(&mut self, at: usize, what: LocalEvent) {
         match what {
-            Own::Timer => {
+            LocalEvent::Timer => {
                 self.nodes[at].wake = None;
                 self.send_to_votor(at, Event::Timer);
             }
-            Own::Adopt => self.adopt(at),
-            Own::Execute(block) => self.execute(at, block),
-            Own::Write(id) => {
+            LocalEvent::Adopt => self.adopt(at),
+            LocalEvent::Execute(block) => self.execute(at, block),
+            LocalEvent::Write(id) => {
                 let Some(votes) = self.nodes[at].writes.remove(&id) else { return };
                 if !self.is_healed && self.rng.permille(self.plan.refused_permille) {
                     self.refuse(at, id);
@@ -244,20 +244,20 @@ impl World {
                 self.write(at, votes.clone());
                 self.nodes[at].written.insert(id, votes);
                 let answer = Duration::from_micros(self.rng.between(100, 3_000));
-                self.own_after(at, answer, Own::Answer(id));
+                self.own_after(at, answer, LocalEvent::Answer(id));
             }
-            Own::Answer(id) => {
+            LocalEvent::Answer(id) => {
                 let Some(votes) = self.nodes[at].written.remove(&id) else { return };
                 self.send_to_votor(at, Event::Recorded(id));
                 votes.into_iter().for_each(|vote| self.release(at, vote));
             }
-            Own::Lead { slot, tries } => self.lead(at, slot, tries),
-            Own::Publish { block, parent } => {
+            LocalEvent::Lead { slot, tries } => self.lead(at, slot, tries),
+            LocalEvent::Publish { block, parent } => {
                 self.oracle.produced(self.nodes[at].voter, block, parent);
                 self.count("blocks");
                 self.broadcast(at, &Message::Block { block, parent, was_asked_for: false });
             }
-            Own::Ask(block) => self.ask(at, block),
+            LocalEvent::Ask(block) => self.ask(at, block),
         }
     }
 
@@ -275,7 +275,7 @@ impl World {
         }
     }
 
-    fn own_after(&mut self, node: usize, span: Duration, what: Own) {
+    fn own_after(&mut self, node: usize, span: Duration, what: LocalEvent) {
         let process = self.nodes[node].process;
         self.after(span, SimEvent::LocalEvent { node, process, what });
     }

@@ -121,7 +121,7 @@ fn check_votes(evidence: &Evidence) -> Check {
         return unknown(format!("no recent vote of {host} is on chain yet"), "wait a few seconds for its first votes");
     };
     let voting = format!("{host} votes, last for slot {slot}");
-    if evidence.votes.deserve_warning() {
+    if evidence.votes.needs_warning() {
         return warn(format!("{voting}, but {missing} of the last {judged} blocks lack its vote"), diagnose);
     }
     match exclusion {

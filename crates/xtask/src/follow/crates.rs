@@ -76,11 +76,11 @@ pub fn fetch(name: &str, release: &str) -> Result<Option<PathBuf>> {
         let source = unpacked(name, release)?;
         return Ok(Some(source.with_context(|| format!("cargo has {spec}, and not where it unpacks crates"))?));
     }
-    let said = String::from_utf8_lossy(&asked.stderr);
-    if said.contains(&format!("could not find `{spec}`")) {
+    let printed = String::from_utf8_lossy(&asked.stderr);
+    if printed.contains(&format!("could not find `{spec}`")) {
         return Ok(None);
     }
-    bail!("cargo cannot fetch {spec}: {}", said.trim().trim_start_matches("error: "))
+    bail!("cargo cannot fetch {spec}: {}", printed.trim().trim_start_matches("error: "))
 }
 
 /// Returns the source folder of `agave-feature-set`, which every release has.

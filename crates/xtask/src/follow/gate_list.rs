@@ -41,11 +41,11 @@ fn parse(text: &str) -> Result<Vec<ListedGate>> {
     for pair in entries.windows(2) {
         let begin = pair[0].rfind(|c: char| !is_word(c) && c != ':').map_or(0, |at| at + 1);
         let name = &pair[0][begin..];
-        let said = pair[1]
+        let summary = pair[1]
             .split_once('"')
             .and_then(|(_, rest)| quoted(rest))
             .with_context(|| format!("{name} has no text"))?;
-        let (simd, text) = split(&said);
+        let (simd, text) = split(&summary);
         gates.push(ListedGate {
             name: name.to_owned(),
             id: ids.get(name).with_context(|| format!("{name} has no id"))?.clone(),

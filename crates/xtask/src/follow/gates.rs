@@ -22,7 +22,7 @@ pub fn run(releases: &Releases) -> Result<()> {
     let readers = [Readers::of(&crates, 0)?, Readers::of(&crates, 1)?];
     let table = table::load(&root)?;
     println!("{} {old} has {} gates, {new} has {}.", crates::FEATURE_SET, lists[0].len(), lists[1].len());
-    print!("{}", Changes::between(&lists, &readers).told(&readers, &table, [old, new]));
+    print!("{}", Changes::between(&lists, &readers).render(&readers, &table, [old, new]));
     Ok(())
 }
 
@@ -57,11 +57,11 @@ impl<'a> Changes<'a> {
         Self { new: came, rekeyed, gone, always }
     }
 
-    fn told(&self, [then, now]: &[Readers; 2], table: &[Row], [last, release]: [&str; 2]) -> String {
-        let mut said = String::new();
+    fn render(&self, [then, now]: &[Readers; 2], table: &[Row], [last, release]: [&str; 2]) -> String {
+        let mut summary = String::new();
         let mut part = |title: &str, lines: Vec<String>| {
             let lines = if lines.is_empty() { vec!["none".to_owned()] } else { lines };
-            writeln!(said, "\n{title}\n  {}", lines.join("\n  ")).expect("invariant: a string takes all");
+            writeln!(summary, "\n{title}\n  {}", lines.join("\n  ")).expect("invariant: a string takes all");
         };
         let one = |gate: &ListedGate| {
             let simd = gate.simd.map_or(String::new(), |simd| format!(", SIMD-{simd:04}"));
@@ -106,9 +106,9 @@ impl<'a> Changes<'a> {
         let line = |gate: &ListedGate| format!("{minor} {} {}", gate.name, gate.id);
         part("Lines for crates/bank/retired_gates.txt, with the newer engine", gone.map(line).collect());
         if !is_release && !self.rekeyed.is_empty() {
-            said.push_str("\nA pre-release may have an id that is older than the last release's: ask a cluster which one it has.\n");
+            summary.push_str("\nA pre-release may have an id that is older than the last release's: ask a cluster which one it has.\n");
         }
-        said
+        summary
     }
 }
 
@@ -153,20 +153,20 @@ mod tests {
         );
 
         let there = Row::new(&lists[1][4], "4.5.0");
-        let told = changes.told(&readers, std::slice::from_ref(&there), ["4.4.0", "4.5.0-alpha.4"]);
-        assert!(told.contains(&format!("{there} // already there")) && !told.contains("const(\"M2\")"), "{told}");
-        assert!(told.contains("const(\"M1\"), \"moved\"") && told.contains("[without] moved = \"M2\""), "{told}");
+        let render = changes.render(&readers, std::slice::from_ref(&there), ["4.4.0", "4.5.0-alpha.4"]);
+        assert!(render.contains(&format!("{there} // already there")) && !render.contains("const(\"M2\")"), "{render}");
+        assert!(render.contains("const(\"M1\"), \"moved\"") && render.contains("[without] moved = \"M2\""), "{render}");
         let other = Row { simd: None, ..there.clone() };
-        let told = changes.told(&readers, &[other], ["4.4.0", "4.5.0"]);
+        let render = changes.render(&readers, &[other], ["4.4.0", "4.5.0"]);
         assert!(
-            told.contains(&format!("{there} // differs from the table: later(Pubkey::from_str_const(\"F1\")")),
-            "{told}"
+            render.contains(&format!("{there} // differs from the table: later(Pubkey::from_str_const(\"F1\")")),
+            "{render}"
         );
         assert!(
-            told.contains("\n  later(Pubkey::from_str_const(\"M2\"), \"moved\", None, \"4.5\", Rules::Announced),\n"),
-            "{told}"
+            render.contains("\n  later(Pubkey::from_str_const(\"M2\"), \"moved\", None, \"4.5\", Rules::Announced),\n"),
+            "{render}"
         );
-        assert!(told.contains("[always] fresh = \"F1\""), "{told}");
-        assert!(told.contains("\n  4.4 dropped G1\n  4.4 moved M1\n  4.4 renamed R1\n"), "{told}");
+        assert!(render.contains("[always] fresh = \"F1\""), "{render}");
+        assert!(render.contains("\n  4.4 dropped G1\n  4.4 moved M1\n  4.4 renamed R1\n"), "{render}");
     }
 }

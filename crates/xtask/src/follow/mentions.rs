@@ -45,12 +45,12 @@ fn in_comment(text: &str, source: &Source, sources: &[Source], crates: &[String]
             Some((folder, file)) => (crate_in(folder, crates), file),
             None => (None, word.strip_prefix("src/").unwrap_or(word)),
         };
-        let says_agave = of.is_some() || !named.is_empty();
+        let names_agave = of.is_some() || !named.is_empty();
         let is_ours =
             sources.iter().any(|other| other.folder() == source.folder() && other.path.ends_with(&format!("/{file}")));
         // `bank.rs: name` is how a place in agave's code is written.
         let is_place = text.contains(&format!("{word}:"));
-        if says_agave || !is_ours || is_place {
+        if names_agave || !is_ours || is_place {
             let crates = of.map_or_else(|| named.clone(), |of| BTreeSet::from([of]));
             found.push(Mention { file: file.to_owned(), crates, ours: source.path.clone() });
         }

@@ -55,11 +55,11 @@ pub fn run(releases: &Releases, out: Option<&Path>) -> Result<()> {
         write(&file, &difference.text)?;
     }
     let index = folder.join("index.md");
-    write(&index, &told(releases, &differences, &mentions))?;
+    write(&index, &render(releases, &differences, &mentions))?;
     let lines: usize = differences.iter().map(|difference| difference.lines).sum();
     println!("{old} to {new}: {lines} lines changed in {} of {} crates", differences.len(), names.len());
     for difference in differences.iter().take(SHOWN) {
-        println!("{:>7}  {} ({})", difference.lines, difference.name, whose(difference));
+        println!("{:>7}  {} ({})", difference.lines, difference.name, users_of(difference));
     }
     println!("all, with the files of ours that follow them: {}", index.display());
     Ok(())
@@ -109,18 +109,18 @@ fn compare(one: &Crate, Releases { old, new }: &Releases, folder: &Path) -> Resu
     Ok((lines > 0).then_some(difference))
 }
 
-fn told(Releases { old, new }: &Releases, differences: &[Difference], mentions: &[Mention]) -> String {
+fn render(Releases { old, new }: &Releases, differences: &[Difference], mentions: &[Mention]) -> String {
     let mut page = format!(
         "# agave {old} to {new}\n\nWithout tests, longest first. Beside a file: those of ours whose comments name it.\n"
     );
-    let mut say = |text: String| writeln!(page, "{text}").expect("invariant: a string takes all");
+    let mut print = |text: String| writeln!(page, "{text}").expect("invariant: a string takes all");
     for (index, difference) in differences.iter().enumerate() {
         let file = file_name(index, difference);
-        say(format!(
+        print(format!(
             "\n## {}: {} lines, {} ([difference]({file}))\n",
             difference.name,
             difference.lines,
-            whose(difference)
+            users_of(difference)
         ));
         for part in difference.text.split("diff --git ").skip(1) {
             let path = part.lines().next().and_then(|line| line.split(' ').next_back()).unwrap_or_default();
@@ -131,20 +131,20 @@ fn told(Releases { old, new }: &Releases, differences: &[Difference], mentions: 
                 0 => "moved".to_owned(),
                 lines => lines.to_string(),
             };
-            say(format!("- {path}: {lines}{}{}", if ours.is_empty() { "" } else { "; " }, ours.join(", ")));
+            print(format!("- {path}: {lines}{}{}", if ours.is_empty() { "" } else { "; " }, ours.join(", ")));
         }
         for (title, items) in
             [("Public items that came", &difference.came), ("Public items that went", &difference.went)]
         {
             if !items.is_empty() {
-                say(format!("\n{title}: {}", items.join(", ")));
+                print(format!("\n{title}: {}", items.join(", ")));
             }
         }
     }
     page
 }
 
-fn whose(difference: &Difference) -> &'static str {
+fn users_of(difference: &Difference) -> &'static str {
     if difference.is_linked { "linked" } else { "rules of ours" }
 }
 

@@ -96,11 +96,11 @@ mod tests {
     later(ids::SECOND, "second", None, "4.4.1", Rules::Ours),
 ];"#;
         let rows = parse(text, r#"pub const SECOND: Pubkey = Pubkey::from_str_const("Bbb1");"#).expect("a table");
-        let said = [
+        let summary = [
             "later(Pubkey::from_str_const(\"Aaa1\"), \"first\", Some(582), \"4.5\", Rules::Announced),",
             "later(Pubkey::from_str_const(\"Bbb1\"), \"second\", None, \"4.4.1\", Rules::Ours),",
         ];
-        assert_eq!(rows.iter().map(Row::to_string).collect::<Vec<_>>(), said);
+        assert_eq!(rows.iter().map(Row::to_string).collect::<Vec<_>>(), summary);
         assert_eq!(parse("const LATER: [Gate; 0] = [later(a)];", ""), None);
         assert_eq!(parse("", ""), None);
     }

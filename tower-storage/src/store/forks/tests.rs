@@ -29,8 +29,8 @@ fn owner_before(kv: &SharedKv) -> VoteStore {
     let mut owner = voter(kv, 1, BEFORE);
     claim(&mut owner);
     owner.open_history(7).unwrap();
-    let said: Vec<_> = (20..=30).map(|slot| Notarize { slot, block: A }).collect();
-    assert!(owner.record_votes(decision(&said, 0)).is_ok());
+    let cast: Vec<_> = (20..=30).map(|slot| Notarize { slot, block: A }).collect();
+    assert!(owner.record_votes(decision(&cast, 0)).is_ok());
     assert!(owner.claim_leader_slot(29).is_ok());
     owner
 }

@@ -46,7 +46,7 @@ fn a_file_that_ends_earlier_can_add_a_finalize_vote() {
     claim(&mut next);
     next.merge(&copied, 104).unwrap();
     assert_eq!(next.open_history(0).unwrap().votes, [notarize, Finalize { slot: 100 }, Skip { slot: 103 }]);
-    assert!(matches!(refused(&mut next, &[SkipFallback { slot: 100 }]), VoteViolation::Said { .. }));
+    assert!(matches!(refused(&mut next, &[SkipFallback { slot: 100 }]), VoteViolation::Conflict { .. }));
     assert!(next.claim_leader_slot(107).is_err() && next.claim_leader_slot(108).is_ok(), "the window may have blocks");
 }
 

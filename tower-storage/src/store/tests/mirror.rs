@@ -186,7 +186,7 @@ fn our_instance_is_never_a_time() {
 }
 
 #[derive(Clone, Debug)]
-enum Act {
+enum Action {
     Take(usize),
     Vote(usize, u64),
     Release(usize),
@@ -195,14 +195,14 @@ enum Act {
     AgaveVotes(usize, u64),
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> impl Strategy<Value = Action> {
     prop_oneof![
-        2 => (0usize..2).prop_map(Act::Take),
-        6 => (0usize..2, 1u64..20).prop_map(|(who, gap)| Act::Vote(who, gap)),
-        1 => (0usize..2).prop_map(Act::Release),
-        2 => (0usize..2).prop_map(Act::AgaveAcquires),
-        3 => (0usize..2).prop_map(Act::AgaveLoads),
-        6 => (0usize..2, 1u64..20).prop_map(|(who, gap)| Act::AgaveVotes(who, gap)),
+        2 => (0usize..2).prop_map(Action::Take),
+        6 => (0usize..2, 1u64..20).prop_map(|(who, gap)| Action::Vote(who, gap)),
+        1 => (0usize..2).prop_map(Action::Release),
+        2 => (0usize..2).prop_map(Action::AgaveAcquires),
+        3 => (0usize..2).prop_map(Action::AgaveLoads),
+        6 => (0usize..2, 1u64..20).prop_map(|(who, gap)| Action::AgaveVotes(who, gap)),
     ]
 }
 
@@ -217,30 +217,30 @@ proptest! {
         let mut sent: Option<crate::TowerVoteDecision> = None;
         for act in acts {
             let released = match act {
-                Act::Take(who) => {
+                Action::Take(who) => {
                     let snapshot = nodes[who].read().expect("readable");
                     nodes[who].claim(request(&snapshot)).expect("nobody is in between");
                     None
                 }
-                Act::Vote(who, gap) => match cast(&mut nodes[who], gap) {
+                Action::Vote(who, gap) => match cast(&mut nodes[who], gap) {
                     Ok(decision) => Some(decision),
                     Err(RecordError::Fenced { .. } | RecordError::NotOwner { .. }) => None,
                     Err(other) => return Err(TestCaseError::fail(other.to_string())),
                 },
-                Act::Release(who) => {
+                Action::Release(who) => {
                     let _not_the_owner = nodes[who].release(UnixMillis(1));
                     None
                 }
-                Act::AgaveAcquires(who) => {
+                Action::AgaveAcquires(who) => {
                     agaves[who].tower = None;
                     agaves[who].acquire(&kv);
                     None
                 }
-                Act::AgaveLoads(who) => {
+                Action::AgaveLoads(who) => {
                     agaves[who].load(&kv);
                     None
                 }
-                Act::AgaveVotes(who, gap) => agaves[who].vote(&kv, gap),
+                Action::AgaveVotes(who, gap) => agaves[who].vote(&kv, gap),
             };
             if let Some(decision) = released {
                 let last = sent.as_ref().map(|sent| crate::LastVote {

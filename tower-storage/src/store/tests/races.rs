@@ -11,12 +11,12 @@ use {
 };
 
 #[derive(Clone, Debug)]
-enum Act {
+enum Action {
     /// Reads the store and claims at once.
     Claim,
     /// Reads the store and keeps the result for a later claim.
-    Look,
-    ClaimOnOldLook,
+    Read,
+    ClaimOnOldRead,
     Vote {
         gap: u64,
     },
@@ -27,15 +27,15 @@ enum Act {
     Deliver(usize),
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> impl Strategy<Value = Action> {
     prop_oneof![
-        2 => Just(Act::Claim),
-        1 => Just(Act::Look),
-        1 => Just(Act::ClaimOnOldLook),
-        8 => (1u64..40).prop_map(|gap| Act::Vote { gap }),
-        4 => (1u64..4).prop_map(|gap| Act::Lead { gap }),
-        1 => Just(Act::Release),
-        2 => (0usize..3).prop_map(Act::Deliver),
+        2 => Just(Action::Claim),
+        1 => Just(Action::Read),
+        1 => Just(Action::ClaimOnOldRead),
+        8 => (1u64..40).prop_map(|gap| Action::Vote { gap }),
+        4 => (1u64..4).prop_map(|gap| Action::Lead { gap }),
+        1 => Just(Action::Release),
+        2 => (0usize..3).prop_map(Action::Deliver),
     ]
 }
 
@@ -77,32 +77,32 @@ proptest! {
     ) {
         let kv = SharedKv::new();
         let mut nodes = [open(&kv, 1), open(&kv, 2)];
-        let mut looks: [Option<StoreSnapshot>; 2] = [None, None];
+        let mut reads: [Option<StoreSnapshot>; 2] = [None, None];
         let mut judge = Oracle::default();
         let mut watermark = 0;
         for (who, act, network) in acts {
             kv.plan(&network);
             let node = &mut nodes[who];
             match act {
-                Act::Claim => {
+                Action::Claim => {
                     if let Ok(snapshot) = node.read() {
-                        looks[who] = Some(snapshot.clone());
+                        reads[who] = Some(snapshot.clone());
                         if let Ok(claim) = node.claim(request(&snapshot)) {
                             prop_assert!(judge.terms.iter().all(|(term, owner)| *term < claim.term.0 || *owner == who));
                             judge.terms.insert((claim.term.0, who));
                         }
                     }
                 }
-                Act::Look => looks[who] = node.read().ok(),
-                Act::ClaimOnOldLook => {
-                    if let Some(snapshot) = looks[who].take()
+                Action::Read => reads[who] = node.read().ok(),
+                Action::ClaimOnOldRead => {
+                    if let Some(snapshot) = reads[who].take()
                         && let Ok(claim) = node.claim(request(&snapshot))
                     {
                         prop_assert!(judge.terms.iter().all(|(term, owner)| *term < claim.term.0 || *owner == who));
                         judge.terms.insert((claim.term.0, who));
                     }
                 }
-                Act::Vote { gap } => {
+                Action::Vote { gap } => {
                     let tower = node.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
                     let slot = tower.last_slot().unwrap_or(0) + gap;
                     // Each node is on its own fork: votes for one slot contradict each other.
@@ -110,14 +110,14 @@ proptest! {
                         judge.vote(recorded.decision()).map_err(TestCaseError::fail)?;
                     }
                 }
-                Act::Lead { gap } => {
+                Action::Lead { gap } => {
                     let slot = node.watermark().unwrap_or(0) + gap;
                     if let Ok(claim) = node.claim_leader_slot(slot) {
                         prop_assert!(judge.slots.insert(claim.slot()), "leader slot {} twice", claim.slot());
                     }
                 }
-                Act::Release => _ = node.release(UnixMillis(0)),
-                Act::Deliver(n) => kv.deliver(n),
+                Action::Release => _ = node.release(UnixMillis(0)),
+                Action::Deliver(n) => kv.deliver(n),
             }
             kv.plan(&[]);
             let memory = kv.memory();

@@ -30,9 +30,10 @@ fn judge(gates: &Gates) -> Finding {
         let reason = format!("they activate next epoch: this node exits at slot {slot}, and gives its identity back");
         return Finding::fail(SUBJECT, fact, reason, gates.remedy_for_alpenglow().unwrap_or(UPGRADE));
     }
-    let unheard_of = gates.unheard_of().count();
-    if unheard_of > 0 {
-        let fact = format!("{unheard_of} waiting that this version has never heard of: {}", names(gates.unheard_of()));
+    let unrecognized = gates.unrecognized().count();
+    if unrecognized > 0 {
+        let fact =
+            format!("{unrecognized} waiting that this version has never heard of: {}", names(gates.unrecognized()));
         let reason = "if the cluster's software has it, it comes with the next epoch, and this node ends soon after \
                       (anybody can make such an account: compare with `solana feature status` of the newest release)";
         return Finding::warn(SUBJECT, fact, reason, UPGRADE);
@@ -50,7 +51,7 @@ mod tests {
         super::*,
         crate::commands::{
             finding::Verdict,
-            gates::tests::{ALPENGLOW, ANNOUNCED, UNHEARD_OF, gates},
+            gates::tests::{ALPENGLOW, ANNOUNCED, UNKNOWN, gates},
         },
     };
 
@@ -58,16 +59,16 @@ mod tests {
     fn what_parts_us_fails_and_what_may_be_nothing_warns() {
         let judge = |accounts: &[_]| judge(&gates(accounts));
         assert_eq!(judge(&[(ALPENGLOW, Some(1))]).verdict, Verdict::Ok);
-        assert_eq!(judge(&[(UNHEARD_OF, None)]).verdict, Verdict::Warn);
-        let waits = judge(&[(UNHEARD_OF, None), (ANNOUNCED, None)]);
+        assert_eq!(judge(&[(UNKNOWN, None)]).verdict, Verdict::Warn);
+        let waits = judge(&[(UNKNOWN, None), (ANNOUNCED, None)]);
         assert_eq!(waits.verdict, Verdict::Fail);
         assert!(waits.fact.contains("test_gate_without_rules") && waits.reason.unwrap().contains("ends at slot 32"));
         assert!(judge(&[(ALPENGLOW, None)]).remedy.unwrap().starts_with("let agave vote"));
         assert_eq!(judge(&[(ALPENGLOW, None), (ANNOUNCED, None)]).remedy.as_deref(), Some(UPGRADE));
-        let active = judge(&[(ANNOUNCED, Some(500)), (UNHEARD_OF, Some(700)), (ALPENGLOW, Some(1))]);
+        let active = judge(&[(ANNOUNCED, Some(500)), (UNKNOWN, Some(700)), (ALPENGLOW, Some(1))]);
         assert_eq!(active.verdict, Verdict::Fail);
         assert!(active.fact.starts_with("2 active") && active.fact.contains("since slot 500:"), "{}", active.fact);
-        let many = judge(&[(UNHEARD_OF, Some(1)); 9]);
+        let many = judge(&[(UNKNOWN, Some(1)); 9]);
         assert!(many.fact.ends_with("and 5 more"), "{}", many.fact);
     }
 }

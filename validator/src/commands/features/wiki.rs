@@ -132,7 +132,7 @@ fn release(version: &str) -> Option<[u32; 3]> {
 mod tests {
     use {
         super::*,
-        crate::commands::gates::tests::{ALPENGLOW, UNHEARD_OF},
+        crate::commands::gates::tests::{ALPENGLOW, UNKNOWN},
         serde_json::json,
     };
 
@@ -155,12 +155,12 @@ mod tests {
 
     #[test]
     fn only_pending_gates_that_this_version_lacks_and_newer_floors_fail() {
-        let known = json!({ "Pending Devnet Activation": [row(ALPENGLOW)], "Fully Activated": [row(UNHEARD_OF), 7] });
+        let known = json!({ "Pending Devnet Activation": [row(ALPENGLOW)], "Fully Activated": [row(UNKNOWN), 7] });
         assert!(plans(&known, &floor("")).unwrap().judge().is_ok());
         assert!(plans(&known, &floor("v4.10")).unwrap().judge().is_err());
-        let coming = plans(&json!({ "Pending Testnet Activation": [row(UNHEARD_OF)] }), &floor("v5.0.0")).unwrap();
+        let coming = plans(&json!({ "Pending Testnet Activation": [row(UNKNOWN)] }), &floor("v5.0.0")).unwrap();
         let lines = coming.lines();
-        assert!(lines[0].ends_with(&format!("{UNHEARD_OF} Places  (agave v5.0.0)")), "{lines:?}");
+        assert!(lines[0].ends_with(&format!("{UNKNOWN} Places  (agave v5.0.0)")), "{lines:?}");
         assert_eq!(lines[2], "the next version floor of Testnet is agave v5.0.0: NOT met");
         assert!(coming.judge().unwrap_err().what.contains("lacks 1 scheduled gates, and is below 1 version floors"));
     }

@@ -189,13 +189,13 @@ fn problems(report: &PairReport) -> Vec<String> {
 }
 
 fn events(report: &PairReport) -> Vec<String> {
-    let said = report.events.iter().rev().flat_map(|event| {
+    let event_lines = report.events.iter().rev().flat_map(|event| {
         let at = date(UnixMillis(event.at_unix_ms));
         let slot = event.slot_at_claim.map_or(String::new(), |slot| format!(" at slot {slot}"));
         let ended = event.ended.as_ref().map(|why| format!("    gave up the identity: {}", in_plain_words(why)));
         [Some(format!("{at} {}: {}{slot}", event.host, event.what)), ended]
     });
-    said.flatten().collect()
+    event_lines.flatten().collect()
 }
 
 /// Cuts a text to the width, and replaces control characters, so that text from another machine cannot move the cursor.

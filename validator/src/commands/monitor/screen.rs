@@ -32,7 +32,7 @@ pub fn show(ledger: &Path) -> Result<(), Failure> {
     let ledger = absolute(ledger).map_err(|error| Failure::usage(format!("--ledger: {error}")))?;
     // Connect before switching screens, so that a connection error stays visible.
     let report = poll(&ledger)?;
-    let mut view = View { ledger, report, looked_at: Instant::now(), notice: Vec::new() };
+    let mut view = View { ledger, report, polled_at: Instant::now(), notice: Vec::new() };
     let mut terminal = Terminal::take()?;
     let mut size = terminal.size();
     let mut question: Option<Confirmation<Action>> = None;
@@ -60,7 +60,7 @@ pub fn show(ledger: &Path) -> Result<(), Failure> {
     }
 }
 
-fn said(lines: Result<Vec<String>, Failure>) -> Vec<String> {
+fn rendered(lines: Result<Vec<String>, Failure>) -> Vec<String> {
     lines.unwrap_or_else(|failure| vec![failure.to_string()])
 }
 
@@ -88,7 +88,7 @@ const HOLD_LASTS: Duration = Duration::from_secs(3_600);
 struct View {
     ledger: PathBuf,
     report: PairReport,
-    looked_at: Instant,
+    polled_at: Instant,
     /// The lines to show in response to the last key press.
     notice: Vec<String>,
 }
@@ -96,9 +96,9 @@ struct View {
 impl View {
     fn refresh(&mut self) {
         match poll(&self.ledger) {
-            Ok(report) => (self.report, self.looked_at) = (report, Instant::now()),
+            Ok(report) => (self.report, self.polled_at) = (report, Instant::now()),
             Err(_) => {
-                let seconds = self.looked_at.elapsed().as_secs();
+                let seconds = self.polled_at.elapsed().as_secs();
                 let text =
                     format!("this machine does not answer, and what is below is {seconds} s old; ask the other one");
                 self.report.health = Health::default();
@@ -115,7 +115,7 @@ impl View {
     /// Handles a key while no question is open. It changes nothing, and returns the action to confirm, if any.
     fn press(&mut self, key: Option<char>) -> Option<Action> {
         match key? {
-            'p' => self.notice = said(self.plan()),
+            'p' => self.notice = rendered(self.plan()),
             'o' if self.is_held() => {
                 self.notice = vec!["End the hold, and allow automatic failover again?".to_owned()];
                 return Some(Action::EndHold);
@@ -143,8 +143,8 @@ impl View {
             Answer::Confirmed(Action::Hold) if self.is_held() => {
                 self.notice = vec!["Automatic failover is on hold already.".to_owned()]
             }
-            Answer::Confirmed(Action::Hold) => self.notice = said(self.set_hold(true)),
-            Answer::Confirmed(Action::EndHold) => self.notice = said(self.set_hold(false)),
+            Answer::Confirmed(Action::Hold) => self.notice = rendered(self.set_hold(true)),
+            Answer::Confirmed(Action::EndHold) => self.notice = rendered(self.set_hold(false)),
         }
         None
     }
@@ -182,8 +182,8 @@ impl View {
         let ended = Command::new(program).arg("--ledger").arg(&self.ledger).arg("set-identity").arg(keypair).output();
         self.notice = match ended {
             Ok(output) => {
-                let said = [output.stdout, output.stderr].concat();
-                String::from_utf8_lossy(&said).lines().map(str::to_owned).collect()
+                let rendered = [output.stdout, output.stderr].concat();
+                String::from_utf8_lossy(&rendered).lines().map(str::to_owned).collect()
             }
             Err(error) => vec![format!("starting set-identity: {error}")],
         };

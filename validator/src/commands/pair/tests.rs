@@ -237,9 +237,10 @@ fn each_machine_gets_its_own_addresses() {
     assert!(primary.public.public_tvu_address.is_some() && secondary.public.public_tvu_address.is_none());
     assert_eq!(secondary.rpc_bind_address.as_deref(), Some("127.0.0.1"), "a private port must not become public");
     assert!(primary.fetch.no_snapshot_fetch && !secondary.fetch.no_snapshot_fetch);
-    for said in ["changed --gossip-host 10.0.0.1 to 10.0.0.2", "dropped --public-tvu-address", "dropped --no-snapshot"]
+    for message in
+        ["changed --gossip-host 10.0.0.1 to 10.0.0.2", "dropped --public-tvu-address", "dropped --no-snapshot"]
     {
-        assert!(report.split("Only the secondary:").nth(1).unwrap().contains(said), "{said}: {report}");
+        assert!(report.split("Only the secondary:").nth(1).unwrap().contains(message), "{message}: {report}");
     }
 
     // The script is of a machine that does not become part of the pair.

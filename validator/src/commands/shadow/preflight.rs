@@ -15,8 +15,10 @@ use {
         time::Duration,
     },
     tandem_admin::rpc_client::RpcClient,
-    tandem_env::exit::{Failure, Status},
-    tandem_env::machine::{available_memory, format_size},
+    tandem_env::{
+        exit::{Failure, Status},
+        machine::{available_memory, format_size},
+    },
     tandem_node::config::{Config, Survey},
 };
 
@@ -132,8 +134,8 @@ fn judge_gates(gates: &Gates) -> Finding {
             "run a newer version",
         );
     }
-    if gates.unheard_of().next().is_some() {
-        let fact = format!("this version does not know the pending {}", names(gates.unheard_of()));
+    if gates.unrecognized().next().is_some() {
+        let fact = format!("this version does not know the pending {}", names(gates.unrecognized()));
         let reason = format!("bank hashes may differ from epoch {} on", gates.next_epoch());
         return Finding::warn(GATES, fact, reason, "compare with `solana feature status` of the newest release");
     }
@@ -150,7 +152,7 @@ const MAINNET_ARCHIVE_BYTES: u64 = 109_000_000_000;
 mod tests {
     use {
         super::*,
-        crate::commands::gates::tests::{ALPENGLOW, ANNOUNCED, UNHEARD_OF, gates},
+        crate::commands::gates::tests::{ALPENGLOW, ANNOUNCED, UNKNOWN, gates},
     };
 
     #[test]
@@ -158,9 +160,9 @@ mod tests {
         let verdict = |accounts: &[_]| judge_gates(&gates(accounts)).verdict;
         assert_eq!(verdict(&[(ALPENGLOW, Some(0))]), Verdict::Ok);
         assert_eq!(verdict(&[(ALPENGLOW, None)]), Verdict::Warn);
-        assert_eq!(verdict(&[(ALPENGLOW, Some(0)), (UNHEARD_OF, None)]), Verdict::Warn);
+        assert_eq!(verdict(&[(ALPENGLOW, Some(0)), (UNKNOWN, None)]), Verdict::Warn);
         assert_eq!(verdict(&[(ALPENGLOW, Some(0)), (ANNOUNCED, Some(3))]), Verdict::Fail);
-        let mut tolerated = gates(&[(ALPENGLOW, Some(0)), (UNHEARD_OF, Some(3))]);
+        let mut tolerated = gates(&[(ALPENGLOW, Some(0)), (UNKNOWN, Some(3))]);
         tolerated.accounts[1].is_tolerated = true;
         assert_eq!(judge_gates(&tolerated).verdict, Verdict::Warn);
     }

@@ -53,7 +53,7 @@ fn both_machines_warn_before_their_votes_stop_counting() -> Result<(), Failure> 
     cluster.until("every machine says why its votes will not count", |cluster| {
         for (((_, reason, _), machine), warning) in machines().zip(&mut warnings).filter(|(_, it)| it.is_none()) {
             let standing = cluster.status(machine.as_str())?.standing;
-            *warning = standing.filter(|it| it.reason.as_ref().is_some_and(|said| said.contains(reason)));
+            *warning = standing.filter(|it| it.reason.as_ref().is_some_and(|message| message.contains(reason)));
         }
         Ok(warnings.iter().all(Option::is_some).then_some(()))
     })?;
@@ -63,7 +63,7 @@ fn both_machines_warn_before_their_votes_stop_counting() -> Result<(), Failure> 
             "{machine}: epoch {}, uncounted from {:?}: {:?}",
             warning.epoch, warning.uncounted_from, warning.reason
         );
-        assert!(warning.remedy.as_ref().is_some_and(|said| said.contains(remedy)), "{warning:?}");
+        assert!(warning.remedy.as_ref().is_some_and(|message| message.contains(remedy)), "{warning:?}");
         assert!(pair == KEYLESS || warning.uncounted_from > Some(warning.epoch), "it warns too late");
         last_epoch = last_epoch.max(warning.uncounted_from.unwrap());
     }

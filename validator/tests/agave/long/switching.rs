@@ -65,8 +65,8 @@ fn import_and_export_move_an_identity_within_a_leader_window() -> Result<(), Fai
     cluster.wait_for_counted_vote(IN_PLACE, Slots(600))?;
 
     assert!(http_get(cluster.node(VOTER).rpc_address, "/metrics").unwrap().contains("tandem_alpenglow_received_total"));
-    let heard = cluster.node(VOTER).counter("tandem_conflicting_votes_received_total")?;
-    assert_eq!((heard, cluster.node(JUDGE).refused_votes()), (0, 0), "a voter has heard a contradiction");
+    let received = cluster.node(VOTER).counter("tandem_conflicting_votes_received_total")?;
+    assert_eq!((received, cluster.node(JUDGE).refused_votes()), (0, 0), "a voter has heard a contradiction");
     cluster.finish()?;
     assert!(slowest <= LEADER_WINDOW, "a switch took {slowest:?}");
     Ok(())

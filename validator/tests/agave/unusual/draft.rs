@@ -9,7 +9,7 @@ use {
     solana_instruction::{AccountMeta, Instruction},
     solana_transaction::Transaction,
     std::sync::Arc,
-    tandem_bank::{Bank, BlockExecution, Verify},
+    tandem_bank::{Bank, BlockExecution, VerifyMode},
     tandem_bls::{AggregateSignature, BlsSecretKey, Vote, bitmap},
     tandem_entry::{Aggregate, Entry, FinalCertificate, Footer, RewardCertificate},
     tandem_env::wall_clock,
@@ -69,7 +69,7 @@ impl<'a> Draft<'a> {
     /// Adds an entry and executes it. A transaction that makes the block invalid has no effect on the bank.
     pub fn add(&mut self, transactions: Vec<VersionedTransaction>) {
         let entry = Entry { transactions, ..tick() };
-        let _invalid = self.execution.feed(vec![entry.clone()], Verify::Done).and_then(|_| self.execution.wait());
+        let _invalid = self.execution.feed(vec![entry.clone()], VerifyMode::Done).and_then(|_| self.execution.wait());
         self.entries.push(entry);
     }
 

@@ -36,7 +36,7 @@ fn each_panel_of_the_dashboard_shows_something_of_a_running_node() {
     let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().unwrap());
     let drawn = targets.map(|target| target["expr"].as_str().unwrap().replace("$instance", ".*"));
     // The metrics of solana-exporter's dashboards and the slot timings must have data.
-    let told = [
+    let message = [
         "tandem_vote_seconds_count{stage='record'} > 2",
         "tandem_vote_seconds_count{stage='send'} > 2",
         "tandem_block_seconds_count{stage='build'} > 2",
@@ -51,7 +51,7 @@ fn each_panel_of_the_dashboard_shows_something_of_a_running_node() {
         "solana_node_slot_height > 0",
         "ALERTS{alertname='TandemNoStandby'}",
     ];
-    for expression in drawn.chain(told.map(str::to_owned)) {
+    for expression in drawn.chain(message.map(str::to_owned)) {
         prometheus.wait_until(&expression, || finds(&expression));
     }
 }

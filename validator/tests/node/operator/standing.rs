@@ -36,8 +36,8 @@ fn an_account_that_cannot_pay_its_next_ticket_is_told_epochs_ahead() {
     assert!(now.recent.in_certificate > 10 && now.recent.lost == 0, "{now:?}");
     assert!(now.remedy.unwrap().contains(&format!("solana transfer {vote_account} 0.8")), "half a ticket is missing");
     assert!(bench.text("monitor -l @ledger --once").contains("VOTES DO NOT COUNT from epoch"));
-    let told = bench.fails("doctor -l @ledger", 1, &[]);
-    assert!(told.contains("FAIL  votes count") && told.contains("solana transfer"), "{told}");
+    let message = bench.fails("doctor -l @ledger", 1, &[]);
+    assert!(message.contains("FAIL  votes count") && message.contains("solana transfer"), "{message}");
 }
 
 #[test]
@@ -53,8 +53,8 @@ fn an_account_without_a_bls_key_is_told_how_it_gets_one() -> Result<(), Failure>
     })?;
     ["voter", "old"].into_iter().try_for_each(|node| cluster.start(node))?;
     cluster.wait("old", "followed the chain", |status| status.root > 16)?;
-    let told = cluster.fails("old", "doctor", 1, &[])?;
-    assert!(told.contains("has no BLS key") && told.contains("solana vote-authorize-voter-checked"), "{told}");
+    let message = cluster.fails("old", "doctor", 1, &[])?;
+    assert!(message.contains("has no BLS key") && message.contains("solana vote-authorize-voter-checked"), "{message}");
     cluster.finish()
 }
 

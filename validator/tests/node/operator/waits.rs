@@ -21,9 +21,9 @@ fn whoever_waits_for_a_validator_hears_that_it_has_ended() {
         ),
         ("monitor", "monitor", "ACTIVE", "the validator closed the connection"),
     ]
-    .map(|(name, line, begun, said)| {
+    .map(|(name, line, begun, message)| {
         let command = bench.command(&format!("-l @ledger {line}"));
-        (Process::spawn(name, command, &bench.path(&format!("{name}.log"))).unwrap(), begun, said)
+        (Process::spawn(name, command, &bench.path(&format!("{name}.log"))).unwrap(), begun, message)
     });
     for (wait, begun, _) in &mut waits {
         let log = wait.log.clone();
@@ -31,9 +31,9 @@ fn whoever_waits_for_a_validator_hears_that_it_has_ended() {
     }
     node.kill();
     let mut next = start();
-    for (wait, _, said) in &mut waits {
+    for (wait, _, message) in &mut waits {
         assert_eq!(wait.ends(Duration::from_secs(20)), Some(1), "{}: {}", wait.name, wait.log());
-        assert!(wait.log().contains(*said), "{}", wait.log());
+        assert!(wait.log().contains(*message), "{}", wait.log());
     }
     next.wait_until("the next one votes", || bench.status().is_some_and(|status| status.role == "ACTIVE"));
 }

@@ -27,8 +27,8 @@ fn a_node_ends_where_its_cluster_begins_with_alpenglow() {
 #[test]
 fn a_node_ends_where_rules_begin_that_this_version_lacks() {
     for consensus in ["--tower-bft", "--alpenglow"] {
-        let told = "whose rules this version does not have: it will end there";
-        let last = ended_with_the_epoch(consensus, TEST_GATE, told, CANNOT_FOLLOW);
+        let message = "whose rules this version does not have: it will end there";
+        let last = ended_with_the_epoch(consensus, TEST_GATE, message, CANNOT_FOLLOW);
         for part in [
             "error: ",
             &format!("slot {SLOTS_PER_EPOCH} "),
@@ -43,7 +43,7 @@ fn a_node_ends_where_rules_begin_that_this_version_lacks() {
 
 /// Runs a node while `gate` is pending, and returns its last log line.
 /// Asserts that it warned, signed no block of the next epoch, and released the identity.
-fn ended_with_the_epoch(consensus: &str, gate: Pubkey, told: &str, status: i32) -> String {
+fn ended_with_the_epoch(consensus: &str, gate: Pubkey, message: &str, status: i32) -> String {
     let etcd = Etcd::alone(1).unwrap();
     let mut bench = empty_bench();
     bench.store = etcd.flags();
@@ -54,7 +54,7 @@ fn ended_with_the_epoch(consensus: &str, gate: Pubkey, told: &str, status: i32) 
     Genesis::new(config).unwrap().write(&bench.path("ledger")).unwrap();
 
     let mut node = bench.start(&format!("+ --release-log @released --private-rpc --rpc-port {}", bench.port(42)));
-    node.wait_until("it tells what comes", || node_log(&bench).contains(told));
+    node.wait_until("it tells what comes", || node_log(&bench).contains(message));
     let from = format!("from slot {SLOTS_PER_EPOCH} on");
     let remedy = if gate == ALPENGLOW { "let agave vote through the change" } else { "newer version" };
     bench.fails("-l @ledger features", 1, &["cannot follow", &gate.to_string(), &from, remedy]);

@@ -49,6 +49,6 @@ fn one_signed_vote_for_a_far_slot_changes_nothing() {
     let window = bench.run(
         "-l @ledger wait-for-restart-window --min-idle-time 0 --max-delinquent-stake 50 --timeout 3 --output json",
     );
-    let told = String::from_utf8_lossy(&window.stdout);
-    assert!(!told.contains("not healthy"), "{told}");
+    let message = String::from_utf8_lossy(&window.stdout);
+    assert!(!message.contains("not healthy"), "{message}");
 }

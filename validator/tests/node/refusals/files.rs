@@ -31,8 +31,8 @@ fn three_hundred_idle_connections_take_no_file_that_the_node_needs() {
     for (limit, bench) in [(64, tower_bft_bench()), (108, bench()), (256, bench())] {
         let mut node = run(&bench, limit, limit);
         node.wait_until("it confirms blocks", || confirmed(&bench) > Some(1));
-        let told = node.log();
-        let line = told.lines().find(|line| line.contains("open files")).unwrap_or_else(|| panic!("{told}"));
+        let message = node.log();
+        let line = message.lines().find(|line| line.contains("open files")).unwrap_or_else(|| panic!("{message}"));
         assert!(line.contains(&format!("up to {limit} ")) && line.contains("LimitNOFILE"), "{line}");
         assert_eq!(line.contains("the node itself may run out of files"), limit < 108, "{line}");
 

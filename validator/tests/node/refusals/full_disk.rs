@@ -52,8 +52,8 @@ fn accounts_wait_in_memory_while_their_disk_is_full_needs_root() {
     let (voted, waiting) = (last_vote(&bench), root());
     node.wait_until("it votes on", || last_vote(&bench) > voted);
     disk.make_room();
-    let said = || fs::read_to_string(bench.path("log")).unwrap().contains("there is room again");
-    node.wait_until("it has written them", said);
+    let message = || fs::read_to_string(bench.path("log")).unwrap().contains("there is room again");
+    node.wait_until("it has written them", message);
     node.kill();
 
     let mut node = start();

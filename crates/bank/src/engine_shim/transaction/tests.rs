@@ -4,7 +4,7 @@ mod random;
 
 use {
     crate::{
-        Bank, DeadBlock, Mode, TxOutcome, Verify,
+        Bank, DeadBlock, Mode, TxOutcome, VerifyMode,
         tests::{SLOTS_PER_EPOCH, SOL, assert_capitalization, finish, lamports, new_key, payers, world_with},
     },
     agave_feature_set::increase_tx_account_lock_limit::ID as LOCK_LIMIT_128,
@@ -60,7 +60,7 @@ fn a_wide_transaction_leaves_the_same_accounts_as_version_0_with_a_lookup_table(
             instructions.push(transfer(recipient(0), 1_000 * SOL));
         }
         let (ours, engines) = (Bank::child(&ours, 1), Bank::child(&engines, 1));
-        let run = |bank: &Bank, tx| bank.execute_entry(vec![tx], Verify::Signatures).unwrap().remove(0);
+        let run = |bank: &Bank, tx| bank.execute_entry(vec![tx], VerifyMode::Signatures).unwrap().remove(0);
         let wide = run(&ours, version_1(&ours, &instructions));
         let looked_up = run(&engines, version_0(&engines, &instructions));
         assert_eq!(wide.status.is_err(), accounts % 3 == 0);
@@ -81,7 +81,7 @@ fn the_limit_rises_in_the_block_that_activates_the_gate() {
     let last = Bank::child(&start(PENDING, OFF), SLOTS_PER_EPOCH - 1);
     let (narrow, wide) = (version_1(&last, &transfers(64)), version_1(&last, &transfers(96)));
     assert_eq!(replay(&last, wide.clone()), Err(TransactionError::SanitizeFailure));
-    let prepared_before = last.prepare(narrow, Verify::Signatures).unwrap();
+    let prepared_before = last.prepare(narrow, VerifyMode::Signatures).unwrap();
     finish(&last);
 
     let first = Bank::child(&last, SLOTS_PER_EPOCH);
@@ -95,7 +95,7 @@ fn the_limit_rises_in_the_block_that_activates_the_gate() {
 fn a_wide_transaction_prepared_after_the_boundary_is_refused_on_a_fork_before_it() {
     let start = start(PENDING, ON);
     let (before, after) = (Bank::child(&start, SLOTS_PER_EPOCH - 1), Bank::child(&start, SLOTS_PER_EPOCH));
-    let prepare = || after.prepare(version_1(&start, &transfers(65)), Verify::Signatures).unwrap();
+    let prepare = || after.prepare(version_1(&start, &transfers(65)), VerifyMode::Signatures).unwrap();
     assert_eq!(before.prepare_again(prepare(), &after.prepared_by()).err(), Some(TransactionError::SanitizeFailure));
     let outcomes = |bank: &Bank| bank.execute(&[prepare()], Mode::Leader(&[])).outcomes().collect::<Vec<_>>();
     assert_eq!(outcomes(&before), [TxOutcome::Invalid]);
@@ -120,7 +120,8 @@ fn replay_orders_transactions_that_share_only_their_96th_account() {
         let tx = VersionedTransaction::try_new(VersionedMessage::V1(message.clone()), &[payer]).unwrap();
         Entry::after(&Hash::default(), 1, vec![tx])
     };
-    let replayed = bank.execute_entries(payers().iter().enumerate().map(entry).collect(), Verify::Signatures).unwrap();
+    let replayed =
+        bank.execute_entries(payers().iter().enumerate().map(entry).collect(), VerifyMode::Signatures).unwrap();
     assert!(replayed.iter().all(|(_, info)| info.status.is_ok()));
     assert_eq!(lamports(&bank, &shared), SOL + 7);
     finish(&bank);
@@ -177,7 +178,7 @@ fn start(simd_0596: GateState, lock_limit_128: GateState) -> Arc<Bank> {
 
 /// Replays a block that holds `tx`, and returns the error that makes the block dead.
 fn replay(bank: &std::sync::Arc<Bank>, tx: VersionedTransaction) -> Result<(), TransactionError> {
-    match bank.execute_entries(vec![Entry::after(&Hash::default(), 1, vec![tx])], Verify::Signatures) {
+    match bank.execute_entries(vec![Entry::after(&Hash::default(), 1, vec![tx])], VerifyMode::Signatures) {
         Ok(replayed) => {
             assert_eq!(replayed[0].1.status, Ok(()));
             Ok(())

@@ -56,7 +56,7 @@ fn a_block_in_parts_has_the_hash_of_the_whole_while_idle_workers_hash_its_large_
         let (signatures, hashing) = pool(threads).install(|| {
             let (mut execution, mut replayed) = (BlockExecution::new(&bank), Vec::new());
             for (number, part) in (0..).zip(txs.chunks(7)) {
-                replayed.extend(execution.feed(entry(part), Verify::Signatures).unwrap());
+                replayed.extend(execution.feed(entry(part), VerifyMode::Signatures).unwrap());
                 std::thread::sleep(Duration::from_millis(number % 3 * 10));
             }
             replayed.extend(execution.wait().unwrap());
@@ -74,8 +74,8 @@ fn a_later_entry_does_not_wait_for_an_earlier_chain_and_a_dropped_block_stops() 
     let chain = Vec::from_iter((0..500).map(|number| sleeping(&bank, number, &[0])));
     let other = sleeping(&bank, 500, &[1]);
     let mut execution = pool(4).install(|| BlockExecution::new(&bank));
-    execution.feed(entry(&chain), Verify::Done).unwrap();
-    execution.feed(entry(std::slice::from_ref(&other)), Verify::Done).unwrap();
+    execution.feed(entry(&chain), VerifyMode::Done).unwrap();
+    execution.feed(entry(std::slice::from_ref(&other)), VerifyMode::Done).unwrap();
     while bank.forks.accounts.written_in(&payer(500).pubkey(), 1).is_none() {
         std::thread::yield_now();
     }
@@ -98,7 +98,7 @@ fn benchmark_sleeping_swaps_against_their_critical_path() {
     let txs = Vec::from_iter((0..1_240).map(swap));
     let (elapsed, timings) = pool(16).install(|| {
         let (began, mut execution) = (Instant::now(), BlockExecution::new(&bank));
-        txs.chunks(64).for_each(|part| drop(execution.feed(entry(part), Verify::Signatures).unwrap()));
+        txs.chunks(64).for_each(|part| drop(execution.feed(entry(part), VerifyMode::Signatures).unwrap()));
         execution.wait().unwrap();
         (began.elapsed(), execution.timings())
     });

@@ -10,7 +10,7 @@ use {
         send, transaction, wallet,
     },
     crate::{
-        Bank, SavedBank, Verify,
+        Bank, SavedBank, VerifyMode,
         tests::{GENESIS_HASH, SLOTS_PER_EPOCH, finish, genesis_with},
     },
     agave_feature_set::{disable_fees_sysvar, enable_big_mod_exp_syscall},
@@ -137,7 +137,7 @@ fn forks_on_either_side_of_the_boundary_keep_their_own_rules() {
         let transactions = vec![transaction(bank, &[extend_nothing()], UNITS_MAX)];
         let signature = transactions[0].signatures[0];
         let entry = Entry { num_hashes: 1, hash: Hash::default(), transactions };
-        bank.execute_entries(vec![entry], Verify::Signatures).unwrap();
+        bank.execute_entries(vec![entry], VerifyMode::Signatures).unwrap();
         bank.signature_status(&signature).unwrap().1
     };
     for _ in 0..3 {
@@ -184,7 +184,7 @@ fn a_simulation_obeys_the_gates() {
             [extend_nothing(), Deployment::prefunded(1).prepare(&bank), invoke_signed_v2::simple_transfer(&bank)];
         finish(&bank);
         let errors = instructions.map(|instruction| {
-            let tx = bank.prepare(transaction(&bank, &[instruction], UNITS_MAX), Verify::Done).unwrap();
+            let tx = bank.prepare(transaction(&bank, &[instruction], UNITS_MAX), VerifyMode::Done).unwrap();
             bank.simulate(&tx, false).err
         });
         let expected = match state {

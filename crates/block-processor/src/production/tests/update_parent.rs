@@ -23,7 +23,7 @@ fn a_follower_replays_a_block_that_switched_its_parent() {
 
     let (made, _) = making.finish();
     // The follower has never seen slot 3.
-    let replayed = Follower::new().hear(4, &shreds).unwrap_or_else(|dead| panic!("{dead}"));
+    let replayed = Follower::new().receive(4, &shreds).unwrap_or_else(|dead| panic!("{dead}"));
     assert_eq!((replayed.hash(), replayed.block_id()), (made.hash(), made.block_id()));
 }
 

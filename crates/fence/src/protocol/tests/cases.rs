@@ -57,8 +57,8 @@ fn a_paused_owner_wakes_up_fenced() {
     let mut store = MemoryKv::new(1);
     let old = claim(&mut store, 1, &StoreView::empty());
     assert_eq!(old.fence.term, Term(1));
-    let look = ReadAll::new(&keys());
-    let view = look.interpret(&store.apply(look.txn())).unwrap();
+    let read_all = ReadAll::new(&keys());
+    let view = read_all.interpret(&store.apply(read_all.txn())).unwrap();
     let new = claim(&mut store, 2, &view);
     assert_eq!(new.fence.term, Term(2));
 

@@ -24,10 +24,10 @@ fn whose_clock_jumps_is_told_by_how_much() {
         net.run(8_000);
         net.nodes[1].ahead_ms = ahead_ms;
         net.run(16_000);
-        let apart = |at: usize| net.nodes[at].gossip.clock_offset(net.now);
-        let told = apart(1).expect("the others still push to it");
-        assert!((told + ahead_ms).abs() <= 8_000, "{told} instead of {}", -ahead_ms);
-        assert!([0, 2, 3].into_iter().all(|at| apart(at).is_none()), "one does not mislead three");
+        let skew_ms = |at: usize| net.nodes[at].gossip.clock_offset(net.now);
+        let reported = skew_ms(1).expect("the others still push to it");
+        assert!((reported + ahead_ms).abs() <= 8_000, "{reported} instead of {}", -ahead_ms);
+        assert!([0, 2, 3].into_iter().all(|at| skew_ms(at).is_none()), "one does not mislead three");
     }
 }
 

@@ -58,8 +58,8 @@ fn the_echo_of_a_run_that_ended_is_never_alive() {
     net.nodes[1].seen.clear();
     // Peers keep the previous run's contact info for a while, and resend it.
     net.run(30_000);
-    let told = elsewhere(&net, 1);
-    assert!(!told.is_empty() && told.iter().all(|alive| !alive), "{told:?}");
+    let reported = elsewhere(&net, 1);
+    assert!(!reported.is_empty() && reported.iter().all(|alive| !alive), "{reported:?}");
 }
 
 #[test]

@@ -63,8 +63,8 @@ pub fn ledger(lab: &mut Lab) -> Result<Round, Failure> {
 /// Returns the confirmed blocks up to slot `until` that the primary has voted to skip since the time `since`.
 fn skipped_blocks(lab: &Lab, since: u64, until: u64) -> Result<Vec<u64>, Failure> {
     let released = read_log(&lab.cluster.nodes[PRIMARY].release_log).map_err(Failure::failed)?;
-    let said = released.iter().filter(|record| record.kind == RecordKind::AlpenglowVote && record.unix_nanos >= since);
-    let skipped: BTreeSet<u64> = said.filter_map(|record| skipped_slot(&record.bytes)).collect();
+    let voted = released.iter().filter(|record| record.kind == RecordKind::AlpenglowVote && record.unix_nanos >= since);
+    let skipped: BTreeSet<u64> = voted.filter_map(|record| skipped_slot(&record.bytes)).collect();
     let Some(first) = skipped.first().filter(|first| **first <= until) else { return Ok(Vec::new()) };
     let range = json!([first, until, { "commitment": "confirmed" }]);
     let blocks: Vec<u64> = lab.cluster.rpc(VOTER_A).call("getBlocks", range).map_err(Failure::failed)?;

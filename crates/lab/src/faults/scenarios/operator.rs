@@ -108,9 +108,9 @@ pub fn two_takeovers(lab: &mut Lab) -> Result<Round, Failure> {
     let won = reports.iter().flatten().filter(|report| report.role == ACTIVE).map(|report| report.ms);
     let ms = won.fold(0.0, f64::max);
     if ms == 0.0 && !reports.iter().any(Result::is_ok) {
-        let said: Vec<String> =
+        let message: Vec<String> =
             reports.iter().filter_map(|report| report.as_ref().err()).map(ToString::to_string).collect();
-        return Err(Failure::failed(format!("nobody became the owner: {}", said.join("; "))));
+        return Err(Failure::failed(format!("nobody became the owner: {}", message.join("; "))));
     }
     let mut owner = PRIMARY;
     until("one owner that votes", CATCH_UP, || {
@@ -222,9 +222,9 @@ pub fn window_refused(lab: &mut Lab) -> Result<Round, Failure> {
     match process::output(wait, Duration::from_secs(30)) {
         Ok(printed) => Err(Failure::failed(format!("found a window: {printed}"))),
         Err(failure) => {
-            let said = failure.to_string();
-            if !said.contains("exit status: 6") || !said.contains("of the stake is delinquent") {
-                return Err(Failure::failed(format!("refused for another reason: {said}")));
+            let message = failure.to_string();
+            if !message.contains("exit status: 6") || !message.contains("of the stake is delinquent") {
+                return Err(Failure::failed(format!("refused for another reason: {message}")));
             }
             let ms = started.elapsed().as_secs_f64() * 1e3;
             lab.round(since, PRIMARY, ms)

@@ -42,7 +42,7 @@ pub fn file_store(lab: &mut Lab) -> Result<Round, Failure> {
     never_active(lab, twin, CATCH_UP, true)?;
     lab.cluster.gone(twin, &[Status::Twin], END)?;
     let ms = started.elapsed().as_secs_f64() * 1e3;
-    says_why(lab, twin)?;
+    logs_reason(lab, twin)?;
     owner_goes_on(lab, term)?;
     lab.round(since, PRIMARY, ms)
 }
@@ -80,7 +80,7 @@ fn with_second_etcd(lab: &mut Lab, insists: bool) -> Result<Round, Failure> {
     let shows = |status: &NodeStatus| if insists { status.twin.is_some() } else { status.quarantine.is_some() };
     lab.cluster.wait_for(twin, "a status that shows that somebody else votes", END, shows)?;
     if insists {
-        says_why(lab, twin)?;
+        logs_reason(lab, twin)?;
     }
     lab.cluster.kill(twin);
     drop(other);
@@ -105,7 +105,7 @@ pub fn second_folder(lab: &mut Lab) -> Result<Round, Failure> {
     for (index, ended) in [VOTER_B, twin].into_iter().zip(ended) {
         if ended {
             lab.cluster.gone(index, &[Status::Twin], END)?;
-            says_why(lab, index)?;
+            logs_reason(lab, index)?;
         }
     }
     // The survivor may detect the twin too. The operator stops the twin and restarts the voter, twice if the twin's
@@ -164,11 +164,11 @@ fn never_active(lab: &mut Lab, twin: usize, limit: Duration, must_end: bool) -> 
     }
 }
 
-fn says_why(lab: &Lab, index: usize) -> Result<(), Failure> {
+fn logs_reason(lab: &Lab, index: usize) -> Result<(), Failure> {
     let node = &lab.cluster.nodes[index];
     let log = fs::read_to_string(lab.dir.join(format!("{}.log", node.name))).map_err(Failure::failed)?;
-    let said = log.lines().any(|line| line.contains(REMEDY));
-    said.then_some(()).ok_or_else(|| Failure::failed(format!("{} does not say what to do", node.name)))
+    let is_logged = log.lines().any(|line| line.contains(REMEDY));
+    is_logged.then_some(()).ok_or_else(|| Failure::failed(format!("{} does not say what to do", node.name)))
 }
 
 /// Checks that the primary still votes under `term`.

@@ -28,7 +28,7 @@ pub struct Publisher {
     /// The rooted banks from the finalized one up to our root.
     chain: BTreeMap<Slot, Arc<Bank>>,
     /// Events for subscribers, which are held back until urgent work is done.
-    news: Vec<ChainEvent>,
+    outbox: Vec<ChainEvent>,
     /// Keeps the writes of blocks that are rooted here and not finalized yet. A node without the full JSON-RPC API has
     /// no watch and no pins.
     watch: Option<WriteWatch>,
@@ -42,7 +42,7 @@ impl Publisher {
         let chain = BTreeMap::from([(root.slot(), root.clone())]);
         let watch = root.forks().records_transactions().then(|| root.forks().accounts().watch_writes());
         let banks = HashMap::from([(key_of(&root), root)]);
-        let mut publisher = Self { node_state, stream, banks, chain, news: Vec::new(), watch, pins: Vec::new() };
+        let mut publisher = Self { node_state, stream, banks, chain, outbox: Vec::new(), watch, pins: Vec::new() };
         publisher.pin_published();
         publisher
     }
@@ -66,7 +66,7 @@ impl Publisher {
     pub fn set_tip(&mut self, key: BlockKey) {
         let Some(bank) = self.bank(&key) else { return };
         self.publish(|view| view.processed = bank.clone());
-        self.news.push(ChainEvent::Processed(bank));
+        self.outbox.push(ChainEvent::Processed(bank));
     }
 
     /// Publishes the block at the commitment level `confirmed`.
@@ -74,7 +74,7 @@ impl Publisher {
         let Some(bank) = self.bank(&key) else { return };
         self.publish(|view| view.confirmed = bank.clone());
         self.stream.send(|| Input::Confirmed(key));
-        self.news.push(ChainEvent::Confirmed(bank));
+        self.outbox.push(ChainEvent::Confirmed(bank));
     }
 
     /// Sets this node's root and sends it to replay. `majority` is the cluster's supermajority root, if known.
@@ -101,7 +101,7 @@ impl Publisher {
         }
         self.pin_published();
         replay.answer(ReplayInput::Root(key))?;
-        self.news.extend(roots.into_iter().rev().filter(|slot| *slot > before).map(ChainEvent::Rooted));
+        self.outbox.extend(roots.into_iter().rev().filter(|slot| *slot > before).map(ChainEvent::Rooted));
         Ok(())
     }
 
@@ -120,7 +120,7 @@ impl Publisher {
 
     /// Sends subscribers the events that were queued since the last call.
     pub fn flush_events(&mut self) {
-        for event in self.news.drain(..) {
+        for event in self.outbox.drain(..) {
             let _nobody_listens = self.node_state.events.send(event);
         }
     }

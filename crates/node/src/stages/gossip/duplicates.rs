@@ -34,8 +34,8 @@ pub fn proves_duplicate(
     if one.index() == two.index() {
         return one.conflicts_with(&two);
     }
-    let beyond = |last: &Shred, other: &Shred| last.last_in_slot() && other.index() > last.index();
-    one.is_data() && (beyond(&one, &two) || beyond(&two, &one))
+    let past_end = |last: &Shred, other: &Shred| last.last_in_slot() && other.index() > last.index();
+    one.is_data() && (past_end(&one, &two) || past_end(&two, &one))
 }
 
 /// Returns false for what proves no duplicate block under SIMD-0504: a coding shred whose position does not match its

@@ -35,13 +35,13 @@ mod tests {
     #[test]
     fn it_is_told_after_a_while_and_then_each_minute_until_it_is_over() {
         let mut trouble = WarningTimer::default();
-        let told = |trouble: &mut WarningTimer, is_well: &dyn Fn(u64) -> bool| -> Vec<u64> {
+        let reported = |trouble: &mut WarningTimer, is_well: &dyn Fn(u64) -> bool| -> Vec<u64> {
             (0..150)
                 .filter(|second| trouble.should_warn(MonoTime::from_millis(second * 1_000), is_well(*second)))
                 .collect()
         };
-        assert_eq!(told(&mut trouble, &|_| false), [20, 80, 140]);
+        assert_eq!(reported(&mut trouble, &|_| false), [20, 80, 140]);
         let mut trouble = WarningTimer::default();
-        assert_eq!(told(&mut trouble, &|second| (10..50).contains(&second)), [70, 130]);
+        assert_eq!(reported(&mut trouble, &|second| (10..50).contains(&second)), [70, 130]);
     }
 }

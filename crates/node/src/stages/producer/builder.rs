@@ -63,7 +63,7 @@ pub struct BlockBuilder {
     pub(super) pool: TransactionPool,
     pub(super) workers: Workers<Job, JobResult>,
     /// The block events that are queued for the leader driver.
-    pub news: Vec<Event>,
+    pub outbox: Vec<Event>,
     /// A block may be built on these banks. Under Alpenglow they are the root's and those above it.
     pub(super) banks: BTreeMap<Slot, Arc<Bank>>,
     /// The slot that Tower BFT's fork choice has reset to. `pacer` continues PoH from its bank.
@@ -103,7 +103,7 @@ impl BlockBuilder {
             shared,
             out,
             workers: Workers::start(pool_config, bell, Job::run)?,
-            news: Vec::new(),
+            outbox: Vec::new(),
             banks: BTreeMap::from([(root.slot(), root)]),
             tip: None,
             pacer: None,
@@ -119,7 +119,7 @@ impl BlockBuilder {
     /// Adds a frozen bank that a block may be built on.
     pub fn add_frozen(&mut self, bank: Arc<Bank>) {
         self.banks = self.banks.split_off(&self.shared.node_state.root.load(Relaxed));
-        self.news.push(Event::Frozen(block_of(&bank)));
+        self.outbox.push(Event::Frozen(block_of(&bank)));
         self.banks.insert(bank.slot(), bank);
         self.expire();
     }
@@ -286,8 +286,9 @@ impl BlockBuilder {
     /// Returns whether this version has all rules for a block of `slot` on `parent`, and tells the role stage if not.
     /// Replay has not met new rules yet if nobody else has made a block under them.
     fn has_rules_for(&self, parent: &Bank, slot: Slot) -> Result<bool, Failure> {
-        let Some(beyond) = parent.unsupported_at(slot) else { return Ok(true) };
-        let reason = divergence::exit_reason(&self.shared.node_state, format!("slot {slot} cannot be made"), &beyond);
+        let Some(unsupported) = parent.unsupported_at(slot) else { return Ok(true) };
+        let reason =
+            divergence::exit_reason(&self.shared.node_state, format!("slot {slot} cannot be made"), &unsupported);
         self.out.role.answer(RoleInput::Event(RoleEvent::CannotFollow { reason }))?;
         Ok(false)
     }
@@ -323,7 +324,7 @@ impl BlockBuilder {
                 let send =
                     |ShredBatch { data, code, .. }| self.out.shreds.send(ShredInput::Own { slot, at, data, code });
                 // No subscriber may see a transaction before the cluster can.
-                shreds.into_iter().try_for_each(send).map(|()| self.shared.stream.executed(open.making.take_run()))
+                shreds.into_iter().try_for_each(send).map(|()| self.shared.stream.executed(open.making.take_entries()))
             }
             Err(error) => {
                 tracing::warn!(slot, "own block ends here: {error}");
@@ -340,7 +341,7 @@ impl BlockBuilder {
 
     fn lose(&mut self, now: MonoTime, slot: Slot, why: &'static str) -> Result<(), Failure> {
         self.count_lost(slot, why);
-        self.news.push(Event::Broken { slot });
+        self.outbox.push(Event::Broken { slot });
         self.drop_block(now)
     }
 

@@ -216,7 +216,7 @@ mod tests {
 
         // The scheduler knows nothing of these reservations, and they are never given back.
         let fill = |Target { bank, .. }: &Target| {
-            let prepare = |number| bank.prepare(call(number).transaction, tandem_bank::Verify::Done);
+            let prepare = |number| bank.prepare(call(number).transaction, tandem_bank::VerifyMode::Done);
             let others: Vec<_> = (2..=255).map(|number| prepare(number).expect("sound")).collect();
             std::mem::forget(bank.execute(&others, Mode::Leader(&[])));
         };

@@ -9,7 +9,7 @@ use {
     crate::stages::testing::{World, leader},
     case::{Case, is_closed},
     solana_transaction::{Instruction, Transaction},
-    tandem_bank::Verify,
+    tandem_bank::VerifyMode,
     tandem_block_processor::replay_block,
     tandem_env::wall_clock,
     tandem_ledger::{Blockstore, Source},
@@ -45,7 +45,7 @@ impl World {
 
     /// Converts a transaction to the form in which the TPU stage passes it on.
     pub fn verified(&self, transaction: Transaction) -> VerifiedTransaction {
-        let prepared = self.root.prepare(transaction.into(), Verify::Signatures).expect("a good transaction");
+        let prepared = self.root.prepare(transaction.into(), VerifyMode::Signatures).expect("a good transaction");
         let (transaction, message_hash) = (prepared.to_versioned_transaction(), *prepared.message_hash());
         let bytes = wincode::serialized_size(&transaction).expect("a size");
         VerifiedTransaction { transaction, bytes, message_hash, is_vote: false }

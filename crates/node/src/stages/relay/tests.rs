@@ -147,7 +147,7 @@ async fn other_votes_and_shreds_are_relayed_only_on_demand_and_certificates_only
     relay.own_shreds(&shreds);
     assert_eq!(standby.received().await, (vec![], block.data.len()));
     sleep(Duration::from_secs(60)).await;
-    relay.set_everything(true);
+    relay.set_relay_all(true);
     offer();
     assert_eq!(standby.received().await, (vec![2, 3], block.data.len()), "heartbeats keep an idle link open");
     relay.note_received(CertificateType::Skipped { slot: 4 });

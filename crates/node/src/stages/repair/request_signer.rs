@@ -36,7 +36,7 @@ impl RequestSigner {
         for some in requests.chunks(REQUESTS_A_JOB) {
             let job = Job { requests: some.to_vec(), signer: signer.clone(), port: self.port.clone() };
             if requests.len() >= REQUESTS_FOR_WORKERS_MIN && self.workers.has_room() {
-                self.workers.give(job);
+                self.workers.submit(job);
             } else {
                 sent += job.run();
             }

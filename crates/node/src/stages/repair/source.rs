@@ -38,7 +38,7 @@ pub(super) struct CompleteSlot {
 }
 
 /// Returns what the blockstore has of a slot, without the list of its missing shreds.
-pub(super) fn look_at(
+pub(super) fn inspect_slot(
     blockstore: &BlockstoreReader,
     slot: Slot,
     wall: UnixMillis,

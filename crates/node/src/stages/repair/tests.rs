@@ -190,8 +190,8 @@ fn who_has_the_wrong_one_of_two_blocks_gets_the_other_by_its_id() {
     assert_ne!(right_id, wrong_id);
     let mut now = MonoTime::from_millis(1_000);
     let mut fetched = |lacks: &mut Node, id: BlockId, is_final: bool| {
-        let told = RepairInput::Certified { block: Block { slot: 1, id }, is_final };
-        assert!(lacks.world.writers.repair.lossy().offer(told));
+        let emitted = RepairInput::Certified { block: Block { slot: 1, id }, is_final };
+        assert!(lacks.world.writers.repair.lossy().offer(emitted));
         (0..200).find_map(|_| {
             now = now + Duration::from_millis(10);
             lacks.step(now);
@@ -240,17 +240,17 @@ fn a_block_that_the_cluster_agreed_on_and_that_stays_dead_here_is_told_once_it_w
     let blockstore = &node.world.shared.node_state.blockstore;
     let block = Block { slot: 1, id: block_tree(blockstore, 1).expect("a whole block").id() };
     for why in [Evidence::Certified, Evidence::Final] {
-        let told = |is_last| (why == Evidence::Final).then_some(DivergentBlock { block, is_last });
+        let emitted = |is_last| (why == Evidence::Final).then_some(DivergentBlock { block, is_last });
         let (mut versions, mut now) = (Versions::default(), MonoTime::from_millis(1_000));
         versions.agree(now, block, why);
         for fetched in 0..10 {
             assert_eq!(versions.poll(now, 0, 0, blockstore), [block]);
-            assert_eq!(versions.disagreed(now, 0, blockstore), told(false).filter(|_| fetched >= 2));
+            assert_eq!(versions.disagreed(now, 0, blockstore), emitted(false).filter(|_| fetched >= 2));
             assert!(versions.received(now, block));
             now = now + Duration::from_secs(3);
         }
         assert_eq!(versions.poll(now, 0, 0, blockstore), []);
-        assert_eq!(versions.disagreed(now, 0, blockstore), told(true));
+        assert_eq!(versions.disagreed(now, 0, blockstore), emitted(true));
     }
 }
 

@@ -84,7 +84,7 @@ impl Versions {
         let is_open = |(_, agreed): &(&Slot, &CertifiedBlock)| agreed.parent.is_none();
         let mut open: Vec<Slot> = self.0.iter().filter(is_open).map(|(slot, _)| *slot).collect();
         let mut lacking = Vec::new();
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..CHECKS_MAX {
             let Some(slot) = open.pop() else { break };
             let Some(agreed) = self.0.get_mut(&slot) else { continue };
             let is_late = now.since(agreed.since) >= TURBINE_AND_REPAIR;
@@ -193,4 +193,4 @@ const FETCHES_ENOUGH: u32 = 2;
 /// The most fetches of one block. Replay has the same limit for dumping and repairing a slot under Tower BFT.
 const FETCHES_MAX: u32 = 10;
 /// The most blocks checked in one poll. Each check reads a shred and hashes the Merkle roots of all FEC sets.
-const LOOKS_MAX: usize = 64;
+const CHECKS_MAX: usize = 64;

@@ -24,23 +24,23 @@ impl ReplayStage {
     pub(super) fn read_certificate(&self, progress: &tandem_ledger::Progress) {
         let node_state = &self.shared.node_state;
         let Some((_, root)) = self.frozen.first_key_value().filter(|(_, root)| root.is_alpenglow()) else { return };
-        let Some(said) = finalization_in(&node_state.blockstore, progress) else { return };
-        if said.slot <= node_state.cluster_tip.load(Relaxed) {
+        let Some(claimed) = finalization_in(&node_state.blockstore, progress) else { return };
+        if claimed.slot <= node_state.cluster_tip.load(Relaxed) {
             return;
         }
-        match root.finalizers_of(&said, node_state.shred_version) {
+        match root.finalizers_of(&claimed, node_state.shred_version) {
             Ok(voters) => {
-                let FinalCertificate { slot, block, .. } = said;
+                let FinalCertificate { slot, block, .. } = claimed;
                 let votes = [Vote::Notarize { slot, block }, Vote::Finalize { slot }];
                 if node_state.saw_certified(slot, &votes, voters.iter()) {
                     self.report_twin(slot);
                 }
-                let key = BlockKey::new(said.slot, Hash::default());
+                let key = BlockKey::new(claimed.slot, Hash::default());
                 let votes: Vec<(Pubkey, BlockKey)> =
                     voters.into_iter().map(|vote_account| (vote_account, key)).collect();
                 node_state.saw_votes(self.shared.clock.now(), root, &votes);
                 // The certificate may be dropped, because the next block brings a newer one.
-                self.out.certificates.offer(VotorInput::Certificates(proofs(&said)));
+                self.out.certificates.offer(VotorInput::Certificates(proofs(&claimed)));
             }
             Err(error) => {
                 tracing::debug!(slot = progress.slot, "the footer's certificate is invalid: {error}");
@@ -61,10 +61,11 @@ impl ReplayStage {
             let child =
                 |slot: &Slot| blockstore.next_slots(*slot).into_iter().filter(|it| blockstore.is_complete(*it)).max();
             let last = successors(Some(slot), child).take(BLOCKS_AHEAD_MAX).skip(BLOCKS_AHEAD_MIN).last()?;
-            let said = finalization_in(blockstore, &blockstore.progress(last)?).filter(|said| said.slot > slot)?;
-            parent.finalizers_of(&said, node_state.shred_version).ok()?;
+            let claimed =
+                finalization_in(blockstore, &blockstore.progress(last)?).filter(|claimed| claimed.slot > slot)?;
+            parent.finalizers_of(&claimed, node_state.shred_version).ok()?;
             // A block's id covers the id of its parent.
-            let (mut next, mut id) = (said.slot, said.block);
+            let (mut next, mut id) = (claimed.slot, claimed.block);
             while let Some(tree) = block_tree(blockstore, next).filter(|tree| next >= slot && tree.id() == id) {
                 self.finalized.insert(next, id);
                 (next, id) = Some(tree.parent()).filter(|(parent, _)| *parent < next)?;
@@ -105,8 +106,8 @@ fn finalization_in(blockstore: &BlockstoreReader, progress: &tandem_ledger::Prog
 }
 
 /// Converts a footer's verified finalization into certificates for Votor.
-fn proofs(said: &FinalCertificate) -> Vec<Certificate<AggregateSignature>> {
-    let FinalCertificate { slot, block, votes, notarized } = said;
+fn proofs(claimed: &FinalCertificate) -> Vec<Certificate<AggregateSignature>> {
+    let FinalCertificate { slot, block, votes, notarized } = claimed;
     let proof = |proves, votes: &Aggregate| {
         let signature = AggregateSignature::of_verified_compressed(votes.signature)?;
         Some(Certificate { proves, signature, signers: votes.signers.clone().into() })

@@ -29,7 +29,7 @@ pub(super) struct DeadBlocks {
 
 impl DeadBlocks {
     /// Returns true if the block has failed for a reason that no waiver removes.
-    pub fn is_beyond_waiver(&self, slot: Slot) -> bool {
+    pub fn is_past_waiver(&self, slot: Slot) -> bool {
         self.reasons.get(&slot).is_some_and(|dead| !matches!(dead, DeadReason::Form(_)))
     }
 }
@@ -39,11 +39,11 @@ impl ReplayStage {
     pub(super) fn report_dead(&mut self, slot: Slot, dead: DeadReason) -> String {
         let reason = dead.to_string();
         self.shared.probe.dead(self.building.get(&slot), &dead, &self.shared.node_state.blockstore);
-        if let DeadReason::State(StateFault::BankHash { said, .. }) = dead
+        if let DeadReason::State(StateFault::BankHash { claimed, .. }) = dead
             && let Some(bank) = self.building.get(&slot).map(ReplayingBlock::bank).cloned()
         {
             self.note_boundary(&bank);
-            self.adopt_activations(slot, said);
+            self.adopt_activations(slot, claimed);
         }
         // A block that was dropped in the meantime is not reported.
         if self.machine.is_unfinished(slot) {
@@ -65,7 +65,7 @@ impl ReplayStage {
     /// Executes a finalized block of Alpenglow again, with its faults of form waived.
     pub(super) fn revive(&mut self, Block { slot, id }: Block) {
         self.dead.waivers.insert(slot, Waiver::BlockId(id));
-        if self.machine.is_dead(slot) && !self.dead.is_beyond_waiver(slot) {
+        if self.machine.is_dead(slot) && !self.dead.is_past_waiver(slot) {
             self.handle(Event::Revived { slot });
             self.shared
                 .node_state

@@ -20,7 +20,7 @@ pub(super) struct Rules {
     pub(super) halt_reason: Option<String>,
     /// The last block that began an epoch while unknown gates were pending, if its bank hash is in doubt.
     boundary: Option<(Slot, UnknownActivations)>,
-    told: BTreeSet<Pubkey>,
+    reported: BTreeSet<Pubkey>,
     next_poll: MonoTime,
 }
 
@@ -29,11 +29,11 @@ impl ReplayStage {
     pub(super) fn follows(&mut self, parent: &Bank, slot: Slot) -> bool {
         match parent.unsupported_at(slot) {
             None => true,
-            Some(beyond) => {
+            Some(unsupported) => {
                 self.halt(divergence::exit_reason(
                     &self.shared.node_state,
                     format!("slot {slot} cannot be executed"),
-                    &beyond,
+                    &unsupported,
                 ));
                 false
             }
@@ -65,7 +65,7 @@ impl ReplayStage {
     /// Stops replay for a certified block that stays dead. An earlier failure may be due to a wrong parent, so only one
     /// since the last replacement of a block counts, unless this was the last fetch.
     pub(super) fn take_disagreed(&mut self, DivergentBlock { block, is_last }: DivergentBlock) {
-        if self.dead.is_beyond_waiver(block.slot) || is_last {
+        if self.dead.is_past_waiver(block.slot) || is_last {
             self.disagree(block.slot, block.id);
         }
     }
@@ -74,32 +74,33 @@ impl ReplayStage {
     pub(super) fn disagree(&mut self, slot: Slot, wanted: impl Display) {
         self.shared.probe.gave_up(slot, &wanted);
         let node_state = self.shared.node_state.clone();
-        let mut said =
+        let mut claimed =
             format!("this node's result for slot {slot} differs from the cluster's ({wanted}), even after repair");
         if let Some(reason) = self.dead.reasons.get(&slot) {
-            said += &format!("; it is dead here, because {reason}");
+            claimed += &format!("; it is dead here, because {reason}");
         }
-        if let Some(DeadReason::State(StateFault::BankHash { said: hash, .. })) = self.dead.reasons.get(&slot)
+        if let Some(DeadReason::State(StateFault::BankHash { claimed: hash, .. })) = self.dead.reasons.get(&slot)
             && let Some(gates) = self.activations_for(slot, *hash)
         {
             let gates = Vec::from_iter(gates.iter().map(ToString::to_string)).join(", ");
-            said += &format!(
+            claimed += &format!(
                 "; only feature accounts differ: of the unknown ones the cluster has activated [{gates}], see \
                  --allow-unknown-feature and --feature"
             );
         }
         let settings = self.forks.feature_settings().describe().join(", ");
         if !settings.is_empty() {
-            said += &format!("; one of the new feature gates [{settings}] may have other rules than those configured");
+            claimed +=
+                &format!("; one of the new feature gates [{settings}] may have other rules than those configured");
         }
         let names = GateForecast::of(&node_state, &node_state.chain.load().finalized).missing_names();
         if !names.is_empty() {
-            said += &format!("; a feature was pending that this version does not have ({names})");
+            claimed += &format!("; a feature was pending that this version does not have ({names})");
             node_state.lacks_rules.store(true, Relaxed);
-            return self.halt(said + ": run a newer version");
+            return self.halt(claimed + ": run a newer version");
         }
         self.halt(format!(
-            "{said}: this version has the rules of agave {AGAVE_RELEASE}, and a cluster that runs an older release has others. If yours does not, compare the bank hashes in the log with another node's, and report the difference"
+            "{claimed}: this version has the rules of agave {AGAVE_RELEASE}, and a cluster that runs an older release has others. If yours does not, compare the bank hashes in the log with another node's, and report the difference"
         ));
     }
 
@@ -114,7 +115,7 @@ impl ReplayStage {
     pub(super) fn request_exit(&mut self, now: MonoTime, reason: String) -> MonoTime {
         while self.inbox.pop().is_some() {}
         if now >= self.rules.next_poll {
-            self.rules.next_poll = now + SAY_EVERY;
+            self.rules.next_poll = now + LOG_EVERY;
             self.out.role.offer(RoleInput::Event(Event::CannotFollow { reason }));
         }
         self.rules.next_poll
@@ -131,7 +132,7 @@ impl ReplayStage {
         let outlook = GateForecast::of(&self.shared.node_state, &root);
         outlook.report(&self.shared.node_state.metrics.problems, &root);
         for gate in outlook.foreign {
-            if !self.rules.told.insert(gate.id) {
+            if !self.rules.reported.insert(gate.id) {
                 continue;
             }
             let epoch = root.epoch() + 1;
@@ -147,5 +148,5 @@ impl ReplayStage {
     }
 }
 
-const SAY_EVERY: Duration = Duration::from_secs(1);
+const LOG_EVERY: Duration = Duration::from_secs(1);
 const LOOK_AHEAD_EVERY: Duration = Duration::from_secs(5);

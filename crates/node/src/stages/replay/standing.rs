@@ -113,11 +113,11 @@ mod tests {
     #[test]
     fn who_is_out_already_is_told_what_helps_the_next_epoch() {
         let account = Pubkey::new_from_array([7; 32]);
-        let said = |exclusion| explain(&EpochAdmission { epoch: 9, exclusion }, &account);
-        let poor = said(Some(ExclusionReason::Balance { has: 700_000_000, needs: 1_500_000_000 }));
+        let message = |exclusion| explain(&EpochAdmission { epoch: 9, exclusion }, &account);
+        let poor = message(Some(ExclusionReason::Balance { has: 700_000_000, needs: 1_500_000_000 }));
         assert!(poor.0.contains("has 0.7 SOL") && poor.1 == format!("solana transfer {account} 0.8"), "{poor:?}");
-        assert!(said(None).1.contains("count from epoch 9 on"), "{:?}", said(None));
-        let keyless = said(Some(ExclusionReason::NoKey));
+        assert!(message(None).1.contains("count from epoch 9 on"), "{:?}", message(None));
+        let keyless = message(Some(ExclusionReason::NoKey));
         assert!(keyless.1.starts_with(&format!("solana vote-authorize-voter-checked {account} ")), "{keyless:?}");
     }
 }

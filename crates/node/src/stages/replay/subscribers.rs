@@ -25,7 +25,7 @@ impl ReplayStage {
 
     /// Streams what the workers have finished in the background. Returns when to look again, if they have more.
     pub(super) fn stream_finished(&mut self, now: MonoTime) -> Option<MonoTime> {
-        self.building.values_mut().for_each(|building| self.shared.stream.executed(building.take_run()));
+        self.building.values_mut().for_each(|building| self.shared.stream.executed(building.take_entries()));
         self.building.values().any(|building| building.has_unstreamed()).then(|| now + STREAM_INTERVAL)
     }
 }

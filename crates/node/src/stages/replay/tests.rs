@@ -331,11 +331,11 @@ fn a_vote_of_ours_in_a_block_that_this_process_did_not_release_is_told_while_it_
         case.insert(&block);
         case.run();
         assert_eq!(case.facts(), ["frozen 1"]);
-        let told = case.role.pop();
-        let is_told =
-            matches!(told, Some(RoleInput::Event(RoleEvent::VoteElsewhere { slot: 0, voter_stopped: false })));
-        assert_eq!(is_told, is_owner && !is_ours, "owner {is_owner}, released here {is_ours}");
-        assert!(is_told || told.is_none());
+        let reported = case.role.pop();
+        let is_reported =
+            matches!(reported, Some(RoleInput::Event(RoleEvent::VoteElsewhere { slot: 0, voter_stopped: false })));
+        assert_eq!(is_reported, is_owner && !is_ours, "owner {is_owner}, released here {is_ours}");
+        assert!(is_reported || reported.is_none());
     }
 }
 

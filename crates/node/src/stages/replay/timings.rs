@@ -10,7 +10,7 @@ impl ReplayStage {
         let named = timings.named();
         node_state.metrics.replay_parts.iter().zip(named).for_each(|(histogram, (_, time))| histogram.took(time));
         node_state.counters.add(Counter::ReplayCopiedBytes, timings.copied_bytes);
-        self.shared.probe.worked(slot, timings.unattended);
+        self.shared.probe.add_work_time(slot, timings.unattended);
         let micros = || named.map(|(name, time)| format!("{name}_us={}", time.as_micros())).join(" ");
         tracing::debug!(slot, transactions, cold_reads, copied_bytes = timings.copied_bytes, "replayed {}", micros());
     }

@@ -77,7 +77,7 @@ impl BackgroundRequests {
     /// Queues a background request. Returns false if its queue is full and it was dropped.
     pub(super) fn offer(&self, request: BackgroundRequest) -> bool {
         let queue = match request {
-            BackgroundRequest::Beat { .. } => &self.heartbeats,
+            BackgroundRequest::Heartbeat { .. } => &self.heartbeats,
             BackgroundRequest::Probe { .. } => &self.probes,
             BackgroundRequest::Announce { .. } | BackgroundRequest::Poll { .. } => &self.presence,
         };
@@ -99,7 +99,7 @@ impl StageIo {
             }
             None => shared_store.keys.clone(),
         };
-        match BackgroundRequests::start(&shared_store, &vote_keys, &self.heard) {
+        match BackgroundRequests::start(&shared_store, &vote_keys, &self.role_sender) {
             Ok(background) => self.background = Some(background),
             Err(error) => {
                 tracing::error!("no heartbeat and no automatic failover: starting their threads: {error}");

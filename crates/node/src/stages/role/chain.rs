@@ -34,7 +34,7 @@ impl ChainWatch {
         let start = Start { cluster, replay_until, near_slots_max: CAUGHT_UP_SLOTS_MAX };
         let restarted = match cluster {
             Cluster::Restarted(slot) => Some(slot),
-            Cluster::Joined | Cluster::Begun | Cluster::Unsaid => None,
+            Cluster::Joined | Cluster::Begun | Cluster::Unspecified => None,
         };
         Self {
             joining: CatchUp::new(start),
@@ -46,7 +46,7 @@ impl ChainWatch {
     }
 
     /// Returns the chain's status for the role machine, or `None` if it is unchanged and was returned recently.
-    pub fn look(
+    pub fn poll(
         &mut self,
         now: MonoTime,
         shared: &Shared,
@@ -75,7 +75,7 @@ impl ChainWatch {
             has_peers: !node_state.peers.load().is_empty(),
             holds_third: holds(1, 3),
         };
-        let assessment = self.joining.look(now, &facts);
+        let assessment = self.joining.poll(now, &facts);
         let candidate = candidate(shared, keyring, None);
         let is_own = |slot: &Slot| bank.leader_at(*slot).map(|leader| leader.identity) == candidate.node_at_tip;
         // This scan is cheap, because it runs only when the cluster begins.

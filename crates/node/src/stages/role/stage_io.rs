@@ -48,7 +48,7 @@ pub struct StageIo {
     pub out: RoleOut,
     pub keyring: Arc<Keyring>,
     /// The link on which background requests to etcd return their results.
-    pub(super) heard: BlockingSender<RoleInput>,
+    pub(super) role_sender: BlockingSender<RoleInput>,
     exit: ExitLatch,
     tls: TpuIdentity,
     pub store_name: String,
@@ -58,7 +58,7 @@ pub struct StageIo {
     pub replies: BTreeMap<RequestId, Reply>,
     pub exits: Vec<oneshot::Sender<()>>,
     /// Outputs that are held until the driver returns, so that the status published with them is current.
-    pub news: Vec<DriverOutput>,
+    pub outputs: Vec<DriverOutput>,
     /// The latest evidence of another process that uses our identity, and when it was seen.
     pub twin: Option<(String, MonoTime)>,
     pub last_handover: Option<HandoverReport>,
@@ -67,7 +67,7 @@ pub struct StageIo {
 
 pub struct Setup {
     pub keyring: Arc<Keyring>,
-    pub heard: BlockingSender<RoleInput>,
+    pub role_sender: BlockingSender<RoleInput>,
     pub tls: TpuIdentity,
     pub store_name: String,
     pub watch_identity: WatchIdentity,
@@ -105,12 +105,12 @@ impl StageIo {
 
     /// Creates the role stage's I/O, without starting the background threads.
     pub fn new(shared: Shared, out: RoleOut, exit: ExitLatch, setup: Setup) -> Self {
-        let Setup { keyring, heard, tls, store_name, watch_identity } = setup;
+        let Setup { keyring, role_sender, tls, store_name, watch_identity } = setup;
         Self {
             shared,
             out,
             keyring,
-            heard,
+            role_sender,
             exit,
             tls,
             store_name,
@@ -119,7 +119,7 @@ impl StageIo {
             stopwatch: Stopwatch::default(),
             replies: BTreeMap::new(),
             exits: Vec::new(),
-            news: Vec::new(),
+            outputs: Vec::new(),
             twin: None,
             last_handover: None,
             last_step_down: None,
@@ -211,7 +211,7 @@ impl RoleIo for StageIo {
     }
 
     fn transition(&mut self, transition: Transition) {
-        self.news.push(DriverOutput::Transition(transition));
+        self.outputs.push(DriverOutput::Transition(transition));
     }
 
     fn alarm(&mut self, now: MonoTime, reason: String) {
@@ -228,10 +228,10 @@ impl RoleIo for StageIo {
     }
 
     fn answer(&mut self, request: RequestId, outcome: Result<tandem_role::event::HandoverReport, RoleRefusal>) {
-        self.news.push(DriverOutput::Answer(request, outcome));
+        self.outputs.push(DriverOutput::Answer(request, outcome));
     }
 
     fn end(&mut self, status: ExitStatus, reason: String) {
-        self.news.push(DriverOutput::End(status, reason));
+        self.outputs.push(DriverOutput::End(status, reason));
     }
 }

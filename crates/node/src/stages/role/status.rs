@@ -93,8 +93,8 @@ impl RoleStage {
 impl RoleStage {
     /// Handles the transitions, replies and exit requests that the role driver queued in the last step.
     pub(super) fn flush_events(&mut self, now: MonoTime) -> Result<(), Failure> {
-        for news in std::mem::take(&mut self.io.news) {
-            match news {
+        for outputs in std::mem::take(&mut self.io.outputs) {
+            match outputs {
                 DriverOutput::Transition(transition) => {
                     // The successor's command returns about now, and a script may read this node's role next.
                     if transition.from == RoleState::Active {

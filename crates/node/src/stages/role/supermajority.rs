@@ -12,13 +12,13 @@ pub struct Supermajority {
     slot: Slot,
     is_here: bool,
     next_poll: MonoTime,
-    next_word: MonoTime,
+    next_log: MonoTime,
 }
 
 impl Supermajority {
     /// Starts waiting for a cluster that restarts at `slot`.
     pub fn at(slot: Slot) -> Self {
-        Self { slot, is_here: false, next_poll: MonoTime::ZERO, next_word: MonoTime::ZERO }
+        Self { slot, is_here: false, next_poll: MonoTime::ZERO, next_log: MonoTime::ZERO }
     }
 
     /// Returns whether the node must still wait for 80 % of the stake to appear in gossip. Once false, it stays false.
@@ -37,8 +37,8 @@ impl Supermajority {
             return false;
         }
         shared.node_state.awaited_stake.store(Some(Arc::new(AwaitedStake { slot, percent })));
-        if now >= self.next_word {
-            self.next_word = now + SAY_EVERY;
+        if now >= self.next_log {
+            self.next_log = now + LOG_EVERY;
             let name =
                 |(stake, node): &(u64, Pubkey)| format!("{node} ({:.1} %)", *stake as f64 * 100.0 / all.max(1) as f64);
             let named: Vec<String> = missing.iter().take(NAMED_MAX).map(name).collect();
@@ -87,5 +87,5 @@ impl GossipStake {
 /// The stake to wait for (solana-core 4.4.0 validator.rs: WAIT_FOR_SUPERMAJORITY_THRESHOLD_PERCENT).
 const SUPERMAJORITY_PERCENT: u8 = 80;
 const POLL_EVERY: Duration = Duration::from_millis(500);
-const SAY_EVERY: Duration = Duration::from_secs(10);
+const LOG_EVERY: Duration = Duration::from_secs(10);
 const NAMED_MAX: usize = 5;

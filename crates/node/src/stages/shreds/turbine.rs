@@ -139,7 +139,7 @@ impl Turbine {
             let shreds = some.iter().map(|shred| self.prepare(shred)).collect();
             let job = RetransmitJob { shreds, tree, node_state: node_state.clone() };
             if job.work() >= WORK_MIN && self.workers.has_room() {
-                self.workers.give(Job::Send(job, self.worker_port.clone()))
+                self.workers.submit(Job::Send(job, self.worker_port.clone()))
             } else {
                 job.run(&self.port)
             }
@@ -153,7 +153,7 @@ impl Turbine {
             && let Some((slot, ids)) = self.ahead.next()
         {
             if let Some(tree) = self.tree(bank, slot).filter(|tree| tree.cluster.nodes().len() >= AHEAD_NODES_MIN) {
-                self.workers.give(Job::Precompute { ids, tree, changes: self.changes });
+                self.workers.submit(Job::Precompute { ids, tree, changes: self.changes });
             }
         }
     }

@@ -59,7 +59,7 @@ impl Case {
     }
 
     /// Returns the slots of the full and incremental snapshots that were last published in gossip.
-    fn told(&self) -> Option<(Slot, Vec<Slot>)> {
+    fn announced(&self) -> Option<(Slot, Vec<Slot>)> {
         let all = std::iter::from_fn(|| self.gossip.pop());
         let slots = all.filter_map(|command| match command {
             GossipCommand::Publish(Publication::SnapshotHashes { full, incremental }) => {
@@ -82,19 +82,19 @@ fn what_is_written_can_be_started_from_and_is_told_to_the_cluster() {
     case.root.forks().remember_deletions(0, &[]).expect("memory");
     let mut stage = case.start(None);
     case.write(&mut stage, SnapshotKind::Incremental);
-    assert_eq!((case.told(), case.count()), (None, 0), "there is nothing to stand on");
+    assert_eq!((case.announced(), case.count()), (None, 0), "there is nothing to stand on");
     case.write(&mut stage, SnapshotKind::Full);
-    assert_eq!(case.told(), Some((2, vec![])));
+    assert_eq!(case.announced(), Some((2, vec![])));
     for slot in 3..=5 {
         case.write(&mut stage, SnapshotKind::Incremental);
-        assert_eq!(case.told(), Some((2, vec![slot])));
+        assert_eq!(case.announced(), Some((2, vec![slot])));
     }
     assert_eq!(case.count(), 3, "one of the increments is too many");
     let first = first_bank(Some(&case.folder()), &case.world.genesis, Slot::MAX, None)
         .unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!((first.bank.hash(), first.full), (case.root.hash(), Some(2)));
     case.write(&mut stage, SnapshotKind::Full);
-    assert_eq!((case.told(), case.count()), (Some((6, vec![])), 1));
+    assert_eq!((case.announced(), case.count()), (Some((6, vec![])), 1));
 }
 
 #[test]
@@ -106,23 +106,23 @@ fn a_restart_trusts_only_the_archives_that_this_node_made() {
     let foreign = format!("snapshot-900-{}.tar.zst", Hash::new_from_array([9; 32]));
     std::fs::write(case.folder().join(foreign), b"from somewhere").expect("a disk");
     std::fs::write(case.folder().join("tmp-snapshot-archive-7.tar"), b"half").expect("a disk");
-    case.told();
+    case.announced();
     // Simulate a restart, with new links and the same accounts.
     let (world, Readers { snapshots, gossip, .. }, _) = world();
     case.world.writers = world.writers;
     (case.inbox, case.gossip) = (Some(snapshots), gossip);
     let mut stage = case.start(None);
     settle(&mut stage);
-    assert_eq!((case.told(), case.count()), (Some((1, vec![])), 2));
+    assert_eq!((case.announced(), case.count()), (Some((1, vec![])), 2));
     case.write(&mut stage, SnapshotKind::Incremental);
-    assert_eq!((case.told(), case.count()), (Some((1, vec![2])), 3));
+    assert_eq!((case.announced(), case.count()), (Some((1, vec![2])), 3));
     // The hashes are published again under a new identity.
     let other = tandem_types::Pubkey::new_from_array([5; 32]);
     case.world.shared.node_state.identity.store(Arc::new(other));
     settle(&mut stage);
-    assert_eq!(case.told(), Some((1, vec![2])));
+    assert_eq!(case.announced(), Some((1, vec![2])));
     settle(&mut stage);
-    assert_eq!(case.told(), None);
+    assert_eq!(case.announced(), None);
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn the_nodes_end_does_not_wait_for_an_archive() {
     let mut stage = case.start(None);
     case.exit.stop_stages();
     case.write(&mut stage, SnapshotKind::Full);
-    assert_eq!((case.told(), case.count()), (None, 0));
+    assert_eq!((case.announced(), case.count()), (None, 0));
 }
 
 #[test]
@@ -150,5 +150,5 @@ fn an_owner_with_a_ready_standby_writes_only_every_fourth_full_snapshot() {
     assert_eq!(written, [1, 1, 1, 1, 5].map(|slot| Some((slot, false))));
     stage.has_ready_standby = Box::new(|| false);
     case.write(&mut stage, SnapshotKind::Incremental);
-    assert_eq!(case.told(), Some((5, vec![6])));
+    assert_eq!(case.announced(), Some((5, vec![6])));
 }

@@ -67,7 +67,7 @@ impl VotedBlocks {
     }
 
     /// Raises the problem while replay stands still below that block.
-    pub(super) fn look_for_missing(&mut self, now: MonoTime) {
+    pub(super) fn check_missing(&mut self, now: MonoTime) {
         let Some(awaited) = &mut self.awaited else { return };
         let (tip, problems) = (self.node_state.chain.load().processed.slot(), &self.node_state.metrics.problems);
         if tip >= awaited.slot {

@@ -57,8 +57,8 @@ impl TestKv {
         Self(Arc::new(Mutex::new(inside)))
     }
 
-    fn inside<T>(&self, look: impl FnOnce(&mut State) -> T) -> T {
-        look(&mut self.0.lock().expect("not poisoned"))
+    fn inside<T>(&self, visit: impl FnOnce(&mut State) -> T) -> T {
+        visit(&mut self.0.lock().expect("not poisoned"))
     }
 
     /// Loses every reply while `silent` is `Some`. With `Some(true)` transactions are still applied.

@@ -91,7 +91,7 @@ impl Case {
         block.our_landed = Some(OurVote { tower, timestamp: None });
         let key = block.key;
         self.tip = bank.clone();
-        let (io, now) = (&mut self.stage.io, ClockReadings { tick: MonoTime::from_millis(1_000), wall: wall_clock() });
+        let (io, now) = (&mut self.stage.io, ClockReadings { mono: MonoTime::from_millis(1_000), wall: wall_clock() });
         io.publisher.add(bank);
         self.stage.driver.frozen(now, block, MonoTime::ZERO, io).and_then(|()| io.flush_events()).expect("readers");
         key
@@ -238,8 +238,8 @@ fn the_producer_builds_on_the_newest_block_and_listeners_hear_of_it() {
     let Some(ProducerInput::Reset { bank, .. }) = case.producer.pop() else { panic!("a reset") };
     assert_eq!(bank.slot(), 1);
     assert!(case.producer.is_empty());
-    let heard = std::iter::from_fn(|| case.events.try_recv().ok());
-    assert!(heard.into_iter().any(|event| matches!(event, ChainEvent::Processed(bank) if bank.slot() == 1)));
+    let received = std::iter::from_fn(|| case.events.try_recv().ok());
+    assert!(received.into_iter().any(|event| matches!(event, ChainEvent::Processed(bank) if bank.slot() == 1)));
 }
 
 #[test]

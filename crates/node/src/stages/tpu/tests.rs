@@ -120,14 +120,14 @@ fn bytes_behind_a_transaction_and_bad_signatures_are_refused() {
 
 #[test]
 fn what_is_sent_again_after_two_seconds_is_new_however_quiet_it_was() {
-    for looks_every_ms in [10, 700, 1_100, 2_000] {
+    for poll_ms in [10, 700, 1_100, 2_000] {
         let mut seen = Deduper::new(8);
         assert!(seen.is_new(b"lost"));
-        for ms in (0..2_000).step_by(looks_every_ms).chain([2_000]) {
+        for ms in (0..2_000).step_by(poll_ms).chain([2_000]) {
             seen.age(MonoTime::from_millis(ms));
             assert!(ms > 1_000 || !seen.is_new(b"lost"), "a copy that came by another way");
         }
-        assert!(seen.is_new(b"lost"), "looked at every {looks_every_ms} ms");
+        assert!(seen.is_new(b"lost"), "looked at every {poll_ms} ms");
     }
 }
 

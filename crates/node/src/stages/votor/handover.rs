@@ -33,7 +33,7 @@ impl HandoverWatch {
         self.next_check = now + CHECK_EVERY;
         let bank = node_state.chain.load().processed.clone();
         let leads = |slot: Slot| bank.leader_at(slot).is_some_and(|leader| is_own_leader(node_state, &leader));
-        shared.relay.set_everything(relays_everything(&self.ownership, now, bank.slot(), leads));
+        shared.relay.set_relay_all(relays_everything(&self.ownership, now, bank.slot(), leads));
     }
 
     /// Records that another validator has sent a vote to this machine over its own connection.

@@ -97,7 +97,7 @@ struct Job {
 
 impl PendingVote {
     /// Returns false if the slot is finalized and the vote neither earns a reward here nor reveals a twin.
-    pub fn matters(&self, vote: Vote, finalized: Slot) -> bool {
+    pub fn is_relevant(&self, vote: Vote, finalized: Slot) -> bool {
         vote.slot() > finalized || self.is_paid || self.is_own
     }
 }
@@ -172,9 +172,9 @@ impl VoteVerifier {
             while self.lanes[lane].next_deadline().is_some_and(|due| due <= now)
                 && let Some((_, key)) = self.lanes[lane].due.pop_first()
             {
-                let votes = self.take_waiting(key, |pending| pending.matters(key.vote, finalized));
+                let votes = self.take_waiting(key, |pending| pending.is_relevant(key.vote, finalized));
                 if !votes.is_empty() {
-                    self.lanes[lane].workers.give(Job { key, shred_version: self.shred_version, votes });
+                    self.lanes[lane].workers.submit(Job { key, shred_version: self.shred_version, votes });
                 }
             }
         }

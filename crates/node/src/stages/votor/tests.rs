@@ -101,12 +101,13 @@ impl Case {
 
     /// Returns the slots that the stage has reported as finalized since the last call.
     fn finals(&self) -> Vec<Slot> {
-        let told = std::iter::from_fn(|| self.voter.pop());
-        told.filter_map(|input| match input {
-            ChainInput::Final(block) if block.id == BLOCK => Some(block.slot),
-            _other => None,
-        })
-        .collect()
+        let emitted = std::iter::from_fn(|| self.voter.pop());
+        emitted
+            .filter_map(|input| match input {
+                ChainInput::Final(block) if block.id == BLOCK => Some(block.slot),
+                _other => None,
+            })
+            .collect()
     }
 
     /// Returns the footer that the stage would give to a block of ours in `slot`.
@@ -151,18 +152,18 @@ fn a_true_certificate_says_how_far_the_cluster_is() {
 #[test]
 fn a_certificate_with_our_vote_says_that_somebody_votes_for_us() {
     let mut case = Case::new();
-    let told = |case: &Case| {
-        let told = std::iter::from_fn(|| case.role.pop());
-        told.filter(|told| matches!(told, RoleInput::Event(RoleEvent::VoteElsewhere { .. }))).count()
+    let emitted = |case: &Case| {
+        let emitted = std::iter::from_fn(|| case.role.pop());
+        emitted.filter(|emitted| matches!(emitted, RoleInput::Event(RoleEvent::VoteElsewhere { .. }))).count()
     };
     let seen = |case: &Case| case.world.shared.node_state.own_vote_seen.load(Relaxed);
     case.certifies(CertificateType::Notarized { slot: 5, block: BLOCK }, |_| {});
-    assert_eq!((seen(&case), told(&case)), (5, 1));
+    assert_eq!((seen(&case), emitted(&case)), (5, 1));
     case.world.shared.node_state.own_votes.note_sent(Vote::Notarize { slot: 6, block: BLOCK });
     case.certifies(CertificateType::FinalizedFast { slot: 6, block: BLOCK }, |_| {});
-    assert_eq!((seen(&case), told(&case)), (5, 0), "that was this process");
+    assert_eq!((seen(&case), emitted(&case)), (5, 0), "that was this process");
     case.certifies(CertificateType::Finalized { slot: 6 }, |_| {});
-    assert_eq!((seen(&case), told(&case)), (6, 1), "it had not said that");
+    assert_eq!((seen(&case), emitted(&case)), (6, 1), "it had not said that");
 }
 
 #[test]
@@ -213,7 +214,7 @@ fn votes_are_checked_and_those_of_the_stake_make_a_block_final() {
     case.sends(message);
     assert_eq!(case.finals(), [5]);
     let twin = std::iter::from_fn(|| case.role.pop())
-        .any(|told| matches!(told, RoleInput::Event(RoleEvent::VoteElsewhere { slot: 5, voter_stopped: false })));
+        .any(|emitted| matches!(emitted, RoleInput::Event(RoleEvent::VoteElsewhere { slot: 5, voter_stopped: false })));
     assert!(twin, "the role machine judges whose it was");
 }
 
@@ -304,10 +305,10 @@ fn a_voter_reads_its_record_and_votes_when_it_may() {
     let parent = Some((0, case.world.root.block_id().unwrap()));
     assert_eq!(votes, [ProposedVote { vote: Vote::Notarize { slot: 1, block: BLOCK }, parent }]);
     case.send_to_voter(VoterInput::Answered { id, recorded: false });
-    let told = |case: &Case| matches!(case.role.pop(), Some(RoleInput::Event(RoleEvent::TowerQuarantined { .. })));
-    assert!(told(&case), "an owner that votes no more is none");
+    let emitted = |case: &Case| matches!(case.role.pop(), Some(RoleInput::Event(RoleEvent::TowerQuarantined { .. })));
+    assert!(emitted(&case), "an owner that votes no more is none");
     case.send_to_voter(VoterInput::Answered { id, recorded: false });
-    assert!(!told(&case), "said once");
+    assert!(!emitted(&case), "said once");
     case.send_to_voter(VoterInput::Activate);
     assert!(case.voting.pop().is_none(), "its term is over");
 }

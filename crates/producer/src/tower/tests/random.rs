@@ -65,9 +65,9 @@ proptest! {
                 Event::Timer | Event::Run(_) => {}
                 Event::ParentReady(_) | Event::OptimisticParent(_) => {}
             }
-            let told_parent = match &event { Event::Reset(reset) => Some(reset.parent), _ => None };
+            let reset_parent = match &event { Event::Reset(reset) => Some(reset.parent), _ => None };
             // Naming our own block as the parent is as good as `Frozen`.
-            if told_parent.is_some() && told_parent == open {
+            if reset_parent.is_some() && reset_parent == open {
                 open = None;
             }
             let mut out = Vec::new();
@@ -93,10 +93,10 @@ proptest! {
                     }
                     Effect::Anchor { tick_height, .. } => {
                         prop_assert_eq!(open, None);
-                        prop_assert_eq!(tick_height / 4 - 1, told_parent.or(parent).expect("an anchor has a parent"));
+                        prop_assert_eq!(tick_height / 4 - 1, reset_parent.or(parent).expect("an anchor has a parent"));
                     }
                     Effect::WantRun { parent: of, from } => {
-                        prop_assert_eq!(told_parent.or(parent), Some(of));
+                        prop_assert_eq!(reset_parent.or(parent), Some(of));
                         wanted = Some((of, from));
                     }
                     Effect::Halted => prop_assert!(open.is_none() && !allowed),
@@ -106,7 +106,7 @@ proptest! {
                     }
                 }
             }
-            parent = told_parent.or(parent);
+            parent = reset_parent.or(parent);
             prop_assert_eq!(window.producing(), open);
             if let Some(due) = window.next_deadline() {
                 prop_assert!(due > MonoTime::from_millis(now));

@@ -99,10 +99,10 @@ impl Oracle {
                     self.ended = true;
                 }
                 Effect::Reply { request, outcome } => {
-                    let told = outcome.as_ref().err().map(|refused| refused.reason.as_str()).unwrap_or_default();
+                    let message = outcome.as_ref().err().map(|refused| refused.reason.as_str()).unwrap_or_default();
                     assert!(
-                        !told.contains(&u64::MAX.to_string()),
-                        "ORACLE a number that means `unknown` is told: {told}"
+                        !message.contains(&u64::MAX.to_string()),
+                        "ORACLE a number that means `unknown` is told: {message}"
                     );
                     assert!(self.answered.insert(*request), "ORACLE answered twice");
                 }
@@ -152,7 +152,7 @@ impl Harness {
             let machine = self.machine.as_ref().expect("the first line makes the node");
             return machine.last_takeover().map_or("none".into(), report_text);
         }
-        if let Some(seen) = self.look(name, &words) {
+        if let Some(seen) = self.inspect(name, &words) {
             return seen;
         }
         let event = self.event(name, &words);
@@ -179,7 +179,7 @@ impl Harness {
     }
 
     /// Questions that change nothing.
-    fn look(&self, name: &str, words: &Words) -> Option<String> {
+    fn inspect(&self, name: &str, words: &Words) -> Option<String> {
         let machine = self.machine.as_ref().expect("the first line makes the node");
         match name {
             "cause" => Some(format!("{:?}", self.oracle.cause.expect("the identity was released"))),

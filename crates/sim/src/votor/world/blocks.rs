@@ -1,7 +1,7 @@
 //! Produces, replays and repairs the blocks of the Votor simulation.
 
 use {
-    super::{Message, Own, World},
+    super::{LocalEvent, Message, World},
     crate::votor::net::{Cluster, EPOCH},
     std::time::Duration,
     tandem_types::{BlockId, Hash, Slot},
@@ -14,7 +14,7 @@ impl World {
         let node = &self.nodes[at];
         if node.executed.contains(&parent) {
             let execution = Duration::from_millis(self.rng.between(2, 60));
-            self.own_after(at, execution, Own::Execute(block));
+            self.own_after(at, execution, LocalEvent::Execute(block));
         } else if !node.disk.blocks.contains_key(&parent) && parent.slot > node.disk.root.slot {
             self.ask_for(at, parent);
         }
@@ -22,7 +22,7 @@ impl World {
 
     pub(super) fn ask_for(&mut self, at: usize, block: Block) {
         if !self.nodes[at].disk.blocks.contains_key(&block) && self.nodes[at].wanted.insert(block) {
-            self.own_after(at, Duration::ZERO, Own::Ask(block));
+            self.own_after(at, Duration::ZERO, LocalEvent::Ask(block));
         }
     }
 
@@ -53,7 +53,7 @@ impl World {
         let Some(mut parent) = parent.filter(|_| slot > node.disk.led && node.is_active) else { return };
         if !node.executed.contains(&parent) {
             if tries > 0 {
-                self.own_after(at, Duration::from_millis(20), Own::Lead { slot, tries: tries - 1 });
+                self.own_after(at, Duration::from_millis(20), LocalEvent::Lead { slot, tries: tries - 1 });
             }
             return;
         }
@@ -66,7 +66,7 @@ impl World {
             id[..8].copy_from_slice(&slot.to_le_bytes());
             id[8] = at as u8 + 1;
             let block = Block { slot, id: BlockId(Hash::new_from_array(id)) };
-            self.own_after(at, at_work - Duration::from_millis(50), Own::Publish { block, parent });
+            self.own_after(at, at_work - Duration::from_millis(50), LocalEvent::Publish { block, parent });
             parent = block;
         }
     }
@@ -83,6 +83,6 @@ impl World {
         if let Some(parent) = parent.filter(|_| self.nodes[peer].machine.is_some()) {
             self.send(peer, at, Message::Block { block, parent, was_asked_for: true });
         }
-        self.own_after(at, Duration::from_millis(60), Own::Ask(block));
+        self.own_after(at, Duration::from_millis(60), LocalEvent::Ask(block));
     }
 }

@@ -1,7 +1,7 @@
 //! Feeds events to a node's Votor and performs its effects. Votes pass through the vote store before they are sent.
 
 use {
-    super::{Message, Own, SILENCE, SimEvent, World},
+    super::{LocalEvent, Message, SILENCE, SimEvent, World},
     crate::votor::token::{Token, sign},
     std::time::Duration,
     tandem_bls::Vote,
@@ -15,7 +15,7 @@ impl World {
         if node.disk.record.is_none() {
             // The operator makes sure that the node has listened to the whole cluster for long enough.
             if self.whole_since.is_none_or(|since| self.now < since + SILENCE) {
-                self.own_after(at, Duration::from_secs(1), Own::Adopt);
+                self.own_after(at, Duration::from_secs(1), LocalEvent::Adopt);
                 return;
             }
             node.disk.floor = machine.floor_without_record();
@@ -38,7 +38,7 @@ impl World {
         node.is_active = false;
         self.send_to_votor(at, Event::Refused(id));
         let claim = Duration::from_millis(self.rng.between(20, 2_000));
-        self.own_after(at, claim, Own::Adopt);
+        self.own_after(at, claim, LocalEvent::Adopt);
     }
 
     pub(super) fn write(&mut self, at: usize, votes: Vec<Vote>) {
@@ -92,7 +92,7 @@ impl World {
                     let commit = self.now + Duration::from_micros(self.rng.between(500, 9_000));
                     node.last_write = node.last_write.max(commit);
                     let (process, commit) = (node.process, node.last_write);
-                    self.at(commit, SimEvent::LocalEvent { node: at, process, what: Own::Write(id) });
+                    self.at(commit, SimEvent::LocalEvent { node: at, process, what: LocalEvent::Write(id) });
                 }
                 Effect::Repeat(vote) => self.release(at, vote),
                 Effect::Certificate(certificate) => {
@@ -102,7 +102,7 @@ impl World {
                 Effect::Fetch(block) => self.ask_for(at, block),
                 Effect::ParentReady { slot, .. } => {
                     if self.cluster.leader(slot) == self.nodes[at].voter {
-                        self.own_after(at, Duration::ZERO, Own::Lead { slot, tries: 20 });
+                        self.own_after(at, Duration::ZERO, LocalEvent::Lead { slot, tries: 20 });
                     }
                 }
                 Effect::Finalized(block) => self.oracle.finalized(at, block),
@@ -135,7 +135,7 @@ impl World {
         if node.wake.is_none_or(|wake| deadline < wake) {
             node.wake = Some(deadline);
             let process = node.process;
-            self.at(deadline, SimEvent::LocalEvent { node: at, process, what: Own::Timer });
+            self.at(deadline, SimEvent::LocalEvent { node: at, process, what: LocalEvent::Timer });
         }
     }
 }

@@ -87,11 +87,11 @@ impl Oracle {
         }
         if RECORDS.identities.iter().any(|names| changed(&names.owner)) {
             self.write_owner(sender, before, after);
-            keys.iter().for_each(|keys| self.look(after, keys));
+            keys.iter().for_each(|keys| self.read_all(after, keys));
         } else if changed(&RECORDS.instance) {
             // agave takes the identity unconditionally.
             self.holder = Some(sender);
-            keys.iter().for_each(|keys| self.look(after, keys));
+            keys.iter().for_each(|keys| self.read_all(after, keys));
         }
         let newest = RECORDS.towers().filter_map(|key| last_vote(before, key)).max();
         for key in RECORDS.towers().filter(|key| changed(key)) {
@@ -123,9 +123,9 @@ impl Oracle {
     }
 
     /// Checks that a read of the store reports the real owner.
-    fn look(&mut self, store: &MemoryKv, keys: &Keys) {
-        let look = ReadAll::new(keys);
-        let view = look.interpret(&store.clone().apply(look.txn()));
+    fn read_all(&mut self, store: &MemoryKv, keys: &Keys) {
+        let read_all = ReadAll::new(keys);
+        let view = read_all.interpret(&store.clone().apply(read_all.txn()));
         let is_named = view.is_ok_and(|view| match (self.holder, view.owner.map(|owner| owner.value)) {
             (Some(Sender { who: ProcessId { node: AGAVE, .. }, .. }), Some(owner)) => is_agave(&owner),
             (Some(holder), Some(owner)) => holder.term == Some(owner.term) && !owner.released && !is_agave(&owner),

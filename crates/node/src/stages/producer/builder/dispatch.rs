@@ -40,7 +40,7 @@ impl BlockBuilder {
         let queues = open.queues(self.supplier.as_deref());
         while (self.workers.out() as u64) < room {
             match self.pool.next_batch(queues, paced) {
-                Ok(batch) => self.workers.give(Job { target: open.target.clone(), batch }),
+                Ok(batch) => self.workers.submit(Job { target: open.target.clone(), batch }),
                 Err(Pause::Idle) if open.tips.is_cranking() && self.workers.out() == 0 => {
                     self.postpone_crank();
                     return Pause::Interrupted;

@@ -37,7 +37,7 @@ fn producing_in(mut case: Case) -> Case {
     case.ready(1, case.root());
     assert_eq!(case.claim(true), Some(1));
     assert_eq!(case.claim(true), Some(2));
-    assert_eq!(case.told(), ["begun 1 on 0"]);
+    assert_eq!(case.outputs(), ["begun 1 on 0"]);
     case.pass(case.slot_ms() / 2);
     assert_eq!(case.take_sent(1).len(), 32, "its header");
     case
@@ -53,7 +53,7 @@ impl Case {
     }
 
     fn is_quiet(&mut self) -> bool {
-        self.told().is_empty() && self.sent.is_empty()
+        self.outputs().is_empty() && self.sent.is_empty()
     }
 }
 
@@ -79,7 +79,7 @@ fn a_window_is_made_block_on_block_and_followers_get_the_same() {
     case.pass(case.slot_ms() * 3);
     assert_eq!(case.claim(true), Some(3), "asked for while the one before it was made");
     case.pass(case.slot_ms());
-    assert_eq!(case.told(), ["frozen 1", "begun 2 on 1", "frozen 2", "begun 3 on 2", "frozen 3"]);
+    assert_eq!(case.outputs(), ["frozen 1", "begun 2 on 1", "frozen 2", "begun 3 on 2", "frozen 3"]);
     assert_eq!(case.world.count(Counter::BlocksProduced), 3);
 
     let made = std::mem::take(&mut case.made);
@@ -106,7 +106,7 @@ fn a_block_is_filled_by_what_its_transactions_used() {
     let mut case = producing();
     case.world.send_greedy(100);
     case.pass(case.slot_ms() * 2);
-    assert_eq!(case.told()[0], "frozen 1");
+    assert_eq!(case.outputs()[0], "frozen 1");
     assert_eq!(case.made[0].1.len(), 100);
 }
 
@@ -119,7 +119,7 @@ fn a_block_that_ends_while_workers_run_has_exactly_what_they_committed() {
     case.world.occupy(&mut case.stage, case.now);
     case.now = case.now + Duration::from_millis(case.slot_ms() * 2);
     case.pass(0);
-    assert_eq!(case.told(), ["begun 1 on 0", "frozen 1"]);
+    assert_eq!(case.outputs(), ["begun 1 on 0", "frozen 1"]);
     let shreds = case.take_sent(1);
     assert_followed(&case.world, &mut case.blockstore, shreds, &case.made[0].0);
 }
@@ -130,7 +130,7 @@ fn a_block_is_given_up_when_no_worker_has_it_any_more() {
     let mut case = producing();
     case.world.occupy(&mut case.stage, case.now);
     case.stage.take(case.now, ProducerInput::OwnRefused(1)).expect("readers");
-    assert_eq!((case.told(), case.stage.builder.workers.out()), (vec!["abandoned 1".to_owned()], 0));
+    assert_eq!((case.outputs(), case.stage.builder.workers.out()), (vec!["abandoned 1".to_owned()], 0));
 }
 
 /// Other validators verify a footer's certificates, and an invalid one would make the block dead.
@@ -144,7 +144,7 @@ fn a_footer_that_is_not_true_is_left_out() {
     case.ready(1, case.root());
     assert_eq!(case.claim(true), Some(1));
     case.pass(case.slot_ms() * 2);
-    assert_eq!(case.told(), ["begun 1 on 0", "frozen 1"]);
+    assert_eq!(case.outputs(), ["begun 1 on 0", "frozen 1"]);
     assert_eq!(case.world.count(Counter::FootersRefused), 1);
 }
 
@@ -172,7 +172,7 @@ fn a_refused_signature_ends_the_block() {
     let mut case = producing();
     case.world.keyring.lock();
     case.pass(case.slot_ms() * 4);
-    assert_eq!(case.told(), ["abandoned 1"], "what nobody can have must not be voted on here");
+    assert_eq!(case.outputs(), ["abandoned 1"], "what nobody can have must not be voted on here");
     assert!(case.sent.is_empty(), "and nothing of it leaves");
     assert!(case.world.slots_lost().contains(&("not_signed", 1)), "{:?}", case.world.slots_lost());
 }
@@ -193,7 +193,7 @@ fn a_claim_of_another_term_makes_no_block() {
 fn halting_now_closes_the_block_and_is_answered() {
     let mut case = producing();
     case.send(ProducerInput::Halt { abandon: true });
-    assert_eq!(case.told(), ["abandoned 1"]);
+    assert_eq!(case.outputs(), ["abandoned 1"]);
     assert!(case.halted() && is_closed(&case.take_sent(1)), "receivers are told that no more comes");
     case.pass(case.slot_ms() * 4);
     assert!(case.is_quiet());
@@ -203,9 +203,9 @@ fn halting_now_closes_the_block_and_is_answered() {
 fn halting_after_the_slot_finishes_it_first() {
     let mut case = producing();
     case.send(ProducerInput::Halt { abandon: false });
-    assert!(!case.halted() && case.told().is_empty());
+    assert!(!case.halted() && case.outputs().is_empty());
     case.pass(case.slot_ms() * 2);
-    assert_eq!(case.told(), ["frozen 1"]);
+    assert_eq!(case.outputs(), ["frozen 1"]);
     assert!(case.halted() && is_closed(&case.take_sent(1)));
     case.pass(case.slot_ms() * 4);
     assert!(case.is_quiet());
@@ -218,7 +218,7 @@ fn a_process_that_stood_still_signs_no_more_of_its_block() {
     pulse.heartbeat(now);
     pulse.heartbeat(now + Duration::from_secs(3));
     case.pass(case.slot_ms() * 4);
-    assert_eq!(case.told(), ["abandoned 1"]);
+    assert_eq!(case.outputs(), ["abandoned 1"]);
     assert!(case.sent.is_empty());
 }
 
@@ -235,9 +235,9 @@ fn a_window_taken_over_goes_on_from_the_last_block_that_is_here() {
     case.ready(4, parent);
     case.allow(Term(1));
     assert_eq!(case.claim(true), Some(5));
-    assert_eq!(case.told(), ["begun 5 on 4"]);
+    assert_eq!(case.outputs(), ["begun 5 on 4"]);
     case.pass(case.slot_ms() * 2);
-    assert_eq!(case.told()[0], "frozen 5");
+    assert_eq!(case.outputs()[0], "frozen 5");
 }
 
 #[test]

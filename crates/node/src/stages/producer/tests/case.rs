@@ -141,10 +141,10 @@ impl Case {
     }
 
     /// Drains the producer's messages to replay, and returns them as text.
-    pub(super) fn told(&mut self) -> Vec<String> {
-        let mut told = Vec::new();
+    pub(super) fn outputs(&mut self) -> Vec<String> {
+        let mut outputs = Vec::new();
         while let Some(input) = self.replay.pop() {
-            told.push(match input {
+            outputs.push(match input {
                 ReplayInput::OwnBegun { slot, parent } => format!("begun {slot} on {parent}"),
                 ReplayInput::OwnFrozen { bank, records } => {
                     let slot = bank.slot();
@@ -163,7 +163,7 @@ impl Case {
                 | ReplayInput::Disagreed(_) => "not ours".into(),
             });
         }
-        told
+        outputs
     }
 
     pub(super) fn halted(&self) -> bool {

@@ -47,7 +47,7 @@ fn a_claimed_slot_becomes_a_block_and_the_next_is_claimed_meanwhile() {
     let mut case = producing();
     assert_eq!(case.claim(true), Some(2), "one slot ahead");
     case.pass(case.slot_ms());
-    assert_eq!(case.told(), ["frozen 1"]);
+    assert_eq!(case.outputs(), ["frozen 1"]);
     assert!(is_closed(&case.take_sent(1)));
     assert_eq!(case.world.count(Counter::BlocksProduced), 1);
     assert_eq!(case.world.shared.node_state.metrics.build.read().count(), 1);
@@ -69,7 +69,7 @@ fn the_last_tick_waits_for_what_the_workers_have() {
         let mut case = hashing(hashes_per_tick);
         case.allow(Term(1));
         case.send(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
-        assert_eq!((case.claim(true), case.told()), (Some(1), vec!["begun 1 on 0".to_owned()]));
+        assert_eq!((case.claim(true), case.outputs()), (Some(1), vec!["begun 1 on 0".to_owned()]));
         case.world.occupy(&mut case.stage, case.now);
         case.now = case.now + Duration::from_millis(case.slot_ms());
         case.pass(0);
@@ -87,11 +87,11 @@ fn a_refused_claim_yields_no_shreds() {
     case.send(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
     assert_eq!(case.claim(false), Some(1));
     case.pass(case.slot_ms() / 2);
-    assert!(case.told().is_empty() && case.sent.is_empty());
+    assert!(case.outputs().is_empty() && case.sent.is_empty());
     // The next slot is claimed in time for its start.
     assert_eq!(case.claim(true), Some(2));
     case.pass(case.slot_ms() * 2);
-    assert_eq!(case.told(), ["begun 2 on 0", "frozen 2"]);
+    assert_eq!(case.outputs(), ["begun 2 on 0", "frozen 2"]);
     assert!(case.take_sent(1).is_empty() && is_closed(&case.take_sent(2)));
     assert_eq!((case.world.count(Counter::LeaderSlotsMissed), case.world.slots_lost()), (1, vec![("refused", 1)]));
 }
@@ -101,7 +101,7 @@ fn without_leave_nothing_is_claimed_and_nothing_made() {
     let mut case = new_case();
     case.send(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
     case.pass(case.slot_ms() * 2);
-    assert!(case.asks_for_no_claim() && case.told().is_empty() && case.sent.is_empty());
+    assert!(case.asks_for_no_claim() && case.outputs().is_empty() && case.sent.is_empty());
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_refused_signature_ends_the_block() {
     let mut case = producing();
     case.world.keyring.lock();
     case.pass(case.slot_ms() * 3);
-    assert_eq!(case.told(), ["abandoned 1"], "what nobody can have must not be voted on here");
+    assert_eq!(case.outputs(), ["abandoned 1"], "what nobody can have must not be voted on here");
     assert!(case.sent.is_empty(), "and nothing of it leaves");
     assert!(case.world.slots_lost().contains(&("not_signed", 1)), "{:?}", case.world.slots_lost());
     case.send(ProducerInput::Halt { abandon: true });
@@ -127,30 +127,30 @@ fn a_claim_of_another_term_makes_no_block() {
     case.send(ProducerInput::Allow { identity: leader().pubkey(), permit, after: None });
     assert_eq!(case.claim(true), Some(1));
     case.pass(case.slot_ms() / 2);
-    assert!(case.told().is_empty() && case.sent.is_empty());
+    assert!(case.outputs().is_empty() && case.sent.is_empty());
 }
 
 #[test]
 fn halting_now_ends_the_block_and_is_answered() {
     let mut case = producing();
     case.send(ProducerInput::Halt { abandon: true });
-    assert_eq!(case.told(), ["abandoned 1"]);
+    assert_eq!(case.outputs(), ["abandoned 1"]);
     assert!(case.halted());
     assert!(is_closed(&case.take_sent(1)), "receivers are told that no more comes");
     case.pass(case.slot_ms() * 3);
-    assert!(case.told().is_empty() && case.sent.is_empty());
+    assert!(case.outputs().is_empty() && case.sent.is_empty());
     assert_eq!(case.claim(true), Some(2), "asked for before the halt");
     case.pass(case.slot_ms() * 3);
-    assert!(case.told().is_empty() && case.sent.is_empty() && case.asks_for_no_claim());
+    assert!(case.outputs().is_empty() && case.sent.is_empty() && case.asks_for_no_claim());
 }
 
 #[test]
 fn halting_after_the_slot_finishes_it_first() {
     let mut case = producing();
     case.send(ProducerInput::Halt { abandon: false });
-    assert!(!case.halted() && case.told().is_empty());
+    assert!(!case.halted() && case.outputs().is_empty());
     case.pass(case.slot_ms());
-    assert_eq!(case.told(), ["frozen 1"]);
+    assert_eq!(case.outputs(), ["frozen 1"]);
     assert!(case.halted() && is_closed(&case.take_sent(1)));
     case.send(ProducerInput::Halt { abandon: true });
     assert!(case.halted(), "asked again, it answers again");
@@ -161,11 +161,11 @@ fn a_block_that_the_ledger_refuses_ends_and_the_next_slot_is_made() {
     let mut case = producing();
     assert_eq!(case.claim(true), Some(2));
     case.send(ProducerInput::OwnRefused(1));
-    assert_eq!(case.told(), ["abandoned 1"]);
+    assert_eq!(case.outputs(), ["abandoned 1"]);
     assert!(case.take_sent(1).is_empty());
     // No reset arrives, so the parent stays the same.
     case.pass(case.slot_ms() * 2);
-    assert_eq!(case.told(), ["begun 2 on 0", "frozen 2"]);
+    assert_eq!(case.outputs(), ["begun 2 on 0", "frozen 2"]);
     assert!(case.take_sent(1).is_empty() && is_closed(&case.take_sent(2)));
 }
 
@@ -174,11 +174,11 @@ fn a_leader_that_was_stopped_makes_a_later_slot_though_nobody_resets() {
     let mut case = producing();
     assert_eq!(case.claim(true), Some(2));
     case.stop(Duration::from_secs(3));
-    assert_eq!(case.told(), ["abandoned 1"]);
+    assert_eq!(case.outputs(), ["abandoned 1"]);
     let slot = case.claim(true).expect("the slot that time has reached");
     assert!(slot > 2, "not slot {slot}, whose time is over");
     case.pass(case.slot_ms() * 2);
-    assert_eq!(case.told(), [format!("begun {slot} on 0"), format!("frozen {slot}")]);
+    assert_eq!(case.outputs(), [format!("begun {slot} on 0"), format!("frozen {slot}")]);
     assert!(is_closed(&case.take_sent(slot)));
 }
 
@@ -190,7 +190,7 @@ fn a_stage_that_waited_for_a_disk_keeps_what_it_has_claimed() {
     // This is longer than the process may be paused.
     case.now = case.now + Duration::from_millis(1_200);
     case.pass(0);
-    assert_eq!(case.told(), ["frozen 1"], "late, and whole");
+    assert_eq!(case.outputs(), ["frozen 1"], "late, and whole");
     assert!(is_closed(&case.take_sent(1)));
     assert_eq!(case.world.count(Counter::ProcessSlept), 0);
 }
@@ -219,6 +219,6 @@ fn a_slot_of_which_the_ledger_has_shreds_is_not_made() {
     assert_eq!(case.claim(true), Some(1));
     assert_eq!(case.claim(true), Some(2));
     case.pass(case.slot_ms() * 2);
-    assert_eq!(case.told(), ["begun 2 on 0", "frozen 2"]);
+    assert_eq!(case.outputs(), ["begun 2 on 0", "frozen 2"]);
     assert!(case.take_sent(1).is_empty(), "there would be two blocks");
 }

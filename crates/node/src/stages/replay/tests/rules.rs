@@ -67,23 +67,23 @@ fn a_gate_that_is_known_to_come_ends_the_node_before_its_epoch() {
 #[test]
 fn a_node_that_cannot_agree_with_its_cluster_ends_and_says_what_it_may_lack() {
     let gate = Some(Pubkey::new_from_array([7; 32]));
-    for (unheard_of, release, lacks_rules) in
+    for (unrecognized, release, lacks_rules) in
         [(None, "5.0.0", false), (gate, "5.0.0", true), (gate, "4.4.0", false), (Some(TEST_GATE), "4.4.0", true)]
     {
         let mut case = Case::new();
         case.cluster_runs(release);
-        unheard_of.into_iter().for_each(|id| case.gate_waits(id));
+        unrecognized.into_iter().for_each(|id| case.gate_waits(id));
         let mut stage = case.run();
         let block = Block { slot: 5, id: BlockId(Hash::new_from_array([9; 32])) };
         case.send(&mut stage, ReplayInput::Disagreed(DivergentBlock { block, is_last: true }));
         let reason = case.cannot_follow();
         assert!(reason.contains("slot 5 differs"), "{reason}");
         assert_eq!(reason.contains("newer version"), lacks_rules, "{reason}");
-        assert!(unheard_of.is_none_or(|id| reason.contains(&id.to_string()) == lacks_rules), "{reason}");
+        assert!(unrecognized.is_none_or(|id| reason.contains(&id.to_string()) == lacks_rules), "{reason}");
         let problems =
             Vec::from_iter(case.world.shared.node_state.metrics.problems.all().into_iter().map(|it| it.kind));
         let expected =
-            if lacks_rules { Some("feature_unsupported") } else { unheard_of.is_none().then_some("newer_release") };
+            if lacks_rules { Some("feature_unsupported") } else { unrecognized.is_none().then_some("newer_release") };
         assert_eq!(problems, Vec::from_iter(expected), "{release}");
         assert_eq!(case.world.shared.node_state.lacks_rules.load(Relaxed), lacks_rules);
     }

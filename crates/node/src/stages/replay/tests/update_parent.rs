@@ -3,7 +3,7 @@
 use {
     super::*,
     std::convert::Infallible,
-    tandem_bank::Verify,
+    tandem_bank::VerifyMode,
     tandem_block_processor::{block_tree, replay_block},
     tandem_entry::{Footer, Header, UpdateParent, encode_entries},
     tandem_epoch::gate_ids::{FAST_LEADER_HANDOVER, WITHDRAWN},
@@ -125,7 +125,7 @@ fn body(world: &World, parent: &Arc<Bank>, slot: Slot, txs: &[VersionedTransacti
     let bank = Bank::child(parent, slot);
     let (mut components, mut last_hash) = (Vec::new(), parent.last_blockhash());
     if !txs.is_empty() {
-        bank.execute_entry(txs.to_vec(), Verify::Signatures).unwrap();
+        bank.execute_entry(txs.to_vec(), VerifyMode::Signatures).unwrap();
         components.push(entries(parent, txs));
         last_hash = Entry::after(&last_hash, 1, txs.to_vec()).hash;
     }

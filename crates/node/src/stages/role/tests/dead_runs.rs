@@ -28,7 +28,7 @@ fn stage(world: &World, inbox: Rx<RoleInput>, run: InstanceId) -> RoleStage {
         consensus: tandem_failover::Consensus::TowerBft,
         machine,
         keyring: world.keyring.clone(),
-        heard: world.writers.role.blocking(),
+        role_sender: world.writers.role.blocking(),
         tls: TpuIdentity::new(&leader()),
         chain: ChainWatch::new(tandem_role::catch_up::Cluster::Begun, 0),
         store_name: "a store".to_owned(),
@@ -122,14 +122,14 @@ fn approach(owner: InstanceId) -> Vec<StoreCommand> {
 
 #[test]
 fn a_run_of_this_ledger_that_has_ended_is_not_asked_to_let_go() {
-    let said = approach(InstanceId([1; 16]));
-    assert!(matches!(said[..], [StoreCommand::Claim { owner_revision: 70, term_seen: Term(4), .. }]));
+    let sent = approach(InstanceId([1; 16]));
+    assert!(matches!(sent[..], [StoreCommand::Claim { owner_revision: 70, term_seen: Term(4), .. }]));
 }
 
 #[test]
 fn any_other_run_on_this_host_is_asked() {
-    let said = approach(InstanceId([9; 16]));
-    assert!(matches!(said[..], [StoreCommand::WriteIntent { owner_revision: 70, term_seen: Term(4), .. }]));
+    let sent = approach(InstanceId([9; 16]));
+    assert!(matches!(sent[..], [StoreCommand::WriteIntent { owner_revision: 70, term_seen: Term(4), .. }]));
 }
 
 #[test]

@@ -42,7 +42,7 @@ struct Case {
     /// Whether the simulated producer never finishes its current slot.
     producer_is_busy: bool,
     /// The commands that the role stage sent to other stages, in order.
-    told: Vec<String>,
+    outputs: Vec<String>,
 }
 
 const THIS: u8 = 1;
@@ -101,7 +101,7 @@ impl Case {
             consensus: tandem_failover::Consensus::TowerBft,
             machine: Machine::new(config, instance, identity, keyring.standby()),
             keyring: world.keyring.clone(),
-            heard: world.writers.role.blocking(),
+            role_sender: world.writers.role.blocking(),
             tls: TpuIdentity::new(&Keypair::new()),
             chain: ChainWatch::new(tandem_role::catch_up::Cluster::Begun, 0),
             store_name: "test store".into(),
@@ -112,16 +112,16 @@ impl Case {
         let exit = ExitLatch::default();
         let stage = RoleStage::new(world.shared.clone(), RoleOut::of(&world.writers), role, exit.clone(), setup);
         let now = MonoTime::from_millis(1_000);
-        let told = Vec::new();
-        Self { stage, voting, world, kv, exit, now, vote, producer, gossip, producer_is_busy: false, told }
+        let outputs = Vec::new();
+        Self { stage, voting, world, kv, exit, now, vote, producer, gossip, producer_is_busy: false, outputs }
     }
 
     /// Returns a primary that has claimed the identity at start-up.
     fn active(on_loss: OnLoss) -> Self {
         let mut case = Self::new(config(ConfiguredRole::Primary, on_loss));
         case.pass(100);
-        assert_eq!(case.role(), "ACTIVE", "{:?}", case.told);
-        case.told.clear();
+        assert_eq!(case.role(), "ACTIVE", "{:?}", case.outputs);
+        case.outputs.clear();
         case
     }
 
@@ -141,25 +141,25 @@ impl Case {
     fn step(&mut self) -> bool {
         let role = self.stage.step(self.now).expect("no failure");
         let voting = self.voting.step(self.now).expect("no failure");
-        let mut heard = false;
+        let mut role_sender = false;
         // Messages on different links have no order, so read them in the order of a role change.
         while let Some(command) = self.gossip.pop() {
-            heard = true;
+            role_sender = true;
             let GossipCommand::SetIdentity(contact) = command else { continue };
             let is_leader = contact.pubkey == leader().pubkey();
-            self.told.push(if is_leader { "be the identity".into() } else { "be the standby".into() });
+            self.outputs.push(if is_leader { "be the identity".into() } else { "be the standby".into() });
         }
         while let Some(input) = self.producer.pop() {
-            heard = true;
+            role_sender = true;
             match input {
                 ProducerInput::Allow { identity, permit, .. } => {
                     assert!(identity == leader().pubkey() && permit.valid());
-                    self.told.push("lead".into());
+                    self.outputs.push("lead".into());
                 }
                 ProducerInput::Halt { abandon } => {
-                    self.told.push(if abandon { "drop the block".into() } else { "end the block".into() });
+                    self.outputs.push(if abandon { "drop the block".into() } else { "end the block".into() });
                     if abandon || !self.producer_is_busy {
-                        self.hear(RoleInput::ProducerHalted);
+                        self.deliver(RoleInput::ProducerHalted);
                     }
                 }
                 ProducerInput::SlotClaimed(_)
@@ -172,36 +172,36 @@ impl Case {
             }
         }
         while let Some(input) = self.vote.pop() {
-            heard = true;
-            self.hear_vote(input);
+            role_sender = true;
+            self.deliver_vote(input);
         }
-        heard || role == Progress::Busy || voting == Progress::Busy
+        role_sender || role == Progress::Busy || voting == Progress::Busy
     }
 
-    fn hear_vote(&mut self, input: VoterInput) {
+    fn deliver_vote(&mut self, input: VoterInput) {
         match input {
             VoterInput::Prepare(takeover) => {
                 let Takeover { term, tower: adopted, .. } = *takeover;
-                self.told.push("look at the tower".into());
+                self.outputs.push("look at the tower".into());
                 let block = adopted.last_vote.map(|last| last.block);
                 let last_vote = block.map(|block| block.slot);
                 let prepared = PreparedHistory { term, last_vote, block, last_vote_replayed: true, free_from: 0 };
-                self.hear(RoleInput::Prepared(prepared));
+                self.deliver(RoleInput::Prepared(prepared));
             }
-            VoterInput::Activate => self.told.push("vote".into()),
-            VoterInput::StandDown => self.told.push("do not vote".into()),
-            VoterInput::Answered { .. } => self.told.push("answer".into()),
+            VoterInput::Activate => self.outputs.push("vote".into()),
+            VoterInput::StandDown => self.outputs.push("do not vote".into()),
+            VoterInput::Answered { .. } => self.outputs.push("answer".into()),
             _other => panic!("not from the role stage"),
         }
     }
 
-    fn hear(&self, input: RoleInput) {
+    fn deliver(&self, input: RoleInput) {
         self.world.writers.role.blocking().send(input).expect("a reader");
     }
 
     fn ask(&self, keypair: Keypair, require_tower: bool) -> oneshot::Receiver<Result<HandoverReport, AdminError>> {
         let (reply, answer) = oneshot::channel();
-        self.hear(RoleInput::Request(RoleRequest::SetIdentity { keypair, flags: flags(require_tower), reply }));
+        self.deliver(RoleInput::Request(RoleRequest::SetIdentity { keypair, flags: flags(require_tower), reply }));
         answer
     }
 
@@ -223,7 +223,7 @@ fn a_primary_that_has_caught_up_claims_adopts_speaks_and_only_then_signs() {
     let mut case = Case::new(config(ConfiguredRole::Primary, OnLoss::Exit));
     assert!(!case.unlocked() && case.set_gossip_identity() == standby().pubkey());
     case.pass(100);
-    assert_eq!(case.told, ["look at the tower", "be the identity", "lead", "vote"]);
+    assert_eq!(case.outputs, ["look at the tower", "be the identity", "lead", "vote"]);
     assert!(case.unlocked() && case.set_gossip_identity() == leader().pubkey());
     let owner = case.kv.owner().expect("an owner");
     assert_eq!((owner.term.0, owner.host.as_str(), owner.released), (1, "machine 1", false));
@@ -247,7 +247,7 @@ fn set_identity_is_answered_once_and_only_when_the_node_may_vote() {
     // The reply consumes its sender, so there cannot be a second one.
     case.pass(50);
     assert!(case.stage.io.replies.is_empty());
-    assert_eq!(case.told, ["look at the tower", "be the identity", "lead", "vote"]);
+    assert_eq!(case.outputs, ["look at the tower", "be the identity", "lead", "vote"]);
     // Two requests share one takeover, and both get its report.
     let joined = second.try_recv().expect("answered").expect("taken over");
     assert_eq!((joined.role, joined.term, joined.phases_ms), (report.role, report.term, report.phases_ms));
@@ -275,7 +275,7 @@ fn what_is_refused_changes_nothing() {
     let refused = stranger.try_recv().expect("answered").expect_err("not the vote account's identity");
     assert_eq!(refused.status, Status::Refused as u8);
     assert!(refused.reason.contains(&leader().pubkey().to_string()), "{refused:?}");
-    assert!(case.kv.owner().is_none() && case.told.is_empty() && !case.unlocked());
+    assert!(case.kv.owner().is_none() && case.outputs.is_empty() && !case.unlocked());
     assert_eq!((case.role().as_str(), case.set_gossip_identity()), ("STANDBY", standby().pubkey()));
     // An unreachable store is reported with its own exit status.
     case.kv.silent(Some(false));

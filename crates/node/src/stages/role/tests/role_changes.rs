@@ -62,7 +62,7 @@ impl Bench {
             consensus: tandem_failover::Consensus::TowerBft,
             machine: Machine::new(config, InstanceId([1; 16]), Some(identity), standby),
             keyring: world.keyring.clone(),
-            heard: world.writers.role.blocking(),
+            role_sender: world.writers.role.blocking(),
             tls: tls.clone(),
             chain: ChainWatch::new(tandem_role::catch_up::Cluster::Begun, 0),
             store_name: "a test".into(),

@@ -77,8 +77,8 @@ fn sets_are_checked_on_every_path_into_the_ledger() {
             deliver(&mut case, slot, block);
             assert!(blockstore.is_dead(slot), "{fault:?} on path {path}");
             assert_eq!(case.world.count(Counter::ShredSetsInvalid), counted + 1, "{fault:?} on path {path}");
-            let told = std::iter::from_fn(|| case.replay.pop()).last();
-            assert!(matches!(told, Some(ReplayInput::Progress(progress)) if progress.slot == slot));
+            let emitted = std::iter::from_fn(|| case.replay.pop()).last();
+            assert!(matches!(emitted, Some(ReplayInput::Progress(progress)) if progress.slot == slot));
         }
         let slot = slots.next().expect("an endless range");
         let valid = case.world.block(slot);

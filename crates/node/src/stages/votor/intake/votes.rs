@@ -29,7 +29,7 @@ impl Intake {
     /// Queues a vote for verification, unless it could change nothing.
     pub(super) fn queue(&mut self, now: MonoTime, counted: CountedVotes<'_>, vote: Vote, pending: PendingVote) {
         let (rank, finalized) = ([pending.rank], counted.pool.finalized());
-        if !pending.matters(vote, finalized) {
+        if !pending.is_relevant(vote, finalized) {
             return;
         }
         let is_new = counted.admits(&rank, vote);

@@ -43,14 +43,14 @@ fn begins(verifier: &mut VoteVerifier) -> bool {
     !sizes(verifier).is_empty()
 }
 
-fn hear(verifier: &mut VoteVerifier, vote: Vote, rank: usize, stake: u64) -> bool {
+fn receive(verifier: &mut VoteVerifier, vote: Vote, rank: usize, stake: u64) -> bool {
     verifier.add(now(), vote, pending(rank, stake), true);
     begins(verifier)
 }
 
 /// Returns after how many voters, each with 1 % of the stake, a batch was verified.
 fn verified_after(verifier: &mut VoteVerifier, ranks: impl Iterator<Item = usize>) -> Vec<usize> {
-    (1..).zip(ranks).filter(|(_, rank)| hear(verifier, SKIP, *rank, 1)).map(|(count, _)| count).collect()
+    (1..).zip(ranks).filter(|(_, rank)| receive(verifier, SKIP, *rank, 1)).map(|(count, _)| count).collect()
 }
 
 #[test]
@@ -74,9 +74,9 @@ fn our_own_vote_counts_before_and_after_the_others() {
 #[test]
 fn a_large_voter_waits_only_while_all_agree() {
     let (mut verifier, notarize) = (verifier(), Vote::Notarize { slot: 5, block: Default::default() });
-    assert!(!hear(&mut verifier, notarize, 0, 4) && !hear(&mut verifier, Vote::Finalize { slot: 5 }, 0, 4));
-    assert!(!hear(&mut verifier, notarize, 1, 4) && !hear(&mut verifier, SKIP, 2, 1));
-    assert!(hear(&mut verifier, notarize, 3, 4));
+    assert!(!receive(&mut verifier, notarize, 0, 4) && !receive(&mut verifier, Vote::Finalize { slot: 5 }, 0, 4));
+    assert!(!receive(&mut verifier, notarize, 1, 4) && !receive(&mut verifier, SKIP, 2, 1));
+    assert!(receive(&mut verifier, notarize, 3, 4));
 }
 
 #[test]

@@ -60,10 +60,10 @@ impl Case {
         let footer = self.footer(slot + NUM_SLOTS_FOR_REWARD);
         let bank = Bank::child(&self.world.root, slot + NUM_SLOTS_FOR_REWARD);
         let paid = footer.notarized.as_ref().map_or(0, |(_, paid)| paid.votes.signers[3].count_ones());
-        let said = (footer.finalized.is_some(), paid);
+        let actual = (footer.finalized.is_some(), paid);
         let version = self.world.shared.node_state.shred_version;
         bank.apply_footer(&Footer { time_ns: bank.nearest_time(0), ..footer }, version).expect("true");
-        said
+        actual
     }
 }
 
@@ -82,9 +82,9 @@ fn a_twin_is_heard_among_others() {
     assert_eq!(voter(31).pubkey(), leader().pubkey());
     case.notarize(5, &[(1, 1), (31, 31), (2, 2)]);
     assert_eq!((case.checked(), case.world.shared.node_state.own_vote_seen.load(Relaxed)), ([3, 0], 5));
-    let is_told = std::iter::from_fn(|| case.role.pop())
-        .any(|told| matches!(told, RoleInput::Event(RoleEvent::VoteElsewhere { slot: 5, .. })));
-    assert!(is_told, "the role machine judges whose it was");
+    let is_reported = std::iter::from_fn(|| case.role.pop())
+        .any(|emitted| matches!(emitted, RoleInput::Event(RoleEvent::VoteElsewhere { slot: 5, .. })));
+    assert!(is_reported, "the role machine judges whose it was");
 }
 
 #[test]

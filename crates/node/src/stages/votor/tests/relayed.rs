@@ -15,8 +15,8 @@ impl Case {
     }
 
     fn assert_no_twin(&self) {
-        let mut told = std::iter::from_fn(|| self.role.pop());
-        assert!(!told.any(|told| matches!(told, RoleInput::Event(RoleEvent::VoteElsewhere { .. }))));
+        let mut emitted = std::iter::from_fn(|| self.role.pop());
+        assert!(!emitted.any(|emitted| matches!(emitted, RoleInput::Event(RoleEvent::VoteElsewhere { .. }))));
         assert_eq!(self.world.shared.node_state.own_vote_seen.load(Relaxed), 0);
     }
 }

@@ -75,7 +75,7 @@ impl Bam {
         case.claim(false);
         case.send(ProducerInput::Frozen(third));
         assert_eq!(
-            (case.claim(true), case.claim(true), case.told()),
+            (case.claim(true), case.claim(true), case.outputs()),
             (Some(4), Some(5), vec!["begun 4 on 3".to_owned()])
         );
         Self { blockhash: case.world.root.last_blockhash(), case, results: mpsc::channel(99), parents }
@@ -142,7 +142,7 @@ fn batches_wait_for_the_parent_and_are_never_queued_again() {
     assert!(bam.results().is_empty());
     bam.case.ready(4, bam.parents[0]);
     assert_eq!(
-        (bam.case.told(), bam.results()),
+        (bam.case.outputs(), bam.results()),
         (vec!["begun 4 on 1".to_owned()], vec!["committed [true]".to_owned(); 3])
     );
     bam.case.send(ProducerInput::Halt { abandon: true });

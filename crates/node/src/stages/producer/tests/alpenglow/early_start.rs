@@ -27,10 +27,10 @@ fn started_early(transactions: u32) -> (Case, Block) {
     let mut case = new_case();
     let optimistic = block_of(&after_first_window(&mut case));
     assert_eq!((case.claim(true), case.claim(true)), (Some(4), Some(5)));
-    assert_eq!(case.told(), ["begun 4 on 3"]);
+    assert_eq!(case.outputs(), ["begun 4 on 3"]);
     case.world.send_greedy(transactions);
     case.pass(case.slot_ms() * 2);
-    assert!(case.told().is_empty(), "the block does not end before ParentReady");
+    assert!(case.outputs().is_empty(), "the block does not end before ParentReady");
     assert_eq!(case.sent.len() > 32, transactions > 0, "transactions are sent before ParentReady");
     assert_eq!(case.world.count(Counter::LeaderEarlyStarts), 1);
     (case, optimistic)
@@ -41,9 +41,9 @@ fn a_confirmed_parent_needs_no_marker() {
     let (mut case, optimistic) = started_early(10);
     case.ready(4, optimistic);
     case.pass(case.slot_ms() / 2);
-    assert!(case.told().is_empty(), "the deadline counts from ParentReady");
+    assert!(case.outputs().is_empty(), "the deadline counts from ParentReady");
     case.pass(case.slot_ms() / 2);
-    assert_eq!(case.told(), ["frozen 4", "begun 5 on 4"]);
+    assert_eq!(case.outputs(), ["frozen 4", "begun 5 on 4"]);
     let (bank, records) = &case.made[0];
     assert_eq!((bank.parent_slot(), records.len(), case.world.count(Counter::LeaderParentUpdates)), (3, 10, 0));
 }
@@ -53,10 +53,10 @@ fn another_parent_restarts_the_block_with_the_same_transactions() {
     let (mut case, _) = started_early(100);
     case.world.occupy(&mut case.stage, case.now);
     case.ready(4, case.root());
-    assert_eq!(case.told(), ["begun 4 on 0"]);
+    assert_eq!(case.outputs(), ["begun 4 on 0"]);
     assert!(case.asks_for_no_claim(), "the slot is claimed once");
     case.pass(case.slot_ms());
-    assert_eq!(case.told(), ["frozen 4", "begun 5 on 4"]);
+    assert_eq!(case.outputs(), ["frozen 4", "begun 5 on 4"]);
     let (bank, records) = case.made.remove(0);
     assert_eq!((bank.parent_slot(), records.len()), (0, 100 + ARRIVALS_PER_STEP));
     assert_eq!(case.world.count(Counter::LeaderParentUpdates), 1);
@@ -72,7 +72,7 @@ fn another_parent_restarts_the_block_with_the_same_transactions() {
 fn a_planned_handover_aborts_a_block_that_waits_for_its_parent() {
     let (mut case, optimistic) = started_early(0);
     case.send(ProducerInput::Halt { abandon: false });
-    assert_eq!(case.told(), ["abandoned 4"]);
+    assert_eq!(case.outputs(), ["abandoned 4"]);
     assert!(case.halted() && is_closed(&case.take_sent(4)));
     case.allow(Term(1));
     case.ready(4, optimistic);
@@ -87,7 +87,7 @@ fn no_marker_is_signed_after_the_identity_is_lost() {
     case.world.keyring.lock();
     case.ready(4, case.root());
     case.pass(case.slot_ms());
-    assert_eq!(case.told(), ["abandoned 4"]);
+    assert_eq!(case.outputs(), ["abandoned 4"]);
     assert!(case.sent.is_empty() && case.world.slots_lost().contains(&("not_signed", 1)));
 }
 
@@ -97,7 +97,7 @@ fn a_parent_below_the_root_aborts_the_block() {
     let two = case.stage.builder.banks[&2].clone();
     two.forks().set_root(&two).unwrap();
     case.ready(4, case.root());
-    assert_eq!(case.told(), ["abandoned 4"]);
+    assert_eq!(case.outputs(), ["abandoned 4"]);
     assert!(is_closed(&case.take_sent(4)) && case.world.slots_lost().contains(&("other_fork", 1)));
 }
 
@@ -107,7 +107,7 @@ fn transactions_of_a_passed_window_go_into_the_next_one() {
     case.ready(8, case.root());
     assert_eq!(case.claim(true), Some(8));
     case.pass(case.slot_ms());
-    assert_eq!(case.told(), ["abandoned 4", "begun 8 on 0", "frozen 8"]);
+    assert_eq!(case.outputs(), ["abandoned 4", "begun 8 on 0", "frozen 8"]);
     assert!(is_closed(&case.take_sent(4)));
     assert_eq!(case.made[0].1.len(), 10);
 }
@@ -126,7 +126,7 @@ fn a_long_wait_does_not_use_up_the_slots_shreds() {
     assert_eq!(case.sent.len(), pause_at);
     case.ready(4, optimistic);
     case.pass(case.slot_ms());
-    assert_eq!(case.told()[0], "frozen 4");
+    assert_eq!(case.outputs()[0], "frozen 4");
     assert_eq!(case.made[0].1.len(), count as usize);
 }
 
@@ -139,5 +139,5 @@ fn without_the_gate_nothing_starts_early() {
     assert!(case.asks_for_no_claim() && case.is_quiet());
     case.ready(4, last);
     assert_eq!(case.claim(true), Some(4));
-    assert_eq!((case.told(), case.world.count(Counter::LeaderEarlyStarts)), (vec!["begun 4 on 3".to_owned()], 0));
+    assert_eq!((case.outputs(), case.world.count(Counter::LeaderEarlyStarts)), (vec!["begun 4 on 3".to_owned()], 0));
 }

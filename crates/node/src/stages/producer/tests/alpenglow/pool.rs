@@ -25,7 +25,7 @@ pub(super) fn finish(case: &mut Case) -> usize {
     let before = case.made.len();
     for _ in 0..3 * case.slot_ms() {
         case.pass(0);
-        case.told();
+        case.outputs();
         if let Some((_, records)) = case.made.get(before) {
             return records.len();
         }
@@ -61,7 +61,7 @@ fn offer(payer: &Keypair, price: u64, blockhash: Hash) -> Transaction {
 fn block_with(parent: &Arc<Bank>, transactions: Vec<Transaction>) -> Arc<Bank> {
     let bank = Bank::child(parent, parent.slot() + 1);
     for transaction in transactions {
-        bank.execute_entry(vec![transaction.into()], Verify::Done).expect("it can land");
+        bank.execute_entry(vec![transaction.into()], VerifyMode::Done).expect("it can land");
     }
     bank.register_tick(&Hash::new_unique());
     bank.set_block_id(BlockId(Hash::new_unique()));
@@ -131,7 +131,7 @@ fn the_transactions_of_an_abandoned_block_go_into_the_next_one() {
     let transaction = transfer(&leader(), &Pubkey::new_from_array([9; 32]), SOL, case.world.root.last_blockhash());
     send(&mut case, transaction);
     case.ready(4, case.root());
-    assert!(case.told().contains(&"abandoned 1".to_owned()));
+    assert!(case.outputs().contains(&"abandoned 1".to_owned()));
     while case.claim(true).is_some_and(|slot| slot < 4) {}
     assert_eq!(finish(&mut case), 1);
 }

@@ -87,7 +87,7 @@ fn a_block_ends_without_a_batch_that_still_runs_and_the_next_block_has_it() {
     let has_ended = (0..3 * case.slot_ms()).any(|_| {
         case.now = case.now + Duration::from_millis(1);
         case.stage.step(case.now).unwrap();
-        case.told().contains(&"frozen 1".to_owned())
+        case.outputs().contains(&"frozen 1".to_owned())
     });
     assert!(has_ended && case.made[0].1.is_empty());
     disk.meeting.wait();

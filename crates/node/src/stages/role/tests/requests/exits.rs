@@ -45,21 +45,21 @@ fn a_lost_fence_locks_and_ends_the_node_with_its_own_status() {
 fn a_lost_fence_with_the_flag_leaves_a_standby_that_can_be_asked_again() {
     let mut case = Case::active(OnLoss::Standby);
     let mut other = case.kv.claimed_by(OTHER);
-    case.hear(RoleInput::Event(Event::RecordFenced { by: "machine 2".into() }));
+    case.deliver(RoleInput::Event(Event::RecordFenced { by: "machine 2".into() }));
     case.pass(100);
     assert!(case.ended().is_none());
-    assert_eq!(case.told, ["drop the block", "do not vote", "be the standby"]);
+    assert_eq!(case.outputs, ["drop the block", "do not vote", "be the standby"]);
     assert_eq!((case.role().as_str(), case.set_gossip_identity()), ("STANDBY", standby().pubkey()));
     assert!(!case.unlocked());
     // The node takes the identity back only on request.
     case.pass(3_000);
     assert_eq!(case.kv.owner().expect("an owner").term.0, 2);
     other.release(tandem_types::UnixMillis(1)).expect("the store answers");
-    case.told.clear();
+    case.outputs.clear();
     let mut answer = case.ask(leader(), false);
     case.pass(200);
     assert_eq!(answer.try_recv().expect("answered").expect("taken over").term, Some(3));
-    assert_eq!(case.told, ["look at the tower", "be the identity", "lead", "vote"]);
+    assert_eq!(case.outputs, ["look at the tower", "be the identity", "lead", "vote"]);
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_twin_shows_in_the_status_for_ten_minutes() {
 #[test]
 fn a_lost_store_ends_the_node_with_its_own_status() {
     let mut case = Case::active(OnLoss::Exit);
-    case.hear(RoleInput::Event(Event::RecordTimeout { reason: "no reply".into() }));
+    case.deliver(RoleInput::Event(Event::RecordTimeout { reason: "no reply".into() }));
     case.pass(50);
     assert!(!case.unlocked());
     assert_eq!(case.ended().expect("it ends").status, Status::StoreLost);
@@ -92,9 +92,9 @@ fn a_shutdown_gives_the_identity_back_before_it_ends() {
     let mut case = Case::active(OnLoss::Exit);
     case.producer_is_busy = true;
     let (reply, mut asked) = oneshot::channel();
-    case.hear(RoleInput::Request(RoleRequest::Exit { reply }));
+    case.deliver(RoleInput::Request(RoleRequest::Exit { reply }));
     case.pass(400);
-    assert_eq!(case.told, ["end the block"], "the block gets a quarter of the deadline");
+    assert_eq!(case.outputs, ["end the block"], "the block gets a quarter of the deadline");
     assert!(case.ended().is_none() && !case.kv.owner().expect("an owner").released);
     assert_eq!(asked.try_recv(), Err(TryRecvError::Empty));
     for _ in 0..1_000 {
@@ -103,7 +103,7 @@ fn a_shutdown_gives_the_identity_back_before_it_ends() {
             assert!(released, "given back first");
             assert!(!case.unlocked());
             assert_eq!(reason.status, Status::Done);
-            assert_eq!(case.told, ["end the block", "drop the block", "do not vote"]);
+            assert_eq!(case.outputs, ["end the block", "drop the block", "do not vote"]);
             assert_eq!(asked.try_recv(), Ok(()));
             return;
         }
@@ -112,7 +112,7 @@ fn a_shutdown_gives_the_identity_back_before_it_ends() {
             case.now = case.now + Duration::from_millis(1);
         }
     }
-    panic!("it does not end: {:?} {}", case.told, case.role());
+    panic!("it does not end: {:?} {}", case.outputs, case.role());
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_standby_ends_at_once_when_asked() {
     let mut case = Case::new(config(ConfiguredRole::Secondary, OnLoss::Exit));
     case.pass(10);
     let (reply, mut asked) = oneshot::channel();
-    case.hear(RoleInput::Request(RoleRequest::Exit { reply }));
+    case.deliver(RoleInput::Request(RoleRequest::Exit { reply }));
     case.pass(0);
     assert_eq!(case.ended().expect("it ends").status, Status::Done);
     assert_eq!(asked.try_recv(), Ok(()));
