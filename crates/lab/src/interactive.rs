@@ -42,7 +42,7 @@ pub fn print_store_hints(etcd: &Etcd, round_trip: Duration) -> Result<(), Failur
     Ok(())
 }
 
-/// Prints how to see what the pair earns from the block engine.
+/// Prints the commands that show what the failover pair earns from the block engine.
 pub fn print_engine_hints(cluster: &Cluster) {
     let (program, primary) = (cluster.program.display(), cluster.nodes[PRIMARY].ledger.display());
     println!("a block engine sends five bundles a second to the owner; some of them fail on purpose");

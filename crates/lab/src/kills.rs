@@ -32,7 +32,7 @@ struct Kills<'a> {
     looks: Vec<UsageSample>,
     /// The primary's root on disk after the latest kill.
     root: Slot,
-    /// How much longer a claim may take because of `--store-latency`.
+    /// The extra time that claiming the identity in etcd may take because of `--store-latency`.
     store_delay: Duration,
 }
 

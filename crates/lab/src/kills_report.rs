@@ -9,7 +9,7 @@ use {
     tandem_types::Slot,
 };
 
-/// One start after a kill.
+/// The measurements of one restart of the validator after it was killed.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Restart {
     /// The root on disk at startup. `tip` is the node's slot once it had caught up.
@@ -51,7 +51,7 @@ pub struct KillsReport {
     pub restarts: Vec<Restart>,
     pub caught_up_ms: Spread,
     pub active_ms: Spread,
-    /// The percentiles of `active_ms` for each range of 1,000 slots.
+    /// The percentiles of the time from a restart until the validator is active, for each range of 1,000 slots.
     pub active_ms_from: BTreeMap<Slot, Spread>,
     pub looks: Vec<UsageSample>,
     pub transfers: TransferCounts,

@@ -125,7 +125,7 @@ fn write_json(args: &DevArgs, report: &impl serde::Serialize) -> Result<(), Fail
     fs::write(path, json + "\n").map_err(|error| Failure::failed(format!("--json {}: {error}", path.display())))
 }
 
-/// Returns the flags of the pair for what is to be shown.
+/// Returns the extra flags that the primary and the secondary need for the test that `args` selects.
 fn pair_flags(args: &DevArgs) -> String {
     let stands_by = args.handovers.map(|_| "--on-identity-loss standby --on-store-loss standby");
     Vec::from_iter(stands_by.into_iter().chain(args.unasked.then_some("--intent-deadline 0"))).join(" ")
@@ -192,5 +192,4 @@ impl Folder {
     }
 }
 
-/// The interval between progress messages during a wait.
 const REPORT_EVERY: Duration = Duration::from_secs(5);

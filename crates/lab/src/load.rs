@@ -60,7 +60,6 @@ struct Shared {
 
 struct PendingTransfer {
     signature: String,
-    /// The last block height at which the transaction's blockhash is valid.
     last_valid_height: u64,
     confirmed: bool,
 }
@@ -74,7 +73,7 @@ struct Blockhash {
 
 /// The number of payers, which take turns so that the transfers do not all debit one account.
 const PAYERS: usize = 8;
-/// A blockhash is good for about a minute; a new one every few seconds keeps each transfer far from that limit.
+/// The interval for fetching a new blockhash, which keeps transfers far from its expiry after about a minute.
 const BLOCKHASH_AGE_MAX: Duration = Duration::from_secs(2);
 const AIRDROP_TIME_MAX: Duration = Duration::from_secs(60);
 

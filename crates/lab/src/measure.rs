@@ -1,4 +1,4 @@
-//! Measures the votes and leader slots that a handover cost, from the release logs and the chain.
+//! Measures the votes and leader slots that a handover cost, from the chain and the nodes' logs of sent messages.
 
 use {
     super::{
@@ -16,7 +16,7 @@ use {
     tandem_types::Slot,
 };
 
-/// One handover as it was asked for, and as the new owner reported it.
+/// One requested handover of the identity, with the report of the machine that took over.
 pub struct Trigger {
     pub kind: String,
     pub from: usize,
@@ -58,7 +58,7 @@ pub struct Measurements {
     pub handovers: Vec<HandoverRecord>,
     /// The number of confirmed blocks from the first handover to the last vote.
     pub blocks: u64,
-    /// The number of those `blocks` that the identity never voted for, for any reason.
+    /// The number of confirmed blocks that the validator never voted for, for any reason.
     pub blocks_without_vote: u64,
 }
 
@@ -179,7 +179,7 @@ fn chain(cluster: &Cluster) -> Result<BTreeSet<Slot>, Failure> {
     Ok(slots.into_iter().collect())
 }
 
-/// Returns the pair's leader slots in the first epoch, which is much longer than a demo.
+/// Returns the failover pair's leader slots in the first epoch, which is much longer than a demo.
 fn leader_slots(cluster: &Cluster) -> Result<BTreeSet<Slot>, Failure> {
     let identity = cluster.pair_identity.to_string();
     let schedule: Value = cluster
@@ -189,7 +189,7 @@ fn leader_slots(cluster: &Cluster) -> Result<BTreeSet<Slot>, Failure> {
     Ok(schedule[&identity].as_array().into_iter().flatten().filter_map(Value::as_u64).collect())
 }
 
-/// The number of slots after the new owner's first vote in which a missed vote is blamed on the handover.
+/// A missed vote is blamed on a handover up to this many slots after the first vote of the machine that took over.
 const SLOTS_AFTER: u64 = 4;
 
 #[cfg(test)]

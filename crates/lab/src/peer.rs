@@ -45,8 +45,8 @@ impl<const N: usize> Peer<N> {
         Self::join(cluster, N, None)
     }
 
-    /// Starts the first `N` nodes of a prepared cluster and joins them. Gossip names `serve_repair` if it is given.
-    /// It waits for the first `awaited` clients only, because a pair takes its identity once the chain moves.
+    /// Starts the first `N` nodes of `cluster` and joins them as a scripted peer, announcing `serve_repair` if given.
+    /// Waits only for the first `awaited` nodes, because a failover pair takes its identity once the chain moves.
     pub fn join(mut cluster: Cluster, awaited: usize, serve_repair: Option<SocketAddr>) -> Result<Self, Failure> {
         for node in 0..N {
             cluster.start(node)?;

@@ -13,18 +13,18 @@ pub struct HandoverRecord {
     pub kind: String,
     pub from: String,
     pub to: String,
-    /// The time from the handover request until the new owner may vote and lead.
+    /// The time from the handover request until the machine that takes over may vote and lead.
     pub ms: f64,
-    /// The time from the handover request until the new owner sent its first vote, if it did.
+    /// The time from the handover request until the machine that took over sent its first vote, if it did.
     pub first_vote_ms: Option<f64>,
-    /// The duration of the operator's command, including its startup. A reclaim has no command.
+    /// The duration of the operator's command with its startup. `None` if a restarted primary took over by itself.
     pub command_ms: Option<f64>,
     pub phases_ms: BTreeMap<String, f64>,
     /// The number of confirmed blocks around this handover that the identity never voted for.
     pub slots_missed: u64,
     pub leader_slots_missed: u64,
     pub term: u64,
-    /// The old owner's votes since the previous handover. `votes_after` has the new owner's until the next.
+    /// The outgoing machine's votes since the previous handover. `votes_after` has its successor's until the next.
     pub votes_before: u64,
     pub votes_after: u64,
     pub blocks_before: u64,
@@ -69,7 +69,7 @@ pub struct Report {
     pub transfers: TransferCounts,
     pub audit: Verdict,
     pub nodes: Vec<NodeReport>,
-    /// The durations of the handovers with both machines running, which are the planned ones and the reclaims.
+    /// The durations of handovers with both machines running: planned ones, and those back to a restarted primary.
     pub polite: Percentiles,
     pub seconds: f64,
     pub failures: Vec<String>,

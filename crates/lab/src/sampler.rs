@@ -26,7 +26,7 @@ pub struct NodeReport {
     pub max_slots_behind: u64,
     pub rss_mb: u64,
     pub cpu_percent: f64,
-    /// The vote latencies of this node's process that sent the most votes.
+    /// The node's vote latencies. If it was restarted, they come from the process that sent the most votes.
     pub vote_path: VotePathReport,
 }
 

@@ -27,11 +27,10 @@ const IDLE_SLOTS: Slot = 3;
 /// The most slots that the standby may be behind when a handover starts.
 const BEHIND_MAX: Slot = 1;
 const SLOT_MS: u64 = 400;
-/// The timeout of each wait for a node between two handovers.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
-/// How long a stopped owner sleeps after another machine took over.
+/// How long the former voting machine stays paused by SIGSTOP after the other machine took over.
 const STOPPED_FOR: Duration = Duration::from_millis(1_500);
-/// How long the pair runs before the first handover: its memory is measured from there.
+/// How long both machines run before the first handover. Their memory use is measured from then on.
 const WARM_UP: Duration = Duration::from_secs(5);
 /// The longest wait for pending transfers at the end of a successful run.
 const FINALIZE_TIME_MAX: Duration = Duration::from_secs(150);
@@ -40,7 +39,7 @@ struct Soak<'a> {
     cluster: &'a mut Cluster,
     started: Instant,
     owner: usize,
-    /// Whether the standby claims without first asking the owner to release the identity.
+    /// Whether the standby takes the identity without first asking the voting machine to release it.
     unasked: bool,
     /// How much longer a handover may take because of `--store-latency`.
     store_delay: Duration,
@@ -122,7 +121,7 @@ impl Soak<'_> {
         Ok(())
     }
 
-    /// Hands the identity to the standby. With `stop`, the owner is paused during the handover.
+    /// Hands the identity to the standby. With `stop`, the voting machine is paused during the handover.
     fn hand_over(&mut self, stop: bool) -> Result<(), Failure> {
         let (from, to) = (self.owner, if self.owner == PRIMARY { SECONDARY } else { PRIMARY });
         // The gap between leader slots must hold the whole handover, and a longer gap is rarer.
@@ -163,7 +162,7 @@ impl Soak<'_> {
         Ok(())
     }
 
-    /// Pauses the owner with SIGSTOP. Every second time, it first waits until the owner is producing a block.
+    /// Pauses the voting machine with SIGSTOP. Every second time, waits first until it is producing a block.
     fn stop(&mut self, owner: usize) -> Result<(), Failure> {
         self.stops += 1;
         if self.stops.is_multiple_of(2) {
@@ -224,7 +223,7 @@ impl Soak<'_> {
         Ok((self.cluster.audit()?, after_loss))
     }
 
-    /// Counts the votes and shreds that a machine sent between the other machine's claim and its own next claim.
+    /// Counts the votes and shreds that `machine` sent while the other machine owned the identity.
     fn count_late_sends(&self, machine: usize, records: &[Record], out: &mut LateSends) {
         for (index, trigger) in self.triggers.iter().enumerate().filter(|(_, trigger)| trigger.from == machine) {
             let Some(lost) = trigger.report.claimed_unix_nanos else { continue };

@@ -11,20 +11,20 @@ use {
 /// The timings of one handover that its `HandoverRecord` lacks.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct HandoverTiming {
-    /// The kind of handover: "planned", "unasked" (the owner was not asked to release) or "stopped" (it was paused).
+    /// The kind of handover: "planned", "unasked" (the voting machine got no request) or "stopped" (it was paused).
     pub kind: String,
     /// The duration of the `set-identity` command, including its startup.
     pub command_ms: f64,
-    /// When the claim was known to be durable, and when the old owner's keys were locked.
+    /// When the standby's claim of the identity was known durable. The next field is when the old signer stopped.
     pub claimed_unix_nanos: Option<u64>,
     pub locked_unix_nanos: Option<u64>,
-    /// When a stopped owner was woken up.
+    /// When the former voting machine was resumed, if it had been paused with SIGSTOP.
     pub woken_unix_nanos: Option<u64>,
 }
 
 impl HandoverTiming {
-    /// Returns how long the old owner could still sign after the claim was durable, or after it resumed from a pause.
-    /// It is 0 if its etcd watch fired first, and `None` for a planned handover, in which it released beforehand.
+    /// Returns how long a machine could still sign after it had lost the identity in etcd, or resumed from a pause. It
+    /// is 0 if its etcd watch fired first, and `None` for a planned handover, where it stops signing beforehand.
     fn demotion_ms(&self) -> Option<f64> {
         let lost = self.claimed_unix_nanos?.max(self.woken_unix_nanos.unwrap_or_default());
         let locked = self.locked_unix_nanos?;
@@ -43,16 +43,16 @@ pub struct Memory {
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct LateSends {
     pub votes: u64,
-    /// The number of those `votes` that the new owner's vote history lacked. It must be 0.
+    /// The votes sent after losing the identity that the succeeding machine's vote history lacked. It must be 0.
     pub votes_past_the_tower: u64,
-    /// Shreds of leader slots that the old owner had claimed before it lost the identity.
+    /// The shreds that a machine sent after losing the identity, for leader slots that it had reserved earlier.
     pub shreds: u64,
 }
 
 /// The statistics of all handovers of one kind.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct KindReport {
-    /// The time from the handover request until the new owner may vote and lead.
+    /// The time from the handover request until the machine that takes over may vote and lead.
     pub ms: Spread,
     pub first_vote_ms: Spread,
     pub command_ms: Spread,
@@ -92,7 +92,6 @@ const GROWTH_MB_MAX: u64 = 64;
 pub const PLANNED: &str = "planned";
 pub const UNASKED: &str = "unasked";
 pub const STOPPED: &str = "stopped";
-/// How many of the slowest handovers are printed.
 const SLOWEST: usize = 8;
 
 impl SoakReport {
@@ -145,7 +144,6 @@ impl SoakReport {
         self.kinds = kinds.into_iter().map(|kind| (kind.clone(), report(kind))).collect();
     }
 
-    /// Describes the nodes whose memory has grown beyond the limit.
     fn grown(&self) -> Vec<String> {
         let warm = self.memory.iter().find(|memory| memory.after * 10 >= self.asked_for && memory.after > 0);
         let (Some(warm), Some(end)) = (warm, self.memory.last()) else { return Vec::new() };

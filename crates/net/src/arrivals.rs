@@ -41,7 +41,6 @@ impl Arrivals {
         BY_ADDRESS.lock().unwrap_or_else(PoisonError::into_inner).get(&local)?.upgrade()
     }
 
-    /// Creates the counters for the reader of the socket bound to `local`.
     pub(crate) fn register(local: SocketAddr) -> Arc<Self> {
         let arrivals = Arc::<Self>::default();
         let mut by_address = BY_ADDRESS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -58,7 +57,7 @@ pub(crate) fn server_endpoint(config: ServerConfig, socket: UdpSocket) -> io::Re
     Endpoint::new_with_abstract_socket(EndpointConfig::default(), Some(config), socket, Arc::new(TokioRuntime))
 }
 
-/// Passes every datagram on to quinn, which discards a probe as too short.
+/// A socket wrapper that counts ip echo probes. It passes every datagram to quinn, which drops probes as too short.
 #[derive(Debug)]
 struct CountingSocket {
     inner: Arc<dyn AsyncUdpSocket>,

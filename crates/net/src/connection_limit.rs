@@ -37,7 +37,7 @@ impl<Client: PartialEq> ConnectionLimit<Client> {
         Self { max, open: Vec::new() }
     }
 
-    /// Makes room and spawns `serve`, which counts as idle from its start.
+    /// Spawns `serve` for a new connection, which counts as idle. At the limit, an idle connection is closed first.
     pub async fn spawn(&mut self, from: Client, serve: impl Future<Output = ()> + Send + 'static) {
         self.make_room().await;
         self.insert(from, |_| serve);
@@ -57,7 +57,7 @@ impl<Client: PartialEq> ConnectionLimit<Client> {
         Room::Evicted
     }
 
-    /// Spawns a connection that reports its activity. The caller must make room first.
+    /// Spawns the task of a connection that reports when it is busy. Call `make_room` first.
     pub fn insert<F: Future<Output = ()> + Send + 'static>(&mut self, from: Client, serve: impl FnOnce(Activity) -> F) {
         let activity = Activity(Arc::new(Mutex::new(Some(Instant::now()))));
         self.open.push((from, activity.clone(), tokio::spawn(serve(activity))));

@@ -27,7 +27,6 @@ pub(crate) fn transport() -> Result<TransportConfig, VarIntBoundsExceeded> {
     Ok(transport)
 }
 
-/// The QUIC error code and reason with which a connection is closed.
 #[derive(Clone, Copy)]
 pub(crate) struct CloseReason {
     pub code: VarInt,

@@ -37,7 +37,6 @@ use {
     },
 };
 
-/// The Alpenglow socket address of each voter, by identity.
 pub type Voters = HashMap<Pubkey, SocketAddr>;
 
 /// Sends to all voters at once. Clones share the connections; when the last one is gone, they are closed.
@@ -50,7 +49,6 @@ pub struct DatagramSender {
 
 #[derive(Debug, Default)]
 pub struct DatagramSenderCounters {
-    /// The number of currently open connections.
     pub open: AtomicU64,
     /// The number of datagrams sent, counting each message once per peer.
     pub sent: AtomicU64,
@@ -121,7 +119,7 @@ struct SenderTask {
     identity: TpuIdentity,
     links: HashMap<Pubkey, Link>,
     attempts: JoinSet<Attempt>,
-    /// Recent messages, repeated on new connections. A vote is sent only once, and a new owner starts unconnected.
+    /// Recent messages, repeated on new connections. A vote is sent only once, and a failover starts unconnected.
     recent: RecentMessages,
     counters: Arc<DatagramSenderCounters>,
 }

@@ -45,7 +45,6 @@ pub struct DatagramCounters {
     pub dropped_full: AtomicU64,
     /// Datagrams that were dropped because their sender exceeded its rate limit.
     pub dropped_rate: AtomicU64,
-    /// The number of times that a peer was disconnected for flooding.
     pub floods: AtomicU64,
     pub handshakes_refused: AtomicU64,
     pub handshakes_failed: AtomicU64,
@@ -116,7 +115,6 @@ impl Drop for DatagramServer {
 
 struct Server {
     peers: DatagramPeers,
-    /// The permits that limit concurrent handshakes.
     handshakes: Arc<Semaphore>,
     identity: TpuIdentity,
     out: Outlet<PeerDatagram>,

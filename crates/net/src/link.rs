@@ -20,7 +20,7 @@ pub struct TpuPacket {
     pub peer: Option<Pubkey>,
     pub from: SocketAddr,
     pub bytes: bytes::Bytes,
-    /// The server admitted the sender for its stake.
+    /// Whether the QUIC server admitted the sender as a staked peer.
     pub is_staked: bool,
 }
 
@@ -48,7 +48,7 @@ pub trait Link<T>: Send + Sync {
     /// Wakes the consumer after one or more items were enqueued.
     fn wake(&self);
 
-    /// Returns how full the link is. A QUIC server stops reading before it would have to drop a transaction.
+    /// Returns how full the queue is. A QUIC server stops reading before it would have to drop a transaction.
     fn fill_percent(&self) -> usize {
         0
     }
@@ -68,7 +68,6 @@ pub enum OfferOutcome {
     Taken,
     /// The reader is too slow; the item is dropped.
     Full,
-    /// The consumer is gone.
     Closed,
 }
 

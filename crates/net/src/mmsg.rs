@@ -17,7 +17,6 @@ pub(crate) const BATCH: usize = 64;
 /// The buffer size for one datagram. It exceeds the largest valid packet, so that oversized ones are detected.
 const SLOT_BYTES: usize = 2048;
 
-/// Reusable buffers for `recv`.
 pub(crate) struct RecvBatch {
     bytes: Vec<[u8; SLOT_BYTES]>,
     names: Vec<libc::sockaddr_storage>,

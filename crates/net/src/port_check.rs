@@ -45,7 +45,6 @@ impl UdpTarget {
 /// Describes this node and its neighbours for one round of the check.
 #[derive(Debug)]
 pub struct PortCheck {
-    /// The address that the sockets are bound to.
     pub bind: IpAddr,
     /// The gossip address that this node announces.
     pub announced: SocketAddr,
@@ -53,7 +52,7 @@ pub struct PortCheck {
     pub targets: Vec<UdpTarget>,
     /// The counters of the shred port, if that port is announced at the gossip IP address.
     pub shreds: Option<Arc<Arrivals>>,
-    /// The gossip addresses of the probers, which are asked in this order: entrypoints, then peers.
+    /// The gossip addresses of the entrypoints, which are asked to probe our ports before any other peer.
     pub entrypoints: Vec<SocketAddr>,
     pub peers: Vec<SocketAddr>,
     /// The identity and the gossip port of another node that announces the same IP address.
@@ -67,9 +66,9 @@ pub enum Outcome {
     Probed { closed: Vec<String>, probers: Vec<SocketAddr> },
     /// The announced address does not lead to this machine. The text gives the evidence.
     WrongAddress(String),
-    /// The announced address belongs to this machine, but no prober sends to it. The text gives the details.
+    /// The announced address is this machine's, but no ip echo server sends probes to it. The text has details.
     OtherRoute(String),
-    /// There is no evidence either way. The text says why.
+    /// The check could not tell whether the ports are reachable. The text says why.
     NotChecked(String),
 }
 
@@ -159,7 +158,7 @@ impl PortCheck {
         (!probers.is_empty()).then_some(false)
     }
 
-    /// Lists the probers. Packets from this machine bypass its firewall, so they count only in a loopback cluster.
+    /// Lists the ip echo servers to ask. Local ones bypass our firewall, so only a loopback cluster uses them.
     fn probers(&self) -> Vec<SocketAddr> {
         let is_outside = |prober: &&SocketAddr| match self.announced.ip().is_loopback() {
             true => **prober != self.announced,
@@ -182,7 +181,6 @@ impl PortCheck {
         }
     }
 
-    /// Returns the address at which `prober` sees this node.
     fn ask_address(&self, prober: SocketAddr) -> Result<IpAddr, IpEchoError> {
         let ask = |source| ask_patiently(prober, source, &Request::default()).map(|response| response.address);
         match ask(self.source()) {
@@ -219,8 +217,8 @@ impl PortCheck {
         Ok(seen)
     }
 
-    /// Names a port as closed if at least half of the working probers missed it. A tie counts as closed, because a
-    /// firewall often admits the other machine of the pair and nobody else.
+    /// Reports a port as closed if the probes of at least half of the working ip echo servers missed it. A tie counts
+    /// as closed, because a firewall often admits the failover partner and nobody else.
     fn judge_ports(&self, mut results: Vec<(SocketAddr, Vec<bool>)>) -> Outcome {
         let is_blank = |reached: &[bool]| !reached.contains(&true);
         let blank: Vec<SocketAddr> =
@@ -279,15 +277,15 @@ fn wait_until(limit: Duration, condition: impl Fn() -> bool) -> bool {
     condition()
 }
 
-/// The number of probers that are heard when the first one finds a fault.
+/// The number of ip echo servers that are consulted when the first one finds a fault.
 const OPINIONS: usize = 3;
-/// At 15 % packet loss, six probes to an open port are all lost about once in 90,000 rounds.
+/// The probes sent to a silent UDP port. At 15 % packet loss, all six are lost about once in 90,000 checks.
 const UDP_ATTEMPTS: usize = 6;
 const TCP_ATTEMPTS: usize = 2;
 const PROBE_WAIT: Duration = Duration::from_millis(200);
-/// Gives the reader of a socket time to catch up on a busy machine.
+/// The wait after the last probe, which gives a socket's reader time to catch up on a busy machine.
 const LAST_PROBE_WAIT: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(20);
-/// These attempts outlast the 5 s for which a server tries to connect to a filtered TCP port.
+/// The attempts to reach a busy ip echo server. They outlast the 5 s that it may spend on a filtered TCP port.
 const BUSY_ATTEMPTS: usize = 30;
 const BUSY_PAUSE: Duration = Duration::from_millis(200);

@@ -35,11 +35,9 @@ use {
 pub struct SenderOptions {
     /// The capacity of the send queue that all peers share.
     pub queue_max: usize,
-    /// The capacity of each peer's send queue.
     pub peer_queue_max: usize,
     /// The most open connections. Beyond it, the least recently used one is closed.
     pub connections_max: NonZeroUsize,
-    /// The time after which an unused connection is closed.
     pub idle_after: Duration,
     pub connect_timeout: Duration,
     pub send_timeout: Duration,

@@ -44,7 +44,7 @@ pub struct QuicServerOptions {
     pub handshakes_per_second: f64,
     pub handshake_burst: f64,
     pub streams_per_ms: u64,
-    /// The stream rate of one unstaked peer under normal load. The next field applies under high load.
+    /// The stream rate limit of one unstaked peer under normal load. The next field applies under high load.
     pub unstaked_streams_per_second: u64,
     pub unstaked_streams_per_second_crowded: u64,
     pub transaction_bytes_max: usize,
@@ -101,7 +101,7 @@ pub struct QuicServerCounters {
     pub evicted: AtomicU64,
     pub closed: AtomicU64,
     pub throttled: AtomicU64,
-    /// Counts the streams that waited for room in the link.
+    /// The number of streams that waited for room in the queue of received transactions.
     pub held_back: AtomicU64,
     pub transactions: AtomicU64,
     pub bytes: AtomicU64,
@@ -179,7 +179,7 @@ impl Drop for QuicServer {
 struct Server {
     admission: Mutex<Admission<Connection>>,
     room: Arc<Semaphore>,
-    /// Unstaked and staked connections each line up here for room in the link, so that only two of them poll it.
+    /// The locks at which unstaked and staked connections wait while the output queue is full, so only two poll it.
     waiting: [tokio::sync::Mutex<()>; 2],
     options: QuicServerOptions,
     stakes: StakeLookup,
@@ -207,7 +207,7 @@ impl Server {
         pubkey.map_or_else(Stake::default, |pubkey| (self.stakes)(&pubkey))
     }
 
-    /// Gives a connection its place and its share of streams, or closes it.
+    /// Adds a connection to the connection table and sets its stream limit, or closes it if it is refused.
     fn admit(&self, connection: &Connection, peer: Peer) -> Option<Grant<Connection>> {
         let admitted = self.admission().admit(peer, connection.clone(), Instant::now());
         self.publish_open();
@@ -392,7 +392,7 @@ fn bump(counter: &AtomicU64) {
 const CLOSE_DROPPED: (VarInt, &[u8]) = (VarInt::from_u32(1), b"dropped");
 const CLOSE_INVALID: (VarInt, &[u8]) = (VarInt::from_u32(5), b"invalid_stream");
 const CONNECTION_WINDOW: VarInt = VarInt::from_u32(8 * 1024 * 1024);
-/// Staked streams wait at this fill level of the link. The margin is for other threads that saw the same room.
+/// The output queue's fill level at which staked streams wait. The margin is for threads that enqueue concurrently.
 const STAKED_FILL_PERCENT: usize = 90;
 const UNSTAKED_FILL_PERCENT: usize = 50;
 const POLL_ROOM_EVERY: Duration = Duration::from_millis(1);

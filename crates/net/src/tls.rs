@@ -105,7 +105,6 @@ impl std::fmt::Debug for TpuIdentity {
 /// A callback that signs a TLS handshake message, or refuses with `None`.
 pub type SignHandshake = Arc<dyn Fn(&[u8]) -> Option<Signature> + Send + Sync>;
 
-/// An Ed25519 key that is held elsewhere.
 struct RemoteKey(SignHandshake);
 
 impl std::fmt::Debug for RemoteKey {

@@ -73,9 +73,8 @@ impl BindError {
 pub struct UdpCounters {
     pub packets: AtomicU64,
     pub bytes: AtomicU64,
-    /// Packets that were dropped because the link was full.
+    /// Packets that were dropped because the queue to their consumer was full.
     pub dropped_full: AtomicU64,
-    /// Packets that were dropped for exceeding `PACKET_BYTES_MAX`.
     pub dropped_oversize: AtomicU64,
     pub errors: AtomicU64,
 }

@@ -15,14 +15,13 @@ use {
 #[derive(Default)]
 pub struct Counters {
     counts: Counts,
-    /// The receiving threads, both QUIC servers and Alpenglow's connections keep their own counters.
+    /// The counters that the UDP receiver threads update directly. The QUIC endpoints do the same in the next fields.
     pub udp: Arc<UdpCounters>,
     pub quic: Arc<QuicServerCounters>,
     pub alpenglow: Arc<DatagramCounters>,
     pub alpenglow_sent: Arc<DatagramSenderCounters>,
 }
 
-/// The value of each [`Counter`], indexed by its discriminant.
 struct Counts([AtomicU64; Counter::NAMES.len()]);
 
 impl Default for Counts {
@@ -53,7 +52,7 @@ impl Counters {
             .collect()
     }
 
-    /// Returns every counter, those of the network and the log too. An alert on an increase needs the 0 before it.
+    /// Returns all counters, including the network's, the log's and zeros. An alert needs the 0 to see an increase.
     pub fn with_zeros(&self) -> BTreeMap<&'static str, u64> {
         let (udp, quic, alpenglow) = (&self.udp, &self.quic, &self.alpenglow);
         let sent = &self.alpenglow_sent;

@@ -14,7 +14,7 @@ use {
     tandem_types::Slot,
 };
 
-/// The producer reports its blocks here, and replay reports what the cluster has finalized.
+/// The earnings of this machine's blocks. The producer adds each block, and replay reports which are finalized.
 #[derive(Default)]
 pub struct Earnings(Mutex<State>);
 
@@ -50,17 +50,17 @@ impl Earnings {
         }
     }
 
-    /// Publishes the sums of both machines' blocks in the newest epoch.
+    /// Publishes the newest epoch's total earnings, summed over both machines of the failover pair.
     pub fn set_epoch_total(&self, total: EarningsTotal) {
         self.lock().epoch_total = total;
     }
 
-    /// Returns the decided blocks that no earlier call has returned.
+    /// Returns the records of our blocks that the cluster has finalized or skipped since the last call.
     pub fn take_unsaved(&self) -> VecDeque<BlockDetail> {
         std::mem::take(&mut self.lock().unsaved)
     }
 
-    /// Returns the sums and the newest blocks.
+    /// Returns the total earnings, and the records of our newest blocks.
     pub fn report(&self) -> EarningsReport {
         let state = self.lock();
         EarningsReport {
@@ -75,7 +75,7 @@ impl Earnings {
     }
 }
 
-/// Counts what the scheduler and the checks before it did with transactions and bundles.
+/// The counts of what the scheduler and its admission checks did with transactions and bundles.
 pub struct SchedulerMetrics {
     /// Counts the transactions that were dropped before their execution, by reason.
     pub dropped: Tally<9>,
@@ -114,7 +114,7 @@ impl Default for SchedulerMetrics {
     }
 }
 
-/// Bounds the lists while the cluster finalizes nothing, or the disk takes nothing.
+/// The most block records that wait for finalization, and the most that wait to be written to disk.
 const WAITING_MAX: usize = 4_096;
 const SHOWN_MAX: usize = 16;
 

@@ -23,11 +23,11 @@ pub struct FinalizedSlots {
 
 #[derive(Default)]
 struct State {
-    /// The newest slots, with the outcomes that finalized blocks prove.
+    /// The newest slots, each with what finalized blocks prove about its block and our vote.
     lines: VecDeque<SlotLine>,
-    /// The unsettled slots in which a certificate includes our vote, even one that is in no block.
+    /// The slots with unpaid vote rewards in which a certificate includes our vote, even one that is in no block.
     certified: BTreeSet<Slot>,
-    /// The `inclusion` labels of the most recently settled slots.
+    /// Where our vote was included (the `inclusion` label) in the latest slots whose vote rewards were paid.
     settled: VecDeque<&'static str>,
 }
 
@@ -73,7 +73,7 @@ impl FinalizedSlots {
         self.lock().lines.iter().cloned().collect()
     }
 
-    /// Returns the outcomes of our votes in the last hundred settled slots.
+    /// Returns the outcomes of our votes in the last hundred slots whose vote rewards were paid.
     pub fn recent_inclusion(&self) -> InclusionOutcomes {
         let state = self.lock();
         let count = |label| state.settled.iter().filter(|other| **other == label).count();
@@ -108,7 +108,7 @@ const REWARD: &str = "reward";
 const NONE: &str = "none";
 /// The number of slots kept, which is about half a minute.
 const LINES_MAX: usize = 96;
-/// The most unsettled slots that are remembered. Rewards normally settle after eight slots.
+/// The most slots remembered while their vote rewards are unpaid. Payment normally takes eight slots.
 const UNSETTLED_MAX: usize = 1_024;
 const SETTLED_MAX: usize = 100;
 

@@ -1,5 +1,5 @@
 //! Compares the identity's leader windows with the finalized chain. Each window that lost slots is logged once with its
-//! cause, and an owner that keeps losing whole windows gets the problem `LeaderSlotsLost`.
+//! cause, and a voting machine that keeps losing whole windows reports the problem `LeaderSlotsLost`.
 
 #[cfg(test)]
 mod tests;
@@ -14,17 +14,16 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// The producer reports what it did with each leader slot here, and replay reports what the cluster finalized.
+/// A tracker of lost leader slots. The producer reports what it did in each, and replay reports what was finalized.
 #[derive(Default)]
 pub struct LeaderSlots(Mutex<State>);
 
 /// This machine's role and progress at the time of a new root.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Machine {
-    /// The term in which it votes and leads, or `None` while it stands by.
+    /// The number of the ownership period in which this machine holds the identity, or `None` on a standby.
     pub active_term: Option<u64>,
     pub is_caught_up: bool,
-    /// The highest slot that the cluster is known to have reached.
     pub tip: Slot,
 }
 
@@ -50,7 +49,7 @@ struct State {
     /// The cluster's tip when this process had first caught up. Earlier windows are history that it only replays.
     watched_after: Option<Slot>,
     ownership: Option<Ownership>,
-    /// The own slots of the current window that have no block.
+    /// Our slots in the current leader window that have no finalized block.
     lost: Vec<Slot>,
     streak: Streak,
 }
@@ -64,19 +63,19 @@ enum Report {
 #[derive(Clone, Copy)]
 struct Ownership {
     term: u64,
-    /// The cluster's tip when the term was first seen. This machine answers only for windows that begin later.
+    /// The cluster's tip when this machine took over the identity. Only later leader windows count against it.
     after: Slot,
 }
 
-/// The whole windows that this owner has lost since the identity's last finalized block.
+/// The whole leader windows that this machine has lost since the identity's last finalized block.
 #[derive(Default)]
 struct Streak {
     windows: u64,
-    /// The first slot of the newest window that was counted.
+    /// The first slot of the newest lost leader window in this streak.
     newest: Option<Slot>,
-    /// Another leader's block was finalized after that window.
+    /// Whether another leader's block was finalized after our newest lost leader window.
     has_other_block_since: bool,
-    /// Another leader's block was finalized between two of the counted windows.
+    /// Whether another leader's block was finalized between two of our lost leader windows.
     has_other_block_between: bool,
 }
 
@@ -94,8 +93,8 @@ impl LeaderSlots {
         self.lock().report(slot, Report::Made);
     }
 
-    /// Takes the newly finalized slots in ascending order, and raises or clears the problem.
-    /// Returns the windows that ended with a loss, for the caller to log.
+    /// Takes the newly finalized slots in ascending order, and raises or clears the problem `LeaderSlotsLost`. Returns
+    /// our leader windows that ended with a lost slot, for the caller to log.
     pub(crate) fn finalize(&self, machine: Machine, slots: &[FinalizedSlot], problems: &Problems) -> Vec<LostWindow> {
         let mut state = self.lock();
         state.observe(machine);
@@ -122,7 +121,7 @@ impl LeaderSlots {
 }
 
 impl LostWindow {
-    /// Writes the window's one line to the log.
+    /// Logs one line about this leader window's lost slots and their cause.
     pub(crate) fn log(&self) {
         let Self { first_slot, slots_lost, cause } = self;
         tracing::warn!(first_slot, slots_lost, "a leader window has slots without a finalized block: {cause}");
@@ -204,7 +203,7 @@ impl Streak {
 }
 
 impl Report {
-    /// Explains the report. The label in parentheses is the `reason` of the metric `leader_slots_lost`.
+    /// Explains why a leader slot was lost. The label in parentheses is the `reason` of the metric `leader_slots_lost`.
     fn describe(self) -> String {
         let Self::Missed(label) = self else { return "the block was made and sent, but the cluster skipped it".into() };
         let explanation = match label {
@@ -225,6 +224,6 @@ impl Report {
 }
 
 const WINDOWS_FOR_PROBLEM: u64 = 3;
-/// Bounds the reports while the cluster finalizes nothing.
+/// The most producer reports about leader slots that are kept while the cluster finalizes nothing.
 const REPORTS_MAX: usize = 4_096;
 const REMEDY: &str = "check this machine's firewall, its clock and the store's latency, or hand over to the standby";

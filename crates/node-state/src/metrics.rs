@@ -18,14 +18,13 @@ use {
     tandem_telemetry::{Histogram, Page},
 };
 
-/// The values of the `role` metric: the states of failover.md, and `STARTING` before the role machine runs.
+/// The values of the `role` metric: the failover states, and `STARTING` before the failover state machine runs.
 const ROLES: [&str; 9] =
     ["STARTING", "STANDBY", "ACQUIRED", "RECOVERED", "CAUGHT_UP", "ACTIVE", "HALT_LEAD", "HALT_VOTE", "LOCKED"];
 
 /// The current metrics of one link between stages.
 pub struct LinkState {
     pub name: &'static str,
-    /// The number of items queued for the reader.
     pub waiting: usize,
     /// The number of times since start-up that a sender had to wait for room.
     pub waited: u64,
@@ -95,7 +94,6 @@ fn health(page: &mut Page, health: &Health) {
     page.gauges_by("health_check", help, "check", &checks);
 }
 
-/// Adds the state of etcd's members and the expiry of each certificate.
 fn etcd_members(page: &mut Page, etcd: &EtcdReport) {
     let members: Vec<_> = etcd.members.iter().map(|it| (it.endpoint.as_str(), u64::from(it.is_up()))).collect();
     page.gauges_by("etcd_member_up", "1 while this etcd member takes writes", "endpoint", &members);
@@ -149,7 +147,6 @@ fn slots(page: &mut Page, metrics: &Metrics) {
     page.counters_by("votes_counted", inclusion_help, "in", &metrics.finalized_slots.inclusion.all());
 }
 
-/// Adds the metrics of Alpenglow's connections and of the votes and certificates received.
 fn alpenglow(page: &mut Page, node_state: &NodeState) {
     let (metrics, open) = (&node_state.metrics, node_state.counters.alpenglow.open.load(Relaxed));
     page.gauge("alpenglow_connections", "Inbound connections from other voters", open as i64);
@@ -170,7 +167,7 @@ fn store(page: &mut Page, endpoints: &[EndpointMetrics<'_>]) {
     page.counters_by("etcd_failures", "Calls that an etcd endpoint did not answer", "endpoint", &failures);
 }
 
-/// Adds the metrics of the links. A full link is the first sign of a stage that does not keep up.
+/// Adds the metrics of the queues between stages. A full one is the first sign of a stage that does not keep up.
 fn show_links(page: &mut Page, links: &[LinkState]) {
     let by_name =
         |of: fn(&LinkState) -> u64| -> Vec<(&str, u64)> { links.iter().map(|link| (link.name, of(link))).collect() };

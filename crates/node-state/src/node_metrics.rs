@@ -20,7 +20,7 @@ pub struct Metrics {
     pub shreds: Histogram,
     /// The time from a block's last shred until its bank is frozen.
     pub replay: Histogram,
-    /// Measures the parts of a block's replay, in the order of `ReplayTimings::named`.
+    /// The durations of the phases of a block's replay, in the order of `ReplayTimings::named`.
     pub replay_parts: [Histogram; 8],
     /// The time from freezing a bank until the vote for it is handed to the vote store.
     pub decide: Histogram,
@@ -33,18 +33,17 @@ pub struct Metrics {
     /// The slots between a vote and the rooted block it landed in, whichever machine cast it.
     pub vote_latency: Histogram,
     pub leader_slots_lost: Tally<10>,
-    /// Explains the leader slots that have no finalized block.
     pub leader_slots: LeaderSlots,
     pub votes_missed: Tally<14>,
     /// The Alpenglow votes and certificates received from other nodes, by kind.
     pub alpenglow_received: Tally<10>,
     pub alpenglow_refused: Tally<12>,
-    /// Measures the time from the arrival of another voter's vote until the pool counts it.
+    /// The time from the arrival of another validator's vote until Votor's vote pool counts it.
     pub vote_intake: Histogram,
     pub finalized_slots: FinalizedSlots,
     /// The block production counts, which the replay stage updates with each root.
     pub production: ArcSwap<Production>,
-    /// Holds the lasting conditions that an operator should fix.
+    /// The lasting conditions that an operator should fix.
     pub problems: Problems,
     pub disks: ArcSwap<Vec<DiskUsage>>,
     /// The newest root that survives a power cut.

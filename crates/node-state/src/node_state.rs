@@ -69,16 +69,15 @@ pub struct NodeState {
     pub counters: Counters,
     /// Whether a snapshot is pending. Replay sets it, and the snapshot stage clears it when idle.
     pub is_writing_snapshot: Arc<AtomicBool>,
-    /// The detector of pauses of the whole process.
     pub pulse: PauseDetector,
     /// The latencies of recording and sending votes, written by the voting stage.
     pub vote_path: VotePath,
     pub metrics: Metrics,
-    /// Whether our votes count, as far ahead as can be told; written by the replay stage, under Alpenglow.
+    /// Whether our Alpenglow votes count in this epoch and the foreseeable ones; written by the replay stage.
     pub standing: ArcSwapOption<AdmissionReport>,
     /// Whether the cluster has rules that this version lacks. It determines the exit status.
     pub lacks_rules: AtomicBool,
-    /// Is true if the node stops only to start again from a newer snapshot; written by the role stage.
+    /// Whether the node is stopping only to restart from a newer snapshot; written by the role stage.
     pub is_restarting: AtomicBool,
 }
 
@@ -157,7 +156,7 @@ impl NodeState {
     }
 
     /// Notes a certificate for `slot`, whose `signers` each cast one of `votes`. Returns whether it has a vote of our
-    /// account that this process did not send. An unstaked standby receives no votes, and sees the owner's this way.
+    /// account that this process did not send. An unstaked standby sees the voting machine's votes only this way.
     pub fn saw_certified<'a>(&self, slot: Slot, votes: &[Vote], mut signers: impl Iterator<Item = &'a Pubkey>) -> bool {
         let has_ours = signers.any(|signer| Some(*signer) == self.vote_account);
         if has_ours {

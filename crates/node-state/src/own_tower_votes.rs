@@ -1,5 +1,5 @@
-//! Remembers the signatures of the Tower votes that this process sent recently. Any other valid vote of our vote
-//! account is from a twin or a previous owner, and the role machine decides which.
+//! Remembers the signatures of the Tower votes that this process sent recently. Any other valid vote of our account is
+//! from a duplicate instance or the identity's previous owner, and the failover logic decides which.
 
 use {
     std::{
@@ -15,7 +15,7 @@ pub struct OwnTowerVotes {
 }
 
 impl OwnTowerVotes {
-    /// Remembers a vote as ours. Call this before sending it, so that its echo is never taken for a twin's.
+    /// Remembers a vote as ours. Call this before sending, so that its echo is not blamed on a duplicate instance.
     pub fn note_sent(&self, slot: Slot, signature: Signature) {
         let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         if released.len() >= KEPT_MAX {

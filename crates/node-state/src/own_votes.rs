@@ -1,5 +1,5 @@
-//! Remembers the Alpenglow votes that this process sent recently. Any other valid vote of our vote account is from a
-//! twin or a previous owner, and the role machine decides which.
+//! Remembers the Alpenglow votes that this process sent recently. Any other valid vote of our account is from a
+//! duplicate instance or the identity's previous owner, and the failover logic decides which.
 
 use {
     std::{
@@ -12,7 +12,7 @@ use {
 
 #[derive(Default)]
 pub struct OwnVotes {
-    /// The slot of the cluster restart, or 0. Votes up to this slot are never foreign.
+    /// The slot of the cluster restart, or 0. Votes up to this slot are never attributed to another process.
     begins_after: Slot,
     released: Mutex<VecDeque<Vote>>,
 }
@@ -23,7 +23,7 @@ impl OwnVotes {
         Self { begins_after, ..Self::default() }
     }
 
-    /// Remembers a vote as ours, once. Call this before sending it, so that its echo is never taken for a twin's.
+    /// Remembers a vote as ours, once. Call this before sending, so its echo is not blamed on a duplicate instance.
     pub fn note_sent(&self, vote: Vote) {
         let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         if released.contains(&vote) {

@@ -8,7 +8,7 @@ use {
     tandem_status::problem::{Problem, ProblemKind},
 };
 
-/// Holds at most one problem of each kind.
+/// The node's current conditions that an operator should fix, at most one of each kind.
 #[derive(Default)]
 pub struct Problems(Mutex<BTreeMap<ProblemKind, Problem>>);
 

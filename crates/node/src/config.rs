@@ -29,15 +29,14 @@ pub struct Threads {
     pub replay: usize,
     /// The number of threads that execute the transactions of our own blocks.
     pub block_production: usize,
-    /// The number of threads that verify the signatures of incoming transactions.
     pub sigverify: usize,
     pub retransmit: usize,
     pub rpc: usize,
 }
 
 impl Default for Threads {
-    /// Mainnet's blocks have a parallelism of under 3, and one thread schedules our own, so pools of more than 16
-    /// threads only add wake-ups. JSON-RPC leaves one core to the others.
+    /// Sizes the thread pools by the core count. More than 16 threads only add wake-ups, as mainnet's blocks have a
+    /// parallelism of under 3 and one thread schedules our own. JSON-RPC leaves one core free.
     fn default() -> Self {
         let cores = crate::workers::cores();
         let (replay, block_production, sigverify) = (cores.min(16), cores.min(16), cores.min(16));
@@ -51,9 +50,8 @@ impl Default for Threads {
 pub struct Config {
     /// The commit that this program was built from, or `None` if it was built without git.
     pub commit: Option<&'static str>,
-    /// Holds the flags of this start, which `validator reload` compares with the configuration file.
+    /// The flags that this process started with, which `validator reload` compares with the configuration file.
     pub flags: tandem_admin::reload::FlagValues,
-    /// The folder of the incremental snapshot archives, if the operator has named one.
     pub incremental_archives: Option<PathBuf>,
     /// The absolute path of the ledger folder.
     pub ledger: PathBuf,
@@ -66,7 +64,7 @@ pub struct Config {
     /// Whether to start from a snapshot archive even if the last run's state is newer.
     pub always_from_archives: bool,
     pub accounts: PathBuf,
-    /// The accounts' log is spread over these folders too.
+    /// Additional folders over which the accounts store spreads its data files.
     pub other_accounts: Vec<PathBuf>,
     pub read_cache_bytes: u64,
     pub write_cache_bytes: u64,
@@ -86,7 +84,6 @@ pub struct Config {
     /// Whether the node may vote. If false, it only follows the cluster.
     pub voting: bool,
     pub network: Network,
-    /// The settings of the Yellowstone gRPC server, if it is enabled.
     pub grpc: Option<Grpc>,
     pub leading: LeaderConfig,
     pub tpu: Tpu,
@@ -94,7 +91,6 @@ pub struct Config {
     pub expected_shred_version: Option<u16>,
     /// The slot that the whole cluster was restarted at, and its bank hash.
     pub restarted_at: Option<(Slot, Option<Hash>)>,
-    /// A file to create once start-up is complete.
     pub init_complete_file: Option<PathBuf>,
     pub tower_storage: TowerStorage,
     /// Whether a ledger folder that was last used with etcd may switch to a file vote store (`--leave-etcd`).
@@ -104,9 +100,9 @@ pub struct Config {
     pub auto: Option<u8>,
     /// Use the portable implementations of all cryptography instead of the hand-written SIMD code.
     pub portable_crypto: bool,
-    /// Is true if the process may execute its command line again, to start from a newer snapshot.
+    /// Whether the process may execute its command line again, to restart from a newer snapshot.
     pub may_restart: bool,
-    /// The unknown feature gates that may activate, and the rules that are bound to them.
+    /// The feature gates unknown to this version that may activate, and the known behavior that each is mapped to.
     pub features: tandem_types::FeatureSettings,
     pub log: Option<PathBuf>,
     pub release_log: Option<PathBuf>,
@@ -128,29 +124,29 @@ pub struct Grpc {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LeaderConfig {
-    /// An engine and BAM are set only together with `tips`.
+    /// The Jito block engine to use. This and `bam` are set only if `tips` is.
     pub engine: Option<EngineChoice>,
     pub bam: Option<EngineChoice>,
     pub ignores_multicast_routes: bool,
     pub tips: Option<TipConfig>,
-    /// An engine that asks for a larger share of the tips is not used.
+    /// The highest block builder commission on tips. A block engine that asks for more is not used.
     pub builder_percent_max: u64,
     pub own_shred_receivers: Vec<SocketAddr>,
     pub retransmit_shred_receivers: Vec<SocketAddr>,
     /// The time over which a block is filled. `None` derives it from the block's time, and zero turns pacing off.
     pub pacing_fill_time: Option<Duration>,
-    /// The transaction ports treat these nodes as if they had this stake.
+    /// The stakes that the TPU's QUIC servers assume for these nodes, instead of their stakes on chain.
     pub stake_overrides: HashMap<Pubkey, u64>,
 }
 
-/// Holds the limits of the two transaction ports, and says where the transactions of JSON-RPC clients go.
+/// The limits of the TPU and TPU forwards ports, and the destinations of JSON-RPC clients' transactions.
 #[derive(Clone, Debug)]
 pub struct Tpu {
     pub port: QuicServerOptions,
     pub forwards_port: QuicServerOptions,
     /// Every transaction of a JSON-RPC client goes to these TPUs.
     pub peers: Vec<SocketAddr>,
-    /// Is true if `sendTransaction` also sends each transaction to the next leaders.
+    /// Whether `sendTransaction` also sends each transaction to the next leaders.
     pub sends_to_leaders: bool,
 }
 
@@ -161,7 +157,7 @@ pub struct SnapshotConfig {
     pub compression: Compression,
     /// The amount added to the niceness of the snapshot thread.
     pub niceness: i8,
-    /// The owner of a pair leaves most snapshots to a standby that has caught up.
+    /// Whether the voting machine of a failover pair leaves most snapshots to a standby that has caught up.
     pub on_standby: bool,
 }
 
@@ -183,7 +179,7 @@ pub struct FailoverConfig {
     pub on_store_loss: tandem_role::OnLoss,
     pub require_tower: bool,
     pub adopt_chain_tower: bool,
-    /// `--do-not-require-vote-history`. Unlike `adopt_chain_tower`, it still uses a file in the ledger folder.
+    /// `--do-not-require-vote-history`. Unlike `adopt_chain_tower`, it still uses a vote history file in the ledger.
     pub is_history_optional: bool,
     pub intent_deadline: Duration,
     /// The time for which a write is retried before the vote store counts as lost.
@@ -212,7 +208,7 @@ pub struct Network {
     pub entrypoints: Vec<SocketAddr>,
     /// The JSON-RPC address. WebSocket uses the next port.
     pub rpc: Option<SocketAddr>,
-    /// Is true if JSON-RPC has only agave's minimal set of methods, and no WebSocket.
+    /// Whether JSON-RPC has only agave's minimal set of methods, and no WebSocket.
     pub minimal_rpc_api: bool,
     /// The address that serves only /metrics and /health.
     pub metrics: Option<SocketAddr>,
@@ -222,10 +218,10 @@ pub struct Network {
     pub pubsub: PubsubConfig,
     pub rpc_limits: Limits,
     pub allow_private_addresses: bool,
-    /// Is true if the node asks other nodes to probe its ports.
+    /// Whether the node asks other nodes to probe its ports.
     pub check_ports: bool,
     pub public: PublicAddresses,
-    /// The address at which the pair's other machine reaches this one. `None` means a free port at the announced IP.
+    /// The address at which the failover partner reaches this machine. `None` means a free port at the announced IP.
     pub pair: Option<SocketAddr>,
 }
 

@@ -22,20 +22,19 @@ use {
     tandem_types::Slot,
 };
 
-/// Moves the durable point. The accounts stage does so regularly, and two other stages when they need it.
+/// The newest root that is fully on disk. The accounts stage advances it regularly, and two other stages on demand.
 pub struct DurablePoint {
     forks: Arc<Forks>,
     node_state: Arc<NodeState>,
     blockstore: BlockstoreSyncer,
     history_bell: Doorbell,
-    /// The write cache may take this much memory.
     write_cache_bytes_max: u64,
-    /// Holds the slot up to which the blocks are synced. Only one thread advances at a time.
+    /// The slot up to which blocks are synced to disk. Its lock lets only one thread flush at a time.
     synced: Mutex<Slot>,
 }
 
 impl DurablePoint {
-    /// Begins at the root of `forks`, which is on disk.
+    /// Starts tracking the newest durable root at the root of `forks`, which must be on disk.
     pub fn new(
         forks: Arc<Forks>,
         node_state: Arc<NodeState>,
@@ -70,13 +69,13 @@ impl DurablePoint {
         }
     }
 
-    /// Returns whether so many roots or bytes wait that the point should advance now.
+    /// Returns whether enough roots or account bytes are unflushed that they should be written to disk now.
     pub fn is_due(&self) -> bool {
         let slots = self.forks.root().saturating_sub(self.node_state.metrics.durable_slot.load(Relaxed));
         slots >= SLOTS_MAX || self.unflushed_bytes() > self.write_cache_bytes_max / 2
     }
 
-    /// Advances if the write cache is at its limit, because the background has not kept up.
+    /// Flushes to disk if the accounts write cache is over its limit, because background flushing has not kept up.
     pub fn make_room(&self) -> Result<(), StoreError> {
         if self.unflushed_bytes() > self.write_cache_bytes_max { self.advance() } else { Ok(()) }
     }
@@ -85,7 +84,7 @@ impl DurablePoint {
         self.forks.accounts().rooted().write_stats().unflushed_bytes
     }
 
-    /// The accounts do not need these blocks, so a disk that fails here is reported and holds nothing up.
+    /// Syncs the blockstore and transaction history up to `root`. Errors are only reported, as accounts need neither.
     fn sync_blocks(&self, from: Slot, root: Slot) {
         if let Err(error) = self.blockstore.sync(from..=root) {
             tracing::error!(root, "a power cut could take blocks out of the blockstore: {error}");
@@ -106,8 +105,8 @@ impl DurablePoint {
     }
 }
 
-/// A start replays about this many slots at most. The blockstore always keeps several times as many.
+/// The unflushed slots that trigger a flush, which bounds replay at startup. The blockstore keeps several times more.
 const SLOTS_MAX: Slot = 300;
-/// A validator can do without its transaction history, so a slow disk must not hold back the accounts for long.
+/// How long an accounts flush waits for the transaction history to reach the disk. A validator can do without it.
 const HISTORY_WAIT_MAX: Duration = Duration::from_secs(5);
 const HISTORY_POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -22,54 +22,54 @@ use {
 
 #[derive(Default)]
 pub struct LeaderContext {
-    /// The node cranks the tip programs, and can take bundles, only if this is set.
+    /// Jito's tip programs. The node cranks them, and can take bundles, only if this is set.
     pub tips: Option<TipPrograms>,
     pub builder_percent_max: u64,
     pub ignores_multicast_routes: bool,
-    /// The admin socket can replace this and the next four.
+    /// The time over which a block is filled. The admin socket can change this and the next four fields.
     pub pacing_fill_time: ArcSwapOption<Duration>,
     servers: [ArcSwapOption<EngineChoice>; 2],
     pub own_shred_receivers: ArcSwap<Vec<SocketAddr>>,
     pub retransmit_shred_receivers: ArcSwap<Vec<SocketAddr>>,
     stake_overrides: ArcSwap<HashMap<Pubkey, u64>>,
-    /// The producer stage publishes for whom it leads. The permit stops being valid by itself.
+    /// The identity that the producer stage makes blocks for, and its signing permit, which becomes invalid by itself.
     pub owner: ArcSwapOption<(Pubkey, Permit)>,
-    /// The last slot that the previous owner still produces after a planned handover.
+    /// The last slot that the identity's previous owner still produces after a planned handover.
     pub leads_after: AtomicU64,
-    /// The store stage publishes its newest successful write.
+    /// The newest successful write to the vote store, published by the store stage.
     pub newest_write: ArcSwapOption<AcceptedWrite>,
-    /// The producer publishes the lowest priority for which its queue has room.
+    /// The lowest transaction priority for which the producer's queue has room, published by the producer.
     pub priority_floor: AtomicU64,
     /// Wakes the block engine stage.
     pub bell: Doorbell,
-    /// The block engine stage publishes who supplies our blocks, and the multicast groups that have a route.
+    /// The block engine or BAM session that supplies our blocks. The block engine stage writes this and `multicast`.
     pub supplier: ArcSwapOption<Supplier>,
     pub multicast: ArcSwapOption<Groups>,
     sessions: [Mutex<SessionFacts>; 2],
 }
 
-/// Describes the service that supplies our blocks.
+/// The block engine or BAM session that supplies transactions for our blocks.
 pub struct Supplier {
     pub service: Service,
-    /// This changes with the session and with the builder. Work runs only under the generation that it came with.
+    /// A number that changes with the session or the block builder. Bundles and batches of an older one are dropped.
     pub generation: u64,
     pub terms: SessionTerms,
 }
 
-/// Names the block engine or the BAM server that the operator has chosen.
+/// The block engine or BAM server that the operator has chosen.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EngineChoice {
     pub url: EngineUrl,
-    /// The client asks `url` for the engine's regions, and uses the nearest.
+    /// Whether the client asks `url` for the server's regions, and uses the nearest.
     pub chooses_region: bool,
 }
 
 #[derive(Clone, Default)]
 pub struct SessionFacts {
-    /// This is the region that has answered last.
+    /// The block engine or BAM region that answered last.
     pub region: Option<String>,
     pub round_trip: Option<Duration>,
-    /// This is set while the server has accepted our login.
+    /// The session parameters of the block engine or BAM server, set while we are logged in.
     pub terms: Option<SessionTerms>,
     pub has_stream: bool,
     pub last_error: Option<String>,
@@ -84,7 +84,7 @@ impl EngineChoice {
 }
 
 impl LeaderContext {
-    /// Takes over the settings of the start. `bell` is that of the block engine stage.
+    /// Creates the context from the startup configuration. `bell` wakes the block engine stage.
     pub fn new(config: &LeaderConfig, bell: Doorbell) -> Self {
         Self {
             tips: config.tips.map(TipPrograms::new),
@@ -100,7 +100,7 @@ impl LeaderContext {
         }
     }
 
-    /// Changes a setting until the process ends.
+    /// Changes a block production setting at run time. The change is lost when the process ends.
     pub fn change(&self, setting: Setting) -> Result<(), Failure> {
         match setting {
             Setting::BlockEngine { url, chooses_region } => {
@@ -127,8 +127,7 @@ impl LeaderContext {
         Ok(())
     }
 
-    /// Returns the stake by which the transaction ports admit `peer`. An override replaces the stake on chain, in the
-    /// total too.
+    /// Returns the stake by which the TPU admits `peer`. An override replaces its stake on chain, in the total too.
     pub fn stake_of(&self, peer: &Pubkey, on_chain: impl Fn(&Pubkey) -> u64, total_on_chain: u64) -> Stake {
         let overrides = self.stake_overrides.load();
         let replace =
@@ -144,12 +143,12 @@ impl LeaderContext {
         self.owner.load().as_ref().is_some_and(|owner| owner.1.valid())
     }
 
-    /// Returns whether the transactions of staked senders go on to other leaders. As in agave, overrides turn that on.
+    /// Returns whether staked senders' transactions are forwarded to leaders. As in agave, stake overrides enable it.
     pub fn forwards_to_leaders(&self) -> bool {
         !self.stake_overrides.load().is_empty()
     }
 
-    /// Returns the server that the operator has chosen for a service.
+    /// Returns the block engine or BAM server that the operator has chosen.
     pub fn server(&self, service: Service) -> Option<Arc<EngineChoice>> {
         self.servers[service as usize].load_full()
     }
@@ -159,7 +158,7 @@ impl LeaderContext {
         self.bell.ring();
     }
 
-    /// Returns the published facts of a service, for reading or changing.
+    /// Locks and returns the connection state of the block engine or BAM session.
     pub fn session(&self, service: Service) -> MutexGuard<'_, SessionFacts> {
         self.sessions[service as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -183,8 +182,8 @@ impl LeaderContext {
         })
     }
 
-    /// Describes what both machines of a pair should agree on. The engine's URL may differ between two cities.
-    /// The text is empty without tip flags.
+    /// Formats the tip settings that both machines of a failover pair should share, or nothing if there are none. The
+    /// block engine's URL is left out, because it may differ between two cities.
     pub fn tip_flags(&self) -> String {
         let Some(tips) = self.tips.map(|programs| programs.config) else { return String::new() };
         format!(

@@ -10,17 +10,17 @@ use {
     tandem_types::Hash,
 };
 
-/// Names those groups of the cluster to which this machine has a host route.
+/// The cluster's DoubleZero multicast groups to which this machine has a host route.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Groups {
-    /// This group gets the shreds of our own blocks.
+    /// The multicast group that gets the shreds of our own blocks.
     pub own: Option<SocketAddr>,
     /// The group that gets the shreds for which this node is the root of the Turbine tree.
     pub root: Option<SocketAddr>,
 }
 
 impl Groups {
-    /// Reads the routes. Only mainnet-beta and testnet have groups.
+    /// Finds the cluster's multicast groups in the kernel's routing table. Only mainnet-beta and testnet have any.
     pub fn read(genesis_hash: &Hash) -> Self {
         let last_bytes = match genesis_hash.to_string().as_str() {
             MAINNET_BETA_GENESIS_HASH => [1, 16],

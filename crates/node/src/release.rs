@@ -1,4 +1,4 @@
-//! Logs each vote and own shred before it is sent (`--release-log`). The first vote also clears the new-cluster marker.
+//! Logs each vote and own shred before it is sent (`--release-log`). The first vote also ends a cluster's bootstrap.
 
 use {
     std::{
@@ -15,7 +15,6 @@ use {
 };
 
 pub struct ReleaseRecorder {
-    /// The release log, if `--release-log` is set.
     log: Option<Mutex<ReleaseLog>>,
     new_cluster_marker: Mutex<NewClusterMarker>,
 }

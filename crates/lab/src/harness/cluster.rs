@@ -37,13 +37,12 @@ pub struct Cluster {
     /// The cluster's folder. A node has the ledger `NAME`, the log `NAME.log` and the release log `NAME.released`.
     pub dir: PathBuf,
     pub keys: PathBuf,
-    /// The validator binary under test.
     pub program: PathBuf,
-    /// The addresses of the validator that has a standby, or else of the first node.
+    /// The identity of the validator that has a standby, or else of the first node. `vote_account` belongs to it.
     pub pair_identity: Pubkey,
     pub vote_account: Pubkey,
     pub spec: ClusterSpec,
-    /// A temporary folder is kept unless the cluster has passed `finish`.
+    /// The cluster's folder if it is temporary. It stays on disk unless the checks of `finish` have passed.
     pub(super) temporary: Option<TempDir>,
     pub(super) has_passed: bool,
     base_port: u16,
@@ -168,7 +167,7 @@ impl Cluster {
         }
     }
 
-    /// Starts etcd. Its last member has a host of its own, and the others are on the machines of the pair.
+    /// Starts etcd. Its last member has its own host, and the others share those of the primary and the secondary.
     fn start_store(&mut self) -> Result<(), Failure> {
         let members = match self.spec.store {
             Store::None => return Ok(()),
@@ -216,7 +215,7 @@ impl Cluster {
         &mut self.nodes[index]
     }
 
-    /// Returns the cluster's etcd. Panics if the spec has no store.
+    /// Returns the cluster's etcd. Panics if the cluster was specified without one.
     pub fn etcd(&mut self) -> &mut Etcd {
         self.etcd.as_mut().expect("the spec has a store")
     }
@@ -257,8 +256,8 @@ impl Cluster {
         ledgers.chain([self.dir.join("genesis")]).try_for_each(|it| genesis.write(&it).map_err(Failure::failed))
     }
 
-    /// Adds a second node with the keys and the place of `original`, but with its own ledger, ports and store flags.
-    /// Returns its position without starting it. The cluster needs a base port with room for the twin.
+    /// Adds a twin: a second node with the keys and host of `original`, but its own ledger, ports and vote store flags.
+    /// Returns its index without starting it. The cluster needs a base port with room for the twin's ports.
     pub fn add_twin(&mut self, original: usize, store_flags: Vec<String>) -> Result<usize, Failure> {
         assert!(self.spec.base_port.is_some(), "a twin's ports are not reserved");
         let Node { name, place, own_key, .. } = &self.nodes[original];
@@ -272,7 +271,7 @@ impl Cluster {
         Ok(self.nodes.len() - 1)
     }
 
-    /// Stops the twins and removes their ledgers and release logs.
+    /// Stops the duplicate nodes that `add_twin` added, and removes their ledgers and their logs of sent messages.
     pub fn dismiss_twins(&mut self) -> Result<(), Failure> {
         for Node { process, ledger, release_log, .. } in self.nodes.drain(self.spec.nodes.len()..) {
             drop(process);
@@ -330,7 +329,6 @@ fn older_tandem() -> Result<PathBuf, Failure> {
     })
 }
 
-/// Creates a node's ledger folder from the folder `genesis`.
 fn copy_genesis(genesis: &Path, node: &Node) -> Result<(), Failure> {
     fs::create_dir_all(&node.ledger).map_err(in_path(&node.ledger))?;
     if node.fetches {

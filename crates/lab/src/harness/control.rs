@@ -18,12 +18,12 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// A limit that counts slots of the chain. Unlike seconds, they stretch when the machine is busy.
+/// A timeout in slots of the chain. Unlike a timeout in seconds, it stretches when the machine is busy.
 #[derive(Clone, Copy, Debug)]
 pub struct Slots(pub u64);
 
 impl Cluster {
-    /// Starts the nodes that the spec does not leave for later, and waits until each plays its role.
+    /// Starts all nodes not marked `starts_later`, and waits until each votes or has caught up.
     pub fn start_all(&mut self) -> Result<(), Failure> {
         let nodes = Vec::from_iter((0..self.nodes.len()).filter(|index| !self.nodes[*index].starts_later));
         for &index in &nodes {
@@ -62,7 +62,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a node in a running cluster, and waits until it plays its role.
+    /// Starts a node in a running cluster, and waits until it votes or has caught up.
     pub fn join(&mut self, node: impl NodeId) -> Result<(), Failure> {
         self.start(node)?;
         self.wait_until_ready(node)
@@ -93,18 +93,18 @@ impl Cluster {
         process::run(self.typed(node, line), LIMIT)
     }
 
-    /// Works like `run` for a command that must succeed, and returns its output.
+    /// Runs an operator's command on a node's machine, and returns its output. Fails if the command does.
     pub fn text(&self, node: impl NodeId, line: &str) -> Result<String, Failure> {
         process::output(self.typed(node, line), LIMIT)
     }
 
-    /// Works like `text`, with `--output json`, and parses the output.
+    /// Runs an operator's command on a node's machine with `--output json`, and parses the output.
     pub fn json(&self, node: impl NodeId, line: &str) -> Result<Value, Failure> {
         let text = self.text(node, &format!("{line} --output json"))?;
         serde_json::from_str(&text).map_err(|error| Failure::failed(format!("`{line}` printed {text:?}: {error}")))
     }
 
-    /// Works like `run` for a command that must exit with `status` and an error that has all of `parts`, or panics.
+    /// Runs an operator's command, and panics unless it exits with `status` and an error containing all `parts`.
     #[track_caller]
     pub fn fails(&self, node: impl NodeId, line: &str, status: i32, parts: &[&str]) -> Result<String, Failure> {
         Ok(expect_error(line, &self.run(node, line)?, status, parts))
@@ -153,7 +153,7 @@ impl Cluster {
         self.node(node).rpc()
     }
 
-    /// Returns the first node that is started. Its chain is the one that limits and votes are judged by.
+    /// Returns the first running node, whose view of the chain is used for slot timeouts and for checking votes.
     pub fn reference(&self) -> &Node {
         self.nodes.iter().find(|node| node.is_started()).unwrap_or(&self.nodes[0])
     }
@@ -177,7 +177,7 @@ impl Cluster {
         })
     }
 
-    /// Works like `wait_for`, with the usual limit.
+    /// Waits until a Tandem node's status satisfies `wanted`, with the default timeout `LIMIT`.
     pub fn wait(
         &mut self,
         node: impl NodeId,
@@ -207,7 +207,7 @@ impl Cluster {
         })?
     }
 
-    /// Works like `until`, and also fails when the chain has grown by `slots`.
+    /// Calls `probe` until it returns a value, like `until`, but also fails once the chain has grown by `slots`.
     pub fn within<T>(
         &mut self,
         Slots(slots): Slots,
@@ -223,7 +223,7 @@ impl Cluster {
         found.ok_or_else(|| Failure::failed(format!("not so after {slots} slots: {what}")))
     }
 
-    /// Waits until the reference node has finalized `slot`. The limit applies to each step of a hundred slots.
+    /// Waits until the first running node has finalized `slot`. The timeout restarts every hundred slots.
     pub fn wait_for_finalized(&mut self, slot: Slot) -> Result<(), Failure> {
         let mut reached = 0;
         while reached < slot {
@@ -244,7 +244,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the entry of `getVoteAccounts` for a node's validator, as the reference node has confirmed it.
+    /// Returns the confirmed `getVoteAccounts` entry of a node's validator, as the first running node reports it.
     pub fn vote_account_of(&self, node: impl NodeId) -> Result<Value, Failure> {
         let filter = json!([{ "votePubkey": self.node(node).vote_account.to_string(), "commitment": "confirmed" }]);
         let mut found: Value = self.reference().call("getVoteAccounts", filter)?;

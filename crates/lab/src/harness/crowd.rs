@@ -25,7 +25,7 @@ use {
     tandem_wire::contact_info::{ContactInfo, SocketTag, Version},
 };
 
-/// Says how a peer's RPC port behaves.
+/// The behavior of a simulated peer's RPC port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Port {
     Closed,
@@ -41,14 +41,14 @@ pub enum Port {
     Honest,
 }
 
-/// Describes a crowd. Seven of ten peers have a closed or silent port, and at least one is honest.
+/// The settings for a crowd of simulated peers. Seven in ten have a closed or silent RPC port; at least one is honest.
 #[derive(Clone, Copy, Debug)]
 pub struct CrowdSpec {
     pub seed: u64,
     pub peers: usize,
     /// The last peer joins gossip after this time.
     pub fill_time: Duration,
-    /// If this is false, every port that is not dead is honest.
+    /// Whether some peers serve snapshots badly. If false, every RPC port that answers is honest.
     pub has_faulty_servers: bool,
 }
 
@@ -58,7 +58,7 @@ pub struct Crowd {
     thread: Option<JoinHandle<io::Result<()>>>,
 }
 
-/// The real node behind the crowd.
+/// The real node whose snapshots the simulated peers announce and serve.
 struct Origin {
     gossip: SocketAddr,
     rpc: SocketAddr,
@@ -85,7 +85,7 @@ impl CrowdSpec {
         Ok(Crowd { running: Some(running), thread: Some(thread.map_err(Failure::failed)?) })
     }
 
-    /// Returns the ports in the order in which the peers join.
+    /// Returns the behavior of each simulated peer's RPC port, in the order in which the peers join.
     pub fn ports(&self) -> Vec<Port> {
         let mut rng = StdRng::seed_from_u64(self.seed);
         let faulty = [Port::Slow, Port::BreaksOff, Port::HasDeleted, Port::Liar, Port::Honest];
@@ -178,6 +178,6 @@ impl Peer {
 }
 
 const STEP: Duration = Duration::from_millis(10);
-/// One peer is replaced this often, and all look for new archives.
+/// The interval at which one simulated peer is replaced, and all peers check for new snapshot archives.
 const CHANGE_EVERY: Duration = Duration::from_secs(1);
 const LIE_AHEAD: Slot = 50_000;

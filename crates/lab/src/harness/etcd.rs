@@ -18,7 +18,6 @@ use {
 };
 
 pub struct Etcd {
-    /// The client URL of each member.
     pub endpoints: Vec<String>,
     /// The process of each member, or `None` if it was stopped.
     pub members: Vec<Option<Process>>,
@@ -29,7 +28,7 @@ pub struct Etcd {
 
 /// The settings with which etcd members are started.
 pub struct Plan {
-    /// The program, found in PATH when it is a bare name.
+    /// The etcd binary, which is looked up in PATH if it is a bare name.
     pub program: PathBuf,
     pub folder: PathBuf,
     /// Client ports are `port`, `port + 1`, …; peer ports follow at `port + 10`.
@@ -43,7 +42,7 @@ pub struct Plan {
     pub more: Vec<String>,
     /// The address at which the other members reach each member, if that is not where it listens.
     pub advertised_peers: Vec<SocketAddr>,
-    /// `Etcd` records here which process runs each member.
+    /// The pid of each etcd member, which `Etcd` updates when it starts one.
     pub pids: ProcessIds,
 }
 
@@ -166,12 +165,12 @@ impl Etcd {
         self.wait_until_healthy()
     }
 
-    /// Starts the members that do not run.
+    /// Starts the etcd members that are not running.
     pub fn start_members(&mut self) -> Result<(), Failure> {
         (0..self.members.len()).try_for_each(|member| self.start_member(member))
     }
 
-    /// Starts one member, unless it runs.
+    /// Starts one etcd member, unless it is already running.
     pub fn start_member(&mut self, member: usize) -> Result<(), Failure> {
         if self.members[member].as_mut().is_none_or(|process| process.try_wait().is_some()) {
             let log = self.plan.folder.join(format!("etcd-m{member}.log"));

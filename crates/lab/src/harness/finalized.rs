@@ -37,12 +37,11 @@ pub struct CountArgs {
     pub from: Slot,
 }
 
-/// A third node's view of one validator.
+/// A reader of one validator's finalized blocks and rewarded votes, which gets them from another node.
 pub struct Observer {
-    /// The third node's JSON-RPC service and ledger folder.
+    /// A JSON-RPC client for the observing node, which is not the measured validator.
     pub rpc: RpcClient,
     pub ledger: PathBuf,
-    /// The keys of the validator that is measured.
     pub identity: Pubkey,
     pub vote_account: Pubkey,
 }
@@ -61,7 +60,7 @@ pub struct ChainCounts {
 }
 
 impl Cluster {
-    /// Returns the view that a node has of the pair.
+    /// Returns an observer that counts the failover pair's blocks and rewarded votes as `node` sees them.
     pub fn observer(&self, node: impl NodeId) -> Observer {
         let ledger = self.node(node).ledger.clone();
         Observer { rpc: self.rpc(node), ledger, identity: self.pair_identity, vote_account: self.vote_account }
@@ -69,8 +68,8 @@ impl Cluster {
 }
 
 impl Observer {
-    /// Waits until the blocks that reward `slots` are finalized, and counts. The observer must still know the leader
-    /// schedule and the stakes of these slots, so count within an epoch of their end.
+    /// Counts the validator's blocks and rewarded votes in `slots`, once the rewarding blocks are finalized. Call it
+    /// within an epoch of their end, while the observing node still knows their leader schedule and stakes.
     pub fn count(&self, slots: Range<Slot>) -> Result<ChainCounts, Failure> {
         if slots.is_empty() {
             return Ok(ChainCounts { slots, ..ChainCounts::default() });

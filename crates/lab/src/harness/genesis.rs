@@ -23,12 +23,11 @@ pub(super) struct GenesisSpec {
     pub epoch_slots: u64,
     pub inactive_gates: Vec<Pubkey>,
     pub has_tip_programs: bool,
-    /// The address, owner and data of each further account.
+    /// The address, owner and data of each extra account to put into the genesis.
     pub accounts: Vec<(Pubkey, Pubkey, Vec<u8>)>,
     pub flags: Vec<String>,
 }
 
-/// The folder with a cluster's keypair files.
 pub(super) struct Keys<'a>(pub &'a Path);
 
 impl Default for GenesisSpec {
@@ -157,7 +156,7 @@ impl Keys<'_> {
     }
 }
 
-/// Returns the name of a keypair file. The pair's files have the names of Solana's failover guide.
+/// Returns the name of a keypair file. The failover pair's files are named as in Solana's failover guide.
 pub(super) fn key_name(owner: &str, kind: &str) -> String {
     match (owner, kind) {
         (PAIR, "identity") => "validator-keypair".to_owned(),

@@ -1,4 +1,4 @@
-//! Prepares a stopped cluster for a restart with a hard fork, as the book says.
+//! Prepares a stopped cluster for a restart with a hard fork, following the operator's manual.
 
 use {
     super::Cluster,

@@ -1,4 +1,4 @@
-//! Cuts and restores the power of a machine: a validator of the pair, its supervisor and its etcd member.
+//! Simulates a power cut of a machine: one validator of the failover pair, its supervisor and its etcd member.
 
 use {
     super::{Cluster, NodeId, Signal},

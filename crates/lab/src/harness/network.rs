@@ -56,7 +56,7 @@ pub struct Network {
     /// The hosts are in 10.42.`subnet`.0/24.
     subnet: u8,
     namespaces: Vec<String>,
-    /// Started when the first line gets a delay.
+    /// The thread that delays packets. It starts when a delay is first set between two hosts.
     relay: Mutex<Option<PacketRelay>>,
 }
 
@@ -67,7 +67,7 @@ impl Network {
         Self::create(&["probe0", "probe1"]).and_then(|network| network.set_line(0, 1, line)).is_ok()
     }
 
-    /// Creates one host for each name, with perfect lines between all of them. A failure leaves nothing behind.
+    /// Creates one host for each name, with no delay or loss between them. A failure leaves nothing behind.
     pub fn create(names: &[&str]) -> Result<Self, Failure> {
         if !(1..=HOSTS_MAX).contains(&names.len()) {
             return Err(Failure::failed(format!("a network has 1 to {HOSTS_MAX} hosts, not {}", names.len())));
@@ -163,7 +163,7 @@ impl Network {
         ip(&format!("link set {} {}", self.veth(host), if is_up { "up" } else { "down" }))
     }
 
-    /// Ends all cuts. Lines and firewalls stay as they were set.
+    /// Reconnects all hosts that were cut off from each other. Delay, loss and firewalls stay as they were set.
     pub fn heal(&self) -> Result<(), Failure> {
         (0..self.namespaces.len()).try_for_each(|host| self.nft(host, "add table inet cut; delete table inet cut"))
     }
@@ -189,7 +189,7 @@ impl Network {
         self.nft(host, &format!("{REMOVE}; add table inet firewall; {chain}; add rule inet firewall in {rules}"))
     }
 
-    /// Routes the packets of a line through the packet relay, or directly to the bridge if the line has no delay.
+    /// Routes packets from `from` to `to` through the delaying relay, or directly if `line` has no delay.
     fn set_delay(&self, from: usize, to: usize, line: Line) -> Result<(), Failure> {
         let (netns, source, target) = (&self.namespaces[from], self.address(from), self.address(to));
         if line.delay.is_zero() && line.jitter.is_zero() {

@@ -1,4 +1,4 @@
-//! One validator of a cluster, of either client: its command line, and what can be asked of it.
+//! One Tandem or agave validator of a test cluster: its command line, and queries of its state.
 
 use {
     super::{Process, ProcessHost, Signal, Supervisor, genesis::key_name, ports::NodePorts, status, words},
@@ -42,14 +42,14 @@ pub struct Node {
     pub name: String,
     pub client: Client,
     pub program: PathBuf,
-    /// The name and the addresses of the validator for which this node votes, or may vote.
+    /// The name of the validator for which this node votes, or may vote as a standby.
     pub validator: String,
     pub identity: Pubkey,
     pub vote_account: Pubkey,
     pub ledger: PathBuf,
-    /// The output of all of the node's runs.
+    /// The log file, to which every start of the node appends.
     pub log: PathBuf,
-    /// Everything that a Tandem node has signed and sent.
+    /// The file in which a Tandem node records everything that it has signed and sent.
     pub release_log: PathBuf,
     pub place: ProcessHost,
     pub ports: NodePorts,
@@ -57,7 +57,7 @@ pub struct Node {
     /// The flags from the node's spec. These and the next five fields apply from the next start on.
     pub flags: Vec<String>,
     pub store_flags: Vec<String>,
-    /// Flags that replace those of the same name, or are added. `None` is a flag without a value.
+    /// Overrides and additions to the node's command-line flags. `None` is a flag without a value.
     pub changes: BTreeMap<&'static str, Option<String>>,
     pub entrypoint: Option<SocketAddr>,
     /// Whether the node may fetch a snapshot. Without it, a start does not spend time looking for one.
@@ -67,14 +67,14 @@ pub struct Node {
     pub process: Option<Process>,
     pub supervisor: Option<Supervisor>,
     pub(super) role: Role,
-    /// The name of a standby's own identity. A twin has that of its original.
+    /// The name of a standby's unstaked identity key. A node from `add_twin` shares that of the node it copies.
     pub(super) own_key: String,
     pub(super) keys: PathBuf,
     pub environment: Vec<(&'static str, String)>,
     pub(super) starts_later: bool,
-    /// The length of the log at the last hard fork. The banks before it belong to another chain.
+    /// The length of the node's log file at the last hard fork. Banks logged earlier belong to another chain.
     pub(super) chain_begins_at: usize,
-    /// The length of the log at the last start.
+    /// The length of the node's log file when the node was last started.
     pub(super) run_begins_at: usize,
 }
 
@@ -231,7 +231,7 @@ impl Node {
     }
 }
 
-/// Returns the body of a page.
+/// Sends an HTTP GET request for `path`, and returns the response body.
 pub fn http_get(address: SocketAddr, path: &str) -> io::Result<String> {
     let (mut stream, mut response) = (TcpStream::connect(address)?, String::new());
     stream.set_read_timeout(Some(Duration::from_secs(30)))?;

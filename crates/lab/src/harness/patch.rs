@@ -1,4 +1,4 @@
-//! Makes a copy of a program that plays another version of it.
+//! Patches a copy of a binary, so that tests can run it as if it were another version.
 
 use {
     std::{fs, os::unix::fs::PermissionsExt, path::Path},

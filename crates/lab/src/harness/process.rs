@@ -1,4 +1,4 @@
-//! Child processes: each has a log file, dies with its owner, and is stopped by pid.
+//! Child processes: each has a log file, dies with the thread that started it, and is stopped by pid.
 
 use {
     crate::interrupt,

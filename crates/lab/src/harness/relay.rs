@@ -37,7 +37,7 @@ impl Conditions {
         lock(&self.cut_hosts).insert(host);
     }
 
-    /// Ends all cuts. The bytes that were held back are delivered, as TCP would retransmit them.
+    /// Reconnects all hosts that were cut off. The bytes held back are delivered, as TCP would retransmit them.
     pub fn heal(&self) {
         lock(&self.cut_hosts).clear();
     }

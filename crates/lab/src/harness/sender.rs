@@ -74,7 +74,7 @@ impl Cluster {
 pub struct Traffic<T>(mpsc::Sender<()>, JoinHandle<Vec<T>>);
 
 impl<T: Send + 'static> Traffic<T> {
-    /// `send` gets a recent blockhash, and a number that counts from 1.
+    /// Starts a thread that calls `send` periodically with a recent blockhash and a number that counts from 1.
     pub fn start(rpc: RpcClient, every: Duration, mut send: impl FnMut(Hash, u64) -> T + Send + 'static) -> Self {
         let (running, stop) = mpsc::channel();
         let run = move || {
@@ -92,7 +92,7 @@ impl<T: Send + 'static> Traffic<T> {
         Self(running, thread::spawn(run))
     }
 
-    /// Returns the results of all calls.
+    /// Stops the sending thread, and returns the result of each call of its `send` callback.
     pub fn stop(self) -> Vec<T> {
         drop(self.0);
         self.1.join().expect("the traffic has not failed")

@@ -42,23 +42,23 @@ pub struct NodeSpec {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stake(pub(super) u64);
 
-/// The etcd of the nodes that use one.
+/// The etcd deployment in which a test cluster's nodes record their votes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Store {
-    /// The cluster starts no etcd. Each node has its own file store, unless it is given store flags.
+    /// The cluster starts no etcd. Each node records its votes in a local file, unless its flags say otherwise.
     None,
     /// An etcd with this many members and mutual TLS.
     Etcd(u16),
-    /// Three members that are this round trip apart: one beside each machine of the pair, and one in a third city.
+    /// Three etcd members with this round-trip time between them: one at each failover machine, and one elsewhere.
     Cities(Duration),
 }
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Hosts {
     Loopback,
-    /// Each node has a network namespace, which needs root. Their numbers are those of the nodes.
+    /// Each node runs in its own network namespace, which needs root. Hosts are numbered like the nodes.
     Namespaces,
-    /// The caller owns the network, and gives the place of each node.
+    /// The caller owns the network, and gives the namespace and address of each node.
     Places(Vec<ProcessHost>),
 }
 
@@ -100,7 +100,7 @@ impl ClusterSpec {
         self
     }
 
-    /// Adds a Tandem validator with a file store.
+    /// Adds a Tandem validator that records its votes in a local file.
     pub fn voter(self, name: &str, stake: Stake) -> Self {
         self.node(NodeSpec::voter(name, stake))
     }
@@ -117,7 +117,7 @@ impl ClusterSpec {
         self.node(primary.etcd()).node(secondary.etcd())
     }
 
-    /// Adds `voter-a`, `voter-b` and the pair, in the order of the constants in [`super::cluster`].
+    /// Adds `voter-a`, `voter-b` and a failover pair, in the order of the constants in [`super::cluster`].
     pub fn two_voters_and_a_pair(self, [first, second, pair]: [Stake; 3]) -> Self {
         self.voter("voter-a", first).voter("voter-b", second).pair(pair)
     }
@@ -128,7 +128,7 @@ impl ClusterSpec {
         self
     }
 
-    /// Gives both machines of the pair more flags.
+    /// Adds command-line flags to both the primary and the secondary.
     pub fn pair_flags(mut self, flags: &str) -> Self {
         self.nodes.iter_mut().filter(|node| node.validator == PAIR).for_each(|node| node.flags.extend(words(flags)));
         self
@@ -141,7 +141,7 @@ impl ClusterSpec {
         self
     }
 
-    /// Chooses the store. Call it after the nodes have been added.
+    /// Chooses the etcd deployment in which nodes record their votes. Call it after adding the nodes.
     pub fn store(self, store: Store) -> Self {
         Self { store, ..self }
     }
@@ -151,12 +151,12 @@ impl ClusterSpec {
         Self { hosts, ..self }
     }
 
-    /// Makes each node of the pair a machine: it has an etcd member, and a supervisor that acts as the packaged unit.
+    /// Gives the primary and the secondary each an etcd member, and a supervisor that imitates our systemd unit.
     pub fn machines(self) -> Self {
         Self { store: Store::Etcd(3), is_supervised: true, ..self }
     }
 
-    /// Makes the voters write snapshots, from which twins and nodes with an emptied ledger start.
+    /// Makes the voters write snapshots, from which nodes start after `add_twin` or `empty_ledger`.
     pub fn joins_from_snapshots(mut self) -> Self {
         for node in self.nodes.iter_mut().filter(|node| node.validator != PAIR) {
             node.flags.extend(words("--no-incremental-snapshots --snapshot-interval-slots 50"));

@@ -13,7 +13,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Answers each request with `200 OK` until it is told otherwise.
+/// A mock chat or paging server. It answers each request with `200 OK` until `answer_with` is called.
 pub struct StandIn {
     address: SocketAddr,
     state: Arc<Mutex<State>>,
@@ -25,7 +25,7 @@ pub struct ReceivedRequest {
     pub at: Instant,
     pub from: IpAddr,
     pub path: String,
-    /// Is null if the request has no JSON body.
+    /// The request's JSON body, or null if it has none.
     pub json: Value,
 }
 

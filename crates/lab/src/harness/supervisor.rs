@@ -15,7 +15,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// A service. Dropping it stops the validator with SIGTERM.
+/// A stand-in for systemd that keeps one validator running. Dropping it stops the validator with SIGTERM.
 pub struct Supervisor {
     state: Arc<Mutex<State>>,
     thread: Option<JoinHandle<Option<ExitStatus>>>,
@@ -25,7 +25,6 @@ pub struct Supervisor {
 struct State {
     process: Option<Process>,
     starts: u32,
-    /// The signal with which the service is to be stopped.
     stop: Option<Signal>,
 }
 
@@ -111,7 +110,7 @@ fn supervise(state: &Mutex<State>, socket: &UnixDatagram, spawn: impl Fn() -> Op
     }
 }
 
-/// Returns the numbers in a line of the packaged unit.
+/// Returns the numbers in the setting `name` of the validator's systemd unit file.
 fn setting(name: &str) -> Vec<u64> {
     let value = UNIT.lines().find_map(|line| line.strip_prefix(name)).expect("the unit has the setting");
     value.split(' ').map(|number| number.parse().expect("the setting is a list of numbers")).collect()

@@ -34,8 +34,8 @@ pub fn send(rpc: &RpcClient, signed: impl FnOnce(Hash) -> Transaction) -> Result
     }
 }
 
-/// Gives the pair's vote account a new authorized voter, as `solana vote-authorize-voter-checked` does. The change
-/// takes effect two epochs later.
+/// Gives the failover pair's vote account a new authorized voter, as `solana vote-authorize-voter-checked` does. The
+/// change takes effect two epochs later.
 pub fn authorize_voter(cluster: &Cluster, new_voter: &Keypair) -> Result<(), Failure> {
     let (voter, account) = (cluster.keypair("validator-keypair")?, cluster.vote_account);
     let kind = if cluster.spec.is_alpenglow() { with_bls_key(new_voter, &account)? } else { VoteAuthorize::Voter };

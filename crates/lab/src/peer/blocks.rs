@@ -18,7 +18,7 @@ pub struct Builder<'a> {
     pub slot: Slot,
 }
 
-/// The part of a block that counts, and its frozen bank.
+/// A block's executed content (all that follows any UpdateParent marker), and its frozen bank.
 pub struct Body {
     pub replayed: ReplayedBlock,
     pub entries: Vec<Entry>,

@@ -19,19 +19,19 @@ use {
 pub struct ReplayedBlock {
     pub block: Block,
     pub bank: Arc<Bank>,
-    /// The parent that the marker names, or else the one that the header names.
+    /// The parent named by the block's UpdateParent marker, or by its header if it has no marker.
     pub parent: Block,
     /// The Merkle root of the last FEC set, to which the shreds of a child are chained.
     pub last_root: Hash,
     pub time_ns: u64,
-    /// The transactions that count, which are those after the marker if there is one.
+    /// The signatures of the block's transactions, without those before an UpdateParent marker.
     pub signatures: Vec<Signature>,
-    /// The number of transactions before the marker, or `None` if the block has no marker.
+    /// The number of transactions before the block's UpdateParent marker, or `None` if it has no marker.
     pub discarded: Option<usize>,
 }
 
 pub struct Chain {
-    /// The replayed blocks. The accounts have room for only one version of a slot.
+    /// The replayed blocks by slot. The accounts store can hold only one version of a slot.
     pub blocks: BTreeMap<Slot, Arc<ReplayedBlock>>,
     pub shred_version: u16,
     /// A block that replay needs and that repair has to fetch.
@@ -41,7 +41,7 @@ pub struct Chain {
     pub pending: BTreeMap<Slot, BTreeMap<u32, Vec<Shred>>>,
 }
 
-/// A complete block. The fields mean what they do in `ReplayedBlock`.
+/// A complete block, decoded from its shreds but not replayed yet. `ReplayedBlock` explains the fields.
 #[derive(Clone)]
 pub struct DecodedBlock {
     parent: Block,
@@ -141,7 +141,7 @@ impl Chain {
     }
 }
 
-/// Returns `None` for a block that is incomplete, or that its leader aborted.
+/// Decodes a block from its data shreds. Returns `None` if it is incomplete, or its leader aborted it.
 fn decode(data: &[Shred]) -> Option<(Block, DecodedBlock)> {
     let last = data.last().filter(|last| last.last_in_slot() && last.index() as usize + 1 == data.len())?;
     let (mut deshredder, mut components) = (Deshredder::default(), Vec::new());

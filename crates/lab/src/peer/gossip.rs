@@ -14,7 +14,7 @@ use {
     tandem_wire::contact_info::ContactInfo,
 };
 
-/// The state that the gossip thread shares with the script.
+/// The state that the gossip thread shares with the test.
 #[derive(Default)]
 pub(super) struct Shared {
     pub contacts: HashMap<Pubkey, ContactInfo>,
@@ -23,7 +23,7 @@ pub(super) struct Shared {
     pub to_publish: Vec<Publication>,
 }
 
-/// Runs until the owner of `shared` drops it.
+/// Runs the scripted peer's gossip loop until `shared` is dropped.
 pub(super) fn run(mut gossip: Gossip, socket: &UdpSocket, key: &NodeKey, shared: &Weak<Mutex<Shared>>) {
     let started = Instant::now();
     let (mut effects, mut buffer) = (Vec::new(), [0; PACKET_BYTES_MAX]);

@@ -37,7 +37,7 @@ pub struct Network<const N: usize> {
     votes: HashMap<(Slot, Pubkey), FirstVote>,
     identities: [Pubkey; N],
     links: Vec<Link>,
-    /// The TVU addresses of the nodes that do not have a client's identity.
+    /// The TVU addresses of nodes, such as standbys, that do not run under a tested validator's identity.
     standbys: HashSet<SocketAddr>,
     tvu: UdpSocket,
     repair: Repair,
@@ -49,7 +49,7 @@ pub struct Network<const N: usize> {
     _runtime: Runtime,
 }
 
-/// The ways to one client. Each has a sender of its own, so that clients can get different votes.
+/// The TVU address and vote sender for one real validator. Separate senders let validators get different votes.
 struct Link {
     tvu: Option<SocketAddr>,
     sender: DatagramSender,
@@ -167,7 +167,7 @@ impl<const N: usize> Network<N> {
         self.repair.step(chain).map_err(Failure::failed)
     }
 
-    /// Follows a client's identity to the machine that gossip names now, and sends shreds to all other nodes too.
+    /// Updates each real validator's addresses from gossip after a failover. All other nodes then get shreds too.
     pub fn follow_handovers(&mut self) {
         let shared = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
         self.standbys.extend(shared.contacts.values().filter_map(|contact| contact.socket(SocketTag::Tvu)));

@@ -23,7 +23,7 @@ pub struct BlockServer {
     started: Instant,
 }
 
-/// A block as repair needs it.
+/// The parent, data shreds and FEC set roots of a block, for answering repair requests.
 pub struct ServedBlock {
     pub parent: Block,
     pub data_shreds: Vec<Vec<u8>>,
@@ -41,7 +41,7 @@ impl BlockServer {
         Ok(Self { address, blocks: Blocks::default(), server, socket, key: NodeKey(identity), started: Instant::now() })
     }
 
-    /// Serves a block from now on.
+    /// Adds a block for which repair requests are answered from now on.
     pub fn insert(&mut self, slot: Slot, block: ServedBlock) {
         self.blocks.0.insert(slot, block);
     }

@@ -25,7 +25,7 @@ impl Pacer {
         Self { bucket: Bucket::full(BURST, now), votes: VecDeque::new(), certificates: VecDeque::new() }
     }
 
-    /// Queues a message. Returns the oldest one of its kind if that had to make room.
+    /// Queues a message. If the queue for its kind is full, drops and returns the oldest message there.
     pub fn push(&mut self, kind: Kind, message: Bytes) -> Option<Bytes> {
         let (queue, limit) = match kind {
             Kind::Vote => (&mut self.votes, VOTES_MAX),
@@ -52,11 +52,11 @@ impl Pacer {
 }
 
 const RATE: f64 = DATAGRAMS_PER_SECOND - 1.0;
-/// A peer takes a second's worth at once, and a new connection may have used a part of that for repeated messages.
+/// The most datagrams sent at once: the second's worth that a peer accepts, less those repeated on a new connection.
 const BURST: f64 = DATAGRAMS_PER_SECOND - REPEATED_MAX as f64;
-/// The skip votes of a leader window never wait for certificates.
+/// The rate-limit tokens that certificates leave unused, so that a leader window's skip votes never wait.
 const RESERVED_FOR_VOTES: f64 = 4.0;
-/// Peers take votes for 40 slots past the last ready parent, and a slot seldom has more than three of ours.
+/// The most queued votes. Peers accept votes for 40 slots past the last ready parent; we seldom cast over 3 per slot.
 const VOTES_MAX: usize = 128;
 const CERTIFICATES_MAX: usize = 32;
 

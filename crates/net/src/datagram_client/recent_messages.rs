@@ -41,9 +41,9 @@ impl RecentMessages {
     }
 }
 
-/// A vote is rewarded by the block 8 slots later, which is 3.2 s with the longest slots.
+/// How long messages are resent on new connections: the 8 slots until a vote is rewarded, at the longest slot time.
 const REPEATED_FOR: Duration = Duration::from_millis(3_200);
-/// agave takes a burst of 50 datagrams from one identity, and new messages need some of that.
+/// The most messages resent on a new connection. agave accepts a burst of 50, and new messages need some of that.
 pub(super) const REPEATED_MAX: usize = 32;
 
 #[cfg(test)]

@@ -12,7 +12,6 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// A voter's datagram server, and the channel on which its datagrams arrive.
 struct Voter {
     _server: DatagramServer,
     key: Keypair,

@@ -26,7 +26,6 @@ struct Peer<C> {
     banned_until: Option<Instant>,
 }
 
-/// The ticket and the rate limit of an accepted connection.
 pub(super) struct Grant {
     pub ticket: Ticket,
     pub allowance: Arc<Allowance>,

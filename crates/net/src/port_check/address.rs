@@ -10,7 +10,7 @@ use {
     },
 };
 
-/// The address at which one prober sees this node.
+/// The address at which one ip echo server sees this node.
 #[derive(Clone, Copy)]
 pub(super) struct SeenAddress {
     pub prober: SocketAddr,
@@ -95,9 +95,9 @@ fn is_private(ip: IpAddr) -> bool {
     ip.is_loopback() || ip.is_private() || ip.is_link_local() || is_shared
 }
 
-/// Even an empty block has more shreds than this, and a stray packet or two must not count.
+/// The packets that prove that shreds arrive: fewer than an empty block has, but more than a stray one or two.
 const SHREDS_MIN: u64 = 16;
-/// Covers a leader window that is skipped.
+/// How long to wait for shreds at the announced address. It outlasts a skipped leader window.
 const SHREDS_WAIT: Duration = Duration::from_secs(3);
 
 #[cfg(test)]

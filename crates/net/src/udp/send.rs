@@ -7,7 +7,7 @@ use {
     tandem_types::PACKET_BYTES_MAX,
 };
 
-/// Counts the datagrams of one call. Those that failed are lost, and nobody retries them.
+/// The numbers of sent and failed datagrams of one batch. Failed ones are not retried.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SendCounts {
     pub packets: usize,
@@ -66,7 +66,7 @@ impl UdpPort {
     }
 }
 
-/// A message must fit into one IP packet.
+/// The most datagrams in one send with segmentation offload. Together they must fit into one IP packet.
 const SEGMENTS_MAX: usize = 65_000 / PACKET_BYTES_MAX;
 
 #[cfg(test)]

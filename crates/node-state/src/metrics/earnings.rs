@@ -2,7 +2,7 @@
 
 use {crate::node_metrics::Metrics, tandem_status::NodeStatus, tandem_telemetry::Page};
 
-/// Adds all of them. The gauges of the block engine and of BAM are there only if these are configured.
+/// Adds the scheduler and earnings metrics to `page`, and those of the block engine and BAM if they are configured.
 pub fn add(page: &mut Page, metrics: &Metrics, status: &NodeStatus) {
     let total = metrics.earnings.report().total;
     let sources =

@@ -2,7 +2,7 @@
 
 use {tandem_bank::Bank, tandem_status::disks::DiskUsage, tandem_telemetry::Page};
 
-/// Adds the size, the free space and the forecast of each disk.
+/// Adds the metrics of each disk: its size, its free space and the estimated time until it is full.
 pub fn disks(page: &mut Page, disks: &[DiskUsage]) {
     let labels: Vec<[(&str, &str); 1]> = disks.iter().map(|disk| [("disk", disk.name.as_str())]).collect();
     let mut add = |name: &str, help: &str, value: fn(&DiskUsage) -> Option<u64>| {
@@ -16,7 +16,7 @@ pub fn disks(page: &mut Page, disks: &[DiskUsage]) {
     add("disk_full_in_seconds", help, |disk| disk.full_in_seconds);
 }
 
-/// Adds the size and the counters of the read cache below `bank`.
+/// Adds the size and the counters of the accounts read cache to the metrics page.
 pub fn read_cache(page: &mut Page, bank: &Bank) {
     let stats = bank.forks().accounts().rooted().read_cache_stats();
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);

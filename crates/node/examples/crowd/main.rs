@@ -91,7 +91,6 @@ fn numbered(kind: u8, number: usize) -> [u8; 32] {
     bytes
 }
 
-/// Shuffles `items` deterministically from `seed`.
 fn shuffle<T>(items: &mut [T], mut seed: u64) {
     for last in (1..items.len()).rev() {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -38,7 +38,7 @@ use {
     tokio::runtime::{Builder, Handle},
 };
 
-/// Says when each vote was sent, by the end of its signature.
+/// The time at which each vote was sent, keyed by the last 16 bytes of its signature.
 type SendTimes = Arc<Mutex<HashMap<[u8; 16], Instant>>>;
 
 pub fn measure(cluster: Cluster) -> Outcome {
@@ -143,7 +143,7 @@ struct Run {
     transactions_a_second: usize,
     /// This many of the smallest voters send every vote three times.
     repeaters: usize,
-    /// Both sides of both directions need more than two cores. The last runs close the outgoing connections.
+    /// Whether the measured node also sends. The last runs turn this off, as both directions need over two cores.
     node_sends: bool,
 }
 
@@ -225,7 +225,7 @@ fn thread_times() -> Outcome<BTreeMap<String, f64>> {
     Ok(times)
 }
 
-/// Passes each item to a stage, after the function has changed it.
+/// A queue to a stage that converts each item with the function `F` first.
 struct StageLink<T, F>(Tx<T>, F);
 
 impl<T: Send, F: Fn(&mut T) + Send + Sync> Link<T> for StageLink<T, F> {

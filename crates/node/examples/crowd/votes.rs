@@ -76,7 +76,7 @@ pub fn bls_key(place: usize) -> SecretKey {
     SecretKey::try_from(&numbered(0, place + 1)[..]).expect("a small number is a secret key")
 }
 
-/// Signs for all voters but the node.
+/// A signer of votes for all simulated voters except the measured node.
 pub struct OtherVoters {
     voters: Vec<Pubkey>,
     own_place: usize,

@@ -22,7 +22,7 @@ use {
     tandem_status::disks::{DiskUsage, ETCD},
 };
 
-/// Starts the thread, which ends after the node state is dropped.
+/// Starts the thread that measures disk use. It ends after the node state is dropped.
 pub fn watch(config: &Config, store: &Store, node_state: &Arc<NodeState>) -> Result<(), Failure> {
     let folders = Folders {
         ledger: config.ledger.clone(),

@@ -12,7 +12,7 @@ use {
     tandem_status::health::{CertificateExpiry, EtcdReport, HealthInputs},
 };
 
-/// Starts the thread if the vote store is etcd. The thread ends after `inputs` is dropped.
+/// Starts the thread that polls etcd's health, if votes are stored in etcd. It ends after `inputs` is dropped.
 pub fn start(store: &Store, inputs: &Arc<HealthInputs>) -> Result<(), Failure> {
     let Store::Etcd { kv, .. } = store else { return Ok(()) };
     let (surveyor, inputs) = (Surveyor::new(kv), Arc::downgrade(inputs));

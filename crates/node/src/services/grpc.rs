@@ -25,7 +25,7 @@ use {
     },
 };
 
-/// Serves `log` until the returned runtime stops.
+/// Starts the Yellowstone gRPC server, which streams the updates in `log` until the returned runtime stops.
 pub fn start(
     config: &Grpc,
     log: Arc<Log>,

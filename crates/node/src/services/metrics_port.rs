@@ -48,7 +48,7 @@ async fn accept(listener: TcpListener, pages: Pages) {
 }
 
 impl Pages {
-    /// Answers the pages exactly as the JSON-RPC port does.
+    /// Answers a request for /metrics, /health or /verdict exactly as the JSON-RPC port does.
     fn answer(&self, uri: &Uri) -> Response<String> {
         let (status, content_type, body) = match uri.path() {
             "/metrics" => (StatusCode::OK, OPENMETRICS, (self.metrics)()),

@@ -1,4 +1,4 @@
-//! Starts the threads that tell people of changes of the health verdict and of the owner.
+//! Starts the threads that notify operators when the node's health or the identity's owner changes.
 
 use {
     crate::config::Config, std::sync::Arc, tandem_env::exit::Failure, tandem_node_state::NodeState, tandem_notify::Node,

@@ -97,7 +97,7 @@ fn records(kv: &mut EtcdKv, vote_account: &Pubkey) -> Result<Vec<FilesRecord>, K
     Ok(reply.reads.iter().flatten().filter_map(|entry| FilesRecord::decode(&entry.value).ok()).collect())
 }
 
-/// Returns a lookup for the other machines on the cluster of `own`, the one that started last first.
+/// Returns a callback that reads the failover partners' addresses on the cluster of `own` from etcd, newest first.
 fn relay_lookup(kv: EtcdKv, vote_account: Pubkey, own: FilesRecord) -> Lookup {
     Arc::new(move || {
         let mut found = records(&mut kv.clone(), &vote_account).ok()?;
@@ -107,8 +107,8 @@ fn relay_lookup(kv: EtcdKv, vote_account: Pubkey, own: FilesRecord) -> Lookup {
     })
 }
 
-/// Listens for the other machine until the runtime ends, and publishes the address in etcd. Under Alpenglow it also
-/// starts the relay.
+/// Listens for the failover partner until the runtime ends, and publishes the address in etcd. Under Alpenglow it also
+/// starts relaying votes and shreds between the two machines.
 pub fn serve(
     config: &Config,
     store: &Store,
@@ -159,7 +159,6 @@ pub fn serve(
     Ok(())
 }
 
-/// Returns whether the IP address in `address` belongs to this machine.
 fn is_here(address: &str) -> bool {
     address.parse().is_ok_and(|address: SocketAddr| std::net::TcpListener::bind((address.ip(), 0)).is_ok())
 }
@@ -211,7 +210,7 @@ async fn accept(listener: TcpListener, tls: PairTls, archives: Files, relay: Opt
     }
 }
 
-/// Admits a client that has a certificate of the pair's authority.
+/// Accepts a TLS client whose certificate comes from the failover pair's certificate authority.
 async fn shake_hands(stream: TcpStream, tls: &PairTls, offers_relay: bool) -> Result<TlsStream<TcpStream>, String> {
     let mut config = Arc::unwrap_or_clone(tls.server().map_err(|error| error.to_string())?);
     if offers_relay {
@@ -220,7 +219,7 @@ async fn shake_hands(stream: TcpStream, tls: &PairTls, offers_relay: bool) -> Re
     TlsAcceptor::from(Arc::new(config)).accept(stream).await.map_err(|error| error.to_string())
 }
 
-/// Answers one request for a file.
+/// Answers one request of the failover partner for the genesis or a snapshot archive.
 async fn send_file(stream: TlsStream<TcpStream>, archives: Files) -> Result<(), String> {
     let service = service_fn(move |request: Request<Incoming>| {
         let (parts, archives) = (request.into_parts().0, archives.clone());
@@ -237,9 +236,9 @@ async fn send_file(stream: TlsStream<TcpStream>, archives: Files) -> Result<(), 
 
 /// The most machine records read from etcd. Normally only two machines are running.
 const MACHINES_MAX: u32 = 32;
-/// These connections and the downloads are among the open files that `file_limits.rs` sets aside.
+/// The most concurrent TLS handshakes. `file_limits.rs` reserves file descriptors for them and for downloads.
 const HANDSHAKES_MAX: usize = 4;
-/// The other machine fetches a full snapshot, and meanwhile asks about incremental ones.
+/// The most concurrent downloads. The failover partner asks about incremental snapshots while it fetches a full one.
 const DOWNLOADS_MAX: usize = 4;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 /// The pause after a failed `accept`, which gives a process without free file descriptors time to close some.

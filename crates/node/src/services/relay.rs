@@ -44,14 +44,14 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Connects to nobody until [`Self::keep_subscribed`] runs.
+    /// Creates the relay service, which does not dial the failover partner until [`Self::keep_subscribed`] runs.
     pub fn new(link: RelayLink, tls: PairTls, health: Arc<HealthInputs>) -> Arc<Self> {
         let connections = Self { link, tls, subscribed: AtomicUsize::new(0), peer_seen: Notify::new(), health };
         connections.publish(None);
         Arc::new(connections)
     }
 
-    /// Tells the health verdict whether a subscription stands, and why the last attempt has failed.
+    /// Tells the health check whether we are subscribed to the failover partner, and why the last attempt failed.
     fn publish(&self, error: Option<String>) {
         self.health.link.rcu(|_| {
             let is_connected = self.subscribed.load(Relaxed) > 0;
@@ -73,8 +73,8 @@ impl Connections {
         Ok(())
     }
 
-    /// Keeps a subscription to the other machine until the runtime ends. etcd is read only while there is no
-    /// subscription, and when a machine has just connected.
+    /// Stays subscribed to the failover partner's relay until the runtime ends. Its address is read from etcd only
+    /// while there is no subscription, and when a machine has just connected.
     pub async fn keep_subscribed(self: Arc<Self>, lookup: Lookup) {
         let mut tasks: HashMap<SocketAddr, JoinHandle<()>> = HashMap::new();
         let (mut addresses, mut peer_seen) = (Vec::new(), false);

@@ -42,13 +42,13 @@ pub struct Watch {
     role: BlockingSender<RoleInput>,
     configured: ConfiguredRole,
     lag: LagWatch,
-    /// The next search for a snapshot, and the next question to the entrypoints, begin no sooner.
+    /// The earliest time of the next snapshot search. `ask_at` is that of the next query to the entrypoints.
     search_at: Instant,
     ask_at: Instant,
 }
 
 impl Watch {
-    /// Prepares the watch. It does nothing until it is started.
+    /// Creates the watcher that detects a node which cannot catch up. It does nothing until it is started.
     pub fn new(
         config: Arc<Config>,
         store: Store,
@@ -62,7 +62,7 @@ impl Watch {
         Self { config, store, node_state, role, configured, lag, search_at, ask_at: Instant::now() }
     }
 
-    /// Starts the thread, which ends after the node state is dropped.
+    /// Starts the thread that checks whether this node can catch up. It ends after the node state is dropped.
     pub fn start(mut self) -> Result<(), Failure> {
         let run = move || {
             let started = Instant::now();
@@ -78,7 +78,7 @@ impl Watch {
         spawned.map(drop).map_err(|error| Failure::failed(format!("starting the thread that watches the lag: {error}")))
     }
 
-    /// Gossip ignores nodes with another shred version, so only an entrypoint's IP echo service shows the mismatch.
+    /// Compares our shred version with the entrypoints' by ip echo, since gossip silently ignores a mismatch.
     fn check_shred_version(&mut self, node_state: &NodeState, status: &NodeStatus) {
         let (problems, ours) = (&node_state.metrics.problems, node_state.shred_version);
         if status.peers > 0 || status.caught_up {
@@ -164,8 +164,8 @@ impl Watch {
         }
     }
 
-    /// Returns the slot of the newest archive if this call has downloaded it. An archive that was here before is one
-    /// that the start could not load.
+    /// Downloads a newer snapshot, and returns its slot. An archive that was already here yields `None`, because
+    /// startup has failed to load it.
     fn download(&self, node_state: &NodeState, folder: &Path, tip: Slot) -> Result<Option<Slot>, Failure> {
         let (config, root) = (&self.config, node_state.chain.load().finalized.slot());
         let newest = || {

@@ -18,7 +18,7 @@ use {
     tandem_status::NodeStatus,
 };
 
-/// How long a failed node waits for its release. After that the standby goes by the missing heartbeat.
+/// How long a failed node waits to release the identity. After that, the standby relies on the missing heartbeat.
 const RELEASE_WAIT: Duration = Duration::from_secs(2);
 
 pub struct Service {
@@ -40,8 +40,8 @@ impl Service {
         Self { seen: status.load_full(), status, last_line: String::new() }
     }
 
-    /// Runs until the node is to end, and returns why. The manager must not hear of a stop that only precedes a restart
-    /// of the same process, because it would kill the process after its timeout.
+    /// Feeds systemd's watchdog until the node must exit, and returns why. A stop that only precedes a restart of the
+    /// same process is not reported, because systemd would kill the process after its timeout.
     pub fn run(mut self, exit: &ExitLatch, is_restarting: &AtomicBool) -> Failure {
         let reason = loop {
             if let Some(reason) = exit.wait(Duration::from_secs(1)) {

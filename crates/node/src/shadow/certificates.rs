@@ -14,7 +14,7 @@ use {
 };
 
 pub(super) struct Certificates {
-    /// The results up to this slot have been returned.
+    /// The slot up to which `take_results` has returned the bank hashes of finalized blocks.
     resolved: Slot,
     /// Blocks with a verified certificate whose chain is not yet complete in the blockstore.
     finalized: BTreeMap<Slot, BlockId>,
@@ -34,7 +34,7 @@ impl Certificates {
         }
     }
 
-    /// Returns the results of all finalized blocks that have become available, in ascending order.
+    /// Returns the cluster's bank hashes for the finalized blocks that have become available, in ascending order.
     pub(super) fn take_results(&mut self, blockstore: &BlockstoreReader) -> Vec<ClusterBlock> {
         let mut results = Vec::new();
         while let Some((&slot, &id)) = self.finalized.first_key_value() {

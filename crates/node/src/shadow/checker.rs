@@ -28,10 +28,10 @@ use {
     tandem_types::{BlockId, BlockKey, Hash, Signature, Slot},
 };
 
-/// Compares each block that a node replays with the cluster's result. Its owner calls `poll` in a loop.
+/// A comparer of each replayed block's bank hash with the cluster's. The caller runs `poll` in a loop.
 pub struct Checker {
     observations: Receiver<Observation>,
-    /// `None` until the node has loaded its first bank.
+    /// The state of the comparison with the cluster, or `None` until the node has loaded its first bank.
     session: Option<Session>,
 }
 
@@ -61,12 +61,12 @@ pub struct Stats {
 #[derive(Clone, Debug)]
 pub struct Difference {
     pub cluster: ClusterBlock,
-    /// `None` if the blockstore rejected the block's shreds, so that replay never executed it.
+    /// Our replay result for the block, or `None` if the blockstore rejected its shreds and it was never executed.
     pub local: Option<LocalBlock>,
     pub details: Option<BankDetails>,
     /// The block's components. The list is partial if the block was marked dead before all of it had arrived.
     pub components: Vec<BlockComponent>,
-    /// The feature gates on chain that this version lacks. They are the most likely cause.
+    /// The feature gates on chain that this version lacks, which are the most likely cause of a bank hash mismatch.
     pub unsupported_gates: Vec<String>,
     /// The gates that were activated last before the block, and those that the block itself may have activated.
     pub latest_gates: Vec<String>,
@@ -77,7 +77,7 @@ pub struct Difference {
 pub struct BlockComponent {
     pub shreds: Range<u32>,
     pub bytes: Vec<u8>,
-    /// The first signature of each transaction in it.
+    /// The first signature of each transaction in this block component.
     pub signatures: Vec<Signature>,
 }
 
@@ -124,7 +124,7 @@ impl Checker {
         Some(self.describe(different))
     }
 
-    /// Returns `None` until the node has loaded its first bank.
+    /// Returns the statistics of the comparison with the cluster, or `None` until the first bank is loaded.
     pub fn stats(&self) -> Option<&Stats> {
         self.session.as_ref().map(|session| &session.stats)
     }
@@ -251,7 +251,7 @@ impl Session {
         }
     }
 
-    /// Replay stops at a block that differs, so the evidence against that block is in blocks that are never replayed.
+    /// Reads votes or certificates from unreplayed blocks. Replay stops at a divergent block, before the proof of it.
     fn scan_ahead_of_replay(&mut self) {
         let blockstore = self.node_state.blockstore.clone();
         for slot in blockstore.slots_from(self.comparator.last_match() + 1).take(READ_AHEAD_SLOTS) {
@@ -308,7 +308,7 @@ impl Session {
         different
     }
 
-    /// Returns true if the block differs only by unknown gates. Replay finds that too, and executes the block again.
+    /// Returns whether unknown feature activations alone explain a bank hash mismatch. Replay then retries the block.
     fn is_only_an_activation(&self, cluster: &ClusterBlock) -> bool {
         let candidates = self.details.get(&cluster.slot).and_then(|details| details.unknown_activations.as_ref());
         candidates.zip(cluster.bank_hash).is_some_and(|(candidates, hash)| candidates.explain(hash).is_some())
@@ -343,7 +343,7 @@ impl Session {
     }
 }
 
-/// Describes the gates that came just before the block in `slot`. The pending ones count if the block begins an epoch.
+/// Describes the feature gates last activated before `slot`, and the pending ones if its block begins an epoch.
 fn latest_gates(gates: &[GateAccount], slot: Slot, begins_epoch: bool) -> Vec<String> {
     let since = |gate: &GateAccount| gate.activated_at.or(begins_epoch.then_some(slot));
     let latest = gates.iter().filter_map(since).filter(|since| (1..=slot).contains(since)).max();
@@ -355,7 +355,7 @@ fn latest_gates(gates: &[GateAccount], slot: Slot, begins_epoch: bool) -> Vec<St
 }
 
 const OBSERVATIONS_MAX: usize = 4_096;
-/// Reading ahead repeats signature checks that replay would do, so it waits until comparisons have stopped.
+/// How long comparisons must stall before unreplayed blocks are read, which repeats replay's signature checks.
 const READ_AHEAD_AFTER: Duration = Duration::from_secs(1);
 const READ_AHEAD_SLOTS: usize = 256;
 const TIMES_KEPT_SLOTS: Slot = super::compare::PENDING_SLOTS_MAX as Slot;

@@ -13,9 +13,9 @@ use {
 pub struct LocalBlock {
     pub slot: Slot,
     pub parent: BlockKey,
-    /// `None` if the result cannot be attributed to one version of the slot, for example because it was incomplete.
+    /// The replayed block's id, or `None` if the slot's version is unknown, for example because it was incomplete.
     pub block_id: Option<BlockId>,
-    /// `None` if the block was marked dead before its bank was frozen.
+    /// Our bank hash, or `None` if the block was marked dead before its bank was frozen.
     pub bank_hash: Option<Hash>,
     pub dead_reason: Option<String>,
 }
@@ -25,12 +25,12 @@ pub struct LocalBlock {
 pub struct ClusterBlock {
     pub slot: Slot,
     pub block_id: Option<BlockId>,
-    /// `None` if the block has no footer that we can read.
+    /// The cluster's bank hash, or `None` if the block has no footer that we can read.
     pub bank_hash: Option<Hash>,
     pub evidence: Evidence,
 }
 
-/// Why we know that a result is the cluster's.
+/// The proof that the cluster has agreed on a block's bank hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Evidence {
     /// A verified finalization certificate exists for `slot`, which is this block or one of its descendants.
@@ -41,7 +41,7 @@ pub enum Evidence {
     GaveUp,
 }
 
-/// Holds the results of both sides until they can be compared.
+/// Our replay results and the cluster's bank hashes, kept until they can be compared.
 pub(super) struct Comparator {
     last_match: Slot,
     local: BTreeMap<Slot, LocalBlock>,
@@ -53,7 +53,7 @@ impl Comparator {
         Self { last_match: root, local: BTreeMap::new(), cluster: BTreeMap::new() }
     }
 
-    /// Returns the newest slot whose bank hash was equal, or the slot that the node started from.
+    /// Returns the newest slot whose bank hash matched the cluster's, or the slot that the node started from.
     pub(super) fn last_match(&self) -> Slot {
         self.last_match
     }
@@ -101,7 +101,7 @@ impl Comparator {
         None
     }
 
-    /// A bank hash covers the parent's bank hash, so an equal hash proves the block's ancestors equal too.
+    /// Marks `slot` and its ancestors as matching the cluster, since a bank hash covers the parent's bank hash.
     fn accept(&mut self, slot: Slot, matched: &mut Vec<Slot>) {
         let parent = |block: &&LocalBlock| {
             self.local.get(&block.parent.slot).filter(|parent| parent.bank_hash == Some(block.parent.hash))

@@ -62,7 +62,7 @@ pub struct BankDetails {
     pub signature_count: u64,
     pub last_blockhash: Hash,
     pub capitalization: u64,
-    /// `None` if the block was marked dead before its bank was frozen.
+    /// The checksum of the accounts lattice hash, or `None` if the block was marked dead before its bank was frozen.
     pub lt_hash_checksum: Option<Hash>,
     /// Every account that the block wrote. The data is shared with the accounts database, not copied.
     pub accounts: Vec<(Pubkey, AccountSharedData)>,
@@ -92,8 +92,7 @@ impl Probe {
         });
     }
 
-    /// Reports a block that replay has frozen. A waived fault is a difference too, because a voter would skip the
-    /// block.
+    /// Reports a frozen block. A `waived` rule violation counts as a mismatch, because a voter would skip the block.
     pub(crate) fn frozen(&self, bank: &Bank, waived: Option<FormFault>) {
         self.send(|| {
             replayed(bank, bank.block_id(), waived.map(|fault| DeadReason::Form(fault).to_string()), Vec::new())
@@ -133,7 +132,7 @@ impl Probe {
         self.send(|| Observation::Worked { slot, time });
     }
 
-    /// Waits while the link is full, so that the checker misses no block.
+    /// Sends an observation to the shadow checker. Blocks while the queue is full, so that no block is missed.
     fn send(&self, observation: impl FnOnce() -> Observation) {
         if let Some(sender) = &self.0 {
             let _checker_has_finished = sender.send(observation());

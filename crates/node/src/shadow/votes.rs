@@ -47,7 +47,7 @@ impl Votes {
         }
     }
 
-    /// Returns the results that are new since the last call, in ascending order.
+    /// Returns the bank hashes that have gained a supermajority of votes since the last call, in slot order.
     pub(super) fn take_results(&mut self) -> Vec<ClusterBlock> {
         std::mem::take(&mut self.results).into_values().collect()
     }

@@ -13,7 +13,7 @@ use {
     tandem_types::MonoTime,
 };
 
-/// Has a thread of its own, because a build reads all accounts and must not hold back the durable point.
+/// The stage that builds secondary indexes. It has its own thread, so that a full scan delays no accounts flush.
 pub(crate) struct AccountIndexStage {
     forks: Arc<Forks>,
     node_state: Arc<NodeState>,

@@ -1,4 +1,4 @@
-//! Advances the durable point about once a minute, and then compacts the accounts store.
+//! Flushes the newest root to disk about once a minute, and then compacts the accounts store.
 
 use {
     crate::{
@@ -20,7 +20,7 @@ pub(crate) struct AccountsStage {
     durable: Arc<DurablePoint>,
     exit: ExitLatch,
     advanced_at: Option<MonoTime>,
-    /// The interval between durable points on a quiet node. It starts short and doubles, so short runs keep most roots.
+    /// The interval between flushes on a quiet node. It starts short and doubles, so short runs keep most roots.
     quiet_interval: Duration,
     is_disk_full: bool,
 }
@@ -74,7 +74,7 @@ impl Stage for AccountsStage {
 }
 
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// A kill or a power cut costs the replay of this much time.
+/// The longest interval between flushes to disk, and so the most chain time to replay after a crash.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 const QUIET_BYTES_MAX: u64 = 2 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);

@@ -40,7 +40,7 @@ pub struct BlockEngineStage {
     allows_private_addresses: bool,
     lines: [ServiceConnection; 2],
     sources: BlockSources,
-    /// These threads start with the first client.
+    /// The threads that verify transactions from the block engine or BAM. They start with the first client.
     verifiers: Option<rayon::ThreadPool>,
     generations: u64,
     pauses: SeenPause,
@@ -72,7 +72,7 @@ impl BlockEngineStage {
         }
     }
 
-    /// Starts, replaces or ends a client, as the operator has last chosen.
+    /// Starts, replaces or stops the block engine or BAM client, to match the operator's current setting.
     fn follow_choice(&mut self, now: MonoTime, service: Service) -> Result<(), Failure> {
         let leading = self.shared.leading.clone();
         let choice = leading.server(service);
@@ -164,7 +164,7 @@ impl BlockEngineStage {
         kinds.iter().for_each(|kind| self.shared.node_state.metrics.problems.clear(*kind));
     }
 
-    /// Returns whether the server had accepted the session.
+    /// Ends the block engine or BAM session, and returns whether the server had accepted our login.
     fn end_session(&mut self, service: Service) -> bool {
         self.lines[service as usize].session = None;
         let mut facts = self.shared.leading.session(service);

@@ -1,6 +1,5 @@
-//! The earnings stage records the blocks of this machine once the cluster has decided on them, and keeps a copy of the
-//! other machine's records. It asks for those after the newest one that it has, so a lost answer or a restart leaves
-//! no gap.
+//! The earnings stage saves what each block of this machine earned once it is finalized or skipped, and copies the
+//! failover partner's records. It requests those after its newest copy, so a lost answer or restart leaves no gap.
 
 use {
     crate::{
@@ -19,7 +18,7 @@ pub struct EarningsStage {
     shared: Shared,
     inbox: Rx<EarningsMessage>,
     ledger: PathBuf,
-    /// The copy has the other machine's blocks below this slot. It is `None` until the files have been read.
+    /// The slot below which the failover partner's earnings records are copied here. `None` until read from disk.
     copied_until: Option<Slot>,
     epoch_total: (Epoch, EarningsTotal),
     next_request: MonoTime,
@@ -103,5 +102,5 @@ impl Stage for EarningsStage {
 }
 
 const REQUEST_EVERY: Duration = Duration::from_secs(1);
-/// A new machine gets an epoch of 10,000 blocks in under a minute.
+/// The most earnings records in one answer to the failover partner. An epoch's 10,000 then take under a minute.
 const RECORDS_PER_ANSWER: usize = 200;

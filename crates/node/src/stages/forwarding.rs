@@ -1,9 +1,9 @@
-//! The forwarding stage sends transactions to the QUIC forwards port of another node: those of staked senders to the
-//! next leader, and those that the pair's relay cannot carry to the owner. While BAM orders our blocks, it gets what
+//! The forwarding stage sends transactions to another node's QUIC forwards port. Those of staked senders go to the next
+//! leader, and those that a standby cannot relay go to the identity's owner. While BAM orders our blocks, it gets what
 //! still arrives at our own ports.
 //!
-//! Only the owner has the stake that a leader's forwards port asks for. A standby therefore holds what is meant for a
-//! leader for a moment, and sends it only if it takes over meanwhile.
+//! Only the identity's owner has the stake that a leader's forwards port asks for. A standby therefore holds
+//! transactions for a leader for a moment, and sends them only if it takes over meanwhile.
 
 use {
     super::{relay::Relay, tpu::priority_of},
@@ -22,7 +22,7 @@ use {
     tandem_wire::contact_info::SocketTag,
 };
 
-/// Sends a transaction from a machine that is not the owner to the one that is: by the relay, or else by QUIC.
+/// Sends a transaction from a standby to the identity's owner, over their relay connection or else by QUIC.
 pub fn send_to_owner(relay: &Relay, forwards: &LossySender<Forward>, bytes: Bytes, is_staked: bool) {
     if !relay.transaction(bytes.clone(), is_staked) {
         forwards.offer(Forward { to: Destination::Identity, bytes });
@@ -42,12 +42,12 @@ pub struct ForwardingStage {
 struct Queue {
     waiting: BTreeMap<(Reverse<u64>, u64), (MonoTime, Bytes)>,
     arrivals: u64,
-    /// The bytes sent so far use up the rate until this moment.
+    /// The time until which the bytes already sent use up the bandwidth limit.
     busy_until: MonoTime,
 }
 
 impl Queue {
-    /// Returns false if the cheapest transaction had to go.
+    /// Queues a transaction. Returns false if the queue was full and the lowest-priority one was dropped.
     fn push(&mut self, now: MonoTime, priority: u64, bytes: Bytes) -> bool {
         self.arrivals += 1;
         self.waiting.insert((Reverse(priority), self.arrivals), (now, bytes));
@@ -61,7 +61,7 @@ impl Queue {
         Some(bytes)
     }
 
-    /// Returns how many transactions have waited too long.
+    /// Drops the transactions that have waited too long, and returns their number.
     fn expire(&mut self, now: MonoTime) -> usize {
         let before = self.waiting.len();
         self.waiting.retain(|_, (since, _)| now.since(*since) < WAIT_MAX);
@@ -75,7 +75,7 @@ impl ForwardingStage {
         Self { shared, inbox, sender, queues: Default::default(), next_upkeep: MonoTime::ZERO }
     }
 
-    /// A node without a vote account has no owner to wait for.
+    /// Returns whether this node forwards to leaders: it must own the staked identity, or have no vote account.
     fn may_send_to_leaders(&self) -> bool {
         self.shared.leading.is_owner() || self.shared.node_state.vote_account.is_none()
     }
@@ -111,7 +111,7 @@ impl ForwardingStage {
         node_state.counters.add(counter, sent.count() as u64);
     }
 
-    /// Drops what is old, and keeps connections to the next leaders open.
+    /// Drops expired transactions, and keeps connections to the next leaders open.
     fn upkeep(&mut self, now: MonoTime, bank: &Bank) {
         let ([for_leaders, for_owner], may_send) =
             (self.queues.each_mut().map(|queue| queue.expire(now)), self.may_send_to_leaders());
@@ -152,14 +152,14 @@ impl Stage for ForwardingStage {
     }
 }
 
-/// These four limits are those of agave's forwarding stage.
+/// How far ahead the leader to forward to is chosen. This and the next three limits are those of agave.
 const SLOTS_AHEAD: u64 = 2;
 const LEADERS_CONNECTED: u64 = 4;
 const WAITING_MAX: usize = 16_384;
 const BYTES_PER_SECOND: u64 = 12_000_000;
-/// The rate of this much time may leave at once, which the QUIC client's queue for one peer can hold.
+/// The largest burst, as time at the full forwarding rate. It fits into the QUIC client's queue for one peer.
 const BURST: Duration = Duration::from_millis(10);
-/// Senders repeat a transaction after this time.
+/// The longest that a transaction waits to be forwarded. By then its sender has repeated it.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 const UPKEEP_EVERY: Duration = Duration::from_millis(200);
 const ARRIVALS_PER_STEP: usize = 256;

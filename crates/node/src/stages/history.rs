@@ -1,5 +1,5 @@
 //! Writes the transaction history to disk. Replay adds its blocks to `History`, which bounds their memory, and this
-//! stage polls for them. Only the durable point waits for it, and for a limited time.
+//! stage polls for them. Only the accounts flush waits for this stage, and for a limited time.
 
 #[cfg(test)]
 mod tests;

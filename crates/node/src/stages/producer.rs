@@ -45,7 +45,7 @@ pub struct ProducerStage {
     slept: SeenPause,
 }
 
-/// How early a leader slot is claimed under Tower BFT. This allows for one etcd transaction and a retry.
+/// How early a leader slot is reserved in the vote store under Tower BFT: time for an etcd transaction and a retry.
 const CLAIM_LEAD: Duration = Duration::from_millis(150);
 /// The stage takes this many transactions, and as many bundles, before it looks at the clock again.
 const ARRIVALS_PER_STEP: usize = 64;

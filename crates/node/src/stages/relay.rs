@@ -46,13 +46,13 @@ struct State {
     /// Certificates and votes have their own queue, so that they do not wait behind a large block.
     messages: broadcast::Sender<Frame>,
     shreds: broadcast::Sender<Frame>,
-    /// This queue also has the records of earnings. It is served last, and only to subscribers that read long frames.
+    /// The queue of transactions and earnings records. It is served last, and only to peers that accept long frames.
     transactions: broadcast::Sender<Frame>,
     subscribers: AtomicUsize,
     /// Whether all votes and shreds are forwarded at the moment.
     everything: AtomicBool,
     draining: AtomicBool,
-    /// The certificates that have crossed the link in either direction. Only the Votor stage locks this.
+    /// The certificates already sent to or received from the failover partner. Only the Votor stage locks this.
     exchanged: Mutex<HashSet<CertificateType>>,
 }
 
@@ -93,8 +93,8 @@ impl Relay {
         }
     }
 
-    /// Forwards a vote that `voter` sent to this machine, or that this machine cast as `voter`.
-    /// `is_rewarded` says that a block of the pair will reward it; such a vote is always forwarded.
+    /// Relays to the failover partner a vote that `voter` sent to this machine, or that this machine cast as `voter`.
+    /// `is_rewarded` says that one of our blocks will reward it; such a vote is always relayed.
     pub fn vote(&self, voter: Pubkey, bytes: &[u8], is_rewarded: bool) {
         if self.has_subscriber() && (is_rewarded || self.0.everything.load(Relaxed)) {
             self.message(Some(voter), bytes);
@@ -106,24 +106,24 @@ impl Relay {
         self.shreds(shreds);
     }
 
-    /// Forwards verified shreds that came by Turbine, if everything is forwarded at the moment.
+    /// Relays verified Turbine shreds to the failover partner, if `set_relay_all` is on.
     pub fn turbine_shreds(&self, shreds: &[Shred]) {
         if self.0.everything.load(Relaxed) {
             self.shreds(shreds);
         }
     }
 
-    /// Relays a transaction. Returns false if no machine takes it.
+    /// Relays a transaction to the failover partner. Returns false if no machine takes it.
     pub fn transaction(&self, bytes: Bytes, is_staked: bool) -> bool {
         self.0.transactions.send(Frame::Transaction { bytes, is_staked }).is_ok()
     }
 
-    /// Sends a message to the other machine's earnings stage, if that is connected.
+    /// Sends a message to the earnings stage of the failover partner, if that machine is connected.
     pub fn earnings(&self, message: EarningsMessage) {
         let _no_machine_takes_it = self.0.transactions.send(Frame::Earnings(message));
     }
 
-    /// Returns true if this certificate has already crossed the link.
+    /// Returns whether this certificate was already sent to or received from the failover partner.
     pub fn was_exchanged(&self, proves: CertificateType) -> bool {
         self.exchanged().contains(&proves)
     }
@@ -146,7 +146,7 @@ impl Relay {
         let _subscriber_left = self.0.messages.send(Frame::Message(RelayedMessage { voter, bytes: bytes.to_vec() }));
     }
 
-    /// Coding shreds are left out, because TCP loses nothing and recovered data shreds are forwarded too.
+    /// Relays data shreds, recovered ones too, to the failover partner. Over TCP it needs no coding shreds.
     fn shreds(&self, shreds: &[Shred]) {
         if self.has_subscriber() {
             for shred in shreds.iter().filter(|shred| shred.is_data()) {

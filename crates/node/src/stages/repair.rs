@@ -89,7 +89,7 @@ pub struct RepairPorts {
 }
 
 impl RepairStage {
-    /// Starts the threads that sign requests. They ring `bell`.
+    /// Creates the repair stage, and starts the threads that sign its requests. They wake it with `bell`.
     pub fn new(
         shared: Shared,
         out: RepairOut,
@@ -363,7 +363,6 @@ impl Stage for RepairStage {
     }
 }
 
-/// Returns whether these nodes together hold at least a third of the stake.
 fn has_third_of_stake<'a>(bank: &Bank, nodes: impl Iterator<Item = &'a Pubkey>) -> bool {
     let Some(stakes) = bank.epoch_stakes(bank.epoch()) else { return false };
     let stake: u128 = nodes.filter_map(|node| stakes.staked_nodes().get(node)).map(|stake| u128::from(*stake)).sum();

@@ -76,7 +76,7 @@ pub struct ReplayStage {
     roots: Roots,
     pace: ProgressMeter,
     rules: Rules,
-    /// Counts the read cache's misses up to the last replayed block.
+    /// The number of misses in the accounts read cache up to the last replayed block.
     cold_reads: u64,
 }
 
@@ -347,8 +347,8 @@ impl ReplayStage {
         Ok(())
     }
 
-    /// Checks our vote account's votes in another leader's block, failed ones included, for a twin's. The votes in our
-    /// own blocks were checked when they arrived.
+    /// Searches another leader's block for votes of our account, even failed ones, that a duplicate instance sent. The
+    /// votes in our own blocks were checked when they arrived.
     fn note_own_votes(&self, bank: &Bank, own_tower_votes: &[VersionedTransaction]) {
         for transaction in own_tower_votes {
             if let Some(seen) = seen_vote(bank, transaction) {

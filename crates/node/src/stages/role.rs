@@ -58,7 +58,7 @@ pub struct RoleStage {
     chain: ChainWatch,
     chain_at: MonoTime,
     status_at: MonoTime,
-    /// When this node, as the owner, last found that its votes were lost.
+    /// When this node, while it owned the identity, last found that its votes were not landing.
     lost_votes_at: Option<MonoTime>,
     health: HealthSampler,
     commit: Option<&'static str>,
@@ -120,7 +120,8 @@ impl RoleStage {
         }
     }
 
-    /// Makes `set-identity` to an unstaked key wait for agave's file. `is_shared` says that the store is etcd.
+    /// Makes `set-identity` to an unstaked key wait until a tower or vote history file for agave is written.
+    /// `is_shared` says that the vote store is etcd.
     pub fn with_files(mut self, is_shared: bool) -> Self {
         self.step_downs.get_or_insert_default().is_shared = is_shared;
         self

@@ -34,7 +34,6 @@ pub struct SendTransactionStage {
     settings: Tpu,
 }
 
-/// The transactions that were sent and wait for a retry.
 #[derive(Default)]
 struct RetryQueue {
     /// The transactions with their retry times, which ascend because the interval is fixed.

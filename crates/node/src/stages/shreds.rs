@@ -49,7 +49,6 @@ pub struct ShredStage {
     admission: ShredVerifier,
     deduper: Deduper,
     turbine: Turbine,
-    /// The state of each slot that this node produces.
     own: BTreeMap<Slot, OwnSlotState>,
     /// The arrival time of the first shred of each slot above the root.
     begun: BTreeMap<Slot, MonoTime>,
@@ -66,8 +65,8 @@ enum OwnSlotState {
 }
 
 impl ShredStage {
-    /// The stage sends from the first of `ports`, and its workers from the second, which must receive nothing. `bell`
-    /// rings when a worker is done.
+    /// Creates the shred stage. It sends from the first of `ports`, and its workers from the second, which must receive
+    /// nothing. `bell` wakes the stage when a worker is done.
     pub fn new(
         shared: Shared,
         out: ShredsOut,
@@ -190,7 +189,7 @@ impl ShredStage {
         let _nobody_listens = self.shared.node_state.events.send(event);
     }
 
-    /// Makes replay look at the slot. It sees the dead mark with the next progress message, and no shred may follow.
+    /// Queues a progress message so that replay notices that `slot` is dead, even if no further shred arrives.
     fn notify_replay_of_dead_slot(&mut self, slot: Slot) {
         if let Some(parent) = self.shared.node_state.blockstore.slot_meta(slot).and_then(|meta| meta.parent) {
             self.progress.entry(slot).or_insert(tandem_ledger::Progress {
@@ -265,8 +264,8 @@ impl ShredStage {
         Ok(())
     }
 
-    /// Stores our own shreds without syncing. After a crash, the vote store's durable watermark keeps the slot from
-    /// being produced twice, and other nodes have the shreds that the blockstore lost.
+    /// Stores our own shreds without syncing. After a crash, the vote store's record of our last leader slot keeps the
+    /// slot from being produced twice, and other nodes have the shreds that the blockstore lost.
     fn keep_own(&mut self, slot: Slot, is_first: bool, shreds: Vec<Shred>) -> Result<InsertReport, BlockstoreError> {
         if is_first {
             self.blockstore.begin_own_slot(slot)?;

@@ -11,7 +11,7 @@ use {
     },
 };
 
-/// The port closes when this is dropped.
+/// A simulated peer's RPC server. Dropping it closes its port.
 pub(super) struct Server {
     pub address: SocketAddr,
     _listener: Option<Arc<TcpListener>>,
@@ -19,7 +19,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Opens a port that passes requests on to `origin`, as far as its fault lets it.
+    /// Starts a proxy to the real node at `origin`, which misbehaves as `port` specifies.
     pub fn start(port: Port, origin: SocketAddr) -> io::Result<Self> {
         let listener = Arc::new(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?);
         let (address, mut queued) = (listener.local_addr()?, None);

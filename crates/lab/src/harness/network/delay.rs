@@ -32,12 +32,12 @@ pub(super) struct PacketRelay {
 
 #[derive(Default)]
 struct Shared {
-    /// The key is the sending host and the receiver's address.
+    /// The delayed frames, by sending host and receiver's address.
     queues: Mutex<BTreeMap<(usize, Ipv4Addr), Queue>>,
     stopped: AtomicBool,
 }
 
-/// The Ethernet frames in flight on one line, with their due times. A frame never overtakes an earlier one.
+/// The Ethernet frames in flight from one host to another, with their due times. They stay in order.
 #[derive(Default)]
 struct Queue {
     line: Line,
@@ -90,7 +90,7 @@ impl Shared {
         }
     }
 
-    /// Returns the time at which it must be called again.
+    /// Writes the delayed frames that are due to `tap`, and returns when to call this again.
     fn send_due_frames(&self, mut tap: &File) -> Instant {
         let now = Instant::now();
         let mut next_due = now + IDLE_WAIT;
@@ -124,7 +124,6 @@ impl Shared {
     }
 }
 
-/// Returns the name of the TUN device of a host.
 pub(super) fn tun_name(bridge: &str, host: usize) -> String {
     format!("{bridge}d{host}")
 }
@@ -168,7 +167,7 @@ const RELAY_MAC: [u8; 6] = [2, 0, 0, 0, 1, 0];
 const ETHERTYPE_IPV4: [u8; 2] = [0x08, 0x00];
 /// The MTU of the devices. They have no offloads, so the kernel segments everything to this size.
 const PACKET_BYTES_MAX: usize = 1500;
-/// A line drops packets beyond this number, like a router with a full buffer.
+/// The most packets in flight from one host to another. More are dropped, as by a router with a full buffer.
 const PACKETS_IN_FLIGHT_MAX: usize = 20_000;
 /// The most packets that are read from one host before due frames are delivered.
 const READ_BATCH: usize = 64;

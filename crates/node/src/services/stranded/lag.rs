@@ -14,19 +14,20 @@ pub enum Lag {
 }
 
 pub struct LagWatch {
-    /// Is the value of `--maximum-local-snapshot-age`.
+    /// The value of `--maximum-local-snapshot-age`.
     local_age_max: u64,
-    /// Holds the time, the node's slot and its distance to the cluster, for the last `WINDOW`.
+    /// Samples of the time, the node's slot and its distance to the cluster's tip, over the last `WINDOW`.
     samples: VecDeque<(Duration, Slot, u64)>,
 }
 
 impl LagWatch {
-    /// Begins without any sample.
+    /// Creates a lag detector without samples. `local_age_max` is `--maximum-local-snapshot-age`.
     pub fn new(local_age_max: u64) -> Self {
         Self { local_age_max, samples: VecDeque::new() }
     }
 
-    /// Takes the node's slot and the slot that a third of the stake has reached. A halted cluster is never ahead.
+    /// Samples our tip and the slot that a third of the stake has reached, and returns why waiting will not let this
+    /// node catch up, if so. A halted cluster is never ahead.
     pub fn observe(&mut self, now: Duration, tip: Slot, cluster_tip: Slot) -> Option<Lag> {
         let behind = cluster_tip.saturating_sub(tip);
         if behind < BEHIND_MIN {
@@ -48,10 +49,10 @@ impl LagWatch {
     }
 }
 
-/// A node must have been this far behind during a whole `WINDOW`.
+/// The slots by which a node must lag during a whole `WINDOW` to count as unable to catch up.
 const BEHIND_MIN: u64 = 64;
 const WINDOW: Duration = Duration::from_secs(30);
-/// Downloading and applying an incremental snapshot of mainnet takes less than this.
+/// The longest acceptable catch-up by replay. Fetching and applying a mainnet incremental snapshot takes less.
 const REPLAY_TIME_MAX: Duration = Duration::from_secs(300);
 
 #[cfg(test)]

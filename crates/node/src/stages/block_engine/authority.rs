@@ -1,4 +1,4 @@
-//! Acts for the identity in one block engine or BAM session, while this machine has recent proof that it is the owner.
+//! Acts for the identity in one block engine or BAM session, while this machine has recent proof that it owns it.
 
 use {
     crate::shared::Shared,
@@ -13,7 +13,7 @@ pub(super) struct SessionAuthority {
     shared: Shared,
     keys: EngineKeys,
     owner: Arc<(Pubkey, Permit)>,
-    /// Holds the pauses of the process that were noticed, and the time at which the last one was.
+    /// The pauses of the whole process that were noticed so far, and when the last one was noticed.
     pauses: Mutex<(SeenPause, MonoTime)>,
 }
 

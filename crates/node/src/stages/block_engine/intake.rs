@@ -50,7 +50,7 @@ impl Intake<'_> {
         }
     }
 
-    /// Returns whether there were batches, and the producer had room for them.
+    /// Verifies waiting BAM batches and sends them to the producer, if it has room. Returns whether any were taken.
     pub(super) fn take_batches(&self, session: &mut Session) -> bool {
         let room = if self.out.bundles.fill_percent() < 50 { PACKETS_AT_ONCE } else { 0 };
         let batches = Vec::from_iter(std::iter::from_fn(|| session.next_batch()).take(room));
@@ -102,7 +102,7 @@ fn check_batch(verified: Vec<Option<VerifiedTransaction>>) -> Result<Vec<Verifie
 }
 
 const BUNDLE_TRANSACTIONS_MAX: usize = 5;
-/// Bundles are taken if one of so many slots after the newest block is ours.
+/// Bundles are accepted only if we lead a slot within this many slots after the newest block.
 const BUNDLE_SLOTS_AHEAD: u64 = 12;
 const PACKETS_AT_ONCE: usize = 128;
 

@@ -23,14 +23,13 @@ use {
 pub struct Publisher {
     node_state: Arc<NodeState>,
     stream: StreamTap,
-    /// The frozen banks from the root on.
     banks: HashMap<BlockKey, Arc<Bank>>,
     /// The rooted banks from the finalized one up to our root.
     chain: BTreeMap<Slot, Arc<Bank>>,
     /// Events for subscribers, which are held back until urgent work is done.
     outbox: Vec<ChainEvent>,
-    /// Keeps the writes of blocks that are rooted here and not finalized yet. A node without the full JSON-RPC API has
-    /// no watch and no pins.
+    /// A handle that retains the account writes of blocks that are rooted here but not finalized yet. Without the full
+    /// JSON-RPC API it is `None`, and no bank is pinned.
     watch: Option<WriteWatch>,
     pins: Vec<Pin>,
 }
@@ -140,8 +139,8 @@ impl Publisher {
         self.pin_published();
     }
 
-    /// Pins the banks that requests can get. Under Tower BFT our root is ahead of the cluster's, so that includes the
-    /// rooted banks that will be finalized next.
+    /// Keeps the accounts readable in the banks that JSON-RPC requests can get. Under Tower BFT our root is ahead of
+    /// the cluster's, so that includes the rooted banks that will be finalized next.
     fn pin_published(&mut self) {
         let Some(watch) = &self.watch else { return };
         let view = self.node_state.chain.load();
@@ -155,5 +154,5 @@ pub(super) fn key_of(bank: &Bank) -> BlockKey {
     BlockKey::new(bank.slot(), bank.hash())
 }
 
-/// The cluster's root is usually one or two slots behind ours.
+/// The most rooted banks kept readable for JSON-RPC. The cluster's root is usually one or two slots behind ours.
 const ROOTS_PINNED_MAX: usize = 8;

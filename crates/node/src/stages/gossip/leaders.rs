@@ -1,4 +1,4 @@
-//! Names the validators that must learn a new address first.
+//! Lists the upcoming leaders, which must be the first to learn this validator's new address.
 
 use {tandem_bank::Bank, tandem_types::Pubkey};
 

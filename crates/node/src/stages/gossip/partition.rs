@@ -12,7 +12,7 @@ use {
 pub struct PartitionWatch(Option<(Slot, MonoTime)>);
 
 impl PartitionWatch {
-    /// Raises or clears the problem. A root that advances proves that enough stake is reached, whatever gossip shows.
+    /// Raises or clears `StakeUnreachable`. An advancing root proves enough stake reachable, whatever gossip shows.
     pub fn update(&mut self, now: MonoTime, root: Slot, unreachable_percent: f64, problems: &Problems) {
         let since = self.0.filter(|(known, _)| *known == root).map_or(now, |(_, since)| since);
         self.0 = Some((root, since));

@@ -7,7 +7,6 @@ use {
     tandem_types::Slot,
 };
 
-/// A test fixture with a chain of empty blocks and a folder for their transaction history.
 struct Case {
     world: World,
     folder: PathBuf,

@@ -62,21 +62,20 @@ pub struct BlockBuilder {
     pub(super) out: ProducerOut,
     pub(super) pool: TransactionPool,
     pub(super) workers: Workers<Job, JobResult>,
-    /// The block events that are queued for the leader driver.
     pub outbox: Vec<Event>,
-    /// A block may be built on these banks. Under Alpenglow they are the root's and those above it.
+    /// The frozen banks that a block may be built on. Under Alpenglow they are the root and those above it.
     pub(super) banks: BTreeMap<Slot, Arc<Bank>>,
     /// The slot that Tower BFT's fork choice has reset to. `pacer` continues PoH from its bank.
     pub(super) tip: Option<Slot>,
     pub(super) pacer: Option<Pacer>,
-    /// Holds our last block and the Merkle root of its last FEC set, because the blockstore may not have them yet.
+    /// Our last block and the Merkle root of its last FEC set, kept because the blockstore may not have them yet.
     last: Option<(Block, Hash)>,
     open: Option<OpenBlock>,
-    /// These transactions were executed in a block that was given up, and wait to be scheduled again.
+    /// The transactions that were executed in an abandoned block, and wait to be scheduled again.
     discarded: VecDeque<TransactionRecord>,
     handover: QueueHandover,
     supplier: Option<Arc<Supplier>>,
-    /// These batches of BAM wait until the block's parent is settled.
+    /// The BAM batches that wait until the parent of the block in production is final.
     unchecked_batches: VecDeque<VerifiedBatch>,
 }
 
@@ -88,7 +87,7 @@ struct OpenBlock {
     tips: BlockTips,
     bam: BlockBam,
     timeline: Timeline,
-    /// The block was started early, and `ParentReady` has not settled its parent yet.
+    /// Whether the block was started early, on a parent that `ParentReady` has not confirmed yet.
     is_optimistic: bool,
     /// The certificates for the block's footer, under Alpenglow.
     votes: Option<Box<Footer>>,
@@ -131,8 +130,8 @@ impl BlockBuilder {
         self.expire();
     }
 
-    /// Forgets the bundles, which only the owner may hold, and the problem of its last crank. The ordinary transactions
-    /// go to the next owner, and stay here too in case there is none.
+    /// Stops leading: drops the bundles, which only the identity's owner may hold, and clears any tip crank alert.
+    /// Ordinary transactions go to the machine that takes over, and stay here too in case none does.
     pub(super) fn stop_leading(&mut self) {
         self.shared.leading.owner.store(None);
         self.shared.leading.bell.ring();
@@ -293,7 +292,7 @@ impl BlockBuilder {
         Ok(false)
     }
 
-    /// Adds the PoH hashes and ticks of Tower BFT that are due, and leaves room for the entries that the workers have.
+    /// Adds the due PoH hashes and ticks under Tower BFT, leaving room for the entries that are still executing.
     fn pace(&mut self, now: MonoTime) -> Pace {
         if self.pacer.as_ref().is_some_and(|pacer| pacer.room_after(now, HASHES_A_SLICE) < self.workers.out() as u64) {
             self.wait_for_workers(now);
@@ -385,9 +384,9 @@ fn slot_time(bank: &Bank) -> Duration {
     Duration::from_nanos(params.tick_ns().saturating_mul(params.ticks_per_slot))
 }
 
-/// The footer names the software that made the block.
+/// The user agent that our block footers carry.
 const AGENT: &str = concat!("tandem/", env!("CARGO_PKG_VERSION"));
 /// The stage makes this many PoH hashes, about 0.2 ms of work, before it reads its links again.
 const HASHES_A_SLICE: u64 = 2_000;
-/// While pacing holds transactions back, the budget is looked at this often.
+/// The interval at which the block's compute budget is rechecked while pacing holds transactions back.
 const PACING_STEP: Duration = Duration::from_millis(2);

@@ -19,12 +19,12 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Describes the workers. A second batch may wait for each, because the stage cuts shreds meanwhile.
+/// Returns the execution pool's settings. Each worker may have a second batch queued while the stage makes shreds.
 pub fn pool_config(threads: usize) -> PoolConfig {
     PoolConfig { name: "execute", threads, room: 2 * threads }
 }
 
-/// Shows the block in production to the workers.
+/// The bank of the block in production, shared with the workers, and whether they may still commit to it.
 pub struct Target {
     bank: Arc<Bank>,
     is_closed: AtomicBool,
@@ -34,12 +34,12 @@ pub struct Target {
 #[derive(Default)]
 struct Commits {
     is_sealed: bool,
-    /// Counts the batches that have begun to commit and are not in the block yet.
+    /// The number of batches that have begun to commit and are not recorded in the block yet.
     unrecorded: usize,
 }
 
 impl Target {
-    /// Returns a target that takes batches.
+    /// Wraps the bank of a new block, so that workers can execute and commit batches on it.
     pub fn new(bank: Arc<Bank>) -> Arc<Self> {
         Arc::new(Self { bank, is_closed: AtomicBool::new(false), commits: Mutex::default() })
     }
@@ -72,7 +72,7 @@ impl Target {
     }
 }
 
-/// Holds a batch that conflicts with no other batch in flight.
+/// A worker's batch of transactions, whose account locks conflict with no other batch in flight.
 #[doc(alias("Consumer", "ConsumeWorker"))]
 pub struct Job {
     pub target: Arc<Target>,
@@ -81,14 +81,14 @@ pub struct Job {
 
 pub struct JobResult {
     pub completion: Completion,
-    /// This is `None` if the batch has not committed.
+    /// The batch's execution results, or `None` if it was not committed.
     pub executed: Option<CommittedBatch>,
     pub worker: usize,
     pub ran: Range<Instant>,
 }
 
 impl Job {
-    /// Runs the batch. A unit of which one transaction cannot be prepared any more is dropped whole.
+    /// Executes and commits the batch. A bundle is dropped whole if one of its transactions is no longer valid.
     pub fn run(self) -> JobResult {
         let began = Instant::now();
         let (completion, executed) = self.execute();
@@ -155,7 +155,8 @@ impl Job {
     }
 }
 
-/// Marks the units that copy more than the scheduler has allowed for, and returns how many come before the first one.
+/// Marks as `Heavy` each transaction or bundle that copies more account data than the scheduler has budgeted. Returns
+/// how many come before the first such one.
 fn weigh(bank: &Bank, units: &mut [Work], outcomes: &mut [Outcome]) -> usize {
     for (work, outcome) in units.iter_mut().zip(outcomes.iter_mut()) {
         let copied_bytes =
@@ -167,7 +168,7 @@ fn weigh(bank: &Bank, units: &mut [Work], outcomes: &mut [Outcome]) -> usize {
     outcomes.iter().take_while(|outcome| **outcome == Outcome::Retry).count()
 }
 
-/// Copying this much takes about as long as a swap, so it is not worth a second trip through the scheduler.
+/// The account bytes that a transaction may copy over budget without being rescheduled. It costs about one token swap.
 const LIGHT_BYTES_MAX: u64 = 256 << 10;
 
 /// Refuses a transaction whose lookup tables name other accounts on this fork than they did on its arrival. The

@@ -27,35 +27,34 @@ pub struct TransactionPool {
     scheduler: Scheduler,
     waiting: AHashMap<u64, Work>,
     payers: Payers,
-    /// These transactions wait for their blockhash to be replayed, each up to a block height.
+    /// The transactions whose blockhash is not replayed yet, each with the block height up to which it waits.
     deferred: Vec<(VerifiedTransaction, u64)>,
-    /// Holds the way back to BAM for each of its batches that waits or is in flight.
+    /// The reply handle of each BAM batch that is queued or executing, by id.
     replies: AHashMap<u64, Reply>,
     tip_accounts: Vec<Pubkey>,
     pub flow: FlowCounts,
-    /// The transactions of the blocks up to this slot have been removed.
+    /// The slot up to which transactions that landed in replayed blocks have been removed from the pool.
     replayed: Slot,
     next_id: u64,
-    /// Counts the bundles that expired since `take_expired_bundles`.
     expired_bundles: u64,
-    /// A block has room for this many chains of transactions that each reach the limit of copied bytes.
+    /// A block's limit on copied account data, as a multiple of the limit for transactions that share one account.
     heavy_chains: u64,
     node_state: Arc<NodeState>,
 }
 
-/// Holds the transactions of one unit. They are prepared and costed when they arrive, and never copied.
+/// A transaction, bundle or BAM batch that is scheduled whole. It is sanitized and costed on arrival, never cloned.
 pub struct Work {
     pub id: u64,
     pub queue: Queue,
     pub transactions: Vec<PreparedTx>,
     pub costs: Vec<RequestedCost>,
     pub prepared_by: PrepareToken,
-    /// Names the payer and the fee of an ordinary transaction.
+    /// The fee payer and the fee, if this is an ordinary transaction.
     pub fee: Option<(Pubkey, u64)>,
     pub priority: u64,
-    /// The transactions are committed only if all of them succeed.
+    /// Whether the transactions are committed only if all of them succeed.
     pub is_atomic: bool,
-    /// The scheduler allows for this many copied bytes.
+    /// The bytes of account data that the scheduler expects these transactions to copy during execution.
     pub copied_bytes: u64,
     pub is_prefetched: bool,
 }
@@ -69,11 +68,11 @@ pub struct WorkBatch {
 pub struct Completion {
     pub id: BatchId,
     pub queue: Queue,
-    /// These are the id and the number of transactions of the first unit. A unit of several is alone in its batch.
+    /// The id and transaction count of the batch's first item. An item of several transactions is alone in its batch.
     pub first_unit: (u64, usize),
-    /// Has one outcome for each unit.
+    /// The outcome of each transaction or bundle in the batch.
     pub outcomes: Vec<Outcome>,
-    /// These units are to be tried again.
+    /// The transactions and bundles of the batch that must be scheduled again.
     pub again: Vec<Work>,
 }
 
@@ -128,14 +127,14 @@ impl TransactionPool {
         self.schedule(|scheduler, dropped| scheduler.begin_block(bank.block_height(), limits, dropped));
     }
 
-    /// Closes the block. A crank and the batches of BAM are good for their own block only.
+    /// Ends scheduling for the current block, and drops its tip crank and BAM batches, which no other block may use.
     pub fn end_block(&mut self) {
         self.scheduler.end_block();
         self.clear(Queue::TipCrank);
         self.clear(Queue::Bam);
     }
 
-    /// Works like `Scheduler::hold_tips`.
+    /// Sets whether the scheduler holds back transactions that write a tip account.
     pub fn hold_tips(&mut self, holds_tips: bool) {
         self.scheduler.hold_tips(holds_tips);
     }
@@ -152,7 +151,7 @@ impl TransactionPool {
             .collect()
     }
 
-    /// Drops what a child of `bank` would not accept any more.
+    /// Drops the queued transactions and bundles that a child of `bank` would no longer accept.
     pub fn expire(&mut self, bank: &Arc<Bank>) {
         self.remove_processed(bank);
         self.retry_deferred(bank);
@@ -160,7 +159,7 @@ impl TransactionPool {
         self.node_state.metrics.scheduler.set_waiting(self.scheduler.waiting(Queue::Transactions));
     }
 
-    /// Works like `Scheduler::priority_floor`.
+    /// Returns the lowest transaction priority for which the scheduler's queue has room.
     pub fn priority_floor(&self) -> u64 {
         self.scheduler.priority_floor()
     }
@@ -170,7 +169,7 @@ impl TransactionPool {
         self.scheduler.front(Queue::Transactions).map(|unit| unit.id)
     }
 
-    /// Returns the id that the next unit will get.
+    /// Returns the id that the next queued transaction or bundle will get.
     pub fn next_id(&self) -> u64 {
         self.next_id
     }
@@ -180,7 +179,7 @@ impl TransactionPool {
         wincode::serialize(&self.waiting.get(&id)?.transactions.first()?.to_versioned_transaction()).ok()
     }
 
-    /// Starts to read the accounts of the units that will run next, so that none waits for the disk under its locks.
+    /// Starts loading the accounts of the transactions that run next, so that none waits for the disk holding locks.
     pub fn prefetch(&mut self, bank: &Bank) {
         let accounts = bank.forks().accounts();
         if !accounts.rooted().has_slow_reads() {
@@ -204,13 +203,13 @@ impl TransactionPool {
         std::mem::take(&mut self.expired_bundles)
     }
 
-    /// Works like `Scheduler::next_batch`.
+    /// Returns the scheduler's next batch from `queues` within the budget `paced_cost`, or why there is none.
     pub fn next_batch(&mut self, queues: &[Queue], paced_cost: u64) -> Result<WorkBatch, Pause> {
         let batch = self.schedule(|scheduler, dropped| scheduler.next_batch(queues, paced_cost, dropped))?;
         Ok(WorkBatch { id: batch.id, queue: batch.queue, units: batch.ids.iter().map(|id| self.take(*id)).collect() })
     }
 
-    /// Takes a batch back, which frees its accounts. `periods` says when it ran.
+    /// Takes back an executed batch and unlocks its accounts. `periods` is a bit mask of the time slices it ran in.
     pub fn complete(&mut self, Completion { id, queue, first_unit, outcomes, again }: Completion, periods: u64) {
         let (size, failure) = (first_unit.1, if queue == Queue::Bundles { "bundle_failed" } else { "failed" });
         for outcome in &outcomes {
@@ -224,7 +223,7 @@ impl TransactionPool {
         self.schedule(|scheduler, dropped| scheduler.complete(id, &outcomes, periods, dropped));
     }
 
-    /// Drops the transactions that the new blocks on the fork of `bank` have.
+    /// Drops the queued transactions that have landed in new blocks on the fork of `bank`.
     fn remove_processed(&mut self, bank: &Arc<Bank>) {
         let before = self.replayed;
         let new = successors(Some(bank.clone()), |bank| bank.parent()).take_while(|bank| bank.slot() > before);
@@ -290,9 +289,10 @@ impl TransactionPool {
     }
 }
 
-/// A core copies into fresh memory about twice as fast, so a full chain takes a follower half of the slot.
+/// The assumed speed of copying account data. A core is about twice as fast, so transactions that use up one account's
+/// copy limit take half a slot to replay.
 const COPIED_BYTES_PER_NS: u64 = 1;
-/// The number of best-paying units whose accounts are prefetched. A flood of cheap ones must not empty the read cache.
+/// The best-paying transactions or bundles whose accounts are prefetched. Cheap ones must not flush the read cache.
 const PREFETCHED_UNITS_MAX: usize = 256;
 /// The most new blocks searched for pooled transactions that have landed. Others are found when scheduled, or expire.
 const REPLAYED_BLOCKS_MAX: usize = 16;

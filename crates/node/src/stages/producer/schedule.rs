@@ -6,7 +6,6 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot},
 };
 
-/// Returns the PoH and timing parameters of the bank's slot.
 pub(super) fn params_of(bank: &Bank) -> BlockParams {
     BlockParams {
         ticks_per_slot: bank.ticks_per_slot(),

@@ -13,7 +13,7 @@ use {
     tandem_types::MonoTime,
 };
 
-/// Decides when the peers have moved, from the number of packets that they have sent to this machine.
+/// A detector of when peers have stopped sending to this machine after a handover, based on its packet count.
 pub(super) struct Drain {
     started_at: MonoTime,
     active_at: MonoTime,
@@ -21,12 +21,13 @@ pub(super) struct Drain {
 }
 
 impl Drain {
-    /// Starts the drain period at `now`.
+    /// Starts the period in which this machine still relays traffic after handing over the identity.
     pub fn new(now: MonoTime) -> Self {
         Self { started_at: now, active_at: now, received: 0 }
     }
 
-    /// Silence during the pair's leader window proves nothing, because Turbine sends a leader none of its own shreds.
+    /// Returns whether relaying after a handover can end, because peers have stopped sending here or time is up.
+    /// Silence during our leader window does not count, because Turbine sends a leader none of its own shreds.
     pub fn is_over(&mut self, now: MonoTime, received: u64, is_own_window: bool) -> bool {
         if received != self.received || is_own_window {
             (self.active_at, self.received) = (now, received);
@@ -35,8 +36,8 @@ impl Drain {
     }
 }
 
-/// Blocks while the stages forward to the new owner, for 6 s at most. Returns at once if the node exits for another
-/// reason than a takeover, and as soon as no machine is subscribed.
+/// Blocks while the stages relay to the machine that took over the identity, for 6 s at most. Returns at once if the
+/// node exits for another reason than a takeover, and as soon as no machine is subscribed.
 pub fn drain(shared: &Shared, exit: &ExitLatch, reason: &Failure) {
     let Shared { node_state, relay, clock, .. } = shared;
     if reason.status != Status::Fenced || !relay.has_subscriber() {
@@ -57,6 +58,6 @@ pub fn drain(shared: &Shared, exit: &ExitLatch, reason: &Failure) {
     tracing::info!(ms = clock.now().since(drain.started_at).as_millis(), "stopped forwarding to the new owner");
 }
 
-/// Longer than a slot, so that the pause between two blocks does not end the forwarding.
+/// The silence that ends relaying after a handover. It exceeds a slot, and so the pause between two blocks.
 const QUIET_FOR: Duration = Duration::from_millis(600);
 const CHECK_EVERY: Duration = Duration::from_millis(50);

@@ -9,7 +9,7 @@ use {
     tokio::io::{AsyncRead, AsyncReadExt},
 };
 
-/// The first frame in each direction. It tells the other machine of the pair from other holders of a certificate.
+/// The first frame in each direction. It distinguishes the failover partner from other holders of a TLS certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Hello {
     pub genesis_hash: Hash,
@@ -119,5 +119,5 @@ const TRANSACTION: u8 = 6;
 const EARNINGS_REQUEST: u8 = 7;
 const EARNINGS_RECORD: u8 = 8;
 const TRANSACTION_BYTES_MAX: u16 = 4_096;
-/// Every shred and every Alpenglow message fits into one network packet, and so into this.
+/// The size limit of a frame body with a shred or an Alpenglow message, each of which fits into one network packet.
 pub(super) const BODY_MAX: u16 = 1_536;

@@ -45,7 +45,7 @@ pub struct RelayLink {
     out: RelayOut,
 }
 
-/// Holds one of the places for subscribers, and the reading ends of the queues.
+/// One subscriber's receivers of the relay's queues. It counts towards `SUBSCRIBERS_MAX` until it is dropped.
 struct Subscription {
     relay: Relay,
     messages: Receiver<Frame>,
@@ -54,7 +54,7 @@ struct Subscription {
 }
 
 impl RelayLink {
-    /// `hello` describes this process.
+    /// Creates the handler of relay connections. `hello` introduces this process to the failover partner.
     pub fn new(shared: &Shared, out: RelayOut, hello: Hello) -> Self {
         Self { hello, relay: shared.relay.clone(), node_state: shared.node_state.clone(), out }
     }
@@ -238,10 +238,10 @@ async fn write(output: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resu
     timeout(DEADLINE, written).await?
 }
 
-/// One place is for the other machine, and one for its next process while the old connection times out.
+/// The most relay subscribers: the failover partner, and its restarted process while the old connection times out.
 pub(super) const SUBSCRIBERS_MAX: usize = 2;
 const BATCH_BYTES: usize = 64 << 10;
-/// A batch and the socket each hold this much of unsent transactions, so a vote or a shred has little in front of it.
+/// The most unsent transaction bytes in a write batch or the socket, so that votes and shreds wait behind little.
 pub const UNSENT_BYTES_MAX: u32 = 16 << 10;
 const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
 /// The link counts as lost after this silence, which outlasts a TCP retransmission and 0.2.0's heartbeat of 500 ms.

@@ -19,7 +19,7 @@ pub struct Ownership {
 }
 
 impl Ownership {
-    /// Records the present state. Returns true if it differs from the last one.
+    /// Records whether this node owns the staked identity. Returns true if that has changed.
     pub fn update(&mut self, now: MonoTime, is_owner: bool) -> bool {
         let has_changed = is_owner != self.is_owner;
         if has_changed {
@@ -28,7 +28,7 @@ impl Ownership {
         has_changed
     }
 
-    /// Returns true if this node took over so recently that peers may still send to the old owner.
+    /// Returns whether this node took over the identity so recently that peers may still send to the other machine.
     pub fn is_new_owner(&self, now: MonoTime) -> bool {
         self.is_owner && self.is_recent(now)
     }
@@ -38,13 +38,13 @@ impl Ownership {
     }
 }
 
-/// Returns true if the pair leads this slot. A standby runs under another identity and knows it by the vote account.
+/// Returns whether `leader` is our validator. A standby has another identity, and recognizes it by the vote account.
 pub fn is_own_leader(node_state: &NodeState, leader: &SlotLeader) -> bool {
     Some(leader.vote) == node_state.vote_account || leader.identity == **node_state.identity.load()
 }
 
-/// Returns true if all votes and shreds are to be relayed. `tip` is the newest replayed slot, and `leads` says whether
-/// the pair leads a slot.
+/// Returns whether all votes and shreds should go to the failover partner. `tip` is the newest replayed slot, and
+/// `leads` says whether our validator leads a slot.
 pub fn relays_everything(ownership: &Ownership, now: MonoTime, tip: Slot, leads: impl Fn(Slot) -> bool) -> bool {
     match ownership.is_owner {
         true => (tip.saturating_add(1)..=tip.saturating_add(SLOTS_BEFORE_WINDOW)).any(leads),
@@ -52,7 +52,7 @@ pub fn relays_everything(ownership: &Ownership, now: MonoTime, tip: Slot, leads:
     }
 }
 
-/// agave's Turbine keeps an address for 5 s, and gossip needs some time to deliver the new one.
+/// The time that peers need to use our new address: agave's Turbine caches one for 5 s, and gossip adds a delay.
 pub(super) const PEERS_MOVE_WITHIN: Duration = Duration::from_secs(6);
-/// Three leader windows. After an earlier handover, repair has time to fetch what the new owner lacks.
+/// How early before our leader window all traffic is relayed. After an earlier handover, repair has time to fill gaps.
 const SLOTS_BEFORE_WINDOW: Slot = 12;

@@ -54,7 +54,7 @@ impl Machine {
     }
 }
 
-/// The paused clock advances only when all tasks are idle.
+/// Waits until all tasks are idle, which is when tokio's paused clock advances.
 async fn settle() {
     sleep(Duration::from_millis(1)).await;
 }

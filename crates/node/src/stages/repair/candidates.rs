@@ -15,7 +15,7 @@ use {
 };
 
 pub(super) struct Candidates {
-    /// Candidates have their own fetcher, so that one which nobody serves cannot hold up a certified block.
+    /// A separate fetcher for uncertified blocks, so that one which nobody serves cannot hold up a certified block.
     pub fetcher: BlockFetcher,
     wanted: BTreeMap<Block, State>,
     /// The fetched blocks, which are kept to save a second fetch when their certificate arrives.
@@ -29,7 +29,7 @@ enum State {
     Received {
         parent: Block,
     },
-    /// Votor knows the parent, or the block does not name a valid one.
+    /// Nothing is left to fetch: Votor knows the block's parent, or the block names no valid one.
     Done,
 }
 
@@ -38,7 +38,7 @@ impl Candidates {
         Self { fetcher: BlockFetcher::new(seed), wanted: BTreeMap::new(), fetched: BTreeMap::new() }
     }
 
-    /// Notes a block that Votor lacks. Votor needs no parent in the first slot of a window.
+    /// Notes a SafeToNotar block whose parent Votor lacks. The first slot of a leader window needs none.
     pub(super) fn add(&mut self, now: MonoTime, block: Block) {
         if !block.slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) {
             self.wanted.entry(block).or_insert(State::Missing { since: now });
@@ -48,15 +48,15 @@ impl Candidates {
         }
     }
 
-    /// Drops the candidates up to a finalized slot.
+    /// Forgets the SafeToNotar blocks up to the slot `finalized`.
     pub(super) fn forget(&mut self, finalized: Slot) {
         self.fetcher.forget(finalized);
         self.wanted.retain(|block, _| block.slot > finalized);
         self.fetched.retain(|block, _| block.slot > finalized);
     }
 
-    /// Starts to fetch the candidates that ordinary repair cannot bring. Calls `report` with each received block and
-    /// its parent, and again next time if that returns false.
+    /// Starts to fetch the SafeToNotar blocks that ordinary repair cannot bring. Calls `report` with each received
+    /// block and its parent, and again next time if that returns false.
     pub(super) fn poll(
         &mut self,
         now: MonoTime,
@@ -99,7 +99,7 @@ impl Candidates {
         }
     }
 
-    /// Hands over the data shreds of a block that was fetched as a candidate.
+    /// Removes and returns the data shreds of a block that was fetched before it had a certificate.
     pub(super) fn take_shreds(&mut self, block: Block) -> Option<Vec<Shred>> {
         self.fetched.remove(&block)
     }
@@ -112,7 +112,7 @@ fn parent_of(block: Block, shreds: &[Shred]) -> Option<Block> {
     (alpenglow_block_id(&roots, slot, id) == block.id).then_some(Block { slot, id })
 }
 
-/// A candidate needs votes of 20 % of the stake, so a slot has five at most. The oldest is dropped first.
+/// The most SafeToNotar blocks tracked, oldest dropped first. Each needs 20 % of the stake, so a slot has at most 5.
 const WANTED_MAX: usize = 64;
-/// A window has three slots after its first, and the largest block takes 40 MB.
+/// The most uncertified blocks in memory: one per slot of a leader window after its first, each of up to 40 MB.
 const FETCHED_MAX: usize = 3;

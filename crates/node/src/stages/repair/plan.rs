@@ -20,7 +20,6 @@ use {
     tandem_types::Slot,
 };
 
-/// The repair state of a slot for which the blockstore has shreds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct SlotState {
     pub parent: Slot,
@@ -41,7 +40,6 @@ impl SlotState {
 
 pub(super) struct PlanInputs<'a> {
     pub root: Slot,
-    /// The slot the cluster has reached.
     pub tip: Slot,
     /// The time for which the cluster's tip has been ahead of the blockstore's shreds.
     pub behind_for: Duration,
@@ -170,7 +168,7 @@ pub(super) const HOLES_MAX: usize = 2_048;
 const GAPS_MAX: usize = 1_024;
 /// The time without a new slot after which repair probes for later slots.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
-/// A little longer than a slot of 200 ms.
+/// The time without a new slot after which eager repair probes for later slots. It just exceeds a 200 ms slot.
 const EAGER_QUIET_AFTER: Duration = Duration::from_millis(250);
 const PROBE_NEAR: u64 = 8;
 /// The furthest probe, in slots (about 15 minutes). A node further behind relies on gossip or on a new snapshot.
@@ -293,7 +291,7 @@ mod tests {
         assert_eq!(plan(&[1, 2], 2, 0), "");
     }
 
-    /// The cluster stands at slots 20 to 23, after skipping 12 to 19. No feeler from slot 11 meets those four.
+    /// The cluster halted with blocks in slots 20 to 23, after skipping 12 to 19. Probes from slot 11 miss them.
     #[test]
     fn every_slot_behind_a_run_of_skipped_ones_is_asked_for_in_time() {
         let known = BTreeMap::from([(11, SlotState::complete(0, Duration::MAX))]);

@@ -13,7 +13,7 @@ use {
 
 pub(super) struct RequestSigner {
     port: UdpPort,
-    /// Each job returns the number of requests that it has sent.
+    /// The threads that sign and send repair requests. Each job returns the number that it has sent.
     pub(super) workers: Workers<Job, u64>,
 }
 
@@ -58,7 +58,7 @@ pub(super) fn send(port: &UdpPort, packets: &[(SocketAddr, Vec<u8>)]) -> u64 {
 }
 
 const REQUESTS_A_JOB: usize = 64;
-/// This many jobs hold the client's largest window.
+/// The most queued signing jobs, which is enough for all requests that the repair client can have outstanding.
 const JOBS_MAX: usize = 32;
-/// Fewer requests are signed before another thread is awake.
+/// The fewest requests that go to worker threads. Signing fewer inline is faster than waking a thread.
 const REQUESTS_FOR_WORKERS_MIN: usize = 8;

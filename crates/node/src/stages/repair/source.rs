@@ -1,4 +1,4 @@
-//! Reads the blockstore for the repair server and for the plan of the client.
+//! Reads the blockstore to answer repair requests, and to decide which shreds this node must request.
 
 use {
     super::plan::SlotState,
@@ -31,7 +31,7 @@ impl ShredSource for Source<'_> {
     }
 }
 
-/// Caches what the plan needs of a complete slot.
+/// The cached metadata of a complete slot, used to decide which shreds to repair.
 pub(super) struct CompleteSlot {
     parent: Slot,
     first_shred_at: UnixMillis,

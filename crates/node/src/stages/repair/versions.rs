@@ -36,7 +36,6 @@ pub(super) enum Evidence {
     Final,
 }
 
-/// The state of a certified block in the blockstore.
 pub(super) enum LocalState {
     Here {
         parent: Block,
@@ -135,7 +134,7 @@ impl Versions {
         Some(DivergentBlock { block: Block { slot: *slot, id: agreed.id }, is_last: is_last(agreed) })
     }
 
-    /// Returns the oldest finalized block that is complete in the blockstore, and dead on the right parent.
+    /// Returns the oldest finalized block that is complete here, and marked dead although its true parent is replayed.
     pub fn finalized_dead(&self, root: Slot, blockstore: &BlockstoreReader) -> Option<Block> {
         let finalized = self.0.iter().filter(|(_, agreed)| agreed.why == Evidence::Final);
         let mut blocks = finalized.map(|(slot, agreed)| Block { slot: *slot, id: agreed.id });

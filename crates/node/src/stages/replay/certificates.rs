@@ -75,7 +75,7 @@ impl ReplayStage {
     }
 
     /// Offers a frozen Alpenglow bank to the producer as a parent, and checks whether it rewards a vote of our account
-    /// that a twin cast eight slots earlier.
+    /// that another process cast eight slots earlier.
     pub(super) fn report_frozen(&self, bank: &Arc<Bank>) -> Result<(), Failure> {
         if !bank.is_alpenglow() {
             return Ok(());
@@ -89,7 +89,7 @@ impl ReplayStage {
         self.out.producer.answer(ProducerInput::Frozen(bank.clone()))
     }
 
-    /// Reports a twin's vote for `slot` to the role stage, if this node owns the identity.
+    /// Tells the role stage that another process voted for `slot` with our account, if this node owns the identity.
     fn report_twin(&self, slot: Slot) {
         if self.shared.node_state.gossip_identity.is_owner() {
             self.out.role.offer(RoleInput::Event(RoleEvent::VoteElsewhere { slot, voter_stopped: false }));

@@ -12,7 +12,7 @@ use {
 };
 
 impl ReplayStage {
-    /// Looks for such a block if replay has frozen nothing since the last call.
+    /// If replay is stalled, finds a wrong or dead ancestor of the confirmed blocks, and has it fetched again.
     pub(super) fn replace_block_under_confirmed(&mut self, is_stalled: bool) {
         let (root, blockstore) = (self.machine.root(), &self.shared.node_state.blockstore);
         self.confirmed = self.confirmed.split_off(&root);
@@ -47,6 +47,6 @@ fn wrong_block(blockstore: &BlockstoreReader, root: Slot, confirmed: &BTreeMap<S
     }
 }
 
-/// Votes do not name block ids, so a leader could give us a version of its confirmed slot with another ancestry. This
-/// many confirmed slots need the leaders of eight windows in a row.
+/// The confirmed descendants needed to replace a block. Votes do not name block ids, so one leader could fake the
+/// ancestry of its confirmed slot; faking this many takes the leaders of eight windows in a row.
 const CONFIRMED_ABOVE_MIN: usize = 32;

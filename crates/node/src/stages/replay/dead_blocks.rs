@@ -1,7 +1,7 @@
-//! Remembers why blocks are dead, and executes one with a fault of form again once the cluster has finalized it.
+//! Remembers why blocks are dead, and replays one that only broke a format rule once the cluster has finalized it.
 //!
-//! Both machines of a pair apply the same rules. If the cluster drops a rule that this version still has, one block
-//! would otherwise stop both of them. The bank hash still has to be the cluster's, and the operator is paged.
+//! Both machines of a failover pair apply the same rules. If the cluster drops a rule that this version still has, one
+//! block would otherwise stop both. The bank hash still has to be the cluster's, and the operator is paged.
 
 use {
     super::{ReplayStage, block_of},
@@ -17,18 +17,17 @@ use {
     tandem_types::{Block, BlockId, Hash, MonoTime, Slot},
 };
 
-/// The dead blocks above the root, and the rules that were waived lately.
+/// The dead blocks above the root, and the format rules that were recently waived to follow the cluster.
 #[derive(Default)]
 pub(super) struct DeadBlocks {
-    /// The reason why each block has failed in this process.
     pub reasons: BTreeMap<Slot, DeadReason>,
     pub waivers: BTreeMap<Slot, Waiver>,
-    /// The time at which each rule was last waived.
+    /// When each block format rule was last ignored in order to follow the cluster.
     waived_at: BTreeMap<BlockRule, MonoTime>,
 }
 
 impl DeadBlocks {
-    /// Returns true if the block has failed for a reason that no waiver removes.
+    /// Returns whether the block is dead for another reason than a format rule, which alone could be waived.
     pub fn is_past_waiver(&self, slot: Slot) -> bool {
         self.reasons.get(&slot).is_some_and(|dead| !matches!(dead, DeadReason::Form(_)))
     }
@@ -56,13 +55,13 @@ impl ReplayStage {
         reason
     }
 
-    /// Returns true if the block's faults of form are waived, as they are for a block that an earlier run has rooted.
+    /// Returns whether replay ignores this block's format violations, as it does for one rooted before a restart.
     pub(super) fn has_waiver(&self, slot: Slot) -> bool {
         self.dead.waivers.contains_key(&slot)
             || slot <= self.rooted_before && self.shared.node_state.blockstore.is_root(slot)
     }
 
-    /// Executes a finalized block of Alpenglow again, with its faults of form waived.
+    /// Replays a dead Alpenglow block that the cluster has finalized, this time ignoring its format violations.
     pub(super) fn revive(&mut self, Block { slot, id }: Block) {
         self.dead.waivers.insert(slot, Waiver::BlockId(id));
         if self.machine.is_dead(slot) && !self.dead.is_past_waiver(slot) {
@@ -82,9 +81,9 @@ impl ReplayStage {
         self.disagree(block.slot, block.id);
     }
 
-    /// Waives the faults of form of a block that is fetched again under Tower BFT. `wanted` is the confirmed bank hash,
-    /// or else the block id that confirmed blocks descend from. A bank hash does not tell a well-formed version from a
-    /// malformed one, so the first fetch gets no waiver.
+    /// Lets replay ignore the format violations of a block that is refetched under Tower BFT. `wanted` is the confirmed
+    /// bank hash, or else the block id that confirmed blocks descend from. A bank hash does not tell a well-formed
+    /// version from a malformed one, so the first fetch gets no waiver.
     pub(super) fn waive_refetched(&mut self, slot: Slot, wanted: Hash) {
         if self.machine.times_dumped(slot) > 1 && matches!(self.dead.reasons.get(&slot), Some(DeadReason::Form(_))) {
             let is_bank_hash = self.confirmed.get(&slot) == Some(&wanted);
@@ -93,7 +92,7 @@ impl ReplayStage {
         }
     }
 
-    /// Keeps Votor from notarizing a block that was frozen under a waiver, and pages the operator.
+    /// Keeps Votor from notarizing a block that was frozen despite a format violation, and alerts the operator.
     pub(super) fn report_waived(&mut self, bank: &Bank, fault: &FormFault) -> Result<(), Failure> {
         if let Some(parent) = bank.parent().filter(|_| bank.is_alpenglow()) {
             self.out.votor.send(VotorInput::Malformed { block: block_of(bank), parent: block_of(&parent) })?;
@@ -111,7 +110,7 @@ impl ReplayStage {
         Ok(())
     }
 
-    /// Forgets the rooted slots, and ends the page when no rule has been waived for a while.
+    /// Forgets dead blocks up to the root, and clears the alert `BlockRuleWaived` once no waiver is recent.
     pub(super) fn prune_dead_blocks(&mut self, now: MonoTime) {
         let (dead, above_root) = (&mut self.dead, self.machine.root() + 1);
         (dead.reasons, dead.waivers) = (dead.reasons.split_off(&above_root), dead.waivers.split_off(&above_root));

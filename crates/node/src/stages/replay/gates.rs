@@ -12,9 +12,9 @@ use {
 };
 
 pub(super) struct GateForecast {
-    /// Lists the gates on chain that this version lacks.
+    /// The feature gates on chain that this version does not implement.
     pub foreign: Vec<GateAccount>,
-    /// Is the percentage of the stake whose release may know gates that ours does not, if that is more than half.
+    /// The percentage of stake that announces a newer feature set than ours, if that is more than half.
     newer_percent: Option<u128>,
 }
 
@@ -36,13 +36,13 @@ impl GateForecast {
         Self { foreign: root.unsupported_gates(), newer_percent }
     }
 
-    /// Lists the missing gates that the cluster really has. The text is empty if there are none.
+    /// Names the feature gates that this version lacks. Unknown ones count only if most stake runs a newer release.
     pub fn missing_names(&self) -> String {
         let real = self.foreign.iter().filter(|account| account.gate.is_some() || self.newer_percent.is_some());
         Vec::from_iter(real.take(NAMES_MAX).map(ToString::to_string)).join(", ")
     }
 
-    /// Raises or clears the two problems, of which a node has at most one.
+    /// Raises or clears the problems `FeatureUnsupported` and `NewerRelease`, of which a node has at most one.
     pub fn report(&self, problems: &Problems, root: &Bank) {
         let (names, epoch) = (self.missing_names(), root.epoch() + 1);
         if names.is_empty() {

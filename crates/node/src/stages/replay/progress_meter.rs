@@ -16,7 +16,7 @@ pub(super) struct ProgressMeter {
 }
 
 impl ReplayStage {
-    /// Orders a pending root, chooses the fork to replay first, and logs how far behind replay is.
+    /// Requests the write of a pending root, chooses the fork to replay first, and logs how far behind replay is.
     pub(super) fn poll(&mut self, now: MonoTime) -> Result<(), Failure> {
         if now < self.pace.next_poll {
             return Ok(());

@@ -29,7 +29,7 @@ struct PendingRoot {
     snapshot: Option<SnapshotKind>,
     /// Whether the root has been sent to the root stage.
     is_out: bool,
-    /// Whether the write failed on a full disk. The root and all later blocks stay in memory until a retry succeeds.
+    /// Whether writing the root failed on a full disk. It and all later blocks stay in memory until a retry succeeds.
     is_stuck: bool,
 }
 

@@ -47,7 +47,7 @@ impl ReplayStage {
         }
     }
 
-    /// Makes a shadow run activate the unknown gates that give the cluster's bank hash, when it replays the slot again.
+    /// In `validator shadow`, makes the slot's next replay activate the unknown features that yield the hash `wanted`.
     pub(super) fn adopt_activations(&self, slot: Slot, wanted: Hash) {
         let settings = self.forks.feature_settings();
         if settings.follows_any

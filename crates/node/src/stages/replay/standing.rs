@@ -60,8 +60,8 @@ fn report(root: &Bank, vote_account: &Pubkey) -> AdmissionReport {
     }
 }
 
-/// Returns why the votes do not count, and a remedy. Past epoch stakes record no cause and cannot change, so this uses
-/// what the `next` computation of stakes would find.
+/// Returns why our vote account is excluded from Alpenglow voting, and a remedy. Past epoch stakes record no cause and
+/// cannot change, so this uses what the `next` computation of stakes would find.
 fn explain(next: &EpochAdmission, vote_account: &Pubkey) -> (String, String) {
     let sol = |lamports: u64| lamports as f64 / 1e9;
     match next.exclusion {
@@ -96,7 +96,7 @@ fn explain(next: &EpochAdmission, vote_account: &Pubkey) -> (String, String) {
     }
 }
 
-/// Converts the cause to agave's admission ticket error, or returns `None` if agave has no equivalent.
+/// Converts the reason for a voter's exclusion to agave's admission ticket error, if agave has an equivalent.
 fn ticket_failure(exclusion: ExclusionReason) -> Option<TicketFailure> {
     match exclusion {
         ExclusionReason::NoStake => Some(TicketFailure::VoteAccountNotFound),

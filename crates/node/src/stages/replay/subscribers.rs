@@ -23,14 +23,14 @@ impl ReplayStage {
         }
     }
 
-    /// Streams what the workers have finished in the background. Returns when to look again, if they have more.
+    /// Sends newly executed entries to the gRPC stream. Returns when to poll again, if more are outstanding.
     pub(super) fn stream_finished(&mut self, now: MonoTime) -> Option<MonoTime> {
         self.building.values_mut().for_each(|building| self.shared.stream.executed(building.take_entries()));
         self.building.values().any(|building| building.has_unstreamed()).then(|| now + STREAM_INTERVAL)
     }
 }
 
-/// Reports transactions before they are executed.
+/// Tells subscribers the signatures of a block's transactions before they are executed.
 pub(super) fn report_arrived(
     subscribers: &broadcast::Sender<Arc<ReceivedSignatures>>,
     slot: Slot,

@@ -26,7 +26,6 @@ use {
     tandem_wire::vote_tx,
 };
 
-/// A fixture with a blockstore to fill, and the readers of the replay stage's output links.
 struct Case {
     world: World,
     blockstore: Blockstore,

@@ -38,7 +38,7 @@ impl ReplayStage {
         false
     }
 
-    /// Logs and counts the restart of a block whose marker the replay machine has accepted.
+    /// Logs and counts that the replay of a block restarts on `parent` because of an UpdateParent marker.
     pub(super) fn report_restart(&self, slot: Slot, parent: Slot) {
         tracing::info!(slot, parent, "the block has an UpdateParent marker: replay starts at it, on the new parent");
         self.shared.node_state.counters.add(Counter::BlocksWithUpdateParent, 1);

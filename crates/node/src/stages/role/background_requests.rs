@@ -20,25 +20,24 @@ pub struct SharedStore {
     pub keys: Keys,
     pub instance: InstanceId,
     pub host: String,
-    /// The settings of `--failover auto`, if it is on.
     pub config: Option<AutoConfig>,
 }
 
 /// A callback that switches the etcd watch to another identity. It returns `None` with a file vote store.
 pub type WatchIdentity = Box<dyn FnMut(Pubkey) -> Result<Option<SharedStore>, Failure> + Send>;
 
-/// The queues of the threads. Dropping them ends the threads.
+/// The request queues of the threads that call etcd in the background. Dropping them ends the threads.
 pub(super) struct BackgroundRequests {
     heartbeats: Sender<BackgroundRequest>,
     probes: Sender<BackgroundRequest>,
     presence: Sender<BackgroundRequest>,
 }
 
-/// Heartbeats overlap, so that they keep their interval when one call takes longer than that.
+/// The threads that write heartbeats to etcd. Calls overlap, so that a slow one does not delay the next.
 const HEARTBEAT_THREADS: usize = 6;
 
 impl BackgroundRequests {
-    /// Starts the threads. `vote_keys` also includes the etcd key of the vote account's vote history.
+    /// Starts the threads that call etcd. `vote_keys` also includes the etcd key of the account's vote history.
     fn start(shared_store: &SharedStore, vote_keys: &Keys, role: &BlockingSender<RoleInput>) -> io::Result<Self> {
         let spawn = |name: &str,
                      kv: &EtcdKv,
@@ -86,7 +85,7 @@ impl BackgroundRequests {
 }
 
 impl StageIo {
-    /// Starts the threads. If that fails, the node runs without a heartbeat and without automatic failover.
+    /// Starts the threads that call etcd. If that fails, the node runs without heartbeats and automatic failover.
     pub(super) fn start_background(&mut self, shared_store: SharedStore) -> Option<AutoSetup> {
         let node_state = &self.shared.node_state;
         let fork = node_state.chain.load().finalized.hard_forks().into_iter().map(|(slot, _)| slot).max();

@@ -29,7 +29,7 @@ pub struct ChainWatch {
 const REPEAT_EVERY: Duration = Duration::from_millis(500);
 
 impl ChainWatch {
-    /// Creates the watch. `replay_until` is the slot that the blockstore had reached at start-up.
+    /// Creates the tracker of the chain's status. `replay_until` is the blockstore's highest slot at start-up.
     pub fn new(cluster: Cluster, replay_until: Slot) -> Self {
         let start = Start { cluster, replay_until, near_slots_max: CAUGHT_UP_SLOTS_MAX };
         let restarted = match cluster {

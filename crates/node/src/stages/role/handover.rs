@@ -30,7 +30,7 @@ impl Stopwatch {
         self.claimed_unix_nanos = Some(unix_nanos());
     }
 
-    /// Returns whether the takeover under way has got as far as a claim.
+    /// Returns whether the current takeover has already claimed the identity in the vote store.
     pub fn has_claimed(&self) -> bool {
         self.claimed_unix_nanos.is_some()
     }

@@ -17,7 +17,7 @@ pub(super) struct HealthSampler {
     pub watch: HealthWatch,
     /// The slot of the newest confirmed block that was sampled, and the vote account's last vote as of that block.
     confirmed: Option<(Slot, Option<Slot>)>,
-    /// The leader slots up to this slot have been sampled.
+    /// The finalized slot up to which our leader slots have been checked for blocks.
     finalized: Slot,
     has_stake: bool,
 }
@@ -40,7 +40,7 @@ impl RoleStage {
         inputs.other_deliveries.store(watch.other_deliveries().map(Arc::new));
     }
 
-    /// Returns the outcome of this node's votes as the owner, as the health verdict sees it.
+    /// Summarizes for the health check how our votes have landed since this node took over the identity.
     pub(super) fn owner_votes(&self) -> Votes {
         let since = self.driver.machine().term().and_then(|term| self.health.watch.owner_since(term.0));
         since.map_or_else(Votes::default, |since| self.driver.votes().summary(since))
@@ -60,7 +60,7 @@ impl RoleStage {
 }
 
 impl HealthSampler {
-    /// Returns the sample of a confirmed block that is new and says something about votes.
+    /// Samples whether our vote landed in the confirmed `bank`. Returns `None` if it is not new or gives no evidence.
     fn sample_votes(&mut self, now: MonoTime, bank: &Bank, account: &Pubkey, is_admitted: bool) -> Option<BlockSample> {
         let slot = bank.slot();
         if self.confirmed.is_some_and(|(sampled, _)| slot <= sampled) {

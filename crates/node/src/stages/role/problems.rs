@@ -16,10 +16,10 @@ use {
     tandem_types::{MonoTime, UnixMillis},
 };
 
-/// A former owner reports its lost votes for this long, so that an alert can name the machine that needs repair.
+/// How long a machine still reports lost votes after giving up the identity, so that an alert can name it.
 const REPORTED_FOR: Duration = Duration::from_secs(600);
 
-/// Returns true if the chain shows that this node, as the owner, loses its votes or blocks.
+/// Returns whether this node owns the identity, and the chain shows that its votes or blocks do not land.
 pub fn is_failing_as_owner(node_state: &NodeState) -> bool {
     let has = |kind| node_state.metrics.problems.get(kind).is_some();
     (has(ProblemKind::VotesNotLanding) || has(ProblemKind::LeaderSlotsLost))

@@ -195,10 +195,10 @@ impl RoleStage {
     }
 }
 
-/// The usual cure when a claim is given back because a newer vote has appeared.
+/// The advice to the operator when a takeover is undone because a newer vote of our account has appeared.
 const COPY_AGAIN: &str = "agave can vote once more after its set-identity has returned: if you are switching from \
     agave, copy its vote history or tower file again and repeat this command";
-/// The time for which the status shows a twin. It covers a twin's silence between claims, but lets a stopped one fade.
+/// How long the status shows a duplicate instance. It spans that one's silence between takeovers, yet expires.
 const TWIN_SHOWN: Duration = Duration::from_secs(600);
 /// Replay this close to the cluster's tip counts as caught up, for roles and for health.
 pub const CAUGHT_UP_SLOTS_MAX: u64 = 8;

@@ -1,7 +1,7 @@
 //! Runs `set-identity` so that agave can take over as soon as the command returns.
 //!
-//! Agave's file has no leader slots, so agave could make a second block for a slot of a window that was begun here. An
-//! owner therefore leads that window to its end, and answers when the window has passed and the file is written.
+//! Agave's vote history file has no leader slots, so agave could make a second block in a window that was begun here.
+//! This node therefore leads that window to its end, and answers when it has passed and the file is written.
 
 use {
     super::{RoleStage, stage_io::Reply},
@@ -17,12 +17,12 @@ use {
     tandem_types::{Keypair, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Signer},
 };
 
-/// The `set-identity` requests that wait before or after the role machine's part.
+/// The `set-identity` requests that wait for a leader window to end, or for agave's vote history file to be written.
 #[derive(Default)]
 pub(super) struct StepDowns {
-    /// The store is etcd, so the votes are safe without the file.
+    /// Whether votes are stored in etcd, so that they are safe even if agave's vote history file cannot be written.
     pub is_shared: bool,
-    /// Waits for the last slot of a leader window, at most until that time.
+    /// A `set-identity` request that waits for the last slot of our leader window, and the deadline of that wait.
     deferred: Option<(Request, MonoTime)>,
     answers: Vec<Answer>,
 }
@@ -38,17 +38,17 @@ struct Answer {
     reply: Reply,
     coming: Receiver<FileWriteReport>,
     written: Option<FileWriteReport>,
-    /// A cluster that needs this identity's votes does not pass the window, so the wait for that ends at this time.
+    /// The deadline for the chain to pass our leader window. A cluster that needs our votes would never pass it.
     until: MonoTime,
     since: MonoTime,
 }
 
 const LAST_IN_WINDOW: u64 = NUM_CONSECUTIVE_LEADER_SLOTS - 1;
-/// Each of the two waits lasts at most this many slot times.
+/// The most slot times that `set-identity` waits for our leader window, both before and after the identity changes.
 const WAIT_SLOTS_MAX: u32 = 8;
 
 impl RoleStage {
-    /// Passes the request to the role machine, unless it would end the owner's leader window early.
+    /// Starts a `set-identity` request, or defers it if it would cut our current leader window short.
     pub(super) fn receive_set_identity(&mut self, now: MonoTime, request: Request) -> Result<(), Failure> {
         let until = self.end_of_wait(now);
         let waits = self.is_inside_window() && self.driver.machine().identity() != Some(request.keypair.pubkey());
@@ -63,7 +63,7 @@ impl RoleStage {
         Ok(())
     }
 
-    /// Answers a successful request. If the node stands by now, the answer waits for the file.
+    /// Answers a successful `set-identity`. A node that is now a standby first writes agave's vote history file.
     pub(super) fn confirm(&mut self, now: MonoTime, report: HandoverReport, reply: Reply) -> Result<(), Failure> {
         let until = self.end_of_wait(now);
         let Some(step_downs) = self.step_downs.as_mut().filter(|_| report.role == RoleState::Standby.to_string())
@@ -78,7 +78,7 @@ impl RoleStage {
         self.io.out.voting.send(VotingInput::Store(StoreCommand::File(write)))
     }
 
-    /// Continues the requests whose wait has ended.
+    /// Continues the `set-identity` requests that have finished waiting for a leader window or a vote history file.
     pub(super) fn poll_step_downs(&mut self, now: MonoTime) -> Result<(), Failure> {
         let (is_inside_window, tip) = (self.is_inside_window(), self.driver.chain_status().tip);
         let Some(step_downs) = &mut self.step_downs else { return Ok(()) };

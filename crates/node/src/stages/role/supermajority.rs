@@ -8,7 +8,6 @@ use {
 };
 
 pub struct Supermajority {
-    /// The slot at which the cluster restarts.
     slot: Slot,
     is_here: bool,
     next_poll: MonoTime,

@@ -1,4 +1,4 @@
-//! Builds the tower that a new owner adopts, from the vote store or from the vote account on chain.
+//! Builds the tower that a machine adopts when it takes over the identity, from the vote store or the chain.
 
 use {
     solana_account::ReadableAccount,

@@ -1,4 +1,4 @@
-//! The builder's part in bundles and BAM: it follows the supplier, and chooses the queues that fill the block.
+//! Takes bundles and BAM batches from the connected server, and chooses the scheduler queues that fill the block.
 //!
 //! While BAM supplies a block, our own queue waits. It takes the last third of a block in which BAM has fallen silent.
 
@@ -14,10 +14,10 @@ use {
 #[derive(Default)]
 pub(super) struct BlockBam {
     settled_at: Option<MonoTime>,
-    /// This is when BAM became the supplier of the settled block, or had its last batch committed.
+    /// When BAM last had a batch committed in this block, or else when it could first supply one.
     pub(super) active_at: Option<MonoTime>,
     pub(super) has_committed: bool,
-    /// BAM was silent while our own queue had work.
+    /// Whether BAM fell silent during this block while our own transaction queue had work.
     pub(super) has_stalled: bool,
     next_report: MonoTime,
 }
@@ -41,7 +41,7 @@ impl OpenBlock {
 }
 
 impl BlockBuilder {
-    /// Keeps a bundle or a batch, if its sender still supplies our blocks.
+    /// Queues a bundle or a BAM batch, unless the session that sent it no longer supplies our blocks.
     pub fn take_supplied(&mut self, supplied: SupplierInput) {
         self.follow_supplier();
         let current = self.supplier.as_ref().map(|supplier| supplier.generation);
@@ -61,7 +61,7 @@ impl BlockBuilder {
         }
     }
 
-    /// Drops the waiting work of a supplier that has gone, or whose builder has changed.
+    /// Drops the queued bundles and BAM batches if their session has ended, or its block builder has changed.
     pub(super) fn follow_supplier(&mut self) {
         let before = std::mem::replace(&mut self.supplier, self.shared.leading.supplier.load_full());
         if before.map(|it| it.generation) != self.supplier.as_ref().map(|it| it.generation) {
@@ -70,7 +70,7 @@ impl BlockBuilder {
         }
     }
 
-    /// Checks waiting batches, tells BAM of the block, and notices a stall. Returns when it has more to do.
+    /// Checks waiting BAM batches, reports the block's progress to BAM, and detects a stall. Returns when to run next.
     pub(super) fn serve_bam(&mut self, now: MonoTime, deadline: Option<MonoTime>) -> Option<MonoTime> {
         let is_waiting = self.open.as_ref().is_some_and(|open| open.is_optimistic);
         if let Some(bank) = working_bank(self.open.as_ref(), &self.banks).filter(|_| !is_waiting) {

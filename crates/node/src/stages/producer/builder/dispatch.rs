@@ -75,7 +75,7 @@ impl BlockBuilder {
         self.pool.complete(completion, periods);
     }
 
-    /// Waits for the batches that have begun, and leaves the others for the next block.
+    /// Waits for the transaction batches that workers have begun, and leaves the others for the next block.
     pub(super) fn call_back(&mut self, now: MonoTime) {
         self.open.iter().for_each(|open| open.target.close());
         self.wait_for_workers(now);
@@ -102,5 +102,5 @@ impl BlockBuilder {
     }
 }
 
-/// An ordinary batch ends within this time, and its fees are worth the wait.
+/// How long the end of a block waits for running batches. An ordinary one finishes in time, and its fees are worth it.
 const GRACE: Duration = Duration::from_millis(15);

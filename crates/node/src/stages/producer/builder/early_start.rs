@@ -51,7 +51,7 @@ impl BlockBuilder {
         self.settle_parent()
     }
 
-    /// Gives some of the discarded transactions back to the scheduler.
+    /// Returns a limited number of transactions from an abandoned or restarted block to the scheduler.
     pub(super) fn reschedule_discarded(&mut self) {
         if self.discarded.is_empty() {
             return;
@@ -82,5 +82,5 @@ impl OpenBlock {
 
 /// A block may use this fraction (one in so many) of the slot's data shreds before `ParentReady`.
 const OPTIMISTIC_SHARE: u32 = 8;
-/// Rescheduling is spread over steps, so that the workers start on the new bank at once.
+/// The most discarded transactions requeued in one step, so that the workers can start on the new bank at once.
 const RESCHEDULED_PER_STEP: usize = 256;

@@ -1,4 +1,4 @@
-//! Sends the waiting transactions to the next owner when this machine stops leading.
+//! Sends the waiting transactions to the machine that takes over the identity when this one stops leading.
 
 use {
     super::BlockBuilder,
@@ -7,12 +7,13 @@ use {
     tandem_types::MonoTime,
 };
 
-/// Goes through the queue twice, because the TPU stage may still be verifying what it has taken as the owner.
+/// The progress of sending queued transactions to the machine that took over the identity. It takes two passes, because
+/// the TPU stage may still be verifying transactions that arrived before the handover.
 #[derive(Default)]
 pub(super) struct QueueHandover {
     passes_left: u8,
     next_pass: MonoTime,
-    /// The transactions with lower ids were there in the last pass.
+    /// The lowest id of a transaction that was queued after the previous pass over the queue.
     first_new_id: u64,
     unsent: VecDeque<u64>,
 }
@@ -28,7 +29,7 @@ impl QueueHandover {
 }
 
 impl BlockBuilder {
-    /// Sends some of the transactions, once those of an abandoned block are back in the queue.
+    /// Sends some queued transactions to the identity's new owner, once those of an abandoned block are requeued.
     pub(super) fn pass_queue_on(&mut self, now: MonoTime) {
         let QueueHandover { passes_left, next_pass, first_new_id, unsent } = &mut self.handover;
         if *passes_left > 0 && now >= *next_pass && self.discarded.is_empty() {
@@ -42,7 +43,7 @@ impl BlockBuilder {
     }
 }
 
-/// The relay's queue and the other machine's link hold this many, beside what arrives meanwhile.
+/// The most transactions sent to the identity's new owner in one pass. The queues on the way fit these and new ones.
 const PASSED_ON_MAX: usize = 10_000;
 const PASSED_ON_PER_STEP: usize = 128;
 const SECOND_PASS_AFTER: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! Publishes what a finished block has earned, and raises a problem if a configured service has not supplied it.
+//! Publishes what a finished block earned, and alerts if the configured block engine or BAM did not supply it.
 
 use {
     super::{BlockBuilder, bam::BlockBam, tips::BlockTips},
@@ -12,7 +12,7 @@ use {
 };
 
 impl BlockBuilder {
-    /// Publishes the record of the frozen block of `bank`. It counts once the cluster has finalized the block.
+    /// Publishes the earnings of the frozen block of `bank`. They enter the totals once the block is finalized.
     pub(super) fn report_block(
         &mut self,
         bank: &Bank,

@@ -11,7 +11,7 @@ use {
 pub(super) struct Timeline {
     begun_at: Instant,
     period_us: u64,
-    /// Has the busy microseconds for each worker and period.
+    /// The microseconds for which each worker was busy in each time slice of the block.
     busy_us: Vec<[u64; PERIODS]>,
 }
 
@@ -21,7 +21,7 @@ impl Timeline {
         Self { begun_at: Instant::now(), period_us, busy_us: vec![[0; PERIODS]; workers.min(WORKERS_MAX)] }
     }
 
-    /// Notes a batch, and returns a bit for each period in which it ran.
+    /// Records when `worker` executed a batch, and returns a bit mask of the block's time slices that this covers.
     pub(super) fn add(&mut self, worker: usize, ran: Range<Instant>) -> u64 {
         let [from, to] = [ran.start, ran.end].map(|at| at.saturating_duration_since(self.begun_at).as_micros() as u64);
         let [first, last] = [from, to].map(|at| (at / self.period_us).min(PERIODS as u64 - 1));
@@ -34,7 +34,7 @@ impl Timeline {
         (2 << last) - (1 << first)
     }
 
-    /// Returns a record that has only the timeline, which ends now.
+    /// Returns a block report with only the workers' utilization up to now and the busiest `accounts` filled in.
     pub(super) fn describe(&self, accounts: Vec<BusyAccount>) -> BlockDetail {
         let (duration_us, period_us) = (self.begun_at.elapsed().as_micros() as u64, self.period_us);
         let periods = duration_us.div_ceil(period_us) as usize;
@@ -45,7 +45,7 @@ impl Timeline {
 }
 
 const PERIODS_PER_SLOT: u64 = 40;
-/// A record must fit into a frame of the pair's relay.
+/// The most workers in a block's timeline, so that its report fits into one message to the failover partner.
 const WORKERS_MAX: usize = 32;
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! The builder's part in tips. A transaction that writes a tip account runs only while our epoch's account is the
-//! receiver, and the builder's percent is within the operator's limit.
+//! Cranks Jito's tip programs during block production. A transaction that writes a tip account runs only while our
+//! distribution account is the tip receiver, and the block builder's commission is within the operator's limit.
 //!
-//! The crank sets the supplier's builder. Without a supplier, or if that crank fails, it sets the identity with 0 %.
-//! Only if that fails too do such transactions run, for their fees.
+//! The crank sets the block builder that the block engine or BAM names. Without one, or if that crank fails, it sets
+//! our identity with 0 %. Only if that fails too do such transactions run regardless, for their fees.
 
 use {
     super::{BlockBuilder, OpenBlock},
@@ -19,17 +19,17 @@ use {
     tandem_types::{MonoTime, Pubkey, Signature, Slot},
 };
 
-/// Holds the tips and bundles of the block in production.
+/// The state of the tips and bundles of the block in production.
 #[derive(Default)]
 pub(super) struct BlockTips {
     state: TipState,
-    /// The batches in flight have to end before the builder changes, so that their tips count for the old one.
+    /// Whether a change of Jito's block builder waits for running batches, so that their tips count for the old one.
     pub(super) is_draining: bool,
-    /// The cranks for these builders have failed in this block.
+    /// The Jito block builders for which the tip crank has failed in this block.
     failed: Vec<BuilderFee>,
     /// The block's earnings so far. Only the fields about tips, cranks and bundles are set.
     earned: BlockEarnings,
-    /// Lists the committed transactions of bundles, batches and cranks. They are never scheduled again one by one.
+    /// The committed transactions of bundles, BAM batches and tip cranks. They are never rescheduled one by one.
     pub(super) bundled: ahash::AHashSet<Signature>,
 }
 
@@ -38,13 +38,13 @@ enum TipState {
     /// The tips would go to somebody else, or the node has no tip flags.
     #[default]
     NotOurs,
-    /// The crank for this builder waits or is in flight.
+    /// The tip crank transaction that sets this block builder is queued or executing.
     Cranking(BuilderFee),
-    /// The tips go to us from this balance of the tip accounts on.
+    /// We are the tip receiver. Whatever the tip accounts hold above `balance` is newly earned.
     Ours { builder: BuilderFee, balance: u64 },
-    /// The block has no room for the crank, so the tips wait for the next one.
+    /// The block has no room for the tip crank transaction, so tipping transactions wait for the next block.
     Postponed,
-    /// No crank can succeed.
+    /// Every attempt to make us the tip receiver has failed in this block.
     Failed,
 }
 
@@ -57,7 +57,7 @@ impl BlockTips {
         !matches!(self.state, TipState::Ours { .. } | TipState::Failed)
     }
 
-    /// Returns the builder in force, while the tips are ours.
+    /// Returns the block builder and commission set in the tip payment program, if we are the tip receiver.
     pub(super) fn builder(&self) -> Option<BuilderFee> {
         if let TipState::Ours { builder, .. } = self.state { Some(builder) } else { None }
     }
@@ -76,8 +76,8 @@ impl BlockTips {
 }
 
 impl BlockBuilder {
-    /// Cranks for the builder that should be in force. It waits for the block's final parent, because a switch of the
-    /// parent would discard the crank.
+    /// Queues a tip crank if the tip receiver or block builder must change. It waits for the block's final parent,
+    /// because a switch of the parent would discard the crank.
     pub(super) fn steer_tips(&mut self) {
         while let (Some(open), Some(programs)) = (&mut self.open, &self.shared.leading.tips) {
             let (bank, tips) = (open.making.bank(), &mut open.tips);
@@ -100,7 +100,7 @@ impl BlockBuilder {
         }
     }
 
-    /// Returns the crank's result if it has one at once.
+    /// Queues the tip crank transaction for `builder`. Returns a result only if none is needed or it cannot be queued.
     fn queue_crank(&mut self, builder: BuilderFee) -> Option<Result<(), String>> {
         let (open, programs) = (self.open.as_mut()?, self.shared.leading.tips.as_ref()?);
         let bank = open.making.bank();
@@ -116,7 +116,7 @@ impl BlockBuilder {
         }
     }
 
-    /// Reads from the bank whose the tips are, whatever the crank has done.
+    /// Reads the actual tip receiver from the bank after a tip crank, and raises a problem if the crank failed.
     fn end_crank(&mut self, result: Result<(), String>) {
         let (Some(open), Some(programs)) = (&mut self.open, &self.shared.leading.tips) else { return };
         let TipState::Cranking(wanted) = open.tips.state else { return };
@@ -146,14 +146,14 @@ impl BlockBuilder {
         node_state.metrics.problems.raise(ProblemKind::TipCrankFailed, what, CRANK_REMEDY.to_owned());
     }
 
-    /// Lets a block that has no room for the crank go on without tips.
+    /// Lets a block that has no room for the tip crank transaction go on without tips.
     pub(super) fn postpone_crank(&mut self) {
         self.pool.clear(Queue::TipCrank);
         self.open.iter_mut().for_each(|open| open.tips.state = TipState::Postponed);
         self.shared.node_state.counters.add(Counter::TipCranksPostponed, 1);
     }
 
-    /// Notes what became of a crank, a bundle or a batch of BAM. Its accounts must still be locked.
+    /// Records the outcome of a tip crank, a bundle or a BAM batch. Its accounts must still be locked.
     pub(super) fn note_ordered(&mut self, now: MonoTime, queue: Queue, outcome: Outcome, executed: &CommittedBatch) {
         let Some(OpenBlock { tips, bam, .. }) = &mut self.open else { return };
         tips.bundled.extend(executed.committed().map(|(info, _)| info.signature));

@@ -11,7 +11,7 @@ use {
     tandem_wire::vote_tx::ParsedVote,
 };
 
-/// Names the reason of a refusal, as the label of its metric.
+/// The metric label that says why a transaction or bundle was refused.
 type Refusal = &'static str;
 
 impl TransactionPool {
@@ -95,7 +95,7 @@ impl TransactionPool {
         Ok(())
     }
 
-    /// Drops offers of a payer until it can pay for all: first leading ones that cannot land any more, then the worst.
+    /// Drops a payer's queued transactions until it can pay for all: top ones that cannot land, then the cheapest.
     fn fit_offers(&mut self, payer: &Pubkey, spendable: u64, bank: &Bank) {
         for id in Vec::from_iter(self.payers.overdrawn(payer, spendable).take(OFFERS_CHECKED_MAX)) {
             let Work { transactions, fee, .. } = &self.waiting[&id];
@@ -112,8 +112,8 @@ impl TransactionPool {
         }
     }
 
-    /// Prepares the transactions of one unit, and sums what they pay, cost and lock. A failure has the index of the
-    /// transaction, and its error if it could be prepared.
+    /// Sanitizes a transaction or bundle, and sums its fees, costs and account locks. A failure has the index of the
+    /// transaction, and its error if it could be sanitized.
     pub(super) fn describe(
         &self,
         queue: Queue,
@@ -190,9 +190,9 @@ pub(super) fn label_of(error: &TransactionError) -> Refusal {
 }
 
 const DEFERRED_BLOCKS_MAX: u64 = 8;
-/// Looking at this many again takes a fraction of a millisecond for each block.
+/// The most transactions that wait for an unknown blockhash. Rechecking them takes under a millisecond per block.
 const DEFERRED_MAX: usize = 4_096;
-/// This bounds the work that one arrival causes, however many offers its payer has.
+/// The most queued transactions of an overdrawn fee payer that are rechecked when another one arrives.
 const OFFERS_CHECKED_MAX: usize = 4;
 /// A blockhash is good for this many blocks. A transaction with a durable nonce waits no longer than that either.
 const BLOCKHASH_BLOCKS_MAX: u64 = 150;

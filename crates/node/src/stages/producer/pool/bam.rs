@@ -35,7 +35,7 @@ impl TransactionPool {
         }
     }
 
-    /// Answers a batch that a worker has had. BAM repeats a batch by itself, so only a heavy one is queued again.
+    /// Sends BAM a batch's result. BAM retries by itself, so only a batch over its account copy budget is requeued.
     pub fn answer_batch(&mut self, completion: &mut Completion, executed: Option<&CommittedBatch>) {
         let result = match (completion.outcomes[0], executed) {
             (Outcome::Heavy { .. }, _) => return,
@@ -65,7 +65,7 @@ impl TransactionPool {
         }
     }
 
-    /// Answers a batch that the scheduler has dropped.
+    /// Tells BAM that the scheduler has dropped one of its batches.
     pub(super) fn refuse_dropped(&mut self, id: u64, reason: DropReason) {
         let error = |error: TransactionError| failure(0, &error);
         let refusal = match reason {
@@ -105,7 +105,7 @@ impl TransactionPool {
     }
 }
 
-/// BAM numbers the errors as bincode does.
+/// Converts the error of the transaction at `index` for BAM, which numbers errors as bincode does.
 fn failure(index: usize, error: &TransactionError) -> Refusal {
     let variant = bincode::serialize(error).ok().and_then(|bytes| bytes.first_chunk().copied().map(u32::from_le_bytes));
     Refusal::Transaction(index, variant.unwrap_or(u32::MAX))

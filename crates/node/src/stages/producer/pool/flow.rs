@@ -1,4 +1,4 @@
-//! Counts what becomes of every transaction that is offered to the pool, for the waterfall of each block.
+//! Counts the outcome of every transaction that is offered to the pool, for each block's transaction flow report.
 
 use {
     std::collections::BTreeMap, tandem_node_state::NodeState, tandem_status::earnings::TransactionFlow,
@@ -11,9 +11,9 @@ pub struct FlowCounts {
     received: BTreeMap<&'static str, u64>,
     lost: BTreeMap<&'static str, u64>,
     landed: u64,
-    /// Counts the transactions that wait or are in flight.
+    /// The number of transactions that are queued or executing.
     held: u64,
-    /// Holds the counters of `BEFORE_THE_POOL` as they were last read.
+    /// The TPU stage's drop counters (`BEFORE_THE_POOL`) as they were last read.
     counters: [u64; 3],
 }
 
@@ -32,12 +32,12 @@ impl FlowCounts {
         (self.landed, self.held) = (self.landed + transactions as u64, self.held - transactions as u64);
     }
 
-    /// Notes that what has landed so far is in a block that was given up.
+    /// Counts the transactions that have landed so far as lost, because their block was abandoned.
     pub fn abandon_block(&mut self) {
         *self.lost.entry("block_abandoned").or_default() += std::mem::take(&mut self.landed);
     }
 
-    /// Returns the counts, with what the TPU stage has dropped meanwhile, and begins anew.
+    /// Returns and resets the counts of received, lost and landed transactions, including the TPU stage's drops.
     pub fn take(&mut self, node_state: &NodeState) -> TransactionFlow {
         let counters = BEFORE_THE_POOL.map(|(counter, _)| node_state.counters.get(counter));
         for ((_, reason), (now, before)) in BEFORE_THE_POOL.into_iter().zip(counters.into_iter().zip(self.counters)) {

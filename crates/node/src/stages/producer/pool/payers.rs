@@ -1,4 +1,4 @@
-//! Lists the waiting transactions of each fee payer, so that one small balance cannot back a flood of offers.
+//! Lists the waiting transactions of each fee payer, so that one small balance cannot back a flood of them.
 
 use {
     super::Work,
@@ -16,7 +16,7 @@ pub(super) struct Payers(AHashMap<Pubkey, Offers>);
 #[derive(Default)]
 struct Offers {
     fees: u128,
-    /// Holds priorities and ids. The best offer comes first, and among equals the oldest.
+    /// The priority and id of each queued transaction of one fee payer: highest priority first, then oldest.
     ranked: BTreeSet<(Reverse<u64>, u64)>,
 }
 
@@ -38,7 +38,7 @@ impl Payers {
         }
     }
 
-    /// Returns the ids of the payer's offers, the best one first, if their fees together exceed `spendable`.
+    /// Returns the ids of the payer's queued transactions, best first, if their fees together exceed `spendable`.
     pub(super) fn overdrawn(&self, payer: &Pubkey, spendable: u64) -> impl DoubleEndedIterator<Item = u64> {
         let offers = self.0.get(payer).filter(|offers| offers.fees > u128::from(spendable));
         offers.into_iter().flat_map(|offers| &offers.ranked).map(|(_, id)| *id)

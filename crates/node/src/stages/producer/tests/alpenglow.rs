@@ -17,7 +17,6 @@ fn new_case() -> Case {
     case_without(Vec::new())
 }
 
-/// Returns a case whose genesis lacks these feature gates.
 fn case_without(gates: Vec<Pubkey>) -> Case {
     Case::of(|plan| {
         plan.deactivated_features = gates;
@@ -57,7 +56,6 @@ impl Case {
     }
 }
 
-/// Returns an empty frozen bank for `slot` on `parent`.
 fn frozen(parent: &Arc<Bank>, slot: Slot) -> Arc<Bank> {
     let bank = Bank::child(parent, slot);
     bank.register_tick(&Hash::new_unique());
@@ -222,7 +220,7 @@ fn a_process_that_stood_still_signs_no_more_of_its_block() {
     assert!(case.sent.is_empty());
 }
 
-/// A new owner continues a leader window from the previous owner's last block.
+/// A machine that takes over the identity continues a leader window from the other machine's last block.
 #[test]
 fn a_window_taken_over_goes_on_from_the_last_block_that_is_here() {
     let mut case = new_case();

@@ -34,7 +34,6 @@ pub(super) struct Case {
 }
 
 impl Case {
-    /// Creates the fixture from a genesis that `change` has modified.
     pub(super) fn of(change: impl FnOnce(&mut DevelopmentGenesis)) -> Self {
         let (world, readers, blockstore) = world_of(change);
         world.keyring.hold_identity(leader());
@@ -67,7 +66,7 @@ impl Case {
         }
     }
 
-    /// Replaces the builder by one with other settings. Nothing may have happened before.
+    /// Replaces the block builder by one with other settings. Call this before the stage has done any work.
     pub(super) fn restart_with(&mut self, leading: crate::leader_context::LeaderContext) {
         let World { shared, writers, bells, root, .. } = &mut self.world;
         shared.leading = Arc::new(leading);
@@ -129,7 +128,7 @@ impl Case {
         self.next_asked_slot().is_none()
     }
 
-    /// Grants or refuses the pending leader slot claim, and returns its slot.
+    /// Grants or refuses the producer's pending request to reserve a leader slot, and returns that slot.
     pub(super) fn claim(&mut self, granted: bool) -> Option<Slot> {
         let slot = self.next_asked_slot()?;
         let answer = match self.store.claim_leader_slot(slot) {

@@ -1,4 +1,4 @@
-//! Tests block production under Tower BFT, and how a claim, a signature, the blockstore or the role machine stops it.
+//! Tests block production under Tower BFT, and how the vote store, the signer, the blockstore or a failover stops it.
 
 use {
     super::{super::schedule::next_leader_slots, *},

@@ -8,7 +8,7 @@ use {
     tandem_shred::faults::Fault,
 };
 
-/// Replays slot 32, which activates the gate, and then `slot`. Returns what replay tells the ledger of the two.
+/// Replays slot 32, which activates SIMD-0504, and then `slot`. Returns what replay tells the blockstore of both.
 fn replay_after_activation(slot: Slot, fault: Option<Fault>) -> Vec<String> {
     let mut case = Case::of(world_of(|genesis| {
         genesis.slots_per_epoch = 32;

@@ -74,7 +74,7 @@ impl Chain {
         (bank, shred(&self.leader, 4, shred_parent, &[prefix, vec![marker(&self.one)], body].concat()))
     }
 
-    /// A prefix on slot 2 with the transfer that comes again after the marker, and with one that does not.
+    /// Returns the components before an UpdateParent marker, on slot 2: a transfer that recurs after it, and another.
     fn prefix(&self) -> Vec<Vec<u8>> {
         vec![header(&self.two), entries(&self.two, &[self.transfer(5_000_000), self.transfer(7_000_000)])]
     }
@@ -192,7 +192,7 @@ fn the_old_parent_need_not_exist() {
     chain.assert_followed(&expected, &shreds);
 }
 
-/// The replay of the prefix is ordered, and then the ledger gets the rest of the block before that step runs.
+/// A replay step for the block's start is queued, and the UpdateParent marker arrives before that step runs.
 #[test]
 fn a_marker_that_overtakes_a_replay_step_does_not_make_the_block_dead() {
     let mut chain = Chain::new(true);

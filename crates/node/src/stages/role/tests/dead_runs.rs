@@ -1,4 +1,4 @@
-//! Tests how the role stage treats an owner that is an earlier process on the same ledger folder.
+//! Tests the role stage when the identity's recorded owner is an earlier process on the same ledger folder.
 
 use {
     super::*,
@@ -105,7 +105,7 @@ fn owned_by(instance: InstanceId) -> Box<StoreFacts> {
     })
 }
 
-/// Returns the store commands that a primary sends on finding `owner`, when process 1 has used its ledger before.
+/// Returns a primary's vote store commands when `owner` holds the identity, and process 1 used its ledger before.
 fn approach(owner: InstanceId) -> Vec<StoreCommand> {
     let (world, readers, _ledger) = world();
     runs::record(world.folder.path(), HOST, InstanceId([1; 16])).expect("recorded");

@@ -1,4 +1,4 @@
-//! Tests which identity a process shows while it switches repeatedly between owner and standby.
+//! Tests which identity a process shows while it switches repeatedly between voting and standing by.
 
 use {
     super::*,
@@ -81,7 +81,6 @@ impl Bench {
         settle(&mut self.stage);
     }
 
-    /// Returns the store commands that the role stage has sent since the last call.
     fn wanted(&self) -> Vec<StoreCommand> {
         let store = |input| match input {
             VotingInput::Store(command) => Some(command),
@@ -110,7 +109,7 @@ impl Bench {
         status
     }
 
-    /// Runs `set-identity` against a store without an owner, and returns the permit for signing votes and blocks.
+    /// Runs `set-identity` while nobody owns the identity, and returns the permit for signing votes and blocks.
     fn promote(&mut self, term: u64) -> Permit {
         let (reply, mut answer) = oneshot::channel();
         self.send(RoleInput::Request(RoleRequest::SetIdentity { keypair: leader(), flags: flags(false), reply }));

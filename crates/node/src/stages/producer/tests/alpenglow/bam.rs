@@ -29,7 +29,7 @@ const SOL: u64 = 1_000_000_000;
 struct Bam {
     case: Case,
     results: (mpsc::Sender<BatchResult>, mpsc::Receiver<BatchResult>),
-    /// The blocks of slots 1 and 3 are on top of the root, and need no crank.
+    /// The blocks of slots 1 and 3. Both are children of the root, and a block on them needs no tip crank.
     parents: [Block; 2],
     blockhash: Hash,
 }

@@ -22,7 +22,7 @@ fn after_first_window(case: &mut Case) -> Arc<Bank> {
     last
 }
 
-/// Returns a case whose slot 4 has executed and sent `transactions` on slot 3, and that parent.
+/// Returns a fixture that started slot 4 early on slot 3 and sent `transactions` in it, and the block of slot 3.
 fn started_early(transactions: u32) -> (Case, Block) {
     let mut case = new_case();
     let optimistic = block_of(&after_first_window(&mut case));

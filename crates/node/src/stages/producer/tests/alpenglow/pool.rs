@@ -1,4 +1,4 @@
-//! Tests what gets into the pool, and what becomes of it when a block is given up or its crank fails.
+//! Tests which transactions enter the pool, and what happens to them if a block is abandoned or its tip crank fails.
 
 use {
     super::*,

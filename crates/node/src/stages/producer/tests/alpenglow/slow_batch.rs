@@ -9,11 +9,11 @@ use {
 
 const COLD: Pubkey = Pubkey::new_from_array([0xc0; 32]);
 
-/// A worker's first read of `COLD` meets the test twice: when it begins, and before it may end.
+/// An accounts store that blocks a worker's first read of `COLD` until the test has passed a barrier twice.
 struct StuckDisk {
     store: MemoryStore,
     meeting: Barrier,
-    /// Names the threads that have read `COLD`.
+    /// The names of the threads that have read the account `COLD`.
     readers: Mutex<Vec<String>>,
 }
 

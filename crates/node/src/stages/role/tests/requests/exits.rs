@@ -1,4 +1,4 @@
-//! Tests how the role stage reacts to a lost fence, a twin, a lost store and a shutdown.
+//! Tests how the role stage handles losing the identity or the vote store, a duplicate instance, and a shutdown.
 
 use super::*;
 
