@@ -64,7 +64,7 @@ impl Process {
     }
 }
 
-/// The services that show the progress of the start.
+/// The dashboard and admin socket, which show progress while the node starts up.
 pub struct EarlyServices {
     pub dashboard: Arc<Content>,
     /// The low-priority threads that serve the dashboard, and later JSON-RPC.
@@ -74,7 +74,7 @@ pub struct EarlyServices {
 }
 
 impl EarlyServices {
-    /// Starts to show progress. The caller must hold the ledger's lock.
+    /// Starts the services that show startup progress. The caller must hold the ledger's lock.
     pub fn start(Process { config, runtime, .. }: &Process) -> Result<Self, Failure> {
         let progress = Startup::default();
         progress.begin("opening the accounts");

@@ -35,7 +35,7 @@ pub struct Bells {
     pub roots: Doorbell,
     /// The doorbell of the Tower stage, or of the follow stage under Alpenglow.
     pub vote: Doorbell,
-    /// The doorbell of the stage that votes under this consensus. See [`Bells::new`].
+    /// The doorbell that wakes the Votor stage under Alpenglow, or the Tower stage under Tower BFT.
     pub voter: Doorbell,
     pub voting: Doorbell,
     pub store: Doorbell,
@@ -47,18 +47,18 @@ pub struct Bells {
     pub forwarding: Doorbell,
     /// The accounts stage's doorbell, which rings only at shutdown.
     pub accounts: Doorbell,
-    /// This stage polls for blocks to write. The durable point rings when it waits for one of them.
+    /// Wakes the transaction history stage, which otherwise polls, when a sync to disk waits for one of its blocks.
     pub history: Doorbell,
     pub snapshots: Doorbell,
-    /// No link leads to this stage. Its client rings, and so does a change of ownership or of the settings.
+    /// Wakes the block engine stage for its client, or when the identity's owner or the settings change.
     pub block_engine: Doorbell,
-    /// This stage polls for the blocks of this machine.
+    /// The doorbell of the earnings stage, which polls for the blocks that this machine has produced.
     pub earnings: Doorbell,
     pub stream: Doorbell,
 }
 
 impl Bells {
-    /// Creates the bells, with the link `voter` leading to the stage that votes under this consensus.
+    /// Creates each stage's wake-up signal. `voter` wakes the Votor or the Tower stage, depending on `consensus`.
     pub fn new(consensus: Consensus) -> Self {
         let bells = Self::default();
         let voter = match consensus {
@@ -122,7 +122,6 @@ macro_rules! outs {
 links! {
     gossip_packets: Packet, 4_096, "gossip_packets" => gossip;
     gossip: GossipCommand, 1_024, "gossip" => gossip;
-    /// Shreds from Turbine.
     tvu_packets: Packet, 8_192, "tvu_packets" => shreds;
     shreds: ShredInput, 8_192, "shreds" => shreds;
     /// Responses to our repair requests.
@@ -137,16 +136,14 @@ links! {
     /// Commands for the Votor stage or the Tower stage. Neither ever waits for room in another link.
     voter: VoterInput, 1_024, "voter" => voter;
     voting: VotingInput, 256, "promise" => voting;
-    /// Holds the one request that is in flight.
+    /// Requests to the vote store, of which one is in flight at a time.
     store: StoreRequest, 1, "store" => store;
     producer: ProducerInput, 1_024, "producer" => producer;
     transactions: VerifiedTransaction, 16_384, "transactions" => producer;
     bundles: SupplierInput, 2_048, "bundles" => producer;
-    /// Inputs from stages, and from threads that no stage waits for: admin, signals, etcd watch, background requests.
+    /// Inputs to the role stage, also from threads that no stage waits for: admin, signals, etcd watch, background.
     role: RoleInput, 1_024, "role" => role;
-    /// Transactions that arrive over QUIC at the TPU port.
     tpu_packets: tandem_net::TpuPacket, 16_384, "tpu_packets" => tpu;
-    /// Transactions that arrive over QUIC at the TPU forwards port.
     tpu_forwards_packets: tandem_net::TpuPacket, 16_384, "tpu_forwards_packets" => tpu;
     /// Transactions that the other machine of the pair has accepted.
     relayed_transactions: tandem_net::TpuPacket, 32_768, "relayed_transactions" => tpu;
@@ -163,7 +160,7 @@ links! {
     earnings: EarningsMessage, 1_024, "earnings" => earnings;
     /// Snapshot requests. One can wait while another is being written.
     snapshots: SnapshotRequest, 1, "snapshots" => snapshots;
-    /// Events for gRPC subscribers. Nobody may wait for this link.
+    /// Events for gRPC subscribers. No sender may block on this channel.
     stream: StreamEvent, 2_048, "stream" => stream;
 }
 
@@ -196,7 +193,7 @@ outs! {
         vote: BlockingSender<ChainInput> => vote,
         /// Slots to repair. A request is repeated while the slot is missing.
         repair: LossySender<RepairInput> => repair,
-        /// Reports of a twin's votes. A dropped one is harmless, because a twin votes again in the next slot.
+        /// Reports of another process voting as our identity. A dropped one is harmless, as it recurs in the next slot.
         role: LossySender<RoleInput> => role,
         votor: BlockingSender<VotorInput> => votor,
         certificates: LossySender<VotorInput> => votor,
@@ -227,7 +224,7 @@ outs! {
         voter: BlockingSender<VoterInput> => voter,
         role: ReplySender<RoleInput> => role,
         producer: ReplySender<ProducerInput> => producer,
-        /// The next request is sent when this one is answered.
+        /// Requests to the vote store. Each is sent only after the previous one is answered.
         store: ReplySender<StoreRequest> => store,
     }
     store writes StoreOut {
@@ -261,7 +258,7 @@ outs! {
         role: ReplySender<RoleInput> => role,
         /// A few `ParentReady` events for each leader window, and one footer for each block of ours.
         producer: ReplySender<ProducerInput> => producer,
-        /// Reports of a twin's votes. A dropped one is harmless, because a twin votes again in the next slot.
+        /// Reports of another process voting as our identity. A dropped one is harmless, as it recurs in the next slot.
         twins: LossySender<RoleInput> => role,
         /// Blocks to fetch. A request is repeated while the block is missing.
         repair: LossySender<RepairInput> => repair,
@@ -278,7 +275,7 @@ outs! {
         bundles: LossySender<SupplierInput> => bundles,
     }
     tap writes StreamOut {
-        /// All stages share this end. A dropped event ends the streams with an error.
+        /// Events for gRPC subscribers, from all stages. A dropped event ends the subscriptions with an error.
         stream: LossySender<StreamEvent> => stream,
     }
     send_transaction writes SendTransactionOut {

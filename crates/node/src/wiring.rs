@@ -93,7 +93,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     }
 }
 
-/// Hands signals to the role stage, and lets etcd's leader follow the owner and its certificates be reloaded.
+/// Forwards signals to the role stage. With etcd, keeps its leader on the voting machine and enables TLS reloads.
 fn prepare_for_ownership(node: &Node, store: &Store) -> Result<(), Failure> {
     signals::forward(node.writers.role.blocking());
     if let Store::Etcd { kv, .. } = store {

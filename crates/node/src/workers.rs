@@ -21,7 +21,6 @@ pub struct Workers<Job, Done> {
     room: usize,
 }
 
-/// A worker pool's thread name, number of threads, and limit of jobs in flight.
 #[derive(Clone, Copy)]
 pub struct PoolConfig {
     pub name: &'static str,

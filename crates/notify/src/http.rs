@@ -1,4 +1,4 @@
-//! Sends one request, and finds out from the answer whether and when to send it again.
+//! Sends one notification over HTTP, and decides from the response whether and when to retry.
 
 use {
     crate::SendError,
@@ -8,13 +8,13 @@ use {
     ureq::{Agent, http::Uri},
 };
 
-/// A request with a body is a POST of JSON, and one without is a GET.
+/// An HTTP request to a notification service: a POST of JSON if it has a body, and otherwise a GET.
 pub(crate) struct Request {
     pub url: String,
     pub body: Option<Value>,
 }
 
-/// Sends the request. A redirect is an error, because it would take the token to another place.
+/// Sends the request. A redirect is an error, because it would take the service's secret token elsewhere.
 pub(crate) fn send(request: &Request) -> Result<(), SendError> {
     let mut config = Agent::config_builder()
         .timeout_connect(Some(CONNECT_WITHIN))

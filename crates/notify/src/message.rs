@@ -8,7 +8,7 @@ use {
     },
 };
 
-/// A webhook and a command get this value as JSON, with [`Message::text`] added.
+/// A notification of health or failover changes. Webhooks and commands get it as JSON, with [`Message::text`] added.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Message {
     /// The identity of the pair, or of a node that does not vote.
@@ -16,16 +16,16 @@ pub struct Message {
     /// The machine that sends the message.
     pub host: String,
     pub at_unix_ms: u64,
-    /// The worst level of all checks that have a result, whether they have changed or not.
+    /// The worst level of all health checks that have a result, whether they have changed or not.
     pub level: Level,
     pub changes: Vec<CheckChange>,
-    /// Names the checks that have not changed and are not green.
+    /// The names of the health checks that have not changed and are not green.
     pub still_failing: Vec<String>,
     pub owner_change: Option<OwnerChange>,
     pub is_test: bool,
 }
 
-/// Describes a check whose level has changed.
+/// A health check whose level has changed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct CheckChange {
     pub check: String,
@@ -35,7 +35,7 @@ pub struct CheckChange {
     pub remedy: Option<String>,
 }
 
-/// Describes a new term. Both hosts are the same after a restart of the owner.
+/// A takeover of the identity. The old and the new host are equal if the voting machine has only restarted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct OwnerChange {
     #[serde(flatten)]
@@ -49,8 +49,8 @@ impl Message {
         Self { host, at_unix_ms, is_test: true, ..Self::default() }
     }
 
-    /// Adds what differs from `sent`, and returns the state that a receiver of this message knows. A check without
-    /// evidence keeps its last result, and one that no longer applies counts as green.
+    /// Adds the health and ownership changes since `sent` to this message, and returns the new notified state. A health
+    /// check without evidence keeps its last result, and one that no longer applies counts as green.
     pub(crate) fn compare(&mut self, sent: &SentState, checks: &[&Check], owner: Option<&OwnerReport>) -> SentState {
         let mut next = sent.clone();
         let gone = sent.levels.keys().filter(|name| checks.iter().all(|check| check.name != **name));
@@ -75,12 +75,10 @@ impl Message {
         next
     }
 
-    /// Returns true if there is nothing to tell.
     pub(crate) fn is_empty(&self) -> bool {
         self.changes.is_empty() && self.owner_change.is_none()
     }
 
-    /// Returns true if a check has become worse.
     pub(crate) fn has_worse_check(&self) -> bool {
         self.changes.iter().any(|change| change.level > change.previous_level)
     }
@@ -118,7 +116,6 @@ impl Message {
         lines.join("\n")
     }
 
-    /// Returns the message for a webhook or a command.
     pub(crate) fn to_json(&self) -> serde_json::Value {
         let mut json = serde_json::json!(self);
         json["text"] = self.text().into();
@@ -127,7 +124,7 @@ impl Message {
 }
 
 impl CheckChange {
-    /// Returns the change with its remedy.
+    /// Describes the health check's change and its remedy.
     pub(crate) fn sentence(&self) -> String {
         let colour = match self.level {
             Level::Fine => "green again",
@@ -140,7 +137,7 @@ impl CheckChange {
 }
 
 impl OwnerChange {
-    /// Says who votes now, and why.
+    /// Describes which machine votes now, and why.
     pub(crate) fn sentence(&self) -> String {
         let (OwnerReport { host, term, handover }, previous) = (&self.owner, &self.previous_host);
         printable(&match handover {

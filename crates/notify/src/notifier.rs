@@ -23,22 +23,22 @@ use {
     },
 };
 
-/// Connects the notifier to a running node. The threads end after the node has dropped its status.
+/// The notifier's handles on a running node. The notifier's threads end once the node has dropped its status.
 pub struct Node {
     pub status: Weak<ArcSwap<NodeStatus>>,
     pub inputs: Arc<HealthInputs>,
     pub host: String,
-    /// This file keeps what each receiver was told, so that a restart of both machines repeats and forgets nothing.
+    /// The file with the state last sent to each receiver, so that restarts neither repeat nor lose a notification.
     pub sent_file: PathBuf,
 }
 
 struct Shared {
     node: Node,
-    /// The content of `sent_file`, by receiver.
+    /// The state last sent to each notification receiver, as saved in `sent_file`.
     saved: Mutex<BTreeMap<String, SentState>>,
 }
 
-/// Starts the threads.
+/// Starts one notification thread for each receiver, and one for the log.
 pub fn start(receivers: &[Receiver], node: Node) -> io::Result<()> {
     let saved = tandem_env::limits::read_text(&node.sent_file).ok().and_then(|text| serde_json::from_str(&text).ok());
     let (mut saved, started_unix_ms): (BTreeMap<String, SentState>, _) = (saved.unwrap_or_default(), wall_clock().0);
@@ -82,7 +82,7 @@ impl Shared {
         }
     }
 
-    /// Writes each change of the verdict to this machine's log. The role stage logs changes of the owner.
+    /// Logs each change of the health verdict. The role stage logs changes of the voting machine.
     fn log(&self) {
         let (started, mut outbox, nobody) =
             (Instant::now(), Outbox::new(Delivery::default()), OtherDeliveries::default());

@@ -18,11 +18,11 @@ use {
 
 /// The pair's state as this machine sees it.
 pub(crate) struct View<'a> {
-    /// A message without changes, which names the identity, this machine and the time.
+    /// The template for notifications, which names the identity, this machine and the time, but no changes.
     pub header: Message,
     pub checks: Vec<&'a Check>,
     pub owner: Option<&'a OwnerReport>,
-    /// The other machines' deliveries, or `None` until it is known whether another machine runs.
+    /// The notifications that other machines have sent, or `None` until it is known whether another machine runs.
     pub others: Option<&'a OtherDeliveries>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Continues from what `delivery` says was sent.
+    /// Creates an outbox that resumes from the already notified state in `delivery`.
     pub fn new(delivery: Delivery) -> Self {
         Self { delivery, differs_since: None, pending: None, retry_at: Duration::ZERO }
     }
@@ -61,7 +61,7 @@ impl Outbox {
         self.pending.as_ref().filter(|_| now >= self.retry_at).map(|(message, _)| message.clone())
     }
 
-    /// Notes how the message of the last poll has fared.
+    /// Records whether the message that `poll` last returned was delivered.
     pub fn note_result(&mut self, now: Duration, result: Result<(), SendError>) {
         let Some((message, state)) = self.pending.take() else { return };
         let Err(error) = result else {
@@ -93,8 +93,8 @@ impl Outbox {
     }
 }
 
-/// The effects of one failure appear within this time, and go into one message. A shorter fault gives none.
+/// The delay that gathers one failure's effects into one notification. A shorter fault is not notified.
 const GATHER_FOR: Duration = Duration::from_secs(6);
-/// A recovery waits for this long, so that a check that flaps gives few messages.
+/// The delay before a recovery is notified, so that a flapping health check causes few messages.
 const RECOVERED_AFTER: Duration = Duration::from_secs(15);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);

@@ -1,4 +1,4 @@
-//! Turns the operator's settings into receivers, and keeps their tokens out of every text.
+//! Builds notification receivers from the operator's settings, and keeps their secret tokens out of logs and errors.
 
 use {
     crate::{Message, command, http, message::printable, services},
@@ -25,13 +25,13 @@ pub struct Settings {
 pub const VARIABLES: [&str; 5] =
     ["TELEGRAM_BOT_TOKEN", "TELEGRAM_CHAT_ID", "SLACK_WEBHOOK", "DISCORD_WEBHOOK", "PAGERDUTY_INTEGRATION_KEY"];
 
-/// One place that gets messages, or the heartbeat URL.
+/// A destination of notifications, such as a chat or a webhook, or the heartbeat URL.
 #[derive(Clone)]
 #[doc(alias("Notifier", "NotificationChannel"))]
 pub struct Receiver {
     /// The kind of receiver, such as `slack`.
     pub service: &'static str,
-    /// `Err` says what is wrong with the setting. That never stops a validator, and the health verdict shows it.
+    /// The destination, or why its setting is invalid. An invalid one shows in the health verdict, and is not fatal.
     pub(crate) target: Result<Target, String>,
 }
 
@@ -46,11 +46,10 @@ pub(crate) enum Target {
     Heartbeat(String),
 }
 
-/// Says why a message has not arrived.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SendError {
     pub reason: String,
-    /// Is true if the same message would fail again.
+    /// Whether the failure is permanent, so that resending the same message would fail again.
     pub is_refused: bool,
     /// The service has asked for a pause of this length.
     pub retry_after: Option<Duration>,
@@ -136,7 +135,7 @@ impl Receiver {
         sent.map_err(|error| SendError { reason: self.without_secrets(&error.reason), ..error })
     }
 
-    /// Returns a name that is the same on all machines with this setting, and does not reveal it.
+    /// Returns an id for this receiver that is equal on all machines, and does not reveal its URL or token.
     pub(crate) fn id(&self) -> String {
         let place = match &self.target {
             Ok(Target::Command(program)) => program.display().to_string(),
@@ -171,6 +170,6 @@ impl fmt::Debug for Receiver {
     }
 }
 
-/// Shorter parts of a URL are words such as `https` or `hooks`.
+/// The shortest part of a URL that is redacted as a secret. Shorter ones are words such as `https` or `hooks`.
 const SECRET_BYTES_MIN: usize = 6;
 const REASON_CHARS_MAX: usize = 200;

@@ -6,7 +6,6 @@ use {
     tandem_status::check::Level,
 };
 
-/// Returns the requests that deliver `message`, in their order.
 pub(crate) fn requests(target: &Target, message: &Message) -> Vec<Request> {
     let text = |limit, escape| fit(&message.text(), limit, escape);
     let (url, body) = match target {
@@ -28,9 +27,8 @@ pub(crate) fn requests(target: &Target, message: &Message) -> Vec<Request> {
     vec![Request { url: url.clone(), body: Some(body) }]
 }
 
-/// Each check has one incident for each level, so that a warning that turns red pages again. PagerDuty merges repeated
-/// requests for an incident. A change of owner is a change event, which pages nobody. It is not merged, so it goes
-/// last.
+/// Builds PagerDuty's requests. Each health check has one incident per level, so a warning that turns red pages again.
+/// A failover is a change event, which pages nobody. It goes last, because PagerDuty deduplicates only incidents.
 fn pagerduty(url: &str, key: &str, message: &Message) -> Vec<Request> {
     let request = |path: &str, mut body: Value| {
         body["routing_key"] = key.into();

@@ -1,4 +1,4 @@
-//! Sends to a local stand-in for each service.
+//! Tests sending notifications to a local mock of each service.
 
 use {
     crate::{Message, Receiver, Settings, message::CheckChange},

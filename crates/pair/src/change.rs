@@ -1,4 +1,4 @@
-//! Carries a change out: checks the machines, prints the plan, and then repeats looking and taking the next step.
+//! Applies a change to a pair's machines: checks them, prints the plan, and then polls them before each step.
 
 mod checks;
 
@@ -24,22 +24,22 @@ pub struct Change<'a> {
     pub survey: Survey,
     pub out: &'a mut Output,
     pub package: Option<Package>,
-    /// Is true if firewall rules are installed also on a machine that does not have ours yet.
+    /// Whether to install Tandem's firewall rules even on a machine that does not have them yet.
     pub installs_firewall: bool,
-    /// Holds the run of each validator that is up to date. Any other run means that it has crashed.
+    /// The systemd invocation id of each updated validator, by machine. A different id later means a crash.
     pub watched: BTreeMap<usize, String>,
-    /// Lists the starts that were left to the operator, or that wait for `pair/migrate`.
+    /// The steps that start a service but were left to the operator, or that wait for `pair/migrate`.
     pub left_to_others: Vec<Step>,
     has_history: bool,
     votes_lost_since: Option<Instant>,
     starting_at: Option<Instant>,
 }
 
-/// Names two of the packages that the agent keeps on a machine.
+/// The names under which a machine keeps the Debian package to install, and the one that it replaces.
 #[derive(Clone, Copy)]
 pub struct Package {
     pub wanted: &'static str,
-    /// The installed package is saved under this name first.
+    /// The name under which the installed Debian package is saved before it is replaced.
     pub replaced: &'static str,
 }
 
@@ -115,7 +115,7 @@ impl<'a> Change<'a> {
         self.finish_replacement()
     }
 
-    /// Describes the pair as of the last look, with what only this run knows.
+    /// Returns the planner's input: the machines' last polled state, plus what this command has observed over time.
     pub fn state(&mut self) -> State {
         let mut state = State { has_history: self.has_history, ..self.survey.state(&self.machines) };
         // In the moment of a handover, one machine may briefly see no owner.
@@ -214,7 +214,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Lets the other machine vote, and puts the earlier package back on the one that has failed.
+    /// Hands the identity to the healthy machine, and reinstalls the previous package on machine `failed`.
     fn give_up(&mut self, failed: usize, how: &str) -> Failure {
         let name = self.machines.0[failed].machine.label();
         self.out.line_for(&name, &format!("the validator {how}"));
@@ -291,6 +291,6 @@ impl<'a> Change<'a> {
 const RECHECK_EVERY: Duration = Duration::from_millis(800);
 const SETTLE_TIME: Duration = Duration::from_secs(20);
 const LOST_FOR: Duration = Duration::from_millis(1_500);
-/// This limits each wait for etcd, for the chain, or for a standby that has caught up and is unfit.
+/// The longest wait for etcd, for votes to land, or for a standby that has caught up but cannot take over.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const REPEATS_MAX: u32 = 3;

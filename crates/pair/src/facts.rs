@@ -1,4 +1,4 @@
-//! Parses what the agent's function `facts` says of one machine.
+//! Parses the state of one machine, as printed by the function `facts` of the remote script `agent.sh`.
 
 use {
     crate::{text, text::Settings},
@@ -12,18 +12,18 @@ use {
 #[derive(Default)]
 pub struct Facts {
     pub has_systemd: bool,
-    /// Holds the SHA-256 of each installed file, by its path.
+    /// The SHA-256 of each installed file, by its path.
     pub digests: BTreeMap<String, String>,
-    /// Holds each digest that a file had when it was installed from a folder. Versions up to 0.2.0 record none.
+    /// The SHA-256 that each configuration file had when it was installed. Releases up to 0.2.0 record none.
     pub recorded: Vec<(String, String)>,
-    /// Holds the configuration files and the certificates, but no keys.
+    /// The contents of the machine's configuration files and certificates, but of no keys.
     pub texts: BTreeMap<String, String>,
     pub etcd: Unit,
-    /// Holds the variables that the running etcd has started with.
+    /// The environment variables that the running etcd has started with.
     pub etcd_environment: Settings,
     pub has_etcd_data: bool,
     pub validator: Unit,
-    /// Identifies the installed package, unless there is none or it is half installed.
+    /// The id of the installed Tandem package, unless there is none or it is half installed.
     pub package: Option<String>,
     pub report: Option<Report>,
     /// The reason why the validator gave no status report.
@@ -37,7 +37,7 @@ pub struct Unit {
     pub is_enabled: bool,
     /// True if the service is installed but was never started.
     pub is_new: bool,
-    /// Identifies one run of the service.
+    /// systemd's invocation id, which changes at each start of the service.
     pub invocation: String,
     /// The service's files that have changed since it last started.
     pub newer: Vec<String>,
@@ -51,7 +51,7 @@ pub struct Report {
 }
 
 impl Facts {
-    /// Lines that are not understood are skipped.
+    /// Parses a machine's state from the output of `facts` in `agent.sh`. Unknown lines are skipped.
     pub fn parse(output: &str) -> Self {
         let mut facts = Self { silence: "it does not answer yet".to_owned(), ..Self::default() };
         let digest = |text: &str| text.split_once("  ").map(|(digest, path)| (path.to_owned(), digest.to_owned()));
@@ -88,7 +88,7 @@ impl Facts {
         self.report.as_ref().map(|report| &report.node)
     }
 
-    /// Returns the store as that validator has read it.
+    /// Returns the vote store's state as this machine's validator reports it.
     pub fn store(&self) -> Option<&StoreReport> {
         self.report.as_ref()?.store.as_ref()
     }
@@ -98,7 +98,7 @@ impl Facts {
         self.texts.get(path).map_or("", String::as_str)
     }
 
-    /// Returns true if a file has been changed on the machine since it was installed from a folder.
+    /// Returns true if a file has been changed on the machine since `validator pair` installed it.
     pub fn is_edited(&self, path: &str) -> bool {
         let mut recorded = self.recorded.iter().filter(|(file, _)| file == path).peekable();
         let present = self.digests.get(path).filter(|_| recorded.peek().is_some());

@@ -6,17 +6,16 @@ use {
     toml::Value,
 };
 
-/// A machine whose `/etc/nftables.conf` begins with this line gets the folder's rules at each change.
+/// The first line of generated rules. An `/etc/nftables.conf` that begins with it is updated at each change.
 pub(crate) const HEADER: &str = "# Written by Tandem. `validator pair apply --firewall` installs it.\n";
 
-/// The hosts of a pair.
 pub struct Hosts<'a> {
     pub validators: &'a [&'a str],
     /// The hosts of etcd's members, or none if the operator manages etcd.
     pub members: &'a [&'a str],
 }
 
-/// Returns the rules for a machine with this `validator.toml`, or for the third machine, which has none.
+/// Returns the nftables rules for a machine with this `validator.toml`, or with `None` for the etcd-only machine.
 pub fn rules(hosts: &Hosts<'_>, validator_toml: Option<&str>, ssh_port: &str) -> String {
     let mut rules = vec!["tcp dport $SSH_PORT accept".to_owned()];
     let mut from_validators: Vec<String> = hosts.members.first().map(|_| "2379".to_owned()).into_iter().collect();
@@ -47,7 +46,7 @@ pub fn rules(hosts: &Hosts<'_>, validator_toml: Option<&str>, ssh_port: &str) ->
     file + "    }\n}\n"
 }
 
-/// Returns the ssh port in earlier rules.
+/// Returns the ssh port that previously generated nftables `rules` allow.
 pub(crate) fn ssh_port(rules: &str) -> &str {
     rules.lines().find_map(|line| line.strip_prefix(SSH_PORT)).unwrap_or("22").trim()
 }

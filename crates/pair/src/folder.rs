@@ -19,28 +19,27 @@ use {
 
 pub struct Folder {
     pub dir: PathBuf,
-    /// Lists the machines of the pair, and then those that `replace` has not finished taking out.
+    /// The pair's machines, followed by those that `pair replace` has not finished removing.
     pub machines: Vec<Machine>,
-    /// Holds the unwritten edits in their order. `None` removes a file.
+    /// The file edits that are not written to disk yet, in order. `None` removes a file.
     edits: Vec<(PathBuf, Option<Vec<u8>>)>,
     lock: Option<File>,
 }
 
 #[derive(Clone, Debug)]
 pub struct Machine {
-    /// `primary`, `secondary` or `third`, which is also the name of its subfolder.
+    /// The machine's name and subfolder: `primary`, `secondary` or `third`.
     pub name: String,
     /// The ssh destination, as `USER@HOST`.
     pub place: String,
-    /// Holds the variables of its `etcd/default`, unless the pair uses an etcd of the operator's.
+    /// The variables in this machine's `etcd/default`, or `None` if the operator manages etcd.
     pub etcd: Option<Settings>,
     pub has_validator: bool,
     pub is_retired: bool,
-    /// Is true after a rescue, until the machine is replaced. It is never contacted.
+    /// Whether `pair rescue` has given this machine up. It is never contacted, and stays listed until it is replaced.
     pub is_lost: bool,
 }
 
-/// A file of one machine.
 pub struct MachineFile {
     /// The path within the machine's subfolder.
     pub source: String,
@@ -48,7 +47,7 @@ pub struct MachineFile {
 }
 
 impl Folder {
-    /// Reads the folder, and changes nothing.
+    /// Reads the pair's configuration folder, and changes nothing.
     pub fn open(dir: &Path) -> Result<Self, Failure> {
         let dir = dir.canonicalize().ok().filter(|dir| dir.join(MACHINES).exists()).ok_or_else(|| {
             Failure::usage(format!("{} is not the folder of a pair", dir.display()))
@@ -59,7 +58,7 @@ impl Folder {
         Ok(folder)
     }
 
-    /// Reads the folder for a command that changes the pair. No other such command can run until it is dropped.
+    /// Reads and locks the pair's configuration folder. No other command can change the pair until it is dropped.
     pub fn lock(dir: &Path) -> Result<Self, Failure> {
         let mut folder = Self::open(dir)?;
         let file = File::open(&folder.dir).map_err(|error| folder.failure("", &error))?;
@@ -73,7 +72,7 @@ impl Folder {
         Ok(folder)
     }
 
-    /// Reads the list of machines again, with the edits so far.
+    /// Reads the list of machines again, including the edits that are not written to disk yet.
     pub fn read_machines(&mut self) -> Result<(), Failure> {
         self.machines.clear();
         for (file, is_retired) in [(MACHINES, false), (RETIRED, true)] {
@@ -107,7 +106,7 @@ impl Folder {
         })
     }
 
-    /// Returns the machines that stay in the pair.
+    /// Returns the pair's machines, without those that are being replaced.
     pub fn current(&self) -> impl Iterator<Item = &Machine> {
         self.machines.iter().filter(|machine| !machine.is_retired)
     }
@@ -192,7 +191,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Writes the edits in their order, each one durably.
+    /// Writes the pending file edits to disk in their order, each one durably.
     pub fn commit(&mut self) -> Result<(), Failure> {
         for (path, bytes) in std::mem::take(&mut self.edits) {
             let path = self.dir.join(path);
@@ -212,7 +211,7 @@ impl Folder {
         self.edits.iter().rev().find(|(edited, _)| edited == path).map(|(_, bytes)| bytes)
     }
 
-    /// Follows links. The result is relative if it is within the folder.
+    /// Resolves the symbolic links in `path`. The result is relative if it is within the pair's folder.
     fn resolve(&self, path: &str) -> PathBuf {
         let Ok(real) = self.dir.join(path).canonicalize() else { return path.into() };
         real.strip_prefix(&self.dir).map_or_else(|_| real.clone(), Path::to_owned)
@@ -224,28 +223,28 @@ impl Folder {
 }
 
 impl Machine {
-    /// Returns the name for messages.
+    /// Returns the machine's name as it is shown to the operator.
     pub fn label(&self) -> String {
         if self.is_retired { format!("old {}", self.name) } else { self.name.clone() }
     }
 
-    /// Returns the host at which the other machines reach it, which may differ from that for ssh.
+    /// Returns the host at which the other machines reach this one, which may differ from its ssh host.
     pub fn host(&self) -> &str {
         let for_ssh = || self.place.rsplit('@').next().unwrap_or_default();
         text::host_and_port(self.peer_url()).filter(|_| !self.is_retired).map_or_else(for_ssh, |(host, _)| host)
     }
 
-    /// Returns the URL at which the other etcd members reach it.
+    /// Returns the URL at which the other etcd members reach this machine's member.
     pub fn peer_url(&self) -> &str {
         self.setting("ETCD_INITIAL_ADVERTISE_PEER_URLS")
     }
 
-    /// Returns a variable of its etcd, or an empty text.
+    /// Returns an environment variable of this machine's etcd, or an empty string.
     pub fn setting(&self, name: &str) -> &str {
         self.etcd.as_ref().and_then(|settings| settings.get(name)).map_or("", String::as_str)
     }
 
-    /// Returns the path of its validator's configuration in the folder.
+    /// Returns the path of this machine's `validator.toml` within the pair's folder.
     pub fn toml(&self) -> String {
         format!("{}/tandem/validator.toml", self.name)
     }
@@ -264,11 +263,11 @@ impl MachineFile {
 
 /// The file that lists each machine's name and ssh destination.
 pub const MACHINES: &str = "machines";
-/// Has the same form, for the machines that an unfinished `replace` takes out.
+/// The file that lists the name and ssh destination of each machine that an unfinished `pair replace` removes.
 pub const RETIRED: &str = "retired";
-/// Marks a machine's subfolder after a rescue, and a line of `retired` whose machine must not be contacted.
+/// The marker of a machine that must not be contacted: in its subfolder after `pair rescue`, or in `retired`.
 pub const LOST: &str = "lost";
-/// The file that exists while a rescue is unfinished.
+/// The file that exists while `pair rescue` is unfinished.
 pub const RESCUE: &str = "rescue.json";
 pub const FIREWALL: &str = "nftables.conf";
 pub const ETCD_SETTINGS: &str = "/etc/default/etcd";

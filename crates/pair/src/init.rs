@@ -219,7 +219,7 @@ fn named(path: &Path, error: &std::io::Error) -> Failure {
     Failure::failed(format!("{}: {error}", path.display()))
 }
 
-/// Lists the keys, and each flag that was kept, changed, dropped or added.
+/// Returns report lines for the keypairs, and for each validator flag that was kept, changed, dropped or added.
 fn decisions(answers: &Answers, old: &OldFlags, [primary, secondary]: &[Settings; 2]) -> Vec<String> {
     let mut lines = vec![
         format!("Identity: {} ({})", answers.address, answers.identity.display()),

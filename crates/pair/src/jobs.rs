@@ -12,7 +12,7 @@ mod status;
 
 use {crate::output::Output, tandem_config::args::PairJob, tandem_env::exit::Failure};
 
-/// Runs one command.
+/// Runs a subcommand of `validator pair`.
 pub fn run(job: &PairJob) -> Result<(), Failure> {
     let folder = match job {
         PairJob::Status(folder) | PairJob::Explain { folder, .. } => folder,

@@ -19,21 +19,21 @@ use {
     tandem_status::NodeStatus,
 };
 
-/// Has one entry for each machine of the folder, in the same order.
+/// The connection to each of the pair's machines, in the order of `Folder::machines`.
 pub struct Machines(pub Vec<Remote>);
 
 pub struct Remote {
     pub machine: folder::Machine,
     session: Option<Session>,
-    /// Says why there is no session, unless none was wanted.
+    /// The reason why the ssh session to this machine has failed, if it has.
     pub error: Option<String>,
     pub facts: Option<Facts>,
-    /// Holds the answer of `validator reload --check`. It is `None` for a version without that command.
+    /// The output of `validator reload --check`, or `None` for a release without that command.
     pub changes: Option<ConfigChanges>,
-    /// The process and the files for which `changes` holds.
+    /// The validator process and the installed files for which the result of `reload --check` is cached.
     changes_of: Option<(String, BTreeMap<String, String>)>,
     pub etcd: Option<EtcdKv>,
-    /// etcd's membership as this machine's member sees it, if that member is part of a quorum.
+    /// etcd's membership as seen by the etcd member on this machine, if that is part of a quorum.
     pub view: Option<MemberView>,
 }
 
@@ -51,13 +51,13 @@ impl Machines {
         }))
     }
 
-    /// Leaves etcd's members out of each look, for a command that asks only the validators.
+    /// Makes `refresh` skip etcd's members, for a command that queries only the validators.
     pub fn without_etcd(mut self) -> Self {
         self.0.iter_mut().for_each(|remote| remote.etcd = None);
         self
     }
 
-    /// Locks each machine that was reached. All commands do so in the same order.
+    /// Locks each reachable machine against other `validator pair` commands, which all lock in the same order.
     pub fn lock(&mut self) -> Result<(), Failure> {
         self.0.iter_mut().filter_map(|remote| remote.session.as_mut()).try_for_each(Session::lock)
     }
@@ -70,7 +70,7 @@ impl Machines {
             .remedy(format!("run this again when it is back, or use `validator pair replace {name} --with HOST`")))
     }
 
-    /// Asks all machines and all members at once. It changes nothing.
+    /// Polls the state of all machines and etcd members in parallel, without changing them.
     pub fn refresh(&mut self) {
         thread::scope(|scope| {
             for remote in &mut self.0 {
@@ -79,7 +79,7 @@ impl Machines {
         });
     }
 
-    /// Returns the cluster as any member of a quorum sees it.
+    /// Returns etcd's membership as any member of a quorum sees it.
     pub fn view(&self) -> Option<&MemberView> {
         let views = self.0.iter().filter_map(|remote| remote.view.as_ref());
         views.min_by_key(|view| view.own_id != view.leader_id)
@@ -97,7 +97,7 @@ impl Machines {
         self.await_gap_of(None);
     }
 
-    /// Works like `await_gap`, for a gap of so many slots if the operator has named one.
+    /// Waits a limited time until our next leader slot is at least `slots` away, or a default distance for `None`.
     pub fn await_gap_of(&mut self, slots: Option<u64>) {
         let (Some(owner), began) = (self.owner(), Instant::now()) else { return };
         let is_near = |node: NodeStatus| {
@@ -109,7 +109,7 @@ impl Machines {
         }
     }
 
-    /// Returns the history of owners. A validator of 0.2.0 leaves out the costs, so a newer one is asked first.
+    /// Returns the identity's failover history. Release 0.2.0 omits their costs, so a newer validator is asked first.
     pub fn history(&mut self) -> Result<HistoryReport, Failure> {
         let mut order: Vec<&mut Remote> = self.0.iter_mut().filter(|remote| remote.node().is_some()).collect();
         order.sort_by_key(|remote| remote.changes.is_none());
@@ -154,17 +154,17 @@ impl Remote {
         }
     }
 
-    /// Makes the next look ask the validator again what differs from its configuration.
+    /// Makes the next refresh ask the validator again how its running settings differ from its configuration file.
     pub fn forget_changes(&mut self) {
         self.changes_of = None;
     }
 
-    /// Leaves a machine alone from now on.
+    /// Closes the connection to this machine, which is not contacted again.
     pub fn disconnect(&mut self) {
         (self.session, self.facts, self.etcd, self.view) = (None, None, None, None);
     }
 
-    /// Returns the validator's status as of the last look.
+    /// Returns the validator's status as of the last refresh.
     pub fn node(&self) -> Option<&NodeStatus> {
         self.facts.as_ref()?.node()
     }
@@ -180,7 +180,7 @@ impl Remote {
         reply.output.lines().find_map(|line| serde_json::from_str(line).ok())
     }
 
-    /// Calls a function of the agent, and returns its output. It is an error if the function fails.
+    /// Calls a function of `agent.sh` on the machine, and returns its output. Fails if the function fails.
     pub fn run(&mut self, words: &[&str]) -> Result<String, Failure> {
         let Reply { status, output } = self.call(words, STEP_TIME_MAX)?;
         if status == 0 {
@@ -189,7 +189,7 @@ impl Remote {
         Err(Failure::failed(format!("on the {}: {}", self.machine.label(), output.trim_start_matches("error: "))))
     }
 
-    /// Calls a function of the agent. After an error the machine counts as unreachable.
+    /// Calls a function of `agent.sh` on the machine. After an error the machine counts as unreachable.
     pub fn call(&mut self, words: &[&str], time_max: Duration) -> Result<Reply, Failure> {
         let Some(session) = &mut self.session else {
             let why = self.error.as_deref().unwrap_or("it was not contacted");
@@ -202,7 +202,7 @@ impl Remote {
     }
 }
 
-/// Reaches a machine's member through ssh, with the certificate of a validator.
+/// Connects to a machine's etcd member through ssh, with a validator's client certificate.
 fn open_etcd(folder: &Folder, machine: &folder::Machine) -> Option<EtcdKv> {
     let (host, port) = text::host_and_port(machine.setting("ETCD_LISTEN_CLIENT_URLS"))?;
     let host = if ["0.0.0.0", "::"].contains(&host) { "127.0.0.1" } else { host }.to_owned();
@@ -219,11 +219,11 @@ fn open_etcd(folder: &Folder, machine: &folder::Machine) -> Option<EtcdKv> {
     EtcdKv::open_through(options, move || ssh::tunnel(&place, &host, port)).ok()
 }
 
-/// A step that disturbs etcd or the owner begins at least this many slots before a leader slot.
+/// A step that disturbs etcd or the voting machine begins at least this many slots before our next leader slot.
 const GAP_SLOTS: u64 = 24;
-/// BAM does not publish how long before a window it refuses a login, so this is a guess.
+/// The slots needed before a leader window to log in to BAM. It is a guess, as BAM does not publish its cutoff.
 const BAM_GAP_SLOTS: u64 = 50;
 const GAP_TIME_MAX: Duration = Duration::from_secs(30);
 pub const QUERY_TIMEOUT: Duration = Duration::from_secs(180);
-/// apt may wait for its lock, and a takeover under Tower BFT for 512 slots. ssh notices a dead machine much sooner.
+/// A remote step's timeout. apt may wait for its lock, a Tower takeover for 512 slots. ssh detects dead hosts sooner.
 const STEP_TIME_MAX: Duration = Duration::from_secs(900);

@@ -14,7 +14,7 @@ use {
 pub struct Output {
     is_json: bool,
     result: Map<String, Value>,
-    /// The machine under whose name the last lines stand.
+    /// The machine name that was last printed as a heading.
     heading: Option<String>,
     waited_at: Option<Instant>,
 }
@@ -40,7 +40,7 @@ impl Output {
         text.lines().for_each(|line| self.print(&format!("  {}", line.trim_start())));
     }
 
-    /// Says what is waited for, at most every ten seconds.
+    /// Prints why the command is waiting, at most every ten seconds.
     pub fn waiting(&mut self, why: &str) {
         if self.waited_at.is_none_or(|at| at.elapsed() >= Duration::from_secs(10)) {
             self.print(&format!("  waiting: {why}"));
@@ -48,18 +48,18 @@ impl Output {
         }
     }
 
-    /// Prints a warning on standard error, and adds it to the result.
+    /// Prints a warning on standard error, and adds it to the `--json` output.
     pub fn warn(&mut self, text: &str) {
         eprintln!("warning: {}", printable(text));
         self.push("warnings", text);
     }
 
-    /// Sets a field of the result.
+    /// Sets a field of the `--json` output.
     pub fn set(&mut self, name: &str, value: impl Serialize) {
         self.result.insert(name.to_owned(), serde_json::json!(value));
     }
 
-    /// Adds to a list in the result.
+    /// Appends `text` to the list `name` in the `--json` output.
     pub fn push(&mut self, name: &str, text: &str) {
         if let Value::Array(list) = self.result.entry(name).or_insert_with(|| Value::Array(Vec::new())) {
             list.push(text.into());

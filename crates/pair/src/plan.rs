@@ -16,26 +16,26 @@ pub struct State {
     pub members: Option<Vec<Member>>,
     pub votes: Votes,
     pub scope: Scope,
-    /// Is true if a member's data has a vote history, which new and empty members must never outvote.
+    /// Whether an etcd member stores a vote history. New, empty members must then never form a majority.
     pub has_history: bool,
-    /// Is true if a machine that cannot be reached, and that is being replaced, is the one that votes.
+    /// Whether the voting machine is one that cannot be reached and is being replaced.
     pub has_unreachable_owner: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope {
-    /// `pair/install` restarts no validator, and waits for none.
+    /// An installation by `pair/install`, which restarts no validator and waits for none.
     Install,
     /// An install with a new certificate authority, so all etcd members restart at once and the votes pause.
     Reinstall,
     Apply,
 }
 
-/// A machine's parts are `None` if it does not have them, or if this command leaves them alone.
+/// The state of one machine's etcd and validator. Each is `None` if it is absent, or this command leaves it alone.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Machine {
     pub name: String,
-    /// Is true for the machine that `replace` takes out of the pair.
+    /// Whether `pair replace` is removing this machine from the pair.
     pub is_retired: bool,
     pub etcd: Option<Etcd>,
     pub validator: Option<Validator>,
@@ -53,9 +53,9 @@ pub enum Service {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Etcd {
     pub service: Service,
-    /// Lists the installed files that differ from the folder's.
+    /// The installed files that differ from those in the pair's configuration folder.
     pub files: Vec<String>,
-    /// Lists what takes effect only at a restart, once those files are installed.
+    /// The changes that need a restart of the service, once its new files are installed.
     pub pending: Vec<String>,
     pub has_data: bool,
 }
@@ -65,13 +65,13 @@ pub struct Validator {
     pub service: Service,
     pub files: Vec<String>,
     pub pending: Vec<String>,
-    /// Lists the keys that the running validator can take without a restart.
+    /// The changed settings that the running validator can reload without a restart.
     pub reloadable: Vec<String>,
     pub needs_package: bool,
     pub role: Role,
-    /// Is true if the store's owner record names this machine.
+    /// Whether the vote store names this machine as the identity's latest owner.
     pub is_last_owner: bool,
-    /// Is true if its process has ended unasked after this command had brought it up to date.
+    /// Whether the validator has exited unexpectedly after this command updated it.
     pub has_crashed: bool,
 }
 
@@ -97,29 +97,29 @@ pub struct Member {
     pub is_learner: bool,
     pub has_started: bool,
     pub is_up: bool,
-    /// Is true if the folder has another machine under its name.
+    /// Whether the pair's configuration now has another machine under this etcd member's name.
     pub is_replaced: bool,
 }
 
-/// Says what the chain shows of the identity's votes.
+/// Whether the identity's votes are landing on chain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Votes {
     Count,
-    /// The owner took over too recently for its votes to be on chain.
+    /// The voting machine took over too recently for its votes to be on chain.
     Unproven,
     Lost,
-    /// An operator has asked for silence, or no vote could count on any machine.
+    /// No votes are expected, because the operator has stopped voting or no machine's vote could count.
     NotExpected,
 }
 
-/// Each step names its machine by index, or its etcd member by id.
+/// One action of a plan. It names its machine by index, or its etcd member by id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Step {
     InstallEtcdFiles(usize),
     StartEtcd(usize),
     RestartEtcd(usize),
     AddLearner(usize),
-    /// Starts a member that was added to a running cluster.
+    /// Starts an etcd member that was added to a running etcd cluster.
     Join(usize),
     Promote(usize),
     RemoveMember(u64),
@@ -137,9 +137,9 @@ pub enum Step {
 pub enum Decision {
     Do(Step),
     Wait(Wait),
-    /// The change has broken this machine's validator, so the other one must vote and stay as it is.
+    /// The update has broken this machine's validator, so the other one must vote and is not updated.
     GiveUp(usize),
-    /// The next step would cost the quorum or the votes, for this reason.
+    /// The next step would break etcd's quorum or stop the voting, for this reason.
     Refuse(String),
     Done,
 }
@@ -153,7 +153,7 @@ pub enum Wait {
 }
 
 impl State {
-    /// Returns what to do now. Whatever can be done goes before waiting, and waiting goes before a refusal.
+    /// Returns the planner's next decision. It prefers a possible step to waiting, and waiting to a refusal.
     pub fn next(&self) -> Decision {
         let parts = [
             self.check_change(),
@@ -221,7 +221,7 @@ impl State {
         details.filter(|text| !text.is_empty()).map_or_else(|| what.to_owned(), |details| format!("{what} ({details})"))
     }
 
-    /// Describes what is waited for.
+    /// Describes for the operator what the plan is waiting for.
     pub fn describe_wait(&self, wait: Wait) -> String {
         match wait {
             Wait::Quorum => "etcd has no quorum".to_owned(),

@@ -20,20 +20,20 @@ use {
 pub struct Session {
     place: String,
     child: Child,
-    /// A thread writes the input, so that a machine which stops reading causes a timeout and no hang.
+    /// The remote shell's input. A thread writes it, so that a machine which stops reading causes a timeout, no hang.
     input: Sender<String>,
     lines: Receiver<String>,
-    /// Is true after a call without a reply. A late reply would be taken for that of the next call.
+    /// Whether a remote call got no reply. The session is then unusable, as a late reply would answer the next call.
     is_broken: bool,
 }
 
-/// The outcome of a function that has run to its end.
+/// The outcome of a remote `agent.sh` function that has run to its end.
 pub struct Reply {
     pub status: u8,
     pub output: String,
 }
 
-/// Returns the command that runs `script` at `place`, as the user of ssh.
+/// Returns the ssh command that runs `script` as the login user at `place`, which is `USER@HOST`.
 pub fn command(place: &str, script: &str) -> Command {
     let default = "ssh -o ConnectTimeout=5 -o ServerAliveInterval=5";
     let program = env::var("SSH").ok().filter(|text| !text.trim().is_empty()).unwrap_or_else(|| default.to_owned());
@@ -82,7 +82,7 @@ impl Session {
         if reply.status == 0 { Ok(()) } else { Err(Failure::refused(format!("{}: {}", self.place, reply.output))) }
     }
 
-    /// Calls a function of the agent. An error means that the connection is lost, and the function may have run.
+    /// Calls a function of `agent.sh`. An error means that the connection is lost, and the function may have run.
     pub fn call(&mut self, words: &[&str], time_max: Duration) -> Result<Reply, Failure> {
         let words: Vec<String> = words.iter().map(|word| quote(word)).collect();
         self.exchange(&format!("call {}", words.join(" ")), time_max)
@@ -154,7 +154,7 @@ fn ask_password(place: &str) -> Result<String, Failure> {
         .ok_or_else(|| Failure::failed(format!("sudo needs a password for {place}: run this at a terminal")))
 }
 
-/// sudo prints its prompt once for each password that it wants.
+/// The remote script that opens a root shell. sudo prints its prompt once for each password that it wants.
 const LOGIN: &str = r#"shell='echo tandem-login ready; exec sh -s'
 [ "$(id -u)" != 0 ] || exec sh -c "$shell"
 command -v sudo >/dev/null || { echo 'the user is not root, and sudo is not installed there'; exit 1; }

@@ -66,7 +66,7 @@ impl Change<'_> {
         }
     }
 
-    /// Calls a function of the agent, and prints its output. Returns the id of the run that it has started, if any.
+    /// Calls `agent.sh` on a machine and prints its output. Returns the invocation id of any service that it started.
     pub fn call(&mut self, index: usize, words: &[&str]) -> Result<Option<String>, Failure> {
         let remote = &mut self.machines.0[index];
         let output = remote.run(words)?;
@@ -102,12 +102,12 @@ impl Change<'_> {
         outcome
     }
 
-    /// Makes a machine the owner, whatever the other one does.
+    /// Makes a machine take over the identity, whatever the other one does.
     pub fn hand_over_now(&mut self, index: usize) -> Result<(), Failure> {
         take_over(&mut self.machines.0[index])
     }
 
-    /// Puts back the package that this change has replaced, and waits a while for the validator to stand by.
+    /// Reinstalls a machine's previous Tandem package, and waits a while for its validator to stand by.
     pub fn restore_package(&mut self, index: usize, package: Package) -> Result<(), Failure> {
         let name = self.machines.0[index].machine.label();
         self.out.line_for(&name, "install the earlier package, and restart the validator");
@@ -157,7 +157,7 @@ impl Change<'_> {
         self.call(index, &["start_etcd", &cluster, "ETCD_INITIAL_CLUSTER_STATE=existing"]).map(drop)
     }
 
-    /// A learner that does not catch up is removed again, so that the next attempt starts afresh.
+    /// Promotes a machine's etcd learner. One that does not catch up is removed, so that a retry starts afresh.
     fn promote(&mut self, index: usize) -> Result<(), Failure> {
         let (url, name) = (self.machines.0[index].machine.peer_url(), self.machines.0[index].machine.label());
         let learner = self.machines.view().and_then(|view| view.members.iter().find(|member| member.peer_url == url));
@@ -169,8 +169,8 @@ impl Change<'_> {
         Err(failure.remedy(format!("open TCP 2380 between the {name} and the other machines, and run this again")))
     }
 
-    /// While etcd removes a member, it takes no writes until its attempts to connect to that member have timed out.
-    /// A dead member therefore first gets an address that refuses connections at once.
+    /// Gives a dead etcd member an address that refuses connections at once. Otherwise etcd would accept no writes
+    /// during that member's removal, until its connection attempts have timed out.
     fn stop_dialing(&mut self, id: u64) -> Result<(), Failure> {
         let url = "https://127.0.0.1:1";
         let is_set = |view: &MemberView| view.members.iter().all(|member| member.id != id || member.peer_url == url);
@@ -184,7 +184,7 @@ impl Change<'_> {
         self.change_members(&MemberChange::Remove(id), |view| view.members.iter().all(|member| member.id != id))
     }
 
-    /// Repeats a change until the cluster shows it. etcd refuses one for some seconds after a member has connected.
+    /// Retries an etcd membership change until `is_done`. etcd refuses one for seconds after a member has connected.
     fn change_members(&mut self, change: &MemberChange, is_done: impl Fn(&MemberView) -> bool) -> Result<(), Failure> {
         let stays = |own: u64| !matches!(change, MemberChange::Remove(id) if *id == own);
         let etcd = self.member_with(stays).and_then(|index| self.machines.0[index].etcd.clone());
@@ -207,12 +207,12 @@ impl Change<'_> {
         }
     }
 
-    /// Returns a machine whose member is up and has an id that `is_wanted` accepts.
+    /// Returns a machine whose etcd member is up and has an id that `is_wanted` accepts.
     fn member_with(&self, is_wanted: impl Fn(u64) -> bool) -> Option<usize> {
         self.machines.0.iter().position(|remote| remote.view.as_ref().is_some_and(|view| is_wanted(view.own_id)))
     }
 
-    /// Opens the other machines' firewalls for a replacement. Their rules change for good at the end.
+    /// Temporarily opens the other machines' firewalls for a replacement machine. The permanent rules come last.
     pub fn admit_new_machines(&mut self) -> Result<(), Failure> {
         let retired = self.folder.machines.iter().filter(|machine| machine.is_retired);
         let new = retired.filter_map(|old| self.folder.current().find(|machine| machine.name == old.name));
@@ -230,7 +230,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Forgets the machines that have left, in etcd and in the folder.
+    /// Removes the records of replaced machines from etcd and from the pair's folder.
     pub fn finish_replacement(&mut self) -> Result<(), Failure> {
         if !self.folder.has(RETIRED) {
             return Ok(());
@@ -246,7 +246,7 @@ impl Change<'_> {
         self.folder.commit()
     }
 
-    /// Keeps the newest address that each running validator has published.
+    /// Deletes the addresses that validators have published in etcd, except the newest of each running one.
     fn delete_old_addresses(&self) -> Option<()> {
         let facts =
             self.machines.0.iter().filter_map(|remote| remote.facts.as_ref()).find(|it| it.store().is_some())?;
@@ -279,7 +279,7 @@ pub fn take_over(remote: &mut Remote) -> Result<(), Failure> {
     }
 }
 
-/// etcd gives a connection one second more than its election timeout.
+/// The longest that etcd tries to connect to a member. It allows one second more than its election timeout.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(4);
 const RETRY_EVERY: Duration = Duration::from_millis(700);
 const RETRY_MAX: Duration = Duration::from_secs(120);

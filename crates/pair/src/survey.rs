@@ -1,4 +1,4 @@
-//! Compares the folder, the installed files and the running processes, and describes the result for the planner.
+//! Compares the pair's configuration folder with the installed files and running processes, for the planner.
 
 use {
     crate::{
@@ -19,19 +19,19 @@ use {
     },
 };
 
-/// Holds what a command wants of the machines.
+/// The desired state of the pair's machines: their files, package and enabled services.
 pub struct Survey {
-    /// Holds the files of each machine. A machine that is left alone or retired has none.
+    /// The files that each machine should have. A machine that is skipped or being replaced has none.
     pub files: Vec<Vec<MachineFile>>,
     pub scope: Scope,
     /// The id of the package that both validators should have.
     pub package: Option<String>,
-    /// Lists the machines whose services are started even if they are disabled.
+    /// The machines whose services are started even if they are disabled.
     pub to_enable: BTreeSet<usize>,
 }
 
 impl Survey {
-    /// Reads the files of the machines that have been reached.
+    /// Reads from the pair's folder the files that each reachable machine should have.
     pub fn new(folder: &Folder, machines: &Machines, scope: Scope) -> Result<Self, Failure> {
         let files = machines.0.iter().map(|remote| match remote.facts.is_some() && !remote.machine.is_retired {
             true => folder.files(&remote.machine),
@@ -40,7 +40,7 @@ impl Survey {
         Ok(Self { files: files.collect::<Result<_, _>>()?, scope, package: None, to_enable: BTreeSet::new() })
     }
 
-    /// Describes the pair as of the last look.
+    /// Returns the planner's input, from the machines' last polled state.
     pub fn state(&self, machines: &Machines) -> State {
         let describe = |(index, remote): (usize, &Remote)| {
             let facts = remote.facts.as_ref();
@@ -64,7 +64,7 @@ impl Survey {
         }
     }
 
-    /// Returns the files of a machine that differ from the installed ones, each with its place there.
+    /// Returns a machine's desired files that differ from the installed ones, each with its installation path.
     pub fn changed<'a>(&'a self, index: usize, facts: &'a Facts) -> impl Iterator<Item = (String, &'a MachineFile)> {
         let files = self.files[index].iter().filter_map(|file| Some((file.target()?, file)));
         files.filter(|(target, file)| facts.digests.get(target) != Some(&digest(&file.bytes)))
@@ -162,7 +162,7 @@ fn member(machines: &Machines, member: &ClusterMember) -> Member {
     }
 }
 
-/// Returns a validator's role, as far as a change needs to know it.
+/// Returns a validator's failover role, in as much detail as the planner needs.
 pub fn role(facts: &Facts) -> Role {
     let Some(node) = facts.node() else { return Role::Starting(facts.silence.clone()) };
     let presence = facts.store().and_then(|store| store.machines.iter().find(|it| it.identity == node.identity));
@@ -184,7 +184,7 @@ pub fn role(facts: &Facts) -> Role {
     }
 }
 
-/// A machine that is down is recognized by elimination: the store names a machine that is not running.
+/// Returns whether this machine owned the identity last. One that is down did if the recorded owner is not running.
 fn is_last_owner(machines: &Machines, facts: &Facts) -> bool {
     let Some(store) = machines.0.iter().find_map(|remote| remote.facts.as_ref()?.store()) else { return false };
     let Some(owner) = &store.owner else { return false };
@@ -195,7 +195,7 @@ fn is_last_owner(machines: &Machines, facts: &Facts) -> bool {
     }
 }
 
-/// Reads the validators' own health verdict, which is the only judge of whether votes count.
+/// Returns whether the identity's votes are landing, going only by the validators' own health verdict.
 pub fn votes(machines: &Machines) -> Votes {
     let nodes: Vec<&NodeStatus> = machines.0.iter().filter_map(Remote::node).filter(|node| node.caught_up).collect();
     let store = machines.0.iter().find_map(|remote| remote.facts.as_ref()?.store());
@@ -229,5 +229,5 @@ fn file_name(target: &str) -> String {
 }
 
 pub const CONFIGURATION: &str = "/etc/tandem/validator.toml";
-/// The verdict turns red within this many slots of a claim if the new owner's votes do not land.
+/// The slots after a takeover within which the health verdict turns red if votes do not land.
 const PROOF_SLOTS: u64 = 40;

@@ -43,7 +43,7 @@ pub struct ReadyParent {
 
 #[derive(Default)]
 pub(crate) struct Window {
-    /// The latest window that has a parent, whoever leads it, or our next one once it has an optimistic parent.
+    /// The latest leader window with a ready parent, whoever leads it, or our next one if it has an optimistic parent.
     turn: Option<LeaderWindow>,
 }
 

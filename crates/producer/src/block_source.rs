@@ -1,7 +1,7 @@
-//! Chooses who supplies the blocks of this machine: BAM, else the block engine, else only our own queue.
+//! Chooses who supplies the transactions for our blocks: BAM, else the block engine, else only our own queue.
 //!
-//! A new owner logs in to both services, so that the engine serves a window for which BAM refuses the login. Once BAM
-//! is ready the engine's session is closed, and it is opened again when BAM's ends. Each login passes a [`LoginGate`].
+//! After a takeover the machine logs in to both services, so that the engine serves a leader window for which BAM
+//! refuses the login. The engine's session is closed while BAM's is ready. Each login passes a [`LoginGate`].
 
 use {
     crate::engine_login::{AcceptedWrite, LoginAction, LoginGate},
@@ -9,7 +9,7 @@ use {
     tandem_types::{MonoTime, Term},
 };
 
-/// Names a service that supplies transactions to a leader.
+/// An external service that supplies transactions to a leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Service {
     Bam,
@@ -17,7 +17,7 @@ pub enum Service {
 }
 
 impl Service {
-    /// Lists the services, the preferred one first.
+    /// All transaction suppliers, the preferred one first.
     pub const ALL: [Self; 2] = [Self::Bam, Self::Engine];
 }
 
@@ -36,7 +36,7 @@ impl BlockSources {
         (self.is_configured[service as usize], self.is_ready[service as usize]) = (is_configured, false);
     }
 
-    /// Returns the next thing to do, and is called until there is none. The arguments are those of `LoginGate::poll`.
+    /// Returns the next login or logout to perform, until there is none. The arguments are as in `LoginGate::poll`.
     pub fn poll(
         &mut self,
         now: MonoTime,
@@ -52,7 +52,7 @@ impl BlockSources {
         })
     }
 
-    /// Notes that a service has accepted the login, and has named a builder that the operator allows.
+    /// Notes that `service` has accepted the login, and has named a block builder that the operator allows.
     pub fn session_ready(&mut self, service: Service) {
         self.is_ready[service as usize] = true;
     }
@@ -78,5 +78,5 @@ impl BlockSources {
 }
 
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
-/// BAM refuses a login shortly before a leader window, so the next gap must not be missed.
+/// The longest delay between BAM logins. BAM refuses them near a leader window, so the next gap must not be missed.
 const BAM_RETRY_DELAY_MAX: Duration = Duration::from_secs(1);

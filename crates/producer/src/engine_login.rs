@@ -10,22 +10,22 @@ use {
     tandem_types::{MonoTime, Term},
 };
 
-/// Describes a write that the store has accepted from the owner of `term`.
+/// A write that the vote store has accepted, which proves that this machine owned the identity in `term`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AcceptedWrite {
     pub term: Term,
-    /// The answer may come arbitrarily late, so the write proves ownership only as of this moment.
+    /// When the vote store write was sent. Its reply may be late, so it proves we owned the identity only then.
     pub submitted_at: MonoTime,
 }
 
 impl AcceptedWrite {
-    /// Returns whether the write allows a step of a login under `term`, if ownership was last in doubt at `doubted_at`.
+    /// Returns whether this vote store write is recent proof that we own the identity in `term`, after `doubted_at`.
     pub fn proves(&self, term: Term, doubted_at: MonoTime, now: MonoTime) -> bool {
         self.term == term && self.submitted_at > doubted_at && now.since(self.submitted_at) <= WRITE_AGE_MAX
     }
 }
 
-/// Tells the caller what to do with its session.
+/// An action on the session with a block engine or BAM.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LoginAction {
     /// Log in, and open the streams. `LoginGate::session_ended` reports the end.
@@ -37,16 +37,16 @@ pub enum LoginAction {
 /// The state machine that decides when this machine may log in to a block engine or BAM.
 #[derive(Default, Debug)]
 pub struct LoginGate {
-    /// The term of the open session, and when it began.
+    /// The term of identity ownership in which the open session began, and its start time.
     session: Option<(Term, MonoTime)>,
-    /// A write that was submitted before this moment proves nothing.
+    /// When our ownership of the identity was last in doubt. Earlier vote store writes do not allow a login.
     doubted_at: MonoTime,
     retry_at: MonoTime,
     short_sessions: u32,
 }
 
 impl LoginGate {
-    /// Returns what is to be done now. `term` is that of the live permit, and `write` is the newest accepted write.
+    /// Returns whether to log in or out. `term` is set while we may sign, and `write` is our newest vote store write.
     pub fn poll(&mut self, now: MonoTime, term: Option<Term>, write: Option<AcceptedWrite>) -> Option<LoginAction> {
         if let Some((logged_in, _)) = self.session {
             if term == Some(logged_in) {
@@ -78,7 +78,7 @@ impl LoginGate {
     }
 }
 
-/// An owner writes a vote in every slot, and a write may take a few hundred milliseconds between two cities.
+/// The oldest vote store write that allows a login. One is made in every slot, and may take a few hundred ms.
 const WRITE_AGE_MAX: Duration = Duration::from_secs(2);
 const RETRY_STEP: Duration = Duration::from_millis(250);
 const STEADY_AFTER: Duration = Duration::from_secs(30);

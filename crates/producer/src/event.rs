@@ -13,11 +13,11 @@ use {
 pub enum Event {
     /// The time that `Leader::next_deadline` returned has passed.
     Timer,
-    /// The vote store has durably claimed this leader slot in our term.
+    /// The vote store has durably reserved this leader slot for this machine.
     SlotClaimed {
         slot: Slot,
     },
-    /// The claim of this leader slot failed or its outcome is unknown, so this node must not produce it.
+    /// Reserving this leader slot in the vote store failed or has an unknown outcome, so we must not produce it.
     SlotRefused {
         slot: Slot,
     },
@@ -31,7 +31,7 @@ pub enum Event {
     Broken {
         slot: Slot,
     },
-    /// The role machine allows block production in a new term. Earlier slot claims are void.
+    /// This node has taken over the identity and may produce blocks. Its earlier claims of leader slots are void.
     Allow,
     Halt(Halt),
     /// The process was stopped or suspended. The cluster has moved on and another machine may have taken the identity,

@@ -142,7 +142,7 @@ impl Pacer {
         ticks.saturating_mul(per_tick - 1).saturating_add(remaining - 1)
     }
 
-    /// Returns a lower bound of `room` after `poll(now, hashes_max)`. Committed batches must still fit in the block.
+    /// Returns a lower bound on the entries that the block can record after `poll`. Committed batches must still fit.
     pub fn room_after(&self, now: MonoTime, hashes_max: u64) -> u64 {
         match self.poh.hashes_per_tick() {
             Some(_) => self.room().saturating_sub(hashes_max),

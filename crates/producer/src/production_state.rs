@@ -87,7 +87,7 @@ impl ProductionState {
         self.claim_pending.is_some()
     }
 
-    /// Requests the slot's claim unless that was done before. A pending claim for another slot is then ignored.
+    /// Asks the vote store to reserve a leader slot, once. A pending request for another slot is then ignored.
     pub(crate) fn claim(&mut self, slot: Slot, out: &mut Vec<Effect>) {
         let is_asked = self.is_claimed(slot) || self.is_refused(slot) || self.claim_pending == Some(slot);
         if self.allowed && !is_asked && !self.has_passed(slot) {
@@ -107,7 +107,7 @@ impl ProductionState {
         out.push(Effect::StartEarly { slot, parent });
     }
 
-    /// Fixes the parent of a block that was started early. This happens once, so a block has at most one marker.
+    /// Fixes the parent of an optimistically started block. This happens once, so it has at most one UpdateParent.
     pub(crate) fn settle_parent(&mut self, parent: Block, out: &mut Vec<Effect>) {
         let producing = self.producing.as_mut().expect("invariant: only a block in production has a parent to settle");
         let optimistic = producing.optimistic_parent.take().expect("invariant: a block's parent is settled once");

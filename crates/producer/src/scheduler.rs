@@ -41,7 +41,6 @@ use {
     tandem_types::{Hash, Pubkey},
 };
 
-/// Sets the capacity of the queues and the size of batches.
 #[derive(Clone, Copy, Debug)]
 pub struct SchedulerConfig {
     pub transactions_max: usize,
@@ -51,7 +50,7 @@ pub struct SchedulerConfig {
     /// All waiting BAM batches together have at most this many transactions.
     pub bam_transactions_max: usize,
     pub batches_in_flight_max: usize,
-    /// This many batches run at once. The others in flight wait for a worker, in the order in which they were made.
+    /// The number of batches that execute at once. Further batches in flight wait for a worker, oldest first.
     pub workers: usize,
     pub batch_units_max: usize,
     /// A batch costs at most this much, so that one worker does not hold much of the block while the others idle.
@@ -60,11 +59,10 @@ pub struct SchedulerConfig {
     pub tip_payment_program: Option<Pubkey>,
 }
 
-/// Identifies a batch that is in flight.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct BatchId(u64);
 
-/// Lists units of one queue in the order of their execution. A bundle always has a batch of its own.
+/// Transactions from one queue, in their order of execution. A bundle always has a batch of its own.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Batch {
     pub id: BatchId,
@@ -72,28 +70,28 @@ pub struct Batch {
     pub ids: Vec<u64>,
 }
 
-/// Says why `Scheduler::next_batch` has no batch.
+/// The reason why `Scheduler::next_batch` has no batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Pause {
     /// The scheduler has no work to hand out until a transaction or bundle arrives, or a batch completes.
     Idle,
-    /// Transactions wait for the paced budget to grow.
+    /// Transactions are waiting until pacing releases more of the block's compute units.
     Paced,
-    /// The scan was cut short to keep the call brief, and the next call continues it.
+    /// The scan of the queue was cut short to keep `next_batch` brief, and the next call continues it.
     Interrupted,
 }
 
-/// Holds the waiting units and the locks and costs of those in flight.
+/// The waiting transactions and bundles, and the account locks and costs of those in flight.
 #[doc(alias("GreedyScheduler", "SchedulerController"))]
 pub struct Scheduler {
     config: SchedulerConfig,
     units: AHashMap<u64, Entry>,
     queues: [WaitingQueue; Queue::COUNT],
-    /// Bundles are not listed here, because a transaction may come in several bundles and also alone.
+    /// The id of each transaction by its message hash. Bundles are left out, as they may repeat any transaction.
     messages: AHashMap<Hash, u64>,
-    /// Names the newest unit that was accepted for each vote account and each nonce.
+    /// The id of the newest accepted transaction for each vote account and each durable nonce.
     rivals: AHashMap<(Pubkey, Hash), u64>,
-    /// Lists the waiting units by their last block height. A unit in flight is checked when it comes back.
+    /// The waiting transactions and bundles by their last valid block height. Those in flight are checked on return.
     expiries: BTreeSet<(u64, u64)>,
     locks: Locks,
     order: Order,
@@ -112,13 +110,13 @@ struct Entry {
     group: Option<Group>,
     is_waiting: bool,
     times_late: u8,
-    /// Holds an ordered unit's node in the dependency graph, once no earlier unit is in its way.
+    /// The dependency graph node of a bundle or BAM batch, once no earlier conflicting one is pending.
     turn: Option<usize>,
 }
 
 struct InFlightBatch {
     ids: Vec<u64>,
-    /// A batch that comes back after its block has ended must not change the next block's costs.
+    /// The number of this batch's block, so that a batch that returns late does not change the next block's costs.
     block: u64,
 }
 
@@ -144,7 +142,7 @@ impl Scheduler {
         }
     }
 
-    /// Queues a unit. `dropped` gets the unit itself if it is refused, or those that it displaces.
+    /// Queues a transaction or bundle. `dropped` gets it if it is refused, or else those that it displaces.
     pub fn insert(&mut self, unit: Unit, dropped: &mut Vec<DroppedUnit>) {
         assert!(!self.units.contains_key(&unit.id), "a unit's id is not in use");
         let (id, rank) = (unit.id, Rank::of(&unit, self.arrivals));
@@ -163,7 +161,7 @@ impl Scheduler {
         }
     }
 
-    /// Drops the waiting units that no block of `height` or later accepts.
+    /// Drops the waiting transactions and bundles that no block of `height` or later accepts.
     pub fn expire(&mut self, height: u64, dropped: &mut Vec<DroppedUnit>) {
         self.block_height = height;
         while let Some((_, id)) = self.expiries.first().copied().filter(|(last_height, _)| *last_height < height) {
@@ -171,21 +169,21 @@ impl Scheduler {
         }
     }
 
-    /// Drops all units that wait in `queue`, as expired.
+    /// Drops all transactions or bundles that wait in `queue`, as expired.
     pub fn clear(&mut self, queue: Queue, dropped: &mut Vec<DroppedUnit>) {
         while let Some(worst) = self.queues[queue as usize].worst() {
             self.drop_waiting(worst.id, DropReason::Expired, dropped);
         }
     }
 
-    /// Drops a unit, unless it is in flight or gone.
+    /// Drops a transaction or bundle, unless it is in flight or gone.
     pub fn remove(&mut self, id: u64, reason: DropReason, dropped: &mut Vec<DroppedUnit>) {
         if self.units.get(&id).is_some_and(|entry| entry.is_waiting) {
             self.drop_waiting(id, reason, dropped);
         }
     }
 
-    /// Returns the unit of the transaction with this message.
+    /// Returns the scheduler's id of the transaction with this message hash.
     pub fn find(&self, message: &Hash) -> Option<u64> {
         self.messages.get(message).copied()
     }
@@ -197,14 +195,14 @@ impl Scheduler {
         worst.map_or(0, |worst| self.units[&worst.id].unit.priority().saturating_add(1))
     }
 
-    /// Opens the budget of a block. No batch is handed out before.
+    /// Starts scheduling a block with these limits. No batch is handed out before this call.
     pub fn begin_block(&mut self, height: u64, limits: BlockLimits, dropped: &mut Vec<DroppedUnit>) {
         self.blocks_begun += 1;
         self.costs = Some(CostTracker::new(limits));
         self.expire(height, dropped);
     }
 
-    /// Says whether units that pay tips have to wait. They reserve nothing meanwhile.
+    /// Sets whether transactions and bundles that pay Jito tips must wait. They reserve no accounts meanwhile.
     pub fn hold_tips(&mut self, holds_tips: bool) {
         self.holds_tips = holds_tips;
     }
@@ -247,8 +245,8 @@ impl Scheduler {
         Err(Pause::Idle)
     }
 
-    /// Takes back a batch, with one outcome for each of its units. `periods` has a bit for each part of the block's
-    /// time in which it ran.
+    /// Completes a batch, with one outcome for each of its transactions or bundles. `periods` has a bit for each time
+    /// slice of the block in which the batch ran.
     pub fn complete(&mut self, batch: BatchId, outcomes: &[Outcome], periods: u64, dropped: &mut Vec<DroppedUnit>) {
         let InFlightBatch { ids, block } = self.in_flight.remove(&batch).expect("invariant: a batch completes once");
         assert_eq!(ids.len(), outcomes.len(), "every unit of a batch has an outcome");
@@ -283,12 +281,12 @@ impl Scheduler {
         self.queues[queue as usize].transactions()
     }
 
-    /// Returns the waiting units of `queue`, the best one first.
+    /// Returns the transactions or bundles that wait in `queue`, the best one first.
     pub fn front(&self, queue: Queue) -> impl Iterator<Item = &Unit> {
         self.queues[queue as usize].iter().map(|rank| &self.units[&rank.id].unit)
     }
 
-    /// Checks that `unit` may be queued, and drops what it replaces.
+    /// Checks that a transaction or bundle may be queued, and drops those that it replaces.
     fn make_room(&mut self, unit: &Unit, rank: Rank, dropped: &mut Vec<DroppedUnit>) -> Result<(), DropReason> {
         let names = |program: Pubkey| unit.reads.contains(&program) || unit.writes.contains(&program);
         if unit.queue != Queue::TipCrank && self.config.tip_payment_program.is_some_and(names) {
@@ -369,6 +367,6 @@ impl Scheduler {
     }
 }
 
-/// A late unit runs again at the start of the next block. If it is late this often, it takes longer than a slot.
+/// How often a transaction or bundle may overrun a block and be retried. After that, it must take longer than a slot.
 const TIMES_LATE_MAX: u8 = 3;
 const IS_HELD: &str = "invariant: a unit that waits or is in flight is held";

@@ -23,7 +23,7 @@ use {
 
 #[derive(Clone, Copy, Debug)]
 pub struct WindowConfig {
-    /// How long before a leader slot its claim is requested. It covers the vote store's round trip and a retry.
+    /// How early a leader slot is reserved in the vote store. It covers the store's round trip and a retry.
     pub claim_lead: Duration,
 }
 
@@ -92,8 +92,8 @@ impl Window {
         }
     }
 
-    /// Handles one event. `has_ended` says that it has ended the block in production. A failed block keeps the anchor,
-    /// so time still counts from the same parent.
+    /// Handles one event. `has_ended` says that it has ended the block in production. A failed block does not reset
+    /// PoH, so time still counts from the same parent.
     pub(crate) fn handle(
         &mut self,
         production: &mut ProductionState,

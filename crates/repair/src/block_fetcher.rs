@@ -24,7 +24,6 @@ pub struct BlockFetcher {
     rng: ChaChaRng,
     peers: Peers,
     wanted: BTreeMap<(Slot, BlockId), PartialBlock>,
-    /// The requests in flight, by nonce.
     asked: BTreeMap<Nonce, SentRequest>,
     waiting: BTreeSet<RequestKind>,
     next_pass: Option<MonoTime>,
@@ -37,19 +36,18 @@ struct SentRequest {
     at: MonoTime,
 }
 
-/// The parts of a block that have been fetched so far.
 #[derive(Default)]
 struct PartialBlock {
     /// The Merkle root of each FEC set, if known. The list is empty until the FEC set count is known.
     roots: Vec<Option<SetRoot>>,
     shreds: BTreeMap<u32, Shred>,
-    /// The reason why a shred that the block's id proves cannot be parsed.
+    /// The parse error of a shred that provably belongs to this block, if there is one.
     unreadable: Option<Reject>,
 }
 
 impl PartialBlock {
-    /// Lets proofs of 6 nodes displace all others in their set, and returns whether `shred` may be kept. A leader can
-    /// hide a second data shred for one index among the coding shreds, under a proof of another length.
+    /// Returns whether to keep `shred`. Shreds with 6-node Merkle proofs displace all others in their FEC set, because
+    /// a leader can hide a second data shred for one index among the coding shreds, under a proof of another length.
     fn prefer_full_proofs(&mut self, shred: &Shred) -> bool {
         let set = shred.fec_set_index()..shred.fec_set_index() + DATA_SHREDS_PER_SET as u32;
         if shred.header().has_full_proof() {
@@ -110,7 +108,7 @@ impl BlockFetcher {
         }
     }
 
-    /// Returns the wanted blocks that have a shred which this version cannot parse.
+    /// Returns the requested blocks that have a shred which this release cannot parse.
     pub fn unreadable(&self) -> impl Iterator<Item = (Block, Reject)> {
         self.wanted.iter().filter_map(|(&(slot, id), parts)| Some((Block { slot, id }, parts.unreadable?)))
     }

@@ -86,7 +86,7 @@ impl RepairClient {
         }
     }
 
-    /// An eager client requests missing shreds almost at once, because it does not expect them from Turbine.
+    /// Sets whether missing shreds are requested almost at once, because Turbine is not expected to deliver them.
     pub fn set_eager(&mut self, is_eager: bool) {
         self.is_eager = is_eager;
     }
@@ -293,7 +293,7 @@ struct PassBudget {
 }
 
 const FEC_SET: usize = 32;
-/// A block has at most 32,768 data shreds, but the index in a response is not verified yet.
+/// The most FEC sets in a block of 32,768 data shreds. It bounds the unverified shred index in a response.
 const FEC_SETS_MAX: usize = 1_024;
 /// Under steady packet loss, a request is repeated this often before its timeout grows.
 const QUICK_RETRIES: u32 = 5;

@@ -4,26 +4,24 @@
 
 use {std::time::Duration, tandem_types::MonoTime};
 
-/// Says why a request got no response in time.
+/// The reason why a repair request got no response in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Loss {
-    /// The peer's other responses are as quick as ever, so fewer requests would lose the same share.
+    /// Random packet loss: the peer responds as quickly as ever, so fewer requests would lose the same share.
     Steady,
-    /// The peer's other responses wait in a queue.
+    /// The peer's response times have risen, which shows that packets are queueing.
     Congestion,
 }
 
-/// Holds one peer's response times.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct RoundTrips {
     smoothed: Option<Duration>,
-    /// The shortest times of this period and the one before. Older ones are forgotten, because routes change.
+    /// The shortest round trip in this period and in the one before. Older ones are forgotten, as routes change.
     shortest: [Duration; 2],
     period_ends: MonoTime,
 }
 
 impl RoundTrips {
-    /// Adds the time of one response.
     pub(crate) fn measure(&mut self, now: MonoTime, took: Duration) {
         let [current, previous] = self.shortest;
         if self.smoothed.is_some() && now < self.period_ends {
@@ -35,7 +33,7 @@ impl RoundTrips {
         self.smoothed = Some(self.smoothed.map_or(took, |before| (before * (SMOOTHING - 1) + took) / SMOOTHING));
     }
 
-    /// Returns what a loss means now.
+    /// Returns whether a request lost now indicates congestion or steady packet loss.
     pub(crate) fn loss(&self) -> Loss {
         let shortest = self.shortest[0].min(self.shortest[1]);
         let is_queued = self.smoothed.is_some_and(|usual| usual > shortest + shortest / 2 + JITTER);
@@ -45,7 +43,7 @@ impl RoundTrips {
 
 const PERIOD: Duration = Duration::from_secs(15);
 const SMOOTHING: u32 = 16;
-/// A peer reads its blockstore and serves requests in batches, which takes this long without any congestion.
+/// The extra response time that is not taken for congestion, since a peer reads its blockstore and serves in batches.
 const JITTER: Duration = Duration::from_millis(50);
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ pub struct Packet {
 pub enum ClientEvent {
     /// A packet from the repair socket, which should be a requested shred or a ping.
     Packet(Packet),
-    /// The complete list of gaps, which replaces the previous one.
+    /// The missing shreds of all incomplete slots. This list replaces the previous one.
     Missing(Vec<SlotGap>),
     /// The complete list of repair peers, which replaces the previous one.
     Peers(Vec<RepairPeer>),
@@ -110,7 +110,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns the packet. `signer` must be the one with which the client made the request.
+    /// Returns the signed request packet. `signer` must be the one with which the client made the request.
     pub fn sign(&self, signer: &dyn Signer) -> Vec<u8> {
         RepairRequest::ask(self.header, self.kind, |bytes| signer.sign(bytes)).encode()
     }

@@ -33,7 +33,7 @@ struct PeerState {
     next_at: MonoTime,
     has_pinged: bool,
     round_trips: RoundTrips,
-    /// Holds the send time of the newest repair request that this peer has answered.
+    /// The send time of the newest repair request that this peer has answered.
     answered_up_to: Option<MonoTime>,
 }
 
@@ -122,7 +122,7 @@ impl Peers {
         }
     }
 
-    /// Works like `answered`, and also learns from the time that the response took.
+    /// Marks the peer as responsive, and records the round-trip time of its response.
     pub(crate) fn answered_request(&mut self, peer: &Pubkey, asked_at: MonoTime, now: MonoTime) {
         self.answered(peer);
         if let Some(state) = self.state.get_mut(peer) {
@@ -131,7 +131,7 @@ impl Peers {
         }
     }
 
-    /// Returns true if the peer is only asked in order to notice when it is back.
+    /// Returns true if the peer is unresponsive, and gets requests only to detect its return.
     pub(crate) fn is_silent(&self, peer: &Pubkey) -> bool {
         self.state.get(peer).is_some_and(|state| !state.answers && state.missed >= DOUBLINGS_MAX)
     }
@@ -182,7 +182,7 @@ impl RepairClient {
 }
 
 const DRAWS: usize = 8;
-/// An idle server of either client answers about 10,000 requests a second.
+/// The most requests per second to one peer. An idle agave or Tandem repair server answers about 10,000.
 const REQUESTS_PER_SECOND: u64 = 8_000;
 /// A peer is unresponsive after this many timeouts in a row, which is unlikely even if a third of packets are lost.
 const MISSED_MAX: u32 = 16;

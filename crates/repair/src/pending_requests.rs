@@ -104,7 +104,7 @@ impl RecentResponses {
         self.newer.contains(kind) || self.older.contains(kind)
     }
 
-    /// Expires the older generation, but normally waits while many shreds (`unwritten`) are queued for the blockstore.
+    /// Forgets older responses, but normally waits while many shreds (`unwritten`) are queued for the blockstore.
     pub(crate) fn forget_old(&mut self, now: MonoTime, unwritten: usize) {
         let is_old = now >= self.turn_at && unwritten < UNWRITTEN_FEW;
         if is_old || self.newer.len() >= TAKEN_MAX {
@@ -114,7 +114,7 @@ impl RecentResponses {
     }
 }
 
-/// The length of one generation. An answered request is remembered for one to two generations.
+/// An answered repair request is remembered for one to two times this long.
 const TAKEN_FOR: Duration = Duration::from_millis(500);
 const UNWRITTEN_FEW: usize = 64;
 const TAKEN_MAX: usize = 1 << 15;

@@ -141,8 +141,8 @@ impl RepairServer {
         }
     }
 
-    /// Returns true if the address is within its share, or if more than half of the budgets for all is unused. The
-    /// signature is not checked yet, so a forged address can use up the share of its owner, who then asks others.
+    /// Returns true if `from` is within its rate limit, or if we are not leader and over half the global limits are
+    /// unused. No signature is checked yet, so a spoofer can exhaust a peer's limit. That peer then asks other nodes.
     fn may_ask(&mut self, now: MonoTime, from: SocketAddr) -> bool {
         let has_surplus =
             self.verifications.left(now) > REQUESTS_OF_ALL / 2 && self.bytes.left(now) > BYTES_PER_SECOND / 2;
@@ -284,7 +284,7 @@ const ANSWERED_MAX: usize = 1024;
 const VERIFIED_MAX: u64 = 2 * ANSWERED_MAX as u64;
 /// The most requests per second from all peers. It matches the bandwidth limit, and takes half a core.
 const REQUESTS_OF_ALL: u64 = 10_000;
-/// One address may send this many requests in a second, however busy the server is. agave has no such share.
+/// The requests per second that one address may send, however busy the server is. agave has no such quota.
 const REQUESTS_OF_ONE: u64 = 4_000;
 /// The size limit of the ping cache (`REPAIR_PING_CACHE_CAPACITY` in agave's serve_repair.rs).
 const PING_CACHE_CAPACITY: usize = 65_536;

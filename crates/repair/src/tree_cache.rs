@@ -22,7 +22,7 @@ impl Default for TreeCache {
 }
 
 impl TreeCache {
-    /// Returns the slot's tree, if the rate limit allows. It is cached only briefly, as the block may be replaced.
+    /// Returns the block's Merkle tree if the rate limit allows. It is cached briefly, as the block may be replaced.
     pub fn find(&mut self, now: MonoTime, slot: Slot, source: &mut dyn ShredSource) -> Option<&BlockTree> {
         self.known.retain(|_, (since, _)| now.since(*since) < KEPT_FOR);
         if !self.known.contains_key(&slot) {

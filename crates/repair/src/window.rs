@@ -6,21 +6,21 @@ use crate::congestion::Loss;
 
 pub(crate) struct Window {
     size: usize,
-    /// The window doubles until it has been too wide once.
+    /// Whether the request window is in slow start, where it doubles until the first congestion.
     is_starting: bool,
-    /// Until a queue has filled, heavy loss may be chance or a busy leader, so the window regrows fast.
+    /// Whether queueing was ever seen. Until then heavy loss may be chance or a busy leader, so the window grows fast.
     has_filled_a_queue: bool,
     round: Round,
 }
 
-/// Counts what became of the requests since the window was last judged.
+/// The outcomes of the repair requests since the request window's size was last evaluated.
 #[derive(Default)]
 struct Round {
     answered: usize,
     lost: usize,
-    /// Counts the part of `lost` that is due to congestion.
+    /// The number of lost requests that are due to congestion.
     congested: usize,
-    /// The window has held back a request.
+    /// Whether the limit on requests in flight has held back a request in this round.
     was_full: bool,
 }
 
@@ -31,7 +31,7 @@ impl Default for Window {
 }
 
 impl Window {
-    /// Returns how many requests may be sent while `waiting` others wait.
+    /// Returns how many more requests may be sent while `waiting` are in flight.
     pub(crate) fn left(&self, waiting: usize) -> usize {
         self.size.saturating_sub(waiting)
     }
@@ -72,8 +72,8 @@ impl Window {
 }
 
 const CONGESTED_PERCENT_MAX: usize = 16;
-/// A rate limiter drops packets without queueing them, so heavy loss always counts as congestion.
-/// A line that loses 25 % in each direction loses 44 % of the requests.
+/// The loss rate above which congestion is assumed even without queueing, since a rate limiter just drops packets. For
+/// comparison, a path that loses 25 % in each direction loses 44 % of the requests.
 const LOST_PERCENT_MAX: usize = 55;
 /// The fewest requests after which the window is resized. With fewer, the loss rate would be mostly chance.
 const ROUND_MIN: usize = 64;

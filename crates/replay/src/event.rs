@@ -40,7 +40,7 @@ pub enum Event {
     Prefer(Slot),
     /// The cluster agreed on the version of the slot with this bank hash.
     DuplicateConfirmed { slot: Slot, hash: Hash },
-    /// Confirmed blocks descend from the block with this id, and the version of its slot here is dead or another one.
+    /// Confirmed blocks descend from the block with this id, but our block for its slot is dead or a different one.
     BuiltOn { slot: Slot, id: Hash },
     /// The cluster has agreed on another version of the slot, which this node has ready to swap in.
     Superseded { slot: Slot },

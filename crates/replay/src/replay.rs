@@ -87,7 +87,7 @@ impl Replay {
         self.tree.get(slot).is_some_and(|node| matches!(node.state, State::Incomplete | State::Executing { .. }))
     }
 
-    /// Returns true if the slot's block has failed or was condemned.
+    /// Returns true if the slot's block has failed in replay, or the blockstore has found it invalid.
     pub fn is_dead(&self, slot: Slot) -> bool {
         self.tree.get(slot).is_some_and(|node| matches!(node.state, State::Dead(_)))
     }

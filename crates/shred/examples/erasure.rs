@@ -32,7 +32,7 @@ fn with_halves(shards: &mut Shards<'_>, encode: impl Fn(&[&[u8]], &mut [&mut [u8
     encode(&Vec::from_iter(data.iter().map(|(shard, _)| &**shard)), &mut code);
 }
 
-/// Returns the median time of `work` on sets that each lack other shards.
+/// Returns the median time of `work` on FEC sets that each lack a different choice of `missing` shards.
 fn microseconds(missing: usize, work: impl Fn(&mut Shards<'_>)) -> f64 {
     let (mut rng, mut bytes) = (ChaCha8Rng::seed_from_u64(1), vec![0; 64 * SHARD_BYTES]);
     rng.fill(&mut bytes[..]);
@@ -52,6 +52,6 @@ fn report(what: &str, ours: f64, theirs: f64) {
     println!("{what}: {ours:.1} us, agave's library {theirs:.1} us, {:.1} times as fast", theirs / ours);
 }
 
-/// This is the length of a shard in a set that is chained and not signed again by retransmitters.
+/// The length of an erasure shard in a chained FEC set without retransmitter signatures.
 const SHARD_BYTES: usize = 987;
 const SETS: usize = 10_000;

@@ -22,8 +22,8 @@ pub fn encode(data: &[&[u8]], code: &mut [&mut [u8]]) {
     code.iter_mut().enumerate().for_each(|(index, shard)| shard.copy_from_slice(rows.shard(index)));
 }
 
-/// Fills the shards marked false from the first 32 marked true. Returns false if there are too few, or if their number
-/// or lengths are not those of a set.
+/// Recovers the shards marked false from the first 32 marked true. Returns false if there are too few, or if their
+/// number or lengths are not those of a FEC set.
 pub fn reconstruct(shards: &mut [(&mut [u8], bool)]) -> bool {
     let known: Vec<usize> = (0..shards.len()).filter(|index| shards[*index].1).take(HALF).collect();
     let length = shards.first().map_or(0, |(shard, _)| shard.len());
@@ -65,7 +65,7 @@ fn interpolate(shards: &mut [(&mut [u8], bool)], known: &[usize], end: usize) {
     }
 }
 
-/// Holds 32 shards, each padded to whole blocks, because the library multiplies a remainder byte by byte.
+/// 32 erasure shards, padded to whole SIMD blocks because the Reed-Solomon library multiplies a remainder bytewise.
 struct Rows {
     bytes: Vec<u8>,
     length: usize,
@@ -109,7 +109,7 @@ impl Rows {
         products
     }
 
-    /// Replaces the values at 0 to 31 by the polynomial's coefficients, and those by its values at 32 to 63.
+    /// Turns the data shards (a polynomial's values at 0 to 31) into the coding shards (its values at 32 to 63).
     fn extend_to_code(&mut self) {
         for level in 0..LEVELS {
             for (factor, low, high) in self.butterflies(level, 0) {
@@ -127,7 +127,7 @@ impl Rows {
         }
     }
 
-    /// Returns the factor and both halves of each block of one level, for the points from `first` on.
+    /// Returns the twiddle factor and both halves of each FFT butterfly at `level`, for the points from `first` on.
     fn butterflies(&mut self, level: usize, first: usize) -> impl Iterator<Item = (u8, &mut [u8], &mut [u8])> {
         let half_bytes = self.stride << level;
         self.bytes.chunks_exact_mut(2 * half_bytes).enumerate().map(move |(block, rows)| {
@@ -150,7 +150,7 @@ fn factors() -> &'static [[u8; SHREDS_PER_SET]; LEVELS] {
     FACTORS.get_or_init(|| array::from_fn(of_level))
 }
 
-/// The FFT costs as much as interpolating about this many shards.
+/// The most missing coding shards that are interpolated. For more, the FFT is cheaper.
 const INTERPOLATED_CODE_MAX: usize = 16;
 const LEVELS: usize = HALF.ilog2() as usize;
 const BLOCK_BYTES: usize = 256;
@@ -168,7 +168,7 @@ mod tests {
         shards.iter_mut().map(Vec::as_mut_slice).zip(is_present.iter().copied()).collect()
     }
 
-    /// The shards are random, and so are no codeword. A leader may sign such a set, and all clients must agree on it.
+    /// Uses random shards that are no Reed-Solomon codeword. A leader may sign those, and all clients must agree.
     #[test]
     fn encoding_and_recovery_give_the_bytes_of_agaves_library() {
         let (library, mut rng) = (ReedSolomon::new(32, 32).unwrap(), ChaCha8Rng::seed_from_u64(58));

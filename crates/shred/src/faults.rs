@@ -16,30 +16,30 @@ use {
 /// A way to break a FEC set. Each leaves the block's entry bytes as they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// One bit of the erasure code in the shred at this place among the 64 is wrong. It must be a coding shred.
+    /// The coding shred at this position among the FEC set's 64 shreds has one wrong parity bit.
     Parity(usize),
-    /// The shred at this place names the next slot.
+    /// The shred at this position in the FEC set names the next slot.
     Slot(usize),
-    /// The shred at this place has another shred version.
+    /// The shred at this position in the FEC set has another shred version.
     Version(usize),
-    /// The shred at this place has the indices of the next set.
+    /// The shred at this position in the FEC set has the indices of the next FEC set.
     SetIndex(usize),
-    /// The shred at this place is resigned and the others are not, or the reverse. It must carry no entry bytes.
+    /// The shred at this position differs from its FEC set in whether it is resigned. It must carry no entry bytes.
     Variant(usize),
-    /// The shred at this place has another chained Merkle root.
+    /// The shred at this position in the FEC set has another chained Merkle root.
     ChainedRoot(usize),
-    /// The data shred at this place names the slot after its parent.
+    /// The data shred at this position in the FEC set names a parent that is one slot too high.
     ParentOffset(usize),
-    /// The coding shred at this place has the index of the next one.
+    /// The coding shred at this position in the FEC set has the index of the next one.
     CodeIndex(usize),
-    /// The set's last entry byte is moved to the next data shred.
+    /// The FEC set's last entry byte is moved to the next data shred.
     DataAfterPartialShred,
     /// The last data shred ends neither the batch nor the slot.
     MissingDataComplete,
 }
 
 impl Fault {
-    /// One fault for each rule, and one for each kind of shred where a rule covers both. The set must have at least
+    /// One fault for each rule of SIMD-0504, and for each kind of shred that it covers. The FEC set must have at least
     /// two entry bytes, three empty data shreds, and a parent that is at least two slots before its own.
     pub const ALL: [Self; 16] = [
         Self::Parity(32),
@@ -60,8 +60,8 @@ impl Fault {
         Self::MissingDataComplete,
     ];
 
-    /// Returns the last set of `batch` with this fault: 32 data shreds, then 32 coding shreds. The erasure code fits
-    /// the changed data shreds, every proof leads to the new Merkle root, and `sign` signs that root.
+    /// Returns the last FEC set of `batch` with this fault: 32 data shreds, then 32 coding shreds. The erasure code
+    /// fits the changed data shreds, every proof leads to the new Merkle root, and `sign` signs that root.
     pub fn apply(self, batch: &ShredBatch, sign: impl Fn(&Hash) -> Signature) -> Vec<Shred> {
         let start = batch.data.len() - DATA_SHREDS_PER_SET;
         let set: Vec<&Shred> = batch.data[start..].iter().chain(&batch.code[start..]).collect();

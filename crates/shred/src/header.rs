@@ -128,7 +128,7 @@ impl ShredHeader {
         self.layout.proof_len == PROOF_LEN
     }
 
-    /// Returns false for a coding shred whose position is not its index less its set's index (SIMD-0504).
+    /// Returns false for a coding shred whose position is not its index minus its FEC set index (SIMD-0504).
     pub fn position_matches_index(&self) -> bool {
         self.first_code_index().is_none_or(|first| first == self.fec_set_index)
     }

@@ -55,7 +55,7 @@ impl MerkleTree {
         Self { nodes }
     }
 
-    /// Returns the hash of the shred at `index` in the set.
+    /// Returns the leaf hash of the shred at `index` in the FEC set.
     pub fn leaf(&self, index: usize) -> Node {
         self.nodes[index]
     }

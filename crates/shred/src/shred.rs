@@ -18,7 +18,7 @@ pub struct Shred {
     payload: Bytes,
     header: ShredHeader,
     merkle_root: Hash,
-    /// Holds the hash of this shred in the Merkle tree of its set, so that recovery need not compute it again.
+    /// This shred's leaf hash in its FEC set's Merkle tree, kept so that recovery need not compute it again.
     pub(crate) leaf: merkle::Node,
 }
 
@@ -41,7 +41,7 @@ impl Shred {
         Self::parse(Bytes::copy_from_slice(packet))
     }
 
-    /// Returns the Merkle root of a set of 64 in which `packet` is the data shred `index`, whatever its headers say.
+    /// Returns the Merkle root of the 64-shred FEC set in which `packet` is data shred `index`, ignoring its headers.
     pub fn root_of_unparsed(packet: &[u8], index: u32) -> Option<Hash> {
         let layout = Layout::from_variant(*packet.get(AT_VARIANT)?).filter(|layout| layout.proof_len == PROOF_LEN)?;
         let payload = packet.get(..layout.payload_bytes())?;

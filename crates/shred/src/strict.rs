@@ -93,7 +93,7 @@ fn check_common_fields(first: &Shred, shred: &Shred) -> Result<(), Violation> {
     rules.into_iter().try_for_each(|(holds, violation)| if holds { Ok(()) } else { Err(violation) })
 }
 
-/// Checks the parent and the sizes of a set's 32 data shreds, which are in the order of their indices.
+/// Checks the parent and the sizes of a FEC set's 32 data shreds, which are in the order of their indices.
 fn check_data_shreds(data: &[&Shred]) -> Result<(), Violation> {
     if data.iter().any(|shred| shred.parent_offset() != data[0].parent_offset()) {
         return Err(Violation::ParentOffset);

@@ -15,7 +15,7 @@ pub struct Account {
 }
 
 impl Account {
-    /// Returns the schedule with each change `slots` earlier.
+    /// Returns a copy in which each change of the vote account happens `slots` earlier.
     pub fn sooner(self, slots: Slot) -> Self {
         let sooner = |from: Slot| from - slots;
         Self { next_identity_from: self.next_identity_from.map(sooner), voter_from: self.voter_from.map(sooner) }

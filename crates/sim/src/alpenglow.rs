@@ -43,7 +43,7 @@ pub struct Cluster {
     own_voted: BTreeSet<Slot>,
     /// The finalization certificates in each block's footer, by block index.
     footers: BTreeMap<usize, Vec<ConsensusMessage>>,
-    /// Whether an operator has run `failover recover --last-vote`, which closes the slots up to that vote.
+    /// Whether an operator has run `failover recover --last-vote`, which forbids new votes up to that slot.
     pub is_stated: bool,
     /// The slots for which the cluster has received at least one shred of our block.
     pub parts: BTreeSet<Slot>,
@@ -65,10 +65,10 @@ static SIGNATURE: LazyLock<AggregateSignature> = LazyLock::new(|| {
 
 /// The rank of our vote account. The other validators follow, as in `chain::account`.
 const OWN_RANK: usize = 0;
-/// The twin's index in `Cluster::others`.
+/// The index in `Cluster::others` of the twin, a rogue validator that uses our keys.
 const TWIN: usize = OTHERS;
 
-/// Returns the rank of one of the other validators. The twin has our rank.
+/// Returns the rank of one of the other validators. A twin, which uses our keys, has our rank.
 fn rank_of(other: usize) -> usize {
     if other == TWIN { OWN_RANK } else { other + 1 }
 }
@@ -175,7 +175,7 @@ impl World {
         true
     }
 
-    /// Stops the twin. Messages that are still in flight to it are dropped.
+    /// Stops the twin, a rogue validator that uses our keys. Messages in flight to it are dropped.
     pub fn end_alpenglow_twin(&mut self) {
         self.alpenglow.iter_mut().for_each(|cluster| cluster.others.truncate(OTHERS));
     }
@@ -255,7 +255,7 @@ impl World {
         }
     }
 
-    /// Reports conflicting votes of `rank`. Ours are excused in runs with a twin or with lost vote records.
+    /// Reports conflicting votes of `rank`. Ours are excused if a rogue validator has our keys or records were lost.
     fn contradicted(&mut self, rank: usize, what: &str) {
         if rank != OWN_RANK || !self.oracle.has_lost_history() && !self.profile.twin {
             self.oracle.violate("I1", format!("{what} of voter {rank}"));

@@ -52,7 +52,6 @@ pub struct Chain {
     /// a switch proof then exists long before they expire.
     ignores_lockouts: bool,
     own_stake: u64,
-    /// The slot of the chain's first block.
     first: Slot,
     pub account: Account,
     pub reorgs: u64,
@@ -203,7 +202,7 @@ impl Chain {
         missing
     }
 
-    /// Returns the keys of a block and of its parent.
+    /// Returns the slot and bank hash of a block and of its parent.
     pub fn with_parent(&self, block: usize) -> (BlockKey, BlockKey) {
         let made = &self.blocks[block];
         (made.key, self.blocks[made.parent].key)

@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// Checks that a node is no longer active under `term`, after it has had time to step down.
+    /// Checks that a node no longer votes in the ownership `term`, after it has had time to give up the identity.
     pub fn check_stepped_down(&mut self, node: usize, term: Term, why: &'static str, since: Time) {
         // Time in which the process was paused does not count.
         if self.hosts[node].woke_at > since {
@@ -166,7 +166,7 @@ impl World {
         status.is_halted && self.unattended.as_ref().is_some_and(|run| self.now < run.halted_until + SECOND)
     }
 
-    /// Checks that a node signs or releases within 30 s of its claim, not counting the waits that safety needs.
+    /// Checks that a node signs or gives up within 30 s of claiming the identity, not counting safety waits.
     pub fn check_signs_in_time(&mut self, node: usize) {
         let (now, hold) = (self.now, self.hosts[node].spec.config.chain_tower_hold_slots);
         let Some(process) = self.process(node) else { return };
@@ -181,7 +181,7 @@ impl World {
         }
     }
 
-    /// Checks that an owner steps down once its root shows that the vote account has another identity.
+    /// Checks that the voting node steps down once its root shows that the vote account has another identity.
     pub fn check_named(&mut self, node: usize) {
         let Some(process) = self.hosts[node].process.as_mut() else { return };
         let machine = process.role.machine();
@@ -302,7 +302,7 @@ impl World {
         }
     }
 
-    /// Checks the result of `failover recover`. A store may pass as complete only if the node saw no newer vote in it.
+    /// Checks that `failover recover` accepts a vote store as complete only if the node never saw a newer vote in it.
     pub fn check_recovery(&mut self, node: usize, done: Option<bool>, as_it_is: bool) {
         self.count(match done {
             Some(false) => "towers given up",
@@ -327,7 +327,7 @@ impl World {
         }
     }
 
-    /// Handles a voter that stopped at an unknown own vote. For an owner with an intact store, that is a false alarm.
+    /// Handles a stop at an unrecorded vote of ours. It is a false alarm on the identity's owner if no vote was lost.
     pub fn check_doubt(&mut self, node: usize, reason: &str) {
         let owns =
             self.hosts[node].process.as_ref().is_some_and(|process| Some(process.instance) == self.oracle.owner());
@@ -338,7 +338,7 @@ impl World {
         self.voter_stopped(node);
     }
 
-    /// Schedules a check that a node whose voter has stopped also steps down.
+    /// Schedules a check that a node which has stopped voting also gives up the identity.
     pub fn voter_stopped(&mut self, node: usize) {
         let term = self.process(node).and_then(|process| process.role.machine().term());
         if let Some(term) = term {
@@ -346,7 +346,7 @@ impl World {
         }
     }
 
-    /// Schedules a check that the owner steps down if the store still lacks another process's vote for `slot` (I7).
+    /// Schedules a check that `node` steps down if the vote store still lacks another process's vote for `slot` (I7).
     pub fn must_yield(&mut self, node: usize, slot: Slot) {
         let term = self.process(node).and_then(|process| process.role.machine().term());
         if let Some(term) = term.filter(|_| self.oracle.last_stored() < Some(slot)) {
@@ -383,11 +383,11 @@ fn nothing_wrong() -> StoreFacts {
     }
 }
 
-/// The time that an owner has to step down. It reads the store first, which may take a whole write timeout.
+/// The time that a node has to give up the identity. It first reads the vote store, which may take a write timeout.
 const JUDGED_WITHIN: Time = 8 * SECOND;
-/// The time allowed from a claim to the first signature: 30 s on the slowest clock, plus a margin for pauses.
+/// The time from claiming the identity to the first signature: 30 s on the slowest clock, plus a margin for pauses.
 const FIRST_SIGNATURE_WITHIN: Time = 60 * SECOND;
-/// The time within which a standby must report a quarantine. It covers several polls of the store, and a slow one.
+/// The time within which a standby must report a quarantined vote store. It covers several polls, and a slow one.
 const REPORT_AFTER: Time = 10 * SECOND;
-/// The number of consecutive unsigned votes after which an owner must step down. It equals the threshold depth.
+/// The consecutive failures to sign a vote after which a node must give up the identity: Tower's threshold depth.
 const UNSIGNED_MAX: u32 = 8;

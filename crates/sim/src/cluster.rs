@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    /// Usually lets the twin vote for the main fork's tip, if its lockouts allow it.
+    /// Usually lets the twin, a rogue validator with our keys, vote for the main fork's tip if its lockouts allow it.
     fn twin_vote(&mut self) {
         let (tip, chance) = (self.chain.tip(), self.rng.permille(800));
         let block = self.chain.blocks[tip].key;
@@ -141,6 +141,6 @@ impl World {
     }
 }
 
-/// The most votes on a private fork, which lock for 2^5 slots. Like the simulated wait of 64 slots, this is an eighth
-/// of the real value, where eight votes lock for 2^8.
+/// The most votes that the pre-migration validator casts on a private fork. Their lockout of 2^5 slots is an eighth of
+/// the real 2^8, just as the simulated takeover wait of 64 slots is an eighth of the real one.
 const STRAY_STACK: usize = 5;

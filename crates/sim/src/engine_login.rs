@@ -23,7 +23,7 @@ struct Machine {
     sessions: [Option<Session>; 2],
     paused_until: u64,
     cut_off_until: u64,
-    /// This machine has seen a session end because the owner of this term logged in.
+    /// The highest ownership term whose login this machine has seen end one of its own sessions.
     displaced_by: Term,
 }
 
@@ -57,7 +57,7 @@ struct World {
     machines: [Machine; 2],
 }
 
-/// Runs one history, and returns what went wrong in it.
+/// Simulates block engine and BAM logins for one seed, and returns the violation that it finds, if any.
 pub fn run_engine_login_seed(seed: u64) -> Option<Violation> {
     let mut world = World { rng: Rng::new(seed), now: 0, owner: (0, Term(1)), machines: Default::default() };
     world.machines[0].permit = Some(Term(1));
@@ -99,7 +99,7 @@ pub fn run_engine_login_seed(seed: u64) -> Option<Violation> {
     if is_connected { None } else { violation("connected", "the owner is not logged in long after the last fault") }
 }
 
-/// Returns whether a challenge of this length gets BAM a signature of 32 bytes, such as a shred has of its Merkle root.
+/// Returns whether a BAM login challenge of this length makes us sign 32 bytes, the size of a shred's Merkle root.
 fn signs_like_a_shred(bytes: usize) -> bool {
     let (keyring, challenge) = (Arc::new(Keyring::new(Keypair::new_from_array([1; 32]))), "c".repeat(bytes));
     let identity = keyring.hold_identity(Keypair::new_from_array([2; 32]));
@@ -123,7 +123,7 @@ impl World {
         self.machines[1 - owner].permit = Some(self.owner.1);
     }
 
-    /// Lets the store and the services act on what a machine has sent. They do so even while that machine is paused.
+    /// Lets the vote store, BAM and the block engine handle a machine's requests, even while that machine is paused.
     fn advance_outside(&mut self, index: usize) {
         let (now, machine) = (self.now, &mut self.machines[index]);
         let is_cut_off = machine.cut_off_until > now;
@@ -150,7 +150,7 @@ impl World {
         }
     }
 
-    /// Returns whether the machine has begun a login.
+    /// Runs one step of a simulated machine, and returns whether it has begun a login.
     fn run_machine(&mut self, index: usize) -> bool {
         let (now, mono, machine) = (self.now, MonoTime::from_millis(self.now), &mut self.machines[index]);
         if std::mem::take(&mut machine.paused_until) > 0 {

@@ -19,7 +19,7 @@ pub enum Event {
         process: u64,
         what: NodeEvent,
     },
-    /// A request reaches the store, though its sender may have given up or died.
+    /// A request reaches the simulated etcd, though its sender may have given up or died.
     Arrives {
         node: usize,
         process: u64,
@@ -99,9 +99,9 @@ pub enum NodeEvent {
         slot: Slot,
         set: u32,
     },
-    /// A check that the node has stepped down from this term. It has the reason, and the time when the node learned it.
+    /// A check that the node has given up this ownership term, with the reason and the time when it learned that.
     OverBy(Term, &'static str, Time),
-    /// A check that the node has stepped down if the store still lacks another process's vote for this slot.
+    /// A check that the node has stepped down if the vote store still lacks another process's vote for this slot.
     Behind(Term, Slot),
 }
 
@@ -116,7 +116,7 @@ pub enum PeerEvent {
     Withheld(usize),
 }
 
-/// Says which of a machine's votes a firewall drops.
+/// The share of a machine's votes that a simulated firewall drops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum VoteLoss {
     #[default]
@@ -126,10 +126,10 @@ pub enum VoteLoss {
     All,
 }
 
-/// One thing that happens during an incident.
+/// A fault, operator command or check in the simulation of an unattended pair.
 #[derive(Clone, Copy, Debug)]
 pub enum Action {
-    /// Checks the property, and begins the next incident if it is time to.
+    /// Checks that the identity keeps voting, and begins the next simulated incident if it is due.
     Check,
     /// Kills a machine's validator, which stays down for the given time.
     Kill(usize, Time),
@@ -142,7 +142,7 @@ pub enum Action {
     /// Runs `set-identity` with an unstaked key.
     Silence(usize),
     LoseVotes(usize, VoteLoss),
-    /// Cuts a machine off from the cluster, but not from the store.
+    /// Cuts a machine off from the cluster, but not from the vote store.
     CutOff(usize, Time),
     /// Tells the other machines that their link to this one is lost.
     LoseLink(usize),
@@ -152,12 +152,12 @@ pub enum Action {
     CheckBlocks,
 }
 
-/// One step of a maintenance run.
+/// One step of a simulated `pair replace` or `pair rescue`.
 pub enum Job {
-    /// The spare joins with an empty ledger, beside the machine that it replaces.
+    /// A replacement machine starts with an empty ledger, while the machine that it replaces is still there.
     Join,
     ShutOut,
-    /// The last member gets no more writes, while the other two go on.
+    /// The etcd member that will survive gets no more writes, while the other two go on.
     FallBehind,
     LoseOthers,
     /// The operator tries `pair rescue`. `first_tip` is the survivor's tip at the first attempt.
@@ -170,7 +170,7 @@ pub enum Job {
 pub struct QueuedEvent {
     pub at: Time,
     pub order: u64,
-    /// Is boxed because events are large, and the heap moves its entries often.
+    /// The scheduled event. It is boxed because events are large, and the heap moves its entries often.
     pub event: Box<Event>,
 }
 

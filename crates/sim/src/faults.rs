@@ -385,7 +385,7 @@ fn describe(host: &Host) -> String {
 const LIVE_WITHIN: Time = 150 * SECOND;
 /// The time after the faults within which the identity must vote under Alpenglow, which has no lockouts.
 const LIVE_WITHIN_UNDER_ALPENGLOW: Time = 60 * SECOND;
-/// The length of a lockout that outlasts any run. Beyond it, the run ends without a liveness check.
+/// The length of a lockout that outlasts any simulation. With a longer one, the liveness check is skipped.
 const BOUND_FOR_GOOD: Slot = 1_000;
-/// The time after which a run is abandoned if the cluster itself has not recovered.
+/// The time after which a simulation is abandoned if the cluster itself has not recovered.
 const UNSOUND_MAX: Time = 900 * SECOND;

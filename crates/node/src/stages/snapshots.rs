@@ -44,7 +44,7 @@ pub struct SnapshotStage {
     trusted: Option<TrustedArchives>,
     announced: Option<(Pubkey, TrustedArchives)>,
     is_ready: bool,
-    /// Says whether this machine is the owner, and a standby could write the snapshots.
+    /// Returns whether this machine is the pair's voting one, and its standby could write the snapshots instead.
     pub has_ready_standby: Box<dyn Fn() -> bool + Send>,
     pub(crate) durable: Option<Arc<DurablePoint>>,
 }
@@ -174,8 +174,8 @@ impl SnapshotStage {
         }
     }
 
-    /// The owner still writes a full snapshot now and then, so that it has a base for incremental ones at once when
-    /// its standby is gone.
+    /// Returns whether the voting machine leaves this snapshot to its standby. It still writes an occasional full one,
+    /// so that it has a base for incremental snapshots if the standby fails.
     fn is_left_to_standby(&self, slot: u64, due: SnapshotKind) -> bool {
         let age_max = self.how.intervals.full.get().saturating_mul(OWNER_WRITES_EVERY);
         let needs_full = self.trusted.is_none_or(|trusted| slot.saturating_sub(trusted.full.slot) >= age_max);
@@ -227,7 +227,7 @@ impl SnapshotStage {
         Ok(())
     }
 
-    /// Tolerates a full disk, since the next snapshot repeats the write. Any other store error is fatal.
+    /// Makes an accounts store error fatal, except for a full disk, since the next snapshot repeats the write.
     fn keep(&self, kept: Result<(), StoreError>) -> Result<(), Failure> {
         match kept {
             Err(error) if !error.is_full() => Err(Failure::caused(Status::Failed, &error)),
@@ -256,7 +256,7 @@ impl Stage for SnapshotStage {
     }
 }
 
-/// The number of full snapshot intervals after which the owner writes one despite `--snapshots-on-standby`.
+/// The full snapshot intervals after which the voting machine writes one itself, despite `--snapshots-on-standby`.
 const OWNER_WRITES_EVERY: u64 = 4;
 const NOTE: &str = "archives";
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);

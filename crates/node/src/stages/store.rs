@@ -28,22 +28,22 @@ pub struct StoreStage {
 }
 
 impl StoreStage {
-    /// Opens the store of the identity, if that is known. Fails if the node must not start with that store.
+    /// Creates the stage, and opens the vote store if the identity is known. Fails if that store forbids a start.
     pub fn new(out: StoreOut, requests: Rx<StoreRequest>, setup: StoreSetup) -> Result<Self, Failure> {
         Ok(Self { requests, worker: StoreWorker::new(setup)?, out, shared: None, blocks: None })
     }
 
-    /// Lets the stage exchange votes with agave through a file in the ledger folder.
+    /// Makes the stage import and export agave's vote history or tower file in the ledger folder.
     pub fn with_files(self, setup: FileSetup) -> Self {
         Self { worker: self.worker.with_files(Box::new(vote_file::LedgerFiles::new(setup))), ..self }
     }
 
-    /// Lets the stage keep the blocks that it records votes for.
+    /// Makes the stage sync a block to disk before recording a vote for it, if the cluster depends on this voter.
     pub fn with_voted_blocks(self, blocks: VotedBlocks) -> Self {
         Self { blocks: Some(blocks), ..self }
     }
 
-    /// Lets the stage publish each write that proves ownership, which a login to the block engine needs.
+    /// Makes the stage publish accepted vote store writes. A block engine login needs one to prove we own the identity.
     pub fn publishing_writes(self, shared: Shared) -> Self {
         Self { shared: Some(shared), ..self }
     }

@@ -28,21 +28,21 @@ pub type Input = tandem_stream::Input<TransactionRecord, BlockRecord>;
 pub struct StreamEvent {
     input: Input,
     unix_nanos: u64,
-    /// Counts the events of all stages that were dropped before this one.
+    /// The total number of gRPC stream events that were dropped before this event.
     dropped: u64,
 }
 
-/// Lets any stage report to the stream. It does nothing on a node without one.
+/// A handle through which any stage sends events to the gRPC stream. It does nothing if gRPC is off.
 #[derive(Clone, Default)]
 pub struct StreamTap(Option<Arc<(StreamOut, AtomicU64)>>);
 
 impl StreamTap {
-    /// Creates the tap of a node with a stream.
+    /// Creates a handle that sends events to the gRPC stream stage through `out`.
     pub fn new(out: StreamOut) -> Self {
         Self(Some(Arc::new((out, AtomicU64::new(0)))))
     }
 
-    /// Offers an event, which is made only if the node has a stream.
+    /// Sends an event to the gRPC stream without blocking. `input` is called only if gRPC is on.
     pub fn send(&self, input: impl FnOnce() -> Input) {
         let Some((out, dropped)) = self.0.as_deref() else { return };
         let event = StreamEvent { input: input(), unix_nanos: unix_nanos(), dropped: dropped.load(Relaxed) };
@@ -62,7 +62,7 @@ impl StreamTap {
         });
     }
 
-    /// Reports a block's next entries, if there are any.
+    /// Reports a block's newly executed entries, if any, to the gRPC stream.
     pub fn executed(&self, run: Option<Run<TransactionRecord>>) {
         run.into_iter().for_each(|run| self.send(|| Input::Executed(run)));
     }

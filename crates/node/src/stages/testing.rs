@@ -28,7 +28,7 @@ pub fn world() -> (World, Readers, Blockstore) {
 }
 
 impl World {
-    /// Returns the path of the release log.
+    /// Returns the path of the release log, which lists the votes and blocks that the node has sent.
     pub fn release_log(&self) -> PathBuf {
         self.folder.path().join("released")
     }

@@ -41,7 +41,7 @@ struct StageIo {
     shared: Shared,
     out: VoteOut,
     publisher: Publisher,
-    /// Resets for the producer, held until the vote is on its way to the store so that waking it does not delay that.
+    /// PoH resets for the producer, held until our vote is sent to the vote store so that they do not delay it.
     resets: Vec<ProducerInput>,
     /// The reason and slot of the last withheld vote.
     held: Option<(&'static str, Slot)>,

@@ -61,7 +61,7 @@ impl TpuStage {
         Ok(Self { verifiers, shared, out, ports, votes, seen: Deduper::new(SEEN_MAX) })
     }
 
-    /// Makes the stage read the forwards port and the pair's relay too.
+    /// Makes the stage also read the TPU forwards port, and transactions relayed by the pair's other machine.
     pub fn with_forwarded(mut self, forwards: Rx<TpuPacket>, relayed: Rx<TpuPacket>) -> Self {
         self.ports.extend([(Port::Forwards, forwards), (Port::Relay, relayed)]);
         self

@@ -35,7 +35,7 @@ pub struct VotingStage {
 }
 
 pub struct VoteSenders {
-    /// Sends Tower votes to the leaders.
+    /// The socket that sends Tower votes to the leaders.
     pub tower: UdpPort,
     /// Sends Alpenglow votes to all voters.
     pub alpenglow: Option<DatagramSender>,

@@ -13,15 +13,15 @@ use {
     tokio::runtime::Handle,
 };
 
-/// Dropping this ends the thread and removes its admin socket.
+/// The thread that reports startup progress. Dropping this ends the thread and removes its admin socket.
 pub struct Announcer {
-    /// The thread ends when this sender is gone.
+    /// A sender whose drop ends the thread that reports startup progress.
     running: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Announcer {
-    /// The caller must hold the ledger's lock, because a socket file that is already there gets replaced.
+    /// Starts reporting startup progress. The caller must hold the ledger's lock, as an old admin socket is replaced.
     pub fn start(ledger: &Path, startup: &Startup, runtime: &Handle) -> Result<Self, Failure> {
         let (running, ended) = crossbeam_channel::bounded::<()>(0);
         let (ledger, startup, runtime) = (ledger.to_owned(), startup.clone(), runtime.clone());
@@ -55,6 +55,6 @@ impl Drop for Announcer {
     }
 }
 
-/// A start that is shorter than this shows nothing, so its admin socket appears only when every method works.
+/// The delay before progress is shown. In a quicker startup, the admin socket appears only once all methods work.
 const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
 const UPDATE_EVERY: Duration = Duration::from_secs(1);

@@ -49,8 +49,8 @@ pub fn open_history(config: &Config, root: &Bank) -> Result<Option<DiskWriter>, 
     })
 }
 
-/// Downloads the genesis and snapshots that a start lacks. `kept` is the last run's root and its age. Returns the
-/// archives that came in several pieces.
+/// Downloads the genesis and snapshots that the node lacks. `kept` is the root on disk and its age. Returns the
+/// archives that were downloaded in several pieces.
 pub fn fetch_missing(
     config: &Config,
     blockstore: &BlockstoreReader,
@@ -80,12 +80,12 @@ pub fn fetch_missing(
     )
 }
 
-/// Returns how far a node may be behind after a load before another increment is faster than repair and replay.
+/// Returns the lag in slots beyond which loading a newer incremental snapshot is faster than repair and replay.
 pub fn catch_up_slots(config: &Config) -> u64 {
     config.fetch.local_age_max.min(200)
 }
 
-/// Asks gossip what the cluster's nodes offer, for `timeout` at most. Writes nothing to disk.
+/// Asks gossip which snapshots the cluster's nodes offer, for `timeout` at most. Writes nothing to disk.
 pub fn survey_cluster(config: &Config, timeout: Duration) -> Result<Survey, Failure> {
     if config.portable_crypto {
         tandem_types::use_portable_crypto();
@@ -93,7 +93,7 @@ pub fn survey_cluster(config: &Config, timeout: Duration) -> Result<Survey, Fail
     survey(&bootstrap_network(config, Vec::new()), &config.fetch, timeout, &runtime::start()?)
 }
 
-/// Describes how a node that is not in gossip under its own identity reaches the cluster.
+/// Returns the network settings for bootstrap, when the node is not yet in gossip under its own identity.
 pub fn bootstrap_network(config: &Config, pair: Vec<Server>) -> Network {
     Network {
         bind: config.network.bind,

@@ -9,13 +9,13 @@ use {
     tandem_types::FeatureSettings,
 };
 
-/// Refuses bound rules for a voter under Tower BFT, where no footer shows a wrong binding before the vote.
+/// Refuses operator-bound feature gates on a Tower BFT voter, where no footer reveals a wrong binding before voting.
 pub fn check(config: &Config, root: &Bank, settings: &FeatureSettings) -> Result<(), BindError> {
     let is_safe = settings.bound.is_empty() || root.is_alpenglow() || !config.voting;
     if is_safe { Ok(()) } else { Err(BindError::TowerVoter) }
 }
 
-/// Returns the function with which the admin socket replaces the settings.
+/// Returns the function with which the admin socket replaces the feature gate settings.
 pub fn setter(config: Arc<Config>, node_state: Arc<NodeState>) -> SetFeatures {
     Box::new(move |allowed, bindings| {
         let tip = node_state.chain.load().processed.clone();

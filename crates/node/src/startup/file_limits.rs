@@ -17,7 +17,7 @@ pub struct FileLimits {
 }
 
 impl FileLimits {
-    /// Returns the connections of JSON-RPC and of gRPC. If files are scarce, gRPC gets a third of those for clients.
+    /// Returns the connection limits of JSON-RPC and gRPC. If descriptors are scarce, gRPC gets a third of RPC's.
     pub fn with_grpc(&self) -> (u32, u32) {
         let taken = RESERVE + (self.ledger + self.admin + self.echo) as u64 + 2 * u64::from(self.rpc);
         let each = if self.allowed > taken + u64::from(RPC_MAX) { self.rpc } else { (2 * self.rpc / 3).max(1) };
@@ -34,7 +34,7 @@ pub fn divide_limit() -> Result<FileLimits, Failure> {
     })
 }
 
-/// Logs the shares. It is called once nothing else can refuse the start.
+/// Logs how the open-file limit is divided. It is called once nothing else can refuse the start.
 pub fn log_limits(shares: &FileLimits) {
     let FileLimits { ledger, admin, echo, rpc, allowed } = shares;
     let message = format!(
@@ -50,7 +50,7 @@ pub fn log_limits(shares: &FileLimits) {
     }
 }
 
-/// Returns `None` if the limit is too low for any node.
+/// Divides `allowed` file descriptors among the node's parts. Returns `None` if they are too few for any node.
 fn share(allowed: u64) -> Option<FileLimits> {
     if allowed < FILES_MIN {
         return None;
@@ -84,7 +84,7 @@ fn raise() -> u64 {
 const RESERVE: u64 = 90;
 const REMEDY: &str = "allow more with LimitNOFILE=1000000 in the systemd unit, or `ulimit -n` before the start";
 const OUTSIDE_MIN: u64 = 18;
-/// A lone node under Tower BFT runs with this many, so a start is only warned about up to the reserve.
+/// The lowest accepted open-file limit, enough for a lone Tower BFT node. From here to `RESERVE`, startup only warns.
 const FILES_MIN: u64 = 64;
 const FILES_USUAL: u64 = 1_024;
 const LEDGER_MAX: usize = 64;

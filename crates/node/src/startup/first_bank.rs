@@ -36,10 +36,10 @@ pub struct Start {
     pub shred_version: u16,
 }
 
-/// Downloads what a node with this root lacks, and returns the archives that came in several pieces.
+/// A callback that downloads missing snapshots, given the local root and its age. It returns those fetched in pieces.
 pub type Fetch<'a> = dyn Fn(ArchiveNeed, Option<(Slot, Duration)>) -> Result<Vec<PathBuf>, Failure> + 'a;
 
-/// Holds a first bank, and the archives that it came from.
+/// The bank that the node starts from, and the snapshot archives that it came from.
 pub type LoadedBank = (FirstBank, Option<TrustedArchives>);
 
 /// Fetches what is missing, and loads the newest state that the node can have. After a long load it asks the cluster
@@ -119,7 +119,7 @@ fn newest_bank(
     }
 }
 
-/// Returns the loaded archive if it is of the restart's slot and lacks the expected bank hash.
+/// Returns the loaded snapshot's path if it is for the cluster restart's slot but has the wrong bank hash.
 fn wrong_restart_archive(config: &Config, (first, archives): &LoadedBank) -> Option<PathBuf> {
     let (slot, expected) = config.restarted_at?;
     if first.bank.slot() != slot || first.bank.hash() == expected? {
@@ -132,8 +132,8 @@ fn wrong_restart_archive(config: &Config, (first, archives): &LoadedBank) -> Opt
     paths.into_iter().find(|path| ArchiveName::of(path).is_ok_and(is_it))
 }
 
-/// Sets a wrong archive aside, and fetches and loads the restart's snapshot. Without another one the archive gets its
-/// name back, because the operator may have mistyped the hash.
+/// Renames a snapshot with the wrong bank hash, and fetches and loads the right one for the cluster restart. If there
+/// is none, the rename is undone, because the operator may have mistyped the hash.
 fn replace_restart_archive(
     config: &Config,
     genesis: &Genesis,
@@ -169,7 +169,7 @@ fn increment_on(config: &Config, root: Slot) -> Result<Option<(ArchiveName, Path
     find_increment(folder, root).map_err(|error| Failure::caused(Status::Failed, &error))
 }
 
-/// Returns `None` if the increment does not lead to its bank hash. The accounts are unchanged then.
+/// Applies an incremental snapshot. Returns `None`, and leaves the accounts unchanged, if the bank hash is wrong.
 fn apply_increment(
     config: &Config,
     genesis: &Genesis,
@@ -191,8 +191,8 @@ fn apply_increment(
     Ok(Some((first, full.map(|full| TrustedArchives { full, incremental: Some(name) }))))
 }
 
-/// Fetches archives anew that came in several pieces and cannot be loaded, because not every node writes the same
-/// bytes for the same state. Returns whether there may be a better archive now.
+/// Downloads again the snapshots that were fetched in pieces and cannot be loaded, because not every node writes the
+/// same bytes for the same state. Returns whether there may be a better archive now.
 fn fetch_again(in_pieces: &[PathBuf], fetch: impl FnOnce() -> Result<Vec<PathBuf>, Failure>) -> bool {
     if in_pieces.is_empty() {
         return false;
@@ -320,7 +320,7 @@ fn newer_bank(
     resume(genesis, accounts)
 }
 
-/// No cluster has shorter slots.
+/// The shortest slot duration of any cluster.
 const SLOT_MIN: Duration = Duration::from_millis(200);
 const INCREMENTS_AFTER_LOAD_MAX: usize = 2;
 

@@ -100,7 +100,7 @@ fn write(path: &Path, inbox: &Receiver<SaveRequest>) {
     }
 }
 
-/// The interval between routine saves. Losing one weakens the detection of a rollback, but causes no false alarm.
+/// How often the last seen vote store state is saved. A lost save weakens rollback detection, but is no false alarm.
 const KEEP_EVERY: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

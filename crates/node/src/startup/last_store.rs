@@ -20,7 +20,7 @@ pub enum Kind {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
     None,
-    /// The kind has changed. The old store's id and revisions no longer apply, but its votes do.
+    /// The vote store changed between file and etcd. The old store's id and revisions no longer apply, its votes do.
     OtherKind,
 }
 
@@ -63,7 +63,7 @@ pub fn check(ledger: &Path, identity: &Pubkey, kind: Kind, leave_etcd: bool) -> 
     Ok(change)
 }
 
-/// Tells tools which chain and which file store this validator uses. It counts as running while the result is open.
+/// Writes this validator's chain and vote store to a file for CLI tools. The returned lock shows that it is running.
 pub fn announce(ledger: &Path, run: &LastRun) -> Result<File, Failure> {
     let path = LastRun::path(ledger);
     write_durably(&path, &run.encode()).map_err(|error| Failure::caused(Status::Failed, &error))?;

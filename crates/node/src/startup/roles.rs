@@ -74,7 +74,7 @@ pub fn keyring_of(config: &Config, role: Role) -> Result<Keyring, Failure> {
     Ok(keyring)
 }
 
-/// Returns the role machine's settings.
+/// Returns the settings of the role state machine, which decides when this node votes or stands by.
 pub fn role_config_of(config: &Config, role: Role) -> role_config::Config {
     role_config::Config {
         role: role.configured,

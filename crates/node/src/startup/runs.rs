@@ -13,15 +13,15 @@ use {
     tandem_types::InstanceId,
 };
 
-/// Holds this machine's id and its earlier validator processes, as recorded in the ledger's file `runs`.
+/// This machine's id and its earlier validator processes, as recorded in the ledger's file `runs`.
 #[derive(Debug)]
 pub struct History {
     pub machine_id: String,
-    /// Lists the latest earlier processes. Owner records of 0.2.0 and earlier name only the process.
+    /// This machine's recent validator processes. Up to 0.2.0, the vote store names the identity's owner only by these.
     pub dead_runs: Vec<InstanceId>,
 }
 
-/// Records `run` durably before any claim, and returns the machine's history. The caller holds the ledger's lock.
+/// Durably records this process before it claims the identity, and returns earlier ones. Needs the ledger's lock.
 pub fn record(ledger: &Path, host: &str, run: InstanceId) -> Result<History, Failure> {
     let path = file_of(ledger);
     let text = match fs::read(&path) {
@@ -44,12 +44,12 @@ pub fn record(ledger: &Path, host: &str, run: InstanceId) -> Result<History, Fai
     Ok(History { machine_id, dead_runs })
 }
 
-/// Returns the path of the file.
+/// Returns the path of the ledger's `runs` file, which lists this machine's recent validator processes.
 pub fn file_of(ledger: &Path) -> PathBuf {
     ledger.join("runs")
 }
 
-/// Skips the lines that name no process, as older versions do with the machine's line.
+/// Parses the process ids in the `runs` file. Other lines, such as the machine id, are skipped as in older releases.
 fn parse(text: &str) -> Vec<InstanceId> {
     let run = |line: &str| {
         let is_one = line.len() == 32 && line.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -60,7 +60,7 @@ fn parse(text: &str) -> Vec<InstanceId> {
 }
 
 const MACHINE: &str = "machine ";
-/// The store may name an older process than the last one, if later ones ended before they claimed.
+/// The most process ids kept. The vote store may name an older one, if later processes never claimed the identity.
 const RUNS_MAX: usize = 16;
 
 #[cfg(test)]

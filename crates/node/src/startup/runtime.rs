@@ -29,7 +29,7 @@ pub struct QuicRuntimes {
 }
 
 impl QuicRuntimes {
-    /// Starts the threads: for each kind one for every four cores, and at most four.
+    /// Starts a runtime for each kind of QUIC traffic, with one thread for every four cores and at most four.
     pub fn start() -> Result<Self, Failure> {
         let threads = cores().div_ceil(4).min(4);
         let start = |name| build(Builder::new_multi_thread().thread_name(name).worker_threads(threads));
@@ -73,7 +73,7 @@ fn build(builder: &mut Builder) -> Result<Runtime, Failure> {
     builder.enable_all().build().map_err(|error| Failure::failed(format!("starting the async runtime: {error}")))
 }
 
-/// Limits the threads for blocking work other than scans, so that the stages keep their cores.
+/// The most threads for blocking work other than account scans, so that the stages keep their cores.
 const BLOCKING_THREADS_MAX: usize = 8;
 
 #[cfg(test)]

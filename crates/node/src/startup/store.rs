@@ -41,14 +41,14 @@ pub enum Store {
     },
 }
 
-/// The timeout of one store transaction. `--etcd-write-timeout` limits a whole operation with its retries.
+/// The timeout of one vote store transaction. `--etcd-write-timeout` limits a whole operation with its retries.
 pub const CALL_DEADLINE: Duration = Duration::from_millis(1_000);
 /// A start waits this long for etcd's first answer.
 const CHECK_DEADLINE: Duration = Duration::from_secs(5);
-/// The most keys read to find a file store's identity. It has a handful, plus an audit entry for each recent term.
+/// The most keys read to find a file vote store's identity. It has a handful, plus one for each recent takeover.
 const SCANNED_KEYS_MAX: u32 = 10_000;
 
-/// Opens and checks the store, so that a wrong certificate is reported now and not at the first vote. With
+/// Opens and checks the vote store, so that a wrong certificate is reported now and not at the first vote. With
 /// `--on-store-loss standby`, a node starts during an outage of etcd and follows the chain meanwhile.
 pub fn open(config: &Config, _runtime: &tokio::runtime::Runtime) -> Result<Store, Failure> {
     match &config.tower_storage {
@@ -112,7 +112,7 @@ impl Store {
         }
     }
 
-    /// Returns the folder of a file store that is not in its default place.
+    /// Returns the folder of a file vote store, unless it is the default one.
     pub fn custom_folder(&self, ledger: &Path) -> Option<String> {
         let Store::File(folder) = self else { return None };
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());

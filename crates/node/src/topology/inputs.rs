@@ -33,12 +33,12 @@ pub enum GossipCommand {
 pub enum ShredInput {
     /// A shred from a repair response with a valid nonce. Its signature is not verified yet.
     Repaired(Shred),
-    /// The other machine of the pair forwarded this shred, or it came during the start. It is not verified yet.
+    /// An unverified shred that the pair's other machine forwarded, or that arrived during startup.
     Relayed(Shred),
     /// Signed shreds of our own block, to be stored and then broadcast.
     Own {
         slot: Slot,
-        /// The position of the leader slot's claim in the vote store.
+        /// The position of the vote store record that reserves this leader slot for this machine.
         at: RecordPosition,
         data: Vec<Shred>,
         code: Vec<Shred>,
@@ -111,7 +111,7 @@ pub enum ReplayInput {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DivergentBlock {
     pub block: Block,
-    /// The block is finalized and is not fetched any more. Otherwise only replay knows whether to give up.
+    /// Whether repair has given up refetching this finalized block. Otherwise only replay decides when to give up.
     pub is_last: bool,
 }
 
@@ -138,7 +138,7 @@ pub enum ChainInput {
 pub enum VotorInput {
     /// Replay has frozen this block. The parent is included because a rooted bank no longer has it.
     Frozen { block: Block, parent: Block, at: MonoTime },
-    /// The next `Frozen` is of this finalized block, which breaks a rule of form and must not get our Notarize.
+    /// This finalized block is malformed, and must not get our Notarize vote. Its `Frozen` message comes next.
     Malformed { block: Block, parent: Block },
     /// Repair has all shreds of this block, which replay may never execute.
     Received { block: Block, parent: Block },
@@ -174,7 +174,7 @@ pub enum ProducerInput {
     Allow {
         identity: Pubkey,
         permit: Permit,
-        /// The previous owner makes the blocks up to this slot.
+        /// The last slot whose block is left to the machine that owned the identity before.
         after: Option<Slot>,
     },
     Halt {
@@ -191,31 +191,31 @@ pub struct VerifiedTransaction {
     pub is_vote: bool,
 }
 
-/// Holds a verified transaction for the forwarding stage, as it came over the wire.
+/// A verified transaction in its wire format, for the forwarding stage.
 pub struct Forward {
     pub to: Destination,
     pub bytes: bytes::Bytes,
 }
 
-/// Says whose forwards port gets a transaction.
+/// The node to whose TPU forwards port a transaction is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Destination {
     /// The TPU forwards port of the leader two slots ahead.
     Leader,
-    /// The TPU forwards port that gossip has for the identity of our vote account, which is the pair's owner.
+    /// The TPU forwards port that gossip lists for our staked identity, which is the pair's voting machine.
     Identity,
 }
 
-/// Holds what the block engine stage gives to the producer. A number is the generation of its supplier.
+/// A message from the block engine stage to the producer. Each `u64` identifies the session with BAM or the engine.
 pub enum SupplierInput {
-    /// The supplier has changed.
+    /// The source of bundles and transactions (BAM, the block engine or none) has changed.
     Change,
-    /// Holds the one to five distinct transactions of a bundle, in their order.
+    /// The one to five distinct transactions of a bundle, in their order.
     Bundle(u64, Vec<VerifiedTransaction>),
     Batch(u64, VerifiedBatch),
 }
 
-/// Holds a batch of BAM after its signatures were checked.
+/// A batch of transactions from BAM, after signature verification.
 pub struct VerifiedBatch {
     pub last_slot: Slot,
     pub is_atomic: bool,
@@ -223,21 +223,21 @@ pub struct VerifiedBatch {
     pub reply: Reply,
 }
 
-/// The other machine of the pair sends these to the earnings stage.
+/// A message about block earnings from the pair's other machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EarningsMessage {
-    /// Asks for the records of the blocks from this slot on.
+    /// A request for the earnings records of the blocks from this slot on.
     Request(Slot),
-    /// Holds a `BlockDetail` as JSON.
+    /// One block's earnings, as a `BlockDetail` in JSON.
     Record(Vec<u8>),
 }
 
 pub enum RoleInput {
     Event(tandem_role::event::Event),
     Request(RoleRequest),
-    /// The vote store has granted our claim, and returns the tower and watermark to adopt.
+    /// The vote store has granted our claim of the identity, and returns the tower and leader slot watermark to adopt.
     Claimed(Box<tandem_tower_storage::Claim>),
-    /// The Tower or Votor stage has checked the earlier votes that it is to adopt.
+    /// The Tower or Votor stage has checked the identity's earlier votes, which it adopts in a takeover.
     Prepared(PreparedHistory),
     /// The producer has no slot in production and starts none.
     ProducerHalted,

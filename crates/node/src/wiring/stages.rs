@@ -53,7 +53,6 @@ use {
     tandem_tower_storage::ChainFork,
 };
 
-/// The parts of the node from which the stages are constructed.
 pub(super) struct Parts<'a> {
     pub process: &'a Process,
     pub node: &'a Node,

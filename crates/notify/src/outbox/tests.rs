@@ -46,7 +46,7 @@ impl Pair {
         pair
     }
 
-    /// Returns the sender and the level of each message that arrives.
+    /// Simulates `seconds`, and returns the sending machine and the level of each delivered notification.
     fn run(&mut self, seconds: u64) -> Vec<(usize, Level)> {
         self.messages(seconds).into_iter().map(|(machine, message)| (machine, message.level)).collect()
     }

@@ -14,10 +14,9 @@ use {
     },
 };
 
-/// A certificate authority with its key.
 pub struct Issuer {
     pub authority: Authority,
-    /// No certificate is issued for longer than this.
+    /// The days until the certificate authority expires. No certificate is issued for longer.
     pub days_left: u32,
 }
 

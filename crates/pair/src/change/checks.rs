@@ -1,4 +1,4 @@
-//! The checks that stop a change before it has changed anything.
+//! The checks that can refuse a `validator pair` command before it has changed any machine.
 
 use {
     super::Change,
@@ -14,7 +14,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Refuses a folder in which `replace` was killed between two of its files.
+/// Fails if an interrupted `pair replace` has left the pair's configuration folder half edited.
 pub fn require_whole_edit(folder: &Folder) -> Result<(), Failure> {
     let is_still_listed = |old: &&Machine| folder.current().any(|it| it.name == old.name && it.place == old.place);
     match folder.machines.iter().filter(|machine| machine.is_retired && !machine.is_lost).find(is_still_listed) {
@@ -25,7 +25,7 @@ pub fn require_whole_edit(folder: &Folder) -> Result<(), Failure> {
 }
 
 impl Change<'_> {
-    /// Refuses a machine that belongs to another pair, or that has another part in this one.
+    /// Refuses a machine that belongs to another pair, or that is installed with another role in this one.
     pub(super) fn check_machines(&mut self) -> Result<(), Failure> {
         for index in 0..self.machines.0.len() {
             let remote = &self.machines.0[index];
@@ -127,7 +127,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Sends each machine its files, and lets it check them as a start would.
+    /// Uploads each machine's configuration files, and has it validate them as at a validator's startup.
     pub(super) fn check_files(&mut self, touched: &BTreeSet<usize>, firewalls: &[usize]) -> Result<(), Failure> {
         for index in 0..self.machines.0.len() {
             self.stage(index)?;

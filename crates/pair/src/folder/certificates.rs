@@ -24,7 +24,7 @@ impl Folder {
         self.reissue_all(&Issuer { authority, days_left: AUTHORITY_DAYS })
     }
 
-    /// Issues a new certificate for each member whose certificate lacks its host.
+    /// Issues a new certificate for each etcd member whose certificate lacks its host.
     pub fn fit_member_certificates(&mut self) -> Result<(), Failure> {
         let members: Vec<Machine> = self.current().filter(|machine| machine.etcd.is_some()).cloned().collect();
         for machine in members.iter().filter(|machine| !machine.peer_url().is_empty()) {

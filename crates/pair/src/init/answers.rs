@@ -1,4 +1,4 @@
-//! Collects and checks what `pair init` must know: from its flags, then from the old flags, then by asking.
+//! Collects and checks the input of `pair init`: from its flags, then from the old validator's flags, then by asking.
 //!
 //! The six required questions keep their order, and all others follow them, so that piped answers stay valid.
 
@@ -32,21 +32,20 @@ pub struct Answers {
     pub vote_account: Pubkey,
     /// The authorized voters other than the identity.
     pub voters: Vec<PathBuf>,
-    /// Says for each authorized voter of the old flags that was left out why its file cannot be read here.
+    /// The reason for each of the old validator's authorized voters whose key file cannot be read here.
     pub missing_voters: Vec<String>,
     pub cluster: Cluster,
     pub old_validator: OldValidator,
-    /// The failover mode, or `None` if the operator has not chosen one.
     pub failover: Option<FailoverMode>,
     pub disks: Disks,
-    /// Lists the files that the old flags name and that both validators get, by their name in /etc/tandem.
+    /// The files named in the old validator's flags that both new validators get, by their name in /etc/tandem.
     pub copied: Vec<(String, PathBuf)>,
-    /// Says how old flags were used, and what was filled in.
+    /// Notes for the operator on how the old validator's flags were used, and which values were filled in.
     pub notes: Vec<String>,
 }
 
 pub enum Etcd {
-    /// A new cluster with one member on each validator and one on a third machine.
+    /// A new etcd cluster, with one member on each validator machine and one on a third machine.
     New { third: String },
     /// An etcd that the operator runs already.
     Existing { endpoints: Vec<String>, authority: PathBuf, certificate: PathBuf, key: PathBuf },
@@ -54,10 +53,10 @@ pub enum Etcd {
 
 /// The location of the previous validator, from which `pair/migrate` takes the vote history.
 pub struct OldValidator {
-    /// `None` if the operator has not said that the identity has voted before.
+    /// The host on which the identity has voted before, if the operator has said that it has.
     pub host: Option<String>,
     pub ledger: String,
-    /// The folder of `--tower`, or an empty text.
+    /// The old validator's `--tower` folder, or an empty string.
     pub tower: String,
 }
 
@@ -67,7 +66,7 @@ struct Key {
 }
 
 impl Answers {
-    /// Asks for whatever neither `args` nor `old` says.
+    /// Gathers the new pair's settings, and prompts for those missing from `args` and the old validator's flags.
     pub fn collect(
         args: &PairInitArgs,
         ledger: Option<&String>,
@@ -177,11 +176,11 @@ fn vote_account(args: &PairInitArgs, old: &OldFlags, asker: &mut Asker, identity
     source.read(asker, "Vote account: address or file", parse)
 }
 
-/// The places from which a key can come.
+/// The sources of a key's path: a flag of `pair init`, or the old validator's flags.
 struct Source<'a> {
     flag: &'a str,
     given: Option<&'a str>,
-    /// The value in the old flags.
+    /// The key's path or address as given in the old validator's flags.
     named: Option<String>,
     old: &'a OldFlags,
 }
@@ -208,7 +207,7 @@ fn unusable(old: &OldFlags, flag: &str, failure: &Failure) -> Failure {
         .remedy(format!("copy the key file to this machine, and give it with {flag} FILE"))
 }
 
-/// Returns the key files of the authorized voters, and the reason for each one of the old flags that is left out.
+/// Returns the authorized voters' key files, and the reason for each voter of the old validator that is left out.
 fn voters(
     args: &PairInitArgs,
     old: &OldFlags,

@@ -5,9 +5,9 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// A source of answers.
+/// The prompter that reads the operator's answers for `pair init`.
 pub struct Asker {
-    /// `None` without a terminal, and after the end of its input.
+    /// The source of the operator's answers. It is `None` without a terminal, and after the end of input.
     input: Option<Box<dyn BufRead>>,
     has_waiting_input: fn() -> bool,
     unused: Option<String>,
@@ -58,7 +58,7 @@ impl Asker {
         Err(last)
     }
 
-    /// Asks again for a value that the old flags name but that cannot be used. Without an answer, `why` is the error.
+    /// Prompts for a value that is unusable in the old validator's flags. Without an answer, `why` is the error.
     pub fn ask_again<T>(
         &mut self,
         why: Failure,
@@ -71,8 +71,8 @@ impl Asker {
         self.required("", None, question, parse).map_err(|_| why)
     }
 
-    /// Asks a question that has a default, and returns `None` for the default. A complete command line is asked
-    /// nothing, so that it can run unattended at a terminal.
+    /// Asks a question that has a default, and returns `None` for the default. It does not ask if all required values
+    /// were given as flags, so that the command can run unattended at a terminal.
     pub fn optional<T>(&mut self, question: &str, parse: impl Fn(&str) -> Result<T, Failure>) -> Option<T> {
         if !self.has_asked {
             return None;
@@ -86,14 +86,14 @@ impl Asker {
         None
     }
 
-    /// Works like `optional`, but also asks after a complete command line if an answer has been piped in.
+    /// Asks a question that has a default. A piped answer is read even if all required values were given as flags.
     pub fn optional_or_piped<T>(&mut self, question: &str, parse: impl Fn(&str) -> Result<T, Failure>) -> Option<T> {
         self.has_asked |= self.input.is_some() && (self.unused.is_some() || (self.has_waiting_input)());
         self.optional(question, parse)
     }
 
-    /// Returns the next piped line if it answers a question that the old flags have made unnecessary. Earlier versions
-    /// always asked those questions, and answers that were prepared for them still count.
+    /// Returns the next piped line if it answers a question that the old validator's flags have made unnecessary.
+    /// Earlier releases always asked those questions, and answers that were prepared for them still count.
     pub fn piped_ahead<T>(&mut self, parse: impl Fn(&str) -> Result<T, Failure>) -> Option<T> {
         if self.unused.is_none() && self.input.is_some() && (self.has_waiting_input)() {
             self.unused = self.read_line();
@@ -135,6 +135,6 @@ pub fn yes_or_no(answer: &str) -> Result<bool, Failure> {
     }
 }
 
-/// Ends a dialogue with a program that repeats a wrong answer for ever.
+/// The most times that a question is asked, in case a program repeats a wrong answer for ever.
 const ATTEMPTS_MAX: usize = 20;
 const LINE_BYTES_MAX: u64 = 4096;

@@ -16,7 +16,7 @@ pub struct Cluster {
     pub known_validators: Vec<String>,
 }
 
-/// Holds the operator's choice of a public cluster, entrypoints, or both.
+/// The operator's choice of a public cluster, entrypoints, or both.
 #[derive(Default)]
 struct Choice {
     public: Option<PublicCluster>,
@@ -24,7 +24,7 @@ struct Choice {
 }
 
 impl Cluster {
-    /// Takes each setting from the command line, else from the old flags, else from the public cluster's values.
+    /// Takes each cluster setting from the command line, the old validator's flags or the public defaults, in order.
     pub fn choose(
         args: &PairInitArgs,
         old: &OldFlags,
@@ -83,7 +83,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the public cluster that the names and the entrypoints agree on.
+    /// Returns the public cluster that `named` and the entrypoints indicate. Fails if they disagree.
     fn identify(&self, named: [Option<PublicCluster>; 3]) -> Result<Option<PublicCluster>, Failure> {
         let is_used = |public: &&PublicCluster| {
             published(**public).entrypoint.iter().any(|entrypoint| self.entrypoints.contains(entrypoint))
@@ -159,7 +159,7 @@ fn parse(text: &str) -> Result<Choice, Failure> {
     Ok(choice)
 }
 
-/// Checks the form only, without asking DNS.
+/// Returns whether `text` has the form `HOST:PORT`, without asking DNS.
 pub fn is_host_and_port(text: &str) -> bool {
     let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port != 0);
     let is_bare_host = |host: &str| is_host(&host.trim_matches(['[', ']']).replace('_', "x"));

@@ -16,7 +16,7 @@ pub struct Disks {
 }
 
 impl Disks {
-    /// Asks for whatever neither the flags nor the old flags say. `ledger` is the value of the global `--ledger`.
+    /// Prompts for the folders and dashboard port that `args` and `old` lack. `ledger` is the global `--ledger`.
     pub fn collect(args: &PairInitArgs, ledger: Option<&String>, old: &OldFlags, asker: &mut Asker) -> Self {
         let mut choose = |given: Option<&String>, name: &str, question: &str| {
             let is_open = given.is_none() && !old.table.contains_key(name);

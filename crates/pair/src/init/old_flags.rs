@@ -14,11 +14,11 @@ use {
     toml::{Table, Value},
 };
 
-/// The old validator's flags. The default stands for no file.
+/// The flags of the validator that the pair replaces. They are empty without `pair init --flags`.
 #[derive(Default)]
 pub struct OldFlags {
     pub file: PathBuf,
-    /// The values, by the main name of each flag.
+    /// The old validator's flag values, by each flag's canonical name.
     pub table: Table,
     /// True if the old validator served no JSON-RPC. The port that the pair needs then gets only the minimal methods.
     pub had_no_rpc: bool,
@@ -26,7 +26,7 @@ pub struct OldFlags {
 }
 
 impl OldFlags {
-    /// Reads a start script, a unit, or the TOML file of Tandem or Firedancer.
+    /// Reads a validator's flags from a start script, a systemd unit, or the TOML file of Tandem or Firedancer.
     pub fn read(file: &Path) -> Result<Self, Failure> {
         let file = expand_home(&file.to_string_lossy());
         let wrong = |error: &dyn std::fmt::Display| Failure::usage(format!("{}: {error}", file.display()));
@@ -70,8 +70,8 @@ impl OldFlags {
         self.values(name).into_iter().next()
     }
 
-    /// Finds a key file that the old flags name. They may come from another machine, so a file that is not at its path
-    /// is also looked for beside them.
+    /// Finds a key file named in the old validator's flags. Those may come from another machine, so the folder of the
+    /// flags file is searched too.
     pub fn locate(&self, path: &str) -> String {
         let (named, folder) = (expand_home(path), self.file.parent().unwrap_or(Path::new("")));
         let beside = named.file_name().map(|name| folder.join(name));

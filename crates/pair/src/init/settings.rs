@@ -1,4 +1,4 @@
-//! Decides one validator's flags: which of the old flags are kept, changed or dropped, and which are added.
+//! Decides a new validator's flags: which of the old validator's are kept, changed or dropped, and which are added.
 
 use {
     super::{
@@ -18,12 +18,12 @@ pub struct Settings {
     pub ledger: Table,
     pub takeover: Table,
     pub network: Table,
-    /// The old flags that this machine keeps, possibly with another value.
+    /// The old validator's flags that this machine keeps, possibly with another value.
     pub kept: Table,
     pub notes: Vec<String>,
 }
 
-/// Says how a machine relates to the one that the old flags were written for.
+/// A new machine's relation to the one on which the operator's old validator runs.
 struct Machine<'a> {
     host: &'a str,
     is_primary: bool,
@@ -62,7 +62,7 @@ impl Settings {
         settings
     }
 
-    /// Keeps a flag that holds an address only as far as the address is this machine's.
+    /// Adapts an address flag of the old validator to `machine`, and drops it if it only fits another machine.
     fn move_address(&mut self, name: &str, value: &Value, machine: &Machine<'_>) {
         let before = texts(value);
         let mut after: Vec<String> = before.iter().filter_map(|text| machine.own_address(name, text)).collect();
@@ -165,7 +165,7 @@ impl Settings {
         }
     }
 
-    /// Returns the setting to add: the given value, or the default unless an old flag is kept.
+    /// Returns the flag to add: with the `given` value, or with `default` unless the old validator's value is kept.
     fn choose(&mut self, name: &str, given: Option<Value>, default: Value, why: &str) -> Option<(String, Value)> {
         let Some(given) = given else {
             if self.kept.contains_key(name) {
@@ -180,7 +180,7 @@ impl Settings {
         Some((name.to_owned(), given))
     }
 
-    /// Returns the first port from `first` on that is not next to one of the old flags' TCP ports.
+    /// Returns the first port from `first` on that is not next to one of the old validator's TCP ports.
     fn free_port(&self, first: i64) -> i64 {
         let names = [
             "gossip-port",
@@ -199,7 +199,7 @@ impl Settings {
 }
 
 impl Machine<'_> {
-    /// Returns what `HOST` or `HOST:PORT` becomes on this machine, or `None` if this machine's value is unknown.
+    /// Translates the old validator's `HOST` or `HOST:PORT` to this machine's, or returns `None` if that is unknown.
     fn own_address(&self, name: &str, text: &str) -> Option<String> {
         let has_port = name.starts_with("public-") || name == "pair-address";
         let (host, port) = text.rfind(':').filter(|_| has_port).map_or((text, ""), |colon| text.split_at(colon));
@@ -240,7 +240,7 @@ fn why_dropped(name: &str, value: &Value, answers: &Answers, machine: &Machine<'
     }
 }
 
-/// The old flags that are not copied, because `Answers` already holds their values.
+/// The old validator's flags that are not copied, because `Answers` already holds their values.
 const ANSWERED: [&str; 7] = [
     "identity",
     "vote-account",
@@ -251,7 +251,7 @@ const ANSWERED: [&str; 7] = [
     "known-validator",
 ];
 
-/// The values of these flags are addresses of the machine itself.
+/// The validator flags whose values are addresses of the machine itself.
 pub const ADDRESSES: [&str; 10] = [
     "gossip-host",
     "bind-address",

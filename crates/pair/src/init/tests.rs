@@ -22,7 +22,7 @@ use {
 
 const LIMIT: Duration = Duration::from_secs(40);
 
-/// Returns the settings that begin with one of `names`, as flags.
+/// Returns the generated etcd settings that begin with one of `names`, as command-line flags.
 fn flags_of(names: &[&str]) -> Vec<String> {
     let defaults =
         etcd_defaults("primary", &[("primary", "10.0.0.1")], "token", &Timing::choose(Some(80), &[], Path::new("")));
@@ -37,7 +37,7 @@ fn status(cluster: &Etcd, member: usize) -> Result<Value, String> {
     Ok(serde_json::from_str::<Value>(&text).unwrap()[0]["Status"].clone())
 }
 
-/// Writes through the member first, because etcd reports the term of the last entry that it has applied.
+/// Returns an etcd member's Raft term. It writes first, because etcd reports the term of the last applied entry.
 fn current_term(cluster: &Etcd, member: usize) -> u64 {
     let status = until("the member takes a write", LIMIT, &mut [], || {
         cluster.ctl(u16::try_from(member).ok(), &["put", "/k", "1"]).map_err(|error| error.to_string())?;

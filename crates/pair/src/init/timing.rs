@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The timing of a new etcd, and how it was found.
+/// The election timeout of a new etcd cluster, and how it was derived.
 #[derive(Debug)]
 pub struct Timing {
     /// etcd waits for one to two times this long before it replaces a silent leader.
@@ -18,7 +18,7 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// Uses the operator's round trip, or measures one if this machine is among `hosts`. `folder` is on its disk.
+    /// Derives etcd's timing from `round_trip_ms`. On one of `hosts`, it can measure that and the disk of `folder`.
     pub fn choose(round_trip_ms: Option<u64>, hosts: &[&str], folder: &Path) -> Self {
         let is_member = hosts.iter().any(|host| is_this_machine(host));
         let measure = || hosts.iter().map(|host| round_trip(host)).collect::<Option<Vec<u64>>>()?.into_iter().max();
@@ -33,7 +33,7 @@ impl Timing {
         }
     }
 
-    /// An election takes two round trips and a write on each disk. The base covers a TCP retransmission.
+    /// Computes etcd's election timeout: two round trips, a write on each disk, and a base for a TCP retransmission.
     fn new(round_trip_ms: u64, sync_ms: Option<u64>) -> Self {
         let needed = BASE_MS + round_trip_ms * 5 / 2 + 4 * sync_ms.unwrap_or(0).saturating_sub(FAST_SYNC_MS);
         let disk = sync_ms.map_or(String::new(), |ms| format!(", and a synced write takes {ms} ms here"));
@@ -41,12 +41,12 @@ impl Timing {
         Self { election_ms: ((needed + 25) / 50 * 50).min(ELECTION_MAX_MS), basis }
     }
 
-    /// Returns the interval of the leader's heartbeat.
+    /// Returns the interval of the etcd leader's heartbeat.
     pub fn heartbeat_ms(&self) -> u64 {
         self.election_ms / 10
     }
 
-    /// Returns the line for the report of `pair init`.
+    /// Describes etcd's timing for the report of `pair init`.
     pub fn describe(&self) -> String {
         format!("etcd's election timeout: {} ms, because {}", self.election_ms, self.basis)
     }
@@ -98,7 +98,7 @@ const BASE_MS: u64 = 400;
 const FAST_SYNC_MS: u64 = 10;
 /// The election timeout without a measurement. It suits machines that are up to 320 ms apart.
 const UNMEASURED_MS: u64 = 1_200;
-/// etcd waits up to twice this long, which must fit into the validator's --etcd-write-timeout of 5 s.
+/// The longest election timeout. etcd waits up to twice this, which must fit into the --etcd-write-timeout of 5 s.
 const ELECTION_MAX_MS: u64 = 2_000;
 const HANDSHAKE_MAX: Duration = Duration::from_secs(1);
 const PEER_PORT: u16 = 2_380;

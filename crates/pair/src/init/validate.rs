@@ -1,4 +1,4 @@
-//! Checks a machine's folder with the code that checks a start, before the folder becomes `/etc/tandem`.
+//! Validates a machine's configuration folder with the validator's startup checks, before it becomes `/etc/tandem`.
 //!
 //! No check asks DNS or connects anywhere: a name that does not resolve at the moment is no reason to refuse a file.
 
@@ -18,10 +18,10 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// The check that a start makes of its flags. The binary supplies it, because it builds a node's configuration.
+/// The validator's startup check of its flags. The binary supplies it, because it builds a node's configuration.
 pub type StartCheck = fn(&Cli) -> Result<(), Failure>;
 
-/// Checks all that can be known on the machine where `pair init` runs.
+/// Validates a machine's configuration folder, as far as that is possible where `pair init` runs.
 pub fn before_copying(folder: &Path, check: StartCheck) -> Result<(), Failure> {
     let mut cli = read(folder)?.0;
     // The validator's own machine checks etcd's certificates and the files that only it has.
@@ -31,7 +31,7 @@ pub fn before_copying(folder: &Path, check: StartCheck) -> Result<(), Failure> {
     check(&cli)
 }
 
-/// Checks the folder on the machine that it is meant for.
+/// Validates a configuration folder on the machine that it is meant for.
 pub fn on_machine(folder: &Path, check: StartCheck) -> Result<(), Failure> {
     let (cli, bound) = read(folder)?;
     check(&cli)?;
@@ -43,7 +43,7 @@ pub fn on_machine(folder: &Path, check: StartCheck) -> Result<(), Failure> {
     })
 }
 
-/// Returns the flags with paths into `folder` and without host names, and the addresses that they bind to.
+/// Reads the validator flags in `folder`, with paths into it and no host names. Also returns their bind addresses.
 fn read(folder: &Path) -> Result<(Cli, Vec<(String, IpAddr)>), Failure> {
     let words = expand(vec!["validator".into(), "--config".into(), folder.join("validator.toml").into()])?;
     let mut bound = Vec::new();
@@ -89,5 +89,5 @@ fn without_name(flag: &str, text: &str) -> Result<String, Failure> {
     }
 }
 
-/// An address that is reserved for documentation. Nothing is sent to it.
+/// The address that replaces host names during validation. It is reserved for documentation, and never contacted.
 const PLACEHOLDER: &str = "192.0.2.1";

@@ -60,7 +60,7 @@ pub fn drill(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
     await_recovery(&mut machines, (owner, &old), term, out)
 }
 
-/// Returns the owner and the standby.
+/// Returns the indexes of the voting machine and the standby. Fails unless the pair is healthy.
 fn require_healthy(machines: &mut Machines) -> Result<(usize, usize), Failure> {
     let began = Instant::now();
     machines.refresh();
@@ -97,7 +97,7 @@ fn await_takeover(standby: &mut Remote) -> Option<u64> {
     None
 }
 
-/// Waits until the killed validator stands by again, and each receiver has been notified of the new term.
+/// Waits until the killed validator stands by again, and each notification receiver has got the failover message.
 fn await_recovery(
     machines: &mut Machines,
     (old, name): (usize, &str),
@@ -138,7 +138,7 @@ fn await_recovery(
     }
 }
 
-/// Says for each service whether it has accepted a message about this term.
+/// Returns for each notification service whether it has accepted the message about the takeover that began `term`.
 fn receivers(machines: &Machines, term: u64) -> BTreeMap<String, bool> {
     let stores = machines.0.iter().filter_map(|remote| remote.facts.as_ref()?.store());
     let shared =

@@ -1,4 +1,4 @@
-//! `validator pair explain`: the cause and the cost of one change of owner, with both machines' logs around it.
+//! `validator pair explain`: shows the cause and the cost of one failover, with both machines' logs around it.
 
 use {
     crate::{folder::Folder, machines::Machines, output::Output},
@@ -10,7 +10,7 @@ use {
 
 #[derive(Serialize, PartialEq, Debug)]
 struct Event {
-    /// The time after the claim, by the clock of the machine that logged it.
+    /// The time since the takeover of the identity, by the clock of the machine that logged the event.
     after_ms: i64,
     machine: String,
     text: String,
@@ -60,7 +60,7 @@ pub fn explain(term: Option<u64>, args: &PairFolderArgs, out: &mut Output) -> Re
     Ok(())
 }
 
-/// Keeps the lines about roles, failures, starts and stops, and etcd's elections.
+/// Parses a journal line if it is about roles, failures, starts and stops, or etcd's elections.
 fn event(line: &str, machine: &str, claimed_at_ms: u64) -> Option<Event> {
     let (time, rest) = line.split_once(' ')?;
     let (program, text) = rest.split_once(": ")?;

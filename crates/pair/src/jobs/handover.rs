@@ -1,4 +1,4 @@
-//! `validator pair handover`. It needs only the machine that is to vote, so it also works when the owner is dead.
+//! `validator pair handover` moves the identity. It needs only the target machine, so the voting one may be dead.
 
 use {
     crate::{folder::Folder, machines::Machines, output::Output, plan::Role, steps::take_over, survey},
@@ -56,7 +56,7 @@ pub fn handover(to: Option<&str>, gap_slots: Option<u64>, args: &ChangeArgs, out
     Ok(())
 }
 
-/// Waits until the slots around a claim are finalized, and prints what they show.
+/// Waits until the slots around the takeover of `term` are finalized, and prints the votes and blocks that it cost.
 pub fn report_cost(machines: &mut Machines, term: u64, out: &mut Output) {
     let (began, mut cost) = (Instant::now(), None);
     let is_recorded = machines.0.iter().any(|remote| remote.changes.is_some());

@@ -1,4 +1,4 @@
-//! `validator pair replace`: gives one machine's place in the folder to another, and then applies the folder.
+//! `validator pair replace`: swaps one machine for another in the pair's configuration, and then applies that.
 
 use {
     crate::{
@@ -53,7 +53,8 @@ fn needs_edit(folder: &Folder, old: &Machine, place: &str, host: &str) -> Result
     Ok(!facts.digests.contains_key("/etc/etcd/member.pem"))
 }
 
-/// `retired` is written first and `machines` last, so that an interrupted edit is noticed and can be repeated.
+/// Swaps the machine in the pair's folder. The file `retired` is written first and `machines` last, so that an
+/// interrupted edit is noticed and can be repeated.
 fn edit(folder: &mut Folder, old: &Machine, place: &str, host: &str) -> Result<(), Failure> {
     let (name, old_host) = (&old.name, old.host());
     let is_gone = old.is_lost || old_host == host;
@@ -93,7 +94,7 @@ fn edit(folder: &mut Folder, old: &Machine, place: &str, host: &str) -> Result<(
     folder.read_machines()
 }
 
-/// Lets a new machine fetch the genesis and a snapshot, which the old one may have been told not to.
+/// Edits a `validator.toml` to allow fetching the genesis and a snapshot, which a replacement machine needs.
 fn for_an_empty_ledger(toml: &str) -> String {
     let keys = text::keys(toml).unwrap_or_default();
     let set = ["no-genesis-fetch", "no-snapshot-fetch"].into_iter().filter(|name| keys.contains_key(*name));

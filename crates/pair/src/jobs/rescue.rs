@@ -36,7 +36,7 @@ use {
 struct Journal {
     survivor: String,
     old_data_dir: String,
-    /// The last slot that the new store forbids, once that store is complete.
+    /// The last slot in which the rebuilt vote store forbids votes, once that store is complete.
     closed: Option<Slot>,
 }
 
@@ -135,7 +135,7 @@ fn require_lost(machines: &Machines, survivor: usize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns when the survivor has seen the cluster finalize many slots without a vote of the identity.
+/// Waits until the surviving machine has seen the cluster finalize many slots without a vote of the identity.
 fn require_silence(survivor: &mut Remote, out: &mut Output) -> Result<(), Failure> {
     let (first, began) = (following(survivor)?, Instant::now());
     loop {
@@ -171,7 +171,7 @@ fn not_following() -> Failure {
         .remedy("start it with on-store-loss = \"standby\", wait until it has caught up, and run this again")
 }
 
-/// Gives the folder a new cluster and new certificates, and marks the other machines as lost.
+/// Configures a new etcd cluster and new certificates in the pair's folder, and marks the other machines as lost.
 fn edit_folder(folder: &mut Folder, journal: &Journal) -> Result<(), Failure> {
     folder.write(RESCUE, serde_json::json!(journal).to_string());
     folder.replace_authority()?;
@@ -194,7 +194,7 @@ fn edit_folder(folder: &mut Folder, journal: &Journal) -> Result<(), Failure> {
     folder.read_machines()
 }
 
-/// Builds the new cluster, and returns the last slot that it forbids.
+/// Rebuilds the vote store in a new etcd cluster, and returns the last slot in which it forbids votes.
 fn build_store(survivor: &mut Remote, old_data_dir: &str, out: &mut Output) -> Result<Slot, Failure> {
     let machine = survivor.machine.clone();
     let mut etcd = survivor.etcd.clone().ok_or_else(|| Failure::failed("the folder has no usable certificates"))?;
@@ -248,7 +248,7 @@ fn find_identity(entries: &[KeyValue], node: &NodeStatus) -> Result<VoteStoreCon
     })
 }
 
-/// Gives the validator its new certificates, ends its quarantine, and waits for a vote on chain.
+/// Gives the surviving validator new certificates, lifts the vote store's quarantine, and waits for a landed vote.
 fn resume_voting(survivor: &mut Remote, closed: Slot, out: &mut Output) -> Result<(), Failure> {
     out.line_for(&survivor.machine.name.clone(), PLAN[3]);
     survivor.run(&["staged", "install_validator"])?;
@@ -294,7 +294,7 @@ const PLAN: [&str; 4] = [
     "close the slots in which the lost owner may have voted or led",
     "give the validator its new certificates, and take over",
 ];
-/// The cluster must have finalized this many slots after the identity's last vote.
+/// The slots that the cluster must finalize after the identity's last vote before a rescue proceeds.
 const SILENT_SLOTS: Slot = 32;
 const KEYS_MAX: u32 = 100_000;
 const RETRY_EVERY: Duration = Duration::from_millis(300);

@@ -17,7 +17,7 @@ use {
     tandem_env::exit::{Failure, Status},
 };
 
-/// Runs `pair/install`. The copies of `pair/copy` hold keys, so they are removed even after a failure.
+/// Runs `pair/install`. The folders that `pair/copy` uploaded hold keys, so they are removed even after a failure.
 pub fn install(args: &MachinesArgs, out: &mut Output) -> Result<(), Failure> {
     let folder = Folder::lock(&args.folder.dir).map_err(as_failed)?;
     let machines = select(&folder, args)?;

@@ -24,10 +24,10 @@ struct Row {
     slots_behind: Option<u64>,
     etcd: Option<&'static str>,
     version: Option<String>,
-    /// The days until the first of its installed certificates expires.
+    /// The days until the first of the machine's installed certificates expires.
     certificate_days: Option<i64>,
     changed_files: Vec<String>,
-    /// Lists what takes effect only at a restart or a reload.
+    /// The machine's configuration changes that still need a restart or a reload.
     pending: Vec<String>,
     unsaved_voters: Vec<String>,
 }

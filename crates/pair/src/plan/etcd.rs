@@ -3,7 +3,7 @@
 use super::{Decision, Etcd, Member, Scope, Service, State, Step, Votes, Wait};
 
 impl State {
-    /// Starts the members that are stopped, which can only help.
+    /// Plans to start the stopped etcd members, which can never harm the quorum.
     pub(super) fn start_etcd(&self) -> Option<Decision> {
         let is_member =
             |index: usize, etcd: &Etcd| self.members.is_none() || etcd.has_data && self.member_of(index).is_some();
@@ -21,7 +21,7 @@ impl State {
         Some(after_files(index, etcd, Step::StartEtcd(index)))
     }
 
-    /// Gives each machine a member that counts for the quorum. It joins as a learner, before the old member leaves.
+    /// Plans a voting etcd member for each machine. A new one joins as a learner, before the old member leaves.
     pub(super) fn complete_etcd(&self) -> Option<Decision> {
         let members = self.members.as_ref()?;
         let is_incomplete = |(index, etcd): &(usize, &Etcd)| {
@@ -99,7 +99,7 @@ impl State {
         self.members.is_none() && self.own_etcds().next().is_some()
     }
 
-    /// Returns a member that runs and does not answer yet.
+    /// Returns a voting etcd member that runs but does not answer yet.
     pub(super) fn starting_member(&self) -> Option<&Member> {
         self.voters().find(|member| !member.is_up && self.is_running(member))
     }
@@ -108,7 +108,7 @@ impl State {
         self.members.iter().flatten().find(|member| member.id == id)
     }
 
-    /// Returns the member of a machine, unless the machine has lost that member's data.
+    /// Returns a machine's etcd member, unless the machine has lost that member's data.
     fn member_of(&self, index: usize) -> Option<&Member> {
         self.members.iter().flatten().find(|member| member.machine == Some(index) && !self.is_obsolete(member))
     }
@@ -150,7 +150,7 @@ impl State {
         self.require_all_up(Some(member)).unwrap_or_else(last)
     }
 
-    /// Waits for a member that is starting, and refuses if one is down.
+    /// Decides to wait if an etcd member is starting, and to refuse if one is down.
     fn require_all_up(&self, except: Option<&Member>) -> Option<Decision> {
         let down = self.voters().filter(|member| !member.is_up && Some(*member) != except);
         let member = down.min_by_key(|member| !self.is_running(member))?;

@@ -4,7 +4,7 @@ fn words(is_there: bool) -> Vec<String> {
     is_there.then(|| "x".to_owned()).into_iter().collect()
 }
 
-/// A pair that is in line with its folder, and whose primary votes.
+/// Returns a pair whose machines match their configuration, and whose primary votes.
 fn healthy() -> State {
     let etcd = Etcd { service: Service::Running, files: vec![], pending: vec![], has_data: true };
     let validator = |role: Role| Validator {
@@ -139,7 +139,7 @@ fn any_service() -> impl Strategy<Value = Service> {
 }
 
 prop_compose! {
-    /// A pair that votes, with any differences from its folder, at most one member down, and perhaps a replacement.
+    /// Generates a voting pair with any pending changes, at most one etcd member down, and perhaps a replacement.
     fn any_state()(
         bits in prop::array::uniform32(any::<bool>()),
         services in [any_service(), any_service()],
@@ -170,7 +170,7 @@ prop_compose! {
     }
 }
 
-/// Judges a step by its own count of the state before and after it.
+/// Asserts, independently of the planner, that a step keeps etcd's quorum and does not stop the voting.
 fn assert_harmless(before: &State, step: Step, after: &State) {
     let voters: Vec<&Member> = after.members.iter().flatten().filter(|member| !member.is_learner).collect();
     assert!(2 * voters.iter().filter(|member| member.is_up).count() > voters.len(), "{step:?} costs the quorum");

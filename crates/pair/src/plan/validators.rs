@@ -1,10 +1,10 @@
-//! Plans the steps that concern the validators. The owner is never restarted. It hands over first, and stays as it is
-//! until the chain shows that the new owner's votes count.
+//! Plans the steps that concern the validators. The voting one is never restarted. It hands the identity over first,
+//! and stays as it is until the chain shows that its successor's votes count.
 
 use super::{Decision, Role, Scope, Service, State, Step, Validator, Votes, Wait};
 
 impl State {
-    /// Notices that a validator which is up to date does not work.
+    /// Decides to give up if an updated validator has crashed, or if its votes do not land and the other could vote.
     pub(super) fn check_change(&self) -> Option<Decision> {
         if let Some((index, _)) = self.own_validators().find(|(_, validator)| validator.has_crashed) {
             return Some(Decision::GiveUp(index));
@@ -15,7 +15,7 @@ impl State {
         failed.map(|(index, _)| Decision::GiveUp(index))
     }
 
-    /// Brings the standby up to date, and then the owner.
+    /// Plans the update of the standby, and then of the voting validator.
     pub(super) fn update_validators(&self) -> Option<Decision> {
         let mut order: Vec<(usize, &Validator)> = self.own_validators().collect();
         order.sort_by_key(|(_, validator)| (validator.is_owner(), validator.service == Service::Running));
@@ -70,7 +70,7 @@ impl State {
         Some(Decision::Do(Step::RetireValidator(index)))
     }
 
-    /// Ends a change only when all that it has started works.
+    /// Decides to wait until etcd and the validators have started and votes land, before the command may finish.
     pub(super) fn await_health(&self) -> Option<Decision> {
         if self.scope != Scope::Apply {
             return None;

@@ -1,5 +1,5 @@
 //! Tracks a block's budget. The protocol limits compute units in total and for each written account, allocated bytes
-//! and entry bytes. Our own limits on copied bytes let followers replay the block in time.
+//! and entry bytes. Our own limits on copied account data let other validators replay the block in time.
 
 use {
     super::{Limit, Unit},
@@ -7,7 +7,6 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Holds the limits of one block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BlockLimits {
     pub cost: u64,
@@ -15,11 +14,10 @@ pub struct BlockLimits {
     pub alloc_bytes: u64,
     pub entry_bytes: u64,
     pub copied_bytes: u64,
-    /// Limits the units that write one account, because they run one after the other. This is at most `copied_bytes`.
+    /// The most account data that one account's writers may copy, as they run serially. It is at most `copied_bytes`.
     pub account_copied_bytes: u64,
 }
 
-/// Holds how much of its limits a block has used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BlockUse {
     pub cost: u64,
@@ -27,20 +25,20 @@ pub struct BlockUse {
     pub entry_bytes: u64,
 }
 
-/// Holds what the writers of one account have used of a block.
+/// The share of a block that the transactions writing one account have used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AccountUse {
     pub cost: u64,
-    /// Has a bit for each part of the block's time in which a writer was committed.
+    /// A bit for each time slice of the block in which a transaction that writes this account was committed.
     pub periods: u64,
 }
 
-/// Counts what one block has committed, and what its batches in flight have reserved.
+/// The costs that one block has committed, and that its batches in flight have reserved.
 pub(super) struct CostTracker {
     limits: BlockLimits,
     total: BlockUse,
     by_account: AHashMap<Pubkey, AccountUse>,
-    /// Counts the copied bytes for each written account, and for the whole block under `None`.
+    /// The bytes of account data that transactions copy, by written account, and for the whole block under `None`.
     copied: AHashMap<Option<Pubkey>, u64>,
 }
 
@@ -55,7 +53,7 @@ impl CostTracker {
         self.total
     }
 
-    /// Returns whether an empty block has room for the unit.
+    /// Returns whether an empty block has room for the transaction or bundle.
     pub fn could_ever_fit(&self, unit: &Unit) -> bool {
         unit.cost <= self.limits.cost
             && unit.written().all(|(_, cost)| cost <= self.limits.account_cost)
@@ -63,24 +61,24 @@ impl CostTracker {
             && unit.entry_bytes <= self.limits.entry_bytes
     }
 
-    /// Returns whether the block has enough compute units and entry bytes left for the unit.
+    /// Returns whether the block has enough compute units and entry bytes left for the transaction or bundle.
     pub fn fits_block(&self, unit: &Unit) -> bool {
         unit.cost <= self.limits.cost - self.total.cost
             && unit.entry_bytes <= self.limits.entry_bytes - self.total.entry_bytes
     }
 
-    /// Returns whether the block's limit on allocated account data has room for the unit.
+    /// Returns whether the block's limit on allocated account data has room for the transaction or bundle.
     pub fn fits_allocation(&self, unit: &Unit) -> bool {
         unit.alloc_bytes <= self.limits.alloc_bytes - self.total.alloc_bytes
     }
 
-    /// Returns the written accounts whose cost limit has no room for the unit.
+    /// Returns the written accounts whose cost limit has no room for the transaction or bundle.
     pub fn full_accounts<'a>(&self, unit: &'a Unit) -> impl Iterator<Item = &'a Pubkey> {
         let left = |key| self.limits.account_cost - self.by_account.get(key).map_or(0, |used| used.cost);
         unit.written().filter(move |(key, cost)| *cost > left(*key)).map(|(key, _)| key)
     }
 
-    /// Returns the first limit that has no room for the unit.
+    /// Returns the first block limit that the transaction or bundle would exceed.
     pub fn exceeded(&self, unit: &Unit) -> Option<Limit> {
         if !self.fits_block(unit) || self.copy_limit_hit(unit).is_some() {
             Some(Limit::Block)
@@ -104,7 +102,7 @@ impl CostTracker {
         busiest
     }
 
-    /// Returns the written account that has no room for the bytes that the unit copies, or `Some(None)` for the block.
+    /// Returns the written account whose limit on copied account data `unit` exceeds, or `Some(None)` for the block's.
     pub fn copy_limit_hit(&self, unit: &Unit) -> Option<Option<Pubkey>> {
         let BlockLimits { copied_bytes, account_copied_bytes, .. } = self.limits;
         self.copies(unit).find_map(|(key, bytes)| {
@@ -113,15 +111,15 @@ impl CostTracker {
         })
     }
 
-    /// Returns the counters that a heavy unit adds to. A unit beyond the limit of an account counts as that limit, so
-    /// that it can still run first.
+    /// Returns the copied account data to charge to the block (`None`) and each written account. It is capped at an
+    /// account's limit, so that a larger transaction or bundle can still run first.
     fn copies<'a>(&self, unit: &'a Unit) -> impl Iterator<Item = (Option<Pubkey>, u64)> + use<'a> {
         let bytes = unit.copied_bytes.min(self.limits.account_copied_bytes);
         let keys = [None].into_iter().chain(unit.writes.iter().copied().map(Some));
         keys.take_while(move |_| bytes > 0).map(move |key| (key, bytes))
     }
 
-    /// Reserves the estimated cost of a unit, which must fit.
+    /// Reserves the estimated cost of a transaction or bundle, which must fit into the block.
     pub fn reserve(&mut self, unit: &Unit) {
         self.copies(unit).for_each(|(key, bytes)| *self.copied.entry(key).or_default() += bytes);
         self.total.cost += unit.cost;
@@ -135,7 +133,7 @@ impl CostTracker {
         assert!(self.total.cost <= self.limits.cost, "a block stays within its cost limit");
     }
 
-    /// Gives back the whole reservation of a unit that is not in the block.
+    /// Releases the reserved cost of a transaction or bundle that was not committed.
     pub fn release(&mut self, unit: &Unit) {
         self.copies(unit).for_each(|(key, bytes)| *self.copied.entry(key).or_default() -= bytes);
         self.total.alloc_bytes -= unit.alloc_bytes;
@@ -143,7 +141,7 @@ impl CostTracker {
         self.settle(unit, 0, 0);
     }
 
-    /// Replaces the reservation of a committed unit by its actual cost.
+    /// Replaces the reserved cost of a committed transaction or bundle by its actual cost.
     pub fn settle(&mut self, unit: &Unit, actual: u64, periods: u64) {
         // The bank never lets a transaction use more than was reserved.
         self.total.cost -= unit.cost.saturating_sub(actual);

@@ -1,4 +1,4 @@
-//! Tracks which accounts the batches in flight have locked, and which the best waiting units have reserved.
+//! Tracks which accounts the batches in flight have locked, and which the best waiting transactions have reserved.
 
 use {
     super::{Unit, queue::Group},
@@ -7,7 +7,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Counts the locks of the batches in flight. Units of one batch may share an account (SIMD-0083).
+/// The account locks of the batches in flight. Transactions of one batch may share an account (SIMD-0083).
 #[derive(Default)]
 #[doc(alias = "ThreadAwareAccountLocks")]
 pub(super) struct Locks {
@@ -21,12 +21,12 @@ struct Count {
 }
 
 impl Locks {
-    /// Returns whether a batch in flight keeps others from using the account in this way.
+    /// Returns whether a batch in flight holds a lock that conflicts with this read or write of `key`.
     pub fn excludes(&self, key: &Pubkey, is_written: bool) -> bool {
         self.held.get(key).is_some_and(|count| is_written || count.writers > 0)
     }
 
-    /// Takes the unit's read and write locks, without checking for conflicts.
+    /// Takes the account locks of a transaction or bundle, without checking for conflicts.
     pub fn acquire(&mut self, unit: &Unit) {
         for key in &unit.writes {
             self.held.entry(*key).or_default().writers += 1;
@@ -36,7 +36,7 @@ impl Locks {
         }
     }
 
-    /// Releases the unit's locks. Panics if they are not held.
+    /// Releases the account locks of a transaction or bundle. Panics if they are not held.
     pub fn release(&mut self, unit: &Unit) {
         for key in &unit.writes {
             self.take(key, |count| &mut count.writers);
@@ -57,21 +57,21 @@ impl Locks {
     }
 }
 
-/// Holds the accounts that better units wait for. It lasts for the choice of one batch.
+/// The accounts that higher-priority transactions wait for, which are kept from others while one batch is chosen.
 #[derive(Default)]
 pub(super) struct Reservations {
-    /// Says for each reserved account whether it is to be written.
+    /// The reserved accounts, each with whether it is to be written.
     accounts: AHashMap<Pubkey, bool>,
     groups: AHashSet<Group>,
 }
 
 impl Reservations {
-    /// Returns whether this use of the account conflicts with a reservation.
+    /// Returns whether this read or write of `key` conflicts with a waiting transaction of higher priority.
     pub fn excludes(&self, key: &Pubkey, is_written: bool) -> bool {
         self.accounts.get(key).is_some_and(|is_to_be_written| is_written || *is_to_be_written)
     }
 
-    /// Reserves the accounts of the first unit of each group.
+    /// Reserves a blocked transaction's accounts against lower priorities, if it is the first in its waiting `group`.
     pub fn reserve(&mut self, unit: &Unit, group: Group) {
         if self.groups.len() < RESERVING_UNITS_MAX && self.groups.insert(group) {
             self.accounts.extend(unit.writes.iter().map(|key| (*key, true)));
@@ -80,5 +80,5 @@ impl Reservations {
     }
 }
 
-/// The most units that may reserve accounts. Otherwise a chain of conflicting units would stall the whole queue.
+/// The most waiting transactions that may reserve accounts. Otherwise a chain of conflicts would stall the queue.
 const RESERVING_UNITS_MAX: usize = 64;

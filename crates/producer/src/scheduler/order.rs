@@ -1,7 +1,7 @@
 //! Keeps conflicting bundles and BAM batches in the order of their arrival, by replay's dependency graph.
 //!
-//! A unit has its turn once all earlier ones that it conflicts with are committed or dropped. A unit that is dropped
-//! before its turn keeps its place in the graph until then, because later units wait for earlier ones through it.
+//! Each has its turn once all earlier ones that it conflicts with are committed or dropped. One that is dropped before
+//! its turn stays in the graph until then, because later ones wait for earlier ones through it.
 
 use {
     super::{IS_HELD, Scheduler, queue::Group},
@@ -13,12 +13,12 @@ use {
 pub(super) struct Order {
     graph: DependencyGraph,
     ids: Vec<u64>,
-    /// The graph had this many nodes when it was last built.
+    /// The number of nodes that the dependency graph had when it was last rebuilt.
     kept: usize,
 }
 
 impl Scheduler {
-    /// Puts a new unit behind those that it conflicts with.
+    /// Orders a new bundle or BAM batch behind those that it conflicts with.
     pub(super) fn line_up(&mut self, id: u64) {
         let mut ids = vec![id];
         // The graph never forgets a node, so it is built anew once most of them are done.
@@ -35,7 +35,7 @@ impl Scheduler {
         self.give_turns();
     }
 
-    /// Frees the units that wait for one that is committed or dropped.
+    /// Unblocks the bundles or BAM batches that wait for `node`, which was committed or dropped.
     pub(super) fn end_turn(&mut self, node: usize) {
         self.order.graph.done(node, Duration::ZERO);
         self.give_turns();

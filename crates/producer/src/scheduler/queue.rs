@@ -1,4 +1,4 @@
-//! Holds the waiting units of one queue in their order of service, and hides those that are set aside.
+//! Keeps one queue's waiting transactions or bundles in scheduling order, and hides blocked ones from scans.
 
 use {
     super::Unit,
@@ -7,7 +7,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Orders units: the best paying comes first, and among equals the oldest.
+/// The sort key of a transaction or bundle: the best paying comes first, and among equals the oldest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Rank {
     priority: Reverse<u64>,
@@ -25,23 +25,23 @@ impl Rank {
     }
 }
 
-/// Names units that are alike in what holds them up, so that the best of them can stand for all. A size class is the
-/// binary logarithm of a size: a large unit that does not fit must not hide a small one that does.
+/// A group of transactions or bundles that are blocked for the same reason, so that only its best one is retried. A
+/// size class is the binary logarithm of a size: a large one that does not fit must not hide a small one that does.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Group {
-    /// These units need an account that was locked or at its cost limit.
+    /// Transactions or bundles that need an account that was locked or at its cost limit.
     Account { key: Pubkey, is_written: bool, cost_class: u32 },
-    /// These units did not fit into what was left of a block.
+    /// Transactions or bundles that did not fit into the rest of a block.
     Block { cost_class: u32 },
-    /// These units allocate more account data than was left for a block.
+    /// Transactions or bundles that allocate more account data than the block had room for.
     Allocation { bytes_class: u32 },
-    /// These units copy more account data than was left for a block, or for the account that is named.
+    /// Transactions or bundles whose execution copies more account data than the block, or account `key`, had left.
     Copying { key: Option<Pubkey>, bytes_class: u32 },
-    /// The bank refused these units in the block with this number.
+    /// Transactions or bundles that the bank refused in the block with this number.
     RefusedBy { block: u64 },
-    /// These ordered units conflict with an earlier one that is not done.
+    /// Bundles or BAM batches that conflict with an earlier, unfinished one.
     Behind,
-    /// These units pay tips, which would go to somebody else.
+    /// Transactions or bundles that pay Jito tips, held while another validator is still the tip receiver.
     Tips,
 }
 
@@ -49,7 +49,7 @@ pub(super) enum Group {
 pub(super) struct WaitingQueue {
     all: BTreeSet<Rank>,
     transactions: usize,
-    /// Holds the units without a group, and the best unit of each group.
+    /// The transactions or bundles that a scan considers: all unblocked ones, and the best of each blocked group.
     visible: BTreeSet<Rank>,
     groups: AHashMap<Group, BTreeSet<Rank>>,
 }
@@ -67,7 +67,7 @@ impl WaitingQueue {
         self.all.last().copied()
     }
 
-    /// Returns the best visible unit that is worse than `after`.
+    /// Returns the next transaction or bundle that a scan should consider after the rank `after`.
     pub(super) fn next_visible(&self, after: Option<Rank>) -> Option<Rank> {
         self.visible.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)).next().copied()
     }

@@ -1,4 +1,4 @@
-//! Goes through one queue in its order, takes the units that can run, and sets the others aside.
+//! Scans one queue in order, takes the transactions or bundles that can run, and sets the others aside.
 
 use {
     super::{
@@ -9,14 +9,14 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Says why a unit cannot run now, and in which group it waits.
+/// The reason why a transaction or bundle cannot run now, with the group in which it waits.
 enum Obstacle {
     Limit(Group),
     Lock(Group),
 }
 
 impl Scheduler {
-    /// Returns the units of one batch, whose costs are reserved. If there are none, the pause says why.
+    /// Picks the transactions or bundle for one batch, and reserves their costs. If there are none, `Pause` says why.
     pub(super) fn scan(
         &mut self,
         queue: Queue,
@@ -83,8 +83,8 @@ impl Scheduler {
         (ids, Pause::Idle)
     }
 
-    /// Returns what holds a unit up. The unit keeps its group where that still explains it, because the units behind
-    /// it would otherwise have to follow it one by one.
+    /// Returns what blocks a transaction or bundle. It stays in its waiting group while that reason holds, because the
+    /// rest of the group would otherwise have to follow it one by one.
     fn obstacle(&self, entry: &Entry, costs: &CostTracker, reservations: &Reservations) -> Option<Obstacle> {
         let Entry { unit, group, .. } = entry;
         let cost_class = size_class(unit.cost);
@@ -127,8 +127,8 @@ fn size_class(size: u64) -> u32 {
     size.max(1).ilog2()
 }
 
-/// Copying this much takes a few milliseconds, and a batch keeps all its copies until it is committed.
+/// The most account data that one batch copies. That takes a few milliseconds, and stays in memory until the commit.
 const BATCH_COPIED_BYTES_MAX: u64 = 4 << 20;
-/// A scan sets aside or drops at most this many units, which takes about half a millisecond.
+/// The most transactions or bundles that one scan sets aside or drops, which takes about half a millisecond.
 const MOVES_PER_SCAN_MAX: usize = 1_024;
 const IS_OPEN: &str = "invariant: queues are scanned only while a block is open";

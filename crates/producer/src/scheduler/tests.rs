@@ -29,7 +29,7 @@ fn key(number: u8) -> Pubkey {
     Pubkey::new_from_array([number; 32])
 }
 
-/// `reward` decides the order: every unit here costs 99, so that reward and priority are alike.
+/// Returns a transaction to schedule. All cost 99, so that `reward` alone decides their order.
 fn unit(id: u64, reward: u64, writes: &[u8], reads: &[u8]) -> Unit {
     let mut hash = [0; 32];
     hash[..8].copy_from_slice(&id.to_le_bytes());

@@ -1,26 +1,25 @@
-//! Describes what the scheduler schedules, and what can become of it.
+//! Defines `Unit`, a transaction or bundle to schedule, with its possible outcomes and drop reasons.
 
 use tandem_types::{Hash, Pubkey, Slot};
 
-/// Names a queue of the scheduler.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Queue {
-    /// Holds the leader's own transaction that makes it the receiver of tips.
+    /// The queue for the leader's own transaction that makes it the receiver of Jito tips.
     TipCrank,
-    /// Holds the vote transactions of Tower BFT, by priority.
+    /// The queue of Tower BFT vote transactions, ordered by priority.
     Votes,
-    /// Holds bundles in the order of their arrival.
+    /// The queue of bundles, in arrival order.
     Bundles,
-    /// Holds the batches of BAM in the order of their arrival. One that the block has no room for is refused.
+    /// The queue of BAM's batches, in arrival order. A batch that the block has no room for is refused.
     Bam,
-    /// Holds ordinary transactions, by priority.
+    /// The queue of ordinary transactions, ordered by priority.
     Transactions,
 }
 
 impl Queue {
     pub(super) const COUNT: usize = 5;
 
-    /// Returns whether each unit of this queue runs in its own batch, after all earlier ones that conflict with it.
+    /// Returns whether each item of this queue runs in its own batch, after all earlier ones that conflict with it.
     pub fn is_ordered(self) -> bool {
         matches!(self, Self::TipCrank | Self::Bundles | Self::Bam)
     }
@@ -29,29 +28,29 @@ impl Queue {
 /// One transaction to schedule, or several that execute together. Costs and sizes are sums over all of them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unit {
-    /// The caller's handle, which no other unit in the scheduler has.
+    /// The caller's id for this transaction or bundle, which is unique within the scheduler.
     pub id: u64,
     pub queue: Queue,
     pub transactions: usize,
-    /// A second unit with this message is refused as a duplicate. A bundle has none.
+    /// The transaction's message hash, by which duplicates are refused. A bundle has none.
     pub message_hash: Option<Hash>,
-    /// The lamports that the leader earns by including the unit.
+    /// The lamports that the leader earns by including this transaction or bundle.
     pub reward: u64,
-    /// The compute units to reserve. The unit never uses more.
+    /// The compute units to reserve. Execution never uses more.
     pub cost: u64,
     pub alloc_bytes: u64,
     pub entry_bytes: u64,
-    /// The bytes of account data that the unit copies or has hashed, which takes time that compute units do not count.
-    /// This is 0 until a worker has found the unit heavy.
+    /// The bytes of account data that are copied or hashed for this transaction or bundle, which takes time that
+    /// compute units do not count. This is 0 until a worker reports `Outcome::Heavy`.
     pub copied_bytes: u64,
-    /// The accounts include programs, and those from lookup tables. None occurs twice in `writes` and `reads` together.
+    /// The written accounts. With `reads`, they list each account once, including programs and looked-up addresses.
     pub writes: Vec<Pubkey>,
     pub reads: Vec<Pubkey>,
-    /// Has for each of `writes` the cost of the transactions that write it. If this is empty, all transactions do.
+    /// For each account in `writes`, the cost of the transactions that write it. If empty, each gets the whole cost.
     pub write_costs: Vec<u64>,
-    /// The unit writes a tip account.
+    /// Whether the transaction or bundle writes a Jito tip account.
     pub pays_tip: bool,
-    /// The last block height that accepts the unit.
+    /// The last block height at which the transaction or bundle is valid.
     pub last_block_height: u64,
     pub conflict: Option<Conflict>,
 }
@@ -75,7 +74,7 @@ impl Conflict {
 }
 
 impl Unit {
-    /// Returns a unit without transactions, for the caller to add to.
+    /// Returns an empty `Unit`, to which the caller adds one transaction or those of a bundle.
     pub fn empty(id: u64, queue: Queue, last_block_height: u64) -> Self {
         let (transactions, reward, cost, alloc_bytes, entry_bytes, writes, reads) = Default::default();
         let (message_hash, conflict) = (None, None);
@@ -135,7 +134,7 @@ impl Unit {
         self.writes.iter().map(|key| (key, true)).chain(self.reads.iter().map(|key| (key, false)))
     }
 
-    /// Returns the priority by which the unit is ranked.
+    /// Returns the priority by which the transaction or bundle is ranked.
     pub fn priority(&self) -> u64 {
         priority(self.reward, self.cost)
     }
@@ -153,47 +152,45 @@ pub fn priority(reward: u64, cost: u64) -> u64 {
     u64::try_from(u128::from(reward) * 1_000_000 / (u128::from(cost) + 1)).unwrap_or(u64::MAX)
 }
 
-/// Says what a worker did with a unit.
+/// The result of giving a transaction or bundle to a worker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// The unit is in the block, and has used `cost` compute units.
+    /// The transaction or bundle is in the block, and has used `cost` compute units.
     Committed { cost: u64 },
-    /// The unit was not run.
+    /// The transaction or bundle was not executed, and is queued again.
     Retry,
-    /// The unit was not run, because it copies more account data than the scheduler has allowed for.
+    /// The transaction or bundle was not executed, because it copies more account data than the scheduler reserved.
     Heavy { copied_bytes: u64 },
-    /// The unit was still running when its block ended, and left no trace.
+    /// The transaction or bundle was still executing when its block ended, and was not committed.
     Late,
-    /// The bank has no room for the unit in this block, whatever the scheduler's own count says.
+    /// The bank has no room for the transaction or bundle in this block, despite the scheduler's own cost tracking.
     NextBlock,
-    /// No block can take the unit.
+    /// No block can include the transaction or bundle.
     Dropped,
 }
 
-/// Says why the scheduler gave up a unit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DropReason {
     /// A transaction with the same message is already in the queue.
     Duplicate,
-    /// The queue is full of units that come before this one.
+    /// The queue is full of transactions or bundles that rank higher.
     QueueFull,
-    /// The unit's blockhash is too old, or its leader window is over.
+    /// The blockhash is too old, or the leader window that the transaction or bundle was meant for is over.
     Expired,
-    /// The unit exceeds the limits of an empty block, or has been late for several blocks.
+    /// The transaction or bundle exceeds the limits of an empty block, or has overrun the end of several blocks.
     TooCostly,
-    /// A later vote of the same account, or a better offer for the same nonce, has come.
+    /// A later vote of the same vote account, or a better-paying transaction with the same nonce, has arrived.
     Superseded,
-    /// A stranger's unit names the tip payment program.
+    /// A transaction other than the leader's own crank names Jito's tip payment program.
     TipProgram,
     /// A replayed block has the transaction.
     Processed,
-    /// The payer's balance is needed for its better offers.
+    /// The fee payer's balance is needed for its better-paying transactions.
     Unpaid,
-    /// A batch of BAM exceeds what is left of this limit.
+    /// A BAM batch exceeds what is left of this block limit.
     NoRoom(Limit),
 }
 
-/// Names a limit of a block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Limit {
     Block,

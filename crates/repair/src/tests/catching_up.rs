@@ -44,7 +44,6 @@ struct Outcome {
     ms: u64,
 }
 
-/// The 64 slots that the client must repair completely.
 const SLOTS: std::ops::Range<Slot> = 10..74;
 const SHREDS: u32 = 128;
 
@@ -73,7 +72,7 @@ struct Run {
     client: RepairClient,
     peers: Vec<Peer>,
     has: BTreeMap<Slot, BTreeSet<u32>>,
-    /// Packets on their way to us.
+    /// The response packets in flight to the repair client, by arrival time.
     coming: BTreeMap<(MonoTime, usize), Packet>,
     /// Shreds that are queued for the blockstore, with the time at which each is written.
     unwritten: VecDeque<(MonoTime, Slot, u32)>,
@@ -226,7 +225,7 @@ fn a_line_that_loses_one_in_ten() {
     check(World { lost: 10, delay: 400, ..GOOD }, 1.4, 20_000);
 }
 
-/// 15 and 25 % in each direction lose 28 and 44 % of the requests.
+/// A packet loss of 15 or 25 % in each direction fails 28 or 44 % of the repair requests.
 #[test]
 fn a_distant_peer_on_a_line_with_heavy_steady_loss() {
     let distant = World { delay: 150, dead: 3, ..GOOD };

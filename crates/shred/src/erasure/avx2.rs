@@ -9,7 +9,7 @@ use {
     std::{arch::x86_64::*, mem::transmute},
 };
 
-/// Returns the same as `Rows::multiply_portably`, or `None` if the processor lacks AVX2.
+/// Multiplies 32 shards by `matrix` like `Rows::multiply_portably`. Returns `None` if the processor lacks AVX2.
 pub(super) fn multiply(rows: &Rows, matrix: &[[u8; HALF]]) -> Option<Vec<u8>> {
     // SAFETY: the processor has AVX2.
     is_x86_feature_detected!("avx2").then(|| unsafe { multiply_blocks(rows, matrix) })

@@ -59,7 +59,7 @@ impl World {
         }
     }
 
-    /// Sends each validator a random one of a slot's versions. It must repair the other if the cluster chooses that.
+    /// Sends each validator a random one of a slot's duplicate blocks. It must repair the other if that one wins.
     pub fn publish(&mut self, versions: &[usize]) {
         let others = self.alpenglow.as_ref().map_or(0, |cluster| cluster.others.len());
         for other in 0..others {

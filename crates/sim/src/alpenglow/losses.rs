@@ -1,4 +1,4 @@
-//! Simulates machines without any vote history: all replaced at once, or started beside a long-running twin.
+//! Simulates machines without any vote history: all replaced at once, or started while another node votes as us.
 
 use {
     crate::{
@@ -72,7 +72,7 @@ impl World {
         self.alpenglow.as_ref().is_some_and(|cluster| cluster.is_stated && closed > Some(cluster.finalized))
     }
 
-    /// Checks the votes of a node that was started long after a twin began to vote for the identity.
+    /// Reports a violation if `node` votes although another validator was voting with our keys long before it started.
     pub(super) fn check_alone(&mut self, node: usize) {
         let is_late = self.profile.starts_after() > 0;
         if is_late && self.alpenglow.as_ref().is_some_and(|cluster| cluster.others.len() > TWIN) {

@@ -25,22 +25,22 @@ pub struct VoteOracle {
     keys: Keys,
     /// The newest head record of the vote history that was checked, with its etcd revision.
     head: Option<(HistoryHead, Revision)>,
-    /// The process and term that wrote each revision. Revisions repeat after a restore.
+    /// The process and ownership term that wrote each etcd revision. Revisions repeat after a backup is restored.
     writes: BTreeMap<Revision, Vec<(InstanceId, Term)>>,
     /// Every vote that was ever in the vote store, and whether a restore has lost it.
     recorded: BTreeMap<Slot, Vec<(Vote, bool)>>,
     released: BTreeMap<Slot, Vec<Vote>>,
     /// The votes that have reached the cluster.
     arrived: HashSet<Vote>,
-    /// The votes of a twin, which are not checked.
+    /// The votes of a rogue validator that uses our keys. They are not checked.
     elsewhere: BTreeMap<Slot, Vec<Vote>>,
     /// When a process first heard of a vote of ours that another one had cast.
     heard: BTreeMap<Slot, Vec<(InstanceId, Vote, Time)>>,
-    /// Whether lost votes excuse no conflict, because each owner knows that the vote history was lost.
+    /// Whether a conflict with a lost vote is a violation too, because the machines know that the history was lost.
     is_strict: bool,
 }
 
-/// The term and process in the store's owner record, and whether it has released the identity.
+/// The term and process in the vote store's owner record, and whether that process has released the identity.
 type Owner = Option<(Term, InstanceId, bool)>;
 
 impl VoteOracle {
@@ -66,7 +66,7 @@ impl VoteOracle {
         self.released.retain(|_, cast| !cast.is_empty());
     }
 
-    /// Makes every later conflict a violation, even one with a vote that the store has lost.
+    /// Makes every later conflicting vote a violation, even if the vote store has lost the earlier vote.
     pub fn excuse_nothing(&mut self) {
         self.is_strict = true;
     }
@@ -84,7 +84,7 @@ impl VoteOracle {
         self.arrived.insert(vote);
     }
 
-    /// Returns the highest slot that the pair or its twin has voted in.
+    /// Returns the highest slot in which any process has voted with our keys.
     pub fn last_voted(&self) -> Option<Slot> {
         let last = |cast: &BTreeMap<Slot, Vec<Vote>>| cast.last_key_value().map(|(slot, _)| *slot);
         last(&self.released).max(last(&self.elsewhere))
@@ -101,12 +101,12 @@ impl VoteOracle {
         self.head.map(|(head, _)| head.closed)
     }
 
-    /// Returns the last slot that the stored vote history has a vote for or has closed.
+    /// Returns the last slot for which the stored vote history has a vote, or forbids new ones.
     pub fn bound_until(&self) -> Option<Slot> {
         self.head.map(|(head, _)| head.newest.unwrap_or(0).max(head.closed))
     }
 
-    /// Notes a twin's vote, which may then appear in certificates that the pair forwards.
+    /// Notes a vote of a rogue validator with our keys, which may then appear in certificates that the pair forwards.
     pub fn note_twin_vote(&mut self, vote: Vote) {
         self.elsewhere.entry(vote.slot()).or_default().push(vote);
     }
@@ -158,13 +158,13 @@ impl VoteOracle {
         self.check_kept(memory, head.closed)
     }
 
-    /// Checks that the store still has every recorded vote above `closed`, because the next owner relies on them.
+    /// Checks that the vote store still has every recorded vote above `closed`, because a takeover relies on them.
     fn check_kept(&self, memory: &MemoryKv, closed: Slot) -> Result<(), Violation> {
         let missing = self.missing(memory, closed);
         missing.first().map_or(Ok(()), |lost| Err(found("recorded", format!("the record has lost {lost:?}"))))
     }
 
-    /// Returns the recorded votes above `closed` that are no longer in the store.
+    /// Returns the recorded votes above the slot `closed` that are no longer in the vote store.
     fn missing(&self, memory: &MemoryKv, closed: Slot) -> Vec<Vote> {
         let mut window = (None, WindowVotes::default());
         let mut missing = vec![];
@@ -180,7 +180,7 @@ impl VoteOracle {
         missing
     }
 
-    /// Notes that the store was restored from a backup, and marks the votes that it lacks as lost.
+    /// Notes that the vote store was restored from a backup, and marks the votes that it lacks as lost.
     pub fn restored(&mut self, memory: &MemoryKv) {
         let head = memory.entries.get(&self.keys.votes());
         self.head = head.and_then(|(bytes, revision)| Some((HistoryHead::decode(bytes).ok()?, *revision)));
@@ -212,7 +212,7 @@ impl VoteOracle {
         is_lost && !self.heard.get(&slot).is_some_and(has_heard)
     }
 
-    /// Checks votes as they are sent. A paused process may send late, which is safe if it recorded them in its term.
+    /// Checks votes as they are sent. A late send is safe if the process recorded them while it owned the identity.
     fn released(&mut self, by: InstanceId, signed: &SignedVotes, active_from: Time) -> Result<(), Violation> {
         let at = signed.at();
         if !self.writes.get(&at.revision).is_some_and(|writes| writes.contains(&(by, at.term))) {

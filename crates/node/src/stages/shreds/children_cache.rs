@@ -10,7 +10,7 @@ use {
 
 #[derive(Default)]
 pub(super) struct ChildrenCache {
-    /// The tracked slots, in the order in which they were first seen.
+    /// The slots whose Turbine children are cached, in the order in which they were first seen.
     slots: VecDeque<SlotChildren>,
 }
 
@@ -74,9 +74,9 @@ impl ChildrenCache {
 }
 
 const SET: u32 = DATA_SHREDS_PER_SET as u32;
-/// The number of indices to precompute, which is one burst from a leader. This much is wasted at the end of a block.
+/// How many shred indices ahead Turbine children are computed: one leader's burst, which is wasted at a block's end.
 const INDICES_AHEAD: u32 = 2 * SET;
-/// The number of indices in one job. It is small because an arriving shred may have to wait for the job.
+/// The shred indices in one precomputation job. They are few, because an arriving shred may have to wait for the job.
 const INDICES_A_TIME: u32 = 4;
 /// The most slots tracked: the current one, the next, and a few earlier ones whose shreds may be late.
 const SLOTS_MAX: usize = 8;

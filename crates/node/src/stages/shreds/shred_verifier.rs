@@ -17,11 +17,11 @@ pub(super) struct ShredVerifier {
     pool: Arc<ThreadPool>,
     verified: RwLock<VerifiedRoots>,
     policy: Policy,
-    /// The root and the bank slot from which `policy` was computed.
+    /// The root and the bank slot from which the shred filter (`policy`) was computed.
     made_of: Option<(Slot, Slot)>,
 }
 
-/// The reason for dropping a shred, as the counter that it adds to.
+/// The reason for dropping a shred, given as the metrics counter to increment.
 type Refusal = Counter;
 
 impl ShredVerifier {

@@ -36,19 +36,19 @@ use {
 #[doc(alias("RetransmitStage", "BroadcastStage"))]
 pub(super) struct Turbine {
     port: UdpPort,
-    /// Each worker sends from a sibling of this socket.
+    /// The socket from which each retransmit worker derives its own sending socket.
     worker_port: UdpPort,
-    /// This socket is opened for the first copy that goes to a multicast group.
+    /// The socket that sends shreds to multicast groups. It is opened on first use.
     multicast_port: Option<UdpPort>,
     rule: AddressRule,
     clusters: BTreeMap<Epoch, Arc<ClusterNodes>>,
-    /// The identity for which `clusters` was built.
+    /// Our identity at the time when the Turbine node lists (`clusters`) were built.
     me: Pubkey,
     peers: Arc<PubkeyMap<ContactInfo>>,
     own_tvu: Option<SocketAddr>,
-    /// The time at which the clusters are built anew, because their nodes without stake have changed.
+    /// When to rebuild the Turbine node lists, because unstaked nodes have joined or left.
     rebuild_at: Option<MonoTime>,
-    /// The number of rebuilds of `clusters`. Each rebuild invalidates the precomputed node indexes.
+    /// The number of rebuilds of the Turbine node lists. Each one invalidates the precomputed children.
     changes: u64,
     workers: Workers<Job, Option<ChildrenBatch>>,
     /// The number of workers that may precompute Turbine children at once.
@@ -107,8 +107,8 @@ impl Turbine {
         })
     }
 
-    /// Applies the contacts that have changed. A new address counts at once. Nodes without stake that come or go change
-    /// the order of all trees, so a large cluster takes them in together, as agave does.
+    /// Applies changed gossip contacts to Turbine. A new address counts at once. Unstaked nodes that join or leave
+    /// reorder all trees, so in a large cluster those changes are batched, as in agave.
     pub fn poll(&mut self, now: MonoTime, node_state: &NodeState) {
         let (me, own_tvu) =
             (node_state.gossip_identity.key().pubkey(), node_state.contact.load().socket(SocketTag::Tvu));
@@ -181,8 +181,8 @@ impl Turbine {
         self.send_copies(node_state, copies);
     }
 
-    /// Sends verified shreds of other leaders to the operator's receivers. The block engine and DoubleZero get those of
-    /// whose tree this node is the root, and BAM gets those of the window before ours.
+    /// Sends other leaders' verified shreds to the operator's shred receivers. The block engine and DoubleZero get
+    /// those for which we are the Turbine root, and BAM gets those of the leader window before ours.
     pub fn copy_retransmitted(
         &mut self,
         node_state: &NodeState,
@@ -239,7 +239,8 @@ impl Turbine {
         }
     }
 
-    /// Leaves zeros as the retransmitter's signature, as agave 4.5 does. Only a leader signs a Merkle root.
+    /// Returns the shred to retransmit, and its Turbine children if precomputed. The retransmitter's signature is
+    /// zeroed, as in agave 4.5, so that only a leader signs a Merkle root.
     fn prepare(&mut self, shred: &Shred) -> (Shred, Option<Vec<usize>>) {
         let mut shred = shred.clone();
         if shred.retransmitter_signature().is_some_and(|signature| signature != Signature::default()) {

@@ -19,21 +19,21 @@ pub struct FileChecker {
     pub hard_fork: Option<Slot>,
 }
 
-/// The result of verifying a copied file and comparing it with the store. See [`Comparison`].
+/// The result of verifying a vote history or tower file and comparing it with the vote store. See [`Comparison`].
 pub(super) enum Verdict {
     Adds(VoteFile),
     Same,
     Older,
     Contradicts(String),
-    /// The file is damaged, or from another identity or chain.
+    /// The vote history or tower file is damaged, or from another identity or chain.
     Bad(String),
 }
 
-/// No voter of this chain is this far ahead of a third of its stake.
+/// A vote file whose last vote is more slots than this ahead of a third of the stake must be from another chain.
 const SLOTS_AHEAD_MAX: Slot = 64;
 
 impl FileChecker {
-    /// Returns the identity's newest vote that the cluster has shown.
+    /// Returns the slot of our identity's newest vote that has landed or was seen in the cluster.
     pub(super) fn vote_on_chain(&self) -> Option<Slot> {
         let bank = self.node_state.chain.load().processed.clone();
         let account = self.node_state.vote_account;
@@ -41,7 +41,7 @@ impl FileChecker {
         landed.max(Some(self.node_state.own_vote_seen.load(Relaxed))).filter(|slot| *slot > self.hard_fork.unwrap_or(0))
     }
 
-    /// Verifies the bytes of a file and compares its votes with the store, of which `snapshot` is the latest read.
+    /// Verifies a vote history or tower file, and compares it with the vote store, last read as `snapshot`.
     pub(super) fn verdict(
         &self,
         store: &mut VoteStore,
@@ -105,7 +105,8 @@ impl FileChecker {
         is_from_before.then(|| format!("its root {root} does not fit the hard fork at slot {fork}"))
     }
 
-    /// One unknown block may be a leader's duplicate, so a single known block is enough to accept the file.
+    /// Returns an error text if `history` notarizes only other blocks than we replayed in those slots. One match is
+    /// enough to accept it, because a mismatch may be a leader's duplicate block.
     fn unknown_blocks(&self, history: &VoteHistory) -> Option<String> {
         let blockstore = &self.node_state.blockstore;
         let mut unknown = None;

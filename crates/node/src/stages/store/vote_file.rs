@@ -34,42 +34,42 @@ pub struct FileSetup {
     pub judge: FileChecker,
     pub keys: VoteKeys,
     pub instance: InstanceId,
-    /// The store is etcd.
+    /// Whether the vote store is etcd, which both machines share.
     pub is_shared: bool,
-    /// The node was started under the staked identity.
+    /// Whether the node was started with the staked identity.
     pub is_primary: bool,
-    /// `--adopt-chain-tower`.
+    /// Whether the operator has passed `--adopt-chain-tower`.
     pub adopts: bool,
 }
 
-/// The files of the identity whose store is open.
+/// Imports and exports agave's vote history or tower file for the identity whose vote store is open.
 pub struct LedgerFiles {
     setup: FileSetup,
     identity: Option<Pubkey>,
     duty: PendingWrite,
     has_claimed: bool,
     last_leader_slot: Option<Slot>,
-    /// The last note in the log, which a standby would otherwise repeat every second.
+    /// The last warning logged about a vote file, kept so that a standby does not repeat it every second.
     noted: String,
     next_sweep: Instant,
-    /// The previous sweep found a file while this machine voted.
+    /// Whether the previous check found a vote history or tower file in the ledger folder while this machine voted.
     has_stray_file: bool,
 }
 
-/// Whether this machine has votes that no file has yet.
+/// Whether this machine still has to export its votes to agave's vote history or tower file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PendingWrite {
     None,
-    /// An earlier run died as the owner. A file that is there now came later, so it stays.
+    /// An earlier process died while owning the identity. An existing vote file came later, and is not overwritten.
     WriteIfAbsent,
-    /// This run has owned the identity.
+    /// This process has owned the identity, so it must export its votes to agave's file.
     Write,
 }
 
-/// While this machine votes, it looks this often for a file that was copied or exported into the folder. The second
-/// look removes the file, so that a backup script has time to take its export away.
+/// How often a voting machine checks the ledger folder for a stray vote history or tower file. Only the second check
+/// removes the file, so that a backup script has time to take its export away.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-/// Agave's vote history grows with the square of the slots of a standstill: a thousand slots are about 20 MB.
+/// The largest vote file read. Agave's history grows quadratically in a standstill, to about 20 MB in 1,000 slots.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 impl VoteFiles for LedgerFiles {
@@ -164,7 +164,7 @@ impl VoteFiles for LedgerFiles {
 }
 
 impl LedgerFiles {
-    /// Creates the port. It touches no file before the store's first read.
+    /// Creates the handler of agave's vote files. It touches no file before the vote store is first read.
     pub fn new(setup: FileSetup) -> Self {
         Self {
             setup,
@@ -187,7 +187,7 @@ impl LedgerFiles {
         folders.map(|folder| folder.join(tower_file::file_name(identity))).collect()
     }
 
-    /// Returns whether another process may record votes. In a file store, another owner is a run that has died.
+    /// Returns whether another process may record votes. With a file vote store, any other recorded owner is dead.
     fn has_other_owner(&self, snapshot: &StoreSnapshot) -> bool {
         let owner = snapshot.owner.as_ref();
         self.setup.is_shared
@@ -208,8 +208,8 @@ impl LedgerFiles {
         }
     }
 
-    /// Returns the file at `path` if a claim has to merge it, or the objection to it. Removes an outdated file that
-    /// has nothing to add.
+    /// Returns the vote file at `path` if claiming the identity must merge it into the vote store, or why it is
+    /// unusable. Renames an outdated file that adds no votes.
     fn examine(&mut self, store: &mut VoteStore, path: &Path) -> Result<Option<VoteFile>, FileFacts> {
         let bytes = match read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -255,7 +255,7 @@ impl LedgerFiles {
         Err(FileFacts::Unusable(reason))
     }
 
-    /// Writes the file if that is this machine's duty. Returns the path of the file that is there afterwards.
+    /// Exports the recorded votes to agave's file if that is pending. Returns the file's path if it then exists.
     fn write(&mut self, store: &mut VoteStore) -> Result<Option<PathBuf>, String> {
         let snapshot = match store.read() {
             Err(_) if self.duty == PendingWrite::None => return Ok(None),
@@ -290,7 +290,7 @@ impl LedgerFiles {
         Ok(paths.into_iter().find(|path| path.is_file()))
     }
 
-    /// Merges a file under a claim of its own, as `vote-history import` does when no validator runs.
+    /// Claims the identity, merges a vote file into the vote store and releases it, like offline `vote-history import`.
     fn import(
         &mut self,
         store: &mut VoteStore,
@@ -330,7 +330,7 @@ impl LedgerFiles {
     }
 }
 
-/// Returns the highest slot for which the store has a vote, or forbids new ones.
+/// Returns the highest slot for which the vote store has a vote, or forbids new ones.
 fn closed_or_voted(snapshot: &StoreSnapshot) -> Option<Slot> {
     snapshot.last_vote().max(snapshot.votes.map(|votes| votes.closed))
 }
@@ -343,7 +343,7 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     tandem_env::limits::read_file(path, FILE_BYTES_MAX)
 }
 
-/// Renames the file, if there is one, and makes that durable.
+/// Durably renames the vote file at `path` to `*.superseded`, if it exists.
 fn set_aside(path: &Path) -> Result<(), String> {
     let aside = path.with_extension("bin.superseded");
     let failed = |error: &dyn std::fmt::Display| format!("the outdated {} cannot be renamed: {error}", path.display());
@@ -356,7 +356,7 @@ fn set_aside(path: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Renames the file like [`set_aside`], but puts it back if its content has changed since `judged` was read.
+/// Renames a vote file to `*.superseded`, but renames it back if its content is no longer `judged`.
 fn set_aside_unless_changed(path: &Path, judged: &[u8]) -> Result<(), String> {
     set_aside(path)?;
     let aside = path.with_extension("bin.superseded");

@@ -1,8 +1,8 @@
-//! Keeps a power cut from stalling a cluster in silence.
+//! Guards against a power cut losing a block that this node has voted for, which could stall the cluster.
 //!
-//! Votes are durable at once, and blocks only at the next durable point. On a public cluster a lost block comes back by
+//! Votes are durable at once, and blocks only at the next periodic sync. On a public cluster a lost block comes back by
 //! repair. A voter without which the cluster cannot finalize may have the only copy, so it syncs a block before it
-//! votes for it. Any other voter says so if a block that it has voted for stays missing.
+//! votes for it. Any other voter reports a health problem if a block that it has voted for stays missing.
 
 use {
     std::{
@@ -22,12 +22,12 @@ use {
 pub struct VotedBlocks {
     node_state: Arc<NodeState>,
     blockstore: BlockstoreSyncer,
-    /// The id tells the versions of a duplicate block apart.
+    /// The blocks already synced to disk. The block id distinguishes duplicate blocks of one slot.
     synced: BTreeSet<(Slot, Option<BlockId>)>,
     awaited: Option<MissingBlock>,
 }
 
-/// Describes a block that an earlier run has voted for, and that is not replayed here yet.
+/// A block that an earlier validator process has voted for, and that is not replayed here yet.
 struct MissingBlock {
     slot: Slot,
     tip: Slot,
@@ -35,12 +35,12 @@ struct MissingBlock {
 }
 
 impl VotedBlocks {
-    /// Begins without a synced block.
+    /// Creates the tracker of voted blocks, with none synced to disk yet.
     pub fn new(node_state: Arc<NodeState>, blockstore: BlockstoreSyncer) -> Self {
         Self { node_state, blockstore, synced: BTreeSet::new(), awaited: None }
     }
 
-    /// Syncs these blocks and their recent ancestors, if the cluster depends on this voter.
+    /// Syncs the blocks of `slots` and their recent ancestors to disk, if the cluster cannot finalize without us.
     pub(super) fn before_votes(&mut self, slots: &[Slot]) -> Result<(), Failure> {
         if slots.is_empty() || !self.is_indispensable() {
             return Ok(());
@@ -66,7 +66,7 @@ impl VotedBlocks {
         self.awaited = Some(MissingBlock { slot, tip: 0, tip_moved_at: now });
     }
 
-    /// Raises the problem while replay stands still below that block.
+    /// Raises a health problem while replay is stuck below a block that our identity has voted for.
     pub(super) fn check_missing(&mut self, now: MonoTime) {
         let Some(awaited) = &mut self.awaited else { return };
         let (tip, problems) = (self.node_state.chain.load().processed.slot(), &self.node_state.metrics.problems);
@@ -99,7 +99,7 @@ impl VotedBlocks {
 
 const REMEDY: &str = "start the other validators. If all of them have lost power, restart the cluster from the newest \
     slot that one of them has, as the book's page on cluster restarts describes";
-/// Older ancestors were synced for earlier votes, by this machine or by the other one.
+/// The most ancestor blocks synced before a vote. Either machine of the pair synced older ones for earlier votes.
 const ANCESTORS_MAX: usize = 32;
 const OWN_SHREDS_WAIT_MAX: Duration = Duration::from_secs(1);
 const STANDSTILL: Duration = Duration::from_secs(15);

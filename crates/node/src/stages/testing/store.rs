@@ -29,7 +29,7 @@ use {
     tandem_types::{Hash, InstanceId, MonoTime, Signer, Term, UnixMillis},
 };
 
-/// A hook that runs just before a write reaches the store.
+/// A hook that runs just before a write reaches the vote store.
 pub type WriteHook = Box<dyn FnOnce() + Send>;
 
 #[derive(Clone)]
@@ -71,7 +71,7 @@ impl TestKv {
         self.inside(|inside| inside.before.push_back(Box::new(before)));
     }
 
-    /// Replaces the store with an empty one that has another id.
+    /// Replaces the vote store with an empty one that has another store id.
     pub fn replace(&self) {
         self.inside(|inside| inside.memory = MemoryKv { revision: 99, ..MemoryKv::new(78) });
     }
@@ -140,7 +140,7 @@ pub struct VotePath {
 }
 
 impl VotePath {
-    /// Starts both stages for the leader's identity. `links` are their input links.
+    /// Starts the voting stage and the store stage for the leader's identity, reading from `links`.
     pub fn new(world: &World, links: (Rx<VotingInput>, Rx<StoreRequest>), open: OpenStore, owner: OwnerInfo) -> Self {
         let (keys, vote_account) = (world.keyring.vote_keys(), world.shared.node_state.vote_account);
         let identity = Some(leader().pubkey());
@@ -164,7 +164,7 @@ impl Stage for VotePath {
 pub struct TestLastSeen(Arc<Mutex<Vec<(LastSeen, Durability)>>>);
 
 impl TestLastSeen {
-    /// Returns every saved state with its urgency, oldest first.
+    /// Returns each saved `LastSeen` state of the vote store with its requested durability, oldest first.
     pub fn kept(&self) -> Vec<(LastSeen, Durability)> {
         self.0.lock().expect("not poisoned").clone()
     }

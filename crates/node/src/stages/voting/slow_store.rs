@@ -1,11 +1,11 @@
-//! Raises a problem while the store is too slow for votes to be rewarded.
+//! Raises a health problem while the vote store is too slow for votes to be rewarded.
 
 use {
     std::time::Duration, tandem_node_state::Problems, tandem_status::problem::ProblemKind,
     tandem_votor::NUM_SLOTS_FOR_REWARD,
 };
 
-/// Compares the owner's usual write time with the time that a vote has. `latency` is `None` on a standby.
+/// Raises a health problem if vote store writes are too slow for vote rewards. `latency` is `None` on a standby.
 pub(super) fn judge(problems: &Problems, latency: Option<Duration>, slot_time: Duration) {
     // A vote may wait for one write and then needs its own. It must reach the leader before the block that rewards it
     // begins, and its own block takes one slot.

@@ -1,5 +1,5 @@
-//! Follows handovers for the Votor stage: switches the relay, and measures how long the other validators take to find
-//! the new owner.
+//! Tracks handovers of the identity between the pair's machines for the Votor stage. It selects which votes are relayed
+//! between them, and measures how long the other validators take to find the new voting machine.
 
 use {
     crate::{
@@ -15,13 +15,14 @@ use {
 #[derive(Default)]
 pub struct HandoverWatch {
     ownership: Ownership,
-    /// When this node took over, until the first vote arrives directly.
+    /// When this node took over the identity. It is cleared when another validator first sends it a vote directly.
     waiting_since: Option<MonoTime>,
     next_check: MonoTime,
 }
 
 impl HandoverWatch {
-    /// Notices a change of ownership at once, and an approaching leader window within a fraction of a slot.
+    /// Decides whether to relay all votes to the pair's other machine: at once when the identity changes hands, and
+    /// within a fraction of a slot when our leader window nears.
     pub fn update(&mut self, now: MonoTime, shared: &Shared) {
         let node_state = &shared.node_state;
         let is_owner = node_state.gossip_identity.is_owner();

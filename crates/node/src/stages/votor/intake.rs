@@ -34,27 +34,27 @@ pub struct Intake {
     /// The newest slot for which another machine cast a vote of our vote account.
     own: Option<Slot>,
     pub verifier: VoteVerifier,
-    /// Says when each peer was banned. Its datagrams that were already queued then are dropped.
+    /// The time at which each peer was banned. Its datagrams that were already queued then are dropped.
     banned_at: HashMap<Pubkey, Instant>,
     /// Messages from the other machine of the pair.
     pub relayed: Option<Rx<RelayedMessage>>,
     handover: HandoverWatch,
 }
 
-/// The reason for dropping a message. Only the last one bans the sender, which may just be ahead or behind otherwise.
+/// The reason for dropping a Votor message. Only `Invalid` bans the sender, which may otherwise be ahead or behind.
 enum DropReason {
     Message(MessageError),
-    /// The sender is not in the validator set of that slot's epoch.
+    /// The sender is not in the validator set of the voted slot's epoch.
     NoVoter,
     Old,
     Ahead,
-    /// The stakes of that slot's epoch are not known here yet.
+    /// The stakes of the message's epoch are not known here yet.
     Epoch,
     Invalid(CertificateError),
 }
 
 impl Intake {
-    /// Creates the intake. It bans senders of invalid messages through `peers`.
+    /// Creates the receiver of votes and certificates. It bans senders of invalid messages through `peers`.
     pub fn new(shared: Shared, peers: DatagramPeers, verifier: VoteVerifier) -> Self {
         Self {
             shared,
@@ -148,8 +148,8 @@ impl Intake {
         }
     }
 
-    /// Verifies a message from the other machine of the pair. It says nothing about twins or about whether our votes
-    /// reach the cluster, because that machine also forwards its own votes and the certificates that it built of them.
+    /// Verifies a message relayed by the pair's other machine. That machine also relays its own votes and certificates,
+    /// so this is no evidence of a duplicate instance, nor that our votes reach the cluster.
     fn take_relayed(
         &mut self,
         now: MonoTime,
@@ -198,7 +198,7 @@ impl Intake {
         Ok(PendingVote { rank, node: *node, key: voter.key, stakes, signature, received_at: None, is_own, is_paid })
     }
 
-    /// Forwards a vote that this machine has sent, so that a block of the other machine can reward it after a handover.
+    /// Relays our sent vote to the pair's other machine, so that its blocks can reward the vote after a handover.
     pub fn relay_own_vote(&self, root: &Bank, vote: Vote, signature: [u8; 192]) {
         let Shared { node_state, relay, .. } = &self.shared;
         if relay.has_subscriber() {
@@ -254,7 +254,6 @@ impl Intake {
     }
 }
 
-/// Converts a verified certificate into the voter's event.
 fn event_of(certificate: Certificate) -> Option<Event<AggregateSignature>> {
     let Certificate { proves, signature, signers } = certificate;
     let signature = AggregateSignature::of_verified(signature)?;

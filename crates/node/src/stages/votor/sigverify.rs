@@ -26,7 +26,7 @@ use {
 #[doc(alias = "bls_sigverify")]
 pub struct VoteVerifier {
     shred_version: u16,
-    /// Holds the lanes `FAST` and `SLOW`.
+    /// The fast and the slow verification queue, indexed by `FAST` and `SLOW`.
     lanes: [Lane; 2],
     batches: HashMap<BatchKey, Batch>,
     /// Maps a slot to the vote that all voters have cast so far, apart from Finalize, or to `None` if they differ.
@@ -42,11 +42,11 @@ pub struct PendingVote {
     pub key: BlsPublicKey,
     pub stakes: Stakes,
     pub signature: [u8; 192],
-    /// Says when the voter's datagram arrived. A vote that the pair's other machine relayed has no such time.
+    /// The arrival time of the vote's datagram, or `None` if the pair's other machine relayed it.
     pub received_at: Option<Instant>,
-    /// The vote is of this node's own vote account.
+    /// Whether the vote is from this node's own vote account.
     pub is_own: bool,
-    /// A block of this pair will reward the vote.
+    /// Whether our identity leads the block that will reward this vote.
     pub is_paid: bool,
 }
 
@@ -58,9 +58,9 @@ pub struct Stakes {
 }
 
 pub enum VerifyResult {
-    /// The aggregate signature is valid, which proves nothing about any part of it. The votes are sorted by rank.
+    /// Votes, sorted by rank, whose aggregate signature is valid. That proves nothing about any subset of them.
     Aggregate(Vote, Vec<PendingVote>, Box<AggregateSignature>),
-    /// Each vote comes with its signature if that is valid.
+    /// Votes that were verified one by one, each with its signature if that is valid.
     Individual(Vote, Vec<(PendingVote, Option<AggregateSignature>)>),
 }
 
@@ -78,11 +78,11 @@ struct BatchKey {
 #[derive(Default)]
 struct Batch {
     waiting: Vec<PendingVote>,
-    /// Says in which lane and at what time the waiting votes are due.
+    /// The queue (fast or slow) in which this batch of votes waits, and when it must be verified.
     due: Option<(usize, MonoTime)>,
-    /// Holds by rank the signatures that are waiting or with a worker.
+    /// The signatures that are waiting or being verified, by the voter's rank.
     unverified: HashMap<usize, [u8; 192]>,
-    /// Holds every voter that has sent this vote, verified or not. `stake` is their sum.
+    /// The rank of every voter that has sent this vote, verified or not. `stake` is their total stake.
     ranks: HashSet<usize>,
     stake: u64,
     has_own_vote: bool,
@@ -96,7 +96,7 @@ struct Job {
 }
 
 impl PendingVote {
-    /// Returns false if the slot is finalized and the vote neither earns a reward here nor reveals a twin.
+    /// Returns false if the slot is finalized, unless our block rewards the vote or it is from our own vote account.
     pub fn is_relevant(&self, vote: Vote, finalized: Slot) -> bool {
         vote.slot() > finalized || self.is_paid || self.is_own
     }
@@ -119,7 +119,7 @@ impl VoteVerifier {
         })
     }
 
-    /// Returns true if one more vote may wait.
+    /// Returns true if another vote can be queued for verification.
     pub fn has_room(&self) -> bool {
         self.waiting < WAITING_MAX
     }
@@ -130,7 +130,7 @@ impl VoteVerifier {
         self.lanes.iter().any(|lane| lane.workers.out() > 0)
     }
 
-    /// Returns when `dispatch` has work, unless the bell rings earlier.
+    /// Returns when the next batch of votes is due for `dispatch`. A finished worker may wake the stage earlier.
     pub fn next_deadline(&self) -> Option<MonoTime> {
         self.lanes.iter().filter_map(Lane::next_deadline).min()
     }
@@ -160,13 +160,13 @@ impl VoteVerifier {
         self.count(now, (BatchKey { vote, is_isolated: false }, rank), stakes, now + GATHER_FOR);
     }
 
-    /// Keeps the votes of `node` out of the other voters' batches for an hour. They still count.
+    /// Verifies the votes of `node` apart from other voters' batches for an hour. Its valid votes still count.
     pub fn isolate(&mut self, now: MonoTime, node: Pubkey) {
         self.isolated_until.insert(node, now + ISOLATED_FOR);
     }
 
-    /// Gives the workers the batches that are due, the most urgent first. Returns how many votes it has dropped from
-    /// the slow lane, whose backlog must not use up the room of the other votes.
+    /// Gives the workers the vote batches that are due, most urgent first. Returns how many votes it dropped from the
+    /// low-priority queue, whose backlog must not crowd out other votes.
     pub fn dispatch(&mut self, now: MonoTime, finalized: Slot) -> usize {
         for lane in [FAST, SLOW] {
             while self.lanes[lane].next_deadline().is_some_and(|due| due <= now)
@@ -200,7 +200,7 @@ impl VoteVerifier {
         Some(verified)
     }
 
-    /// Drops the batches that have had no vote for a while, and ends isolations that have expired.
+    /// Drops the batches that have had no vote for a while, and ends the expired isolation of bad voters.
     pub fn prune(&mut self, now: MonoTime) {
         let is_busy = |batch: &Batch| batch.due.is_some() || !batch.unverified.is_empty();
         self.batches.retain(|_, batch| is_busy(batch) || now < batch.heard_at + KEPT_FOR);
@@ -241,7 +241,7 @@ impl VoteVerifier {
         self.lanes[lane].due.insert((due, key));
     }
 
-    /// Empties a batch that has left its lane's queue, and returns the votes that `keep` accepts.
+    /// Takes the waiting votes out of a dequeued batch, and returns those that `keep` accepts.
     fn take_waiting(&mut self, key: BatchKey, keep: impl Fn(&PendingVote) -> bool) -> Vec<PendingVote> {
         let batch = self.batches.get_mut(&key).expect("invariant: a batch is kept while it is due");
         let mut votes = std::mem::take(&mut batch.waiting);
@@ -287,10 +287,10 @@ fn share(stake: u64, parts: u128, total: u64) -> u128 {
 const FAST: usize = 0;
 const SLOW: usize = 1;
 const WORKERS_MAX: usize = 4;
-/// This many votes arrive from 2,000 voters in four slots.
+/// The most votes that may wait for verification, which is what 2,000 voters send in four slots.
 const WAITING_MAX: usize = 16_384;
 const LARGE_VOTER_PARTS: u128 = 32;
-/// A batch uses the fast lane once it has a twentieth of the stake.
+/// A batch of equal votes uses the fast verification queue once it has a twentieth of the stake.
 const SUPPORT_PARTS: u128 = 20;
 const GATHER_FOR: Duration = Duration::from_millis(8);
 const KEPT_FOR: Duration = Duration::from_secs(1);

@@ -30,7 +30,7 @@ impl StageIo {
         Self { shared, out, sender }
     }
 
-    /// Reports to the role stage a vote of our account that this process did not send, which may be a twin's.
+    /// Reports to the role stage a vote of our vote account that another process, perhaps a duplicate instance, sent.
     pub fn saw_own(&self, slot: Slot) {
         self.out.twins.offer(RoleInput::Event(RoleEvent::VoteElsewhere { slot, voter_stopped: false }));
     }

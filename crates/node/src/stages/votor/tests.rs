@@ -148,7 +148,7 @@ fn a_true_certificate_says_how_far_the_cluster_is() {
     assert_eq!((case.tip(), case.refused()), (6, vec![]));
 }
 
-/// Nobody sends our own votes to another machine. But their certificates come.
+/// A node never receives its identity's votes, so only certificates reveal that another machine is casting them.
 #[test]
 fn a_certificate_with_our_vote_says_that_somebody_votes_for_us() {
     let mut case = Case::new();
@@ -218,7 +218,7 @@ fn votes_are_checked_and_those_of_the_stake_make_a_block_final() {
     assert!(twin, "the role machine judges whose it was");
 }
 
-/// Verifying a vote's signature costs more than all its other processing.
+/// Votes for a decided slot are not verified, because the signature costs more than all other processing.
 #[test]
 fn what_comes_when_its_slot_is_decided_is_not_checked() {
     let other = Pubkey::new_from_array([77; 32]);

@@ -1,4 +1,4 @@
-//! Holds the accounts during a start. Each attempt to load a state takes them, and they are opened again afterwards.
+//! Holds the accounts store during startup. Each attempt to load a bank takes the store, which is then reopened.
 
 use {
     super::preload::Preload,
@@ -25,7 +25,7 @@ pub struct StartAccounts<'a> {
     preload: RefCell<Option<Preload>>,
     /// The last full archive whose download has begun.
     last_download: Cell<Option<ArchiveName>>,
-    /// The full archive that this start has loaded with every check.
+    /// The full snapshot that was loaded and completely verified during this startup.
     pub verified_full: Cell<Option<ArchiveName>>,
 }
 
@@ -37,13 +37,13 @@ impl<'a> StartAccounts<'a> {
         accounts.root().map(|_| accounts)
     }
 
-    /// Returns the root that the accounts have now, and its age.
+    /// Returns the accounts store's root slot and its age.
     pub fn root(&self) -> Result<Option<(Slot, Duration)>, Failure> {
         let kept = self.take()?;
         Ok(self.open.borrow_mut().insert(kept).root())
     }
 
-    /// Hands out the accounts. Whoever had them before must have dropped them.
+    /// Returns the accounts store, reopening it if needed. The previous caller must have dropped it.
     pub fn take(&self) -> Result<StoredState, Failure> {
         self.full_archive_ended();
         let Config { accounts, other_accounts, account_index, read_cache_bytes, .. } = self.config;
@@ -63,7 +63,7 @@ impl<'a> StartAccounts<'a> {
         }
     }
 
-    /// Shows that the accounts are there, and that the bank is being built from them.
+    /// Reports as startup progress that the accounts are loaded, and that the bank is being built from them.
     pub fn report_stakes(&self) {
         self.startup.begin("checking the state and reading its stakes");
     }
@@ -117,5 +117,5 @@ impl Drop for StartAccounts<'_> {
     }
 }
 
-/// A smaller archive loads in a moment once it is there.
+/// The smallest snapshot that is loaded while it downloads. A smaller one loads in a moment afterwards.
 const PRELOAD_BYTES_MIN: u64 = 8 << 20;

@@ -13,7 +13,7 @@ use {
     tandem_telemetry::Counter,
 };
 
-/// Starts a thread that ends after the last shred, or with the shred stage.
+/// Starts a thread that feeds the shreds received during startup to the shred stage, until done or that stage ends.
 pub fn store_early_shreds(
     spool: Option<Spool>,
     node_state: &Arc<NodeState>,

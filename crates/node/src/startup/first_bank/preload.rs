@@ -21,7 +21,7 @@ use {
 };
 
 pub struct Preload {
-    /// The path that the archive has once it is whole.
+    /// The snapshot archive's path once its download is complete.
     pub target: PathBuf,
     has_ended: Arc<AtomicBool>,
     thread: JoinHandle<Result<(), Failure>>,
@@ -34,7 +34,7 @@ struct GrowingFile {
 }
 
 impl Preload {
-    /// Starts to load the partial download `part`, which will have `bytes`, in place of the accounts in `kept`.
+    /// Starts loading the still downloading snapshot `part`, of final size `bytes`, to replace the accounts in `kept`.
     pub fn start(kept: StoredState, genesis: Genesis, (part, target): (&Path, &Path), bytes: u64) -> io::Result<Self> {
         let has_ended = Arc::new(AtomicBool::new(false));
         let (content, path) =
@@ -49,7 +49,7 @@ impl Preload {
         Ok(Self { target: target.to_owned(), has_ended, thread })
     }
 
-    /// Tells the thread that no more bytes will come, and waits for it. The accounts are closed afterwards.
+    /// Signals that the download has ended, and waits for the loading thread. The accounts store is then closed.
     pub fn finish(self) -> Result<(), Failure> {
         self.has_ended.store(true, SeqCst);
         self.thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))

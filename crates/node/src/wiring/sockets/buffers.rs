@@ -51,5 +51,5 @@ pub fn count_drops(
     })
 }
 
-/// The node waits for this thread when it exits, so the interval is as short as that of the UDP receivers.
+/// The sleep of the drop-counting thread. The node joins it at exit, so this is as short as in the UDP receivers.
 const POLL: Duration = Duration::from_millis(100);

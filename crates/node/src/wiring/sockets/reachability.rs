@@ -1,4 +1,4 @@
-//! Runs the port check for as long as the node runs, in every role, and publishes its results.
+//! Keeps checking that other nodes can reach our ports, also on a standby, and publishes the results.
 
 use {
     crate::config::{Config, Network},
@@ -24,10 +24,9 @@ use {
     tandem_wire::contact_info::{ContactInfo, SocketTag},
 };
 
-/// A UDP socket that other nodes send to.
 pub struct InboundPort {
     pub local: SocketAddr,
-    /// Names the socket in gossip. The port for repair responses is not announced and has no tag.
+    /// The socket's tag in gossip. The port for repair responses is not announced and has none.
     pub tag: Option<SocketTag>,
     pub purpose: &'static str,
 }
@@ -39,13 +38,13 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Copies the settings out of the node's configuration.
+    /// Returns the port check's settings from the node's configuration.
     pub fn from_config(config: &Config) -> Self {
         Self { network: config.network.clone(), ledger: config.ledger.clone() }
     }
 }
 
-/// Starts the check in the background. Nothing joins the thread, because it may be waiting for a silent prober.
+/// Starts the port check's thread. Nothing joins it, because it may be waiting for a silent IP echo server.
 pub fn spawn(
     settings: Settings,
     ports: Vec<InboundPort>,
@@ -66,7 +65,7 @@ pub fn spawn(
 struct Checker {
     settings: Settings,
     ports: Vec<InboundPort>,
-    /// The reference is weak so that this thread does not keep the state of a stopped node alive.
+    /// The node's state, held weakly so that the port check does not keep a stopped node alive.
     node_state: Weak<NodeState>,
     stop: Arc<AtomicBool>,
     /// The start times in this node's latest contact records. Each change of identity makes a new record.
@@ -100,7 +99,7 @@ impl Checker {
         }
     }
 
-    /// Makes spot checks until the next full round is due or a port has closed. Returns false if the node is stopping.
+    /// Spot-checks the open ports until a full check is due or one has closed. Returns false if the node is stopping.
     fn watch_open_ports(&mut self) -> bool {
         let end = Instant::now() + INTERVAL;
         while Instant::now() < end {
@@ -118,7 +117,7 @@ impl Checker {
         true
     }
 
-    /// Raises the problem of closed ports, and returns its text.
+    /// Raises a health problem for the unreachable ports `closed`, and returns its text.
     fn report_closed(&self, check: &PortCheck, closed: &[String]) -> String {
         let text = format!("other nodes cannot reach {} at {}", closed.join(", "), check.announced.ip());
         let remedy = "allow incoming UDP to these ports from any address, in this machine's firewall and in any \
@@ -146,7 +145,7 @@ impl Checker {
         }
     }
 
-    /// Collects the input of one round, and the names of the ports that cannot be probed.
+    /// Returns the input of one port check, and the names of the ports that cannot be probed.
     fn prepare(&self) -> Option<(PortCheck, Vec<String>)> {
         let node_state = self.node_state.upgrade()?;
         let contact = node_state.contact.load_full();
@@ -198,12 +197,12 @@ impl Checker {
         Some((check, skipped))
     }
 
-    /// Starts the list at another place in each round, so that a few silent probers cannot hide the others.
+    /// Rotates the nodes that probe our ports in each round, so that a few silent ones cannot hide the others.
     fn rotate<'a>(&self, probers: &'a [SocketAddr]) -> impl Iterator<Item = SocketAddr> + use<'a> {
         probers.iter().copied().cycle().skip(self.round % probers.len().max(1)).take(probers.len())
     }
 
-    /// Runs one round, and returns true if all UDP ports are open. Without evidence, earlier problems stay raised.
+    /// Probes our ports, and returns true if all UDP ports are open. An inconclusive check clears no health problem.
     fn check(&mut self, check: &PortCheck, skipped: &[String]) -> bool {
         let ip = check.announced.ip();
         let (closed, probers) = match check.probe_udp() {
@@ -276,7 +275,7 @@ impl Checker {
         TcpResult { valid_until: Instant::now() + lifetime, closed, skipped }
     }
 
-    /// Raises the problem with a description and a remedy, or clears it.
+    /// Raises the health problem `kind` with a description and a remedy, or clears it for `None`.
     fn set_problem(&self, kind: ProblemKind, problem: Option<(String, String)>) {
         let Some(node_state) = self.node_state.upgrade() else { return };
         match problem {
@@ -285,7 +284,7 @@ impl Checker {
         }
     }
 
-    /// Counts a finished round and publishes its result.
+    /// Counts a finished port check and publishes its result.
     fn finish(&mut self, verdict: Verdict, text: String) {
         // The sockets of a stopping node are no longer read, and its ledger folder may have a new owner.
         let Some(node_state) = self.node_state.upgrade().filter(|_| !self.stop.load(Ordering::Relaxed)) else { return };
@@ -298,7 +297,7 @@ impl Checker {
         node_state.counters.add(counter, 1);
     }
 
-    /// Stores the report for `doctor`, and logs it if it differs from the previous one.
+    /// Stores the port check's result for `validator doctor`, and logs it if it has changed.
     fn publish(&mut self, verdict: Verdict, text: String) {
         let report = Report { verdict, text };
         if self.last.as_ref() != Some(&report) {
@@ -316,7 +315,7 @@ impl Checker {
     }
 }
 
-/// Lets the QUIC servers start, and gossip find its first peers.
+/// The delay before the first port check, which lets the QUIC servers start and gossip find its first peers.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(60);
 /// The pause between spot checks, which lets the health verdict show a closed port within ten seconds.

@@ -16,7 +16,7 @@ fn in_previous_window() -> Run {
     run
 }
 
-/// Slot 8 is in production on slot 7, which is not ready yet.
+/// Returns a leader that is producing slot 8 on slot 7, for which `ParentReady` has not come yet.
 fn started_early() -> Run {
     let mut run = in_previous_window();
     run.at(0, optimistic(8), "claim 8");

@@ -1,11 +1,11 @@
-//! Tests that contended accounts cost nothing while they are locked or full.
+//! Tests that contended accounts cost the scheduler no time while they are locked or at their cost limit.
 
 use super::*;
 
 const LARGE: SchedulerConfig = SchedulerConfig { transactions_max: 100_000, ..CONFIG };
 
 impl Run {
-    /// Commits batches until none is left. Returns their units, and how often a scan was interrupted.
+    /// Commits batches until none is left. Returns their transactions' ids, and how often a scan was interrupted.
     fn fill_block(&mut self) -> (Vec<u64>, usize) {
         let (mut ids, mut interruptions, mut flying) = (Vec::new(), 0, Vec::new());
         loop {

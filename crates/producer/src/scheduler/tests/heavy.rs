@@ -1,4 +1,4 @@
-//! Tests units that take more time than their compute units say.
+//! Tests the scheduling of transactions that take more time than their compute units suggest.
 
 use super::*;
 

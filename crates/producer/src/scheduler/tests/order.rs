@@ -1,4 +1,4 @@
-//! Tests the order of bundles and of BAM's batches, their costs, and units that pay tips.
+//! Tests the order of bundles and of BAM's batches, their costs, and transactions that pay tips.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Blocks with an UpdateParent marker.
+//! Tests the replay of blocks with an UpdateParent marker.
 
 use super::check;
 
@@ -109,7 +109,7 @@ fn our_own_block_goes_on_after_its_first_parent_was_replaced() {
     );
 }
 
-/// Replay must not execute the block from its marker: the producer has a bank of that slot.
+/// Replay must not execute our own block from its UpdateParent marker, because the producer has that slot's bank.
 #[test]
 fn our_own_block_goes_on_after_a_root_dropped_the_fork_of_its_first_parent() {
     check(

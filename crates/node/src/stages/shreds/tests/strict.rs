@@ -1,4 +1,4 @@
-//! The stage applies SIMD-0504 from the first slot of the epoch after the gate's activation.
+//! Tests that the shred stage applies SIMD-0504 from the first slot of the epoch after the feature's activation.
 
 use {
     super::*,
@@ -11,10 +11,10 @@ use {
 };
 
 const SLOTS_PER_EPOCH: Slot = 32;
-/// The gate is activated at the start of epoch 1, so its rules hold from epoch 2.
+/// The first slot under SIMD-0504. Its feature is activated at the start of epoch 1, and applies from epoch 2.
 const STRICT_FROM: Slot = 2 * SLOTS_PER_EPOCH;
 
-/// Returns a follower whose newest bank has just activated the gate.
+/// Returns a fixture for a non-leader whose newest bank has just activated the feature gate of SIMD-0504.
 fn after_activation() -> Case {
     let case = Case::of(world_of(|genesis| {
         genesis.slots_per_epoch = SLOTS_PER_EPOCH;
@@ -35,7 +35,7 @@ fn after_activation() -> Case {
     case
 }
 
-/// Returns the 32 data and 32 coding shreds of a block that has one set.
+/// Returns the 32 data and 32 coding shreds of a block whose only FEC set has `fault`.
 fn faulty_block(case: &Case, slot: Slot, fault: Fault) -> Vec<Shred> {
     fault.apply(&case.world.block(slot), |root| leader().sign_message(root.as_ref()))
 }

@@ -1,4 +1,4 @@
-//! Tests how the voting stage releases an identity and opens the store of another.
+//! Tests how the voting stage gives up one identity and opens the vote store of another.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Passes votes to signature verification, and turns the results into events for the pool.
+//! Passes votes to signature verification, and turns the results into events for the consensus pool.
 
 use {
     super::{DropReason, Intake},
@@ -19,7 +19,7 @@ pub struct CountedVotes<'a> {
 }
 
 impl CountedVotes<'_> {
-    /// Returns true if none of these voters has already cast this vote or a conflicting one.
+    /// Returns true if no voter in `ranks` has already cast this vote or a conflicting one.
     fn admits(self, ranks: &[usize], vote: Vote) -> bool {
         self.pool.admits(ranks, vote) && self.rewards.admits(ranks, vote)
     }

@@ -1,4 +1,4 @@
-//! Tests when and in which lane a batch is verified. The stage's tests cover the signatures.
+//! Tests when, and in which queue, a batch of votes is verified. The Votor stage's tests cover the signatures.
 
 use {super::*, crate::stages::testing::leader, std::sync::LazyLock};
 

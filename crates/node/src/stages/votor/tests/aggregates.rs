@@ -116,7 +116,7 @@ fn who_is_twice_among_them_counts_once() {
     assert_eq!((case.footer_after(slot), case.refused()), ((false, 3), vec![]));
 }
 
-/// The consensus pool has already pruned the slot of these late votes.
+/// Late votes, whose slot the consensus pool has pruned, are rewarded even if their batch has a repeated vote.
 #[test]
 fn all_are_paid_who_come_late_with_one_that_is_paid_already() {
     let mut case = five();
