@@ -1,5 +1,5 @@
-//! Measures the start of a full ledger, and the longest time that a root takes in it.
-//! Run it with `cargo run --release -p tandem-ledger --example old_ledger -- [SLOTS]`.
+//! Measures the time to open a full blockstore, and the longest time to mark a root in it. Run it with `cargo run
+//! --release -p tandem-ledger --example old_ledger -- [SLOTS]`.
 
 use {
     std::{

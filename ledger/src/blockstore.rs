@@ -49,8 +49,8 @@ pub struct Blockstore {
     pub(crate) cleanup: Option<BlockstoreCleanup>,
     pool: Option<Arc<ThreadPool>>,
     strict_from: Option<Slot>,
-    /// The slots that were purged for the cluster's version. That version is stored whatever its form, because replay
-    /// must be able to execute it.
+    /// The slots that were purged to fetch the cluster's version of their block. That block is stored even if it is
+    /// malformed, because replay must be able to execute it.
     refetched: BTreeSet<Slot>,
     _lock: File,
 }
@@ -122,7 +122,7 @@ impl Blockstore {
     }
 
     /// Marks `slot` as one that this node produces. Fails if the slot has any shred or was begun before, even by an
-    /// earlier process. The mark is not synced, because the vote store's watermark already covers a power cut.
+    /// earlier process. The mark is not synced, because the vote store already records leader slots durably.
     pub fn begin_own_slot(&mut self, slot: Slot) -> Result<(), BlockstoreError> {
         let root = self.shared.facts().root();
         // The rest of a late block looks like a second block once the root has passed it.

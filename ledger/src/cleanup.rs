@@ -18,16 +18,16 @@ use {
 pub struct BlockstoreCleanup {
     limit: Limit,
     dir: PathBuf,
-    /// Lists the rooted slots with their data shreds, oldest first.
+    /// The rooted slots, each with its number of data shreds, oldest first.
     slots: VecDeque<(Slot, u64)>,
     shreds: u64,
-    /// Measures the slots before `slots`. Nothing is removed until they are known.
+    /// The thread that counts the shreds of the slots rooted before startup. Nothing is purged until it finishes.
     measuring: Option<JoinHandle<Vec<(Slot, u64)>>>,
     removing: Option<JoinHandle<()>>,
 }
 
 impl BlockstoreCleanup {
-    /// Takes the slots that were rooted before, ascending, whose files are in `dir`.
+    /// Starts tracking the blockstore's size from the already rooted `slots`, ascending, whose files are in `dir`.
     pub fn of(limit: Limit, dir: &Path, slots: Vec<Slot>) -> std::io::Result<Self> {
         let (slots_known, dir) = (VecDeque::new(), dir.to_owned());
         let mut cleanup =
@@ -41,14 +41,14 @@ impl BlockstoreCleanup {
         Ok(cleanup)
     }
 
-    /// Adds a new root.
+    /// Adds a newly rooted slot's shreds to the tracked size of the blockstore.
     pub fn add(&mut self, slot: Slot) {
         let shreds = slot_file::shreds(&self.dir, slot);
         self.slots.push_back((slot, shreds));
         self.shreds += shreds;
     }
 
-    /// Returns the first slot that stays, once enough is over the limit to be worth the work.
+    /// Returns the slot below which to purge, once the blockstore is far enough over its limit to be worth the work.
     pub fn make_room(&mut self) -> Option<Slot> {
         if let Some(measuring) = self.measuring.take_if(|thread| thread.is_finished()) {
             let older = measuring.join().expect("invariant: measuring files does not panic");
@@ -86,14 +86,14 @@ impl BlockstoreCleanup {
 }
 
 impl Drop for BlockstoreCleanup {
-    /// The next owner of the folder must not list files that are about to go.
+    /// Waits for pending file deletions, so that a reopened blockstore does not list files that are about to vanish.
     fn drop(&mut self) {
         self.removing.take().map(JoinHandle::join);
     }
 }
 
 const SLACK_PART: u64 = 64;
-/// This is about a hundred full blocks.
+/// The most shreds by which the blockstore exceeds its limit before a purge starts, about a hundred full blocks.
 const SLACK_SHREDS_MAX: u64 = 100_000;
 const MEASURED_AT_ONCE_MAX: usize = 1_000;
 /// A ledger that is far over its limit shrinks by this many slots with each root.

@@ -23,16 +23,16 @@ use {
 pub(crate) struct SlotInsert<'a> {
     pub state: &'a mut SlotState,
     pub root: Slot,
-    /// Each set is checked by the rules of SIMD-0504 when it completes.
+    /// Whether each FEC set is checked against SIMD-0504 when it completes.
     pub is_strict: bool,
-    /// The slot is fetched again, so its shreds are kept even if they name different parents.
+    /// Whether the slot was purged to be fetched again. Its shreds are then kept even if they name different parents.
     pub is_refetched: bool,
     pub reported: &'a mut BTreeSet<(Slot, ConflictKind)>,
-    /// Reads a data shred of this slot from disk, for those that are no longer cached.
+    /// A function that reads a data shred of this slot from disk, if it is no longer cached.
     pub read: &'a dyn Fn(u32) -> Option<Shred>,
     pub report: &'a mut InsertReport,
     pub writes: BTreeMap<u32, (Shred, Source)>,
-    /// Sets that now have enough shreds to be recovered or checked.
+    /// The FEC sets that now have enough shreds to be recovered or checked.
     pub due: BTreeSet<u32>,
 }
 
@@ -40,14 +40,14 @@ enum Refusal {
     Duplicate,
     Unneeded,
     Reject(Rejection),
-    /// The shred shows that its set breaks SIMD-0504.
+    /// The shred shows that its FEC set violates SIMD-0504.
     Invalid(Violation),
     /// The shred conflicts with a stored one, which is included if it can still be read.
     Conflict(ConflictKind, Option<Box<Shred>>),
 }
 
 impl SlotInsert<'_> {
-    /// Checks one shred and accepts it, or counts the refusal in the report.
+    /// Checks one shred and accepts it, or counts its rejection in the `InsertReport`.
     pub fn insert(&mut self, shred: Shred, source: Source) {
         match self.check(&shred) {
             Ok(()) => {
@@ -79,7 +79,7 @@ impl SlotInsert<'_> {
         Ok(())
     }
 
-    /// Returns whether `shred` is the first of a FEC set that does not chain to a neighbour. Later ones add nothing.
+    /// Returns whether `shred` is the first to arrive of a FEC set whose Merkle root does not chain with a neighbour.
     fn breaks_chain(&self, shred: &Shred) -> bool {
         let sets = &self.state.sets;
         let first = shred.fec_set_index();
@@ -194,8 +194,8 @@ impl SlotInsert<'_> {
         }
     }
 
-    /// Recovers and checks the sets that are due. It runs after the whole batch is in, because the more shreds of a set
-    /// have arrived, the less is computed. Several sets run in parallel on the pool, if there is one.
+    /// Recovers and checks the FEC sets that have enough shreds, in parallel if there is a `pool`. It runs after the
+    /// whole batch is inserted, because the more shreds of a FEC set have arrived, the less is computed.
     pub(crate) fn recover(&mut self, pool: Option<&ThreadPool>) {
         let sets: Vec<_> =
             std::mem::take(&mut self.due).into_iter().map(|first| (first, self.present(first))).collect();

@@ -24,7 +24,7 @@ pub struct Inspection {
 }
 
 impl Inspection {
-    /// Returns whether the file has lost shreds that cannot be explained by shreds that never arrived.
+    /// Returns whether the slot's file has corrupt shreds, or lacks some although the slot is rooted.
     pub fn is_damaged(&self) -> bool {
         !self.damaged.is_empty() || self.is_incomplete_root
     }

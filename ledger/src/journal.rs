@@ -29,7 +29,6 @@ pub enum Fact {
     BlockHeight(Slot, u64),
     /// This node began to produce a block for this slot.
     Own(Slot),
-    /// All slots below this one were purged.
     PurgedBelow(Slot),
     /// A cluster restart discarded the slot. This also clears its marks as a root and as our own slot.
     Abandoned(Slot),
@@ -127,16 +126,16 @@ impl Facts {
 #[error("{} is damaged at byte {at}: {records} records are unreadable or missing", path.display())]
 pub struct JournalDamage {
     pub path: PathBuf,
-    /// The position of the first such record.
+    /// The byte offset of the journal's first unreadable or missing record.
     pub at: u64,
     pub records: u64,
 }
 
-/// Holds the result of reading the blockstore's journal file.
+/// The result of reading the blockstore's journal file.
 pub struct Contents {
     pub facts: Facts,
     pub damage: Option<JournalDamage>,
-    /// Counts the records up to the last one that is valid or was committed. The rest is an interrupted write.
+    /// The number of journal records up to the last valid or committed one. The rest is an interrupted write.
     records: usize,
 }
 
@@ -168,7 +167,7 @@ impl Contents {
     }
 }
 
-/// One thread appends to the journal, and others may sync it.
+/// The blockstore's append-only file of slot metadata. One thread appends to it, and others may sync it.
 pub struct Journal {
     path: PathBuf,
     commit_file: CommitFile,
@@ -180,12 +179,12 @@ pub struct Journal {
 struct Tail {
     file: Arc<File>,
     records: usize,
-    /// Counts the records that a compaction would keep.
+    /// The number of journal records that a compaction would keep.
     live: usize,
 }
 
 impl Journal {
-    /// Opens or creates `path`, and returns its facts and its damage. Damaged records stay in the file.
+    /// Opens or creates the journal, and returns its slot metadata and any damage. Damaged records stay in the file.
     pub fn open(path: PathBuf) -> Result<(Self, Facts, Option<JournalDamage>), BlockstoreError> {
         let Contents { facts, damage, records } = Contents::read(&path)?;
         let file = Arc::new(append_to(&path)?);
@@ -196,7 +195,7 @@ impl Journal {
         Ok((Self { path, commit_file, tail, syncing: Mutex::default() }, facts, damage))
     }
 
-    /// Appends a fact and applies it. A killed process keeps what was appended, and a power cut what was synced.
+    /// Appends a slot metadata record and applies it to `facts`. It survives a kill, and a power cut once synced.
     pub fn add(&self, facts: &mut Facts, fact: Fact) -> Result<(), BlockstoreError> {
         let mut tail = self.tail();
         tail.file.as_ref().write_all(&encode(fact)).map_err(BlockstoreError::io("appending to", &self.path))?;
@@ -205,7 +204,7 @@ impl Journal {
         Ok(self.commit_file.set_written(end_of(tail.records))?)
     }
 
-    /// Makes the facts so far durable, after a compaction if one is due.
+    /// Syncs the journal to disk, after compacting it if that is due.
     pub fn sync(&self) -> Result<(), BlockstoreError> {
         let _alone = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.tail().clone();
@@ -217,7 +216,7 @@ impl Journal {
         Ok(self.commit_file.set_synced(end_of(records))?)
     }
 
-    /// Rewrites the records up to `old`. The writer waits only while those that it has added since are copied.
+    /// Rewrites the journal up to `old` without obsolete records. Appends block only while newer records are copied.
     fn compact(&self, old: &Tail) -> Result<(), BlockstoreError> {
         // The commit file must hold for the old journal and for the shorter new one, whichever a crash leaves.
         self.commit_file.set_synced(end_of(0))?;

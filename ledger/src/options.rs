@@ -6,7 +6,6 @@ pub struct Options {
     pub recent_bytes_max: usize,
     /// The size limit for coding shreds of incomplete FEC sets, which are kept only in memory.
     pub code_bytes_max: usize,
-    /// The most slot files that stay open for writing.
     pub files_open_max: usize,
     /// The limit on stored rooted slots, or `None` to keep all.
     pub limit: Option<Limit>,

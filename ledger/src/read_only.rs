@@ -12,7 +12,7 @@ use {
     std::{fs::File, path::Path, sync::Arc},
 };
 
-/// A ledger that no validator can open while this value lives.
+/// A blockstore that is open for reading only. Its lock keeps a validator from opening it meanwhile.
 pub struct ReadOnlyBlockstore {
     reader: BlockstoreReader,
     journal_damage: Option<JournalDamage>,

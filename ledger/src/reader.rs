@@ -54,7 +54,7 @@ impl BlockstoreReader {
         self.shared.with(slot, SlotState::progress)?
     }
 
-    /// Returns the block's last change of parent, valid or not. A later shred may still bring a marker.
+    /// Returns the block's last UpdateParent marker so far, valid or not. A later shred may still bring one.
     pub fn parent_update(&self, slot: Slot) -> Option<ParentUpdate> {
         self.shared.with(slot, SlotState::parent_update)?
     }
@@ -64,13 +64,13 @@ impl BlockstoreReader {
         self.shared.with(slot, SlotState::check_parent_update).unwrap_or(Ok(()))
     }
 
-    /// Returns the form of a complete block's shreds.
+    /// Returns the properties of a complete block's shreds that replay validates, such as Merkle root chaining.
     pub fn shred_form(&self, slot: Slot) -> Option<ShredForm> {
         self.shared.with(slot, SlotState::shred_form)?
     }
 
-    /// Returns the components from number `from` on, as far as they are there without gaps. In a block with an
-    /// UpdateParent marker, component 0 is the marker.
+    /// Returns the block's components (entry batches and markers) from number `from` up to the first missing shred. In
+    /// a block with an UpdateParent marker, component 0 is that marker.
     pub fn components(&self, slot: Slot, from: usize) -> Vec<Component> {
         let ranges: Vec<_> =
             self.shared.with(slot, |state| state.components().skip(from).collect()).unwrap_or_default();

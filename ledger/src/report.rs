@@ -18,7 +18,7 @@ pub struct InsertReport {
     /// The progress of each slot that got new data shreds, ascending.
     pub slots: Vec<Progress>,
     pub conflicts: Vec<DuplicateEvidence>,
-    /// Slots with a set that is not chained to its neighbour. The set is kept, and replay judges the block.
+    /// The slots with a FEC set that does not chain to its neighbour. It is stored, and replay decides on validity.
     pub chain_broken: BTreeSet<Slot>,
     /// Slots that this insert marked dead, each with a FEC set that breaks SIMD-0504.
     pub invalid_sets: BTreeMap<Slot, InvalidFecSet>,
@@ -28,9 +28,9 @@ pub struct InsertReport {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Progress {
     pub slot: Slot,
-    /// The parent that an UpdateParent marker names, or else the shreds.
+    /// The parent slot from the block's UpdateParent marker if it has one, and otherwise from its shreds' headers.
     pub parent: Slot,
-    /// The number of components that can be read, from the UpdateParent marker if there is one.
+    /// The number of readable block components (entry batches and markers), counted from any UpdateParent marker.
     pub components: usize,
     /// The index of the last data shred, once the slot is complete.
     pub complete: Option<u32>,
@@ -74,7 +74,7 @@ pub enum Rejection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the FEC set at shred {index} is invalid: {violation}")]
 pub struct InvalidFecSet {
-    /// The index of the set's first data shred.
+    /// The index of the FEC set's first data shred.
     pub index: u32,
     pub violation: Violation,
 }

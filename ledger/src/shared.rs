@@ -37,7 +37,7 @@ pub(crate) struct Shared {
     settled: AtomicU64,
     corrupt_records: AtomicU64,
     read_errors: AtomicU64,
-    /// The loaded slots below `settled`, in the order in which they will be unloaded.
+    /// The old rooted slots that are loaded in memory, in the order in which they will be unloaded.
     cold: Mutex<VecDeque<Slot>>,
 }
 
@@ -58,7 +58,7 @@ impl Cell {
 }
 
 impl Shared {
-    /// Takes the slots that have a file in `dir`, and loads those from the root on.
+    /// Creates the blockstore's shared state for the `slots` with a file in `dir`, and loads those from the root on.
     pub fn open(dir: PathBuf, slots: Vec<Slot>, facts: Facts) -> Result<Self, BlockstoreError> {
         let root = facts.root();
         let shared = Self::new(dir, slots, facts);
@@ -130,7 +130,7 @@ impl Shared {
         unpoisoned(self.slots.read()).range(range).map(|(slot, _)| *slot).collect()
     }
 
-    /// Returns the first and the last slot in the range.
+    /// Returns the lowest and the highest slot that the blockstore knows in `range`.
     pub fn bounds_in(&self, range: impl std::ops::RangeBounds<Slot> + Clone) -> Option<(Slot, Slot)> {
         let slots = unpoisoned(self.slots.read());
         Some((*slots.range(range.clone()).next()?.0, *slots.range(range).next_back()?.0))
@@ -177,7 +177,7 @@ impl Shared {
             .unwrap_or_default()
     }
 
-    /// Calls `look` with the slot's state, loading it if necessary. Returns `None` if it is unknown or unreadable.
+    /// Calls `visit` with the slot's state, loading it if necessary. Returns `None` if it is unknown or unreadable.
     pub fn with<R>(&self, slot: Slot, visit: impl FnOnce(&SlotState) -> R) -> Option<R> {
         let cell = self.cell(slot)?;
         if let Some(state) = cell.read().as_ref() {

@@ -4,7 +4,6 @@
 pub enum Source {
     Turbine,
     Repair,
-    /// The shred was recovered from the other shreds of its FEC set.
     Recovered,
     /// This node produced the shred as the leader.
     Own,

@@ -14,7 +14,7 @@ use {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotMeta {
     pub slot: Slot,
-    /// The parent that an UpdateParent marker names, or else the shreds. It is unknown while only code shreds came.
+    /// The parent slot from an UpdateParent marker, or else from the data shreds. It is `None` without data shreds.
     pub parent: Option<Slot>,
     /// The highest stored data shred index plus one.
     pub received: u32,
@@ -25,7 +25,6 @@ pub struct SlotMeta {
     /// Shred ranges of the components that can be read without gaps, from the slot's UpdateParent marker if it has
     /// one, or else from its beginning.
     pub components: Vec<Range<u32>>,
-    /// Slots that have this one as their parent.
     pub next_slots: Vec<Slot>,
 }
 
@@ -36,13 +35,13 @@ impl SlotMeta {
     }
 }
 
-/// The properties of a complete block's shreds that replay judges by the feature gates.
+/// The properties of a complete block's shreds that can make it invalid, depending on the active feature gates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShredForm {
     pub data_shreds: u32,
     /// The first FEC set whose chained Merkle root is not the root of the set before it.
     pub unchained_set: Option<u32>,
-    /// A Merkle proof is not that of a set with 64 leaves.
+    /// Whether some shred's Merkle proof does not fit a FEC set of 64 shreds.
     pub has_odd_proof: bool,
     pub has_several_parents: bool,
     pub has_header_in_first_shred: bool,
@@ -77,7 +76,7 @@ pub(crate) struct FecSetState {
     pub code: Vec<Shred>,
     /// Whether recovery has failed for good, because the leader signed an inconsistent FEC set.
     pub unrecoverable: bool,
-    /// The set has passed the checks of SIMD-0504 in this process.
+    /// Whether the FEC set has passed the checks of SIMD-0504 since this process started.
     pub is_checked: bool,
 }
 
@@ -167,7 +166,7 @@ impl SlotState {
         self.present.count(range_of_set(first))
     }
 
-    /// Returns the block's last change of parent, valid or not.
+    /// Returns the block's last UpdateParent marker, valid or not.
     pub fn parent_update(&self) -> Option<ParentUpdate> {
         self.markers.update(self.slot, self.parent?, &self.ends)
     }
@@ -177,7 +176,7 @@ impl SlotState {
         self.parent.map_or(Ok(()), |parent| self.markers.check(self.slot, parent, &self.ends))
     }
 
-    /// Returns the form of a complete block's shreds.
+    /// Returns the properties of a complete block's shreds that replay validates, such as Merkle root chaining.
     pub fn shred_form(&self) -> Option<ShredForm> {
         let sets = self.block_sets()?;
         let unchained = sets.clone().zip(sets.skip(1)).find(|((_, before), (_, set))| set.chained != before.root);

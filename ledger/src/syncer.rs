@@ -7,7 +7,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Syncs a blockstore while its writer goes on.
+/// A handle with which another thread syncs the blockstore to disk while inserts continue.
 #[derive(Clone)]
 pub struct BlockstoreSyncer {
     pub(crate) shared: Arc<Shared>,
@@ -26,12 +26,12 @@ impl BlockstoreSyncer {
         self.journal.sync()
     }
 
-    /// Notes the root whose accounts are on disk. A start needs every later block.
+    /// Records the newest root whose accounts are on disk. A restart must replay every later block.
     pub fn set_durable_root(&self, slot: Slot) -> Result<(), BlockstoreError> {
         Ok(write_durably(&self.shared.dir.with_file_name(DURABLE_ROOT_FILE), format!("{slot}\n").as_bytes())?)
     }
 
-    /// Returns what `set_durable_root` has noted. Earlier versions noted nothing.
+    /// Returns the root whose accounts are on disk, as `set_durable_root` recorded it. Older versions recorded none.
     pub fn durable_root(&self) -> Option<Slot> {
         fs::read_to_string(self.shared.dir.with_file_name(DURABLE_ROOT_FILE)).ok()?.trim().parse().ok()
     }

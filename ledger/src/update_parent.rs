@@ -9,11 +9,11 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// A block's change of parent. Everything before the marker is discarded.
+/// A block's change of parent by an UpdateParent marker. The block's content before the marker is discarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ParentUpdate {
     pub marker: UpdateParent,
-    /// The index of the data shred that holds the marker. It is the first of a FEC set.
+    /// The index of the data shred that holds the UpdateParent marker. It is the first of a FEC set.
     pub shred_index: u32,
     /// The parent that the block began on. All of the block's shreds name it, also those after the marker.
     pub old_parent: Slot,
@@ -34,7 +34,7 @@ pub enum UpdateParentError {
     HeaderMismatch { header: Slot, shreds: Slot },
 }
 
-/// The header and the UpdateParent markers among the data shreds of one slot.
+/// The block header and the UpdateParent markers found in the data shreds of one slot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ParentMarkers {
     header: Option<Header>,
@@ -44,7 +44,7 @@ pub(crate) struct ParentMarkers {
 }
 
 impl ParentMarkers {
-    /// Looks at a data shred that was added to the slot.
+    /// Notes the block header or a possible UpdateParent marker in a newly added data shred.
     pub fn add(&mut self, shred: &Shred) {
         let index = shred.index();
         if index == 0 {
@@ -60,7 +60,7 @@ impl ParentMarkers {
         self.candidates.remove(&index);
     }
 
-    /// Returns true if shred 0 holds a whole header.
+    /// Returns whether the slot's first data shred holds a complete block header.
     pub fn has_header(&self) -> bool {
         self.header.is_some()
     }

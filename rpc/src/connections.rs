@@ -42,7 +42,7 @@ struct Table {
     /// The number of connections that are not being evicted, by address. No count is 0.
     staying: HashMap<IpAddr, usize>,
     staying_count: usize,
-    /// The earliest time at which a connection can be evicted as idle. Until then a flood causes no search for one.
+    /// The earliest time at which a connection can be evicted as idle. Until then, new connections skip the search.
     nobody_quiet_before: Millis,
 }
 
@@ -53,7 +53,6 @@ struct Activity {
     heard_at: AtomicU64,
     /// The time of the first byte of the unanswered request, or `NEVER` if there is none.
     asks_since: AtomicU64,
-    /// Whether the connection is being evicted.
     is_evicted: AtomicBool,
     reader: AtomicWaker,
 }
@@ -114,7 +113,7 @@ impl Table {
         self.uncount(activity.from);
     }
 
-    /// Subtracts one connection of `from` from the counts.
+    /// Decrements the number of connections that are counted for the address `from`.
     fn uncount(&mut self, from: IpAddr) {
         if let Some(places) = self.staying.get_mut(&from) {
             self.staying_count -= 1;
@@ -265,7 +264,7 @@ const SECOND: Millis = 1_000;
 const NEVER: Millis = Millis::MAX;
 /// The time after which a new connection that has sent nothing can be evicted.
 const FIRST_REQUEST_WITHIN: Millis = SECOND;
-/// Evicted connections that are still open may number the connection limit divided by this.
+/// The divisor of the connection limit that gives the most evicted connections that may still be open.
 const LEAVING_SHARE: usize = 8;
 /// The idle time after which a connection can be evicted. It allows for account scans, which take seconds.
 const QUIET_MIN: Millis = 10 * SECOND;

@@ -101,7 +101,7 @@ pub struct Context {
     pub health: Arc<dyn Fn() -> Health + Send + Sync>,
     /// Returns the word for `GET /verdict`, and whether the health verdict is red.
     pub verdict: Arc<dyn Fn() -> (&'static str, bool) + Send + Sync>,
-    /// Returns whether clients should use this machine of a pair.
+    /// Returns whether RPC clients should use this machine of the failover pair.
     pub is_serving: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Returns the body of `GET /metrics`.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
@@ -118,7 +118,7 @@ pub struct Context {
     pub faucet: Option<Keypair>,
 }
 
-/// Holds a bank together with its accounts, which later roots would otherwise replace.
+/// A bank with a pin that keeps its versions of the accounts readable after later roots.
 #[derive(Clone)]
 pub struct PinnedBank {
     bank: Arc<Bank>,
@@ -134,7 +134,7 @@ impl Deref for PinnedBank {
 }
 
 impl Context {
-    /// Returns the newest bank of a commitment.
+    /// Returns the newest bank at this commitment level.
     pub fn bank(&self, commitment: Option<CommitmentConfig>) -> PinnedBank {
         loop {
             let view = self.chain.load();

@@ -23,7 +23,6 @@ use {
 /// The reason why a fiber has yielded to the simulator.
 #[derive(Debug)]
 pub enum Wait {
-    /// The fiber waits for the next message in its inbox.
     Input,
     /// The fiber waits for etcd's reply to a transaction.
     Txn {
@@ -48,7 +47,7 @@ pub enum Answer {
 pub enum FiberOutput {
     Role(RoleInput),
     Voter(VoterInput),
-    /// A request for the store worker, or its result for the voting driver.
+    /// A message to another fiber: a request for the vote store worker, or its result for the voting driver.
     Lane(FiberInput),
     SlotClaimed(LeaderSlotClaim),
     SlotRefused(Slot),
@@ -56,13 +55,13 @@ pub enum FiberOutput {
     ReleaseVotes(SignedVotes),
     /// The vote store refused a write or became unreachable, so this process must step down.
     Over(&'static str),
-    /// The result of `failover recover`. `as_it_is` is set if the operator declared the store complete.
+    /// The result of `failover recover`. `as_it_is` is set if the operator declared the vote store complete.
     StoreRecovery {
-        /// Whether the store's records were kept, or `None` if the recovery was refused.
+        /// Whether the vote store's records were kept, or `None` if its recovery was refused.
         done: Option<bool>,
         as_it_is: bool,
     },
-    /// A check inside the fiber has found a violation.
+    /// A check inside the fiber has found a violated invariant.
     Broken(String),
     /// The process has hit a fatal error.
     Failed(String),
@@ -78,7 +77,7 @@ struct Mailbox {
 
 thread_local! {
     static MAILBOX: RefCell<Mailbox> = RefCell::default();
-    /// A counter for unique nonces, whose values do not affect a run.
+    /// A counter for unique nonces, whose values do not affect the simulation.
     static NONCES: RefCell<u64> = const { RefCell::new(0) };
 }
 
@@ -146,7 +145,7 @@ pub fn wall_clock() -> UnixMillis {
     MAILBOX.with_borrow(|mailbox| mailbox.wall)
 }
 
-/// A fiber's client for the simulated etcd. It may hold a token that models the lock of a file store.
+/// A fiber's client for the simulated etcd. It may hold a token that models the lock of a file-based vote store.
 pub struct SimKv {
     pub _lock: Option<Arc<()>>,
 }

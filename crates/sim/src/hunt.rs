@@ -40,7 +40,7 @@ struct Seed {
     number: u64,
 }
 
-/// Hunts the bugs that `args` selects, and fails if one of them is not seen. `file` has the known seeds.
+/// Searches seeds for the planted bugs that `args` selects, and fails if one goes undetected. `file` has known seeds.
 pub fn run(file: &Path, args: &Args) -> ExitCode {
     hunt_all(file, args).unwrap_or_else(|error| {
         eprintln!("error: {}: {error}", file.display());
@@ -88,7 +88,6 @@ fn parse(text: &str) -> Result<BTreeMap<&str, Seed>, String> {
     lines.map(|line| parse_line(line).ok_or_else(|| format!("{line:?} is not SIMULATOR SEED BUG"))).collect()
 }
 
-/// Returns the seeds to try for a bug, in order.
 fn candidates(bug: &str, known: Option<Seed>, args: &Args) -> impl Iterator<Item = Seed> {
     use Simulator::{Alpenglow, EngineLogin, Maintenance, TowerBft, Unattended, Votor};
     let numbers = args.first_seed..args.first_seed.saturating_add(args.seeds);
@@ -110,7 +109,7 @@ fn candidates(bug: &str, known: Option<Seed>, args: &Args) -> impl Iterator<Item
     first.chain(known).chain(searches.iter().copied().flat_map(search))
 }
 
-/// Returns the first seed that shows a violation with the bug and none without it, and prints the outcome.
+/// Returns the first seed that violates an invariant with the planted bug and not without it, and prints the outcome.
 fn hunt(bug: &'static str, candidates: impl Iterator<Item = Seed>) -> Option<Seed> {
     let (mut tried, mut passages) = (0, 0);
     for seed in candidates {
@@ -147,7 +146,7 @@ impl fmt::Display for Seed {
     }
 }
 
-/// A failover bug is searched for under Alpenglow for this many seeds before Tower BFT is tried.
+/// The number of Alpenglow seeds that are tried for a planted failover bug before Tower BFT seeds are.
 const ALPENGLOW_FIRST_SEEDS: usize = 200;
 const HEADER: &str = "# The simulator and the seed that show each planted bug.\n\
                       # `cargo xtask sim --mutants --seeds 10000 --record` writes this file.\n";

@@ -5,12 +5,12 @@ use {
     tandem_types::{Keypair, Pubkey, Signer},
 };
 
-/// Returns the keypair of the pair's first staked identity.
+/// Returns the keypair of the staked identity that the simulated validator starts with.
 pub fn identity_key() -> Keypair {
     IDENTITY.insecure_clone()
 }
 
-/// Returns the public key of the pair's first staked identity.
+/// Returns the public key of the staked identity that the simulated validator starts with.
 pub fn identity() -> Pubkey {
     IDENTITY.pubkey()
 }

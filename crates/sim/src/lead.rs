@@ -41,7 +41,7 @@ pub struct SimIo<'a> {
 enum Output {
     Post(Box<NodeEvent>),
     Begun(Slot),
-    /// The block was begun before `ParentReady`.
+    /// The leader began this slot's block optimistically, before `ParentReady`.
     BegunEarly(Slot),
     /// The block has switched its parent, and its UpdateParent marker is due.
     Updated(Slot),
@@ -216,7 +216,7 @@ impl World {
         self.arm_lead(node);
     }
 
-    /// Starts a takeover during the node's open block with a chance of `permille`, sometimes after a crash.
+    /// Starts a failover while the node produces a block, with a chance of `permille`, sometimes after a crash.
     fn fail_over_within_slot(&mut self, node: usize, permille: u64) {
         if self.healed_at.is_some() || !self.rng.permille(permille) {
             return;
@@ -281,7 +281,7 @@ impl World {
         self.lead(node, |driver, now, io| driver.slept(now, io));
     }
 
-    /// Reports a replayed Alpenglow block to the leader driver. One for the slot in production came from another owner.
+    /// Reports a replayed Alpenglow block to the leader driver, and a conflict if the node is producing that slot.
     pub fn lead_block(&mut self, node: usize, block: Block) {
         let is_at_work = |producing: &OpenBlock| producing.slot == block.slot;
         if self.process(node).is_some_and(|process| process.producing.as_ref().is_some_and(is_at_work)) {

@@ -1,4 +1,4 @@
-//! `validator pair replace` and `validator pair rescue`, among the random faults of the other seeds.
+//! Simulates the commands `validator pair replace` and `validator pair rescue` while random faults occur.
 
 use {
     crate::{
@@ -27,7 +27,7 @@ use {
 };
 
 impl World {
-    /// Schedules a replacement or a rescue for the time of the random faults.
+    /// Schedules a `pair replace` or a `pair rescue` command during the simulation's fault phase.
     pub fn schedule_maintenance(&mut self) {
         self.hosts[SPARE].membership = Membership::Absent;
         let at = self.rng.between(4 * SECOND, self.profile.fault_span - 3 * SECOND);
@@ -40,7 +40,7 @@ impl World {
         self.is_quorum_lost || self.hosts[node].membership != Membership::Member
     }
 
-    /// Performs one step of a machine replacement or a rescue.
+    /// Performs one step of replacing a machine, or of rescuing a failover pair that has lost its etcd quorum.
     pub fn maintain(&mut self, job: Job) {
         let soon = self.rng.between(100 * MS, 2_500 * MS);
         match job {
@@ -71,7 +71,7 @@ impl World {
         }
     }
 
-    /// Runs the rescue once the surviving machine has followed the cluster for a while, as `pair rescue` does.
+    /// Rebuilds the vote store as `pair rescue` does, once the surviving machine has watched the cluster for a while.
     fn try_rescue(&mut self, first_tip: Option<Slot>) {
         let survivor = &self.hosts[SURVIVOR];
         let role = survivor.process.as_ref().filter(|_| survivor.stopped_until.is_none()).map(|process| &process.role);
@@ -108,7 +108,7 @@ impl World {
         self.post(SURVIVOR, NodeEvent::Voting(FiberInput::Order(VotingInput::Store(command))));
     }
 
-    /// Checks that the rescued store forbids conflicts with all of the lost quorum's records, even unreplicated ones.
+    /// Checks that the rebuilt vote store forbids conflicts with every record of the lost one, even unreplicated ones.
     fn check_rescued(&mut self, lost: &StoreSnapshot, new: &StoreSnapshot) {
         let term = |store: &StoreSnapshot| store.owner.as_ref().map(|owner| owner.term);
         let watermark = |store: &StoreSnapshot| store.window.map(|window| window.watermark);
@@ -124,7 +124,7 @@ impl World {
     }
 }
 
-/// A store that no validator can reach yet.
+/// An in-memory key-value store for `pair rescue` to work on, which no validator can reach yet.
 #[derive(Clone)]
 struct LocalKv(Arc<Mutex<MemoryKv>>);
 
@@ -169,5 +169,5 @@ impl RetryClock for CountingPace {
 const OLD: usize = 0;
 const SURVIVOR: usize = 1;
 const SPARE: usize = 2;
-/// The slots for which the survivor follows the cluster before a rescue. The real command waits longer.
+/// The slots for which the surviving machine watches the cluster in `pair rescue`. The real command waits longer.
 const WATCHED_SLOTS: Slot = 4;

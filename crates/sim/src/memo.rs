@@ -1,8 +1,8 @@
-//! Keeps the decoded form of a record in the store, because the checks read a record far more often than it changes.
+//! Caches the decoded form of a vote store record, because invariant checks read it far more often than it changes.
 
 use std::{cell::RefCell, rc::Rc};
 
-/// Holds the bytes that were decoded last, and the result.
+/// A one-entry cache of the most recently decoded bytes and their decoded value.
 pub struct Memo<T>(RefCell<(Vec<u8>, Option<Rc<T>>)>);
 
 impl<T> Default for Memo<T> {

@@ -75,13 +75,13 @@ pub enum ProducerInput {
 /// An input for one of a node's fibers.
 pub enum FiberInput {
     Order(VotingInput),
-    /// A background request, with the identity whose records it concerns.
+    /// A background request to the vote store, with the validator identity that it concerns.
     BackgroundRequest(Box<BackgroundRequest>, Pubkey),
     Request(Box<StoreRequest>),
 }
 
 impl FiberInput {
-    /// Returns the number of the lane that takes this input.
+    /// Returns the index of the node's fiber that handles this input.
     pub fn lane(&self) -> usize {
         match self {
             Self::Order(_) => VOTING,
@@ -91,7 +91,7 @@ impl FiberInput {
     }
 }
 
-/// Returns the lane that performs a background request.
+/// Returns the index of the node's fiber that performs this background request to the vote store.
 pub fn lane_of(request: &BackgroundRequest) -> usize {
     match request {
         BackgroundRequest::Heartbeat { sign, .. } => HEARTBEATS[sign.beat as usize % HEARTBEATS.len()],
@@ -99,9 +99,9 @@ pub fn lane_of(request: &BackgroundRequest) -> usize {
     }
 }
 
-/// The lane of the store worker. The next two are those of the background requests and of the voting driver.
+/// The index of the vote store worker among a node's fibers.
 pub const RECORDS: usize = 0;
 pub const BACKGROUND: usize = 1;
 pub const VOTING: usize = 2;
-/// Heartbeats take turns in these lanes, so that they overlap as in a node.
+/// The indexes of the two fibers that send heartbeats in turn, so that heartbeats overlap as in a real node.
 pub const HEARTBEATS: [usize; 2] = [3, 4];

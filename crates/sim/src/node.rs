@@ -35,7 +35,7 @@ pub struct Spec {
     /// Whether the node knows the staked identity at startup, as its own or as the one that it stands by for.
     pub knows_identity: bool,
     pub auto: Option<AutoConfig>,
-    /// Is false for a machine that writes its owner record as 0.2.0 does, and so is asked to release the identity.
+    /// False if the machine writes no machine id to etcd, like version 0.2.0, and so is asked to release the identity.
     pub has_machine_id: bool,
     /// The drift of the machine's monotonic clock from true time, in parts per million.
     pub clock_ppm: i64,
@@ -55,7 +55,7 @@ pub struct Host {
     pub memory: LastSeenFiles,
     /// Whether the machine has the vote account's next voter and next identity as `--authorized-voter` keys.
     pub has_voter: bool,
-    /// Whether the machine has quarantined the vote store, and no operator has recovered it since.
+    /// Whether the machine distrusts (has quarantined) the vote store, and no operator has recovered it since.
     pub doubts: bool,
     pub wall_skew_ms: i64,
     /// The time until which the process is paused (SIGSTOP). Its events wait in `deferred` meanwhile.
@@ -63,7 +63,6 @@ pub struct Host {
     pub stopped_at: Time,
     pub woke_at: Time,
     pub deferred: Vec<Event>,
-    /// The current fault of the machine's connection to etcd, if any.
     pub etcd_cut: Option<Cut>,
     pub cluster_cut: bool,
     pub membership: Membership,
@@ -76,14 +75,14 @@ impl Spec {
     }
 }
 
-/// Says how a machine relates to the pair.
+/// Whether a simulated machine is a member of the failover pair.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Membership {
     #[default]
     Member,
     /// The machine has not been set up yet, or is wiped.
     Absent,
-    /// The machine still runs and has the keys, but etcd refuses its certificate.
+    /// The machine still runs and has the validator's keys, but etcd refuses its TLS certificate.
     ShutOut,
 }
 
@@ -161,7 +160,7 @@ pub struct Process {
 pub struct OpenBlock {
     pub slot: Slot,
     pub parent: usize,
-    /// The block was begun before `ParentReady`.
+    /// Whether the leader began this block optimistically, before `ParentReady`.
     pub began_early: bool,
     /// `ParentReady` has not settled the block's parent yet.
     pub is_optimistic: bool,
@@ -178,38 +177,38 @@ impl OpenBlock {
     }
 }
 
-/// The observations of one process that the oracles check it against, mainly for rollbacks (I6).
+/// The facts that one process has seen, against which its actions are checked, mainly after a vote store rollback (I6).
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Observations {
     pub vote: Option<Slot>,
-    /// The identity's newest vote that the node had seen on chain or in gossip when it sent its last claim.
+    /// The identity's newest vote that the node had seen on chain or in gossip when it last claimed the identity.
     pub vote_at_claim: Option<Slot>,
-    /// The node's tip when it sent its last claim.
+    /// The node's tip when it last sent a claim of the identity to the vote store.
     pub tip_at_claim: Slot,
-    /// The node's tip when its claim was answered. Votes for much later slots cannot be from a previous owner.
+    /// The node's tip when its claim of the identity was answered. No previous owner can have voted much later.
     pub tip_at_answer: Slot,
-    /// The last slot that is closed, or has votes, in the record that the newest claim has opened.
+    /// The highest slot that has votes, or forbids new ones, in the vote history that this process last adopted.
     pub opened: Option<Slot>,
     pub source: Option<tandem_role::event::TowerSource>,
     pub free_from: Slot,
     /// The time since which the node has owned the identity without signing, and without a safety reason to wait.
     pub idle_since: Option<Time>,
-    /// The time since which the standby has had a quarantined store that `failover plan` does not report.
+    /// The time since which the standby has distrusted the vote store without `failover plan` reporting it.
     pub silent_since: Option<Time>,
-    /// The term in which the node's root showed another identity for the vote account.
+    /// The ownership term in which the node's root bank named a different identity for the vote account.
     pub misnamed: Option<tandem_types::Term>,
-    /// The newest vote that the store has shown to this machine, as far as its disk and this process know.
+    /// The newest voted slot that this machine has seen in the vote store, in this process or as noted on its disk.
     pub in_store: Option<Slot>,
-    /// The value of `in_store` before the newest reply, which may be the one that causes a quarantine.
+    /// The value of `in_store` before the vote store's latest reply. It is restored if that reply causes a quarantine.
     pub in_store_before: Option<Slot>,
-    /// Whether a claim was sent for the takeover request that is answered next.
+    /// Whether the node has sent a claim of the identity for the takeover request that it will answer next.
     pub claim_out: bool,
     /// The number of consecutive votes that could not be signed.
     pub unsigned: u32,
     /// The pending `set-identity` request that has `--require-tower`, if any.
     pub insists: Option<RequestId>,
     pub store: Option<(u64, u64)>,
-    /// The store worker's latest transaction has no write.
+    /// Whether the vote store worker's latest etcd transaction is read-only.
     pub is_reading: bool,
     pub went_back: bool,
     pub claimed: Option<tandem_types::Term>,
@@ -327,5 +326,5 @@ pub fn pace(now: MonoTime) -> Duration {
 
 /// The time without a new root after which a node is no longer caught up (`catch_up.rs` in `crates/role`).
 pub const ROOT_STALE: Time = 15_000_000_000;
-/// The timing of leader slot claims under Tower BFT, as in `stages/producer.rs` in `crates/node`.
+/// How early a leader reserves its slots in the vote store under Tower BFT, as in the node's `stages/producer.rs`.
 const WINDOW: WindowConfig = WindowConfig { claim_lead: Duration::from_millis(150) };

@@ -59,7 +59,7 @@ impl World {
         self.role(node, |driver, now, io| driver.set_identity(now, request, keypair, flags, io));
     }
 
-    /// Runs `failover recover` on each machine that has quarantined the store, and follows its advice.
+    /// Runs `failover recover` on each machine that has quarantined the vote store, and follows the command's advice.
     pub fn recover(&mut self) {
         for node in 0..self.hosts.len() {
             let Some(process) = self.hosts[node].process.as_ref() else { continue };

@@ -1,4 +1,4 @@
-//! Checks the safety invariants against every write to the store and every sent vote and shred.
+//! Checks the safety invariants against every write to the vote store and every sent vote and shred.
 
 mod conflicts;
 mod one_block;
@@ -36,7 +36,7 @@ fn changed<'a>(memory: &'a MemoryKv, key: &str, seen: &mut Revision) -> Option<(
 /// The process and term that recorded a vote, and the record's sequence number.
 type Recording = (InstanceId, Term, u64);
 
-/// A Tower BFT vote that one of the machines has sent.
+/// A Tower BFT vote that a machine of the failover pair has sent.
 struct SentVote {
     order: u64,
     by: (InstanceId, Term),
@@ -52,7 +52,7 @@ struct Records {
     owner: String,
     tower: String,
     window: String,
-    /// The revision of the owner record at the last check.
+    /// The etcd revision, at the last check, of the record that names the identity's owner.
     owner_revision: Revision,
     tower_revision: Revision,
     window_revision: Revision,
@@ -62,34 +62,34 @@ struct Records {
 }
 
 pub struct Oracle {
-    /// The records of each identity that the vote account has during the run.
+    /// The vote store records of each identity that the vote account has during the simulation.
     records: Vec<Records>,
     pub found: Vec<Violation>,
     term: Option<(Term, InstanceId, bool)>,
-    /// The revision of the newest owner record.
+    /// The etcd revision of the newest record that names the identity's owner.
     claimed_at: Revision,
-    /// The recordings of a vote for each block, by owners that had not released their term.
+    /// For each block, the writes of a vote for it to the vote store by processes that still owned the identity.
     recorded: BTreeMap<(Slot, Hash), Vec<Recording>>,
     slot_claims: slot_claims::SlotClaims,
     pub signed_blocks: one_block::SignedBlocks,
-    /// The last vote of the tower in the store.
+    /// The last voted slot of the tower in the vote store.
     tower_last: Option<Slot>,
     /// The votes and shreds that each machine has sent. The last entry has the votes that bypassed the vote store.
     released: Vec<Vec<Record>>,
     order: u64,
     casts: Vec<SentVote>,
-    /// The sequence numbers at which the store lost history, by a restore or because an operator discarded its tower.
+    /// The event sequence numbers at which the vote store lost history, by a restore or by a discarded tower.
     breaks: Vec<u64>,
-    /// The ranges of sequence numbers whose records a restore has lost, each without its start and with its end.
+    /// The `(start, end]` ranges of event sequence numbers whose vote store writes were lost by restoring a backup.
     lost: Vec<(u64, u64)>,
     backed_up: u64,
     /// The time at which each process first saw each vote.
     heard: BTreeMap<(InstanceId, BlockKey), Time>,
     unlocked: BTreeMap<(InstanceId, Term), Time>,
-    /// The processes that have just released the identity in the store. `World` checks that their keys are locked.
+    /// The processes that have just released the identity. `World` checks that they can no longer sign for it.
     pub let_go: Vec<InstanceId>,
     pub slots_led: BTreeSet<Slot>,
-    /// The sequence numbers of the messages that a machine sent while it was cut off.
+    /// The sequence numbers of the messages that a machine sent while it was cut off from the cluster.
     unheard: BTreeSet<u64>,
     /// The checker of Alpenglow votes, which replaces the tower checks.
     pub votes: Option<VoteOracle>,
@@ -146,7 +146,7 @@ impl Oracle {
         Some(&self.records.iter().find(|records| records.identity == *identity)?.keys)
     }
 
-    /// Returns the keys of an identity that a machine watches.
+    /// Returns the etcd keys that a machine watches for changes to this identity's records.
     pub fn watched(&self, identity: &Pubkey) -> Option<&WatchedKeys> {
         Some(&self.records.iter().find(|records| records.identity == *identity)?.watched)
     }
@@ -165,12 +165,12 @@ impl Oracle {
         })
     }
 
-    /// Records a violation, which ends the run.
+    /// Records a violated invariant, which ends the simulation.
     pub fn violate(&mut self, oracle: &'static str, what: String) {
         self.found.push(Violation { oracle, what });
     }
 
-    /// Checks a write to the store against the term (I3) and watermark rules, and notes who recorded which vote.
+    /// Checks a vote store write against the rules for ownership (I3) and leader slots, and notes who wrote each vote.
     pub fn stored(&mut self, memory: &MemoryKv, writer: Option<InstanceId>) {
         for at in 0..self.records.len() {
             // A release gives slots back in the transaction that ends the term.
@@ -251,7 +251,7 @@ impl Oracle {
         self.tower_last = None;
     }
 
-    /// Checks that the writer of a record is the owner of the current term (I3).
+    /// Checks that the process that wrote a vote store record currently owns the identity (invariant I3).
     fn written_by(&mut self, what: &str, writer: Option<InstanceId>) {
         let owner = self.term.filter(|(_, _, released)| !released).map(|(_, instance, _)| instance);
         if owner != writer {
@@ -277,17 +277,17 @@ impl Oracle {
         self.term = Some(now);
     }
 
-    /// Notes the moment of a backup. A restore loses everything that is recorded after it.
+    /// Notes that etcd was backed up. Restoring that backup loses everything that is recorded from now on.
     pub fn backup_taken(&mut self) {
         self.backed_up = self.order;
     }
 
-    /// Returns the time at which a process unlocked its keys under `term`, or 0 if it never did.
+    /// Returns the time at which a process became able to sign for the identity in `term`, or 0 if it never did.
     pub fn active_from(&self, process: InstanceId, term: Term) -> Time {
         self.unlocked.get(&(process, term)).copied().unwrap_or(0)
     }
 
-    /// Resets the oracle's view of the store to a restored backup. Votes that were sent since still count.
+    /// Resets the oracle's view of the vote store to a restored backup. Votes sent since the backup are still checked.
     pub fn restored(&mut self, memory: &MemoryKv) {
         self.votes.iter_mut().for_each(|votes| votes.restored(memory));
         self.lost.push((self.backed_up, self.order));
@@ -308,12 +308,12 @@ impl Oracle {
         }
     }
 
-    /// Returns whether the store has lost history, by a restore or because an operator discarded its tower.
+    /// Returns whether the vote store has lost history, by a restored backup or an operator discarding its tower.
     pub fn has_lost_history(&self) -> bool {
         !self.breaks.is_empty()
     }
 
-    /// Returns the slot of the last vote in the store.
+    /// Returns the last voted slot in the vote store.
     pub fn last_stored(&self) -> Option<Slot> {
         self.votes.as_ref().map_or(self.tower_last, VoteOracle::bound_until)
     }
@@ -323,12 +323,12 @@ impl Oracle {
         self.heard.entry((process, vote)).or_insert(at);
     }
 
-    /// Notes when a process unlocked its keys under `term`.
+    /// Notes when a process became able to sign for the identity in the ownership term `term`.
     pub fn unlocked(&mut self, process: InstanceId, term: Term, at: Time) {
         self.unlocked.insert((process, term), at);
     }
 
-    /// Checks that a vote that is being sent was recorded by the same process under the term of its signature.
+    /// Checks that an outgoing vote was first written to the vote store, by the same process and in the same term.
     pub fn vote_released(&mut self, machine: usize, process: &Process, vote: &Vote, term: Term, bytes: Vec<u8>) {
         let (slot, hash) = (vote.slot, Hash::new_from_array(vote.hash));
         let recorders = self.recorded.get(&(slot, hash)).into_iter().flatten().rev();
@@ -350,7 +350,7 @@ impl Oracle {
         self.released.last_mut().expect("invariant: one more than there are machines").push(vote);
     }
 
-    /// Checks that a sent shred's slot was claimed under `term`. With `is_cut`, the shred reaches no validator.
+    /// Checks that a sent shred's slot was reserved in the vote store in `term`. With `is_cut`, nobody receives it.
     pub fn shred_released(
         &mut self,
         machine: usize,
@@ -369,14 +369,14 @@ impl Oracle {
         self.released[machine].push(Record { kind: RecordKind::Shred, unix_nanos: self.order, position: None, bytes });
     }
 
-    /// Notes the loss of all machines and the store, and forgets the messages that no validator has received.
+    /// Notes the loss of all machines and the vote store, and forgets the messages that no validator has received.
     pub fn all_lost(&mut self) {
         let unheard = std::mem::take(&mut self.unheard);
         self.released.iter_mut().for_each(|sent| sent.retain(|record| !unheard.contains(&record.unix_nanos)));
         self.votes.iter_mut().for_each(VoteOracle::all_lost);
     }
 
-    /// Returns the process that owns the identity according to the store.
+    /// Returns the process that owns the identity according to the vote store.
     pub fn owner(&self) -> Option<InstanceId> {
         self.term.filter(|(_, _, released)| !released).map(|(_, instance, _)| instance)
     }

@@ -1,4 +1,4 @@
-//! Simulates a process that votes with the pair's keys but not its vote store: agave before a migration, or a twin.
+//! Simulates a process that votes with our keys but not our vote store: agave before a migration, or a duplicate.
 
 use {
     crate::{
@@ -109,6 +109,6 @@ fn recorded(tower: &TowerState) -> Tower {
     Tower { votes: tower.votes.iter().map(|vote| (vote.slot(), vote.confirmation_count())).collect(), root: tower.root }
 }
 
-/// A machine number that none of the pair's machines has.
+/// The machine number of the outside voter, which no machine of the failover pair has.
 const STANDBY: u8 = 99;
 pub const OUTSIDE_VOTER: InstanceId = InstanceId([STANDBY; 16]);

@@ -15,7 +15,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Kinds of fault that a seed may switch on.
+/// The kinds of fault that a simulation's seed may enable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
     Stop,
@@ -52,11 +52,11 @@ pub struct Profile {
     pub specs: Vec<Spec>,
     pub faults: Vec<Fault>,
     pub fault_span: Time,
-    /// The identity has votes on chain from before it had a store.
+    /// Whether the identity has votes on chain from before it had a vote store.
     pub history: bool,
-    /// Whether a pre-migration validator votes on a private fork until the first claim. Those votes never land.
+    /// Whether a pre-migration validator votes on a private fork, without landing, until the identity is claimed.
     pub strays: bool,
-    /// Whether a twin with the identity's key and its own vote store runs for part of the time.
+    /// Whether a duplicate instance with the identity's key and its own vote store runs for part of the time.
     pub twin: bool,
     /// The changes of the vote account's voter and identity. Only some machines have the new keys in time.
     pub account: Account,
@@ -67,10 +67,10 @@ pub struct Profile {
     pub weight: Weight,
     /// The way in which the machines come to lack all vote history under Alpenglow, if they do.
     pub blank: Option<HistoryLoss>,
-    /// One of the other voters claims to be far ahead.
+    /// Whether one of the other validators gossips votes for slots far ahead of the cluster.
     pub liar: bool,
     pub stale_reads: bool,
-    /// How long a call to the store takes on top of the usual few milliseconds.
+    /// The latency of a call to the vote store, on top of the usual few milliseconds.
     pub store_latency: Time,
     /// Whether the other validators switch forks regardless of their lockouts.
     pub ignores_lockouts: bool,
@@ -84,7 +84,7 @@ pub struct Profile {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Weight {
     Little,
-    /// Tower BFT cannot finalize without our votes.
+    /// Our identity has so much stake that Tower BFT cannot finalize without its votes.
     Third,
     /// Neither Tower BFT nor Alpenglow can finalize without our votes.
     Needed,
@@ -106,12 +106,12 @@ impl Weight {
 pub enum HistoryLoss {
     /// All machines and etcd are replaced at this time.
     Lost(Time),
-    /// The machines start this long after a twin that has the identity's keys and its own vote history.
+    /// The machines start this long after a duplicate instance with the identity's keys and its own vote history.
     Late(Time),
 }
 
-/// The wait after a lost tower. Simulated forks last five slots, so at most six votes lock for 2^6 slots. The wait is
-/// twice that, as in a real node, which allows for eight votes and waits 512 slots.
+/// The slots without voting after a tower is lost. Simulated forks last five slots, so at most six votes lock for 2^6
+/// slots. The wait is twice that, as in a real node, which allows for eight votes and waits 512 slots.
 const LOSS_HOLD_SLOTS: Slot = 128;
 
 impl Profile {
@@ -161,7 +161,7 @@ impl Profile {
         }
     }
 
-    /// Returns machines with the product's thresholds and the keys that `pair init` writes, and no random fault.
+    /// Draws a simulation without operators or random faults, with real thresholds and the settings of `pair init`.
     pub fn unattended(is_alpenglow: bool, rng: &mut Rng) -> Self {
         let (auto, sticky, stands_by) = (rng.permille(800), rng.permille(800), rng.permille(700));
         let machine = |node: usize| {
@@ -226,7 +226,7 @@ impl Profile {
         }
     }
 
-    /// Leaves out the other ways of losing a store. The last machine becomes a spare for the first one.
+    /// Adapts the profile to `pair replace` and `pair rescue`: it adds a spare machine, and drops other data losses.
     pub fn for_maintenance(mut self) -> Self {
         self.faults.retain(|fault| *fault != Fault::Restore);
         self.specs.truncate(2);
@@ -249,7 +249,7 @@ impl Profile {
         (slot / 4).is_multiple_of(self.lead_every)
     }
 
-    /// Returns the extra time that liveness allows for a lost tower: one wait before recovery, and one after the claim.
+    /// Returns the liveness check's extra time for a lost tower: one wait before recovery, and one after takeover.
     pub fn loss_hold(&self) -> Time {
         let slots = self.specs.iter().map(|spec| spec.config.chain_tower_hold_slots).max().unwrap_or(0);
         if slots < LOSS_HOLD_SLOTS { 0 } else { 3 * slots * SLOT }

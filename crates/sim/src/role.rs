@@ -41,7 +41,7 @@ pub struct SimIo<'a> {
     wall: UnixMillis,
     spec: &'a Spec,
     watched: &'a mut Option<Pubkey>,
-    /// The number of background requests that wait in each lane.
+    /// The number of background requests that are queued for each of the node's fibers.
     waiting: [usize; 5],
     output: Vec<Output>,
 }
@@ -51,7 +51,7 @@ const BACKGROUND_WAITING_MAX: usize = 4;
 enum Output {
     Post(NodeEvent),
     Adopted(TowerSource),
-    /// The node sends a claim, which compares the owner record of this term. So does the next variant's request.
+    /// The node claims the identity from the owner of this term. With `Asks`, it requests a handover instead.
     Claims(Term),
     Asks(Term),
     Unlocked(Permit),
@@ -59,7 +59,7 @@ enum Output {
     Transition(Transition),
     Alarm,
     Count(RoleCounter),
-    /// The answer to an operator's request, and whether the keys were unlocked at that moment.
+    /// The answer to an operator's request, and whether the node could sign for the identity at that moment.
     Answer(RequestId, Result<HandoverReport, RoleRefusal>, bool),
     End(ExitStatus),
 }

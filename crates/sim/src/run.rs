@@ -1,4 +1,4 @@
-//! Runs one seed, and returns what the oracles have found.
+//! Runs the simulation of one seed, and returns the invariant violations that it found.
 
 use {
     crate::{oracle::Violation, world::World},
@@ -38,7 +38,7 @@ pub fn run_alpenglow_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
     run(seed, World::under_alpenglow(seed, true))
 }
 
-/// Runs a pair without an operator's help. Every sixth seed uses Tower BFT, and the others use Alpenglow.
+/// Simulates a failover pair that no operator helps. Every sixth seed uses Tower BFT, and the others Alpenglow.
 pub fn run_unattended_seed(seed: u64) -> Outcome {
     run(seed, World::unattended(seed, false)).0
 }
@@ -48,7 +48,7 @@ pub fn run_unattended_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
     run(seed, World::unattended(seed, true))
 }
 
-/// Runs a pair under Alpenglow with random faults, in which a machine is replaced or the pair is rescued.
+/// Simulates `pair replace` or `pair rescue` on a failover pair under Alpenglow, with random faults.
 pub fn run_maintenance_seed(seed: u64) -> Outcome {
     run(seed, World::under_maintenance(seed, false)).0
 }

@@ -19,10 +19,10 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// The state of a run without an operator's help.
+/// The state of a simulation in which the failover pair must survive incidents without an operator.
 pub struct UnattendedRun {
     incidents_left: u32,
-    /// The next incident begins when the present one is over and the pair has recovered.
+    /// The end of the current incident. The next one begins after it, once the failover pair has recovered.
     incident_ends_at: Time,
     /// The other validators do nothing until this time.
     pub halted_until: Time,
@@ -40,7 +40,7 @@ struct MachineState {
 }
 
 impl UnattendedRun {
-    /// Returns the state at the start of a run with this many machines.
+    /// Returns the initial state of an unattended simulation with this many machines.
     pub fn new(machines: usize) -> Self {
         Self {
             incidents_left: INCIDENTS,
@@ -59,7 +59,7 @@ impl UnattendedRun {
 }
 
 impl World {
-    /// Carries out one step of an incident.
+    /// Carries out one step of a simulated incident.
     pub fn act(&mut self, action: Action) {
         let now = self.now;
         if !matches!(action, Action::Check) {
@@ -123,7 +123,7 @@ impl World {
         }
     }
 
-    /// Tells the other machines that their link to this machine's process is lost. Tower BFT has no link.
+    /// Reports to the other machines that their direct connection to `node` is lost. Only Alpenglow uses one.
     fn lose_link(&mut self, node: usize) {
         let Some(peer) = self.process(node).map(|process| process.instance).filter(|_| self.alpenglow.is_some()) else {
             return;
@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    /// Returns the store's owner record and the machine that it names.
+    /// Returns the machine that owns the identity according to the vote store, and the record that says so.
     fn stored_owner(&self) -> Option<(usize, Rc<OwnerRecord>)> {
         let (bytes, _) = self.etcd.memory.entries.get(&self.oracle.keys(&identity())?.owner())?;
         let record = self.owner_record.decode(bytes, || OwnerRecord::decode(bytes).ok())?;
@@ -206,5 +206,5 @@ impl World {
 
 const INCIDENTS: u32 = 2;
 const CHECK_EVERY: Time = 100 * MS;
-/// The packaged unit restarts the validator after this time.
+/// The delay after which the packaged systemd unit restarts the validator.
 const RESTART_AFTER: Time = 2 * SECOND;

@@ -156,7 +156,7 @@ impl World {
         }
     }
 
-    /// Gives an input to whichever voter the node was started with.
+    /// Gives an input to the node's Tower driver or Votor driver, whichever it runs.
     pub fn voter_take(&mut self, node: usize, input: VoterInput) {
         match self.hosts[node].consensus {
             Consensus::Alpenglow => self.votor_take(node, input),

@@ -25,7 +25,7 @@ use {
     tandem_types::{Hash, InstanceId, MonoTime, Pubkey, Slot},
 };
 
-/// The settings with which a node's store worker starts.
+/// The settings with which a node's vote store worker starts.
 pub struct Setup {
     pub keyring: Arc<Keyring>,
     /// The identity whose vote store is opened at startup, if any.
@@ -50,7 +50,7 @@ struct LastSeenFile(LastSeenFiles, Pubkey);
 #[derive(Default)]
 struct FileState {
     durable: Option<LastSeen>,
-    /// The state that was written but not yet synced.
+    /// The content of the simulated file that was written but not yet synced.
     written: Option<LastSeen>,
 }
 
@@ -68,17 +68,17 @@ impl LastSeenFiles {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the durable last seen state of an identity's store, which the next process reads.
+    /// Returns the last seen state of an identity's vote store as synced to disk, which the next process reads.
     fn known(&self, identity: &Pubkey) -> Option<LastSeen> {
         self.lock().get(identity)?.durable.clone()
     }
 
-    /// Returns the newest vote that this machine has durably noted from any store.
+    /// Returns the newest voted slot that this machine has seen in any vote store and noted on disk.
     pub fn newest_vote(&self) -> Option<Slot> {
         self.lock().values().filter_map(|kept| kept.durable.as_ref()?.newest_vote).max()
     }
 
-    /// Returns whether this machine has durably quarantined the identity's store.
+    /// Returns whether this machine has noted on disk that it distrusts the identity's vote store.
     pub fn doubts(&self, identity: &Pubkey) -> bool {
         let known = self.lock();
         known.get(identity).and_then(|kept| kept.durable.as_ref()).is_some_and(|known| known.quarantine.is_some())
@@ -97,7 +97,7 @@ impl LastSeenStorage for LastSeenFile {
     }
 }
 
-/// Runs the store worker for as long as the process lives.
+/// Runs the worker that writes to the vote store, for as long as the simulated process lives.
 pub fn run_worker(setup: Setup) {
     let Err(failure) = serve(setup);
     fiber::send(FiberOutput::Failed(failure.to_string()));
@@ -174,7 +174,7 @@ pub fn run_background(instance: InstanceId) {
 struct SimIo {
     keyring: Arc<Keyring>,
     account: Account,
-    /// The reason for a failed write that has not been reported to the role driver yet.
+    /// The reason for a failed vote store write that has not been reported to the role driver yet.
     owed: Option<&'static str>,
 }
 
@@ -184,7 +184,7 @@ impl SimIo {
         fiber::send(FiberOutput::Over(why));
     }
 
-    /// Checks that a failed write was reported to the role driver before the stage that waits for it is answered.
+    /// Checks that a failed vote store write is reported to the role driver before the requesting stage gets its reply.
     fn check_reported(&mut self) {
         if let Some(why) = self.owed.take() {
             fiber::send(FiberOutput::Broken(format!("{why}, and the role driver was not told")));

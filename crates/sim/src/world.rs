@@ -40,9 +40,9 @@ pub struct World {
     pub alpenglow: Option<Cluster>,
     /// The pre-migration validator, which votes on a private fork until the first machine claims the identity.
     pub before: Option<OutsideVoter>,
-    /// A process with a store of its own that votes while the machines do.
+    /// A duplicate instance of the identity, which votes with its own vote store while the failover pair does too.
     pub twin: Option<OutsideVoter>,
-    /// The state of a run in which no operator helps, if this is one.
+    /// The state of the unattended mode, in which no operator helps, or `None` in other modes.
     pub unattended: Option<UnattendedRun>,
     pub oracle: Oracle,
     pub owner_record: Memo<OwnerRecord>,
@@ -54,7 +54,7 @@ pub struct World {
     pub gossip_cut: bool,
     /// Whether etcd's replies, requests and watch events are being lost or delayed, until `Event::Calm`.
     pub storm: bool,
-    /// Two etcd members are gone for good, and the pair has not been rescued yet.
+    /// Whether two etcd members are gone for good, and `pair rescue` has not run yet.
     pub is_quorum_lost: bool,
     pub done: bool,
     pub votes_at_heal: usize,
@@ -326,5 +326,5 @@ impl World {
     }
 }
 
-/// The time within which news from one stage of a node reaches its other stages.
+/// The time within which a report from one stage of a node reaches its other stages.
 const REPORT_WITHIN: Time = 100 * MS;

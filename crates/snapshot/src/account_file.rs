@@ -10,7 +10,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Describes the whole records at the start of a buffer.
+/// The result of scanning a buffer for complete account records.
 pub(crate) struct ScanResult {
     pub(crate) bytes: usize,
     pub(crate) accounts: u64,
@@ -45,7 +45,7 @@ pub(crate) fn scan(bytes: &[u8], is_at_end: bool) -> io::Result<ScanResult> {
     }
 }
 
-/// Visits the records that `scan` has found whole. An account without lamports is a deletion.
+/// Visits the complete account records that `scan` has validated. An account without lamports is a deletion.
 pub(crate) fn for_each(mut records: &[u8], visit: &mut dyn FnMut(&Pubkey, &AccountRef<'_>)) {
     while let Some((head, rest)) = records.split_first_chunk() {
         let head = Header::parse(head).expect("invariant: the records were scanned");

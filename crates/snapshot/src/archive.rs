@@ -24,7 +24,7 @@ pub(crate) enum Content {
 }
 
 impl Content {
-    /// Returns the member's name for errors, and its largest size.
+    /// Returns this archive member's name for error messages, and its size limit in bytes.
     fn limit(self) -> (Member, u64) {
         match self {
             Self::Version => (Member::Version, 64),
@@ -127,8 +127,8 @@ fn number(text: &str) -> Option<u64> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
 }
 
-/// The bank's fields and the status cache are full of keys and hashes. Even new vote accounts, which are mostly zeros,
-/// shrink by less than 250 times.
+/// The limit on the decompression ratio of the manifest and the status cache. Both are full of keys and hashes, and
+/// even new vote accounts, which are mostly zeros, compress by less than 250 times.
 const EXPANSION: ExpansionLimit = ExpansionLimit { free_bytes: 16 << 20, ratio: 250 };
 const NAME_BYTES_SHOWN: usize = 200;
 const BUFFER_BYTES: usize = 1 << 17;

@@ -1,6 +1,6 @@
 //! Hands the accounts of an archive from the thread that decompresses it to the threads that store them.
 //!
-//! The decompressing thread only fills buffers and finds where their last whole record ends. The buffers come back.
+//! The decompressing thread only fills buffers and finds where their last whole record ends. The buffers are reused.
 
 use {
     crate::account_file,
@@ -20,7 +20,7 @@ pub(crate) struct ChunkSender {
     give_back: Sender<Vec<u8>>,
 }
 
-/// Holds whole records of one account file, which `account_file::scan` has validated.
+/// A buffer of complete records from one account file, which `account_file::scan` has validated.
 struct Chunk {
     slot: Slot,
     buffer: Vec<u8>,
@@ -28,7 +28,7 @@ struct Chunk {
     give_back: Sender<Vec<u8>>,
 }
 
-/// Fills `store` with the chunks that `read` sends, while it reads.
+/// Runs `read`, while another thread fills the accounts store with the chunks of accounts that `read` sends.
 pub(crate) fn fill_from<T>(
     store: &dyn RootedStore,
     read: impl FnOnce(&ChunkSender) -> T,
@@ -45,8 +45,8 @@ pub(crate) fn fill_from<T>(
 }
 
 impl ChunkSender {
-    /// Sends all accounts of a file, and tells `sent` how many each chunk had. If the store refuses them, the reason
-    /// is in the result of `fill_from`.
+    /// Sends an account file to the accounts store in chunks, and calls `sent` with each chunk's number of accounts. If
+    /// the accounts store refuses them, the reason is in the result of `fill_from`.
     pub(crate) fn send_file(&self, slot: Slot, mut file: impl Read, mut sent: impl FnMut(u64)) -> io::Result<()> {
         let (mut buffer, mut filled) = (self.buffer(CHUNK_BYTES), 0);
         loop {
@@ -114,7 +114,7 @@ const CHUNKS_AHEAD_MAX: usize = 32;
 mod tests {
     use {super::*, solana_account::AccountSharedData, tandem_accounts::MemoryStore};
 
-    /// The first size ends a record exactly where the buffer ends, and the next ones just before and after that.
+    /// Account records load correctly if they end exactly at, just before or just after the end of a read buffer.
     #[test]
     fn records_of_any_size_cross_the_ends_of_buffers() {
         let fits = CHUNK_BYTES - 136;

@@ -1,4 +1,4 @@
-//! Decodes bincode from a stream without believing the lengths in it.
+//! Decodes bincode from a stream without trusting its length prefixes.
 
 use {
     bincode::{BincodeRead, ErrorKind, Options},

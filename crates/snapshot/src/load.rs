@@ -76,7 +76,7 @@ pub fn load(
     contents.restored(|restored, totals| Bank::restore(genesis, restored, accounts, totals))
 }
 
-/// Works like `load`, but accepts a chain that this version cannot follow. Such a bank may only be read.
+/// Works like `load`, but accepts a cluster whose rules this validator version lacks. The bank may only be read.
 pub fn load_to_read(
     source: &Source,
     genesis: &Genesis,
@@ -111,8 +111,8 @@ pub fn load_stream(
     contents.restored(|restored, totals| Bank::restore(genesis, restored, accounts, totals))
 }
 
-/// Applies an incremental archive alone, and makes every check that `load` makes. The store of `accounts` must have
-/// been prepared with `DiskStore::begin_increment`.
+/// Applies an incremental archive without its full one, with all checks of `load`. The disk store behind `accounts`
+/// must have been prepared with `DiskStore::begin_increment`.
 pub fn load_increment(
     path: &Path,
     genesis: &Genesis,
@@ -145,7 +145,7 @@ impl<'a> Input<'a> {
     }
 }
 
-/// The data from archives that were read completely. Their accounts are already in the store.
+/// The data from snapshot archives that were read completely. Their accounts are already in the accounts store.
 struct Contents {
     archive: ArchiveState,
     totals: Totals,
@@ -154,7 +154,7 @@ struct Contents {
 }
 
 impl Contents {
-    /// Reads the archives in their order. The last one describes the bank.
+    /// Reads the snapshot archives in order, and takes the bank's fields from the last one.
     fn read(
         inputs: Vec<Input<'_>>,
         accounts: &Accounts,

@@ -185,7 +185,7 @@ impl Manifest {
         self.storages.get(&slot)?.iter().find(|storage| storage.id == id).copied()
     }
 
-    /// Reads the member `snapshots/SLOT/SLOT`.
+    /// Decodes the manifest from the archive's file `snapshots/SLOT/SLOT`.
     pub(crate) fn read(mut file: impl BufRead) -> io::Result<Self> {
         let file = &mut file;
         let bank: BankFields = decode(file)?;
@@ -253,5 +253,5 @@ const VOTE_ACCOUNTS_MAX: usize = 1_000_000;
 const DELEGATIONS_MAX: usize = 50_000_000;
 /// The most slots that a manifest may list, which equals the limit on archive members.
 const SLOTS_MAX: usize = 5_000_000;
-/// A bank keeps the stakes of 5 epochs. Loading computes a leader schedule of several megabytes for each.
+/// The most epoch stakes in a manifest. A bank keeps 5, and each costs a leader schedule of several megabytes to load.
 const EPOCHS_MAX: usize = 16;

@@ -36,7 +36,7 @@ pub enum Compression {
 }
 
 impl ArchiveName {
-    /// Returns the slot of the full snapshot under an incremental one.
+    /// Returns the base slot of an incremental snapshot, or `None` for a full one.
     pub fn base(&self) -> Option<Slot> {
         match self.kind {
             Kind::Full => None,
@@ -150,8 +150,8 @@ pub fn locate(path: &Path) -> PathBuf {
     elsewhere.into_iter().flatten().find(|other| other.exists()).unwrap_or_else(|| path.to_owned())
 }
 
-/// Makes `target` the place of the incremental archives that belong to `folder`, by a link that every reader follows.
-/// Without a target, or if it is `folder` itself, an earlier link is removed.
+/// Creates the symlink `folder/incremental` to `target`, so that incremental archives are written and found there.
+/// Without a target, or if it is `folder` itself, an earlier symlink is removed.
 pub fn link_incremental_folder(folder: &Path, target: Option<&Path>) -> io::Result<()> {
     let link = folder.join(INCREMENTAL);
     if link.is_symlink() && target.is_none_or(|target| std::path::absolute(target).is_ok_and(|target| target != link)) {

@@ -17,7 +17,7 @@ use {
     tandem_types::Hash,
 };
 
-/// Reads the member `snapshots/status_cache` to its end.
+/// Decodes the archive's file `snapshots/status_cache` to its end.
 pub(crate) fn read(mut file: impl BufRead) -> io::Result<SnapshotStatuses> {
     let slots_count = count_from(&mut file, "slots", SLOTS_MAX)?;
     let mut slots = BTreeSet::new();

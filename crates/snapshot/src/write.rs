@@ -1,4 +1,4 @@
-//! Writes a root to a snapshot archive. An lz4 archive is a single frame, because agave reads only the first.
+//! Writes a rooted bank to a snapshot archive. An lz4 archive is a single frame, because agave reads only the first.
 
 use {
     crate::{
@@ -18,7 +18,7 @@ use {
     tandem_types::{Hash, Pubkey, Slot},
 };
 
-/// The root and the options of an archive to write.
+/// The rooted bank to write to a snapshot archive, and the archive's options.
 #[doc(alias = "SnapshotPackage")]
 pub struct Snapshot {
     pub root: RootView,
@@ -28,7 +28,6 @@ pub struct Snapshot {
 }
 
 pub struct Base {
-    /// The slot of the full snapshot that the incremental one builds on.
     pub slot: Slot,
     /// The accounts deleted since the full snapshot, some of which may exist again.
     pub deletions: Vec<Pubkey>,
@@ -52,8 +51,8 @@ pub enum WriteError {
     Stopped,
 }
 
-/// Writes the archive into `folder`, where it gets its name once it is whole and durable. `progress` hears how many
-/// accounts are written, ten times a second and at the end, and may stop the work.
+/// Writes a snapshot archive into `folder`, under a temporary name until it is complete and synced. `progress` gets the
+/// number of written accounts, ten times a second and at the end, and may cancel the write.
 pub fn write(
     folder: &Path,
     snapshot: Snapshot,
@@ -161,7 +160,7 @@ fn write_content(
     Ok(count)
 }
 
-/// Writes the members that come before the account files.
+/// Writes the archive's entries that precede the account files, such as the manifest and the status cache.
 fn write_bank(out: impl Write, bank: &Bank, statuses: SnapshotStatuses) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
     let mut members = Members::new(&mut out);

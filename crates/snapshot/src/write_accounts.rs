@@ -31,9 +31,9 @@ use {
 pub(crate) struct AccountFiles<'a> {
     compression: Compression,
     archive: Mutex<Archive<'a>>,
-    /// The slots that no file has yet. The last one is kept for the overflow.
+    /// The slots that no account file is named after yet. The last one left is reserved for all remaining accounts.
     free_slots: Mutex<RangeInclusive<Slot>>,
-    /// Files are numbered by their distance from this slot.
+    /// The snapshot's slot. An account file's id is its own slot's distance from this one.
     snapshot_slot: Slot,
     accounts: AtomicU64,
     is_stopped: AtomicBool,
@@ -41,19 +41,19 @@ pub(crate) struct AccountFiles<'a> {
 
 struct Archive<'a> {
     out: &'a mut (dyn Write + Send),
-    /// Collects the packed records that come when only one slot is free. They become the last file.
+    /// A temporary file for the accounts that remain when only one slot is unused. It becomes the last account file.
     overflow: File,
     overflow_bytes: u64,
 }
 
-/// Collects one thread's records behind room for their file's header.
+/// One thread's buffer of account records, with room at the start for the account file's tar header.
 struct Records {
     bytes: Vec<u8>,
     accounts: u64,
 }
 
 impl<'a> AccountFiles<'a> {
-    /// `out` takes zstd frames, or the plain bytes of an lz4 archive. `overflow` is an empty file without a name.
+    /// Creates the account file writer. `out` gets zstd frames, or plain bytes for lz4. `overflow` is an empty file.
     pub(crate) fn new(
         out: &'a mut (dyn Write + Send),
         compression: Compression,
@@ -71,7 +71,7 @@ impl<'a> AccountFiles<'a> {
         }
     }
 
-    /// Writes tombstones into the lowest slot, so that a live account always wins. This must come first.
+    /// Writes deleted accounts into the lowest slot, so that a live version always wins. Call it before other writes.
     pub(crate) fn write_deletions(&self, keys: &[Pubkey]) -> io::Result<()> {
         let mut records = Records::new();
         keys.iter().for_each(|key| records.add(key, &AccountSharedData::default()));
@@ -102,7 +102,7 @@ impl<'a> AccountFiles<'a> {
         written.and_then(|()| if self.is_stopped.load(Relaxed) { Err(Failure::Stopped) } else { Ok(()) })
     }
 
-    /// Writes the overflow and the end of the tar stream. Returns the number of accounts, deletions included.
+    /// Writes the last account file and ends the tar stream. Returns the number of accounts, deletions included.
     pub(crate) fn finish(self) -> io::Result<u64> {
         let mut archive = lock(&self.archive);
         let Archive { out, overflow, overflow_bytes } = &mut *archive;
@@ -142,7 +142,7 @@ impl<'a> AccountFiles<'a> {
         Ok(())
     }
 
-    /// Writes the records as the file of the slot that `take` picks, or to the overflow, and empties them.
+    /// Drains `records` into the account file of the slot that `take` picks, or the overflow file if slots ran out.
     fn write_file(&self, records: &mut Records, take: fn(&mut RangeInclusive<Slot>) -> Option<Slot>) -> io::Result<()> {
         let size = (records.bytes.len() - BLOCK_BYTES) as u64;
         if size == 0 {
@@ -166,7 +166,7 @@ impl<'a> AccountFiles<'a> {
         Ok(())
     }
 
-    /// Compresses bytes into a zstd frame. An lz4 archive is one frame, because agave reads only the first.
+    /// Compresses bytes into a zstd frame. For lz4 it returns them unchanged, as agave reads only one lz4 frame.
     fn pack<'b>(&self, bytes: &'b [u8]) -> io::Result<Cow<'b, [u8]>> {
         if self.compression == Compression::Lz4 {
             return Ok(bytes.into());
@@ -196,7 +196,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("invariant: no panic while an archive is written")
 }
 
-/// Each thread holds one file of this size in memory.
+/// The target size of an account file. Each writer thread buffers one in memory.
 const FILE_BYTES: usize = 32 << 20;
 const THREADS_MAX: usize = 16;
 const PROGRESS_EVERY: Duration = Duration::from_millis(100);

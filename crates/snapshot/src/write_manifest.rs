@@ -9,7 +9,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Writes the member `snapshots/SLOT/SLOT`.
+/// Writes the bank's manifest, which is the archive's file `snapshots/SLOT/SLOT`.
 pub(crate) fn write(out: &mut impl Write, bank: &Bank) -> io::Result<()> {
     write_bank(out, bank)?;
     write_accounts(out, bank.slot())?;

@@ -59,7 +59,7 @@ fn an_incremental_snapshot_goes_on_top() {
     assert!(both.bytes > full.bytes);
 }
 
-/// This snapshot is from a cluster that began under Tower BFT, as the public ones did.
+/// Loads a snapshot of a cluster that began under Tower BFT, like the public ones, and migrated to Alpenglow.
 #[test]
 fn a_cluster_that_went_over_to_alpenglow_goes_on_by_it() {
     let folder = testdata().join("migrated");

@@ -1,4 +1,4 @@
-//! Loads a small state in mainnet's shape onto a disk, and counts what is read and written. It measures no time.
+//! Loads a small snapshot with mainnet's mix of accounts onto disk, and checks the amount of I/O, but not the time.
 #![allow(clippy::unwrap_used)]
 
 #[path = "../examples/mainnet_state/state.rs"]

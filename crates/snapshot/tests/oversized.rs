@@ -1,4 +1,4 @@
-//! Small archives that claim huge members and counts are refused with the cause, before they cost much memory.
+//! Tests that a small archive that declares huge files or lists gets a clear error before it costs much memory.
 
 #![allow(clippy::unwrap_used)]
 
@@ -79,7 +79,7 @@ fn huge_counts_in_the_status_cache_are_refused() {
     assert_refused(STATUSES, &[one, one, &[1], &2_000_000_u64.to_le_bytes()], [member, "times its compressed size"]);
 }
 
-/// The list of vote accounts begins at this byte of a bank whose other fields are all zeros.
+/// The byte offset of the list of vote accounts in a manifest whose other fields are all zeros.
 const VOTE_ACCOUNTS_AT: usize = 113 + 41 + 8 + 16 + 48 + 32 + 16 + 33 + 8 + 66 + 33 + 48;
-/// The list of epoch stakes follows the rest of the bank, the fields of the accounts, and three more fields.
+/// The byte offset of the epoch stakes in an all-zero manifest: after the bank, the accounts fields and three more.
 const EPOCH_STAKES_AT: usize = VOTE_ACCOUNTS_AT + 73 + 144 + 10;

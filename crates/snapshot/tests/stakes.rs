@@ -25,7 +25,7 @@ struct ManifestStakes {
     history: StakeHistory,
 }
 
-/// Loads the captured archive after `rewrite` has seen the path and the bytes of each of its files.
+/// Loads the archive captured from agave, after letting `rewrite` change the bytes of each file in it.
 fn load_rewritten(mut rewrite: impl FnMut(&str, &mut Vec<u8>)) -> Result<Arc<Bank>, SnapshotError> {
     let testdata = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
     let (captured, _) = find_newest(&testdata).unwrap().unwrap();

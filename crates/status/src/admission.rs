@@ -11,10 +11,10 @@ pub struct AdmissionReport {
     pub stake_lamports: u64,
     /// The number of vote accounts that were admitted to this epoch.
     pub voters: usize,
-    /// The first epoch from this one on in which the votes will not count, if one is foreseeable.
+    /// The first current or future epoch in which the vote account's votes will not count, if one is foreseeable.
     pub uncounted_from: Option<u64>,
     pub reason: Option<String>,
-    /// The fix, which takes effect when epoch stakes are next computed. This epoch's and the next one's are final.
+    /// How to get the vote account admitted again. It cannot affect this epoch or the next, whose stakes are final.
     pub remedy: Option<String>,
     pub next_failure: Option<TicketFailure>,
     /// A pending change of the vote account's identity (`vote-update-validator`).
@@ -43,14 +43,14 @@ pub struct InclusionOutcomes {
 }
 
 impl InclusionOutcomes {
-    /// Says in how many of the latest slots the vote counted.
+    /// Returns a line that says in how many of the latest slots our vote counted.
     pub fn summary(&self) -> String {
         let rewarded = self.in_certificate + self.in_reward;
         format!("{rewarded} of {} rewarded ({} in the certificate)", rewarded + self.lost, self.in_certificate)
     }
 }
 
-/// The reason why the next admission would fail, as in agave's `VATHealthError` (solana-runtime 4.4.0, bank.rs).
+/// The reason why the vote account would not be admitted next, as in agave's `VATHealthError` (4.4.0, bank.rs).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TicketFailure {
     VoteAccountNotFound,

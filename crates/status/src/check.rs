@@ -5,14 +5,14 @@ use serde::{Deserialize, Serialize};
 /// The result of one health check.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Check {
-    /// One of the constants below, such as [`VOTING`]. It is text, so that clients can show checks of later versions.
+    /// The health check's name, such as [`VOTING`]. It is text, so that clients can show checks of later versions.
     pub name: String,
     pub level: Level,
-    /// Gives the evidence, or says what is wrong.
+    /// The health check's finding for the operator: the evidence that all is well, or what is wrong.
     pub text: String,
     /// Tells the operator how to fix the problem. A green check has no remedy.
     pub remedy: Option<String>,
-    /// Is true if the check is yellow only because there is no evidence yet.
+    /// Whether the health check is a warning (yellow) only because there is no evidence yet.
     #[serde(default)]
     pub is_unknown: bool,
 }
@@ -39,7 +39,7 @@ pub const FEATURE_SETTINGS: &str = "feature_settings";
 pub const BLOCK_RULES: &str = "block_rules";
 
 impl Check {
-    /// Returns what is at stake if the check fails.
+    /// Returns a text for the operator on what is at risk if this health check fails.
     pub fn consequence(&self) -> &'static str {
         match self.name.as_str() {
             _ if self.is_unknown => "the result is unknown, because there is no evidence yet",
@@ -59,22 +59,22 @@ impl Check {
     }
 }
 
-/// Returns a green check. The caller sets its name.
+/// Returns a passed (green) health check. The caller sets its name.
 pub fn fine(text: impl Into<String>) -> Check {
     Check { name: String::new(), level: Level::Fine, text: text.into(), remedy: None, is_unknown: false }
 }
 
-/// Returns a yellow check. The caller sets its name.
+/// Returns a health check with a warning (yellow). The caller sets its name.
 pub fn warn(text: impl Into<String>, remedy: impl Into<String>) -> Check {
     Check { level: Level::Warn, remedy: Some(remedy.into()), ..fine(text) }
 }
 
-/// Returns a check that is yellow for lack of evidence. The caller sets its name.
+/// Returns a health check that is a warning (yellow) for lack of evidence. The caller sets its name.
 pub fn unknown(text: impl Into<String>, remedy: impl Into<String>) -> Check {
     Check { is_unknown: true, ..warn(text, remedy) }
 }
 
-/// Returns a red check. The caller sets its name.
+/// Returns a failed (red) health check. The caller sets its name.
 pub fn bad(text: impl Into<String>, remedy: impl Into<String>) -> Check {
     Check { level: Level::Bad, ..warn(text, remedy) }
 }

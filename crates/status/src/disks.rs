@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 /// The name under which etcd's quota is listed among the disks.
 pub const ETCD: &str = "etcd";
 
-/// One place that the node writes to, as its status and its metrics show it.
+/// The usage of one disk that the node writes to, or of etcd's quota, for the node's status and metrics.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DiskUsage {
     /// Names the data on this disk, such as `ledger`, `accounts` or `etcd`.
     pub name: String,
-    /// The path, or the endpoint of the etcd member with the least room.
+    /// The data's path on disk or, for etcd, the endpoint of the member with the least free quota.
     pub location: String,
     pub size_bytes: u64,
     pub free_bytes: u64,
@@ -18,18 +18,18 @@ pub struct DiskUsage {
     pub watched_seconds: u64,
     /// Forecasts the time until the disk is full. There is none in the first hour, or if the usage does not grow.
     pub full_in_seconds: Option<u64>,
-    /// The rate at which the whole process has written to all disks since it was loaded. Only the ledger has it.
+    /// The whole process's write rate to all disks since loading ended. It is set only in the `ledger` entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub written_bytes_per_day: Option<u64>,
 }
 
 impl DiskUsage {
-    /// Returns the free share, rounded down.
+    /// Returns the percentage of the disk that is free, rounded down.
     pub fn free_percent(&self) -> u64 {
         self.free_bytes.saturating_mul(100).checked_div(self.size_bytes).unwrap_or(0)
     }
 
-    /// Returns what an operator should be warned of. The alert rules use the same limits.
+    /// Returns a warning if the disk is nearly full or will be within a week. The alert rules use the same limits.
     pub fn warning(&self) -> Option<&'static str> {
         if self.free_percent() < 10 {
             return Some("it is nearly full");
@@ -37,7 +37,7 @@ impl DiskUsage {
         self.full_in_seconds.filter(|seconds| *seconds < 7 * 86_400).map(|_| "it will be full within a week")
     }
 
-    /// Returns what makes room in this place.
+    /// Returns advice for the operator on how to free space on this disk or in etcd.
     pub fn remedy(&self) -> String {
         let make_room = format!("make room on the disk of {} (df -h {0})", self.location);
         match self.name.as_str() {

@@ -9,33 +9,33 @@ use {
     tandem_types::{Epoch, Slot},
 };
 
-/// Describes one block. All amounts are in lamports, and are earned only if the block is finalized.
+/// The fees and tips of one of our blocks, in lamports. They are earned only if the block is finalized.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct BlockEarnings {
     pub slot: Slot,
     pub epoch: Epoch,
-    /// This is false if the cluster has skipped the block.
+    /// Whether the block was finalized, as opposed to skipped by the cluster.
     pub is_finalized: bool,
     pub transactions: u64,
     /// Counts the half of the signature fees that is not burned.
     pub signature_fees: u64,
     pub priority_fees: u64,
-    /// Counts what the tip accounts gained after the crank. The builder's and the stakers' shares are part of it.
+    /// The lamports that Jito's tip accounts gained after our tip crank, including the builder's and stakers' shares.
     pub tips: u64,
     pub builder_share: u64,
     pub compute_units: u64,
     pub compute_units_limit: u64,
     pub bundles: BundleCounts,
-    /// Version 0.2.0 did not record this and the next fields. Its blocks count with their fees alone.
+    /// The supplier of the block's transactions. Version 0.2.0 recorded none, and its blocks count only their fees.
     #[serde(default)]
     pub source: Option<Source>,
-    /// The validator's commission on the tips that the builder leaves. It is paid after the epoch.
+    /// The validator's commission on the tips after the block builder's share. It is paid after the epoch.
     #[serde(default)]
     pub tip_commission: u64,
-    /// The identity has paid these fees for the block's tip cranks.
+    /// The fees that the identity paid for the crank transactions that make it the receiver of the block's tips.
     #[serde(default)]
     pub crank_fees: u64,
-    /// Sums the fees and the commission on tips, less the fees of the cranks.
+    /// The block's fees plus the commission on its tips, less the fees of our tip crank transactions.
     #[serde(default)]
     pub net: u64,
 }
@@ -48,7 +48,7 @@ impl BlockEarnings {
     }
 }
 
-/// Says who has supplied a block. The block engine's bundles come in addition to our own queue.
+/// The supplier of a block's transactions. The block engine's bundles come in addition to our own queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
@@ -58,7 +58,7 @@ pub enum Source {
 }
 
 impl Source {
-    /// Returns the name for people.
+    /// Returns the name of this transaction source as operators see it.
     pub fn name(self) -> &'static str {
         match self {
             Self::OwnQueue => "own queue",
@@ -72,13 +72,13 @@ impl Source {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct BundleCounts {
     pub landed: u64,
-    /// One of the bundle's transactions failed, so none is in the block.
+    /// The number of bundles that were left out of the block because one of their transactions failed.
     pub failed: u64,
-    /// The bundle found no room before the leader window ended.
+    /// The number of bundles that found no room in a block before the leader window ended.
     pub expired: u64,
 }
 
-/// Sums finalized blocks. The fields are those of [`BlockEarnings`].
+/// The summed earnings of finalized blocks. The fields are those of [`BlockEarnings`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct EarningsTotal {
     pub blocks: u64,
@@ -95,14 +95,14 @@ pub struct EarningsTotal {
 }
 
 impl EarningsTotal {
-    /// Sums blocks.
+    /// Sums the earnings of the finalized blocks among `blocks`.
     pub fn of<'a>(blocks: impl IntoIterator<Item = &'a BlockEarnings>) -> Self {
         let mut total = Self::default();
         blocks.into_iter().for_each(|block| total.add(block));
         total
     }
 
-    /// Adds a block, unless it was skipped.
+    /// Adds a block's earnings to the total, unless the cluster skipped the block.
     pub fn add(&mut self, block: &BlockEarnings) {
         let add = |sum: &mut u64, more: u64| *sum = sum.saturating_add(if block.is_finalized { more } else { 0 });
         add(&mut self.blocks, 1);
@@ -116,7 +116,7 @@ impl EarningsTotal {
         add(&mut self.bam_blocks, u64::from(block.source == Some(Source::Bam)));
     }
 
-    /// Describes the sums in one line.
+    /// Formats the total earnings as one line for operators.
     pub fn summary(&self) -> String {
         let fees = sol(self.signature_fees.saturating_add(self.priority_fees));
         let (tips, share) = (sol(self.tips), sol(self.builder_share));
@@ -124,14 +124,14 @@ impl EarningsTotal {
     }
 }
 
-/// Holds the earnings that the node's status shows.
+/// The block earnings that the node's status shows.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct EarningsReport {
-    /// Sums the blocks since this process started.
+    /// The total earnings of the blocks produced since this process started.
     pub total: EarningsTotal,
-    /// Lists the newest blocks, the newest last.
+    /// The earnings of our most recent blocks, oldest first.
     pub blocks: Vec<BlockEarnings>,
-    /// Sums the blocks of both machines in the newest epoch that has one.
+    /// The total earnings of both machines of the failover pair, in the newest epoch in which they produced a block.
     #[serde(default)]
     pub epoch_total: EarningsTotal,
 }

@@ -29,23 +29,23 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// The verdict on the identity and its pair of machines.
+/// The overall health of the validator identity and of its failover pair, with the individual checks.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Health {
-    /// The worst level of the checks.
+    /// The worst level among all health checks.
     pub level: Level,
-    /// The individual checks. The list is empty only in the status of a version without a verdict.
+    /// The individual health checks. There are none only in the status of an older version that lacks them.
     pub checks: Vec<Check>,
 }
 
-/// The verdict in one line.
+/// A one-line summary of the validator's health.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Headline {
     pub level: Level,
     pub text: String,
 }
 
-/// Computes the verdict. A check is fine only if the evidence shows that it is.
+/// Runs all health checks on the gathered evidence. A check passes only if the evidence shows that it does.
 pub fn judge(evidence: &Evidence) -> Health {
     let answers = if evidence.has_vote_account {
         let voting = voting::check(evidence);
@@ -63,7 +63,7 @@ pub fn judge(evidence: &Evidence) -> Health {
 }
 
 impl Health {
-    /// Returns the verdict as one word for `/verdict`, and whether it is red.
+    /// Returns the overall health as one word for `GET /verdict`, and whether a check has failed (red).
     pub fn summary(&self) -> (&'static str, bool) {
         match self.level {
             Level::Fine => ("ok", false),
@@ -72,8 +72,8 @@ impl Health {
         }
     }
 
-    /// Returns the verdict as one line: who votes, followed by the other checks that are not fine. One unknown check is
-    /// enough to explain the colour, and none is needed beside a fault.
+    /// Summarizes the health in one line: which machine votes, followed by the checks that found a fault. If none did,
+    /// it shows the first check that lacks evidence, to explain the warning.
     pub fn headline(&self) -> Headline {
         let not_fine = self.checks.iter().filter(|check| check.level != Level::Fine);
         let explains = not_fine.min_by_key(|check| check.is_unknown);

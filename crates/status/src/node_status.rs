@@ -18,11 +18,11 @@ use {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// The state of the role machine, such as STANDBY or ACTIVE.
+    /// The node's failover role, such as STANDBY or ACTIVE.
     pub role: String,
     /// The identity this node shows in gossip at the moment.
     pub identity: String,
-    /// The identity of the pair, when this node knows it.
+    /// The staked identity that the failover pair shares, if this node knows it.
     pub pair_identity: Option<String>,
     pub vote_account: Option<String>,
     pub term: Option<u64>,
@@ -49,7 +49,7 @@ pub struct NodeStatus {
     pub standing: Option<AdmissionReport>,
     #[serde(default)]
     pub awaited_stake: Option<AwaitedStake>,
-    /// The newest sign that a second process uses this identity's keys with another store, while it is recent.
+    /// Recent evidence that a second process uses this identity's keys with another vote store, if there is any.
     #[serde(default)]
     pub twin: Option<TwinReport>,
     pub last_handover: Option<HandoverReport>,
@@ -73,29 +73,29 @@ pub struct NodeStatus {
     pub bam: Option<EngineStatus>,
     #[serde(default)]
     pub earnings: EarningsReport,
-    /// The version of this validator, and the commit that it was built from.
+    /// The software version of this validator.
     #[serde(default)]
     pub version: Option<String>,
     #[serde(default)]
     pub commit: Option<String>,
-    /// Says whether the identity votes and makes its blocks, and whether the pair would survive the next failure.
+    /// Whether the identity votes and produces its blocks, and whether the failover pair would survive another failure.
     #[serde(default)]
     pub health: Health,
     #[serde(default)]
     pub absent_machines: Vec<AbsentMachine>,
-    /// Names the machine that votes, if this one knows it.
+    /// The machine that owns the identity and votes for it, if this node knows it.
     #[serde(default)]
     pub owner: Option<OwnerReport>,
     /// Describes etcd's members and the certificate files, if the vote store is etcd.
     #[serde(default)]
     pub etcd: Option<EtcdReport>,
-    /// Describes the link to the other machine. Only a pair with TLS certificates has one, and only under Alpenglow.
+    /// The direct connection to the failover pair's other machine. It needs TLS certificates and Alpenglow.
     #[serde(default)]
     pub pair_link: Option<PairLink>,
     /// The ids of `--allow-unknown-feature` and the bindings of `--feature` that are in effect.
     #[serde(default)]
     pub feature_settings: Option<Vec<String>>,
-    /// Is true if clients should use this machine: it has caught up, and is not an owner with a standby that has too.
+    /// Whether RPC clients should use this machine: it is caught up, and is not voting while a standby is caught up.
     #[serde(default)]
     pub is_serving: bool,
 }
@@ -146,7 +146,7 @@ impl NodeStatus {
         }
     }
 
-    /// Returns true while this node still shows the staked identity, although its successor may already use it.
+    /// Returns true while this node still shows the staked identity, although another machine may have taken it over.
     pub fn is_stepping_down(&self) -> bool {
         matches!(self.role.as_str(), "HALT_LEAD" | "HALT_VOTE" | "LOCKED")
     }
@@ -180,11 +180,11 @@ pub struct FailoverStatus {
     pub outlook: Option<String>,
     /// The automatic takeovers that are left in the hourly budget.
     pub promotions_left: Option<usize>,
-    /// The time for which the owner had been silent at the last read of the store.
+    /// The time for which the identity's owner had been silent when this node last read the vote store.
     pub owner_silent_ms: Option<u64>,
 }
 
-/// A second process with this identity's keys and another store.
+/// A report of a duplicate instance: a second process with this identity's keys and another vote store.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TwinReport {
     /// The evidence of the duplicate instance, and the remedy.
@@ -200,28 +200,28 @@ pub struct HandoverReport {
     pub role: String,
     pub term: Option<u64>,
     pub last_vote_slot: Option<Slot>,
-    /// The time of the request, for information only.
+    /// The time at which the change of identity was requested, for information only.
     pub requested_unix_nanos: u64,
-    /// The time at which the store confirmed the claim as durable, or `None` if no claim was made.
+    /// The time at which the vote store confirmed this node's claim of the identity, or `None` if it made none.
     #[serde(default)]
     pub claimed_unix_nanos: Option<u64>,
-    /// The time from the request until this node could vote and lead.
+    /// The milliseconds from the request to change identity until this node could vote and lead.
     pub ms: f64,
     pub phases_ms: BTreeMap<String, f64>,
-    /// The blocks between the adopted last vote and this node's tip, on which the identity has not voted yet.
+    /// The number of blocks between the identity's last vote before the takeover and this node's tip.
     pub slots_missed: u64,
     /// The path of the vote history or tower file that was written for agave after stepping down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vote_file: Option<String>,
-    /// The reason why a pair could not write `vote_file`. Its votes are safe in etcd.
+    /// The reason why the tower or vote history file for agave could not be written. The votes are safe in etcd.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// The result of an import through a running validator.
+/// The result of importing a file of votes into the vote store of a running validator.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct ImportReport {
-    /// Is false if the store already had every vote of the file.
+    /// Whether the import changed the vote store. It is false if that already had every vote of the imported file.
     pub is_written: bool,
     pub term: u64,
 }
@@ -235,7 +235,7 @@ pub struct StepDownReport {
     pub locked_unix_nanos: u64,
 }
 
-/// A machine of the pair that has stopped writing to etcd.
+/// A machine of the failover pair that has stopped writing to etcd.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AbsentMachine {
     pub host: String,
@@ -245,11 +245,11 @@ pub struct AbsentMachine {
     pub since_unix_ms: u64,
 }
 
-/// Describes this machine's subscription to the other machine's port.
+/// The state of this machine's direct connection to the other machine of the failover pair.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PairLink {
     pub is_connected: bool,
-    /// Gives the address and the reason of the last attempt that has failed.
+    /// The address and the error of the last failed attempt to connect to the other machine.
     pub error: Option<String>,
 }
 
@@ -257,13 +257,13 @@ pub struct PairLink {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EngineStatus {
     pub url: String,
-    /// Names the region that has answered. A standby has one too, without a login.
+    /// The block engine or BAM region that has answered. A standby finds one too, without logging in.
     pub region: Option<String>,
-    /// This is true while the engine has accepted the identity's login from this machine.
+    /// Whether this machine is logged in to the block engine or BAM with the validator identity.
     pub is_connected: bool,
     pub builder_percent: Option<u64>,
     pub last_error: Option<String>,
-    /// This is true while the stream of bundles or batches is open. Version 0.2.0 leaves out this and the next field.
+    /// Whether the stream of bundles or BAM batches is open. Version 0.2.0 reports neither this nor `round_trip_us`.
     #[serde(default)]
     pub has_stream: Option<bool>,
     #[serde(default)]
@@ -271,7 +271,7 @@ pub struct EngineStatus {
 }
 
 impl EngineStatus {
-    /// Describes the state in one line.
+    /// Describes the connection to the block engine or BAM in one line.
     pub fn summary(&self) -> String {
         match (&self.region, self.builder_percent, &self.last_error) {
             (region, Some(percent), _) => {

@@ -14,7 +14,7 @@ pub struct Problem {
     /// Describes what is wrong, with the port, address or figure concerned.
     pub what: String,
     pub remedy: String,
-    /// Is true if this machine would lose votes or blocks as the owner.
+    /// Whether this problem would make the machine lose votes or blocks while it owns the identity.
     pub prevents_duty: bool,
 }
 
@@ -25,16 +25,16 @@ impl Problem {
     }
 }
 
-/// The problems that a machine of the pair publishes in the store.
+/// The problems that a machine of the failover pair publishes in the vote store.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PeerProblems {
     pub problems: Vec<String>,
-    /// Is true if that machine would lose votes or blocks as the owner.
+    /// Whether the peer machine would lose votes or blocks if it owned the identity.
     pub is_unfit: bool,
 }
 
 impl PeerProblems {
-    /// Takes the fields of the same names from a machine's record. An older version publishes neither.
+    /// Reads a machine's problems from the record that it publishes in etcd. Older versions publish no problems.
     pub fn from_presence(record: &PresenceRecord) -> Self {
         Self { problems: record.problems.clone(), is_unfit: record.is_unfit }
     }
@@ -60,18 +60,18 @@ pub enum ProblemKind {
     /// Writes to the vote store take too long for votes to be rewarded.
     StoreSlow,
     VotesNotLanding,
-    /// The owner's latest leader windows have no finalized block.
+    /// The voting machine's latest leader windows have no finalized block.
     LeaderSlotsLost,
     FailoverHeld,
-    /// The standby has used up its automatic promotions for this hour.
+    /// The standby has used up its automatic takeovers for this hour.
     PromotionBudgetSpent,
-    /// The owner has made a block while its block engine was not connected.
+    /// This node has produced a block while its block engine was not connected.
     BlockEngineDisconnected,
-    /// The owner's latest block was not filled by BAM, although BAM is configured.
+    /// This node's latest block was not filled by BAM, although BAM is configured.
     BamDisconnected,
     /// The block engine asks for a larger share of the tips than the operator allows.
     BuilderFeeTooHigh,
-    /// The tip crank of the owner's latest block has failed.
+    /// The crank transaction that makes us the receiver of Jito tips has failed in this node's latest block.
     TipCrankFailed,
     /// More than a third of the stake is silent in gossip, and the root does not advance.
     StakeUnreachable,
@@ -83,14 +83,14 @@ pub enum ProblemKind {
     NewerRelease,
     /// A feature gate whose rules this version lacks activates with the next epoch.
     FeatureUnsupported,
-    /// The identity has voted for blocks that neither this node nor its peers have, as after a power cut of all.
+    /// The identity has voted for blocks that neither this node nor its peers have, as after a cluster-wide power cut.
     VotedBlocksMissing,
-    /// The cluster has finalized a block that breaks one of this version's rules of form.
+    /// The cluster has finalized a block that this validator version considers malformed.
     BlockRuleWaived,
 }
 
 impl ProblemKind {
-    /// Lists every kind, for the metric that has one series for each.
+    /// All kinds of problem, so that the metrics can export one series for each.
     pub const ALL: [Self; 19] = [
         Self::PortUnreachable,
         Self::WrongAddress,
@@ -138,7 +138,7 @@ impl ProblemKind {
         }
     }
 
-    /// Returns true if a machine with this problem would lose votes or blocks as the owner.
+    /// Returns true if a machine with this problem would lose votes or blocks while it owns the identity.
     pub fn prevents_duty(self) -> bool {
         match self {
             Self::PortUnreachable | Self::WrongAddress | Self::StoreSlow => true,

@@ -5,13 +5,12 @@ use {
     tandem_types::Slot,
 };
 
-/// The identity's vote and block in one slot of the finalized chain, whichever machine was the owner.
+/// The identity's vote and block in one slot of the finalized chain, whichever machine was voting then.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SlotLine {
     pub slot: Slot,
     /// The machine that owned the identity in this slot, if the recent failover history shows it.
     pub owner: Option<String>,
-    /// True if the identity was this slot's leader.
     pub leads: bool,
     pub has_block: bool,
     /// The vote's outcome, or `None` while it is pending. Rewards follow eight slots later.

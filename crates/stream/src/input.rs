@@ -1,4 +1,4 @@
-//! Defines the events that the stages report. `T` is a committed transaction, and `M` describes a frozen block.
+//! The events that stages report for gRPC streaming. `T` is a committed transaction, and `M` a frozen block's metadata.
 
 use {
     solana_account::AccountSharedData,
@@ -7,7 +7,7 @@ use {
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Signature, Slot},
 };
 
-/// Holds an account's address and its new value. A deleted account has no lamports.
+/// An account's address and its new value. A deleted account has no lamports.
 pub type Write = (Pubkey, AccountSharedData);
 
 /// Identifies a bank. A slot has several banks if its block is restarted or replaced.
@@ -17,9 +17,9 @@ pub struct BankRef {
     pub id: u64,
 }
 
-/// Gives the sequencer what it needs of a committed transaction.
+/// A committed transaction, from which the stream takes the signature and the account writes.
 pub trait CommittedTransaction {
-    /// Returns the first signature, and moves the transaction's writes out.
+    /// Returns the transaction's first signature, and moves its account writes out.
     fn take_writes(&mut self) -> (Signature, Vec<Write>);
 }
 
@@ -31,7 +31,7 @@ pub struct EntryHead {
     pub transactions: usize,
 }
 
-/// Holds a block's next whole entries, with all their transactions in order.
+/// A batch of consecutive executed entries of one block, with all their transactions in order.
 #[derive(Debug)]
 pub struct Run<T> {
     pub bank: BankRef,
@@ -40,7 +40,7 @@ pub struct Run<T> {
     pub footer: Option<Box<Footer>>,
 }
 
-/// The events of one bank come in their order. A commitment may come before its block is reported as frozen.
+/// An event for the gRPC stream. Those of one bank are in order, but its commitment may arrive before `Frozen`.
 #[derive(Debug)]
 pub enum Input<T, M> {
     FirstShred(Slot),
@@ -49,20 +49,20 @@ pub enum Input<T, M> {
     Created {
         bank: BankRef,
         parent: Slot,
-        /// Holds the parent's block id if the bank begins at an UpdateParent marker.
+        /// The parent's block id, if the bank begins at an UpdateParent marker.
         update_parent: Option<BlockId>,
-        /// The bank has made these writes before its first transaction.
+        /// The account writes that the bank made before its first transaction.
         writes: Arc<[Write]>,
     },
     Executed(Run<T>),
     Frozen {
         bank: BankRef,
         hash: Hash,
-        /// Holds the last value of every account that the block has written.
+        /// The final value of every account that the block has written.
         writes: Arc<[Write]>,
         meta: M,
     },
-    /// `bank` is `None` if the block was found dead before it had one.
+    /// The slot's block is dead. `bank` is `None` if that was found before a bank was created.
     Dead {
         slot: Slot,
         bank: Option<u64>,

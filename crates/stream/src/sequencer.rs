@@ -1,4 +1,4 @@
-//! Turns the stages' events into updates. It is a pure state machine.
+//! A pure state machine that turns replay, leader and commitment events into ordered updates for gRPC subscribers.
 
 use {
     crate::{AccountWrite, BankRef, Commitment, CommittedTransaction, EntryUpdate, Input, Run, Summary, Update, Write},
@@ -17,10 +17,10 @@ use {
     "BlockMetadataNotifier"
 ))]
 pub struct Sequencer {
-    /// Holds the newest bank of each slot, from the last finalized one on.
+    /// The newest bank of each slot, from the last finalized slot on.
     banks: BTreeMap<Slot, BankState>,
     next_position: u64,
-    /// Every block from this slot on is complete in the updates, as far as the sequencer knows.
+    /// The first slot from which no block is known to lack updates in the stream.
     complete_from: Slot,
     confirmed: Option<BlockKey>,
     finalized: Option<BlockKey>,
@@ -42,19 +42,19 @@ struct OpenBank {
     is_after_update_parent: bool,
     transactions: u64,
     entries: u64,
-    /// Holds each account's last reported value, and the position of that update.
+    /// Each account's last reported value, and that update's sequence number in the stream.
     written: AHashMap<Pubkey, (AccountSharedData, u64)>,
     footer: Option<Box<Footer>>,
 }
 
-/// Holds what one event has caused.
+/// The updates for subscribers that one input event has caused.
 pub struct Output<T, M> {
-    /// The position of the first of `updates`.
+    /// The stream sequence number of the first element of `updates`.
     pub first: u64,
     pub updates: Vec<Update<T, M>>,
-    /// The account writes at these positions are not the last ones of their banks.
+    /// The sequence numbers of the account updates that a later write in the same bank has superseded.
     pub overwritten: Vec<u64>,
-    /// Is set if updates are missing. Every stream must end, and a new one may begin at this slot.
+    /// If updates were lost, the slot at which a new subscription may begin. All current subscriptions must end.
     pub gap: Option<Slot>,
 }
 
@@ -163,7 +163,7 @@ impl Sequencer {
         }
     }
 
-    /// Reports the statuses that are due, parents first. A status waits until its block is frozen.
+    /// Emits the commitment statuses that are due, parents first. A status waits until its block is frozen.
     fn report_commitments<T, M>(&mut self, out: &mut Output<T, M>) {
         let (confirmed, finalized) = (self.confirmed, self.finalized);
         let steps = [
@@ -186,7 +186,7 @@ impl Sequencer {
         }
     }
 
-    /// Reports a gap if subscribers can expect the block of this slot, which the sequencer does not have.
+    /// Reports a gap in the stream if subscribers expect this slot's block, which the sequencer has not seen.
     fn notice_missing<T, M>(&mut self, slot: Slot, out: &mut Output<T, M>) {
         if slot >= self.complete_from && slot > self.root {
             self.lose(slot, out);
@@ -207,7 +207,7 @@ impl BankState {
 }
 
 impl OpenBank {
-    /// `place` is 0 before the transactions, a transaction's index plus one, or `CLOSING_POSITION`.
+    /// Emits an account update. `place` is 0 before all transactions, a transaction's index + 1, or `CLOSING_POSITION`.
     fn write<T, M>(
         &mut self,
         bank: BankRef,

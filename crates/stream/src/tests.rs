@@ -22,7 +22,7 @@ type State = BTreeMap<Pubkey, AccountSharedData>;
 struct Chain {
     rng: StdRng,
     inputs: Vec<Input<Transaction, ()>>,
-    /// Holds the finalized blocks, with the last value of each account that they wrote.
+    /// The finalized blocks, with the last value of each account that they wrote.
     finalized: BTreeMap<Slot, State>,
     last_id: u64,
 }

@@ -20,7 +20,7 @@ pub enum Commitment {
     Finalized,
 }
 
-/// An update's position is the number of updates before it.
+/// One message for gRPC subscribers. Its position in the stream is the number of updates before it.
 #[derive(Debug)]
 pub enum Update<T, M> {
     FirstShred(Slot),
@@ -41,7 +41,7 @@ pub enum Update<T, M> {
         transaction: Box<T>,
     },
     Entry(BankRef, EntryUpdate),
-    /// The bank is discarded, and nothing more of it follows.
+    /// An UpdateParent marker has discarded the bank `cleared`, which gets no further updates.
     UpdateParent {
         cleared: BankRef,
         parent: Slot,
@@ -50,7 +50,7 @@ pub enum Update<T, M> {
     Block(BankRef, Arc<Summary<M>>),
     Footer(BankRef, Box<Footer>),
     BlockMeta(BankRef, Arc<Summary<M>>),
-    /// `created_at` is the position of the bank's first update.
+    /// A bank has reached a commitment level. `created_at` is the stream sequence number of its first update.
     Status {
         bank: BankRef,
         parent: Slot,
@@ -63,7 +63,7 @@ pub enum Update<T, M> {
 pub struct AccountWrite {
     pub key: Pubkey,
     pub account: AccountSharedData,
-    /// Rises with each write of the account, and is the same on every node.
+    /// A number that rises with each write of the account, and is the same on every node.
     pub write_version: u64,
     /// The signature of the writing transaction, or `None` for a write by the runtime.
     pub signature: Option<Signature>,
@@ -83,12 +83,12 @@ pub struct Summary<M> {
     pub transactions: u64,
     pub entries: u64,
     pub accounts: u64,
-    /// The position of the bank's first update.
+    /// The stream sequence number of the bank's first update.
     pub created_at: u64,
 }
 
 impl<T, M> Update<T, M> {
-    /// Returns the bank whose content or status this is. The other updates are about a slot.
+    /// Returns the bank that this update belongs to, or `None` for an update that is only about a slot.
     pub fn bank(&self) -> Option<BankRef> {
         match self {
             Self::FirstShred(_) | Self::Completed(_) | Self::Dead { .. } => None,

@@ -42,7 +42,7 @@ struct Writer {
     target: Target,
     queue: Receiver<Point>,
     lost: Arc<AtomicU64>,
-    /// Whether the last write failed, which has then been logged.
+    /// Whether the last write to InfluxDB failed. That failure is already logged.
     is_failing: bool,
 }
 
@@ -221,7 +221,7 @@ mod tests {
         }
     }
 
-    /// The server accepts the connection and never replies.
+    /// Submitting points does not block when the InfluxDB server accepts the connection and never replies.
     #[test]
     fn a_server_that_hangs_costs_points_and_no_time() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -113,7 +113,7 @@ fn describe_invalid(filter: &LogFilter) -> String {
     format!("{:?} is not LEVEL or MODULE=LEVEL with error, warn, info, debug, trace or off", filter.invalid.join(","))
 }
 
-/// Completes the warning about a filter that selects nothing.
+/// The end of the warning message about a log filter that matches no module.
 pub const SELECTS_NOTHING: &str =
     "selects nothing that this validator logs, so only errors are written; use `info`, `warn` or `solana=info`";
 const DEFAULT_FILTER: &str = "info";

@@ -1,4 +1,4 @@
-//! Decides which crank a block needs, and builds its instructions.
+//! Plans and builds the crank: the transaction that makes this leader the receiver of a block's Jito tips.
 
 use {
     crate::TipPrograms,
@@ -14,7 +14,7 @@ pub struct BuilderFee {
     pub percent: u64,
 }
 
-/// Says whom the tip payment program pays at the next crank.
+/// The tip receiver and block builder that Jito's tip payment program currently pays.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PaymentState {
     pub receiver: Pubkey,
@@ -22,7 +22,7 @@ pub struct PaymentState {
 }
 
 impl PaymentState {
-    /// The account's data begins with these bytes.
+    /// The first bytes of the tip payment program's configuration account.
     pub const DISCRIMINATOR: [u8; 8] = 0x9b0c_aae0_1efa_cc82_u64.to_be_bytes();
 
     /// Reads the payment program's configuration account. Returns `None` for any other data.
@@ -47,7 +47,7 @@ pub struct Crank {
 }
 
 impl Crank {
-    /// Plans the crank of a block whose bank has the state `before`. `owner_of` reads an account's owner there.
+    /// Plans a block's tip crank from the tip payment program's state `before`. `owner_of` looks up an account's owner.
     pub fn plan(
         programs: &TipPrograms,
         vote_account: Pubkey,
@@ -67,12 +67,12 @@ impl Crank {
         PaymentState { receiver: self.epoch_account.0, builder: self.builder }
     }
 
-    /// Returns false if the bank is already as the crank would leave it.
+    /// Returns whether the crank transaction would change anything in the tip programs' accounts.
     pub fn is_needed(&self) -> bool {
         self.opens_epoch_account || self.after() != self.before
     }
 
-    /// Returns the instructions, which `identity` signs and pays for.
+    /// Returns the instructions of the crank transaction, which `identity` signs and pays for.
     pub fn instructions(&self, identity: &Pubkey) -> Vec<Instruction> {
         let Self { programs, before, epoch_account: (epoch_account, _), .. } = *self;
         let mut instructions = Vec::from_iter(self.opens_epoch_account.then(|| self.open_epoch_account(identity)));

@@ -2,28 +2,28 @@
 
 use tandem_types::{Epoch, Pubkey};
 
-/// Holds the operator's four tip flags.
+/// The operator's command-line settings for Jito's tip programs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TipConfig {
     pub payment_program: Pubkey,
     pub distribution_program: Pubkey,
-    /// This key may say how an epoch's tips are shared among the stakers.
+    /// The authority that may upload the Merkle root by which an epoch's tips are distributed to stakers.
     pub upload_authority: Pubkey,
     pub commission_bps: u16,
 }
 
-/// Holds a `TipConfig` with the addresses that follow from it.
+/// A `TipConfig` with the account addresses that are derived from it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TipPrograms {
     pub config: TipConfig,
-    /// This account names the present receiver and builder.
+    /// The tip payment program's configuration account, which names the current tip receiver and block builder.
     pub payment_state: Pubkey,
     pub tip_accounts: [Pubkey; 8],
     pub distribution_state: Pubkey,
 }
 
 impl TipPrograms {
-    /// Derives the addresses that do not depend on the epoch.
+    /// Derives the tip programs' account addresses that do not depend on the epoch.
     pub fn new(config: TipConfig) -> Self {
         let derive = |seed: &str, program| Pubkey::find_program_address(&[seed.as_bytes()], program).0;
         Self {

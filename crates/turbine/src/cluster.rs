@@ -36,7 +36,7 @@ pub enum AddressRule {
     OnePerIp,
 }
 
-/// Turbine does not use IPv6.
+/// Returns the TVU address only if it is IPv4, because Turbine does not use IPv6.
 fn ipv4(tvu: Option<SocketAddr>) -> Option<SocketAddrV4> {
     match tvu? {
         SocketAddr::V4(tvu) => Some(tvu),
@@ -60,7 +60,7 @@ pub struct ClusterNodes {
     me: Pubkey,
     cipher: Cipher,
     rule: AddressRule,
-    /// Holds each node's identity and stake.
+    /// Each node's identity and stake.
     nodes: Arc<Vec<(Pubkey, u64)>>,
     addresses: Vec<Option<SocketAddrV4>>,
     /// The number of staked nodes, which come first in `nodes`.
@@ -72,7 +72,7 @@ pub struct ClusterNodes {
 }
 
 impl ClusterNodes {
-    /// Builds the list from the stakes of the shreds' epoch, and the TVU addresses of gossip peers in our cluster.
+    /// Builds Turbine's node list from the stakes of the shreds' epoch, and the TVU addresses of our gossip peers.
     pub fn new(
         me: Pubkey,
         my_tvu: Option<SocketAddr>,
@@ -110,7 +110,7 @@ impl ClusterNodes {
         Self { me, cipher, rule, nodes, addresses, staked, places, shuffle, broadcast }
     }
 
-    /// Returns the nodes in the order of their indexes.
+    /// Iterates over the cluster's nodes in index order, which is by descending stake.
     pub fn nodes(&self) -> impl ExactSizeIterator<Item = Node> {
         (0..self.nodes.len()).map(|index| self.node(index))
     }
@@ -125,10 +125,8 @@ impl ClusterNodes {
         children.iter().filter_map(|index| self.addresses[*index]).map(SocketAddr::V4)
     }
 
-    /// Changes a node's TVU address, also for the trees that are already drawn.
-    ///
-    /// Returns false if a cluster that is built anew could differ from this one: a node without stake has come or
-    /// gone, or another node may now have or lose an IP address.
+    /// Changes a node's TVU address, also for Turbine trees that are already computed. Returns false if rebuilding the
+    /// node list could give another result: an unstaked node came or went, or another may gain or lose an IP address.
     pub fn set_address(&mut self, pubkey: &Pubkey, tvu: Option<SocketAddr>) -> bool {
         let Some(&index) = self.places.get(pubkey) else { return tvu.is_none() };
         let ip_of = |address: &Option<SocketAddrV4>| address.map(|tvu| IpAddr::V4(*tvu.ip()));
@@ -155,7 +153,7 @@ impl ClusterNodes {
         Some(self.node(index))
     }
 
-    /// Returns whether this node is the root of the tree of a shred of `leader`'s.
+    /// Returns whether this node is the root of the Turbine tree for the shred with this seed and leader.
     pub fn is_root(&self, Scratch([[order, ..], _]): &mut Scratch, seed: [u8; 32], leader: &Pubkey) -> bool {
         self.begin(order, seed, leader);
         order.draw_to(1);

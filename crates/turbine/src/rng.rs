@@ -24,7 +24,7 @@ pub trait Words {
     }
 }
 
-/// Buffers the cipher's stream, so that a word needs no call into the library.
+/// The ChaCha generator of Turbine's shuffle. It buffers its output to save a library call for each word.
 pub struct TurbineRng {
     stream: Stream,
     words: [[u8; 8]; WORDS],

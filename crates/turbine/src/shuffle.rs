@@ -44,7 +44,7 @@ impl Default for Order {
 }
 
 impl Order {
-    /// Restarts with all items of `of`, except for the item `without`.
+    /// Restarts the shuffle with all items of `of`, except for the item `without`.
     pub(crate) fn begin(&mut self, of: &WeightedShuffle, without: Option<usize>, rng: TurbineRng) {
         self.shuffle.copy(of);
         without.into_iter().for_each(|index| self.shuffle.remove(index));
@@ -57,7 +57,7 @@ impl Order {
         self.shuffle.draw_to(&mut self.rng, &mut self.drawn, len);
     }
 
-    /// Draws each order of one cluster to its length. With SIMD, `IN_STEP` orders take less time than one by one.
+    /// Draws from several shuffles of one cluster until each has its length in `lens`. SIMD draws `IN_STEP` at once.
     pub(crate) fn draw_all_to(orders: &mut [Self], lens: &[usize]) {
         #[cfg(target_arch = "x86_64")]
         if !tandem_types::is_portable_crypto() {
@@ -322,7 +322,7 @@ mod tests {
         order
     }
 
-    /// The cases cover each tree depth, sums of 64 bits, and lengths below and above the number of weighted items.
+    /// Shuffles drawn together equal those drawn alone, for each tree depth, 64-bit sums, and short and long draws.
     #[test]
     fn two_in_step_are_what_each_is_alone() {
         for count in [60, 500, 3_000, 5_000, 40_000] {

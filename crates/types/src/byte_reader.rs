@@ -14,7 +14,7 @@ pub struct ByteReader<'a, E> {
     error: PhantomData<E>,
 }
 
-/// The reason why a read failed. A string is the name of the input.
+/// The reason why decoding failed. A variant's string names the input that was being read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadError {
     Truncated(&'static str),

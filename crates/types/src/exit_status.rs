@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// The exit status of the validator and of its commands. The book has a runbook for each.
+/// The exit status of the validator and of its commands. The operator's manual has a runbook for each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ExitStatus {
     Done = 0,
@@ -14,9 +14,9 @@ pub enum ExitStatus {
     Fenced = 7,
     StoreLost = 8,
     TowerMissing = 9,
-    /// Another process uses the identity without sharing this node's store.
+    /// Another process uses the identity without sharing this node's vote store.
     Twin = 10,
-    /// The cluster has rules that this version lacks.
+    /// The cluster uses protocol rules that this validator version does not implement.
     CannotFollow = 11,
 }
 

@@ -1,25 +1,25 @@
-//! The operator's settings for feature gates whose ids came after this version.
+//! The operator's settings for feature gates whose ids were published after this validator version.
 
 use {
     crate::Pubkey,
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// The unknown feature gates that a node follows. `tandem_bank::feature_settings` makes a valid one.
+/// The operator's settings for feature gates that this version does not know. See `tandem_bank::feature_settings`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FeatureSettings {
-    /// The gates that are taken to have no rules (`--allow-unknown-feature`).
+    /// The unknown feature gates that are assumed to change no behaviour (`--allow-unknown-feature`).
     pub allowed: BTreeSet<Pubkey>,
-    /// The ids of rules that this version has built ahead, by name (`--feature`).
+    /// The gate id for each named feature that this version implemented before its id was known (`--feature`).
     pub bound: BTreeMap<&'static str, Pubkey>,
-    /// Follows whichever unknown gates the cluster activates. This is only for a node that never votes.
+    /// Whether the node keeps running when any unknown feature gate activates. It is only for nodes that never vote.
     pub follows_any: bool,
     /// A known gate that counts as unknown, so that a test can have a real agave activate a new gate.
     pub forgotten: Option<Pubkey>,
 }
 
 impl FeatureSettings {
-    /// Lists the allowed ids, and then each binding as `NAME=ID`. Equal settings give equal lists.
+    /// Lists the allowed feature ids, and then each `--feature` as `NAME=ID`. Equal settings give equal lists.
     pub fn describe(&self) -> Vec<String> {
         let bound = self.bound.iter().map(|(name, id)| format!("{name}={id}"));
         self.allowed.iter().map(ToString::to_string).chain(bound).collect()

@@ -1,4 +1,4 @@
-//! The term and the process id, which together identify the owner of a validator identity.
+//! The term (a fencing token) and the instance id, which together identify the process that owns a validator identity.
 
 use {
     serde::{Deserialize, Serialize},

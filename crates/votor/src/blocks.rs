@@ -32,13 +32,13 @@ impl Blocks {
         here.map(|here| here.is_frozen = true).is_some()
     }
 
-    /// Notes that a block breaks a rule of form. Returns false if it was never received.
+    /// Marks a block as malformed, so that we never notarize it. Returns false if it was never received.
     pub fn mark_malformed(&mut self, block: Block) -> bool {
         let here = self.0.get_mut(&block.slot).and_then(|versions| versions.get_mut(&block.id));
         here.map(|here| here.is_malformed = true).is_some()
     }
 
-    /// Returns true if the finalized block of this slot breaks a rule of form.
+    /// Returns whether this slot's finalized block was marked as malformed.
     pub fn has_malformed(&self, slot: Slot) -> bool {
         self.0.get(&slot).is_some_and(|versions| versions.values().any(|here| here.is_malformed))
     }
@@ -53,7 +53,7 @@ impl Blocks {
         self.get(block).is_some_and(|here| here.is_frozen)
     }
 
-    /// Iterates over the frozen versions of a slot, with their parents.
+    /// Iterates over the frozen blocks of a slot, with their parents.
     pub fn frozen(&self, slot: Slot) -> impl Iterator<Item = (BlockId, Block)> {
         let versions = self.0.get(&slot).into_iter().flatten();
         versions.filter(|(_, here)| here.is_frozen).map(|(id, here)| (*id, here.parent))

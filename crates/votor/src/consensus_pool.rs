@@ -22,7 +22,7 @@ use {
 pub(crate) struct ConsensusPool<S> {
     root: Slot,
     finalized: Slot,
-    /// Votes are also taken for these slots, which lie around those of the adopted vote history.
+    /// The slots around those of our restored vote history, for which votes are accepted even far ahead of the root.
     resumed: Option<RangeInclusive<Slot>>,
     epochs: Vec<Epoch>,
     tallies: BTreeMap<Slot, Tally<S>>,
@@ -38,8 +38,8 @@ impl<S: Signatures> ConsensusPool<S> {
         Self { root: root.slot, finalized: root.slot, resumed: None, epochs, tallies, certificates, proofs }
     }
 
-    /// Takes votes near the slots that we have last voted in. A start can be hundreds of slots before them, and if all
-    /// voters have restarted, nobody has a certificate that shows how far the cluster is.
+    /// Makes the pool accept votes near the slots that we last voted in. A restarted node's root can be hundreds of
+    /// slots earlier, and if all validators have restarted, no certificate shows how far the cluster is.
     pub fn resume_at(&mut self, voted: &BTreeSet<Slot>) {
         let around =
             |(first, last): (&Slot, &Slot)| first.saturating_sub(VOTES_AHEAD)..=last.saturating_add(VOTES_AHEAD);

@@ -39,12 +39,12 @@ pub enum Event<S> {
     Received { block: Block, parent: Block },
     /// Replay has frozen a received block. Parents come before children.
     Frozen(Block),
-    /// A block that was received breaks a rule of form, and is executed only because it is finalized. This comes before
-    /// its `Frozen`. The block may become the root, but gets Skip in place of Notarize.
+    /// A received block is malformed, and is replayed only because the cluster has finalized it. This event precedes
+    /// its `Frozen`. The block may become the root, but we vote Skip in place of Notarize.
     Malformed(Block),
-    /// The votes of this `Effect::Record` are durable under our term, and are being sent.
+    /// The vote store has durably recorded the votes of this `Effect::Record`, and they are being sent.
     Recorded(RecordId),
-    /// The vote store has refused this `Effect::Record` because our term is over. Voting stops until the next `Adopt`.
+    /// The vote store refused this `Effect::Record`, as we no longer own the identity. Voting stops until `Adopt`.
     Refused(RecordId),
     /// This node may start voting, bound by this vote history.
     Adopt(AdoptedHistory),
@@ -56,7 +56,7 @@ pub enum Event<S> {
     Timer,
 }
 
-/// The vote history that a new owner adopts. Every earlier write to the vote store is in it or has failed for good.
+/// The vote history that a node adopts with the identity. Each earlier vote store write is in it or failed for good.
 #[derive(Clone, Debug, Default)]
 pub struct AdoptedHistory {
     /// The recorded votes from the root slot on. Notarizing the root's child may depend on our vote for the root.
@@ -84,7 +84,7 @@ pub enum Effect<S> {
     Record {
         id: RecordId,
         votes: Vec<Proposal>,
-        /// The root when the votes were decided. Only a new owner's first request has votes at or below it.
+        /// The root when the votes were decided. Only the first request after a takeover has votes at or below it.
         root: Slot,
     },
     /// Sign and send this already recorded vote again. Our own pool may not have it yet.
@@ -126,9 +126,7 @@ pub enum Fault {
 pub enum IgnoreReason {
     /// The slot is already decided, or too far ahead.
     OutOfRange(Slot),
-    /// The validator set of this slot's epoch is not known.
     UnknownEpoch(Slot),
-    /// The epoch has no validator with this rank.
     UnknownRank(usize),
     /// The pool already has this vote or certificate, or a stronger certificate.
     Known,

@@ -96,8 +96,8 @@ impl OwnVoteHistory {
         }
     }
 
-    /// Votes for the blocks that were rooted during the handover, when no machine could. Such a vote changes nothing in
-    /// consensus and is still rewarded. `rooted` maps each block to its parent.
+    /// Votes for the blocks that were rooted while the identity moved between machines and neither could vote. Such a
+    /// vote changes nothing in consensus but is still rewarded. `rooted` maps each block to its parent.
     pub fn notarize_rooted(&mut self, rooted: &BTreeMap<Block, Block>, root: Slot) {
         // After a longer pause the identity may have voted through other software, of which the history knows nothing.
         if self.floor + HANDOVER_SLOTS_MAX < root {
@@ -123,7 +123,7 @@ impl OwnVoteHistory {
         })
     }
 
-    /// Marks the votes of a request as recorded. Returns false if `id` is not pending.
+    /// Marks the votes of a vote store request as recorded. Returns false if `id` is not pending.
     pub fn handle_recorded(&mut self, id: RecordId) -> bool {
         let votes = self.waiting.remove(&id);
         for Proposal { vote, .. } in votes.iter().flatten() {
@@ -134,7 +134,7 @@ impl OwnVoteHistory {
         votes.is_some()
     }
 
-    /// Returns whether this request to record votes is still pending.
+    /// Returns whether this request to record votes in the vote store is still pending.
     pub fn is_waiting_for(&self, id: RecordId) -> bool {
         self.waiting.contains_key(&id)
     }
@@ -144,7 +144,7 @@ impl OwnVoteHistory {
         self.own.get(&slot).map_or(&[], |own| &own.recorded)
     }
 
-    /// Returns the slots above `slot` that have votes of ours to resend. The floor slot counts, but no earlier one.
+    /// Returns the slots above `slot` that have votes of ours to resend, from `AdoptedHistory::floor` on.
     pub fn slots_after(&self, slot: Slot) -> BTreeSet<Slot> {
         let from = slot.saturating_add(1).max(self.floor);
         self.own.range(from..).map(|(slot, _)| *slot).collect()
@@ -234,7 +234,7 @@ impl<S: Signatures> RuleContext<'_, S> {
     }
 }
 
-/// The vote history counts as that of a handover if it was written at most this many slots ago.
+/// The most slots by which an adopted vote history may trail the root for us to still vote on already rooted blocks.
 const HANDOVER_SLOTS_MAX: Slot = 32;
 
 const NOTHING: &SlotVotes =

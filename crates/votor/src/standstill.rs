@@ -11,7 +11,7 @@ pub(crate) struct Standstill {
     finalized: Slot,
     is_on: bool,
     next: MonoTime,
-    /// The last slot whose messages were sent again.
+    /// The last slot whose votes and certificates were resent during the standstill.
     cursor: Slot,
 }
 

@@ -94,8 +94,8 @@ fn timeout(slot: Slot, standstill: Option<Slot>) -> Duration {
     timeout
 }
 
-/// The time allowed for a block's delivery (agave-votor 4.4.0 common.rs: DELTA_TIMEOUT), and below it the cap for
-/// standstills (timer_manager/timers.rs: MAX_TIMEOUT).
+/// The time allowed for a block's delivery (agave-votor 4.4.0 common.rs: DELTA_TIMEOUT). In a standstill it grows up to
+/// a cap (timer_manager/timers.rs: MAX_TIMEOUT).
 const DELTA_TIMEOUT: Duration = Duration::from_millis(400);
 const TIMEOUT_MAX: Duration = Duration::from_hours(1);
 

@@ -33,7 +33,7 @@ pub struct Voter<S> {
     blocks: Blocks,
     timers: Timers,
     standstill: Standstill,
-    /// Holds the newest rooted blocks with their parents. A vote for them can still be rewarded.
+    /// The newest rooted blocks with their parents. A vote for them can still be rewarded.
     rooted: BTreeMap<Block, Block>,
     history: Option<OwnVoteHistory>,
     next_id: RecordId,
@@ -157,8 +157,8 @@ impl<S: Signatures> Voter<S> {
     }
 
     /// Returns the highest slot in which an identity with a lost vote history may have voted. The previous voter must
-    /// have stopped, and this machine must have listened with its keys for ten seconds without voting. The result adds
-    /// one leader window to those seen, which a certificate that only the previous voter had may have opened.
+    /// have stopped, and this machine must have listened with its keys for ten seconds without voting. The result is
+    /// one leader window past those seen, because the previous voter may have had a certificate that we lack.
     pub fn floor_without_record(&self) -> Slot {
         let seen = self.pool.highest_seen().max(self.blocks.slots().next_back().unwrap_or(0));
         window(seen).end().saturating_add(NUM_CONSECUTIVE_LEADER_SLOTS)
@@ -198,7 +198,7 @@ impl<S: Signatures> Voter<S> {
         self.history.take_if(|history| history.is_waiting_for(id)).map(|_| ()).ok_or(IgnoreReason::StaleAnswer(id))
     }
 
-    /// Adopts a vote history and resends its votes, because the previous owner may have crashed before sending them.
+    /// Adopts a vote history and resends its votes, as the machine that cast them may have crashed before sending.
     fn handle_adopt(
         &mut self,
         now: MonoTime,

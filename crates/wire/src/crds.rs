@@ -23,7 +23,7 @@ pub enum CrdsData {
     DuplicateShred(u16, DuplicateShred),
     SnapshotHashes(SnapshotHashes),
     ContactInfo(ContactInfo),
-    /// Both restart kinds are retired, but are still parsed so that the other values in their packet are not lost.
+    /// A retired wen-restart value. It is still parsed, so that the other values in its packet are not lost.
     RestartLastVotedForkSlots(RetiredData),
     RestartHeaviestFork(RetiredData),
 }
@@ -196,7 +196,7 @@ impl CrdsData {
         }
     }
 
-    /// Returns the variant with its index, if it has one.
+    /// Returns the kind of this CRDS data, with its index for kinds of which a node can publish several.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Vote(index, _) => Kind::Vote(*index),

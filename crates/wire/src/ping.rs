@@ -46,7 +46,7 @@ impl Ping {
         Self { from, token, signature: sign(&NodeMessage::new(&token)) }
     }
 
-    /// Returns whether `from` has signed the token.
+    /// Returns whether the ping's sender has signed its token.
     pub fn verify(&self) -> bool {
         verify_signature(&self.signature, &self.from, &self.token)
     }
@@ -67,7 +67,7 @@ impl Pong {
         Self { from, hash, signature: sign(&NodeMessage::new(hash.as_ref())) }
     }
 
-    /// Returns whether `from` has signed the hash.
+    /// Returns whether the pong's sender has signed its hash.
     pub fn verify(&self) -> bool {
         verify_signature(&self.signature, &self.from, self.hash.as_ref())
     }

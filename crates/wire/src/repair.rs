@@ -28,7 +28,6 @@ pub struct RequestHeader {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum RequestKind {
-    /// A request for the data shred with this index.
     WindowIndex { slot: Slot, shred_index: u64 },
     /// A request for the peer's highest data shred of the slot, if it reaches `shred_index` or ends the slot.
     HighestWindowIndex { slot: Slot, shred_index: u64 },

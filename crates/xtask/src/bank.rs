@@ -1,5 +1,5 @@
-//! `cargo xtask bank`: checks that each bug planted in the bank is seen, by the chains that agave's bank agreed with
-//! (`crates/conformance`), or by the unit test that `crates/bank/planted.toml` names.
+//! `cargo xtask bank` checks that each bug planted in the bank is detected, either by the test chains verified against
+//! agave (`crates/conformance`) or by the unit test that `crates/bank/planted.toml` names.
 
 use {
     crate::{planted, sim::PlantedBuild, tidy},
@@ -16,7 +16,7 @@ pub struct Args {
     only: String,
 }
 
-/// Runs the check, and fails with the names of the bugs that went undetected.
+/// Tests each bug planted in the bank, and fails with the names of those that went undetected.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     let root = tidy::root()?;
     let mut tested = planted::of_the_gates(&root)?;

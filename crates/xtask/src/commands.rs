@@ -12,7 +12,7 @@ use {
 const COMPILING: [&str; 7] = ["build", "check", "clippy", "run", "test", "nextest run", "install"];
 const FLAG: &str = "--ignore-rust-version";
 
-/// Reports each cargo call that lacks the flag.
+/// Reports each cargo call in our scripts that lacks `--ignore-rust-version`.
 pub fn check(root: &Path) -> Result<Vec<String>> {
     let mut breaches = Vec::new();
     for file in scripts(root)? {

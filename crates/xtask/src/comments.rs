@@ -2,12 +2,12 @@
 
 use crate::sources::Source;
 
-/// rustfmt wraps code at this width, but leaves comments alone.
+/// The widest allowed comment line. rustfmt wraps code at this width, but leaves comments alone.
 const COLUMNS_MAX: usize = 120;
 /// The openings of a doc comment that leave the reader to guess its subject.
 const OPENINGS: [&str; 7] = ["What", "Who", "Whose", "Whoever", "Of", "As", "The same"];
 
-/// Reports each line that breaks one of the three rules.
+/// Reports comments that are too wide, doc comments that open without a subject, and undocumented public functions.
 pub fn check(sources: &[Source]) -> Vec<String> {
     let mut breaches = Vec::new();
     for source in sources {
@@ -36,7 +36,6 @@ pub fn check(sources: &[Source]) -> Vec<String> {
     breaches
 }
 
-/// Returns true for a line that is too wide and is a comment or ends in one.
 fn is_wide_comment(line: &str) -> bool {
     // After an odd number of quotes, the slashes are part of a string.
     let is_outside_strings = |at: usize| line[..at].replace("\\\"", "").matches('"').count().is_multiple_of(2);

@@ -14,7 +14,6 @@ use {
     },
 };
 
-/// The folders whose coverage is reported.
 const FOLDERS: [&str; 4] = ["crates/failover/src", "crates/role/src", "crates/fence/src", "tower-storage/src"];
 
 /// The number of executable lines, and of those that ran.

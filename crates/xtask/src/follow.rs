@@ -45,7 +45,7 @@ pub struct Releases {
     new: String,
 }
 
-/// Compares two releases.
+/// Compares the feature gates or the sources of two agave releases.
 pub fn run(args: &Args) -> Result<()> {
     let (Comparison::Gates(releases) | Comparison::Sources { releases, .. }) = &args.what;
     ensure!(releases.old != releases.new, "{} is compared with itself: name two releases", releases.old);

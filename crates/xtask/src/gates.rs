@@ -1,4 +1,4 @@
-//! Checks that `crates/bank/gates.toml` says for each of the engine's feature gates who implements its rules.
+//! Checks that `crates/bank/gates.toml` says for each feature gate whether we or the linked agave crates implement it.
 
 use {
     crate::{
@@ -33,7 +33,8 @@ struct GateSections {
     always: BTreeMap<String, String>,
 }
 
-/// Checks that each gate is in one section, that our code reads ours, and that the node reports the engine's release.
+/// Checks that `gates.toml` lists each feature gate once, that our code reads the gates that we implement, and that the
+/// node reports the version of the agave crates that it links.
 pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
     let text = fs::read_to_string(root.join(FILE)).with_context(|| format!("reading {FILE}"))?;
     let sections: GateSections = toml::from_str(&text).with_context(|| format!("parsing {FILE}"))?;

@@ -15,7 +15,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Reads the rows between the two `tidy:table` marks: | `folder` | layer | … |
+    /// Parses the table of crate folders and layers between the two `tidy:table` marks of docs/ARCHITECTURE.md.
     pub fn parse(document: &str) -> Result<Self> {
         let (_, rest) =
             document.split_once("<!-- tidy:table -->").context("docs/ARCHITECTURE.md has no tidy:table mark")?;

@@ -1,4 +1,4 @@
-//! Checks that no stages block on each other's links in a cycle, which would deadlock once the links are full.
+//! Checks that no stages block on each other's links (bounded channels) in a cycle, which would deadlock when full.
 
 use {
     anyhow::{Context, Result, ensure},
@@ -11,7 +11,7 @@ use {
 
 const TOPOLOGY: &str = "crates/node/src/topology.rs";
 
-/// Reports a cycle of blocking links, and any stage that could block on the gRPC stream.
+/// Reports a cycle of blocking channels between stages, and any stage that could block on the gRPC stream.
 pub fn check(root: &Path) -> Result<Vec<String>> {
     let text = fs::read_to_string(root.join(TOPOLOGY)).with_context(|| format!("reading {TOPOLOGY}"))?;
     let circle = circle(&waits(&text)?);
@@ -19,7 +19,7 @@ pub fn check(root: &Path) -> Result<Vec<String>> {
     Ok(circles.chain(depends_on_stream(&text)).collect())
 }
 
-/// A vote never waits for a gRPC subscriber, so every end of the link `stream` must drop what does not fit.
+/// Reports a sender to the gRPC stream's channel that can block, because a vote must never wait for a subscriber.
 fn depends_on_stream(text: &str) -> Option<String> {
     let end = text.lines().find(|line| line.ends_with("> => stream,") && !line.contains(": LossySender<"))?;
     Some(format!("{TOPOLOGY}: `{}` lets a stage depend on the stream", end.trim()))

@@ -1,4 +1,4 @@
-//! Some lists name code as text, and would silently stop working when that code is renamed. This check finds each name.
+//! Checks that the modules and tests named in log filters, test filters and similar lists still exist after a rename.
 
 use {
     crate::sources::Source,
@@ -6,7 +6,7 @@ use {
     std::{collections::BTreeSet, fs, path::Path},
 };
 
-/// Reports each name of code that no longer exists, and each list in which no name is found any more.
+/// Reports each module or test that a file lists by name but that is gone, and each such file that yields no names.
 pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
     let modules = BTreeSet::from_iter(sources.iter().map(module_path));
     let mut breaches = Vec::new();
@@ -23,7 +23,7 @@ pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
     Ok(breaches)
 }
 
-/// A name that begins with `::` may be a module of any crate.
+/// Reports the `names` from `file` that are not in `modules`. One that begins with `::` may be in any crate.
 fn missing(file: &str, names: &[String], modules: &BTreeSet<String>) -> Vec<String> {
     if names.is_empty() {
         return vec![format!("{file} names no code: has its list another form now?")];
@@ -33,13 +33,13 @@ fn missing(file: &str, names: &[String], modules: &BTreeSet<String>) -> Vec<Stri
     gone.map(|name| format!("{file} names {name}, which does not exist")).collect()
 }
 
-/// Returns `node::stages::replay` for `crates/node/src/stages/replay.rs`, and `validator::timed` for that test.
+/// Returns a source file's module path, such as `node::stages::replay` or, for a test, `validator::timed`.
 fn module_path(source: &Source) -> String {
     let parts = source.path.trim_start_matches("crates/").trim_end_matches(".rs").split('/');
     Vec::from_iter(parts.filter(|part| !["src", "tests", "lib", "main"].contains(part))).join("::").replace('-', "_")
 }
 
-/// Returns the alternatives in each piece of `text` that lies between `start` and one of the characters of `ends`.
+/// Returns the `|`-separated names in each piece of `text` between `start` and one of the characters of `ends`.
 fn between<'a>(text: &'a str, start: &'a str, ends: &'a str) -> impl Iterator<Item = String> + 'a {
     let pieces = text.split(start).skip(1).filter_map(|rest| rest.split(|it| ends.contains(it)).next());
     pieces.flat_map(|piece| piece.split('|')).map(|name| name.trim_matches(['(', ')']).to_owned())

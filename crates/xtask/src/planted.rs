@@ -1,5 +1,5 @@
-//! Planted bugs are data (`crates/sim/planted`, `crates/conformance/planted.toml`, `crates/bank/planted.toml`). Tidy
-//! checks that they still fit the product, and they are put into a scratch copy of the tree to be seen.
+//! Plants deliberate bugs in a scratch copy of the workspace, for tests to detect, and checks that their patches still
+//! apply. They are defined in `crates/sim/planted`, `crates/conformance/planted.toml` and `crates/bank/planted.toml`.
 
 use {
     crate::layers,
@@ -31,7 +31,7 @@ pub struct TestedBug {
 }
 
 impl TestedBug {
-    /// Returns the name of the test target that has the package's unit tests in the copy. Cargo can build a named
+    /// Returns the test target that has the package's unit tests in the scratch workspace. Cargo can build a named
     /// target with the features of the whole workspace, whereas `--package` would compile dependencies again.
     pub fn target(&self) -> String {
         format!("planted_{}", self.package.replace('-', "_"))
@@ -49,9 +49,9 @@ struct Bug {
 }
 
 const BUGS: &str = "crates/sim/planted/bugs.toml";
-/// The bugs that the recorded conformance chains must detect.
+/// The file of planted bank bugs that the recorded conformance chains must detect.
 const BUGS_OF_THE_BANK: &str = "crates/conformance/planted.toml";
-/// Each of these has a unit test that must fail with it.
+/// The file of bugs planted in feature-gated code, each with a unit test that must detect it.
 const BUGS_OF_THE_GATES: &str = "crates/bank/planted.toml";
 const NAMES: &str = "crates/sim/src/mutants.rs";
 const TYPES: &str = "crates/types/src/lib.rs";
@@ -129,8 +129,8 @@ pub fn scratch(root: &Path, target: &Path, tested: &[TestedBug]) -> Result<PathB
     Ok(copy)
 }
 
-/// Marks our crates' version in the manifest or the lock file. Cargo distinguishes builds in one folder by name and
-/// version, and could otherwise take the copy's build for the tree's.
+/// Gives our crates another version in the scratch copy's manifest or lock file. Cargo tells builds in one folder apart
+/// by name and version, and could otherwise mistake the build with planted bugs for the real one.
 fn renumber(text: &str) -> Result<String> {
     let mut ours = false;
     let lines = text.lines().map(|line| {
@@ -153,7 +153,7 @@ fn load(root: &Path, path: &str) -> Result<PlantedBugs> {
     toml::from_str(&text).with_context(|| format!("parsing {path}"))
 }
 
-/// Returns the bugs in the rules of feature gates, with their tests.
+/// Returns the bugs planted in feature-gated code, with the tests that must detect them.
 pub fn of_the_gates(root: &Path) -> Result<Vec<TestedBug>> {
     Ok(load(root, BUGS_OF_THE_GATES)?.tested)
 }
@@ -191,7 +191,7 @@ fn plant(text: String, bugs: &[&Bug]) -> Result<String> {
     Ok(planted)
 }
 
-/// Returns the names of the bugs in a replacement.
+/// Returns the bug names in the `mutant("name")` calls of a planted bug's replacement code.
 fn asked_for(after: &str) -> impl Iterator<Item = String> {
     after.split("mutant(\"").skip(1).filter_map(|rest| rest.split('"').next()).map(str::to_owned)
 }

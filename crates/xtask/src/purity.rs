@@ -1,4 +1,4 @@
-//! Checks that layers 0 to 2 are pure: they use no clock, thread, entropy, file, socket, environment or global state.
+//! Checks that the crates of layers 0 to 2 use no clock, thread, entropy, file, socket, environment or global state.
 
 use crate::{layers::Table, sources::Source};
 
@@ -27,7 +27,7 @@ const FORBIDDEN: [(&str, &str); 22] = [
     ("Atomic", "state beside its machines"),
 ];
 
-/// The exceptions, which spread pure work over threads or cache tables. None of them changes a result.
+/// The files of pure crates that may use threads or global caches, each with the allowed word. None changes a result.
 const ALLOWED: [(&str, &str); 12] = [
     ("crates/ed25519/src/equations.rs", "LazyLock"),
     // The switch between SIMD and portable code changes no result either.
@@ -45,7 +45,7 @@ const ALLOWED: [(&str, &str); 12] = [
     ("crates/shred/src/shredder.rs", "rayon"),
 ];
 
-/// Reports each impure line in layers 0 to 2.
+/// Reports each use of I/O, clocks, threads or global state in the crates that must be pure (layers 0 to 2).
 pub fn check(sources: &[Source], table: &Table) -> Vec<String> {
     let mut breaches = Vec::new();
     for row in table.rows.iter().filter(|row| row.layer <= 2) {

@@ -12,7 +12,7 @@ const FILE: &str = "crates/xtask/ratchet.toml";
 const HEAD: &str =
     "# Files that are too long and may only shrink. `cargo xtask tidy --ratchet` lowers the numbers.\n\n";
 
-/// The allowed length of each file that exceeds the limit.
+/// The allowed number of lines of each source file that exceeds the general limit on file length.
 #[derive(Serialize, Deserialize, Default, PartialEq, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct Ratchet {
@@ -25,13 +25,13 @@ pub fn load(root: &Path) -> Result<Ratchet> {
     toml::from_str(&text).with_context(|| format!("parsing {FILE}"))
 }
 
-/// Lowers the recorded limits to what is measured now. It never raises a limit or adds one.
+/// Lowers the limits in `ratchet.toml` to the files' current lengths. It never raises a limit or adds one.
 pub fn tighten(root: &Path, sources: &[Source]) -> Result<()> {
     let text = toml::to_string(&lowered(&load(root)?, sources))?;
     fs::write(root.join(FILE), format!("{HEAD}{text}")).with_context(|| format!("writing {FILE}"))
 }
 
-/// Reports each file that is too long, and an allowance that is larger than its file, since growth could hide in it.
+/// Reports each file that is too long, and each limit in `ratchet.toml` that would let its file grow again.
 pub fn check(sources: &[Source], ratchet: &Ratchet) -> Vec<String> {
     let too_long = long_files(sources).filter_map(|(file, lines)| {
         let limit = ratchet.lines.get(file).copied().unwrap_or(LINES_MAX);

@@ -132,7 +132,6 @@ impl PlantedBuild {
         Ok(Self { executables: paths.map(PathBuf::from).collect() })
     }
 
-    /// Returns a command that runs the executable of this target.
     fn command(&self, target: &str) -> anyhow::Result<Command> {
         // The file name of a test ends with a hash.
         let is_named = |name: &str| name == target || name.rsplit_once('-').is_some_and(|(name, _)| name == target);
@@ -154,7 +153,7 @@ impl PlantedBuild {
         Ok(ran.status.success())
     }
 
-    /// Returns the bugs that are not seen. A bug is seen if its test passes without it and fails with it.
+    /// Returns the undetected planted bugs. A bug is detected if its test passes without it and fails with it.
     pub(crate) fn survivors(&self, tested: &[TestedBug]) -> anyhow::Result<Vec<String>> {
         let mut survivors = Vec::new();
         for tested @ TestedBug { bug, test, .. } in tested {

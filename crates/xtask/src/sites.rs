@@ -1,4 +1,4 @@
-//! Keeps the code that safety rests on in few places: one function creates each proof of a record, and one crate signs.
+//! Checks that only one crate signs, and that each type that proves a vote store write is constructed in one place.
 
 use crate::sources::Source;
 
@@ -6,7 +6,7 @@ use crate::sources::Source;
 const MADE_ONCE: [&str; 5] =
     ["RecordedTowerVote", "RecordedVotes", "LeaderSlotClaim", "SignedTowerVote", "SignedVotes"];
 
-/// The code that may sign. Only the first uses the node's keys, and the others make their own for a rehearsal or test.
+/// The paths whose code may sign. Only the first uses the node's keys, and the others use throwaway keys.
 const SIGNERS: [&str; 7] = [
     "crates/identity/src/",
     "crates/admin/src/store_inspector/rehearse.rs",
@@ -17,7 +17,7 @@ const SIGNERS: [&str; 7] = [
     "crates/xtask/src/",
 ];
 
-/// Reports each proof type that is not constructed in exactly one place.
+/// Reports each safety-critical type in `MADE_ONCE` that is not constructed in exactly one place.
 pub fn construction(sources: &[Source]) -> Vec<String> {
     MADE_ONCE
         .iter()
@@ -44,7 +44,7 @@ fn makes(line: &str, literal: &str) -> bool {
     !is_word && !defines && !before.trim().is_empty()
 }
 
-/// Reports each signature that is made outside `SIGNERS`.
+/// Reports each line of code that signs outside the paths in `SIGNERS`.
 pub fn signatures(sources: &[Source]) -> Vec<String> {
     let elsewhere = sources.iter().filter(|source| !SIGNERS.iter().any(|place| source.path.starts_with(place)));
     let calls = elsewhere.flat_map(|source| {
@@ -60,7 +60,7 @@ pub fn signatures(sources: &[Source]) -> Vec<String> {
         .collect()
 }
 
-/// A node whose votes are blank would be green and mute.
+/// Reports calls of `with_blank_votes` outside the simulator. Such a node would look healthy but send unsigned votes.
 pub fn blank_votes(sources: &[Source]) -> Vec<String> {
     let mut outside = sources.iter().filter(|source| !source.path.starts_with("crates/xtask/"));
     if !outside.any(|source| source.text.contains("::with_blank_votes")) {

@@ -17,7 +17,7 @@ pub struct Args {
     ratchet: bool,
 }
 
-/// Runs all checks, and fails if any reports a breach.
+/// Runs all of the repository's lint checks, and fails if any reports a violation.
 pub fn run(args: &Args) -> Result<()> {
     let root = root()?;
     let document = root.join("docs/ARCHITECTURE.md");

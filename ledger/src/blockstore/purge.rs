@@ -30,7 +30,7 @@ impl Blockstore {
         Ok(self.forget_below(slot)?.len())
     }
 
-    /// Counts a new root, and drops the oldest slots if the ledger is over its limit.
+    /// Adds a new root's shreds to the blockstore's size, and purges the oldest slots if that exceeds the limit.
     pub(super) fn keep_within_limit(&mut self, root: Slot) -> Result<(), BlockstoreError> {
         let Some(cleanup) = &mut self.cleanup else { return Ok(()) };
         cleanup.add(root);
@@ -40,7 +40,7 @@ impl Blockstore {
         started.map_err(BlockstoreError::io("starting to clean", &self.shared.dir))
     }
 
-    /// Returns the slots that were below `slot`. Their files are left to the caller.
+    /// Marks all slots below `slot` as purged, drops them from memory and returns them. The caller deletes their files.
     fn forget_below(&mut self, slot: Slot) -> Result<Vec<Slot>, BlockstoreError> {
         let gone = self.shared.slots_in(..slot);
         gone.iter().for_each(|old| self.forget(*old));

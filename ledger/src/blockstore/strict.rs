@@ -1,4 +1,4 @@
-//! The writer's part of SIMD-0504: which slots the rules hold for, and what becomes of a block that breaks one.
+//! Decides which slots get the FEC set checks of SIMD-0504 on insert, and marks a block that fails them as dead.
 
 use {
     super::Blockstore,
@@ -13,15 +13,13 @@ impl Blockstore {
         self.strict_from = slot;
     }
 
-    /// Returns whether an insert checks the FEC sets that it completes. Our own shredder makes only valid ones.
+    /// Returns whether an insert checks completed FEC sets against SIMD-0504. Our own shreds need no check.
     pub(super) fn is_strict(&self, slot: Slot, source: Source) -> bool {
         source != Source::Own && !self.refetched.contains(&slot) && self.strict_from.is_some_and(|from| slot >= from)
     }
 
-    /// Marks the slot dead if the insert found an invalid set. A slot that is dead already is not reported again.
-    ///
-    /// The caller holds the slot's lock and has not written the shreds yet. So neither a reader nor the process that
-    /// follows a crash finds the invalid set without the mark.
+    /// Marks the slot dead if an insert found an invalid FEC set, unless it is dead already. The caller holds the
+    /// slot's lock and has not written the shreds yet, so they are never seen without the mark, even after a crash.
     pub(super) fn mark_dead_if_invalid(
         &mut self,
         slot: Slot,

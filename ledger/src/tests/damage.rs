@@ -1,4 +1,4 @@
-//! Any flipped bit or truncation in any file of the ledger is reported or harmless, and a check changes nothing.
+//! Tests that any flipped bit or truncation in a ledger file is reported or harmless, and that checking writes nothing.
 
 use {super::*, std::collections::BTreeMap, std::path::PathBuf};
 

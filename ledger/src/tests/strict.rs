@@ -1,4 +1,4 @@
-//! FEC sets under the rules of SIMD-0504.
+//! Tests the blockstore's checks of FEC sets against SIMD-0504.
 
 use {
     super::*,
@@ -14,7 +14,7 @@ fn strict_run() -> Run {
     run
 }
 
-/// Returns a block of three sets of which number `faulty` has the fault, each set as its data and its coding shreds.
+/// Returns the data and coding shreds of each of a block's three FEC sets. Number `faulty` has the fault.
 fn faulty_block(slot: Slot, faulty: u32, fault: Fault) -> Vec<Vec<Shred>> {
     let shredder = Shredder::new(slot, slot - 3, testing::VERSION, 1).unwrap();
     let mut cursor = Cursor::start(BlockId::default());
@@ -29,12 +29,12 @@ fn faulty_block(slot: Slot, faulty: u32, fault: Fault) -> Vec<Vec<Shred>> {
     (0..3).map(make).collect()
 }
 
-/// Returns the shreds at these places in each set.
+/// Returns the shreds at these positions within each FEC set of the block.
 fn select(block: &[Vec<Shred>], places: impl Iterator<Item = usize> + Clone) -> Vec<Shred> {
     block.iter().flat_map(|set| places.clone().map(|place| set[place].clone())).collect()
 }
 
-/// Returns whether the fault moves a data shred out of its set, so that data shreds alone never complete the set.
+/// Returns whether the fault moves a data shred out of its FEC set, so that data shreds alone never complete it.
 fn loses_a_data_shred(fault: Fault) -> bool {
     matches!(fault, Fault::Slot(place) | Fault::SetIndex(place) if place < 32)
 }

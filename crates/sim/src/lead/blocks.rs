@@ -1,4 +1,4 @@
-//! The blocks of the machines: signed FEC sets without transactions, of one shred each.
+//! Produces the simulated validator's blocks: signed FEC sets of one shred each, without transactions.
 
 use {
     crate::{alpenglow::block_of, node::OpenBlock, world::World},
@@ -7,7 +7,7 @@ use {
 };
 
 impl World {
-    /// Signs and sends one of the `SETS` ordinary FEC sets of the open block. The last one completes the block.
+    /// Signs and sends one of the `SETS` ordinary FEC sets of the block in production. The last one completes it.
     pub fn lead_set(&mut self, node: usize, slot: Slot, set: u32) {
         if !self.send_set(node, slot, None) || set + 1 < SETS {
             return;
@@ -51,8 +51,8 @@ impl World {
         self.process(node)?.producing.as_mut().filter(|producing| producing.slot == slot)
     }
 
-    /// Signs and releases the next set, which is a marker if there is a `new_parent`. Returns false if the block is not
-    /// in production any more, or if the signature was refused.
+    /// Signs and sends the block's next FEC set, which is an UpdateParent marker if there is a `new_parent`. Returns
+    /// false if the block is no longer in production, or if signing was refused.
     fn send_set(&mut self, node: usize, slot: Slot, new_parent: Option<Block>) -> bool {
         let (salt, now, is_cut) = (self.rng.next(), self.now, self.hosts[node].cluster_cut);
         let Some(process) = self.hosts[node].process.as_mut() else { return false };
@@ -106,7 +106,7 @@ fn shred(signature: &[u8], slot: Slot, set: u32, content: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The FEC sets of a block, without that of an UpdateParent marker.
+/// The number of FEC sets in a simulated block, not counting that of an UpdateParent marker.
 pub const SETS: u32 = 3;
-/// The first version number of our own blocks. Each machine has its own, so their blocks for one slot differ.
+/// The base of the per-machine numbers that make two machines' blocks for the same slot differ.
 const OWN_VERSIONS: u8 = 100;

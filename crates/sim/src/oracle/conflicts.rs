@@ -1,4 +1,4 @@
-//! Checks all votes and blocks of a finished run against each other.
+//! Checks all votes and blocks of a finished simulation for conflicts with each other.
 
 use {
     super::Oracle,
@@ -8,8 +8,8 @@ use {
 };
 
 impl Oracle {
-    /// Checks for conflicting votes (I1) and blocks (I2) with the auditor, which shares no code with the voter. It sees
-    /// only towers, so it gets each span between two losses of the store alone. The chain's forks then check all votes.
+    /// Checks for conflicting votes (I1) and blocks (I2) with the independent auditor. That sees only towers, so it
+    /// checks each period between vote store losses separately. All votes are then checked against the real forks.
     pub fn judge(&mut self, chain: &Chain) {
         let released = std::mem::take(&mut self.released);
         let mut from = 0;
@@ -48,8 +48,8 @@ impl Oracle {
         }
     }
 
-    /// Describes a vote that violates an earlier vote's lockout, if there is one. It is excused only if the store has
-    /// lost the earlier vote, and the later voter had not seen that vote when it became active.
+    /// Describes a vote that violates an earlier vote's lockout, if there is one. It is excused only if the vote store
+    /// has lost the earlier vote, and the later voter had not seen that vote when it became active.
     fn contradiction(&self, chain: &Chain) -> Option<String> {
         let places: Vec<Option<usize>> = self.casts.iter().map(|cast| chain.find(&cast.block)).collect();
         for (later, at) in self.casts.iter().zip(&places) {

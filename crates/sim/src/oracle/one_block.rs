@@ -1,4 +1,4 @@
-//! One slot claim covers one block, with or without an UpdateParent marker.
+//! Checks that a process signs only one block per leader slot, with or without an UpdateParent marker.
 
 use {
     std::collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! Judges leader slot claims by the history of the window record alone.
+//! Checks that a process signs blocks only for leader slots that its writes to the vote store have reserved.
 
 use {
     std::collections::BTreeMap,
@@ -6,7 +6,7 @@ use {
     tandem_types::{InstanceId, Slot, Term},
 };
 
-/// The slots that each owner may make blocks for.
+/// The leader slots that each owner of the identity has reserved in the vote store, and so may produce blocks for.
 #[derive(Default)]
 pub struct SlotClaims(BTreeMap<(Term, InstanceId), ClaimedSlots>);
 
@@ -14,12 +14,12 @@ pub struct SlotClaims(BTreeMap<(Term, InstanceId), ClaimedSlots>);
 struct ClaimedSlots {
     above: Option<Slot>,
     through: Slot,
-    /// The highest slot for which this owner has signed a block.
+    /// The highest slot for which this owner of the identity has signed a block.
     signed: Option<Slot>,
 }
 
 impl SlotClaims {
-    /// Notes that an owner has replaced the record `before` by `window`. Returns what is wrong with that, if anything.
+    /// Notes a write to the record of reserved leader slots. Fails if it lowers the watermark or frees a used slot.
     pub fn written(
         &mut self,
         owner: (Term, InstanceId),
@@ -41,7 +41,7 @@ impl SlotClaims {
         }
     }
 
-    /// Notes that an owner has signed a part of a block. Returns false if the slot is not that owner's.
+    /// Notes that the identity's owner has signed part of a block. Returns false if it had not reserved the slot.
     pub fn signed(&mut self, owner: (Term, InstanceId), slot: Slot) -> bool {
         self.0.get_mut(&owner).is_some_and(|claimed| {
             claimed.signed = claimed.signed.max(Some(slot));

@@ -1,6 +1,6 @@
-//! Checks the property of the failover policy. If the store answers, a machine could safely vote, and no operator has
-//! asked for silence, then the identity votes within a bounded time. While its votes count, the owner does not change
-//! unasked.
+//! Checks that failover is live and stable. If the vote store answers, a machine could safely vote, and no operator has
+//! stopped voting, then the identity votes within a bounded time. While its votes count, the identity moves to another
+//! machine only on request.
 //!
 //! The checks use what the simulation has done to the machines, and nothing that the machines have concluded.
 
@@ -17,15 +17,15 @@ use {
 pub(super) struct Property {
     /// The time since which the identity should have voted.
     owed_since: Time,
-    /// The time since which the owner's votes have been lost, although another machine could vote.
+    /// The time since which the voting machine's votes have been lost, although another machine could vote.
     failing_since: Time,
     /// When a vote last reached the cluster from a machine without a fault.
     voted_at: Time,
     /// When the cluster last stood still, or lockouts last kept the identity from voting.
     hindered_at: Time,
-    /// When more than one machine last lost its votes.
+    /// The last time at which the votes of more than one machine could not reach the cluster.
     all_failed_at: Option<Time>,
-    /// When each machine last lost its votes or was cut off.
+    /// For each machine, the last time at which the network dropped its votes or cut it off.
     faulty_at: Vec<Option<Time>>,
     /// The machine on which an operator has run `validator exit`, and when, until it owns the identity again.
     exited: Option<(usize, Time)>,
@@ -34,7 +34,7 @@ pub(super) struct Property {
 }
 
 impl Property {
-    /// Returns the state at the start of a run with this many machines.
+    /// Returns the liveness checker for a new simulation with this many machines.
     pub fn new(machines: usize) -> Self {
         let faulty_at = vec![None; machines];
         Self {
@@ -49,7 +49,7 @@ impl Property {
         }
     }
 
-    /// Notes that an operator has run `validator exit` on the owner.
+    /// Notes that an operator has run `validator exit` on the machine that owns the identity.
     pub fn note_exit(&mut self, node: usize, now: Time) {
         self.exited = Some((node, now));
     }
@@ -65,7 +65,7 @@ impl Property {
 }
 
 impl World {
-    /// Checks that the identity has not been silent for longer than the bounds allow.
+    /// Checks that the identity has not gone too long without voting while some machine could have voted.
     pub(super) fn check_property(&mut self) {
         self.note_faults();
         let (now, owner) = (self.now, self.stored_owner());
@@ -103,7 +103,7 @@ impl World {
         run.property.voted_at = now;
     }
 
-    /// Checks a machine that asks the owner for the identity, or claims it from the owner of this term.
+    /// Checks that a machine has a valid reason to request or take the identity from the owner of `term`.
     pub fn check_takeover(&mut self, node: usize, term: Term) {
         let (Some(run), Some(process)) = (&self.unattended, &self.hosts[node].process) else { return };
         let config = &self.hosts[node].spec.config;
@@ -133,7 +133,7 @@ impl World {
         self.oracle.violate("stable owner", format!("node {node} takes the identity unasked {what}"));
     }
 
-    /// Checks that the pair has begun a block in each of its slots since a planned handover was asked for.
+    /// Checks that some machine has begun a block in each of our leader slots since a planned handover was requested.
     pub(super) fn check_blocks(&mut self) {
         // A machine that stands for 0.2.0 releases the identity, and may lose a window.
         if self.hosts.iter().any(|host| !host.spec.has_machine_id) {
@@ -192,15 +192,15 @@ impl World {
     }
 }
 
-/// The identity votes within this time if the store shows that it has no running owner.
+/// The longest allowed time without a vote when the vote store shows that no running process owns the identity.
 const SILENT_MAX: Time = 6 * SECOND;
-/// The identity votes within this time if only the chain shows that the owner's votes are lost. Slots take 400 ms.
+/// The longest allowed time without a landed vote when only the chain shows that votes are lost. Slots take 400 ms.
 const FAILING_MAX: Time = 18 * SECOND;
-/// Machines that all lose their votes try in turns, with at most this delay.
+/// The longest delay between takeovers when no machine's votes land, so that the machines try in turns.
 const RETRY_DELAY_MAX: Time = 32 * SECOND;
-/// The extra time allowed under Tower BFT, where a vote needs a block and its loss shows only after more blocks.
+/// The extra time allowed for a failover under Tower BFT, where a lost vote shows only after several more blocks.
 const TOWER_SLACK: Time = 10 * SECOND;
-/// The chain shows lost votes for this long after the fault has ended.
+/// The time after a fault has ended for which the chain still shows missing votes, which justify a takeover.
 const EVIDENCE_LASTS: Time = 25 * SECOND;
 const WARM_UP: Time = 11 * SECOND;
 const SETTLE: Time = 3 * SECOND;

@@ -9,9 +9,9 @@ pub struct Plan {
     pub heals_at: MonoTime,
     pub loss_permille: u64,
     pub delay_max_ms: u64,
-    /// A leader takes this much longer for a window, at most.
+    /// The longest random delay that a leader adds to the production of its leader window.
     pub leader_delay_max_ms: u64,
-    /// The chance in a thousand that the vote store refuses a write because the term has ended.
+    /// The chance in a thousand that the vote store refuses a write as if the node had lost the identity.
     pub refused_permille: u64,
     /// The validator that runs as two processes with separate vote histories, if any.
     pub twin: Option<usize>,
@@ -26,7 +26,7 @@ pub enum Fault {
 }
 
 impl Plan {
-    /// Draws the faults for validators with these stakes. A twin always has less than a fifth of the stake.
+    /// Draws the faults for validators with these stakes. One that runs twice has less than a fifth of the stake.
     pub fn draw(rng: &mut Rng, stakes: &[u64]) -> Self {
         let heals_at = MonoTime::from_millis(rng.between(8_000, 25_000));
         let total: u64 = stakes.iter().sum();

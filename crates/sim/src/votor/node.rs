@@ -16,7 +16,6 @@ pub struct Node {
     /// The Votor state machine, or `None` while the node is down.
     pub machine: Option<Voter<Token>>,
     pub disk: Disk,
-    /// Blocks that this process has executed.
     pub executed: BTreeSet<Block>,
     /// The blocks that the node is repairing.
     pub wanted: BTreeSet<Block>,
@@ -41,7 +40,7 @@ pub struct Disk {
     pub floor: Slot,
     /// The highest root that was written to the vote store.
     pub closed: Slot,
-    /// The highest leader slot that the node has claimed.
+    /// The highest leader slot that the node has reserved for block production.
     pub led: Slot,
 }
 

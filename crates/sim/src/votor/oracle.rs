@@ -59,7 +59,7 @@ impl VotorOracle {
         self.blocks.insert(block, parent);
     }
 
-    /// Checks that the vote store would accept a proposed vote. `closed` is the highest root that the store has.
+    /// Checks that the vote store would accept a proposed vote. `closed` is the highest root written to it.
     pub fn proposed(&mut self, voter: usize, proposal: Proposal, closed: Slot) {
         let parent = match proposal.vote {
             Vote::Notarize { slot, block } => self.blocks.get(&Block { slot, id: block }).copied(),

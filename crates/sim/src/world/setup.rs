@@ -54,7 +54,7 @@ impl World {
         world
     }
 
-    /// Returns a world under Alpenglow with random faults, in which one of the jobs of `maintenance.rs` is done.
+    /// Returns an Alpenglow simulation with random faults, in which `pair replace` or `pair rescue` is run.
     pub fn under_maintenance(seed: u64, verbose: bool) -> Self {
         let mut rng = Rng::new(seed);
         let profile = Profile::draw(&mut rng).under_alpenglow(&mut rng).for_maintenance();

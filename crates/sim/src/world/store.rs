@@ -98,7 +98,7 @@ impl World {
         self.after(delay, Event::Node { node, process, what: NodeEvent::Answer { call, answer } });
     }
 
-    /// Sends a change of the store to each node's watch, with random delay and loss.
+    /// Sends an etcd change event to each node's watch, with random delay and loss.
     pub(super) fn watched(&mut self, event: WatchEvent) {
         for node in 0..self.hosts.len() {
             if self.hosts[node].etcd_cut.is_some() || self.is_shut_out(node) || (self.storm && self.rng.permille(300)) {

@@ -1,7 +1,7 @@
 //! Writes snapshot archives whose accounts have mainnet's mix of sizes, for `ci/bench/snapshot`.
 //!
 //! Usage: `mainnet_state LEDGER FOLDER ACCOUNTS DELEGATIONS VOTERS LARGE_ACCOUNTS [tokens]`. LEDGER has the genesis.
-//! Each archive is followed by a line with the flags with which the genesis' validator goes on from it.
+//! For each archive, it prints the flags that start the genesis validator from that archive.
 
 mod state;
 

@@ -1,7 +1,7 @@
-//! Generates a state in mainnet's shape without ever holding it in memory or on disk.
+//! Generates a mainnet-like set of accounts without ever holding it in memory or on disk.
 //!
 //! The accounts are written by blocks after the genesis, so the bank computes the lattice hash and the bank hash. The
-//! store forgets them when their block is rooted, and generates them again from the same seed for the archive.
+//! accounts store drops them when their block is rooted, and they are regenerated from the same seed for the archive.
 
 use {
     rand::{Rng, SeedableRng, rngs::StdRng},
@@ -26,16 +26,16 @@ use {
 
 pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-/// Sets how many accounts of each kind the generator adds to those of the genesis.
+/// The number of accounts of each kind that the generator adds to those of the genesis.
 #[derive(Clone, Copy)]
 pub struct Shape {
-    /// Counts the ordinary accounts, which have mainnet's mix of sizes.
+    /// The number of ordinary accounts, which have mainnet's mix of sizes.
     pub accounts: u64,
-    /// Counts the stake accounts, each of which delegates 1 SOL.
+    /// The number of stake accounts, each of which delegates 1 SOL.
     pub delegations: u64,
-    /// Counts the vote accounts that never vote. They get a tenth of the delegations, so that the rest can root.
+    /// The number of vote accounts that never vote. They get only a tenth of the delegations, so the cluster can root.
     pub voters: u64,
-    /// Counts the accounts of 1 to 10 MiB, like the programs that mainnet's blocks keep naming.
+    /// The number of accounts of 1 to 10 MiB, like the programs that mainnet's transactions often load.
     pub large_accounts: u8,
     /// Makes every ordinary account a token account. Each wallet has ten, and each mint a thousand.
     pub has_tokens: bool,
@@ -114,7 +114,7 @@ pub fn write_archives(genesis: &Genesis, shape: Shape, folder: &Path) -> Result<
     Ok(archives)
 }
 
-/// No node replays these blocks, so any hashes do for their ticks.
+/// Fills the bank with ticks and freezes it. The tick hashes are random, because no node replays the block.
 fn finish(bank: &Bank) {
     let mut rng = StdRng::seed_from_u64(!bank.slot());
     while !bank.is_complete() {
@@ -124,7 +124,7 @@ fn finish(bank: &Bank) {
     bank.freeze();
 }
 
-/// Returns vote and stake accounts that are like the first ones of the genesis.
+/// Generates vote and stake accounts, with the genesis' first delegation and its vote account as templates.
 fn voters_and_delegations(bank: &Bank, shape: Shape) -> Result<Vec<(Pubkey, AccountSharedData)>> {
     let first = bank.stakes().delegations().next().and_then(|(key, _)| bank.account(key));
     let mut template = first.ok_or("the genesis has no stake")?;
@@ -147,7 +147,7 @@ fn voters_and_delegations(bank: &Bank, shape: Shape) -> Result<Vec<(Pubkey, Acco
     Ok(accounts)
 }
 
-/// Says which accounts each block writes.
+/// The parameters that determine which generated accounts each block writes.
 #[derive(Clone, Copy)]
 struct Plan {
     shape: Shape,
@@ -180,7 +180,7 @@ impl Plan {
         })
     }
 
-    /// A wallet's or a mint's address is its number and 24 bytes of 1 or 2. Its accounts lie all over the state.
+    /// Generates a token account. Its wallet and mint rotate with `number`, so the accounts of each are spread out.
     fn token(self, number: u64) -> AccountSharedData {
         let address = |accounts_each: u64, filler: u8| {
             [&(number % self.shape.accounts.div_ceil(accounts_each)).to_le_bytes()[..], &[filler; 24]].concat()
@@ -208,7 +208,7 @@ fn draw_size(rng: &mut StdRng) -> usize {
 struct AllAccounts {
     kept: Box<dyn FrozenAccounts>,
     plan: Plan,
-    /// Counts the generated accounts that are among the kept ones.
+    /// The number of generated accounts that stay in memory, for the incremental snapshot to change.
     changing: usize,
 }
 
@@ -229,7 +229,7 @@ impl FrozenAccounts for AllAccounts {
     }
 }
 
-/// Keeps in memory what is committed, except the accounts in `forgotten`.
+/// An in-memory accounts store that drops the accounts in `forgotten` when they are committed.
 #[derive(Default)]
 struct ForgetfulStore {
     kept: MemoryStore,
@@ -276,8 +276,8 @@ impl RootedStore for ForgetfulStore {
     }
 }
 
-/// Gives accounts per million, and their bytes of data. The shares of the size classes are those of mainnet-beta in
-/// January 2026, as Firedancer has published them. The sizes within the classes give mainnet's mean of 350 bytes.
+/// The account size classes, as accounts per million and bytes of data. The shares are those of mainnet-beta in January
+/// 2026, as Firedancer has published them. The sizes within the classes give mainnet's mean of 350 bytes.
 const SIZES: [(u32, usize); 9] = [
     (80_000, 0),
     (80_000, 82),
@@ -289,9 +289,10 @@ const SIZES: [(u32, usize); 9] = [
     (200, 400 << 10),
     (3, 3 << 20),
 ];
-/// An archive has one file of 32 MiB for each slot. What does not fit goes into one file, and agave refuses 16 GiB.
+/// The accounts generated per block. An archive has one 32 MiB account file per slot, and puts the excess into a single
+/// file, which agave refuses at 16 GiB.
 const ACCOUNTS_PER_BLOCK: u64 = 50_000;
-/// The store keeps one of so many accounts, and the incremental archive changes those.
+/// One in this many generated accounts stays in memory, and is changed for the incremental snapshot.
 const CHANGES_ONE_IN: usize = 50;
 const INCREMENT_SLOTS: u64 = 20_000;
 const SOL: u64 = 1_000_000_000;

@@ -6,10 +6,10 @@ use {
     std::{cmp::Reverse, collections::BTreeMap},
 };
 
-/// A block's timeline has this many periods, of which 40 make a slot. JavaScript's numbers hold a bit for each.
+/// The number of periods in a block's timeline, of which 40 make a slot. A bit mask of them fits a JavaScript number.
 pub const PERIODS: usize = 50;
 
-/// Holds all that is recorded of one block.
+/// The earnings, transaction counts and execution timeline of one of our blocks.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BlockDetail {
@@ -17,36 +17,36 @@ pub struct BlockDetail {
     pub flow: TransactionFlow,
     pub duration_us: u64,
     pub period_us: u64,
-    /// Has for each worker and period the percent of the time in which it executed. The last period has all the rest.
+    /// Each execution worker's busy percentage in each period of the block. The last period covers all later time.
     pub workers: Vec<Vec<u8>>,
-    /// Lists the accounts whose writers have cost most, the busiest first.
+    /// The accounts whose writing transactions used the most compute units in the block, the busiest first.
     pub accounts: Vec<BusyAccount>,
     pub account_cost_limit: u64,
 }
 
-/// Counts transactions since our previous block, or since the leader window before ours. All that were waiting or
-/// have arrived are lost, still waiting or in the block.
+/// The counts of transactions since our previous block, or since the leader window before ours. Each one that was
+/// queued or has arrived is counted as dropped, still queued or landed in the block.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct TransactionFlow {
     pub waiting_before: u64,
-    /// Counts the arrivals by their origin.
+    /// The number of received transactions, by origin.
     pub received: BTreeMap<String, u64>,
-    /// Counts the losses by their reason.
+    /// The number of dropped transactions, by reason.
     pub lost: BTreeMap<String, u64>,
     pub waiting_after: u64,
     pub landed: u64,
 }
 
-/// Describes an account that much of a block has written.
+/// An account that is among the most heavily written in a block.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BusyAccount {
     pub address: String,
     pub compute_units: u64,
-    /// Has a bit for each period in which it was written, the lowest for the first.
+    /// A bit mask of the periods of the block's timeline in which the account was written. Bit 0 is the first.
     pub periods: u64,
 }
 
-/// Is one row of the waterfall from received to landed transactions.
+/// One row of the waterfall chart that leads from a block's received transactions to its landed ones.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Step {
     pub name: String,
@@ -55,7 +55,7 @@ pub struct Step {
 }
 
 impl BlockDetail {
-    /// Returns the record with its waterfall and its explanation, as the dashboard and `validator blocks` give it.
+    /// Returns the block's details, waterfall chart and explanation as JSON for the dashboard and `validator blocks`.
     pub fn report(&self, is_this_machine: bool) -> serde_json::Value {
         let mut report = serde_json::json!(self);
         report["is_this_machine"] = is_this_machine.into();
@@ -64,7 +64,7 @@ impl BlockDetail {
         report
     }
 
-    /// Returns the arrivals and then the losses, the largest first. Their sum is the number of landed transactions.
+    /// Returns chart rows of received and then dropped transactions, largest first. They sum to the landed ones.
     pub fn waterfall(&self) -> Vec<Step> {
         let step = |name: &str, count: u64, sign: i64| {
             let label = LABELS.iter().find(|(known, _)| *known == name).map_or(name, |(_, label)| label).to_owned();

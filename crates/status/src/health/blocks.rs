@@ -1,4 +1,4 @@
-//! Answers the second question of the health verdict: are we making our blocks?
+//! The health check of whether the validator produces blocks in its leader slots.
 
 use {
     super::evidence::{Chain, Evidence, Owner},
@@ -9,7 +9,7 @@ use {
     tandem_types::NUM_CONSECUTIVE_LEADER_SLOTS,
 };
 
-/// Judges block production. `voting` is the level of the voting check, which knows whether there is an owner.
+/// Checks block production. `voting` is the result of the voting check, which knows if a machine owns the identity.
 pub(super) fn check(evidence: &Evidence, voting: Level) -> Check {
     let host = evidence.owner.name();
     match (&evidence.owner, voting) {

@@ -7,17 +7,17 @@ use {
     tandem_types::UnixMillis,
 };
 
-/// Says when a certificate expires.
+/// The location and expiry time of a TLS certificate.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CertificateExpiry {
-    /// The path of a file, or the endpoint of an etcd member.
+    /// The path of the certificate's file, or the endpoint of the etcd member that presented it.
     pub location: String,
-    /// The time of expiry, or `None` if the file cannot be read.
+    /// The certificate's expiry time, or `None` if its file cannot be read.
     pub expires_unix: Option<i64>,
     pub error: Option<String>,
 }
 
-/// Returns the level for a certificate with this many whole days left.
+/// Returns the health level of a TLS certificate that expires in this many whole days.
 pub fn certificate_level(days_left: i64) -> Level {
     match days_left {
         ..7 => Level::Bad,
@@ -27,7 +27,7 @@ pub fn certificate_level(days_left: i64) -> Level {
 }
 
 impl EtcdReport {
-    /// Lists this machine's files, and the certificates that the members have shown.
+    /// Returns the expiry of this machine's TLS certificate files, and of the certificates that etcd members presented.
     pub fn certificates(&self) -> Vec<CertificateExpiry> {
         let shown = self.members.iter().filter(|member| member.endpoint.starts_with("https:")).map(|member| {
             let (location, expires_unix) = (member.endpoint.clone(), member.certificate_expires_unix);

@@ -7,55 +7,55 @@ use {
     std::collections::BTreeMap,
 };
 
-/// The state of one receiver on one machine.
+/// One machine's delivery state for one receiver of notifications, such as a Slack webhook.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Delivery {
-    /// The receiver's id. It is equal on all machines with the same destination, and does not reveal it.
+    /// The id of the notification receiver. It is equal on all machines with the same destination, and hides that.
     pub receiver: String,
-    /// The kind of receiver, such as `slack`.
+    /// The kind of notification service, such as `slack`.
     pub service: String,
-    /// The start of the process. Among machines that fail equally often, the one that has started first sends.
+    /// The process's start time. Among machines with equally many failures, the oldest sends the notifications.
     pub started_unix_ms: u64,
-    /// Counts the attempts to send the waiting message that have failed, and gives the last reason.
+    /// The number of failed attempts to send the pending notification.
     pub failures: u32,
     pub error: Option<String>,
     pub sent: SentState,
 }
 
-/// The state of the pair as a receiver knows it.
+/// The failover pair's health and voting machine, as last reported to a receiver of notifications.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SentState {
-    /// Counts the messages, so the highest number is the newest state.
+    /// The number of notifications sent so far. The state with the highest number is the newest.
     pub serial: u64,
-    /// Holds the checks that are not green.
+    /// The level of each health check that was not green, by name.
     pub levels: BTreeMap<String, Level>,
     pub owner: Option<OwnerReport>,
 }
 
-/// Names the machine that votes.
+/// The machine that owns the identity and votes for it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OwnerReport {
     pub host: String,
     pub term: u64,
-    /// The reason of the planned handover with which the term has begun, if it was one.
+    /// The reason for the planned handover that gave this machine the identity, if there was one.
     pub handover: Option<String>,
 }
 
-/// Holds the receivers of the other running machines.
+/// The notification delivery states that the other running machines have published in etcd.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OtherDeliveries {
     pub deliveries: Vec<Delivery>,
-    /// Is true while etcd does not answer. The machines then cannot tell each other of failed attempts.
+    /// Whether etcd is unreachable, so that the machines cannot report failed notifications to each other.
     pub is_outdated: bool,
 }
 
 impl Delivery {
-    /// The number of failed attempts after which the verdict warns and another machine tries.
+    /// The number of failed attempts to send a notification after which health warns and another machine tries.
     pub const ATTEMPTS_PER_ROUND: u32 = 3;
 
-    /// Returns how many whole rounds of attempts have failed.
+    /// Returns how many full rounds of `ATTEMPTS_PER_ROUND` attempts to send the pending notification have failed.
     pub fn failed_rounds(&self) -> u32 {
         self.failures / Self::ATTEMPTS_PER_ROUND
     }

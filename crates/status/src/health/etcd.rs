@@ -7,34 +7,34 @@ use {
     std::time::Duration,
 };
 
-/// Describes etcd as this machine sees it.
+/// The state of the etcd cluster as this machine sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct EtcdReport {
-    /// Has one entry for each `--etcd-endpoint`.
+    /// The state of the etcd member behind each `--etcd-endpoint`.
     pub members: Vec<EtcdMember>,
-    /// The number of voting members, if etcd has told it.
+    /// The number of voting etcd members, if etcd has reported it.
     pub cluster_size: Option<usize>,
     /// The files of the certificate authority and of this machine's client certificate.
     pub certificate_files: Vec<CertificateExpiry>,
 }
 
-/// Describes the member behind one endpoint.
+/// The state of the etcd member behind one endpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct EtcdMember {
     pub endpoint: String,
     /// The member's name in etcd, once it has answered.
     pub name: Option<String>,
     pub state: MemberState,
-    /// Says why the member is down.
+    /// The reason why the etcd member is down.
     pub reason: Option<String>,
-    /// The expiry of the certificate that the member has shown last.
+    /// The expiry of the TLS certificate that the etcd member last presented.
     pub certificate_expires_unix: Option<i64>,
-    /// The time of the last good answer since the survey began, and the number of failures after it.
+    /// The time of the etcd member's last good answer, counted from the first probe, and the failed probes since.
     #[serde(skip)]
     streak: (Duration, u32),
 }
 
-/// The state of a member. A short failure, as in an election, does not change it.
+/// The state of an etcd member. A short failure, as in a leader election, does not change it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberState {
@@ -48,7 +48,7 @@ pub enum MemberState {
     Unknown,
 }
 
-/// Holds what one survey has found at one endpoint.
+/// The result of probing one etcd endpoint once.
 #[derive(Clone, Debug)]
 pub struct MemberAnswer {
     pub endpoint: String,
@@ -57,14 +57,13 @@ pub struct MemberAnswer {
     pub certificate_expires_unix: Option<i64>,
 }
 
-/// Says whether a member can take writes.
+/// Whether a probed etcd member can take writes.
 #[derive(Clone, Debug)]
 pub enum MemberOutcome {
-    /// The member has answered a linearizable read. etcd may keep the other facts from a user that is not root.
+    /// The etcd member has answered a linearizable read. etcd may hide these fields from a user that is not root.
     Works { name: Option<String>, is_leader: bool, cluster_size: Option<usize> },
     /// The member runs, but is not part of a quorum.
     NoLeader,
-    /// The member cannot be used for this reason.
     Unusable(String),
 }
 
@@ -79,7 +78,7 @@ impl EtcdMember {
         matches!(self.state, MemberState::Leader | MemberState::Follower)
     }
 
-    /// Returns the state in words.
+    /// Returns the etcd member's state as text for operators.
     pub fn state_text(&self) -> &'static str {
         match self.state {
             MemberState::Leader => "leader",
@@ -100,7 +99,7 @@ impl EtcdMember {
 }
 
 impl EtcdReport {
-    /// Takes in a survey that has ended `elapsed` after the first one began.
+    /// Updates the etcd members from one round of probes, which ended `elapsed` after the first round began.
     pub fn note(&mut self, elapsed: Duration, answers: Vec<MemberAnswer>) {
         self.members.resize_with(answers.len(), EtcdMember::default);
         for (member, answer) in self.members.iter_mut().zip(answers) {
@@ -126,7 +125,7 @@ impl EtcdReport {
         }
     }
 
-    /// Returns a red check if no member takes writes, so that this machine can record no vote and claim nothing.
+    /// Returns a failed check if no etcd member takes writes, so this machine can neither vote nor claim the identity.
     pub(super) fn check_quorum(&self) -> Option<Check> {
         if self.members.is_empty() || !self.members.iter().all(EtcdMember::has_failed) {
             return None;
@@ -145,7 +144,7 @@ impl EtcdReport {
         Some(bad(format!("{text}; {}", describe_failures(&down)), start_remedy(&down)))
     }
 
-    /// Judges whether votes could still be recorded after the loss of one more member.
+    /// Checks whether votes could still be recorded after the loss of one more etcd member.
     pub(super) fn check_members(&self) -> Check {
         let failed: Vec<&EtcdMember> = self.members.iter().filter(|member| member.has_failed()).collect();
         let (up, size) = (self.members.iter().filter(|member| member.is_up()).count(), self.size());

@@ -12,11 +12,11 @@ use {
     tandem_types::{Slot, UnixMillis},
 };
 
-/// Everything that the verdict depends on. The default describes a validator that has just started and knows nothing.
+/// All inputs of the health checks. The default describes a validator that has just started and knows nothing.
 #[derive(Clone, Debug)]
 pub struct Evidence {
     pub has_vote_account: bool,
-    /// Is true until this process has seen a machine vote, or has waited long enough for one.
+    /// True until this process has seen a machine of the failover pair vote, or has waited long enough for that.
     pub is_starting: bool,
     pub owner: Owner,
     pub chain: Chain,
@@ -24,32 +24,32 @@ pub struct Evidence {
     pub has_stake: bool,
     /// Says whether the vote account is admitted to this epoch and the next ones, under Alpenglow.
     pub admission: Option<AdmissionReport>,
-    /// The identity's latest finalized leader slots, oldest first, without those that an earlier owner skipped.
+    /// The identity's latest finalized leader slots, oldest first, except those that its earlier owners skipped.
     pub leader_slots: Vec<LeaderSlot>,
     pub next_leader_slot: Option<Slot>,
     pub standby: Standby,
     pub hold: Option<Problem>,
-    /// Says why this machine will not catch up by waiting.
+    /// The reason why this machine will not catch up with the cluster on its own, if there is one.
     pub stranded: Option<Problem>,
     pub duplicate: Option<String>,
     pub quarantine: Option<String>,
-    /// Has no members until the first survey, or if the vote store is a local file.
+    /// The state of etcd. It lists no members before the first probe, or if the vote store is a local file.
     pub etcd: EtcdReport,
-    /// The checks that each machine makes of itself, each with its worst result.
+    /// The health checks that each machine runs on itself, each with its worst result among the machines.
     pub machine_checks: Vec<Check>,
 }
 
-/// The machine that should be voting.
+/// The state of the machine that owns the identity, and so should be voting.
 #[derive(Clone, Debug)]
 pub enum Owner {
-    /// The owner is not this machine, and etcd names no other. Only the chain shows whether the identity votes.
+    /// This machine does not own the identity, and etcd names no other owner. Only the chain shows whether it votes.
     Unknown,
     /// No running validator has claimed the identity.
     Vacant,
     Down {
         host: String,
     },
-    /// The owner has claimed the identity, but is not allowed to vote yet.
+    /// A machine has claimed the identity, but is not allowed to vote yet.
     Preparing {
         host: String,
         role: String,
@@ -84,9 +84,9 @@ pub struct LeaderSlot {
 /// The machine that is best placed to take over, or the reason why there is none.
 #[derive(Clone, Debug)]
 pub enum Standby {
-    /// The vote store is a local file.
+    /// There is no standby, because the vote store is a local file that no second machine can share.
     NoPair,
-    /// This process has not read etcd yet.
+    /// The standby's state is unknown, because this process has not read etcd yet.
     Unknown,
     /// etcd has not answered for this long.
     StoreSilent(Duration),
@@ -95,7 +95,7 @@ pub enum Standby {
         since: PastTime,
         is_expected: bool,
     },
-    /// `has_handed_over` is true if it exited as an owner that gave up the identity in order.
+    /// The standby has stopped running. `has_handed_over` is true if it exited after an orderly handover.
     Gone {
         host: String,
         since: PastTime,
@@ -104,15 +104,15 @@ pub enum Standby {
     Running(Candidate),
 }
 
-/// A running machine that is not the owner.
+/// A running machine that does not own the identity, and so might take it over.
 #[derive(Clone, Debug, Default)]
 pub struct Candidate {
     pub host: String,
     pub is_automatic: bool,
-    /// The problem that would cost it votes or blocks as the owner.
+    /// A problem that would make this standby lose votes or blocks if it took over the identity.
     pub unfit: Option<Problem>,
     pub obstacle: Option<Obstacle>,
-    /// Is true if it has been ready, or has been the owner, since its process started.
+    /// Whether this standby has been ready to take over, or has owned the identity, since its process started.
     pub was_ready: bool,
     pub not_ready_for: Duration,
 }
@@ -127,7 +127,7 @@ pub enum Obstacle {
     Refusal(Problem),
 }
 
-/// A moment in the past.
+/// A past wall-clock time, with the time that has elapsed since.
 #[derive(Clone, Copy, Debug)]
 pub struct PastTime {
     pub at: UnixMillis,
@@ -158,13 +158,13 @@ impl Default for Evidence {
 }
 
 impl Owner {
-    /// Returns the first problem of an active owner that has one of these kinds.
+    /// Returns the voting machine's first problem of one of these kinds, or `None` if no machine is active.
     pub fn problem(&self, kinds: &[ProblemKind]) -> Option<&Problem> {
         let Self::Active { problems, .. } = self else { return None };
         problems.iter().find(|problem| kinds.iter().any(|kind| kind.name() == problem.kind))
     }
 
-    /// Returns the name to use for the owner in a sentence.
+    /// Returns the name by which health messages refer to the machine that owns the identity.
     pub fn name(&self) -> &str {
         match self {
             Self::Unknown | Self::Vacant => "another machine",

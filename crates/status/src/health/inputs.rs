@@ -6,13 +6,13 @@ use {
     arc_swap::{ArcSwap, ArcSwapOption},
 };
 
-/// Each value is `None` until its first measurement, and stays so where it does not apply.
+/// The latest measurements for the health checks. Each is `None` until it is first taken, or if it does not apply.
 #[derive(Default)]
 pub struct HealthInputs {
     pub etcd: ArcSwapOption<EtcdReport>,
     pub link: ArcSwapOption<PairLink>,
-    /// The notifier writes the state of this machine's receivers.
+    /// This machine's delivery state for each receiver of notifications. The notifier writes it.
     pub deliveries: ArcSwap<Vec<Delivery>>,
-    /// The role stage writes those of the other machines, once it knows whether there are any.
+    /// The other machines' notification delivery states. The role stage sets it once it knows if there are any.
     pub other_deliveries: ArcSwapOption<OtherDeliveries>,
 }

@@ -1,5 +1,5 @@
-//! Answers the third question of the health verdict: could the standby take over if the owner's machine failed now?
-//! That needs a ready standby, and an etcd that keeps its quorum without the owner's member.
+//! The health check of whether the standby could take over if the voting machine failed now. That needs a ready
+//! standby, and an etcd cluster that keeps its quorum without the member on the voting machine.
 
 use {
     super::evidence::{Candidate, Evidence, Obstacle, Standby},
@@ -20,7 +20,7 @@ pub(super) fn check(evidence: &Evidence) -> Check {
     parts.into_iter().chain(hold).reduce(combine).expect("invariant: there is always one part")
 }
 
-/// Returns the worse of two results. Two faults of the same level are both named.
+/// Returns the worse of two health checks. If both are faults of the same level, the result names both.
 fn combine(first: Check, second: Check) -> Check {
     let rank = |check: &Check| (check.level, !check.is_unknown);
     match rank(&first).cmp(&rank(&second)) {
@@ -102,9 +102,9 @@ fn escalate(check: Check, is_bad: bool) -> Check {
     if is_bad { Check { level: Level::Bad, ..check } } else { check }
 }
 
-/// A standby that was ready may fall behind for this long, as after a large block.
+/// The grace period for a ready standby that falls behind, as it may after a large block.
 const HICCUP_MAX: Duration = Duration::from_secs(5);
-/// An owner that exits after a planned handover has this long to come back.
+/// The grace period for a machine to come back after it has handed over the identity and exited.
 const RESTART_MAX: Duration = Duration::from_secs(120);
-/// A start may take this long, with the download of a snapshot and catching up.
+/// The grace period for a validator's startup, including the snapshot download and catching up.
 pub const START_MAX: Duration = Duration::from_secs(1_800);

@@ -1,4 +1,4 @@
-//! Checks the verdict for a table of situations. The tests of `HealthWatch` play whole stories on two machines.
+//! Tests the health checks on a table of situations. The tests of `HealthWatch` cover event sequences on two machines.
 
 mod next_failure;
 
@@ -66,7 +66,7 @@ fn admission(counts: bool) -> Option<AdmissionReport> {
     Some(AdmissionReport { counts, uncounted_from: Some(9), reason, remedy, ..AdmissionReport::default() })
 }
 
-/// A change to a healthy pair, the levels of voting, blocks and standby, and a part of the headline.
+/// A change to healthy evidence, the expected levels of the voting, blocks and standby checks, and expected text.
 type Case = (fn(&mut Evidence), [Level; 3], &'static str);
 
 fn check(cases: &[Case]) {

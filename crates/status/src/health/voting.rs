@@ -1,4 +1,4 @@
-//! Answers the first question of the health verdict: are we voting?
+//! The health check of whether the validator identity is voting.
 
 use {
     super::evidence::{Chain, Evidence, Owner, Standby},
@@ -39,7 +39,7 @@ pub(super) fn check(evidence: &Evidence) -> Check {
     }
 }
 
-/// Returns a result if no machine is in a position to vote.
+/// Returns the voting check's result if no machine is in a position to vote, and otherwise `None`.
 fn check_owner(evidence: &Evidence) -> Option<Check> {
     match &evidence.owner {
         Owner::Active { .. } => None,
@@ -66,7 +66,7 @@ fn check_owner(evidence: &Evidence) -> Option<Check> {
     }
 }
 
-/// Returns a result if this machine's view of the chain cannot show whether votes land.
+/// Returns the voting check's result if this machine's view of the chain cannot show whether votes land.
 fn check_chain(evidence: &Evidence) -> Option<Check> {
     let is_owner = matches!(evidence.owner, Owner::Active { is_here: true, .. });
     let host = evidence.owner.name();
@@ -130,6 +130,6 @@ fn check_votes(evidence: &Evidence) -> Check {
     }
 }
 
-/// A new owner that adopts the chain's tower waits for 512 slots, which is well below this time.
+/// The time allowed from claiming the identity to voting. It well exceeds the 512-slot wait with an on-chain tower.
 const PREPARING_MAX: Duration = Duration::from_secs(600);
 const TAKE_OVER: &str = "run `validator set-identity validator-keypair.json` on the standby";

@@ -15,9 +15,9 @@ use {
 pub struct LogFilter {
     levels: BTreeMap<String, LevelFilter>,
     span_directives: Vec<Directive>,
-    /// The parts that could not be read, and are ignored.
+    /// The filter's directives that could not be parsed, and are ignored.
     pub invalid: Vec<String>,
-    /// Is true if the filter selects nothing that this program logs. Errors are then written anyway.
+    /// Whether the filter matches nothing that this program logs. Errors are then written anyway.
     pub selects_nothing: bool,
 }
 
@@ -80,7 +80,7 @@ fn target_and_level(directive: &str) -> Option<(&str, LevelFilter)> {
     target.chars().all(|letter| letter.is_alphanumeric() || "_:-".contains(letter)).then_some((target, level))
 }
 
-/// Returns the levels that the directives for agave's modules give to ours.
+/// Translates log levels for agave's modules into levels for our corresponding modules.
 fn translate(given: &BTreeMap<String, LevelFilter>) -> BTreeMap<String, LevelFilter> {
     let longest_match =
         |module: &str| given.iter().rfind(|(target, _)| !target.is_empty() && module.starts_with(*target));
@@ -123,7 +123,6 @@ fn selects_own_module(levels: &BTreeMap<String, LevelFilter>) -> bool {
         || levels.iter().any(|(target, level)| is_own(target) && *level != LevelFilter::OFF)
 }
 
-/// The name of each of this program's modules starts with one of these.
 const OWN_PREFIXES: [&str; 2] = ["tandem", "validator"];
 const LOGGING_MODULE: &str = "tandem_telemetry::logging";
 

@@ -2,7 +2,7 @@
 
 use {std::collections::BTreeMap, tracing_subscriber::filter::LevelFilter};
 
-/// Returns the level of each moved module: that of the target which names its current or former path most closely.
+/// Returns each moved module's log level, from the filter target that best matches its current or former path.
 pub(super) fn levels(targets: &BTreeMap<String, LevelFilter>) -> Vec<(&'static str, LevelFilter)> {
     let level = |module| {
         let matches = targets.iter().filter_map(|(target, level)| Some((closeness(target, module)?, *level)));
@@ -11,7 +11,7 @@ pub(super) fn levels(targets: &BTreeMap<String, LevelFilter>) -> Vec<(&'static s
     MOVED_MODULES.iter().filter_map(|(module, _)| level(*module)).collect()
 }
 
-/// Ranks a target that selects `module`: a deeper one wins, then a current path, then a longer one.
+/// Ranks how well a log filter target matches `module`: a deeper one wins, then a current path, then a longer one.
 pub(super) fn closeness(target: &str, module: &str) -> Option<(usize, bool, usize)> {
     let former = MOVED_MODULES.iter().find(|row| row.0 == module).map_or(module, |row| row.1);
     // Only whole segments select a new path, or else `tandem_node` would begin to select `tandem_node_state`.

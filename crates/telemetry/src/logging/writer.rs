@@ -32,7 +32,7 @@ struct Queue {
 
 enum Item {
     Line(Vec<u8>),
-    /// This text is written before the next line.
+    /// The log's opening line, which is held back until another line is written.
     FirstLine(String),
     /// A wake-up that makes the writer check the `reopen` flag.
     Wake,
@@ -83,12 +83,12 @@ impl LogSender {
         Ok(lines)
     }
 
-    /// Keeps `line` until another line follows it, or until it is released.
+    /// Holds back the log's opening line until another line is logged or `release_first_line` is called.
     pub fn hold_first_line(&self, line: String) {
         let _queue_is_empty = self.0.sender.try_send(Item::FirstLine(line));
     }
 
-    /// Writes the line that is being held.
+    /// Writes the log's opening line, if `hold_first_line` is still holding it back.
     pub fn release_first_line(&self) {
         let _queued_lines_release_it = self.0.sender.try_send(Item::Line(Vec::new()));
     }

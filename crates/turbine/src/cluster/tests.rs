@@ -148,7 +148,7 @@ fn ipv6_is_not_sent_to() {
     }
 }
 
-/// Nodes 0 to 3 have stake, and 4 and 5 have none. Every change of one node's address is compared with a new cluster.
+/// Compares each result of `set_address` with a rebuilt node list. Nodes 0 to 3 have stake, and 4 and 5 have none.
 #[test]
 fn a_changed_address_gives_the_cluster_that_is_built_anew_or_says_that_it_may_not() {
     let stakes = (0..4).map(|n| (key(n), u64::from(9 - n))).collect();

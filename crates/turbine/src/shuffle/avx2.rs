@@ -15,8 +15,8 @@ fn is_available() -> bool {
         && is_x86_feature_detected!("bmi2")
 }
 
-/// Draws weighted items for all orders until one of them has enough. It draws nothing on a processor without the
-/// instructions, with up to 64 or more than 32,768 staked nodes, or if the total stake overflows a signed comparison.
+/// Draws weighted items for all shuffles until one reaches its length in `lens`. It draws nothing without AVX2, with up
+/// to 64 or more than 32,768 staked nodes, or if the total stake overflows a signed comparison.
 pub(super) fn draw<const N: usize>(orders: [&mut Order; N], lens: [usize; N]) {
     let levels = orders[0].shuffle.levels;
     assert!(orders.iter().all(|order| order.shuffle.levels == levels), "all orders are of one cluster");
@@ -72,7 +72,7 @@ fn draw_by<const N: usize, const LEVELS: usize>(orders: [&mut Order; N], lens: [
     }
 }
 
-/// Takes `weight` off the sums of the branches behind `branch`.
+/// Subtracts `weight` from a tree node's prefix sums for all branches after `branch`.
 #[inline]
 #[target_feature(enable = "avx2")]
 fn subtract(sums: &mut Sums, branch: usize, weight: __m256i) {

@@ -7,7 +7,7 @@ use {
     std::{arch::x86_64::*, mem::transmute, num::NonZero},
 };
 
-/// Returns true if the shuffle should use this backend.
+/// Returns whether weighted shuffles should use the AVX-512 code.
 pub(super) fn is_selected() -> bool {
     !tandem_types::is_portable_crypto() && is_available()
 }
@@ -19,8 +19,8 @@ fn is_available() -> bool {
         && is_x86_feature_detected!("bmi2")
 }
 
-/// Draws weighted items for both orders until one of them has enough. It draws nothing on a processor without the
-/// instructions, with up to 64 staked nodes, or with more than 32,768.
+/// Draws weighted items for both shuffles until one reaches its length in `lens`. It draws nothing without AVX-512,
+/// with up to 64 staked nodes, or with more than 32,768.
 pub(super) fn draw(orders: [&mut Order; 2], lens: [usize; 2]) {
     let levels = orders[0].shuffle.levels;
     assert_eq!(levels, orders[1].shuffle.levels, "both are of one cluster");

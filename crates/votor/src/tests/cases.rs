@@ -49,7 +49,7 @@ fn a_block_that_is_final_without_us_is_voted_for_all_the_same() {
     );
 }
 
-/// The certificates of the block's parent may arrive late or never.
+/// A finalized block gets our vote without its parent's certificates, which may arrive late or never.
 #[test]
 fn a_final_block_that_begins_a_window_is_voted_for_whatever_is_known_of_its_parent() {
     check(

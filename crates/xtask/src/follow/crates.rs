@@ -1,4 +1,4 @@
-//! Lists the agave crates that concern us and finds their sources. Cargo fetches them, so its configuration applies.
+//! Lists the agave crates that we link or reimplement, and fetches their sources with cargo and its configuration.
 
 use {
     anyhow::{Context, Result, bail},
@@ -10,10 +10,10 @@ use {
     },
 };
 
-/// The crate with the list of feature gates. Its release is the engine's.
+/// The agave crate that lists the feature gates. Its version is that of the execution engine that we link.
 pub const FEATURE_SET: &str = "agave-feature-set";
 
-/// The agave crates whose rules we implement ourselves. Some are also linked, for a type.
+/// The agave crates whose behaviour we reimplement. Some are also dependencies, but only for a type.
 const FOLLOWED: [&str; 29] = [
     "agave-bls-cert-verify",
     "agave-bls-sigverify",
@@ -46,7 +46,7 @@ const FOLLOWED: [&str; 29] = [
     "solana-vote",
 ];
 
-/// Returns the name of each agave crate that concerns us, and whether we link its rules.
+/// Returns the name of each agave crate that we track, with true if we link it and false if we reimplement it.
 pub fn names(root: &Path) -> Result<Vec<(String, bool)>> {
     let packages = locked(root)?;
     let engine = release_in(&packages)?;
@@ -57,7 +57,7 @@ pub fn names(root: &Path) -> Result<Vec<(String, bool)>> {
     Ok(names)
 }
 
-/// Returns the release of the linked execution engine.
+/// Returns the version of the agave crates that we link to execute transactions.
 pub fn engine(root: &Path) -> Result<String> {
     release_in(&locked(root)?)
 }
@@ -93,7 +93,7 @@ pub fn fetch_feature_set(release: &str) -> Result<PathBuf> {
     })
 }
 
-/// Fetches these releases of each crate that has any of them. It prints progress, since a first run takes a minute.
+/// Fetches these releases of each tracked agave crate, where they exist. It prints progress, as it can take a minute.
 pub fn fetch_all(root: &Path, releases: &[&str]) -> Result<Vec<Crate>> {
     let names = names(root)?;
     let mut found = Vec::new();
@@ -117,7 +117,7 @@ pub fn fetch_all(root: &Path, releases: &[&str]) -> Result<Vec<Crate>> {
 /// An agave crate, with its source folder for each requested release that exists.
 pub struct Crate {
     pub name: String,
-    /// Whether we link this crate's rules instead of implementing them.
+    /// Whether we link this agave crate instead of reimplementing it.
     pub is_linked: bool,
     pub sources: Vec<Option<PathBuf>>,
 }

@@ -9,7 +9,7 @@ use {
     },
 };
 
-/// One gate in agave's list.
+/// One feature gate as `agave-feature-set` lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedGate {
     /// The gate's module, such as `alpenglow` or `full_inflation::devnet_and_testnet`.
@@ -18,11 +18,11 @@ pub struct ListedGate {
     pub simd: Option<u16>,
     /// The gate's description, without the SIMD number.
     pub text: String,
-    /// Whether `FeatureSnapshot` has a field for the gate, which means that its rule can still be off.
+    /// Whether agave's `FeatureSnapshot` has a field for the gate, which means that the feature can still be off.
     pub has_field: bool,
 }
 
-/// Reads the gates, in agave's order, from the crate's source folder.
+/// Reads the feature gates, in agave's order, from the source folder of `agave-feature-set`.
 pub fn read(source: &Path) -> Result<Vec<ListedGate>> {
     let file = source.join("src/lib.rs");
     let text = fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))?;
@@ -119,7 +119,7 @@ pub fn is_word(c: char) -> bool {
 mod tests {
     use super::*;
 
-    /// A sample in the form of agave's source.
+    /// A test sample in the form of the source of `agave-feature-set`.
     const SOURCE: &str = r#"
 pub struct FeatureSnapshot {
     pub alpenglow: bool,

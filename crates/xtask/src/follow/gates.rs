@@ -13,7 +13,7 @@ use {
     std::{collections::BTreeSet, fmt::Write},
 };
 
-/// Prints the changed gates, and the lines to add to our tables.
+/// Prints the feature gates that changed between two agave releases, and the lines to add to our own gate tables.
 pub fn run(releases: &Releases) -> Result<()> {
     let root = tidy::root()?;
     let Releases { old, new } = releases;
@@ -32,7 +32,7 @@ struct Changes<'a> {
     /// The old and the new entry of each gate whose id changed.
     rekeyed: Vec<(&'a ListedGate, &'a ListedGate)>,
     gone: Vec<&'a ListedGate>,
-    /// The gates that are still listed, but whose rule now applies whether or not they are active.
+    /// The feature gates that agave still lists, but whose behaviour now applies whether or not they are active.
     always: Vec<&'a ListedGate>,
 }
 

@@ -7,12 +7,12 @@ use {super::gate_list::is_word, crate::sources::Source, std::collections::BTreeS
 pub struct Mention {
     /// The path within the crate's sources, such as `repair/serve_repair.rs`.
     file: String,
-    /// The crates that the comment names. If it names none, the file may be in any.
+    /// The agave crates that the citing comment names. If it names none, the cited file may be in any crate.
     crates: BTreeSet<String>,
     ours: String,
 }
 
-/// Collects the citations in all comments outside this program.
+/// Collects the citations of agave's source files from all our comments outside xtask.
 pub fn of(sources: &[Source], crates: &[String]) -> Vec<Mention> {
     let sources_of_ours = sources.iter().filter(|source| source.folder() != "crates/xtask");
     sources_of_ours

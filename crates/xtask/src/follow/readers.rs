@@ -6,7 +6,7 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// The crates that only pass the gates on, and have no rules.
+/// The agave crates that only list or forward feature gates, and implement no gated behaviour.
 const CARRIERS: [&str; 2] = [super::crates::FEATURE_SET, "solana-svm-feature-set"];
 
 /// The crates that read each feature gate in one release.
@@ -19,7 +19,7 @@ pub struct Readers {
 }
 
 impl Readers {
-    /// Searches the crates' sources. `release` is an index into `Crate::sources`.
+    /// Finds the feature gates that each agave crate's source reads. `release` is an index into `Crate::sources`.
     pub fn of(crates: &[Crate], release: usize) -> Result<Self> {
         let mut found = Self { has_gaps: !crates.iter().all(Crate::is_in_all), ..Self::default() };
         for one in crates.iter().filter(|one| one.is_in_all() && !CARRIERS.contains(&&*one.name)) {

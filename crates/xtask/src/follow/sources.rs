@@ -30,7 +30,7 @@ struct Difference {
     went: Vec<String>,
 }
 
-/// Writes the differences to a folder below `out`, and prints which are the longest.
+/// Writes each agave crate's diff between two releases to a folder below `out`, and prints which are the longest.
 pub fn run(releases: &Releases, out: Option<&Path>) -> Result<()> {
     let root = tidy::root()?;
     let Releases { old, new } = releases;

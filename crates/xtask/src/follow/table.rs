@@ -1,4 +1,4 @@
-//! Reads and formats the rows of `LATER` in `crates/bank/src/gates.rs`.
+//! Reads and formats the rows of `LATER` in `crates/bank/src/gates.rs`, the feature gates of newer agave releases.
 
 use {
     super::gate_list::ListedGate,
@@ -7,10 +7,10 @@ use {
 };
 
 pub const FILE: &str = "crates/bank/src/gates.rs";
-/// The file that defines the constants by which rows name their ids.
+/// The source file that defines the constants for feature gate ids.
 const IDS_FILE: &str = "crates/epoch/src/gate_ids.rs";
 
-/// One feature gate in that table.
+/// One feature gate in the table `LATER` of `crates/bank/src/gates.rs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     pub id: String,
@@ -21,7 +21,7 @@ pub struct Row {
 }
 
 impl Row {
-    /// Creates the row for a gate of a newer release, whose rules we do not have yet.
+    /// Creates the table row for a feature gate of a newer agave release, which we do not implement yet.
     pub fn new(gate: &ListedGate, release: &str) -> Self {
         // The first release of a minor version and its pre-releases are named by the minor version.
         let short = release.split('-').next().unwrap_or(release);
@@ -30,7 +30,7 @@ impl Row {
         Self { id, name, simd, release, rules: "Announced".to_owned() }
     }
 
-    /// Returns whether both rows describe the same gate, whatever they say about its rules and its release.
+    /// Returns whether both rows describe the same feature gate, ignoring its implementation status and release.
     pub fn is_of(&self, other: &Self) -> bool {
         (&self.id, &self.name, self.simd) == (&other.id, &other.name, other.simd)
     }
@@ -44,7 +44,7 @@ impl fmt::Display for Row {
     }
 }
 
-/// Parses the table from its source file, because xtask links nothing of the product.
+/// Parses the feature gate table `LATER` from its source file, because xtask links none of the validator's crates.
 pub fn load(root: &Path) -> Result<Vec<Row>> {
     let text = fs::read_to_string(root.join(FILE)).with_context(|| format!("reading {FILE}"))?;
     let ids = fs::read_to_string(root.join(IDS_FILE)).with_context(|| format!("reading {IDS_FILE}"))?;
@@ -70,7 +70,7 @@ fn row(text: &str, ids: &str) -> Option<Row> {
     Some(Row { id: resolve_id(&id, ids)?, name, simd, release, rules })
 }
 
-/// Returns the base58 id of a row, which has either a literal or the name of a constant that `ids` defines.
+/// Returns the base58 feature id in a table cell, which is a literal or the name of a constant that `ids` defines.
 fn resolve_id(cell: &str, ids: &str) -> Option<String> {
     let definition = match cell.strip_prefix("ids::") {
         Some(constant) => ids.split_once(&format!("const {constant}:"))?.1,

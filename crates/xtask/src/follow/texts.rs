@@ -6,7 +6,7 @@ use {
     std::path::Path,
 };
 
-/// One file of a crate.
+/// One source file of an agave crate.
 pub struct File {
     /// The path relative to the crate's folder.
     pub path: String,

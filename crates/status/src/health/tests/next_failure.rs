@@ -1,8 +1,8 @@
-//! Checks what the verdict says of etcd's members and of the certificates.
+//! Tests the health checks of etcd's members and of the TLS certificates.
 
 use super::*;
 
-/// Each sign is a member: `+` works, `-` is down and `?` runs without a leader.
+/// Returns an etcd member's probe result for each character: `+` works, `-` is down and `?` has no leader.
 fn answers(signs: &str) -> Vec<MemberAnswer> {
     let answer = |(index, sign)| {
         let outcome = match sign {
@@ -15,7 +15,7 @@ fn answers(signs: &str) -> Vec<MemberAnswer> {
     signs.chars().enumerate().map(answer).collect()
 }
 
-/// Returns an etcd that was healthy, and has been in this state for four seconds.
+/// Returns the report of a once healthy etcd whose members have been as `signs` describes for four seconds.
 pub fn etcd(signs: &str) -> EtcdReport {
     let mut report = EtcdReport::default();
     report.note(Duration::ZERO, answers(&"+".repeat(signs.len())));

@@ -2,7 +2,7 @@
 
 use crate::tests::harness::{check, check_with};
 
-/// A handover with a distant store takes several slots, and their votes are rewarded for eight.
+/// With a distant vote store, a handover takes several slots. Late votes for them earn rewards for eight slots.
 #[test]
 fn a_new_owner_votes_for_the_blocks_that_were_rooted_during_the_handover() {
     let rooted = "
@@ -21,7 +21,7 @@ fn a_new_owner_votes_for_the_blocks_that_were_rooted_during_the_handover() {
     }
 }
 
-/// A kill sets the root back by up to 300 slots, and the only voter has nobody to send it a certificate.
+/// After a kill, the root can be 300 slots behind our votes, and a sole validator gets no certificate from a peer.
 #[test]
 fn votes_near_the_vote_history_count_although_the_root_is_far_behind() {
     check_with(
