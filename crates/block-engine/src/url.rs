@@ -5,12 +5,12 @@ use {
     tonic::transport::Uri,
 };
 
-/// Holds an `http` or `https` URL with a host.
+/// The `http` or `https` URL of a Jito block engine or of BAM. It always has a host.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EngineUrl(pub(crate) Uri);
 
 impl EngineUrl {
-    /// Reads the value of `--bam-url`. The scheme may be left out, and a node has BAM's ports unless one is given.
+    /// Parses `--bam-url`. The scheme defaults to `http`, and a BAM node's port to 50055, or 50056 with `https`.
     pub fn of_bam(text: &str) -> Result<Self, &'static str> {
         let text = text.trim();
         let url: Self = if text.contains("://") { text.parse() } else { format!("http://{text}").parse() }?;
@@ -55,7 +55,7 @@ impl FromStr for EngineUrl {
     }
 }
 
-/// Shows no user name or password, because the text goes into logs and the status.
+/// Formats the URL without its user name and password, because the text goes into logs and status output.
 impl fmt::Display for EngineUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}", self.0.scheme_str().unwrap_or_default(), self.0.host().unwrap_or_default())?;

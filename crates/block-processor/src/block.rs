@@ -53,7 +53,7 @@ pub fn replay_block_with_forks(
     replaying.replay_whole(&blockstore.components(slot, 0), blockstore)
 }
 
-/// Holds a block that is being replayed. Its transactions run in the background until it ends or is dropped.
+/// A block that is being replayed. Its transactions run in the background until it ends or is dropped.
 #[doc(alias("ConfirmationProgress", "blockstore_processor"))]
 pub struct ReplayingBlock {
     bank: Arc<Bank>,
@@ -64,9 +64,9 @@ pub struct ReplayingBlock {
     last_hash: Hash,
     /// The bank hash from an earlier replay on this node, which verified the signatures, certificates and PoH.
     checked_before: Option<Hash>,
-    /// The block is an ancestor of a finalized one, so the certificates in its footer are not verified.
+    /// Whether the footer's certificates go unverified, because the block is an ancestor of a finalized one.
     trusts_footer: bool,
-    /// A hard fork was added after the leader wrote the footer, so the bank hash differs from the footer's by design.
+    /// Whether a hard fork was added after the leader wrote the footer, so that the footer's bank hash cannot match.
     has_new_hash: bool,
     /// The shred version that the footer's votes were signed for.
     shred_version: u16,
@@ -75,7 +75,7 @@ pub struct ReplayingBlock {
     capture: BlockCapture,
     vote_account: Option<Pubkey>,
     own_tower_votes: Vec<VersionedTransaction>,
-    /// A failure that an UpdateParent marker may still discard. It counts if the block ends without a marker.
+    /// A replay failure that makes the block dead, unless a later UpdateParent marker discards the failed entries.
     deferred_failure: Option<DeadReason>,
 }
 
@@ -136,14 +136,14 @@ impl ReplayingBlock {
         self.finish(blockstore)
     }
 
-    /// Executes the block in spite of faults of form, of which `FinishedBlock::waived` has the first. It must be called
-    /// before anything is executed.
+    /// Lets replay accept the block even if it breaks format rules (`FormFault`). `FinishedBlock::waived` then has the
+    /// first such fault. Call it before anything is executed.
     pub fn waive_form(&mut self, waiver: Waiver) {
         self.form.waiver = Some(waiver);
         self.execution.waive_cost_limits();
     }
 
-    /// Works like `waive_form` for a finalized block, and also skips the signatures of the footer's certificates.
+    /// Waives the format rules for a finalized block, and skips verifying the signatures of its footer's certificates.
     pub fn trust_footer(&mut self, finalized_id: BlockId) {
         self.waive_form(Waiver::BlockId(finalized_id));
         self.trusts_footer = true;
@@ -175,9 +175,9 @@ impl ReplayingBlock {
         }
     }
 
-    /// Executes the block's next components. `hears` gets their entries before they are checked.
+    /// Executes the block's next components. `on_entries` gets their entries before they are checked.
     ///
-    /// Before a possible UpdateParent marker a failure is not returned: the rest is skipped, and `finish` returns it.
+    /// While an UpdateParent marker may still come, a failure only stops execution, and `finish` returns it.
     pub fn execute(&mut self, components: &[Component], on_entries: impl Fn(&[Entry])) -> Result<(), DeadReason> {
         if self.deferred_failure.is_some() {
             return Ok(());
@@ -279,13 +279,13 @@ impl ReplayingBlock {
         }
     }
 
-    /// Returns whether the stream waits for transactions that are still running. The end of a complete block is left
-    /// for `finish`, so that the vote comes first.
+    /// Returns whether entries still have to be sent to the gRPC stream. It is false for a complete block, whose last
+    /// entries wait for `finish` so that streaming does not delay the vote.
     pub fn has_unstreamed(&self) -> bool {
         self.capture.is_waiting() && self.deferred_failure.is_none() && !self.bank.is_complete()
     }
 
-    /// Returns the next entries that have been executed and verified, for the stream.
+    /// Returns the next entries that have been executed and verified, for the gRPC stream.
     pub fn take_entries(&mut self) -> Option<Run<TransactionRecord>> {
         if !self.has_unstreamed() {
             return None;
@@ -365,13 +365,13 @@ pub fn signatures_of(entries: &[Entry]) -> Vec<Signature> {
 pub struct FinishedBlock {
     pub bank: Arc<Bank>,
     pub records: Vec<TransactionRecord>,
-    /// Holds the entries that the stream has not had yet.
+    /// The block's entries that have not been sent to the gRPC stream yet.
     pub capture: BlockCapture,
     /// The block's transactions that name our vote account, including failed ones.
     pub own_tower_votes: Vec<VersionedTransaction>,
     /// The bank hash from an earlier replay of this block, if any.
     pub hash_before: Option<Hash>,
-    /// The block's first fault of form, if it has one and was executed under a waiver.
+    /// The first format rule that the block broke, if replay was told to tolerate such faults.
     pub waived: Option<FormFault>,
     pub timings: ReplayTimings,
 }

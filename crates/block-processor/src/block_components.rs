@@ -28,7 +28,7 @@ fn header_in_first_set(blockstore: &BlockstoreReader, slot: Slot) -> Option<Head
 #[derive(Default)]
 pub(crate) struct BlockComponentProcessor {
     reader: BlockComponentReader,
-    /// The header, or the UpdateParent marker that takes its place.
+    /// The block's header, or the UpdateParent marker that has replaced it.
     header: Option<Header>,
     is_after_update_parent: bool,
     bank_hash: Option<Hash>,

@@ -1,4 +1,4 @@
-//! Collects a block's entries for the gRPC stream, until their transactions may be shown.
+//! Buffers a block's entries until they and their executed transactions can be sent to the gRPC stream.
 
 use {
     std::collections::VecDeque,
@@ -14,9 +14,9 @@ use {
 pub struct BlockCapture {
     bank: Option<BankRef>,
     entries: VecDeque<EntryHead>,
-    /// This many of `entries` may be shown as soon as their transactions are committed.
+    /// The number of buffered entries that may go to the gRPC stream as soon as their transactions are committed.
     released: usize,
-    /// Counts the block's transactions that were taken.
+    /// The number of the block's transactions that were already handed to the gRPC stream.
     taken: usize,
     footer: Option<Box<Footer>>,
 }
@@ -31,7 +31,7 @@ impl BlockCapture {
         self.entries.extend(self.bank.map(|_| EntryHead { num_hashes, hash, transactions }));
     }
 
-    /// Allows the next entries to be shown. A leader does so only when they are in shreds.
+    /// Allows this many more entries to go to the gRPC stream. A leader does so only once they are shredded.
     pub(crate) fn release(&mut self, entries: usize) {
         self.released = self.entries.len().min(self.released + entries);
     }
@@ -44,8 +44,8 @@ impl BlockCapture {
         self.released > 0
     }
 
-    /// Returns the released entries whose transactions are all among the block's `records`. The transactions' writes
-    /// move into the run, so that the history does not keep them.
+    /// Takes the released entries whose transactions are all in `records`, for the gRPC stream. The account writes move
+    /// from `records` into the result, so that the transaction history does not keep them.
     pub fn take(&mut self, records: &mut [TransactionRecord]) -> Option<Run<TransactionRecord>> {
         let (first, mut entries) = (self.taken, Vec::new());
         while self.released > 0

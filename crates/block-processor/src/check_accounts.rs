@@ -18,7 +18,7 @@ pub struct AccountsReport {
     pub lattice: Hash,
     /// The size of a write that a crash interrupted. The next start removes these bytes.
     pub uncommitted_bytes: u64,
-    /// The entries of the secondary indexes, if the node has complete ones.
+    /// The number of entries in the secondary account indexes, if the node has complete ones.
     pub index_entries: Option<u64>,
 }
 

@@ -38,14 +38,13 @@ pub struct SnapshotOptions {
     pub incremental: bool,
     /// The folder that the new archive is written to.
     pub folder: PathBuf,
-    /// The folder on whose disk the accounts of an archive are unpacked.
+    /// The folder for temporary account storage, used when replay starts from a snapshot archive.
     pub scratch: Option<PathBuf>,
     pub features: FeatureSettings,
 }
 
 impl SnapshotOptions {
-    /// Returns true if the hard forks are added to the block of `slot`, which is therefore executed again. Otherwise
-    /// the new block after it gets them.
+    /// Returns whether the hard forks apply to the block of `slot`, which is then replayed, and not to its new child.
     fn forks_at_slot(&self) -> bool {
         self.hard_forks.iter().any(|fork| self.changes.is_empty() || Some(*fork) == self.slot)
     }
@@ -65,7 +64,7 @@ pub struct CreatedSnapshot {
     pub archive: ArchiveInfo,
     /// The slot of the base snapshot, if the new one is incremental.
     pub base: Option<Slot>,
-    /// The slot that replay started from.
+    /// The slot that replay started from to reach the snapshot's slot.
     pub from: Slot,
     pub blocks: u64,
 }

@@ -19,15 +19,15 @@ pub enum DeadReason {
     Form(#[from] FormFault),
     #[error("{0} (rule {rule})", rule = .0.rule().name())]
     State(#[from] StateFault),
-    /// This is no verdict on the block: the parent here may be the wrong version of a duplicate block.
+    /// The block names another parent block id. It may be valid, if our parent is the wrong version of a duplicate.
     #[error("its header or UpdateParent marker names block {claimed}, but its parent's id here is {parent}")]
     OtherParent { claimed: BlockId, parent: BlockId },
-    /// This is no verdict on the block either.
+    /// The block's shreds are no longer in the blockstore, which does not mean that the block is invalid.
     #[error("its shreds are not in the ledger any more")]
     Gone,
 }
 
-/// A broken rule that does not prevent the block's execution.
+/// A violation of a block format rule. The block can still be executed, so the fault can be waived.
 #[derive(Debug, thiserror::Error)]
 pub enum FormFault {
     #[error("{0}")]
@@ -60,7 +60,7 @@ pub enum FormFault {
     Cost(DeadBlock),
 }
 
-/// A fault that leaves this node without the block's state.
+/// A fault for which this node cannot compute a block's bank, or computes a different one. It is never waived.
 #[derive(Debug, thiserror::Error)]
 pub enum StateFault {
     #[error("one of its shreds cannot be read: {0}")]
@@ -87,15 +87,14 @@ pub enum StateFault {
 
 macro_rules! block_rules {
     ($($rule:ident $name:literal,)*) => {
-        /// A rule that a block can break. The table of unusual blocks beside agave must have rows for each.
+        /// A validity rule that a block can break. Each needs test cases in `validator/tests/agave/unusual/rows.rs`.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum BlockRule { $($rule,)* }
 
         impl BlockRule {
-            /// Every rule.
             pub const ALL: &[Self] = &[$(Self::$rule,)*];
 
-            /// Returns the name that logs and notifications use.
+            /// Returns the block rule's name in logs and notifications.
             pub fn name(self) -> &'static str {
                 match self { $(Self::$rule => $name,)* }
             }
@@ -185,10 +184,10 @@ impl From<BlockComponentError> for DeadReason {
     }
 }
 
-/// The evidence on which a block's faults of form are waived.
+/// The evidence on which replay accepts a block although it breaks format rules (`FormFault`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Waiver {
-    /// The cluster has finalized the block with this id, or a descendant of it. Another block is not frozen.
+    /// The cluster has finalized the block with this id, or a descendant. Replay freezes no block with another id.
     BlockId(BlockId),
     /// The cluster has confirmed this bank hash under Tower BFT. A block with another one is dead.
     BankHash(Hash),
@@ -196,7 +195,7 @@ pub enum Waiver {
     Replayed,
 }
 
-/// Decides what a fault of form means for one block.
+/// The check that decides whether a broken format rule makes a block dead or is waived.
 #[derive(Default)]
 pub(crate) struct FormCheck {
     pub waiver: Option<Waiver>,
@@ -204,7 +203,7 @@ pub(crate) struct FormCheck {
 }
 
 impl FormCheck {
-    /// Makes the block dead, unless it has a waiver.
+    /// Returns `fault` as the reason why the block is dead, or only records it if the format rules are waived.
     pub fn report(&mut self, fault: FormFault) -> Result<(), DeadReason> {
         if self.waiver.is_none() {
             return Err(fault.into());
@@ -213,7 +212,7 @@ impl FormCheck {
         Ok(())
     }
 
-    /// Passes a failure on, unless it is a fault of form and the block has a waiver.
+    /// Returns `result`, but turns a `FormFault` into success if the block's format rules are waived.
     pub fn check_or_waive(&mut self, result: Result<(), DeadReason>) -> Result<(), DeadReason> {
         match result {
             Err(DeadReason::Form(fault)) => self.report(fault),

@@ -56,7 +56,7 @@ pub fn first_bank(
     }
 }
 
-/// Loads archives with every check, and saves their bank beside the accounts. `report` hears how far that is.
+/// Loads and fully verifies snapshot archives, and saves their bank with the accounts. `report` gets the progress.
 pub fn snapshot_bank(
     source: &Source,
     genesis: &Genesis,
@@ -69,7 +69,7 @@ pub fn snapshot_bank(
     load_and_save(full, report, |progress| load(source, genesis, accounts, progress))
 }
 
-/// Works like `snapshot_bank` for a full archive of `bytes` that is read from `content` while it is downloaded.
+/// Loads the bank of a full snapshot archive of size `bytes`, reading it from `content` during its download.
 pub fn streamed_bank(
     (path, content, bytes): (&Path, Box<dyn Read>, u64),
     genesis: &Genesis,
@@ -80,7 +80,7 @@ pub fn streamed_bank(
     load_and_save(full, &|_| {}, |_| load_stream((path, content, bytes), genesis, accounts))
 }
 
-/// Works like `snapshot_bank` for an incremental archive on `base` alone, inside `Kept::apply_increment`.
+/// Loads an incremental snapshot on top of the stored accounts. Call it inside `StoredState::apply_increment`.
 pub fn increment_bank(
     (path, base): (&Path, Slot),
     genesis: &Genesis,
@@ -115,7 +115,7 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Turns a snapshot error into a refusal with advice for the operator.
+/// Turns a snapshot error into a command failure with advice for the operator.
 pub fn refused(error: &SnapshotError) -> Failure {
     Failure::caused(Status::Refused, error).remedy(
         "remove that archive, so that an older one or the genesis is used, or put another one there; `validator ledger check-snapshot` \

@@ -35,7 +35,7 @@ pub struct BlockInProgress {
     /// The Merkle roots of the FEC sets that were shredded so far.
     set_roots: Vec<Hash>,
     header: Option<Header>,
-    /// The marker that replaced the header's parent, if one was sent.
+    /// The UpdateParent marker that replaced the parent in the block's header, if one was sent.
     update: Option<UpdateParent>,
     /// The PoH hash of the last entry, or the parent's blockhash before the first.
     last_hash: Hash,
@@ -60,7 +60,7 @@ impl CommittedBatch {
         self.records.iter().map(|record| &record.info).zip(self.payer_balances.iter().copied())
     }
 
-    /// Returns the index and the error of the first transaction that was left out.
+    /// Returns the index and the error of the batch's first transaction that was left out of the block.
     pub fn first_error(&self) -> Option<&(usize, TransactionError)> {
         self.first_error.as_ref()
     }
@@ -152,7 +152,7 @@ impl BlockInProgress {
         &self.bank
     }
 
-    /// Records a committed batch as an entry. Tower BFT needs a `pacer`, which must have room for it.
+    /// Records a committed batch as an entry. Under Tower BFT, `pacer` drives PoH and must have room for the entry.
     pub fn add(
         &mut self,
         now: MonoTime,
@@ -173,7 +173,7 @@ impl BlockInProgress {
         self.push(now, (mixed, height), entry);
     }
 
-    /// Adds a pacer's ticks. The last tick completes the block, so no batch may be executing when it is added.
+    /// Adds PoH ticks. The last tick completes the block, so no batch may be executing when it is added.
     pub fn add_ticks(&mut self, now: MonoTime, ticks: &[PacedTick]) {
         for tick in ticks {
             self.bank.register_tick(&tick.entry.hash);
@@ -182,7 +182,7 @@ impl BlockInProgress {
         }
     }
 
-    /// Returns when `cut` will have more shreds, unless entries are added before.
+    /// Returns the time at which the pending entries are due to be shredded by `cut`, unless more are added first.
     pub fn next_cut(&self) -> Option<MonoTime> {
         self.coalescer.next_deadline()
     }
@@ -249,7 +249,7 @@ impl BlockInProgress {
         Ok(shreds)
     }
 
-    /// Returns the entries that were cut into shreds since the last call, for the stream.
+    /// Returns the entries that were shredded since the last call, for the gRPC stream.
     pub fn take_entries(&mut self) -> Option<Run<TransactionRecord>> {
         self.capture.take(&mut self.records)
     }
@@ -284,7 +284,7 @@ impl BlockInProgress {
         (self.bank, self.records)
     }
 
-    /// Returns the marker that switches this block to `parent`, if followers would accept it.
+    /// Returns the UpdateParent marker that switches this block to `parent`, if other validators would accept it.
     fn marker_for(&self, parent: &Bank) -> Option<UpdateParent> {
         let (slot, header) = (self.bank.slot(), self.header?);
         let update = UpdateParent { parent: parent.slot(), parent_id: parent.block_id()? };
@@ -343,7 +343,7 @@ impl BlockInProgress {
     }
 }
 
-/// A block restarts on a new parent only while this fraction (one in so many) of the slot's data shreds is unused.
+/// A block may switch to a new parent only while 1/`RESTART_SHARE` of the slot's data shred limit is still unused.
 const RESTART_SHARE: u32 = 8;
 
 #[cfg(test)]

@@ -12,7 +12,6 @@ use {
     tandem_types::Slot,
 };
 
-/// The result of replaying one block.
 pub struct ReplayAttempt {
     pub slot: Slot,
     pub parent: Slot,

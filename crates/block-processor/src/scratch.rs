@@ -11,8 +11,8 @@ use {
     tandem_snapshot::{SnapshotError, Source},
 };
 
-/// Returns empty accounts into which `source` can be loaded. They are on the disk of `scratch` if that is given.
-/// Otherwise small archives are loaded into memory, and others onto their own disk or that of the temporary folder.
+/// Returns an empty, temporary accounts store for loading the snapshot `source`. It is in `scratch` if that is given,
+/// in memory for small archives, and otherwise on the disk of the archives or of the temporary folder.
 pub fn scratch_accounts(source: Option<&Source>, scratch: Option<&Path>) -> Result<Accounts, Failure> {
     let archives = source.into_iter().flat_map(|source| iter::once(&source.full).chain(&source.incremental));
     let archive_bytes: u64 = archives.filter_map(|path| fs::metadata(path).ok()).map(|file| file.len()).sum();
@@ -30,7 +30,7 @@ pub fn scratch_accounts(source: Option<&Source>, scratch: Option<&Path>) -> Resu
     }
 }
 
-/// Returns the failure of a load that could not write its accounts, for which the archive is not to blame.
+/// Returns a failure if `error` came from writing the temporary accounts store, and not from a bad archive.
 pub fn scratch_failure(error: &SnapshotError) -> Option<Failure> {
     matches!(error, SnapshotError::Store(_)).then(|| Failure::caused(Status::Failed, error).remedy(REMEDY))
 }
@@ -43,7 +43,7 @@ fn on_disk(folder: &Path) -> Result<Accounts, Failure> {
     Ok(Accounts::over(Arc::new(store)))
 }
 
-/// An archive of this size unpacks to about half a gigabyte of memory.
+/// The size of the largest snapshot archive that is loaded into memory, where it takes about half a gigabyte.
 const IN_MEMORY_ARCHIVE_BYTES_MAX: u64 = 64 << 20;
 /// The assumed ratio of unpacked to compressed snapshot size. Mainnet's 109 GB unpack to about 550 GB.
 const UNPACKED_RATIO: u64 = 6;

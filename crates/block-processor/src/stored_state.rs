@@ -29,8 +29,8 @@ pub struct StoredState {
 }
 
 impl StoredState {
-    /// Opens the accounts for a validator. `indexes` are the secondary indexes; `None` keeps those of the last
-    /// run. The log is spread over `folder` and `other_folders`. Accounts that cannot be read end the start.
+    /// Opens a validator's accounts store, whose files are spread over `folder` and `other_folders`. Fails if it is
+    /// unreadable. `indexes` selects the secondary indexes, and `None` keeps the existing ones.
     pub fn open(
         (folder, other_folders): (&Path, &[PathBuf]),
         indexes: Option<AccountIndex>,
@@ -108,18 +108,17 @@ impl StoredState {
         })
     }
 
-    /// Replaces the store with an empty one, for a start that has no root to lose.
+    /// Replaces the accounts store with an empty one. Use it only if there is no stored root to lose.
     pub fn recreate(self) -> Result<Accounts, Failure> {
         self.replace(Ok)
     }
 
-    /// Lets `load` fill an empty store, which then replaces this one. After a failure or a crash the old one remains.
+    /// Replaces the accounts store with a new one that `load` fills. After a failure or a crash the old one remains.
     pub fn replace<T>(self, load: impl FnOnce(Accounts) -> Result<T, Failure>) -> Result<T, Failure> {
         commit_load(self.store.begin_replacement(&self.options).map_err(|error| failed(&error))?, load)
     }
 
-    /// Works like `replace`, but `load` applies an incremental snapshot to the accounts that are here. Its base slot
-    /// must not be later than their root.
+    /// Lets `load` apply an incremental snapshot to the stored accounts atomically. `base` must not exceed their root.
     pub fn apply_increment<T>(
         self,
         base: Slot,
@@ -133,7 +132,7 @@ impl StoredState {
     }
 }
 
-/// Lets `load` fill the store, and makes the result durable only if it succeeds.
+/// Lets `load` fill the accounts store, and makes the result durable only if it succeeds.
 fn commit_load<T>(store: DiskStore, load: impl FnOnce(Accounts) -> Result<T, Failure>) -> Result<T, Failure> {
     let store = Arc::new(WriteCache::new(store));
     let loaded = load(Accounts::over(store.clone()))?;
@@ -145,7 +144,7 @@ fn failed(error: &dyn std::error::Error) -> Failure {
     Failure::caused(Status::Failed, error)
 }
 
-/// Returns store options that index the vote, stake and feature accounts, which the bank lists at starts and epochs.
+/// Returns accounts store options that index vote, stake and feature accounts, for startup and epoch boundaries.
 pub(crate) fn store_options(secondary: Option<AccountIndex>, cache_bytes_max: u64) -> StoreOptions {
     let programs = [solana_sdk_ids::vote::id(), solana_sdk_ids::stake::id(), solana_sdk_ids::feature::id()];
     let owners = secondary.is_some().then(|| OwnerFilter::default().and(programs));

@@ -20,7 +20,7 @@ pub struct RecordedBlock {
     pub components: Vec<Component>,
 }
 
-/// Returns the folder of the recorded chain.
+/// Returns the folder of the Alpenglow test chain that was recorded from agave.
 pub fn testdata() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/alpenglow")
 }
@@ -44,7 +44,7 @@ pub fn recorded() -> Vec<RecordedBlock> {
     blocks
 }
 
-/// Returns the genesis bank of the recorded chain.
+/// Returns the genesis bank of the Alpenglow test chain that was recorded from agave.
 pub fn start() -> Arc<Bank> {
     genesis_bank(&Genesis::load(&testdata()).unwrap(), Accounts::new()).unwrap()
 }

@@ -142,11 +142,12 @@ fn holds(key: &blst_p1_affine, signature: &blst_p2_affine, message: &[u8]) -> bo
     is_taken && pairing.finalverify(None)
 }
 
-/// The size of a weight. Invalid signatures cancel out once in 2^48 online tries, and each failed try earns a ban.
+/// The bits of each signature's random weight in batch verification. Invalid signatures cancel out once in 2^48 online
+/// tries, and each failed try gets the sender banned.
 const WEIGHT_BITS: u32 = 48;
 const DIGIT_BITS_MAX: u32 = 7;
-/// The number of partial sums that get a subgroup check. A point outside the subgroup passes all of them (or the seven
-/// that the widest digits give) less than once in 2^24 tries.
+/// The number of partial signature sums that get a subgroup check in batch verification. A point outside the subgroup
+/// passes all of them (only seven when the weights use the widest digits) less than once in 2^24 tries.
 const SUBGROUP_CHECKS: u32 = 8;
 /// The batch size below which each signature gets its own subgroup check.
 const SMALL_BATCH: usize = 32;
@@ -228,7 +229,7 @@ mod tests {
         assert_eq!(verify_sum(VOTE, 9, &[(key(1), [1; 192])]), None, "no point of the curve");
     }
 
-    /// No other test would notice a wrong sum, because bisection would still find each signature valid.
+    /// Checks the weighted signature sum directly, because the fallback to bisection would hide a wrong sum.
     #[test]
     fn the_sum_by_digits_is_the_sum() {
         let bytes = |n| solana_bls_signatures::Signature::from(signature(n, VOTE)).0;
@@ -253,7 +254,7 @@ mod tests {
     const ALL_BUT_13: &str = "4005449cda731a7136c440a0c65b728ba1c1fa6b6708356f3b9bdc84396cab33907d71557a7d33677f5d45f7cedb8cf\
                               dac10ff1fc5b48d6461e907737d78e96568f2d18c750b4b3ca5c33c3fd8ff8a70629888281914529f4e3380941cfdd";
 
-    /// A pairing ignores the added point, but other validators would reject a certificate that contains it.
+    /// A pairing ignores an added point from outside the subgroup, but other validators would reject the certificate.
     #[test]
     fn a_signature_with_something_from_outside_the_group_is_none() {
         let stray = stray();

@@ -141,7 +141,7 @@ impl Vote {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BlsPublicKey {
     key: PopVerified<PubkeyAffine>,
-    /// The key in blst's type, which batch verification needs for its sums with short weights.
+    /// The public key as a blst point, which batch verification needs for its weighted sums.
     point: PublicKey,
 }
 

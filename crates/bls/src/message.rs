@@ -24,7 +24,6 @@ pub struct Certificate {
     pub signers: Vec<u8>,
 }
 
-/// The reason why a datagram is not an acceptable consensus message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MessageError {
     #[error("a message of version {0}")]

@@ -21,11 +21,10 @@ use {
 
 pub struct Download<'a> {
     pub from: &'a Server,
-    /// The name of the file on the server.
     pub name: &'a str,
     /// The lowest acceptable speed in bytes per second, averaged over `MEASURED_OVER`.
     pub speed_min: u64,
-    /// A larger file is refused, whether or not the server announces its size.
+    /// The size limit of the download, which applies whether or not the server announces a size.
     pub bytes_max: u64,
     /// Whether a partial file may be resumed, even if another server supplied it.
     pub may_resume: bool,
@@ -52,7 +51,6 @@ pub enum DownloadError {
     },
 }
 
-/// A completely downloaded file.
 pub struct DownloadedFile {
     /// The temporary path of the file. The caller moves it to its final name.
     pub path: PathBuf,
@@ -225,7 +223,7 @@ mod tests {
         fn full_archive_ended(&self) {}
     }
 
-    /// The downloaded bytes, and whether the download was resumed.
+    /// The result of a test download: the file's bytes, and whether the download was resumed.
     type FetchResult = Result<(Vec<u8>, bool), DownloadError>;
 
     /// Downloads to `to`, resuming any partial file. Also returns the requests that the server received.

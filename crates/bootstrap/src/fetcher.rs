@@ -1,4 +1,4 @@
-//! Carries the decisions of the search out: it asks servers what they have, probes them, and downloads.
+//! Does the I/O of the snapshot search in `search.rs`: it asks servers for their archives, probes them and downloads.
 
 #[cfg(test)]
 mod tests;
@@ -36,10 +36,10 @@ pub struct Fetcher<'a> {
     rules: &'a FetchOptions,
     observer: &'a dyn Observer,
     runtime: &'a Runtime,
-    /// Holds the answers of the servers that are asked over HTTP, and the time of the next question.
+    /// The snapshots that servers have reported over HTTP, and the time at which to ask them again.
     listed: (Vec<Peer>, Instant),
     logged_at: Instant,
-    /// Holds the last failure of each server, for the message of a start that gives up.
+    /// The last error of each server, which the operator sees if no download succeeds.
     failures: BTreeMap<Source, String>,
 }
 
@@ -108,7 +108,7 @@ impl<'a> Fetcher<'a> {
         placed.inspect_err(|_| PartialFile::forget(&target)).inspect(|()| tracing::info!(%from, "fetched the genesis"))
     }
 
-    /// Downloads archives into `folder` until the search ends. Returns those that came in several pieces.
+    /// Downloads snapshot archives into `folder` until the node can start. Returns those whose download was resumed.
     pub fn fetch_snapshot(&mut self, folder: &Path, local: LocalState) -> Result<Vec<PathBuf>, Failure> {
         let (has_state, salt) = (local.slot.is_some(), u64::from_le_bytes(std::array::from_fn(|at| random_seed()[at])));
         let (mut search, began, mut is_resumed) = (Search::new(self.rules, local, salt), Instant::now(), Vec::new());
@@ -162,7 +162,7 @@ impl<'a> Fetcher<'a> {
         outcome.map(|()| is_resumed)
     }
 
-    /// An error means that this machine cannot store the file, so no other server would help.
+    /// Downloads the offered archive. `Err` means that this machine cannot store it, so no other server would help.
     fn download(
         &mut self,
         offer: Offer,
@@ -201,8 +201,8 @@ impl<'a> Fetcher<'a> {
         })
     }
 
-    /// Asks all servers at once for the first of their names that they have. Returns the keys of those that have one,
-    /// the nearest first, and of those that have failed. It does not wait long once one has answered.
+    /// Probes all servers in parallel for the requested file names, and stops soon after the first success. Returns the
+    /// keys of the successful requests with the name found, fastest first, and the keys of the failed ones.
     fn probe_all<K: Send + 'static>(&mut self, requests: Vec<(K, Source, Vec<String>)>) -> (Vec<(K, String)>, Vec<K>) {
         let mut probes = JoinSet::new();
         for (key, source, names) in requests {
@@ -229,7 +229,7 @@ impl<'a> Fetcher<'a> {
         (answered, failed)
     }
 
-    /// Returns the gossip table, with the answers of the pair's other machine, the URLs and `nodes`.
+    /// Returns the snapshots known from gossip, and over HTTP from the failover peer, `--snapshot-url` and `nodes`.
     fn table(&mut self, nodes: &[Source]) -> Result<Table, Failure> {
         if Instant::now() >= self.listed.1 {
             // Gossip is heard meanwhile.
@@ -303,7 +303,7 @@ async fn list(server: &Server, source: Source) -> Result<Peer, String> {
     Ok(Peer { identity: None, source: Some(source), full, incremental })
 }
 
-/// Frees the space of earlier runs' partial downloads that nobody could continue.
+/// Deletes the partial downloads of archives that no server offers any more.
 fn remove_parts_not_on_offer(folder: &Path, table: &Table) {
     let archives = |peer: &Peer| {
         let base = peer.full.map(|(slot, _)| slot);
@@ -313,16 +313,16 @@ fn remove_parts_not_on_offer(folder: &Path, table: &Table) {
     partial_file::remove_unless(folder, |name| offered().any(|archive| archive.names().iter().any(|it| it == name)));
 }
 
-/// Gives a whole file its own name, durably.
+/// Renames a completed download to `target`, durably.
 fn place(whole: &Path, target: &Path) -> io::Result<()> {
     fs::rename(whole, target)?;
     sync_folder(target.parent().unwrap_or(Path::new("."))).map_err(io::Error::other)
 }
 
 pub const PROBE_TIME_MAX: Duration = Duration::from_secs(2);
-/// The pair's other machine and a URL get more time, for TLS and because there is no choice among them.
+/// The request timeout for the failover peer and `--snapshot-url`. It is long, for TLS and for lack of alternatives.
 const OWN_TIME_MAX: Duration = Duration::from_secs(10);
-/// After the first answer, a server with a newer archive has this long to answer too.
+/// The time to wait for more probe replies after the first, in case a slower server has a newer archive.
 const GRACE: Duration = Duration::from_millis(300);
 const LIST_EVERY: Duration = Duration::from_secs(3);
 const LOG_EVERY: Duration = Duration::from_secs(10);

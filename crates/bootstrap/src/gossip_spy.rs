@@ -1,4 +1,4 @@
-//! Takes part in a cluster's gossip under a temporary key, on a thread of its own, until the node begins.
+//! Joins gossip during bootstrap, with a temporary identity and its own thread, until the validator itself starts.
 
 use {
     crate::{
@@ -34,30 +34,29 @@ use {
     },
 };
 
-/// Keeps one gossip table for all downloads of a start. It begins at its first use, and frees its ports when dropped.
+/// A gossip spy that all bootstrap downloads share. It starts at its first use, and frees its ports when dropped.
 #[derive(Default)]
 pub struct GossipSpy {
     listener: Arc<Mutex<Option<Listener>>>,
     collector: RefCell<Option<Collector>>,
 }
 
-/// The thread that collects shreds ends when the sender is dropped.
+/// The thread that collects shreds during bootstrap, with a sender that stops it when dropped.
 type Collector = (mpsc::Sender<()>, JoinHandle<Option<Spool>>);
 
 pub(crate) struct Listener {
     table: Arc<Mutex<Table>>,
     is_stopped: Arc<AtomicBool>,
-    /// Passes events to the thread's gossip.
     events: mpsc::Sender<Event>,
     contact: ContactInfo,
     thread: Option<JoinHandle<()>>,
 }
 
-/// A key that is used only until the node begins.
+/// The temporary gossip identity that is used during bootstrap.
 pub(crate) struct TemporaryKey(pub NodeKey);
 
 impl GossipSpy {
-    /// Returns the nodes that have been heard so far. Without an entrypoint the table is empty.
+    /// Returns the nodes seen in gossip so far, with their snapshots. Without an entrypoint there are none.
     pub(crate) fn table(&self, network: &Network) -> Result<Table, Failure> {
         if network.entrypoints.is_empty() {
             return Ok(Table::default());
@@ -65,8 +64,8 @@ impl GossipSpy {
         with_listener(&self.listener, network, |it| Ok(it.table.lock().unwrap_or_else(PoisonError::into_inner).clone()))
     }
 
-    /// Joins Turbine as a node without stake unless `finish` comes soon, and keeps the shreds in a file in `folder`.
-    /// This saves their repair after a long load. A failure costs only that, so it is logged and not returned.
+    /// Joins Turbine as an unstaked node after a short delay, and spools shreds to a file in `folder`, so that they
+    /// need no repair after a long snapshot load. This is optional, so a failure is only logged.
     pub fn collect_shreds(&self, network: Network, folder: &Path) {
         let ((running, finished), listener, folder) = (mpsc::channel(), self.listener.clone(), folder.to_owned());
         let collect = move || {
@@ -83,7 +82,7 @@ impl GossipSpy {
         self.collector.replace(thread.ok().map(|thread| (running, thread)));
     }
 
-    /// Frees the ports, and returns the shreds that have been collected.
+    /// Stops the gossip spy, frees its ports, and returns the shreds that it has collected.
     pub fn finish(self) -> Option<Spool> {
         let (running, thread) = self.collector.take()?;
         drop(running);
@@ -102,7 +101,7 @@ fn with_listener<T>(
 }
 
 impl Listener {
-    /// The first entrypoint that answers reports this machine's address and the shred version.
+    /// Joins gossip. The public address and shred version default to those from the first entrypoint that answers.
     fn start(network: &Network) -> Result<Self, Failure> {
         let echo =
             network.entrypoints.iter().find_map(|entrypoint| ip_echo::ask(*entrypoint, None, &Request::default()).ok());
@@ -227,5 +226,5 @@ impl tandem_gossip::Signer for TemporaryKey {
 
 const READ_STEP: Duration = Duration::from_millis(10);
 pub const COPY_EVERY: Duration = Duration::from_millis(250);
-/// Repair fetches the blocks of a shorter load sooner than the cluster would hear of the TVU socket.
+/// The delay before joining Turbine. After a shorter snapshot load, repair is faster than advertising a TVU socket.
 const COLLECT_AFTER: Duration = Duration::from_secs(3);

@@ -42,37 +42,37 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// The operator's rules for downloads.
+/// The operator's settings for downloading the genesis and snapshots.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FetchOptions {
     /// Whether a missing genesis is downloaded.
     pub genesis: bool,
     /// Whether a snapshot is downloaded when the local state is missing or too old.
     pub snapshots: bool,
-    /// If there are any, only a snapshot that one of them announces is accepted.
+    /// The known validators. If there are any, only a snapshot that one of them announces is accepted.
     pub known_validators: Vec<Pubkey>,
     /// Whether only known validators may serve the snapshot.
     pub only_known: bool,
     /// The number of slots by which the local state may be behind the cluster's newest snapshot.
     pub local_age_max: u64,
-    /// A download with fewer bytes a second moves to another node. After `aborts_max` moves, an eighth is enough.
+    /// The bytes per second below which a download switches servers. After `aborts_max` switches, an eighth suffices.
     pub speed_min: u64,
     pub aborts_max: u32,
-    /// Lists the servers that are tried before the nodes of the cluster.
+    /// The `--snapshot-url` servers, which are tried before the nodes of the cluster.
     pub urls: Vec<SnapshotUrl>,
 }
 
-/// Says how to reach the cluster.
+/// The addresses and ports with which a bootstrapping node reaches the cluster.
 #[derive(Clone, Debug)]
 pub struct Network {
     pub bind: IpAddr,
     /// The address to announce in gossip. Without it, an entrypoint is asked how it sees this machine.
     pub announce: Option<IpAddr>,
-    /// Up to two of these ports are in use until `GossipSpy` is dropped. They are those that the node takes afterwards.
+    /// The validator's port range, from which `GossipSpy` borrows up to two ports until it is dropped.
     pub ports: RangeInclusive<u16>,
     pub gossip_port: Option<u16>,
     pub entrypoints: Vec<SocketAddr>,
-    /// Lists the addresses of the pair's other machine, which is asked first.
+    /// The addresses of the other machine of the failover pair, which is the preferred download source.
     pub pair: Vec<Server>,
     pub allow_private_addresses: bool,
     /// The expected shred version, or `None` to use that of an entrypoint.
@@ -84,11 +84,11 @@ pub struct LocalNode<'a> {
     /// The ledger folder, which also holds the genesis.
     pub folder: &'a Path,
     pub ledger: &'a BlockstoreReader,
-    /// The folder of the archives. It is `None` if the node must not start from an archive.
+    /// The folder of the snapshot archives, or `None` if the node must not start from one.
     pub snapshots: Option<&'a Path>,
     /// The root slot that the previous run stored, and its age.
     pub kept: Option<(Slot, Duration)>,
-    /// The hash that the operator expects.
+    /// The genesis hash that the operator expects.
     pub genesis_hash: Option<Hash>,
     /// The slot of `--wait-for-supermajority`.
     pub restart_slot: Option<Slot>,
@@ -96,32 +96,32 @@ pub struct LocalNode<'a> {
     pub observer: &'a dyn Observer,
 }
 
-/// Says which archives a node can use.
+/// The kinds of snapshot archive that a node can use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArchiveNeed {
-    /// An incremental archive alone will do, if its base is not later than the node's root.
+    /// Any snapshot helps, even an incremental archive alone if its base is not later than the node's root.
     Anything,
     /// The node has just loaded a snapshot, and wants an incremental archive on top of it or nothing.
     Increment,
-    /// The node cannot apply an incremental archive to its accounts.
+    /// The node needs a full snapshot, because it cannot apply an incremental one to its accounts.
     Full,
     /// The node is running and cannot get past `slot`, so any later snapshot is of use.
     NewerThan { slot: Slot, may_use_root: bool },
 }
 
-/// Follows the downloads. Its methods are called on the thread that called `fetch`.
+/// A receiver of download progress. Its methods are called on the thread that called `fetch`.
 pub trait Observer {
-    /// Reports what the start is waiting for.
+    /// Reports what bootstrap is currently waiting for.
     fn waiting(&self, _what: &'static str) {}
-    /// Reports that a partial file has `bytes` of `total`. The paths are its own, and the one that it gets when whole.
+    /// Reports that `bytes` of `total` are downloaded. `paths` are the partial file and its final destination.
     fn downloading(&self, paths: (&Path, &Path), bytes: u64, total: Option<u64>);
     /// Reports that the download of a full archive has succeeded or was given up. The incremental archive is chosen
     /// only after this returns.
     fn full_archive_ended(&self);
 }
 
-/// Downloads what is missing. Returns the archives that came in several pieces: if such an archive does not load, it
-/// may consist of halves of different files, and is worth another download.
+/// Downloads the genesis and snapshot archives that the node lacks. Returns the archives whose download was resumed: if
+/// one does not load, it may mix parts of different files, and is worth downloading again.
 pub fn fetch(
     here: &LocalNode<'_>,
     rules: &FetchOptions,
@@ -142,7 +142,7 @@ pub fn fetch(
     }
 }
 
-/// Describes what the node could start from. Returns `None` if that is good enough without a look at the cluster.
+/// Returns the node's stored root and archives, or `None` if it can start without searching for a newer snapshot.
 fn local_state(here: &LocalNode<'_>, folder: &Path, rules: &FetchOptions) -> Result<Option<LocalState>, Failure> {
     let states = folder.exists().then(|| find_states(folder)).transpose();
     let states = states.map_err(|error| Failure::caused(Status::Failed, &error))?.unwrap_or_default();
@@ -177,5 +177,5 @@ fn local_state(here: &LocalNode<'_>, folder: &Path, rules: &FetchOptions) -> Res
     }))
 }
 
-/// No cluster has shorter slots, so the age of the local state is never underestimated.
+/// The slot time that converts the local state's age to slots. No cluster is faster, so it never underestimates.
 const SLOT: Duration = Duration::from_millis(200);

@@ -22,16 +22,16 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Describes the root, snapshot archives and blockstore that the node has before any download.
+/// The root, snapshot archives and blockstore that the node has before any download.
 #[derive(Clone, Debug, Default)]
 pub struct LocalState {
     /// The newest slot that the node can reach from its own root, archives or blockstore.
     pub slot: Option<Slot>,
-    /// The root of its accounts, if an incremental archive can be applied to them.
+    /// The root slot of the node's stored accounts, if an incremental snapshot can be applied to them.
     pub root: Option<Slot>,
     pub full_archives: Vec<Snapshot>,
     pub wants_only_increment: bool,
-    /// Whether the node cannot go on from `slot`, however near the cluster is.
+    /// Whether the node cannot replay past `slot`, and so needs a newer snapshot even if it is barely behind.
     pub is_stuck: bool,
     /// The slot of a cluster restart whose snapshot the node lacks.
     pub restart_slot: Option<Slot>,
@@ -42,16 +42,16 @@ pub struct LocalState {
 pub struct Search<'a> {
     rules: &'a FetchOptions,
     local: LocalState,
-    /// Orders equal servers, so that not all new nodes go to the same one.
+    /// A random tie-breaker between equally good servers, so that not all new nodes download from the same one.
     salt: u64,
-    /// Holds the newest snapshots that a known validator has announced, also if it has moved on since.
+    /// The newest snapshots that known validators have announced, including those that they no longer announce.
     trusted: BTreeSet<Snapshot>,
     backoff: Backoff,
     slow_downloads: u32,
-    /// The archive of which a part has come, and the most bytes that any part has had.
+    /// The partly downloaded archive, and the most bytes that any download attempt has reached.
     begun: Option<(Archive, u64)>,
     full_downloads: u32,
-    /// Whether the last download was a full archive.
+    /// Whether the last download was a full archive, so that an incremental one should follow.
     lacks_increment: bool,
     progress_at: Duration,
 }
@@ -70,15 +70,15 @@ pub enum NextStep {
         speed_min: u64,
     },
     Wait(&'static str),
-    /// The node can start. It is this many slots behind the newest snapshot, if that is more than the rules allow.
+    /// The node can start. `behind` is its distance in slots from the newest snapshot, if that exceeds the limit.
     Start {
         behind: Option<u64>,
     },
-    /// The node has nothing to start from.
+    /// The search has failed for this reason, and the node has no state to start from.
     GiveUp(&'static str),
 }
 
-/// Says how a probe or a download has ended.
+/// The result of probing a server or of downloading an archive from it.
 #[derive(Clone, Copy, Debug)]
 pub enum Outcome {
     Whole,
@@ -92,7 +92,7 @@ pub enum Outcome {
 }
 
 impl<'a> Search<'a> {
-    /// Begins a search at the time zero.
+    /// Begins a snapshot search. The `now` arguments of its methods count from this call.
     pub fn new(rules: &'a FetchOptions, mut local: LocalState, salt: u64) -> Self {
         local.slot = local.slot.map(|slot| slot.min(local.restart_slot.map_or(slot, |it| it.saturating_sub(1))));
         let (trusted, backoff, progress_at, lacks_increment) = Default::default();
@@ -111,7 +111,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns what to do now.
+    /// Returns the snapshot search's next step: try some servers, wait, start the node or give up.
     pub fn next(&mut self, now: Duration, table: &Table) -> NextStep {
         self.note_trusted(table);
         // More listening cannot add to what all known validators have announced.
@@ -188,8 +188,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns the slot of the cluster's newest snapshot. A few liars cannot move the median, and a server that has
-    /// failed counts only as a part of it.
+    /// Returns the slot of the cluster's newest snapshot: the highest of a credible server, or the median of all peers,
+    /// which a few liars cannot move. A server that has failed counts only towards the median.
     fn newest_slot(&self, table: &Table) -> Option<Slot> {
         let mut slots: Vec<Slot> = table.peers.iter().filter_map(Peer::slot).collect();
         slots.sort_unstable();
@@ -217,7 +217,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns the server of a peer, if the rules allow this snapshot to come from there.
+    /// Returns the peer's download server, if the operator's settings allow fetching `snapshot` from it.
     fn source_of(&self, peer: &Peer, snapshot: &Snapshot) -> Option<Source> {
         let FetchOptions { known_validators: known, only_known, .. } = self.rules;
         let is_trusted = known.is_empty() || self.trusted.contains(snapshot);
@@ -238,7 +238,7 @@ impl<'a> Search<'a> {
         table.peers.iter().filter_map(offer).collect()
     }
 
-    /// A full archive is as new as the newest incremental one that anybody announces on top of it.
+    /// Returns the offers of full archives that reach slot `from`, alone or with any peer's incremental archive.
     fn full_offers(&self, table: &Table, from: Slot) -> Vec<Offer> {
         let mut reach = BTreeMap::<Snapshot, Slot>::new();
         for (full, slot) in table.peers.iter().filter_map(|peer| peer.full.zip(peer.slot())) {
@@ -251,7 +251,7 @@ impl<'a> Search<'a> {
         table.peers.iter().filter_map(offer).collect()
     }
 
-    /// Picks the next offers to probe. The pair's other machine and a URL are tried alone.
+    /// Picks the next snapshot offers to probe. The failover peer and each `--snapshot-url` are tried alone.
     fn choose(&self, now: Duration, table: &Table, mut offers: Vec<Offer>) -> Option<NextStep> {
         // In a large cluster, more offers arrive during the download.
         let has_others = offers.len() > 1 || table.peers.len() >= LARGE_CLUSTER;
@@ -284,17 +284,17 @@ impl<'a> Search<'a> {
 
 const NO_SERVER: &str = "waiting for a node that serves a recent snapshot";
 const NO_KNOWN: &str = "waiting for a recent snapshot that a known validator announces";
-/// A line that is too slow for the cluster's full snapshots must not download them for ever.
+/// The most full snapshots to download, so that a node on a slow connection does not chase newer ones for ever.
 const FULL_DOWNLOADS_MAX: u32 = 2;
-/// A node that could start already looks for an incremental archive for this long.
+/// The time to search for an incremental archive before the node starts without one or tries a full archive.
 const INCREMENT_TIMEOUT: Duration = Duration::from_secs(20);
-/// agave writes a full snapshot every 200,000 slots.
+/// The most slots that a local archive can plausibly be ahead of the cluster: two of agave's full snapshot intervals.
 const AHEAD_MAX: Slot = 400_000;
 /// The extra server switches, beyond the operator's limit, for servers that are eight times too slow.
 const EXTRA_SWITCHES_MAX: u32 = 32;
 const LARGE_CLUSTER: usize = 8;
 const TRUSTED_MAX: usize = 4_096;
-/// A server that adds fewer bytes before it fails has made no progress.
+/// The fewest new bytes for which a failed download still counts as progress.
 const GAIN_MIN: u64 = 1 << 20;
-/// A server that sends fewer bytes a second has stalled.
+/// The download speed in bytes per second below which a server counts as stalled.
 pub const SPEED_MIN: u64 = 1_000;

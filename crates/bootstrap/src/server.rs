@@ -15,7 +15,7 @@ use {
 
 #[derive(Clone, Debug)]
 pub enum Server {
-    /// The other machine of the pair. Its certificate identifies it, so nobody else needs to have the same snapshot.
+    /// The other machine of the failover pair. TLS authenticates it, so no other node has to announce its snapshot.
     Pair(SocketAddr, Arc<ClientConfig>),
     Url(SnapshotUrl),
     /// The JSON-RPC port of a node of the cluster.

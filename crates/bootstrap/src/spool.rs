@@ -1,4 +1,4 @@
-//! Keeps the packets that arrive at the TVU port during a load. They cannot be verified before the bank is there.
+//! Spools the packets that reach the TVU port while a snapshot loads. They cannot be verified until there is a bank.
 //!
 //! The file has no name, so a crash leaves nothing behind. It has a fixed size, and new packets replace the oldest.
 
@@ -11,7 +11,7 @@ use {
 pub struct Spool {
     file: File,
     records_max: u64,
-    /// Counts all records, also those that were replaced.
+    /// The number of packets written to the spool file, including those that were overwritten since.
     written: u64,
 }
 
@@ -44,7 +44,7 @@ impl Spool {
         Ok(())
     }
 
-    /// Returns the packets, the oldest first.
+    /// Returns the spooled TVU packets, oldest first.
     pub fn into_packets(self) -> impl Iterator<Item = Vec<u8>> {
         (self.written.saturating_sub(self.records_max)..self.written).map_while(move |number| {
             let mut record = [0; RECORD_BYTES];
@@ -58,9 +58,9 @@ impl Spool {
     }
 }
 
-/// A record is a packet's length and the packet.
+/// The size of one record in the spool file: a two-byte length and room for a packet.
 const RECORD_BYTES: usize = 2 + PACKET_BYTES_MAX;
-/// This holds four minutes of full blocks.
+/// The size limit of the spool file, which is enough for the shreds of four minutes of full blocks.
 const BYTES_MAX: u64 = 2 << 30;
 const FREE_SPACE_SHARE: u64 = 20;
 

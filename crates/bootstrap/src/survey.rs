@@ -1,4 +1,4 @@
-//! Looks at a cluster through gossip without downloading anything, for the checks that come before a start.
+//! Surveys a cluster through gossip without downloading anything, for the checks before a validator is started.
 
 use {
     crate::{
@@ -54,7 +54,7 @@ pub fn survey(
     })
 }
 
-/// Returns the size of the full archive, plus that of the incremental one unless the node has replaced it already.
+/// Returns the size of the offered full archive, plus that of the server's incremental one if it still has it.
 fn size_of_offer(offer: &Offer, table: &Table, runtime: &Runtime) -> Option<u64> {
     let server = Server::Node(address(offer.source)?);
     let size = |archive: Archive| runtime.block_on(probe(&server, archive.names().to_vec(), PROBE_TIME_MAX)).ok()?.1;

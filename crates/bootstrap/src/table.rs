@@ -6,20 +6,19 @@ use {
     tandem_types::{Hash, Pubkey, Slot},
 };
 
-/// Identifies a server. The variants are in the order of preference.
+/// A server from which snapshots can be downloaded. The variants are in the order of preference.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Source {
-    /// Holds an index into the addresses of the pair's other machine.
+    /// The other machine of the failover pair, as an index into its addresses.
     Pair(usize),
-    /// Holds an index into the values of `--snapshot-url`.
+    /// A `--snapshot-url` server, as an index into that flag's values.
     Url(usize),
     Node(SocketAddr),
 }
 
-/// The slot and the hash of a snapshot.
 pub type Snapshot = (Slot, Hash);
 
-/// Holds the snapshot hashes that one node announces in gossip, or that one server reports over HTTP.
+/// The snapshot hashes that one node announces in gossip, or that one server reports over HTTP.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peer {
     /// The node's identity, or `None` for a server that is not in gossip.
@@ -38,7 +37,7 @@ pub struct Table {
     pub gossip: Option<GossipProgress>,
 }
 
-/// Says how complete the gossip table is likely to be.
+/// The progress of gossip discovery, from which bootstrap estimates whether it has seen all nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct GossipProgress {
     pub since_start: Duration,
@@ -55,29 +54,29 @@ pub struct Archive {
     pub base: Option<Slot>,
 }
 
-/// Keeps the servers that have failed out of use for a time, which doubles with each failure.
+/// The retry delays of servers whose downloads have failed. A delay doubles with each failure.
 #[derive(Default)]
 pub struct Backoff(BTreeMap<Source, (u32, Duration)>);
 
 impl Peer {
-    /// Returns the slot at which a start from its snapshots would begin.
+    /// Returns the slot of the peer's newest snapshot, full or incremental.
     pub fn slot(&self) -> Option<Slot> {
         self.full.map(|full| self.incremental.unwrap_or(full).0)
     }
 
-    /// Returns true if it is one of these validators.
+    /// Returns whether the peer's identity is in `validators`.
     pub fn is_among(&self, validators: &[Pubkey]) -> bool {
         self.identity.is_some_and(|identity| validators.contains(&identity))
     }
 }
 
 impl Table {
-    /// Returns true if gossip has been heard for `time`, or if nobody seems to be there.
+    /// Returns whether `time` has passed since the first node appeared in gossip, or gossip seems to have no nodes.
     pub fn has_listened_for(&self, time: Duration) -> bool {
         self.gossip.is_none_or(|heard| heard.since_first_node.map_or(heard.since_start >= SILENCE_MAX, |it| it >= time))
     }
 
-    /// Returns true if the absence of an offer means that there is none. A large cluster takes a minute to be heard.
+    /// Returns whether gossip has run long enough to have seen all snapshot offers. A large cluster takes a minute.
     pub fn is_complete(&self) -> bool {
         let is_quiet = self.gossip.is_none_or(|heard| heard.since_last_new_node >= QUIET_FOR);
         self.has_listened_for(if is_quiet { ONE_ROUND } else { FILL_TIME_MAX })
@@ -85,7 +84,7 @@ impl Table {
 }
 
 impl Archive {
-    /// Returns the names that the file may have, because gossip does not say how it is compressed.
+    /// Returns the archive's possible file names, because gossip does not say how it is compressed.
     pub fn names(&self) -> [String; 2] {
         let (kind, (slot, hash)) = (self.base.map_or(Kind::Full, |base| Kind::Incremental { base }), self.snapshot);
         [Compression::Zstd, Compression::Lz4]
@@ -94,7 +93,7 @@ impl Archive {
 }
 
 impl Backoff {
-    /// Records a failure at the time `now`.
+    /// Records that the server `source` failed at `now`, which delays the next attempt on it.
     pub fn add(&mut self, now: Duration, source: Source) {
         let (failures, until) = self.0.entry(source).or_default();
         *until = now + (FIRST_PAUSE * (1 << (*failures).min(5))).min(PAUSE_MAX);
@@ -106,7 +105,7 @@ impl Backoff {
         self.0.remove(&source);
     }
 
-    /// Returns the number of failures in a row.
+    /// Returns how many times in a row the server `source` has failed.
     pub fn failures(&self, source: Source) -> u32 {
         self.0.get(&source).map_or(0, |(failures, _)| *failures)
     }
@@ -117,17 +116,17 @@ impl Backoff {
     }
 }
 
-/// This is the time for more than one node to be heard, so that the newest snapshot is among the offers.
+/// The least time to listen to gossip before choosing a snapshot, so that the newest one is among the offers.
 pub const LISTEN_MIN: Duration = Duration::from_secs(3);
 pub const FILL_TIME_MAX: Duration = Duration::from_secs(60);
-/// A start gives up after this time without a new byte.
+/// The time without download progress after which the snapshot search gives up.
 pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(300);
-/// This many servers are probed at once.
+/// The most snapshot servers that are probed at once.
 pub const PROBES_MAX: usize = 32;
-/// Gossip asks for every part of the table within this time.
+/// The time in which gossip's pull requests cover the whole CRDS table once.
 const ONE_ROUND: Duration = Duration::from_secs(8);
 const QUIET_FOR: Duration = Duration::from_secs(3);
-/// If nobody is heard for this long, this is the first node or the cluster is down.
+/// The time without any gossip peer after which bootstrap assumes that it is the first node or the cluster is down.
 const SILENCE_MAX: Duration = Duration::from_secs(16);
 const FIRST_PAUSE: Duration = Duration::from_secs(3);
 const PAUSE_MAX: Duration = Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! The reasons why a capture cannot be replayed. Each message is one line and says what to do.
+//! The reasons why a captured agave ledger cannot be replayed. Each message is one line and says what to do.
 
 use {std::path::PathBuf, tandem_genesis::GenesisError, tandem_ledger::BlockstoreError, tandem_types::Slot};
 

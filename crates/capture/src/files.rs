@@ -31,7 +31,7 @@ pub struct Capture {
     pub blocks: TempBlockstore,
 }
 
-/// Returns the folder of a capture for a test. It is in this crate's `testdata`, or else below `$TANDEM_CAPTURES`.
+/// Returns the folder of a captured agave ledger, in this crate's `testdata` or else below `$TANDEM_CAPTURES`.
 pub fn test_capture(name: &str) -> PathBuf {
     let committed = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name);
     let outside = std::env::var_os("TANDEM_CAPTURES").map(|folder| Path::new(&folder).join(name));
@@ -40,7 +40,7 @@ pub fn test_capture(name: &str) -> PathBuf {
 }
 
 impl Capture {
-    /// Reads the capture in `folder`, and periodically calls `progress` with the number of shreds read.
+    /// Reads the captured ledger in `folder`, and periodically calls `progress` with the number of shreds read.
     pub fn read(folder: &Path, progress: &mut dyn FnMut(u64)) -> Result<Self, CaptureError> {
         if !folder.is_dir() {
             return Err(CaptureError::NoFolder(folder.to_owned()));

@@ -1,4 +1,4 @@
-//! Replays every full slot of a capture on its parent, and compares the bank with agave's.
+//! Replays every full slot of a captured agave ledger on its parent, and compares the bank with agave's.
 
 use {
     crate::{Capture, CaptureError, GoldenBank},
@@ -14,7 +14,7 @@ use {
     tandem_types::{Hash, Slot},
 };
 
-/// The options of a capture's replay. They must not affect the resulting banks.
+/// The options for replaying a captured agave ledger. They must not affect the resulting banks.
 #[derive(Clone, Copy)]
 pub struct ReplayOptions {
     /// The distance in slots at which the root follows replay, along the fork that agave rooted.

@@ -73,7 +73,7 @@ struct State {
     /// The slot below which all blocks count as purged.
     purged_below: Slot,
     first: Option<Slot>,
-    /// The final blocks up to this slot are durable.
+    /// The slot up to which the files of finalized blocks are synced to disk.
     synced: Slot,
     samples: Vec<Sample>,
 }
@@ -112,7 +112,7 @@ impl DiskHistory {
         self.read().first
     }
 
-    /// Makes the final blocks up to `slot` durable. All of them must have been written.
+    /// Syncs the files of the finalized blocks up to `slot`. All of them must have been written.
     pub fn sync(&self, slot: Slot) -> Result<(), tandem_env::DiskError> {
         let synced = self.read().synced;
         let slots = self.slots(synced..slot.saturating_add(1), usize::MAX);
@@ -163,7 +163,7 @@ impl DiskHistory {
         found
     }
 
-    /// Searches a table in all index files and in memory. Repeats the search if a merge has replaced files meanwhile.
+    /// Looks up a range of index entries on disk and in memory. Retries if a merge has replaced index files meanwhile.
     fn pairs(&self, table: Table, range: Range<Pair>, limit: usize, from: End) -> Vec<Pair> {
         loop {
             let (runs, tail) = {

@@ -1,8 +1,8 @@
 //! The history of blocks and transactions: what `getBlock`, `getTransaction` and `getSignaturesForAddress` read.
 //!
 //! The newest blocks are kept in memory, up to a number of bytes. With a disk, a block stays in memory until it is
-//! written. The writer polls `unwritten` and `unfiled` for work, so replay does not wait for the disk. If unwritten
-//! blocks exceed `UNFILED_MAX` times that memory, the oldest are dropped and counted.
+//! written. The writer polls `unwritten` and `next_to_finalize` for work, so replay does not wait for the disk. If
+//! unwritten blocks exceed `UNFILED_MAX` times that memory, the oldest are dropped and counted.
 
 #[cfg(test)]
 mod tests;
@@ -240,7 +240,7 @@ impl History {
         inner.next_to_finalize.first().and_then(|slot| inner.blocks.get(slot)).cloned()
     }
 
-    /// Makes the final blocks up to `slot` durable, as far as they are on disk. Returns whether all of them are.
+    /// Syncs the finalized blocks up to `slot` that have been written to disk. Returns whether that was all of them.
     pub fn sync(&self, slot: Slot) -> Result<bool, tandem_env::DiskError> {
         let Some(disk) = &self.disk else { return Ok(true) };
         let missing = self.read().next_to_finalize.first().copied().filter(|missing| *missing <= slot);
@@ -311,5 +311,5 @@ const ROOTED_MAX: usize = 1_000_000;
 const UNFILED_MAX: usize = 4;
 /// The most blocks whose prioritization fees are kept. Clients get 150, and the others may be dead or unconfirmed.
 const PRICED_MAX: usize = 256;
-/// The prioritization fees may use the blocks' memory limit divided by this, in addition to that limit.
+/// The divisor that gives the prioritization fee cache's own memory limit from the memory limit for blocks.
 const PRICES_SHARE: usize = 2;

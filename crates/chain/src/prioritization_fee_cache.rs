@@ -38,7 +38,6 @@ impl PrioritizationFeeCache {
         accounts.iter().filter_map(place).map(|place| self.by_account[place].1).fold(self.lowest, u64::max)
     }
 
-    /// Returns the approximate size in memory.
     pub(crate) fn bytes(&self) -> usize {
         size_of::<Self>() + size_of_val(&self.by_account[..])
     }

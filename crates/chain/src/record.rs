@@ -141,7 +141,6 @@ impl BlockRecord {
         Some(LocatedTransaction { slot: self.slot, block_time: self.block_time, index, record })
     }
 
-    /// Returns the approximate size in memory.
     pub(crate) fn bytes(&self) -> usize {
         256 + self.rewards.len() * 64 + self.transactions.iter().map(TransactionRecord::bytes).sum::<usize>()
     }

@@ -9,7 +9,7 @@ use {
 /// The slot and transaction counts of about one minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sample {
-    /// The last slot that the sample covers.
+    /// The last slot that the performance sample covers.
     pub slot: Slot,
     pub slots: u64,
     pub transactions: u64,
@@ -42,12 +42,12 @@ impl Sample {
 #[derive(Default)]
 #[doc(alias = "SamplePerformanceService")]
 pub struct Sampler {
-    /// The finished samples, oldest first.
+    /// The finished performance samples, oldest first.
     done: Vec<Sample>,
     current: Option<OpenSample>,
 }
 
-/// The unfinished sample, which began at the block time `start`.
+/// The performance sample that is still being counted. It began at the block time `start`.
 struct OpenSample {
     start: UnixTimestamp,
     /// The slot of the last block that was counted.
@@ -62,12 +62,12 @@ impl Sampler {
         Self { done, current: None }
     }
 
-    /// Returns the finished samples, oldest first.
+    /// Returns the finished performance samples, oldest first.
     pub fn samples(&self) -> &[Sample] {
         &self.done
     }
 
-    /// Adds a rooted block, and ends the sample when it is old enough. The first block only starts one.
+    /// Counts a rooted block, and ends the performance sample after a minute. The first block only starts a sample.
     pub fn count(&mut self, slot: Slot, time: UnixTimestamp, block: Option<&BlockRecord>) {
         let transaction_count = block.map(|block| block.transaction_count);
         let Some(OpenSample { start, slot: before, transaction_count: counted, sample }) = &mut self.current else {

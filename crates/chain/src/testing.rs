@@ -8,7 +8,7 @@ use {
     tandem_types::{Hash, Pubkey, Signature, Slot, VersionedTransaction},
 };
 
-/// The address that every transaction of a test names.
+/// The program address that every test transaction mentions.
 pub const PROGRAM: Pubkey = Pubkey::new_from_array([200; 32]);
 
 /// Returns a block with a transaction for each of `bytes`, whose signature and payer repeat that byte.

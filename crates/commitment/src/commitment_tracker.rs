@@ -112,7 +112,7 @@ impl CommitmentTracker {
         self.root = root;
     }
 
-    /// Returns the end of the fork from the newest window's ready parents, or from the root if none is frozen.
+    /// Returns the tip of the fork that grows from the newest ParentReady blocks, or from the root if none is frozen.
     fn find_tip(&self) -> Block {
         let parents = self.ready.1.iter().filter(|parent| self.blocks.contains_key(parent));
         parents.map(|parent| self.end_of_line(*parent)).max().unwrap_or_else(|| self.end_of_line(self.root))

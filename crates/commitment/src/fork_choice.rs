@@ -84,7 +84,7 @@ pub struct ForkChoice<I> {
 }
 
 impl<I> ForkChoice<I> {
-    /// Starts the fork tree at `root`. `info` builds the caller's data from the voter indexes of `root.votes`.
+    /// Starts the fork tree at `root`. `info` builds the caller's per-block data from the indexes of `root`'s voters.
     pub fn new(root: &BlockVotes, info: impl FnOnce(&[VoterIx]) -> I) -> Self {
         let mut voters = Voters::default();
         let (info, tally) = (info(&voters.learn(root)), Tally::new(root, &[]));

@@ -7,7 +7,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Returns the account, and `address` or else the file's own address. An error names the field that is wrong.
+/// Parses a JSON account file. `address` overrides the address in it. An error names the field that is wrong.
 pub fn parse_account_file(bytes: &[u8], address: Option<Pubkey>) -> Result<(Pubkey, Account), String> {
     let text = str::from_utf8(bytes).map_err(|_| "the file is not UTF-8 text")?;
     let json: Value = serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;
@@ -36,5 +36,5 @@ pub fn account_of(json: &Value) -> Result<Account, String> {
 }
 
 pub const ACCOUNT_BYTES_MAX: u64 = 10 << 20;
-/// Decoding takes quadratic time, and JSON-RPC gives at most 128 bytes in base58.
+/// The length limit of base58 account data. Decoding takes quadratic time, and JSON-RPC encodes at most 128 bytes so.
 const BASE58_CHARACTERS_MAX: usize = 10_000;

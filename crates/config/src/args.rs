@@ -105,7 +105,7 @@ pub fn commit() -> Option<&'static str> {
     COMMIT.get().copied().filter(|commit| *commit != "unknown")
 }
 
-/// Leaves all but the most used flags of a start to `--help`, so that `-h` fits on two screens.
+/// Hides all but the most used validator flags from `-h`, so that it fits on two screens. `--help` shows them all.
 fn shorten_help(arg: Arg) -> Arg {
     const MOST_USED: [&str; 12] = [
         "accounts",

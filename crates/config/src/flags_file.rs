@@ -1,5 +1,5 @@
-//! `--config FILE`: the validator's flags in a TOML file, a start script, a unit or the unit's flags file. A start
-//! takes all of them, and any other command takes those that mean the same to it. A flag on the command line wins.
+//! Reads `--config FILE`: validator flags in a TOML file, a start script, a systemd unit or its environment file. The
+//! validator uses all of them, and a subcommand those that apply to it. A flag on the command line wins.
 
 mod arguments;
 mod command_line;
@@ -64,7 +64,7 @@ pub struct Setting {
 }
 
 impl Setting {
-    /// Makes a setting that follows from `file` without standing in a line of it.
+    /// Creates a setting that the configuration `file` implies but does not state, so it has no line number.
     fn implied(name: &str, file: &Path, value: &str) -> Self {
         Self { name: name.to_owned(), words: vec![format!("--{name}={value}").into()], file: file.to_owned(), line: 0 }
     }
@@ -78,13 +78,13 @@ impl Setting {
     }
 }
 
-/// Returns the command line with the settings that it takes from `--config`, or from the installed configuration.
-/// Each file that is used although it was not typed is named on standard error.
+/// Returns the command line with the settings of `--config`, or of the installed configuration, added. Each file that
+/// is used without being named on the command line is reported on standard error.
 pub fn expand(words: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
     expand_at(words, env::var("HOME").ok().as_deref())
 }
 
-/// Works like [`expand`] for a user with that home folder.
+/// Adds the configuration file's settings to the command line like [`expand`], with `home` as the home folder.
 pub fn expand_at(words: Vec<OsString>, home: Option<&str>) -> Result<Vec<OsString>, Failure> {
     let expansion = expand_on(&Machine::current(home), words)?;
     expansion.notes.iter().for_each(|note| eprintln!("{note}"));
@@ -101,8 +101,7 @@ fn innermost(mut command: Command, mut matches: &ArgMatches) -> (Command, &ArgMa
     (command, matches)
 }
 
-/// Reads all settings of a file. `command` has the flags that the file may name. `warnings` gets what a start would
-/// leave out.
+/// Reads a configuration file's settings, which must be flags of `command`. `warnings` gets the ignored parts.
 fn read(
     file: &Path,
     home: Option<&str>,
@@ -247,8 +246,8 @@ fn flag_with(arg: &Arg, long: &str, value: &DeValue<'_>, home: Option<&str>) -> 
     Ok(format!("--{long}={text}").into())
 }
 
-/// Expands `~/` and `$HOME/`, and refuses what only a shell could expand, because a folder of that name would be made.
-/// If such a folder exists, it is in use and stays so.
+/// Expands `~/` and `$HOME/` in a flag's value. Other shell syntax is refused, because it would become a literal folder
+/// name, unless that path already exists and so is in use.
 fn with_home(text: &str, is_path: bool, home: Option<&str>) -> Result<String, String> {
     if !text.starts_with("~/") && Path::new(text).exists() {
         return Ok(text.to_owned());

@@ -30,7 +30,6 @@ pub enum Step {
     Refused(VersionedTransaction, TransactionError),
 }
 
-/// The execution result of a transaction in the block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     pub status: Result<(), TransactionError>,

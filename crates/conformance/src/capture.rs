@@ -15,7 +15,7 @@ use {
     tandem_types::{BlockId, Hash, Keypair, Signer, Slot},
 };
 
-/// A writer of a capture. It stores shreds block by block, and the banks' results at the end.
+/// A writer of a ledger capture for later replay. It stores shreds block by block, and the banks' results at the end.
 pub struct CaptureWriter {
     folder: PathBuf,
     shreds: zstd::Encoder<'static, File>,

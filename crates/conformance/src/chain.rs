@@ -1,4 +1,4 @@
-//! Makes a chain block by block: forks, skipped slots, epochs, roots.
+//! Generates a random chain block by block, with forks, skipped slots, epoch boundaries and roots.
 
 use {
     crate::{
@@ -20,7 +20,7 @@ use {
     tandem_types::{Epoch, Hash, Pubkey, Slot, VersionedTransaction},
 };
 
-/// A chain that grows by one block at a time.
+/// A randomly generated chain of blocks on our bank, for comparison with agave's.
 pub struct Chain {
     pub genesis: Genesis,
     first: Arc<Bank>,
@@ -35,12 +35,12 @@ pub struct Chain {
     blockhashes: VecDeque<Hash>,
     /// The current epoch, and the randomly drawn percentage of validators that vote in it.
     turnout: (Epoch, u64),
-    /// The gates that `Chain::activate` was called for.
+    /// The feature gates that `Chain::activate` was called for.
     requested_gates: Vec<Pubkey>,
 }
 
 impl Chain {
-    /// Starts a chain with slot 0 frozen. Its blocks have some invalid signatures, which let it activate any gate.
+    /// Starts a random chain with slot 0 frozen. It forges some signatures, so that it can activate any feature gate.
     pub fn new(seed: u64) -> Result<Self, BankError> {
         Self::begin(seed, World::new(seed, true), false)
     }
@@ -87,9 +87,8 @@ impl Chain {
         self.tip
     }
 
-    /// Makes the next block of every fork create the feature account of `gate`, which then activates with the next
-    /// epoch. The random draws do not depend on which gate it is. Nobody here has a gate's key, so a chain made by
-    /// `Chain::signed` cannot do this.
+    /// Makes each fork's next block create the feature account of `gate`, which activates in the next epoch. The random
+    /// draws do not depend on `gate`. It needs a forged signature, so a chain from `Chain::signed` cannot do this.
     pub fn activate(&mut self, gate: Pubkey) {
         self.requested_gates.push(gate);
     }
@@ -123,7 +122,7 @@ impl Chain {
         Some(Block { slot, parent: parent.slot(), root, steps, footer, refused_footers, result, bank })
     }
 
-    /// Draws footers until the bank accepts one.
+    /// Generates random Alpenglow footers until the bank accepts one. `refused` gets the rejected ones.
     fn apply_footer(&mut self, bank: &Bank, refused: &mut Vec<Footer>) -> Footer {
         loop {
             // The first blocks can reward nobody.
@@ -286,7 +285,6 @@ impl Chain {
     }
 }
 
-/// Puts entries into one block.
 struct BlockBuilder<'a> {
     bank: &'a Bank,
     last_hash: Hash,

@@ -8,20 +8,20 @@ use {
     tandem_types::BlockId,
 };
 
-/// The shred version that the votes of all chains are signed for.
+/// The shred version that the votes in all generated chains are signed for.
 pub const SHRED_VERSION: u16 = 7;
 
-/// Has the BLS keys of the validators of the genesis. Those that are created later never vote.
+/// A generator of Alpenglow footers, with the genesis validators' BLS keys. Validators created later never vote.
 pub(crate) struct Footers(Vec<(BlsPublicKey, BlsSecretKey)>);
 
 impl Footers {
-    /// Derives the keys from the validators' identities.
+    /// Derives the BLS keys from the validators' identities.
     pub fn new(world: &World) -> Self {
         let keys = world.identities.iter().filter_map(|identity| BlsSecretKey::derive(world.keypair(identity)?));
         Self(keys.filter_map(|key| Some((BlsPublicKey::read(key.public_key())?, key))).collect())
     }
 
-    /// Returns a footer without a bank hash. About `turnout` percent of the validators are rewarded.
+    /// Returns a random footer without a bank hash. It rewards the votes of about `turnout` percent of the validators.
     pub fn random(&self, bank: &Bank, rng: &mut ChainRng, turnout: u64) -> Footer {
         let (earliest, latest) = (bank.nearest_time(0), bank.nearest_time(u64::MAX));
         let time_ns = match rng.below(40) {
@@ -54,7 +54,7 @@ impl Footers {
         }
     }
 
-    /// Returns the votes of about `percent` of the validators, or `None` if none was drawn.
+    /// Returns the aggregate signature of `vote` by a random `percent` of the validators, or `None` if none signs.
     fn sign(&self, vote: Vote, bank: &Bank, rng: &mut ChainRng, percent: u64) -> Option<Aggregate> {
         let version = SHRED_VERSION + u16::from(rng.percent(1));
         let voters = bank.ranks(vote.slot()).ok()?.voters().iter().enumerate().filter(|_| rng.percent(percent));

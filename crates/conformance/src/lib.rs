@@ -1,7 +1,7 @@
 //! Generates random chains on our bank, and records them so that another bank can replay them. The same seed gives the
 //! same chain on every machine. `ci/conformance` replays them on agave's bank and writes `golden/`.
 //!
-//! Read `chain.rs` first, then `world.rs`. The generators of instructions are in `acts/`.
+//! Read `chain.rs` first, then `world.rs`. The generators of instructions are in `generators/`.
 
 mod block;
 mod capture;

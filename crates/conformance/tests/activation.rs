@@ -1,7 +1,7 @@
-//! Activates each gate of agave 4.5 that the oracle lacks in running chains, and compares them with control chains.
+//! Activates each agave 4.5 gate that the reference agave bank lacks in random chains, and compares with controls.
 //!
 //! A control chain has the same seed and creates a feature account that no bank knows. It makes the same random draws
-//! and the same payments, and follows the rules that the oracle confirms. Only the gate can make the two differ.
+//! and payments, under rules that were checked against agave. Only the gate can make the two differ.
 
 use {
     agave_feature_set::{create_account_allow_prefund, disable_sbpf_v0_v1_v2_deployment},
@@ -14,7 +14,7 @@ use {
     tandem_types::{Pubkey, Slot, TransactionError, VersionedTransaction},
 };
 
-/// These gates change shreds, block markers or syscalls that no program of the chains calls.
+/// Covers the feature gates that change only shreds, block markers, or syscalls that no generated transaction uses.
 #[test]
 fn gates_that_the_chains_do_not_use_change_no_outcome() {
     let seed = seeds().next().expect("a seed");
@@ -47,7 +47,7 @@ fn simd_0684_deploys_to_an_empty_address_with_the_same_accounts_and_units() {
     assert!(succeeded >= 10 && failed >= 5, "{succeeded} deployments succeeded and {failed} failed under the gate");
 }
 
-/// The two rules differ only if a boundary changes what may be deployed, which no gate does in these chains.
+/// SIMD-0688 matters only if an epoch boundary changes which programs may be deployed, which never happens here.
 #[test]
 fn simd_0688_changes_no_deployment_while_the_runtime_environment_stays() {
     let mut in_last_slots = 0;
@@ -125,7 +125,7 @@ fn seeds() -> impl Iterator<Item = u64> {
     })
 }
 
-/// The transactions and blocks of one chain.
+/// The recorded transactions and block results of one generated chain.
 struct Run {
     seed: u64,
     gate: Pubkey,
@@ -137,16 +137,15 @@ struct Run {
 struct SentTransaction {
     slot: Slot,
     is_gate_active: bool,
-    /// Whether the slot is the last of its epoch.
     ends_epoch: bool,
     tx: VersionedTransaction,
-    /// An error means that the transaction would have made the block dead.
+    /// The transaction's outcome, or the error with which it would have made the block dead.
     result: Result<Outcome, TransactionError>,
 }
 
 struct BlockSummary {
     is_gate_active: bool,
-    /// False under pico inflation.
+    /// Whether the block's bank uses normal inflation, and not pico inflation.
     has_usual_inflation: bool,
     state: BlockState,
 }
@@ -199,7 +198,7 @@ impl Run {
         self.blocks.push(BlockSummary { is_gate_active, has_usual_inflation: bank.inflation().terminal > 0.01, state });
     }
 
-    /// Returns the transactions that ended differently in `control`, each with its counterpart there.
+    /// Returns the transactions whose result differs in `control`, the chain without the gate, with their counterparts.
     fn differences<'a>(
         &'a self,
         control: &'a Self,
@@ -226,7 +225,7 @@ impl SentTransaction {
         self.result.as_ref().ok().map(|outcome| &outcome.status)
     }
 
-    /// Returns whether one of its instructions is the instruction `tag` of loader v3.
+    /// Returns whether the transaction has a loader v3 instruction with the discriminant `tag`.
     fn calls_loader(&self, tag: u32) -> bool {
         let message = &self.tx.message;
         message.instructions().iter().any(|instruction| {
@@ -236,7 +235,7 @@ impl SentTransaction {
     }
 }
 
-/// The feature account of a control chain. No generated instruction uses this address otherwise.
+/// A feature id without effect, which control chains use in place of the tested gate. No other instruction uses it.
 const CONTROL: Pubkey = Pubkey::new_from_array([213; 32]);
 const BLOCKS: usize = 130;
 const DEPLOY_WITH_MAX_DATA_LEN: u32 = 2;

@@ -16,7 +16,7 @@ pub struct Cluster {
     pub name: Option<&'static str>,
     pub genesis_hash: String,
     pub is_alpenglow: bool,
-    /// Counts the vote accounts that have stake.
+    /// The number of vote accounts that have stake.
     pub validators: usize,
     pub stake_lamports: u64,
 }
@@ -47,7 +47,7 @@ impl Cluster {
 }
 
 impl Validator {
-    /// Returns `None` if the vote account does not exist in `bank`.
+    /// Reads the dashboard's summary of a validator from `bank`. Returns `None` if the vote account does not exist.
     pub fn from_bank(bank: &Bank, vote_account: &Pubkey) -> Option<Self> {
         let (identity, accounts) = (bank.identity_of(vote_account)?, bank.vote_accounts());
         let balance = |address| bank.account(address).map_or(0, |account| account.lamports());
@@ -75,9 +75,8 @@ pub fn next_leader_windows(bank: &Bank, identity: &Pubkey, tip: Slot) -> Vec<Slo
     slots.filter(|slot| *slot > tip && slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS)).take(WINDOWS_MAX).collect()
 }
 
-/// Returns the identity's leader slots up to `bank`, and the slot from which that list is complete. It covers this
-/// epoch and, if its schedule is still known, the one before. The SlotHistory sysvar says which slots have a block,
-/// so the result does not depend on when this process started.
+/// Returns the identity's leader slots up to `bank` in this epoch and, if its schedule is known, the previous one, and
+/// the first slot covered. SlotHistory says which have a block, so a restart does not affect the result.
 pub fn past_leader_slots(bank: &Bank, identity: Option<&Pubkey>) -> (Vec<LeaderSlot>, Slot) {
     let account = bank.account(&solana_slot_history::sysvar::id());
     let history = account.and_then(|account| bincode::deserialize::<SlotHistory>(account.data()).ok());

@@ -26,19 +26,19 @@ use {
     tandem_types::{Epoch, Slot},
 };
 
-/// Builds the report on request, and keeps it for a moment so that many viewers cost no more than one.
+/// The builder of the dashboard's `/epoch.json`. It caches the result briefly, so many viewers cost no more than one.
 pub struct EpochView {
     node_state: Weak<NodeState>,
     sampler: Arc<Sampler>,
     ledger: PathBuf,
     inspector: Option<Arc<StoreInspector>>,
-    /// The store's history as it was last read. It stays while the store does not answer.
+    /// The failover history that was last read from etcd. It is kept while etcd does not answer.
     claims: Vec<HistoryEntry>,
-    /// The last answer, and the time until which it is reused.
+    /// The last `/epoch.json` response, and the time until which it is reused.
     cached: Option<(Bytes, Instant)>,
 }
 
-/// Everything in the report is as of the finalized slot, except `next_leader_slots` and `samples`.
+/// The content of `/epoch.json`. All but `next_leader_slots` and `samples` is as of the finalized slot.
 #[derive(Debug, Serialize)]
 struct EpochReport {
     at_unix_ms: u64,
@@ -50,9 +50,9 @@ struct EpochReport {
     finalized_slot: Slot,
     /// The measured slot time, or the cluster's target until enough slots have passed.
     slot_ms: f64,
-    /// Counts the identity's leader slots in the whole epoch.
+    /// The number of the identity's leader slots in the whole epoch.
     leader_slots: usize,
-    /// Lists the first slot of each of the next leader windows.
+    /// The first slot of each of the identity's next leader windows.
     next_leader_slots: Vec<Slot>,
     total: SlotCounts,
     buckets: Vec<Bucket>,
@@ -61,22 +61,22 @@ struct EpochReport {
     samples: VecDeque<Sample>,
 }
 
-/// Describes the blocks that this machine has made in the epoch, also before its last restart.
+/// The earnings from the blocks that this machine has produced in the epoch, also before its last restart.
 #[derive(Debug, Serialize)]
 struct EpochEarnings {
     total: EarningsTotal,
-    /// Lists the newest blocks, the newest last.
+    /// The earnings of this machine's most recent blocks, oldest first.
     blocks: Vec<BlockEarnings>,
-    /// Sums the blocks of both machines.
+    /// The total block earnings of both machines of the failover pair.
     identity_total: EarningsTotal,
-    /// Lists the newest blocks of the other machine.
+    /// The earnings of the most recent blocks that the other machine of the failover pair produced.
     other_blocks: Vec<BlockEarnings>,
-    /// Says why some or all blocks are missing.
+    /// The reason why the earnings of some or all blocks are missing.
     error: Option<String>,
 }
 
 impl EpochView {
-    /// `inspector` is `None` if the vote store is not etcd.
+    /// Creates the builder of `/epoch.json`. `inspector` reads the failover history, and is `None` without etcd.
     pub fn new(
         node_state: Weak<NodeState>,
         sampler: Arc<Sampler>,
@@ -86,7 +86,7 @@ impl EpochView {
         Self { node_state, sampler, ledger, inspector, claims: Vec::new(), cached: None }
     }
 
-    /// Returns the report as JSON, or `None` once the node has stopped. It may wait for the disk and for etcd.
+    /// Returns the body of `/epoch.json`, or `None` once the node has stopped. It may wait for the disk and for etcd.
     pub fn json(&mut self) -> Option<Bytes> {
         if let Some((json, _)) = self.cached.as_ref().filter(|(_, until)| Instant::now() < *until) {
             return Some(json.clone());

@@ -1,4 +1,4 @@
-//! Condenses an epoch into a fixed number of buckets, and works out what each change of owner has cost.
+//! Condenses an epoch into buckets for charts, and counts the votes and blocks that each failover has cost.
 
 use {
     super::votes::{DECIDED_AFTER, VoteOutcome, VoteOutcomes},
@@ -9,12 +9,12 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// Holds the outcomes of the identity's votes and leader slots in finalized slots.
+/// The outcomes of the identity's votes and leader slots in finalized slots.
 pub struct SlotRecords<'a> {
     pub votes: &'a VoteOutcomes,
-    /// Lists the identity's finalized leader slots in ascending order, whichever machine led them.
+    /// The identity's finalized leader slots in ascending order, whichever machine of the failover pair led them.
     pub leader_slots: &'a [LeaderSlot],
-    /// `leader_slots` is complete from this slot on.
+    /// The first slot that `leader_slots` covers.
     pub leader_slots_from: Slot,
 }
 
@@ -28,11 +28,11 @@ pub struct LeaderSlot {
 pub struct Bucket {
     #[serde(flatten)]
     pub counts: SlotCounts,
-    /// Sums the fees and tips of this machine's finalized blocks, in lamports.
+    /// The fees and tips of this machine's finalized blocks in the bucket's slots, in lamports.
     pub earned: u64,
 }
 
-/// Describes one claim of the identity.
+/// One takeover of the validator identity by a machine, with the votes and blocks that it cost.
 #[derive(Debug, Serialize)]
 pub struct Handover {
     pub term: u64,
@@ -41,14 +41,14 @@ pub struct Handover {
     pub from: Option<String>,
     pub to: String,
     pub reason: String,
-    /// Counts the slots around the claim. A stored cost comes first, because this process may have started later.
+    /// The vote and block outcomes around the takeover. Stored counts win, since this process may have started later.
     pub cost: Option<SlotCounts>,
-    /// This is false while the cost may still grow.
+    /// Whether the counts of votes and blocks that were missed around the takeover can no longer grow.
     pub is_cost_final: bool,
 }
 
 impl SlotRecords<'_> {
-    /// Counts one range of slots.
+    /// Counts the landed and missed votes, and the produced and skipped blocks, in `slots`.
     pub fn count(&self, slots: Range<Slot>) -> SlotCounts {
         let mut counts =
             SlotCounts { first_slot: slots.start, slots: slots.end.saturating_sub(slots.start), ..Default::default() };
@@ -81,7 +81,7 @@ impl SlotRecords<'_> {
         buckets
     }
 
-    /// Lists the claims in the store's history, oldest first. No slot counts towards two of them.
+    /// Lists the identity's takeovers in the failover history, oldest first. No slot counts towards the cost of two.
     pub fn handovers(&self, entries: &[HistoryEntry]) -> Vec<Handover> {
         let mut claims: Vec<_> =
             entries.iter().filter_map(|entry| Some((entry.term?, entry.slot_at_claim?, entry))).collect();
@@ -106,8 +106,8 @@ impl SlotRecords<'_> {
         handovers
     }
 
-    /// Returns the slots from one leader window before the claim to two after it, widened on each side until a vote
-    /// has landed. That includes the whole outage before a failover.
+    /// Returns the slots from one leader window before the identity's takeover at slot `claim` to two after it, widened
+    /// on each side until a vote has landed. That includes the whole outage before a failover.
     fn slots_around(&self, claim: Slot, limits: Range<Slot>) -> Range<Slot> {
         let is_without_vote = |slot| matches!(self.votes.at(slot), VoteOutcome::Missed | VoteOutcome::Undecided);
         let mut first = claim.saturating_sub(NUM_CONSECUTIVE_LEADER_SLOTS).max(limits.start);
@@ -125,8 +125,8 @@ impl SlotRecords<'_> {
 }
 
 const BUCKETS_MAX: u64 = 128;
-/// A new owner also votes on the slots just before its claim, and the last eight of those votes are still rewarded. The
-/// outage therefore ends before the claim, and is looked for this far back.
+/// The number of slots before a takeover of the identity that are searched for missed votes. The new machine also votes
+/// on slots just before the takeover, and eight of those votes are still rewarded, so the gap ends earlier.
 const LATE_VOTE_SLOTS: u64 = 16;
 
 #[cfg(test)]

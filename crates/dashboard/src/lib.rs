@@ -43,7 +43,7 @@ use {
     tokio::{net::TcpListener, runtime::Runtime, sync::Mutex, task::spawn_blocking, time::timeout},
 };
 
-/// Holds what the page shows: the progress of the start, and the pair and the epoch once the node runs.
+/// The dashboard's data: the startup progress, and once the node runs, the failover pair's status and the epoch.
 pub struct Content {
     startup: Startup,
     pub pair: OnceLock<Arc<PairView>>,
@@ -51,12 +51,12 @@ pub struct Content {
 }
 
 impl Content {
-    /// Returns the content of a node that is still starting.
+    /// Creates the dashboard's data for a node that is still starting.
     pub fn new(startup: Startup) -> Self {
         Self { startup, pair: OnceLock::new(), epoch: OnceLock::new() }
     }
 
-    /// Starts to record the epoch's history on `runtime`, for the dashboard and for the cost of each change of owner.
+    /// Starts to record the epoch's history on `runtime`, for the dashboard and to count what each failover costs.
     pub fn record_epoch(
         &self,
         ledger: &Path,
@@ -145,7 +145,7 @@ async fn answer<B>(request: &Request<B>, content: &Content, bound: IpAddr) -> Re
     }
 }
 
-/// Viewers wait for the lock without a thread, so the report takes at most one blocking thread from JSON-RPC.
+/// Runs `ask` on the epoch view. Requests queue on an async lock, so they take only one blocking thread from JSON-RPC.
 async fn ask_epoch(
     content: &Content,
     ask: impl FnOnce(&mut EpochView) -> Option<Bytes> + Send + 'static,
@@ -174,7 +174,6 @@ fn text(status: StatusCode, kind: &str, body: impl Into<Bytes>) -> Response<Text
     response.body(Text(Some(body.into()))).expect("invariant: all headers are ours")
 }
 
-/// A response body that is complete in memory.
 struct Text(Option<Bytes>);
 
 impl Body for Text {
@@ -190,7 +189,8 @@ impl Body for Text {
     }
 }
 
-/// The scripts become one module. Each exports what later ones use, and names what it uses in a `global` comment.
+/// The dashboard's HTML page. Its scripts are joined into one module: each exports what later ones use, and names what
+/// it uses in a `global` comment.
 const PAGE: &str = concat!(
     include_str!("page/head.html"),
     "<style>\n",
@@ -208,7 +208,7 @@ const PAGE: &str = concat!(
 );
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; \
                       img-src data:; frame-ancestors 'none'";
-/// The node keeps only its newest finalized slots, and replay passes many of them in a second while it catches up.
+/// The sampling interval. It is short because the node keeps few finalized slots, and passes many while catching up.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 const VIEWERS_MAX: usize = 32;
 const CONNECTION_MAX: Duration = Duration::from_secs(600);

@@ -30,11 +30,11 @@ pub struct Recording {
     last: Option<Counters>,
 }
 
-/// Describes the time since the sample before. A value is `None` if there was nothing to measure.
+/// The chart metrics for one sampling interval. A value is `None` if there was nothing to measure.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct Sample {
     pub at_unix_ms: u64,
-    /// Counts the transactions a second in finalized blocks.
+    /// The transactions per second in finalized blocks.
     pub tps: Option<u64>,
     /// The mean time to write a vote to the vote store, in microseconds.
     pub vote_write_us: Option<u64>,
@@ -80,12 +80,13 @@ impl Sampler {
         recorded.add(counters);
     }
 
-    /// Returns a copy, so that a slow reader never delays the sampling.
+    /// Returns a copy of the samples and vote outcomes, so that a slow reader never delays the sampling.
     pub fn recorded(&self) -> Recording {
         self.lock().clone()
     }
 
-    /// Lists the terms whose cost is final. The cost of a claim from before this process started is `None`.
+    /// Returns the term number and the vote and block counts of each takeover of the identity whose counts are final.
+    /// The counts are `None` for a takeover from before this process started.
     pub fn final_costs(&self, node_state: &NodeState, entries: &[HistoryEntry]) -> Vec<(u64, Option<SlotCounts>)> {
         let (recorded, bank) = (self.recorded(), node_state.chain.load().finalized.clone());
         let identity = node_state.vote_account.and_then(|account| bank.identity_of(&account));
@@ -145,7 +146,7 @@ impl Timings {
 }
 
 const SAMPLE_EVERY: Duration = Duration::from_secs(2);
-/// Covers five minutes.
+/// The most chart samples that are kept, which cover five minutes.
 const SAMPLES_MAX: usize = 150;
 const MEASURED_SLOTS_MIN: u64 = 50;
 

@@ -10,13 +10,13 @@ use {
 pub enum VoteOutcome {
     /// This process has no record of the slot.
     Unseen,
-    /// The chain has not decided yet, or it recorded no validator's vote for the slot.
+    /// It is not yet known whether our vote landed, or the chain recorded no validator's vote for the slot.
     Undecided,
     Landed,
     Missed,
 }
 
-/// Holds the outcomes of the newest [`SLOTS_MAX`] slots.
+/// The outcome of our vote, such as landed or missed, in each of the newest [`SLOTS_MAX`] slots.
 #[derive(Clone, Default)]
 pub struct VoteOutcomes {
     first_slot: Slot,
@@ -24,7 +24,7 @@ pub struct VoteOutcomes {
 }
 
 impl VoteOutcomes {
-    /// Copies the newest finalized slots, which must be in ascending order. A later call corrects an earlier one.
+    /// Records the vote outcomes of finalized slots, given in ascending order. A later call corrects an earlier one.
     /// Tower BFT never reports a missed vote, so there a block counts as missed if no vote for it has landed in time.
     pub fn record(&mut self, lines: &[SlotLine], votes_by_tower: bool) {
         let newest = lines.last().map_or(0, |line| line.slot);
@@ -40,7 +40,7 @@ impl VoteOutcomes {
         }
     }
 
-    /// Returns the outcome of any slot.
+    /// Returns the outcome of our vote for `slot`, which is `Unseen` if the slot is not recorded.
     pub fn at(&self, slot: Slot) -> VoteOutcome {
         let outcome = slot.checked_sub(self.first_slot).and_then(|index| self.outcomes.get(index as usize));
         outcome.copied().unwrap_or(VoteOutcome::Unseen)
@@ -70,14 +70,14 @@ impl VoteOutcomes {
 
 /// A vote's outcome no longer changes once this many later slots are finalized.
 pub const DECIDED_AFTER: u64 = 32;
-/// Covers more than two epochs of 432,000 slots, as the SlotHistory sysvar does.
+/// The most slots whose vote outcomes are kept: over two epochs of 432,000 slots, as in the SlotHistory sysvar.
 pub const SLOTS_MAX: usize = 1 << 20;
 
 #[cfg(test)]
 pub mod tests {
     use {super::*, std::ops::Range};
 
-    /// Returns slots that all have a block and the same outcome.
+    /// Returns test records for `slots`, each with a block and the vote outcome `vote`.
     pub fn lines(slots: Range<Slot>, vote: Option<InclusionOutcome>) -> Vec<SlotLine> {
         slots.map(|slot| SlotLine { slot, owner: None, leads: false, has_block: true, vote }).collect()
     }

@@ -33,13 +33,13 @@ pub trait Field<const N: usize>: Copy {
     fn numbers(&self) -> [Number; N];
     /// Adds lane by lane. The limb bound of the result is the sum of the operands' bounds.
     fn plus(&self, other: &Self) -> Self;
-    /// Subtracts `other`, whose limbs must be carried. The result is bounded by `self` plus two carried values.
+    /// Subtracts `other`, whose limbs must have their nominal width. The limb bound grows by twice the nominal one.
     fn minus(&self, other: &Self) -> Self;
-    /// Subtracts `other`, a sum of at most three carried values. The result is bounded by `self` plus four.
+    /// Subtracts `other`, whose limbs may be 3 times the nominal bound. The bound of `self` grows by 4 nominal ones.
     fn minus_long(&self, other: &Self) -> Self;
-    /// Returns the product with carried limbs. `self` may be a sum of ten carried values, and `other` of three.
+    /// Multiplies and propagates carries. The limbs of `self` may be 10 times the nominal bound, and `other`'s 3 times.
     fn times(&self, other: &Self) -> Self;
-    /// Squares each lane at about half the cost of `times`. `self` may be a sum of three carried values.
+    /// Squares each lane at about half the cost of `times`. The limbs may be 3 times their nominal bound.
     fn square(&self) -> Self;
     /// Propagates carries, so that each limb has its nominal width again.
     fn shortened(&self) -> Self;

@@ -21,7 +21,6 @@ pub use {
     portable::{is_portable_crypto, use_portable_crypto},
 };
 
-/// A signature to verify, with its public key and message.
 #[derive(Clone, Copy, Debug)]
 pub struct SignatureCheck<'a> {
     pub signature: &'a [u8; 64],
@@ -39,7 +38,7 @@ pub fn verify_each(claims: &[SignatureCheck<'_>]) -> Vec<bool> {
     claims.iter().map(verify).collect()
 }
 
-/// Returns `None` if the portable code is selected, the processor has no backend, or the batch is too small for one.
+/// Verifies signatures with SIMD. Returns `None` with `--portable-crypto`, an unsupported CPU or too small a batch.
 #[cfg(target_arch = "x86_64")]
 fn verify_with_simd(claims: &[SignatureCheck<'_>]) -> Option<Vec<bool>> {
     if is_portable_crypto() {

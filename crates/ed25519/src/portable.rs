@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 static IS_PORTABLE: AtomicBool = AtomicBool::new(false);
 
-/// Selects the portable code for the rest of this process. Libraries such as curve25519-dalek and blake3 still choose
-/// their own instructions.
+/// Turns off Tandem's own SIMD code in this process. Libraries such as curve25519-dalek and blake3 keep theirs.
 pub fn use_portable_crypto() {
     IS_PORTABLE.store(true, Ordering::Relaxed);
 }

@@ -13,7 +13,6 @@ use {
     tandem_types::{BlockId, ByteReader, Hash, ReadError, Slot},
 };
 
-/// A parsed component of an Alpenglow block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlockComponent {
     Header(Header),
@@ -153,8 +152,7 @@ impl BlockComponentReader {
 }
 
 impl BlockComponent {
-    /// Returns the entries of a component that `BlockComponentReader` has refused for its place or its hash counts.
-    /// They may include ticks. Returns `None` for a marker.
+    /// Decodes the entries and ticks of a component refused for its order or hash counts. Returns `None` for a marker.
     pub fn out_of_order(component: &[u8]) -> Option<Self> {
         decode_entries(component).ok().map(Self::Entries)
     }
@@ -168,12 +166,12 @@ impl Header {
 }
 
 impl UpdateParent {
-    /// Returns the marker at the start of `start`, or `None` if there is none. Entries are not decoded.
+    /// Returns the UpdateParent marker that the bytes `start` begin with, if any. Entries are not decoded.
     pub fn find(start: &[u8]) -> Option<Self> {
         if let Part::UpdateParent(marker) = Part::find_marker(start)? { Some(marker) } else { None }
     }
 
-    /// Returns the header that this marker stands for.
+    /// Returns a block header that names this UpdateParent marker's new parent.
     pub fn as_header(&self) -> Header {
         Header { parent: self.parent, parent_id: self.parent_id }
     }
@@ -275,7 +273,7 @@ fn read_reward_votes(reader: &mut Reader<'_>) -> Result<Aggregate, BlockComponen
 }
 
 const VERSION: u8 = 1;
-/// The kind byte of a footer marker. Those of the other markers follow.
+/// The tag byte that identifies a block marker as a footer.
 const FOOTER: u8 = 0;
 const HEADER: u8 = 1;
 const UPDATE_PARENT: u8 = 2;

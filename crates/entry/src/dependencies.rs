@@ -15,23 +15,23 @@ pub struct DependencyGraph {
     users: AHashMap<Pubkey, Users>,
     /// The runnable transactions, earliest first, because the longest dependency chains start there.
     ready: BinaryHeap<Reverse<usize>>,
-    /// Holds the index of the first failed transaction. The graph schedules no later transaction.
+    /// The index of the first failed transaction. No later transaction is scheduled.
     first_failed: Option<usize>,
     critical_path: Duration,
 }
 
 #[derive(Default)]
 struct Node {
-    /// Counts the unfinished transactions that this one waits for.
+    /// The number of unfinished transactions that this one waits for.
     waits: u32,
     followers: Vec<usize>,
     is_taken: bool,
     is_done: bool,
-    /// The time of the longest chain that leads to this transaction, with its own time once it is done.
+    /// The execution time of the longest dependency chain up to this transaction, including its own once it is done.
     path: Duration,
 }
 
-/// Holds the last writer of an account, and the readers since.
+/// The last transaction that writes an account, and the later ones that read it.
 #[derive(Default)]
 struct Users {
     writer: Option<usize>,
@@ -46,7 +46,7 @@ impl DependencyGraph {
         self.nodes[tx].waits > 0
     }
 
-    /// Adds a reader of one account that runs at once, and returns its number. Returns `None` if it would have to wait.
+    /// Registers a running read of the account `key`, and returns its index. Returns `None` if a write is pending.
     pub fn begin_read(&mut self, key: &Pubkey) -> Option<usize> {
         let tx = (!self.has_writer(key)).then(|| self.link([(key, false)].into_iter()))?;
         self.nodes[tx].is_taken = true;
@@ -63,8 +63,8 @@ impl DependencyGraph {
         self.ready.len()
     }
 
-    /// Returns at most `batch_max` transactions that one of so many threads runs in this order. They are its share of
-    /// those that are ready, or a chain that no other thread could help with.
+    /// Takes at most `batch_max` transactions for one of `threads` workers to run in order: its share of the runnable
+    /// ones, or a dependency chain that no other worker could help with.
     pub fn take(&mut self, threads: usize, batch_max: usize) -> Vec<usize> {
         let share = self.ready.len().div_ceil(threads).min(batch_max);
         let mut batch: Vec<usize> = std::iter::from_fn(|| self.ready.pop()).take(share).map(|Reverse(tx)| tx).collect();
@@ -105,7 +105,7 @@ impl DependencyGraph {
         self.first_failed.is_some()
     }
 
-    /// Returns the time of the longest chain of finished transactions. No number of threads can be faster.
+    /// Returns the execution time of the longest finished dependency chain, which no number of threads can beat.
     pub fn critical_path(&self) -> Duration {
         self.critical_path
     }
@@ -150,7 +150,7 @@ impl DependencyGraph {
 mod tests {
     use super::*;
 
-    /// Adds a transaction that has a letter for each account. A capital one is written.
+    /// Adds a test transaction with one account for each letter of `word`. Capital letters are writable.
     fn add(graph: &mut DependencyGraph, word: &str) {
         let keys = Vec::from_iter(word.bytes().map(|letter| Pubkey::new_from_array([letter.to_ascii_lowercase(); 32])));
         graph.add(keys.iter().zip(word.bytes().map(|letter| letter.is_ascii_uppercase())));
@@ -162,7 +162,7 @@ mod tests {
         graph
     }
 
-    /// Describes step by step what runs side by side on many threads.
+    /// Returns as text which transactions run in parallel at each step, given many threads.
     fn steps(mut order: DependencyGraph) -> String {
         let mut steps = Vec::new();
         while order.ready() > 0 {

@@ -16,7 +16,6 @@ pub struct Poh {
     ticks: u64,
 }
 
-/// The hash count and PoH hash of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PohEntry {
     pub num_hashes: u64,

@@ -19,7 +19,7 @@ pub fn checked_size(transaction: &VersionedTransaction) -> Result<u64, Transacti
     checked_size_within(transaction, v1::MAX_TRANSACTION_SIZE)
 }
 
-/// Works like `checked_size`, with another limit on the size of a version 1 transaction.
+/// Sanitizes a transaction and returns its size, with `v1_bytes_max` as the size limit for version 1.
 pub fn checked_size_within(transaction: &VersionedTransaction, v1_bytes_max: usize) -> Result<u64, TransactionError> {
     let size_max = match transaction.version() {
         TransactionVersion::Number(1) => v1_bytes_max,

@@ -31,7 +31,7 @@ fn boot_nanos() -> u64 {
     seconds.saturating_mul(1_000_000_000).saturating_add(nanos)
 }
 
-/// Returns the wall-clock time for gossip, repair and vote timestamps. It must never decide who may sign.
+/// Returns the wall-clock time for gossip, repair and vote timestamps. It must never decide which machine may vote.
 pub fn wall_clock() -> UnixMillis {
     UnixMillis(unix_nanos() / 1_000_000)
 }

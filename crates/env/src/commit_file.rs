@@ -18,17 +18,17 @@ use {
     },
 };
 
-/// A position in a log. A log that has only one file uses segment 0.
+/// A position in an append-only log. A log that has only one file uses segment 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {
     pub segment: u32,
     pub at: u64,
 }
 
-/// Identifies a log, so that a commit file is never applied to another log that has replaced it.
+/// The id of an append-only log, so that its commit file is never applied to another log that has replaced it.
 pub type LogId = [u8; 16];
 
-/// The writer's side of a commit file.
+/// The writer of a commit file, which records how far an append-only log has been written and synced.
 #[derive(Debug)]
 pub struct CommitFile {
     path: PathBuf,
@@ -48,15 +48,15 @@ struct Record {
 type BootId = [u8; 36];
 
 impl CommitFile {
-    /// Returns the position that the log must reach. Returns `None` if that is not known, because the file is missing,
-    /// damaged, or belongs to another log.
+    /// Returns the position that an undamaged append-only log must reach, according to its commit file at `path`.
+    /// Returns `None` if that file is missing, damaged, or belongs to another log.
     pub fn required_end(path: &Path, log: LogId) -> Result<Option<LogEnd>, DiskError> {
         let is_this_boot = |record: &Record| boot_id() == Some(record.boot);
         let record = Record::read(path)?.filter(|record| record.log == log);
         Ok(record.map(|record| if is_this_boot(&record) { record.written } else { record.synced }))
     }
 
-    /// Creates or overwrites the file durably. The log must already be durable up to `end`.
+    /// Creates or overwrites the commit file of an append-only log, durably. The log must be synced up to `end`.
     pub fn create(path: &Path, log: LogId, end: LogEnd) -> Result<Self, DiskError> {
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(path);
         let record = Record { log, boot: boot_id().unwrap_or(UNKNOWN_BOOT), written: end, synced: end };
@@ -66,18 +66,18 @@ impl CommitFile {
         Ok(this)
     }
 
-    /// Records that the writes up to `end` have returned. This does not wait for the disk.
+    /// Records that the append-only log is written, but perhaps not synced, up to `end`. It does not wait for the disk.
     pub fn set_written(&self, end: LogEnd) -> Result<(), DiskError> {
         self.update(|record| record.written = end)
     }
 
-    /// Records durably that the log is durable up to `end`.
+    /// Records durably in the commit file that its append-only log is synced up to `end`.
     pub fn set_synced(&self, end: LogEnd) -> Result<(), DiskError> {
         self.update(|record| record.synced = end)?;
         self.file.sync_data().map_err(failed("syncing", &self.path))
     }
 
-    /// Rewrites the file as a reader would find it after a reboot. Tests of power cuts use this.
+    /// Rewrites the commit file as a reader would find it after a reboot. Tests of power cuts use this.
     pub fn simulate_reboot(path: &Path) -> Result<(), DiskError> {
         let Some(record) = Record::read(path)? else { return Ok(()) };
         fs::write(path, Record { boot: UNKNOWN_BOOT, ..record }.encode()).map_err(failed("writing", path))
@@ -134,7 +134,7 @@ fn checksum(bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Returns `None` where `/proc` is hidden. Every start then counts as a reboot.
+/// Returns the kernel's boot id, or `None` if `/proc` is hidden. Every process start then counts as a reboot.
 fn boot_id() -> Option<BootId> {
     fs::read("/proc/sys/kernel/random/boot_id").ok()?.first_chunk().copied()
 }

@@ -100,7 +100,7 @@ impl FolderLock {
         Ok(Self { _file: Some(file), folder: folder.to_owned() })
     }
 
-    /// Keeps writers out, and creates or changes nothing. A folder without a lock file has no writer to wait for.
+    /// Takes a shared lock on the folder, which keeps writers out. It changes no file, and needs no lock file to exist.
     pub fn acquire_shared(folder: &Path) -> Result<Self, DiskError> {
         let path = folder.join(LOCK_NAME);
         let file = match File::open(&path) {

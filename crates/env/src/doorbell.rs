@@ -20,7 +20,7 @@ struct Inner {
 }
 
 impl Doorbell {
-    /// Creates a doorbell that has not been rung.
+    /// Creates a doorbell, a thread's wake-up signal, with no wake-up pending.
     pub fn new() -> Self {
         Self::default()
     }

@@ -24,7 +24,7 @@ use {
     },
 };
 
-/// The sending end of a link, from which each stage gets a `LossySender`, `BlockingSender` or `ReplySender`.
+/// The sending end of a bounded queue between stages. It provides a `LossySender`, `BlockingSender` or `ReplySender`.
 pub struct Tx<T> {
     queue: Arc<Queue<T>>,
     bell: Doorbell,
@@ -53,7 +53,7 @@ impl<T> Queue<T> {
     }
 }
 
-/// The reason why a link did not accept an item.
+/// The reason why a queue between stages did not accept an item.
 pub enum LinkError<T> {
     Full(T),
     /// The receiver was dropped.
@@ -63,7 +63,7 @@ pub enum LinkError<T> {
 /// A sender that drops items under load. It is for packets and hints, which a resend or the next poll replaces.
 pub struct LossySender<T>(Tx<T>);
 
-/// A sender that blocks while the link is full. Such senders must not form a cycle between stages.
+/// A sender that blocks while the queue is full. Such senders must not form a cycle between stages.
 pub struct BlockingSender<T>(Tx<T>);
 
 /// A sender of replies. It never blocks, because the receiver may be blocked on the sending stage. It uses reserved
@@ -73,7 +73,7 @@ pub struct ReplySender<T>(Tx<T>);
 const REPLY_RESERVE: usize = 1_024;
 const RETRY_EVERY: Duration = Duration::from_micros(500);
 
-/// Creates a link for `capacity` items plus a reserve for replies. `name` appears in metrics and errors.
+/// Creates a queue between stages, for `capacity` items plus a reserve for replies. Metrics and errors show `name`.
 pub fn link<T>(name: &'static str, capacity: usize, bell: &Doorbell) -> (Tx<T>, Rx<T>) {
     let queue = Arc::new(Queue { items: Mutex::new(Some(VecDeque::new())), len: AtomicUsize::new(0) });
     let (dropped, waited) = (Arc::default(), Arc::default());
@@ -81,12 +81,12 @@ pub fn link<T>(name: &'static str, capacity: usize, bell: &Doorbell) -> (Tx<T>, 
 }
 
 impl<T> Tx<T> {
-    /// Returns a sender that drops items once the link is three quarters full.
+    /// Returns a sender that drops items once the queue is three quarters full.
     pub fn lossy(&self) -> LossySender<T> {
         LossySender(self.clone())
     }
 
-    /// Returns a sender that blocks while the link is full.
+    /// Returns a sender that blocks while the queue is full.
     pub fn blocking(&self) -> BlockingSender<T> {
         BlockingSender(self.clone())
     }
@@ -96,7 +96,7 @@ impl<T> Tx<T> {
         ReplySender(self.clone())
     }
 
-    /// Returns the link's name in metrics and errors.
+    /// Returns the queue's name in metrics and errors.
     pub fn name(&self) -> &'static str {
         self.name
     }
@@ -106,7 +106,7 @@ impl<T> Tx<T> {
         self.queue.len.load(Relaxed)
     }
 
-    /// Returns the share of the capacity that is in use.
+    /// Returns the percentage of the queue's capacity that is in use.
     pub fn fill_percent(&self) -> usize {
         100 * self.waiting() / self.capacity
     }
@@ -116,7 +116,7 @@ impl<T> Tx<T> {
         self.dropped.load(Relaxed)
     }
 
-    /// Returns how many sends have blocked on a full link.
+    /// Returns how many sends have blocked on a full queue.
     pub fn waited(&self) -> u64 {
         self.waited.load(Relaxed)
     }
@@ -162,7 +162,7 @@ impl<T> LossySender<T> {
         taken
     }
 
-    /// Works like `Tx::fill_percent`. Offers are dropped from 75 % on.
+    /// Returns the percentage of the queue's capacity that is in use. This sender drops items from 75 % on.
     pub fn fill_percent(&self) -> usize {
         self.0.fill_percent()
     }

@@ -37,7 +37,7 @@ pub fn resident_memory() -> (Option<u64>, Option<u64>) {
     (kilobyte_field(&status, "VmRSS:"), kilobyte_field(&status, "VmHWM:"))
 }
 
-/// Formats a size for people.
+/// Formats a byte count in human-readable units.
 pub fn format_size(bytes: u64) -> String {
     let (unit, name) = if bytes < 1 << 30 { (1 << 20, "MiB") } else { (1 << 30, "GiB") };
     format!("{:.1} {name}", bytes as f64 / f64::from(unit))

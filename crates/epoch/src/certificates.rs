@@ -6,7 +6,6 @@ use {
     tandem_bls::{Aggregate, AggregateError, AsSignatureAffine, CertificateType, Vote},
 };
 
-/// The reason why a certificate is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CertificateError {
     #[error(transparent)]

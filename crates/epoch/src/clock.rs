@@ -12,9 +12,9 @@ use {
 #[derive(Clone, Copy, Debug)]
 pub struct TimestampInputs<'a> {
     pub slot: Slot,
-    /// All of the parent's vote accounts, admitted or not, which supply the last timestamps.
+    /// All of the parent bank's vote accounts, in the epoch stakes or not, which supply the last vote timestamps.
     pub vote_accounts: &'a VoteAccounts,
-    /// The stakes of the epoch of `slot`. Without them there is no estimate.
+    /// The stakes of the epoch of `slot`. Without them no timestamp is estimated.
     pub epoch_stakes: Option<&'a EpochStakes>,
     pub schedule: &'a EpochSchedule,
     pub slot_params: &'a SlotParamsTable,

@@ -1,4 +1,4 @@
-//! Explains to an operator why a vote account is not admitted. The rules are in `vote_accounts.rs` and `ranks.rs`.
+//! Explains why a vote account is left out of an epoch's stakes. The rules are in `vote_accounts.rs` and `ranks.rs`.
 
 use {crate::vote_accounts::VoteAccounts, solana_account::ReadableAccount, tandem_types::Pubkey};
 

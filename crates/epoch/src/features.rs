@@ -17,7 +17,7 @@ use {
 /// The stake warmup and cooldown rules that are in force.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StakeMath {
-    /// The epoch in which the rate went from 25 % to 9 %; `None` while that feature is off.
+    /// The epoch in which the stake warmup and cooldown rate went from 25 % to 9 %, or `None` if it has not yet.
     pub new_rate_activation_epoch: Option<Epoch>,
 }
 
@@ -42,7 +42,7 @@ impl StakeMath {
 /// The stakes cache's policy for fully inactive delegations (SIMD-0599).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum InertStakes {
-    /// All inactive delegations are kept, because the feature is off.
+    /// All inactive delegations stay in the stakes cache, because SIMD-0599 is not active.
     #[default]
     Kept,
     /// Delegations that were active in the previous epoch are kept, because its rewards are still being paid.
@@ -87,7 +87,7 @@ impl EpochFeatures {
         }
     }
 
-    /// Returns the stakes cache's rules. `rewards_under_way` holds from an epoch's first block to its last partition.
+    /// Returns the stakes cache's update rules. `rewards_under_way` says that epoch rewards are still being paid.
     pub fn cache_rules(&self, rewards_under_way: bool) -> CacheRules {
         let inert = match (self.remove_inactive_stakes, rewards_under_way) {
             (false, _) => InertStakes::Kept,

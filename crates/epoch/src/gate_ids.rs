@@ -1,11 +1,11 @@
-//! The ids of the feature gates that the linked execution engine's list lacks, and of those that agave 4.5 withdrew.
+//! The ids of the feature gates that the linked `agave-feature-set` lacks, and of those that agave 4.5 withdrew.
 
 use {
     agave_feature_set::{alpenglow_fast_leader_handover, enable_big_mod_exp_syscall, increase_tx_account_lock_limit},
     tandem_types::Pubkey,
 };
 
-/// Counts a minimum size for loader v3 ProgramData accounts (agave 4.4.1).
+/// The gate that counts a minimum loaded size for each loader v3 ProgramData account (agave 4.4.1).
 pub const PROGRAM_DATA_FLOOR: Pubkey = Pubkey::from_str_const("8whkDenELnfwYLirBc4Wb4H2Z1z5K7tiykpdxJS7cWg1");
 /// SIMD-0567: replaces the associated token account program with p-ATA.
 pub const P_ATA: Pubkey = Pubkey::from_str_const("pata6uFabFDejC1U7rpmFj9s1FhmiPyWk6D51U1ksx3");
@@ -41,6 +41,6 @@ pub const RETRANSMITTER_SIGNATURE: Pubkey = agave_feature_set::verify_retransmit
 pub const WITHDRAWN: [Pubkey; 3] =
     [increase_tx_account_lock_limit::ID, alpenglow_fast_leader_handover::ID, enable_big_mod_exp_syscall::ID];
 
-/// A gate that is announced and never gets rules, with which tests make a node exit ahead of an epoch boundary.
-/// Nobody has the key of this address, so only a genesis can create its feature account.
+/// A feature gate that Tandem never implements, with which tests make a node exit before an epoch boundary. Nobody has
+/// the key of this address, so only a genesis can create its feature account.
 pub const TEST_GATE: Pubkey = Pubkey::from_str_const("TandemTestGate11111111111111111111111111111");

@@ -20,7 +20,7 @@ pub struct InflationInputs<'a> {
     /// The parameters from the genesis or the snapshot. SIMD-0607 ignores them.
     pub inflation: &'a Inflation,
     pub features: &'a FeatureSet,
-    /// The bank's epoch. The rate is that of its first slot.
+    /// The bank's epoch. The inflation rate is computed for its first slot.
     pub epoch: Epoch,
     pub schedule: &'a EpochSchedule,
     pub slot_params: &'a SlotParamsTable,
@@ -60,14 +60,14 @@ impl InflationInputs<'_> {
         }
     }
 
-    /// Returns the rate in integers, or `None` while SIMD-0607 is inactive.
+    /// Returns the annual inflation rate in units of 1 / `RATE_SCALE`, or `None` while SIMD-0607 is inactive.
     pub(crate) fn integer_rate(&self) -> Option<u128> {
         let doubled_at = self.features.activated_slot(&DOUBLE_DISINFLATION);
         let rate = || integer_inflation::rate(self.elapsed_slots(), doubled_at, self.slot_params);
         self.features.is_active(&INTEGER_INFLATION).then(rate)
     }
 
-    /// Inflation counts from the epoch before the one in which it was switched on, because that epoch was paid first.
+    /// Returns the slots of inflation so far. They begin an epoch before its activation, as that epoch was paid first.
     fn elapsed_slots(&self) -> Range<Slot> {
         let first_paid = self.schedule.get_epoch(inflation_start_slot(self.features)).saturating_sub(1);
         self.schedule.get_first_slot_in_epoch(first_paid)..self.schedule.get_first_slot_in_epoch(self.epoch)

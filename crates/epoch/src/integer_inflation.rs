@@ -24,7 +24,7 @@ pub(crate) fn rewards(capitalization: u64, rate: u128, slots: u64, ns_per_slot: 
     u64::try_from(lamports).unwrap_or(u64::MAX)
 }
 
-/// Lowers `rate` over `slots`. The result is rounded once for each slot duration in that range, and never at epochs.
+/// Tapers the inflation `rate` over `slots`. It rounds once per distinct slot duration, and not at epoch boundaries.
 fn decay(mut rate: u128, taper_percent: u128, slots: Range<Slot>, slot_params: &SlotParamsTable) -> u128 {
     let changes = slot_params.rows().map(|(first, _)| first).filter(|first| slots.contains(first));
     let mut from = slots.start;
@@ -36,7 +36,7 @@ fn decay(mut rate: u128, taper_percent: u128, slots: Range<Slot>, slot_params: &
     rate
 }
 
-/// Returns the factor by which the rate falls in one slot: e^-x by its Taylor series up to x^3.
+/// Returns the factor by which the inflation rate falls in one slot: e^-x by its Taylor series up to x^3.
 fn decay_per_slot(taper_percent: u128, ns_per_slot: u128) -> u128 {
     // The bound keeps x^2 within 128 bits. Only a genesis whose slots last for years reaches it.
     let x = (annual_exponent(taper_percent).saturating_mul(ns_per_slot) / YEAR_NS).min(ONE - 1);
@@ -138,7 +138,7 @@ mod tests {
         EpochSchedule::custom(EPOCH, EPOCH, false)
     }
 
-    /// Inflation counts from epoch 100, and slots last 200 ms from epoch 1000.
+    /// The test cluster's feature activations: inflation counts from epoch 100, and slots last 200 ms from epoch 1000.
     const HISTORY: [(Pubkey, Slot); 2] =
         [(devnet_and_testnet::ID, 101 * EPOCH), (reduce_slot_time_to_200ms::ID, 999 * EPOCH)];
 

@@ -19,7 +19,7 @@ pub struct SlotLeader {
 pub struct LeaderSchedule {
     epoch: Epoch,
     windows: Arc<[SlotLeader]>,
-    /// The indexes of the windows that each identity leads, in ascending order.
+    /// The indexes of each identity's leader windows (groups of consecutive slots), in ascending order.
     windows_of: Arc<BTreeMap<Pubkey, Vec<u64>>>,
     slots: u64,
     slots_per_window: u64,

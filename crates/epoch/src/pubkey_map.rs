@@ -1,4 +1,4 @@
-//! A map from keys that is cheap to clone for every bank, and that keeps a million values in little more than an array.
+//! A map keyed by `Pubkey` that is cheap to clone for every bank, and needs little more memory than an array.
 
 use {
     rayon::prelude::*,
@@ -16,9 +16,9 @@ pub struct PubkeyMap<V> {
 
 #[derive(Clone, Debug)]
 struct Shard<V> {
-    /// The array is sorted by key and never changes, so all banks share it.
+    /// The shard's base entries, sorted by key. They never change, so all clones of the map share them.
     array: Arc<[(Pubkey, V)]>,
-    /// These values replace those of the array. `None` hides an entry of the array.
+    /// The shard's recent writes, which override its immutable base entries in `array`. `None` marks a removed key.
     changes: BTreeMap<Pubkey, Option<V>>,
 }
 
@@ -90,7 +90,7 @@ impl<V> PubkeyMap<V> {
 }
 
 impl<V: Send + Sync> PubkeyMap<V> {
-    /// Builds a map on all cores from ascending `keys`. `value` takes a key's position, and may leave the key out.
+    /// Builds a map in parallel from ascending `keys`. `value` gets a key's index, and returns `None` to omit the key.
     pub fn par_from_keys(keys: &[Pubkey], value: impl Fn(usize) -> Option<V> + Sync) -> Self {
         assert!(keys.is_sorted_by(|first, second| first < second), "the keys are distinct and ascending");
         let first_of = |shard: usize| keys.partition_point(|key| shard_of(key) < shard);
@@ -99,7 +99,7 @@ impl<V: Send + Sync> PubkeyMap<V> {
         })
     }
 
-    /// Works like `iter`, on all cores.
+    /// Returns a parallel iterator over the map's entries.
     pub fn par_iter(&self) -> impl ParallelIterator<Item = (&Pubkey, &V)> {
         self.shards.par_iter().flat_map_iter(|shard| shard.iter())
     }
@@ -141,7 +141,7 @@ impl<V: Clone> PubkeyMap<V> {
         self.shard_mut(key).changes.entry(*key).or_insert(Some(value)).as_mut()
     }
 
-    /// Returns this map's own copy of the key's shard. A shard with many changes gets a new array first.
+    /// Returns an unshared copy of the key's shard. If it has many recent writes, they are merged into its base first.
     fn shard_mut(&mut self, key: &Pubkey) -> &mut Shard<V> {
         let shard = &mut Arc::make_mut(&mut self.shards)[shard_of(key)];
         if shard.changes.len() >= CHANGES_MAX {
@@ -186,7 +186,7 @@ fn shard_of(key: &Pubkey) -> usize {
 /// The key bits that select a shard. A million stake accounts give 4,000 per shard, and a write copies only its shard.
 const SHARD_BITS: u32 = 8;
 const SHARDS: usize = 1 << SHARD_BITS;
-/// A block that pays stake rewards changes about 16 entries of each shard, so an array is rebuilt every 8 such blocks.
+/// The writes after which a shard's sorted array is rebuilt. Blocks that pay stake rewards make about 16 each.
 const CHANGES_MAX: usize = 128;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! The feature gates of the agave release that is followed (`AGAVE_RELEASE`), and of the release before it.
+//! The feature gates of the agave release that Tandem follows (`AGAVE_RELEASE`), and of the release before it.
 //!
-//! The linked execution engine is a pre-release between the two, so both lists are derived from the engine's list.
+//! The linked `agave-feature-set` crate is a pre-release between the two, so both lists are derived from its list.
 
 use {
     crate::gate_ids::{self as ids, WITHDRAWN},
@@ -13,12 +13,12 @@ use {
     tandem_types::Pubkey,
 };
 
-/// The id of SIMD-0550 on the clusters.
+/// The feature id that the public clusters use for SIMD-0550, which doubles the disinflation rate.
 pub const DOUBLE_DISINFLATION: Pubkey = Pubkey::from_str_const("ddibiks7RHZR69QXYMCmk4EZNt6WckspTqEEWv6cS38");
-/// The id of SIMD-0550 in the engine's list. No release has it.
+/// The abandoned feature id of SIMD-0550 in the linked `agave-feature-set` pre-release. No agave release has it.
 pub const GIVEN_UP_GATE: Pubkey = Pubkey::from_str_const("55oikhjJ2LUi1xdgJ17ueRyHFURZEw32asT3iAKfh7gg");
 
-/// The gates that the engine's list has and agave 4.4.0 does not.
+/// The feature gates that the linked `agave-feature-set` crate has and agave 4.4.0 does not.
 pub const GATES_AHEAD: [Pubkey; 3] = [
     early_instruction_trace_overflow_detection::ID,
     unbound_loader_v3_instruction_data::ID,
@@ -28,9 +28,9 @@ pub const GATES_AHEAD: [Pubkey; 3] = [
 /// A release of agave whose feature gates are known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AgaveRelease {
-    /// agave 4.4.0, for a development genesis that is shared with its validators.
+    /// agave 4.4.0, for the genesis of a development cluster that includes validators of that version.
     V4_4,
-    /// The release that is followed.
+    /// agave 4.5, the release whose behaviour Tandem matches.
     #[default]
     V4_5,
 }
@@ -62,7 +62,7 @@ impl AgaveRelease {
     }
 }
 
-/// Returns the ids of all gates of the release that is followed.
+/// Returns the ids of all feature gates of the agave release that Tandem matches.
 pub fn release_gates() -> BTreeSet<Pubkey> {
     AgaveRelease::default().gates()
 }
@@ -72,7 +72,7 @@ pub fn release_feature_set() -> u32 {
     AgaveRelease::default().feature_set()
 }
 
-/// The gates that agave 4.5 has and the engine's list does not, apart from SIMD-0550.
+/// The feature gates that agave 4.5 has and the linked `agave-feature-set` crate lacks, apart from SIMD-0550.
 const GATES_AFTER_ENGINE: [Pubkey; 13] = [
     ids::PROGRAM_DATA_FLOOR,
     ids::P_ATA,
@@ -89,7 +89,7 @@ const GATES_AFTER_ENGINE: [Pubkey; 13] = [
     ids::STRICTER_SHREDS,
 ];
 
-/// The ids of the same rules in agave 4.4 and in agave 4.5.
+/// The feature gates whose id changed, each with its id in agave 4.4 and in agave 4.5.
 const CHANGED_IDS: [[Pubkey; 2]; 2] = [
     [alpenglow_fast_leader_handover::ID, ids::FAST_LEADER_HANDOVER],
     [enable_big_mod_exp_syscall::ID, ids::BIG_MOD_EXP],
@@ -99,7 +99,7 @@ const CHANGED_IDS: [[Pubkey; 2]; 2] = [
 mod tests {
     use {super::*, tandem_types::AGAVE_RELEASE};
 
-    /// The numbers are those of agave 4.5.0-beta.0 and of `agave-validator --version` of 4.4.0.
+    /// The expected feature-set ids are those of agave 4.5.0-beta.0 and of `agave-validator --version` of 4.4.0.
     #[test]
     fn the_gates_hash_to_the_feature_set_of_their_release() {
         assert_eq!((AGAVE_RELEASE, release_gates().len(), release_feature_set()), ("4.5.0", 302, 1_591_744_305));

@@ -19,7 +19,6 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
-/// The inputs of the reward calculation for `rewarded_epoch`.
 #[derive(Clone, Copy, Debug)]
 pub struct RewardInputs<'a> {
     /// The epoch that ended with the parent block.
@@ -147,7 +146,7 @@ pub fn recalculate_stake_rewards(inputs: &RewardInputs<'_>, point_value: PointVa
     Arc::new(rewards)
 }
 
-/// Adds the commissions to the collectors' current accounts, and returns those. An invalid collector's is burned.
+/// Credits each commission to its collector account, or burns it if that is invalid. Returns the changed accounts.
 pub fn pay_commissions(
     calculation: &RewardsCalculation,
     features: &EpochFeatures,

@@ -23,7 +23,7 @@ pub struct CostLimits {
 pub struct SlotParams {
     pub ns_per_slot: u128,
     pub slots_per_year: f64,
-    /// The nominal hashes per tick. Use `hashes_per_tick_after`, because a cluster without a count never gains one.
+    /// The nominal hashes per tick. Read it with `hashes_per_tick_after`, since low-power PoH must stay low-power.
     pub hashes_per_tick: Option<u64>,
     base_limits: CostLimits,
     pub data_shreds_max: u32,
@@ -39,7 +39,7 @@ impl SlotParams {
         Self { ns_per_slot, slots_per_year, hashes_per_tick, ..LEGACY }
     }
 
-    /// Returns the cost limits. The feature raises both compute unit limits by a factor of 100/60.
+    /// Returns the block cost limits. `raise_block_limits_to_100m` scales both compute unit limits by 100/60.
     pub fn cost_limits(&self, raise_block_limits_to_100m: bool) -> CostLimits {
         let raised = |limit: u64| if raise_block_limits_to_100m { limit * 100 / 60 } else { limit };
         CostLimits {

@@ -26,7 +26,7 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
-/// Holds what the stakes cache keeps of a stake account that delegates. The account's data is not kept.
+/// The fields of a delegated stake account that the stakes cache keeps. The account's raw data is not among them.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct StakeAccount {
     stake: Stake,
@@ -35,7 +35,7 @@ pub struct StakeAccount {
 }
 
 impl StakeAccount {
-    /// Returns `None` if the account does not exist, is not the stake program's, or delegates nothing.
+    /// Parses a delegated stake account. Returns `None` if it is missing, has another owner, or delegates nothing.
     pub fn parse(account: &impl ReadableAccount) -> Option<Self> {
         if !stake::check_id(account.owner()) || account.lamports() == 0 {
             return None;
@@ -59,7 +59,7 @@ impl StakeAccount {
     }
 }
 
-/// Reads the stake of a `StakeStateV2::Stake`. A start reads a million of them, so it does without bincode.
+/// Reads the stake of a `StakeStateV2::Stake` without bincode, for speed, because startup reads a million of them.
 fn read_stake(data: &[u8]) -> Option<Stake> {
     // The state has a tag (4 bytes), the authorities and the lockup (120), the stake (72) and the flags (1).
     let state: &[u8; 197] = data.first_chunk()?;
@@ -132,8 +132,8 @@ impl StakesCache {
         cache
     }
 
-    /// Builds a cache without vote accounts on all cores; `update` adds those. `read` gets the distinct `keys` in a
-    /// new order, and reports each stake account with the position of its key.
+    /// Builds a stakes cache from stake accounts in parallel, and leaves vote accounts to `update`. `keys` must be
+    /// distinct. `read` gets them sorted, and reports each stake account with the index of its key.
     pub fn from_stake_accounts(
         mut keys: Vec<Pubkey>,
         read: impl FnOnce(&[Pubkey], &(dyn Fn(usize, Option<StakeAccount>) + Sync)),
@@ -162,7 +162,7 @@ impl StakesCache {
         }
     }
 
-    /// Takes in an account of the vote program that is parsed already. `None` stands for one that cannot be parsed.
+    /// Updates the stakes cache with an already parsed vote account. `None` stands for one that cannot be parsed.
     pub fn update_vote_account(&mut self, key: &Pubkey, account: Option<VoteAccount>) {
         match account.filter(|account| account.lamports() > 0) {
             Some(account) => self.vote_accounts.upsert(*key, account, || self.delegated.get(key).copied().unwrap_or(0)),
@@ -317,7 +317,7 @@ fn delegated_by_vote(delegations: &PubkeyMap<CachedStake>) -> PubkeyMap<u64> {
     sums.into_iter().filter(|(_, stake)| *stake > 0).collect()
 }
 
-/// Sums over the delegations to each vote account, on all cores.
+/// Sums `part` of each delegation by vote account, in parallel.
 fn by_vote<T: Default + Send>(
     delegations: &PubkeyMap<CachedStake>,
     add: fn(T, T) -> T,

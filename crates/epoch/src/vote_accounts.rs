@@ -106,7 +106,7 @@ impl FromIterator<(Pubkey, (u64, VoteAccount))> for VoteAccounts {
     }
 }
 
-/// Returns the balance that a vote account needs for admission: rent exemption, plus one ticket under Alpenglow.
+/// Returns the balance for admission to an epoch (SIMD-0357): rent exemption, plus Alpenglow's admission ticket.
 pub fn admission_balance_min(rent: &Rent, features: &EpochFeatures, params: &SlotParams, bytes: usize) -> u64 {
     let rent_min = rent.minimum_balance(bytes);
     if features.alpenglow { rent_min.saturating_add(params.admission_ticket_lamports) } else { rent_min }

@@ -200,7 +200,7 @@ fn the_last_root_needs_no_blocks() {
     assert_eq!(make(&SnapshotOptions { slot: Some(3), ..order }).blocks, 2);
 }
 
-/// The accounts are at root 1, and there is no archive. The ledger's blocks alone would need two replays.
+/// A restart snapshot of slot 3 starts from the stored accounts at root 1. From genesis it would replay two blocks.
 #[test]
 fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone() {
     let (chain, home, order) = stopped();

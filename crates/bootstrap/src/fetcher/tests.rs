@@ -1,4 +1,4 @@
-//! Downloads among peers that take part in gossip over UDP and serve over TCP, most of them badly.
+//! Tests snapshot downloads from peers that gossip over UDP and serve over TCP. Most of the peers misbehave.
 
 use {
     super::*,
@@ -89,7 +89,7 @@ impl Observer for FirstByte {
     fn full_archive_ended(&self) {}
 }
 
-/// Runs a first start, and checks that exactly the two real archives have come.
+/// Fetches a snapshot for a new node, and checks that only the real full and incremental archives were downloaded.
 fn start(entrypoint: Option<SocketAddr>, rules: &FetchOptions) {
     let network = Network {
         bind: Ipv4Addr::LOCALHOST.into(),

@@ -1,4 +1,4 @@
-//! Runs the search against seeded crowds of peers, in simulated time.
+//! Tests the snapshot search against randomly generated sets of peers, in simulated time.
 
 use {
     super::*,
@@ -17,7 +17,7 @@ enum Behaviour {
     Slow,
     BreaksOff,
     HasDeleted,
-    /// The peer announces a snapshot of a false chain, and serves it only in crowds that have known validators.
+    /// The peer announces a snapshot of a false chain, and serves it only in tests that have known validators.
     Liar,
     /// The peer has stopped replaying, and serves a snapshot that is 150,000 slots old.
     Stuck,
@@ -164,7 +164,7 @@ impl Crowd {
         }
     }
 
-    /// Returns the last decision, and the slot from which the node would start.
+    /// Runs the snapshot search to its end. Returns its last decision, and the slot from which the node would start.
     fn run(&mut self, local: LocalState) -> (NextStep, Option<Slot>) {
         let rules = self.rules.clone();
         let mut search = Search::new(&rules, local, 7);

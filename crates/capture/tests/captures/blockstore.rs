@@ -1,4 +1,4 @@
-//! The shreds of a capture go into our blockstore in any order.
+//! Tests that our blockstore accepts the shreds of a captured agave ledger in any order.
 
 use {
     crate::{OLDER, TOWER, slots},

@@ -86,7 +86,6 @@ fn check(name: &str) {
     println!("{name}: genesis {}, block id {}", genesis.hash, zero.block_id);
 }
 
-/// Returns a shred's payload without the signature.
 fn unsigned(shred: &Shred) -> Vec<u8> {
     shred.payload()[64..].to_vec()
 }

@@ -16,10 +16,10 @@ use {
     tandem_types::Slot,
 };
 
-/// These two captures of agave 4.4.0 are in the repository.
+/// The name of a Tower BFT ledger captured from agave 4.4.0. Like `ALPENGLOW`, it is in the repository.
 const TOWER: &str = "tower-all-features";
 const ALPENGLOW: &str = "alpenglow-2-epochs";
-/// These captures of agave 4.2.2 are outside of the repository. The first one has forks and a real proof of history.
+/// The ledgers captured from agave 4.2.2, which are outside the repository. The first has forks and real PoH.
 const OLDER: [&str; 3] = ["forks-real-poh", "all-features-200ms", "stakes-programs-12-epochs"];
 
 /// Returns each slot of the capture in `folder` with the payloads of its shreds, in ascending order.

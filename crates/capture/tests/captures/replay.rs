@@ -6,8 +6,7 @@ use {
     tandem_capture::{Capture, ReplayOptions, test_capture},
 };
 
-/// The capture crosses five epoch boundaries. It is also replayed with the root right behind the tip and with no root
-/// at all, because neither may change a hash.
+/// Replays over five epoch boundaries, also rooting right behind the tip and never, which must not change a hash.
 #[test]
 fn tower_all_features() {
     check(TOWER, &[(32, true), (0, false), (u64::MAX, true)]);

@@ -53,9 +53,9 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
 pub struct BlockFile {
     file: File,
     pub head: Head,
-    /// The file offset of the first compressed part.
+    /// The file offset of the first compressed group of transactions.
     parts_at: u64,
-    /// The last decompressed part and its number. Adjacent transactions are often requested together.
+    /// The last decompressed group of transactions and its index, cached because neighbours are often read together.
     last: Option<(usize, Vec<TransactionRecord>)>,
 }
 

@@ -72,7 +72,7 @@ impl MemoryRun {
         self.0[0].len() >= SLOTS_MAX || self.0[2].len() >= ADDRESSES_MAX
     }
 
-    /// Returns at most `limit` of a table's pairs in `range`, starting at the end `from`.
+    /// Returns at most `limit` in-memory index entries in `range`, oldest or newest first as `from` says.
     pub fn pairs(&self, table: Table, range: Range<Pair>, limit: usize, from: End) -> Vec<Pair> {
         if range.is_empty() {
             return Vec::new();
@@ -84,7 +84,7 @@ impl MemoryRun {
         }
     }
 
-    /// Writes the run to a file in `folder`.
+    /// Writes the in-memory index to an index file in `folder`. Returns `None` if it is empty.
     pub fn write(&self, folder: &Path) -> io::Result<Option<Run>> {
         let ends = self.0[0].first().zip(self.0[0].last());
         let Some(((first, _), (last, _))) = ends else { return Ok(None) };
@@ -118,7 +118,7 @@ impl Run {
         Ok(Some(run).filter(|run| run.head() == head && bytes == file.metadata().ok().map(|file| file.len())))
     }
 
-    /// Writes the three tables, one after the other. The file is whole and durable before it has its name.
+    /// Writes an index file with its slot, signature and address tables. It is synced before it gets its final name.
     pub fn write(
         folder: &Path,
         (first, last): (Slot, Slot),
@@ -144,12 +144,12 @@ impl Run {
         Ok(run)
     }
 
-    /// Returns the size of the run's file.
+    /// Returns the size of the index file.
     pub fn bytes(&self) -> u64 {
         self.counts.iter().sum::<u64>() * PAIR_BYTES as u64
     }
 
-    /// Returns at most `limit` pairs of the range, beginning at one of its ends.
+    /// Returns at most `limit` of the index file's entries in `range`, oldest or newest first as `from` says.
     pub fn pairs(&self, table: Table, range: Range<Pair>, limit: usize, from: End) -> io::Result<Vec<Pair>> {
         let mut reader = TableReader::open(self, table)?;
         let (start, end) = (reader.find(range.start)?, reader.find(range.end)?);
@@ -177,24 +177,24 @@ impl Run {
     }
 }
 
-/// Reads one table of a run's file.
+/// A reader of one sorted table (slots, signatures or addresses) in an index file of the transaction history.
 pub struct TableReader {
     file: File,
-    /// The number of the table's first pair in the file.
+    /// The position of this table's first entry among all entries of the index file.
     begin: u64,
     pub count: u64,
-    /// Holds the pairs that the last search has read, and the number of the first.
+    /// The index entries that the last search has read, with the position of the first one.
     window: (u64, Vec<Pair>),
 }
 
 impl TableReader {
-    /// Opens the file of `run`.
+    /// Opens the slot, signature or address table of the index file `run`.
     pub fn open(run: &Run, table: Table) -> io::Result<Self> {
         let (begin, count) = (run.counts[..table as usize].iter().sum(), run.counts[table as usize]);
         Ok(Self { file: File::open(&run.path)?, begin, count, window: (0, Vec::new()) })
     }
 
-    /// Reads the table's entries at these indexes.
+    /// Reads the index table's entries at these positions.
     pub fn read(&self, numbers: Range<u64>) -> io::Result<Vec<Pair>> {
         let count = usize::try_from(numbers.end.saturating_sub(numbers.start)).map_err(io::Error::other)?;
         let mut bytes = vec![0; count * PAIR_BYTES];
@@ -202,8 +202,8 @@ impl TableReader {
         Ok(bytes.chunks_exact(PAIR_BYTES).map(|pair| (key(pair), key(&pair[8..]))).collect())
     }
 
-    /// Returns the number of the first pair that is not below `wanted`. Signatures are spread evenly, so their place
-    /// can be guessed. After a few guesses the search bisects, which bounds it for any other keys.
+    /// Returns the position of the first index entry that is not below `wanted`. It interpolates, since signatures are
+    /// spread evenly, and bisects after a few guesses, which bounds the time for any other keys.
     fn find(&mut self, wanted: Pair) -> io::Result<u64> {
         let (mut low, mut high, mut keys) = (0, self.count, (0, u64::MAX));
         for step in 0.. {
@@ -228,17 +228,17 @@ impl TableReader {
     }
 }
 
-/// The extension of a run's file while it is written.
+/// The extension of an index file while it is being written.
 pub const UNFINISHED: &str = "new";
-/// The bits of a position that hold the transaction index. They allow 16 million a block, and slots for 13,000 years.
+/// The index bits of a packed (slot, transaction index). They allow 16 million a block, and slots for 13,000 years.
 const INDEX_BITS: u32 = 24;
 const MAGIC: &[u8; 8] = b"TNDFIND1";
 const HEAD_BYTES: usize = 64;
 const PAIR_BYTES: usize = 16;
-/// The pairs that one search step reads. In an unmerged file, the first guess is rarely off by more than half of this.
+/// The index entries read per search step. In an unmerged file, the first guess is rarely off by over half of this.
 const PAIRS_AT_ONCE: u64 = 1_024;
 const GUESSES_MAX: u32 = 4;
-/// A merge syncs after each 16 MiB, so that no vote's sync waits behind gigabytes.
+/// The index entries (16 MiB) written between syncs, so that syncing a vote never waits behind gigabytes.
 const PAIRS_A_SYNC: u64 = 1 << 20;
 /// The limits of the in-memory index: about 25 MB, and as many blocks as startup can quickly index again.
 const ADDRESSES_MAX: usize = 1 << 20;

@@ -15,14 +15,14 @@ use {
     },
 };
 
-/// Holds a merge that runs on a thread of its own. Dropping it cancels the merge.
+/// A merge of index files that runs on its own thread. Dropping it cancels the merge.
 pub struct MergeTask {
     thread: Option<JoinHandle<io::Result<Run>>>,
     is_wanted: Option<Arc<()>>,
 }
 
 impl MergeTask {
-    /// Starts to merge the oldest neighbours among `runs` of which none is much larger than the others.
+    /// Starts to merge the oldest group of adjacent index files of similar size. Returns `None` if there is none.
     pub fn start(folder: &Path, runs: &[Run]) -> io::Result<Option<Self>> {
         let is_due = |runs: &&[Run]| {
             let bytes: u64 = runs.iter().map(Run::bytes).sum();
@@ -36,7 +36,7 @@ impl MergeTask {
         Ok(Some(Self { thread: Some(thread), is_wanted: Some(is_wanted) }))
     }
 
-    /// Returns the merged run once it is written.
+    /// Returns the merged index file, or `None` while it is still being written.
     pub fn take_result(&mut self) -> Option<io::Result<Run>> {
         let thread = self.thread.take_if(|thread| thread.is_finished())?;
         Some(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
@@ -58,10 +58,10 @@ fn merge(folder: &Path, runs: &[Run], wanted: &Weak<()>) -> io::Result<Run> {
     Run::write(folder, (runs[0].first, runs[runs.len() - 1].last), counts, pairs)
 }
 
-/// Yields the pairs of one table of several runs, in order.
+/// An iterator that merges the same table (slots, signatures or addresses) of several index files in sorted order.
 struct MergedTable {
     sources: Vec<Source>,
-    /// Has the next pair of each source.
+    /// The next entry of each index file that is being merged, with the number of that file.
     heads: BinaryHeap<Reverse<(Pair, usize)>>,
 }
 

@@ -1,4 +1,4 @@
-//! Writes the history's blocks and its index, and removes the old ones.
+//! Writes the block files and the index of the transaction history, and purges old ones.
 
 use {
     super::{
@@ -115,7 +115,7 @@ impl DiskWriter {
         Ok(())
     }
 
-    /// Takes in a finished merge of index files, and starts the next one. Returns whether one is running.
+    /// Installs the result of a finished merge of index files, and starts the next. Returns whether one is running.
     pub fn merge_index(&mut self) -> Result<bool, DiskError> {
         let folder = self.disk.dir.join(INDEX);
         if let Some(merging) = &mut self.merging {
@@ -252,5 +252,5 @@ fn check_format(dir: &Path) -> Result<(), DiskError> {
     }
 }
 
-/// The accounts on disk are at most this far behind the synced blocks, unless their own disk is full.
+/// The most slots by which the root after a restart can lag the synced blocks, unless the accounts disk is full.
 const RESTART_SLOTS_MAX: Slot = 1_024;

@@ -31,11 +31,11 @@ pub struct Node<I> {
     duplicate: bool,
     /// Whether the block is duplicate-confirmed by more than 52 % of the stake.
     pub confirmed: bool,
-    /// The newest unconfirmed duplicate among this block and its ancestors. It forbids voting for or building on it.
+    /// The newest unconfirmed duplicate among this block and its ancestors, which bars voting or building on the block.
     pub invalid_ancestor: Option<Slot>,
 }
 
-/// The stake-weighted tree of frozen blocks for Tower BFT fork choice. Only `Follower` changes it.
+/// The stake-weighted tree of frozen blocks for Tower BFT fork choice. Only `ForkChoice` changes it.
 #[derive(Debug)]
 #[doc(alias = "HeaviestSubtreeForkChoice")]
 pub struct Forks<I> {

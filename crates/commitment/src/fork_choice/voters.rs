@@ -24,7 +24,7 @@ pub struct Voters {
 #[derive(Debug)]
 pub struct Voter {
     pub node: Pubkey,
-    /// The newest landed vote, and the stake that was counted for it in the tree.
+    /// The voter's newest landed vote, and the stake that was counted for it in the fork tree.
     pub landed: Option<(BlockKey, u64)>,
     /// The newest vote for a block we have frozen, landed or not. Votes in gossip do not weigh in fork choice (not
     /// everybody sees the same ones), but they count in switch proofs.
@@ -123,8 +123,7 @@ impl Voters {
         self.epochs = self.epochs.split_off(&epoch);
     }
 
-    /// Returns whether a vote replaces the voter's last: by later slot, then smaller hash (agave
-    /// heaviest_subtree_fork_choice.rs).
+    /// Returns whether a vote beats the voter's last: later slot, then smaller hash (heaviest_subtree_fork_choice.rs).
     fn is_newer(&self, voter: VoterIx, key: BlockKey) -> bool {
         self.voters[voter.0 as usize]
             .landed

@@ -49,7 +49,7 @@ impl Group {
 pub struct AgaveArgs(Vec<&'static str>);
 
 impl AgaveArgs {
-    /// Returns the flags that were given, by their group in the compatibility table.
+    /// Returns the unsupported agave flags on the command line, grouped by the reason to ignore or refuse them.
     pub fn given(&self) -> Vec<(&'static Group, Vec<String>)> {
         let of_group = |group: &'static Group| {
             let given = group.flags().filter(|(name, _)| self.0.contains(name)).map(|(name, _)| format!("--{name}"));
@@ -59,8 +59,8 @@ impl AgaveArgs {
     }
 }
 
-/// Returns the value that stands in for one that a start script computes in an unknown way, if `word` is a flag that
-/// has no effect here or only sets a size.
+/// Returns a placeholder value for the flag `word`, for use when a start script's own value cannot be determined. Only
+/// flags that Tandem ignores or that merely set a size have one.
 pub fn stand_in_value(word: &str) -> Option<&'static str> {
     let name = word.strip_prefix("--")?;
     let mut ignored =
@@ -75,7 +75,7 @@ pub fn stand_in_value(word: &str) -> Option<&'static str> {
     is_ignored.then_some("0").or(is_size.then_some(AUTO))
 }
 
-/// The value that a size flag accepts in place of a number.
+/// The word that flags for thread counts and limits accept in place of a number.
 pub const AUTO: &str = "auto";
 
 impl clap::Args for AgaveArgs {

@@ -16,7 +16,6 @@ pub enum PublicCluster {
     MainnetBeta,
 }
 
-/// The published settings of one cluster.
 pub struct ClusterSettings {
     pub name: &'static str,
     pub rpc_url: &'static str,

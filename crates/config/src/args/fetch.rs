@@ -1,4 +1,4 @@
-//! Flags about the genesis and the snapshots that a start downloads.
+//! Flags for downloading the genesis and snapshots at startup.
 
 use {
     super::run::KNOWN_VALIDATORS,

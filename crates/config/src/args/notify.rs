@@ -65,7 +65,7 @@ pub struct NotifyArgs {
 }
 
 impl NotifyArgs {
-    /// Returns the receivers that the flags and the environment name.
+    /// Returns the notification receivers that the flags and environment variables configure.
     pub fn receivers(&self) -> Vec<Receiver> {
         let args = self.clone();
         let settings = Settings {

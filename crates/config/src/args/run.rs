@@ -314,7 +314,7 @@ pub struct RunArgs {
 }
 
 impl RunArgs {
-    /// Returns the folder of the full snapshot archives, unless that is the ledger folder by default.
+    /// Returns the configured folder of full snapshot archives, or `None` for the default, the ledger folder.
     pub fn archives(&self) -> Option<&PathBuf> {
         self.snapshot.full_snapshot_archive_path.as_ref().or(self.snapshots.as_ref())
     }

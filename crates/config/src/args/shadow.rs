@@ -112,7 +112,7 @@ pub struct ShadowNetworkArgs {
 }
 
 impl ShadowArgs {
-    /// Returns the flags of the node to run. They name no key, no vote account, no etcd and no path.
+    /// Returns the flags of the node that `validator shadow` runs. They name no key, vote account, etcd or path.
     pub fn node_args(&self) -> RunArgs {
         let network = &self.network;
         let mut args = RunArgs {
@@ -142,7 +142,7 @@ impl ShadowArgs {
         self.url.as_deref().or(public)
     }
 
-    /// Returns the folder that the run works in.
+    /// Returns the working folder of `validator shadow`.
     pub fn folder(&self) -> PathBuf {
         let default = || self.cluster.map_or("shadow".into(), |cluster| format!("shadow-{}", cluster.settings().name));
         self.dir.clone().unwrap_or_else(|| default().into())

@@ -5,7 +5,7 @@ use {
     std::path::PathBuf,
 };
 
-/// The heading of these flags in `--help`.
+/// The heading of the vote store's flags in `--help`.
 pub(super) const VOTE_STORE: &str = "Vote store (etcd or a local folder)";
 
 #[derive(Args, Debug, Clone, PartialEq)]

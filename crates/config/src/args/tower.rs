@@ -77,7 +77,7 @@ pub struct ChainArgs {
 }
 
 impl ChainArgs {
-    /// Returns the chain that the flags name, or what is wrong with them.
+    /// Returns the cluster restart that `--hard-fork` and `--shred-version` identify, or `None` without `--hard-fork`.
     pub fn named(&self) -> Result<Option<ChainFork>, String> {
         let Some(text) = self.hard_fork.as_deref() else { return Ok(None) };
         if text == "none" {

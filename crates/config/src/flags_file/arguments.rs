@@ -1,4 +1,4 @@
-//! Matches the words of a start command with the validator's flags.
+//! Parses the arguments of the validator command in a script or systemd unit into known flags and their values.
 
 use {
     super::{
@@ -17,7 +17,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Limits the words of one command, and the faults that one message names.
+/// The most arguments that the validator command in a script or systemd unit may have.
 const WORDS_MAX: usize = 4_096;
 pub const FAULTS_MAX: usize = 50;
 
@@ -28,18 +28,18 @@ pub static PROGRAM: LazyLock<Command> = LazyLock::new(|| {
     program
 });
 
-/// The flags of a start, all of which the validator knows.
+/// The arguments of a command that starts the validator, checked to contain only known flags.
 #[derive(Default)]
 pub struct Arguments {
     pub words: Vec<String>,
-    /// The long name and the line of each flag.
+    /// The long name of each flag, and the file and line that it comes from.
     places: Vec<(String, Location)>,
     pub notes: Vec<String>,
 }
 
 impl Arguments {
-    /// Names all unknown flags and stray words at once. Paths come out as they were meant in the launch's working
-    /// folder, with `~` for the home folder.
+    /// Parses the validator command's arguments, and reports all unknown flags and stray words in one error. Relative
+    /// paths are resolved against the command's working folder, and the home folder becomes `~`.
     pub fn new(launch: &Launch) -> Result<Self, Failure> {
         if launch.words.len() > WORDS_MAX {
             return Err(launch.place.refuse(format!("the command has more than {WORDS_MAX} words")));
@@ -88,12 +88,12 @@ impl Arguments {
         Ok(arguments)
     }
 
-    /// Returns the line of the flag with this long name.
+    /// Returns the file and line that set the flag with this long name.
     pub fn place_of(&self, long: &str) -> Option<&Location> {
         self.places.iter().find(|(name, _)| name == long).map(|(_, place)| place)
     }
 
-    /// Gives a failure the line of the first flag that it names, or else that of `command`.
+    /// Prefixes an error with the file and line of the first flag that it mentions, or else with those of `command`.
     pub fn locate(&self, failure: Failure, command: &Location) -> Failure {
         let words = failure.what.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
         let place = words.filter_map(|word| self.place_of(word.strip_prefix("--")?)).next().unwrap_or(command);
@@ -133,7 +133,7 @@ impl Arguments {
         Ok(values.join(&delimiter.to_string()))
     }
 
-    /// Names the ledger that the old service had by default, if that depends on its folder or its environment.
+    /// Adds `--ledger` if the converted command relied on a default that depends on its working folder or environment.
     fn add_default_ledger(&mut self, launch: &Launch) -> Result<(), Failure> {
         let is_named = self.place_of("ledger").is_some() || self.place_of("config").is_some();
         if is_named || (launch.folder.is_none() && launch.default_ledger.is_none()) {
@@ -146,7 +146,7 @@ impl Arguments {
     }
 }
 
-/// Returns whether the words are a command such as `exit` or `--version`, as opposed to a start.
+/// Returns whether the arguments ask for something like `exit` or `--version`, and so start no validator.
 pub fn is_subcommand(words: &[&str]) -> bool {
     let mut is_value = false;
     words.iter().any(|word| {
@@ -182,7 +182,7 @@ fn split_flag(word: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Returns whether a flag that has `count` values takes this word as another one.
+/// Returns whether the flag `arg`, which has `count` values so far, takes `word` as another value.
 fn takes(arg: &Arg, count: usize, word: &str) -> bool {
     let Some(range) = arg.get_num_args() else { return false };
     let allows_hyphen =
@@ -194,7 +194,7 @@ fn takes(arg: &Arg, count: usize, word: &str) -> bool {
         && (is_required || (word != "run" && is_plain_value(word)) || word.is_empty())
 }
 
-/// Rules out the words that a comment or a misplaced backslash leaves behind.
+/// Returns whether `word` can be a flag's value, and is not left over from a comment or a misplaced backslash.
 fn is_plain_value(word: &str) -> bool {
     !word.is_empty() && !word.starts_with(['#', ';', '\\', ' ', '>', '<', '&', '|']) && !word.starts_with("2>")
 }

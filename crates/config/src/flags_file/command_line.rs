@@ -7,11 +7,10 @@ use {
     std::{ffi::OsString, iter, path::PathBuf},
 };
 
-/// The commands of `pair` that run on a validator's machine. The others run on the workstation.
+/// The `validator pair` subcommands that run on a validator's machine, and not on the operator's workstation.
 const PAIR_ON_MACHINE: [&str; 3] = ["pair check", "pair rehearse", "pair validate"];
 
-/// These commands make something new or work on their own inputs, so their flags do not describe this machine's
-/// validator. They never use the installed configuration.
+/// The subcommands that ignore the installed configuration, because they create something or have their own inputs.
 const STANDALONE: [&str; 13] = [
     "audit",
     "certs",
@@ -33,16 +32,17 @@ pub(super) struct CommandLine {
     pub program: Command,
     /// The innermost subcommand, or the program if there is none.
     pub command: Command,
-    /// The subcommand's full name, such as `failover status`. It is empty for a plain start.
+    /// The subcommand's full name, such as `failover status`. It is empty if there is no subcommand.
     pub name: String,
-    /// False if a required argument is missing, which the file may still supply.
+    /// Whether all required arguments were typed. The configuration file may still supply missing ones.
     pub is_complete: bool,
     outer: ArgMatches,
     inner: ArgMatches,
 }
 
 impl CommandLine {
-    /// Returns `None` for `--help` and for mistakes that no file can fix. The final parse reports those.
+    /// Parses the typed arguments. Returns `None` for `--help` and for mistakes that no configuration file can fix,
+    /// which the final parse reports.
     pub fn parse(words: &[OsString]) -> Option<Self> {
         let (outer, is_complete) = match Cli::command().try_get_matches_from(words) {
             Ok(matches) => (matches, true),
@@ -70,7 +70,7 @@ impl CommandLine {
         self.outer.get_one("ledger").filter(|_| self.outer.value_source("ledger") != Some(ValueSource::DefaultValue))
     }
 
-    /// Returns whether the command has every flag of a start, as `run`, `doctor` and `config show` do.
+    /// Returns whether the subcommand accepts all of the validator's flags, as `run`, `doctor` and `config show` do.
     pub fn has_all_start_flags(&self) -> bool {
         let mut longs = self.program.get_arguments().filter_map(Arg::get_long);
         longs.all(|long| long == "version" || self.flag(long).is_some())

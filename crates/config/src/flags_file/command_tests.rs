@@ -34,7 +34,7 @@ etcd-key-file = "@etc/key.pem"
 etcd-domain-name = "etcd.example"
 "#;
 
-/// A folder that stands for a machine. In every text, `@` stands for its root.
+/// A temporary folder that simulates a machine's file system. In test strings, `@` stands for its path.
 struct Host {
     root: TempDir,
     identity: Pubkey,
@@ -67,7 +67,7 @@ impl Host {
         fs::write(self.root.path().join(name), text.replace('@', &self.prefix())).unwrap();
     }
 
-    /// `C` stands for `--config` with the machine's file.
+    /// Splits a test command line into arguments, and replaces `C` with `--config` and the test's configuration file.
     fn words(&self, line: &str) -> Vec<OsString> {
         let line = format!("validator {line} ").replace(" C ", " --config @etc/validator.toml ");
         line.split_whitespace().map(|word| word.replace('@', &self.prefix()).into()).collect()
@@ -86,7 +86,7 @@ impl Host {
         expand_on(&machine, self.words(line)).unwrap()
     }
 
-    /// Returns the expanded command line, which must be valid.
+    /// Returns the command line with the configuration file's settings added. It must be valid.
     fn text(&self, line: &str) -> String {
         let words = self.expand(line).words;
         Cli::try_parse_from(&words).unwrap_or_else(|error| panic!("{line}: {error}"));
@@ -102,7 +102,7 @@ impl Host {
     }
 }
 
-/// Returns a line for each innermost subcommand, with a value for each argument that it requires.
+/// Returns a command line for each innermost subcommand, with a value for each argument that it requires.
 fn lines_of(command: &Command, before: &str) -> Vec<String> {
     if command.has_subcommands() {
         let inner = command.get_subcommands().filter(|inner| inner.get_name() != "help");

@@ -1,4 +1,4 @@
-//! Makes the TOML file that says the same as a start script, a unit, Firedancer's configuration or a command line.
+//! Converts a start script, a systemd unit, Firedancer's configuration or a command line to Tandem's TOML file.
 
 use {
     super::{
@@ -19,12 +19,12 @@ use {
 
 const PACKAGED_FLAGS: &str = "/etc/tandem/flags";
 
-/// The flags with which Tandem does what the old service did.
+/// The Tandem flags that are equivalent to an existing validator's start script, systemd unit or configuration.
 pub struct Conversion {
     arguments: Arguments,
-    /// The line that starts the validator.
+    /// The file and line of the command that starts the validator.
     place: Location,
-    /// Everything that was assumed or left out.
+    /// Notes for the operator on everything that the conversion assumed or left out.
     pub notes: Vec<String>,
 }
 
@@ -35,24 +35,24 @@ pub fn flags_in(file: &Path, text: &str) -> Result<Vec<String>, Failure> {
     Ok(conversion.arguments.words)
 }
 
-/// Returns the TOML file for a start's flags. It refuses unknown flags, and those of agave that a start refuses.
+/// Converts validator flags to a TOML configuration. Fails on unknown flags, and on agave flags that Tandem refuses.
 pub fn to_toml(flags: Vec<String>) -> Result<String, Failure> {
     Ok(toml_of(&Conversion::of_command(&flags)?.matches()?))
 }
 
 impl Conversion {
-    /// Converts a script, a unit or a configuration file, together with the files that it names.
+    /// Converts a script, a systemd unit or a configuration file to Tandem's flags, following the files that it names.
     pub fn of_file(file: &Path, text: &str) -> Result<Self, Failure> {
         Self::of_file_with(file, text, open_regular_file)
     }
 
-    /// Works like [`Self::of_file`], but asks this machine if the flags depend on a file's existence or on `nproc`.
+    /// Converts a file like [`Self::of_file`], but evaluates a script's file tests and `nproc` on this machine.
     pub fn on_this_machine(file: &Path, text: &str) -> Result<Self, Failure> {
         let access = Access { answers_here: true, ..Access::FILES };
         Self::of_file(file, text).or_else(|failure| Self::read(file, text, access).map_err(|_| failure))
     }
 
-    /// Converts a file's text, and uses `open` to read the other files that it names.
+    /// Converts a file's text to Tandem's flags, and uses `open` to read the other files that it names.
     pub fn of_file_with(file: &Path, text: &str, open: ReadFile) -> Result<Self, Failure> {
         Self::read(file, text, Access { open, answers_here: false })
     }
@@ -76,7 +76,7 @@ impl Conversion {
         Self::new(&launch, notes)
     }
 
-    /// Takes flags, which may follow the name of the validator's program.
+    /// Converts a validator command line, with or without the program's name, to Tandem's flags.
     pub fn of_command(words: &[String]) -> Result<Self, Failure> {
         let name = words.first().filter(|first| !first.starts_with('-')).and_then(|first| first.rsplit('/').next());
         let program = name.filter(|name| is_validator(name));
@@ -107,17 +107,17 @@ impl Conversion {
         &self.arguments.words
     }
 
-    /// Gives a failure about one of the flags its file and line.
+    /// Prefixes an error about a flag with the file and line that set the flag.
     pub fn locate(&self, failure: Failure) -> Failure {
         self.arguments.locate(failure, &self.place)
     }
 
-    /// Prints the notes on standard error.
+    /// Prints what the conversion assumed or left out on standard error.
     pub fn print_notes(&self) {
         self.notes.iter().for_each(|note| eprintln!("note: {}", printable(note)));
     }
 
-    /// Returns the notes as comments for the top of the TOML file.
+    /// Returns what the conversion assumed or left out, as comments for the top of the TOML file.
     pub fn comments(&self) -> String {
         self.notes.iter().map(|note| format!("# {}\n", printable(note))).collect()
     }
@@ -159,7 +159,7 @@ pub(super) fn matches_of(flags: &[String]) -> Result<ArgMatches, Failure> {
     })
 }
 
-/// Writes each flag as a setting, or as a comment if it has no effect.
+/// Returns the parsed flags as TOML. A flag that has no effect becomes a comment.
 pub(super) fn toml_of(matches: &ArgMatches) -> String {
     let groups = AgaveArgs::from_arg_matches(matches).unwrap_or_default().given();
     let why_unneeded = |long: &str| {
@@ -190,13 +190,13 @@ pub(super) fn toml_of(matches: &ArgMatches) -> String {
     file
 }
 
-/// Returns a number if the text is that number's usual spelling.
+/// Converts a flag's value to a TOML integer if that keeps its spelling, and otherwise to a string.
 fn value_of(text: &str) -> Value {
     let number = text.parse().ok().filter(|number: &i64| number.to_string() == text);
     number.map_or_else(|| Value::String(text.to_owned()), Value::Integer)
 }
 
-/// Keeps a note that quotes a file within one line.
+/// Replaces control characters with spaces, so that a note that quotes a file stays on one line.
 pub(super) fn printable(note: &str) -> String {
     note.replace(char::is_control, " ")
 }

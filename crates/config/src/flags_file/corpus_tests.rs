@@ -23,7 +23,7 @@ struct Case {
     name: String,
     expectations: String,
     root: TempDir,
-    /// The path and the text of each file. The first one is converted.
+    /// The path and the text of each file of the test case. The first one is converted to flags.
     files: Vec<(PathBuf, String)>,
 }
 
@@ -59,7 +59,7 @@ impl Case {
         Ok(conversion.comments() + &to_toml(conversion.flags().to_vec())?)
     }
 
-    /// Returns the working folder and the words that the reader finds, as the stand-in writes them.
+    /// Returns the working folder and arguments that our script reader finds, in the fake validator's output format.
     fn read(&self) -> Vec<String> {
         let file = &self.files[0].0;
         let (launch, _) = start_in(file, &fs::read_to_string(file).unwrap(), Access::FILES).expect(&self.name);
@@ -103,8 +103,8 @@ impl Case {
     }
 }
 
-/// A child of another test may hold a file that this process writes, and running it would then fail as "busy". So
-/// `install` writes the scripts.
+/// Writes a test file. Scripts are written by `install`, because another test's child process could inherit our open
+/// descriptor, and running the script would then fail as "busy".
 fn write(path: &Path, text: &str) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     let draft = path.with_extension("draft");

@@ -20,14 +20,14 @@ use {
 /// The ids of the arguments that may name a key file.
 const KEY_ARGUMENTS: [&str; 5] = ["identity", "pair_identity", "keypair", "authorized_voter", "vote_account"];
 
-/// The hidden flag that makes `doctor` use the file's settings only while no validator runs.
+/// The hidden flag that makes `validator doctor` prefer a running validator's flags to the configuration file.
 const PREFER_RUNNING: &str = "prefer-running-flags";
 
 pub(super) struct Expansion {
     pub words: Vec<OsString>,
-    /// The settings that were added to the words.
+    /// The configuration file's settings that were added to the command line.
     pub taken: Vec<Setting>,
-    /// Lines for standard error, which name each file that is used although it was not typed.
+    /// Messages for standard error about each file that is used without being named on the command line.
     pub notes: Vec<String>,
 }
 
@@ -70,7 +70,7 @@ pub(super) fn expand_on(machine: &Machine, mut words: Vec<OsString>) -> Result<E
     Ok(Expansion { words: expanded, taken, notes })
 }
 
-/// Names all unknown flags of a start if there are several. The final parse would name only the first.
+/// Fails with a list of all unknown validator flags if there are several, because clap would name only the first.
 fn refuse_unknown_flags(words: &[OsString]) -> Result<(), Failure> {
     let words: Vec<_> = words.iter().skip(1).map(|word| word.to_string_lossy()).collect();
     let words: Vec<&str> = words.iter().map(|word| &**word).collect();
@@ -105,8 +105,8 @@ fn load(
     Ok(settings)
 }
 
-/// Returns the installed settings if nothing else says which validator is meant. A file that cannot be used is only
-/// reported, because the command may not need it.
+/// Returns the settings of this machine's installed configuration, unless a named or local ledger selects another
+/// validator. An unusable file causes only a warning, because the subcommand may not need it.
 fn installed(machine: &Machine, line: &CommandLine, notes: &mut Vec<String>) -> Vec<Setting> {
     let is_wanted = line.addresses_a_validator() && line.named_ledger().is_none();
     let Some(file) = is_wanted.then(|| machine.installed_config()).flatten() else { return Vec::new() };
@@ -130,8 +130,8 @@ fn installed(machine: &Machine, line: &CommandLine, notes: &mut Vec<String>) -> 
     }
 }
 
-/// Replaces each typed key file that is not in the working folder with the configuration's file of that name. Returns
-/// whether any word changed.
+/// Replaces each key file argument that is not in the working folder with the file of that name that belongs to the
+/// configuration. Returns whether any argument changed.
 fn find_keys(
     machine: &Machine,
     line: &CommandLine,
@@ -175,7 +175,7 @@ fn end_of_flags(words: &[OsString]) -> usize {
     words.iter().position(|word| word == "--").unwrap_or(words.len())
 }
 
-/// `doctor --config FILE` checks that file even while a validator runs, for example before a restart with it.
+/// Returns whether `--config` follows the subcommand. `doctor` then checks that file even while a validator runs.
 fn has_config_after_command(line: &CommandLine, words: &[OsString]) -> bool {
     let last_name = line.command.get_name();
     let mut after = words.iter().map(|word| word.to_string_lossy()).skip_while(|word| word != last_name);

@@ -10,7 +10,7 @@ use {
     toml::de::{DeTable, DeValue},
 };
 
-/// Each key gives a flag its value, or repeats the flag for each value of a list. An empty text or 0 means none.
+/// Firedancer's keys, each with the flag that gets its value. A list repeats the flag, and "" or 0 omits it.
 const VALUES: [(&str, &str); 39] = [
     ("consensus.identity_path", "identity"),
     ("paths.identity_key", "identity"),
@@ -70,7 +70,7 @@ const SWITCHES: [(&str, bool, &str); 13] = [
     ("development.gossip.allow_private_address", true, "allow-private-addr"),
 ];
 
-/// These keys count only with `tiles.bundle.enabled`.
+/// Firedancer's bundle keys with their Tandem flags. They apply only if `tiles.bundle.enabled` is set.
 const BUNDLE_VALUES: [(&str, &str); 5] = [
     ("tiles.bundle.url", "block-engine-url"),
     ("tiles.bundle.tip_payment_program_addr", "tip-payment-program-pubkey"),
@@ -88,7 +88,7 @@ pub fn is_config(table: &DeTable<'_>) -> bool {
         && !keys.iter().any(|(key, ..)| is_flag(key))
 }
 
-/// Returns the flags, and notes the keys that have no equivalent in `start`.
+/// Converts Firedancer's configuration to Tandem's flags. Keys without an equivalent get a note in `start`.
 pub fn flags(origin: &Location, text: &str, start: &mut Start) -> Result<Vec<Word>, Failure> {
     let line_starts: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
     let place_at = |at: usize| origin.at(line_starts.partition_point(|end| *end < at) + 1);
@@ -126,7 +126,7 @@ pub fn flags(origin: &Location, text: &str, start: &mut Start) -> Result<Vec<Wor
     Ok(config.words)
 }
 
-/// Lists the dotted name, the offset and the value of each key.
+/// Lists the dotted name, the byte offset and the value of each key in a TOML table.
 fn keys_of<'a, 'b>(table: &'a DeTable<'b>, prefix: &str) -> Vec<(String, usize, &'a DeValue<'b>)> {
     let keys = table.iter().flat_map(|(key, value)| {
         let name = format!("{prefix}{}", key.get_ref());
@@ -139,7 +139,7 @@ fn keys_of<'a, 'b>(table: &'a DeTable<'b>, prefix: &str) -> Vec<(String, usize, 
 }
 
 struct Config<'a> {
-    /// The keys that have not been converted yet.
+    /// The Firedancer configuration keys that have not been converted to flags yet.
     keys: BTreeMap<String, (Location, &'a DeValue<'a>)>,
     origin: &'a Location,
     words: Vec<Word>,
@@ -188,7 +188,7 @@ impl Config<'_> {
         Ok(())
     }
 
-    /// Firedancer keeps the accounts in one file, so Tandem gets the folder of that file.
+    /// Converts Firedancer's accounts path. It names a single file, so Tandem gets the folder of that file.
     fn accounts(&mut self) -> Result<(), Failure> {
         let Some(file) = self.text("paths.accounts")? else { return Ok(()) };
         match file.text.rsplit_once('/') {
@@ -232,7 +232,7 @@ impl Config<'_> {
         Ok(())
     }
 
-    /// Writes out those of Firedancer's defaults that the machine's folders, disks and firewall depend on.
+    /// Adds explicit flags for those Firedancer defaults that the machine's folders, disks and firewall depend on.
     fn defaults(&mut self, is_frankendancer: bool) -> Result<(), Failure> {
         let base = self.text("scratch_directory")?.or(self.text("paths.base")?);
         let base = match base {
@@ -274,7 +274,7 @@ impl Config<'_> {
         Ok(self.values(key)?.pop())
     }
 
-    /// Removes a key, and returns its values that are not empty.
+    /// Removes a key from the unconverted configuration, and returns its non-empty values.
     fn values(&mut self, key: &str) -> Result<Vec<Word>, Failure> {
         let Some((place, value)) = self.keys.remove(key) else { return Ok(Vec::new()) };
         let values = match value {

@@ -1,4 +1,4 @@
-//! Tells the kinds of file apart by their text, because their names say little.
+//! Detects a configuration file's format from its content, because file names are unreliable.
 
 use {super::word::is_variable_name, toml::de::DeTable};
 
@@ -65,15 +65,15 @@ fn is_header(line: &str) -> bool {
     name.is_some_and(|name| !name.contains(' '))
 }
 
-/// Returns whether a line is an assignment that no shell would take.
+/// Returns whether a line is a TOML assignment that would not be valid in a shell script.
 fn is_toml_setting(line: &str) -> bool {
     line.split_once('=').is_some_and(|(key, _)| {
         !is_variable_name(key) && !key.starts_with('-') && is_variable_name(&key.trim_end().replace('-', "_"))
     })
 }
 
-/// Finds the variable that holds flags and that no other line uses. Only the packaged unit's `FLAGS` is recognised in a
-/// file that has other lines than assignments, so that the lines which systemd drops can be named.
+/// Finds the environment file variable that holds the validator's flags and that no other line uses. In a file with
+/// non-assignment lines only the package's `FLAGS` counts, so that lines which systemd drops can be reported.
 fn flags_variable<'a>(lines: &[&'a str]) -> Option<&'a str> {
     let is_used = |name: &str| {
         let uses = [format!("${name}"), format!("${{{name}")];

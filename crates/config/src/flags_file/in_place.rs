@@ -1,4 +1,4 @@
-//! Takes the settings of `--config` from a start script, a unit or the unit's flags file, without a conversion.
+//! Reads `--config` directly from a start script, a systemd unit or its environment file, without converting to TOML.
 
 use {
     super::{
@@ -19,9 +19,9 @@ use {
 
 pub(super) struct ScriptSettings {
     pub settings: Vec<Setting>,
-    /// The file that a `--config` among the flags names.
+    /// The further configuration file that the script or systemd unit itself passes as `--config`.
     pub config: Option<PathBuf>,
-    /// Warnings about everything in the file that a start leaves out.
+    /// Warnings about the parts of the script or systemd unit that the validator ignores.
     pub warnings: Vec<String>,
 }
 
@@ -45,8 +45,8 @@ pub(super) fn read(file: &Path, text: &str, home: Option<&str>, command: &Comman
     })
 }
 
-/// Refuses what a warning in the log of a service would not make safe: flags that the operator has written down and the
-/// validator would not get, and a key file that the script itself puts in place.
+/// Fails if a start script has flags that would not reach the validator, or itself puts a key file in place, which
+/// Tandem would not do. Both are too dangerous for a mere warning in the log.
 fn refuse_lost_parts(launch: &Launch, start: &Start) -> Result<(), Failure> {
     if let Some(place) = start.lost_lines.first() {
         return Err(Failure::usage(place.message(LOST_LINE))
@@ -65,7 +65,7 @@ fn refuse_lost_parts(launch: &Launch, start: &Start) -> Result<(), Failure> {
     Err(Failure::usage(command.place.message(what)).remedy("move the command into the unit as ExecStartPre="))
 }
 
-/// Splits flags into the file that their `--config` names and all the others.
+/// Returns the value of `--config` in `flags`, if any, and the remaining flags.
 pub fn without_config(flags: &[String]) -> (Option<PathBuf>, Vec<String>) {
     let (mut file, mut others) = (None, Vec::new());
     let mut flags = flags.iter();

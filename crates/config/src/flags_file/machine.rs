@@ -14,7 +14,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Names the installed configuration on a machine with another layout. An empty value turns the lookup off.
+/// The environment variable that overrides the installed configuration's path. An empty value turns the lookup off.
 const CONFIG_VARIABLE: &str = "TANDEM_CONFIG";
 
 /// Everything outside the command line that decides which files a command uses.
@@ -24,16 +24,16 @@ pub(super) struct Machine {
     pub working_folder: PathBuf,
     /// The value of `TANDEM_CONFIG`.
     pub named_config: Option<PathBuf>,
-    /// The folder in which the package keeps `flags` and `validator.toml`.
+    /// The folder in which Tandem's system package keeps the files `flags` and `validator.toml`.
     pub package_folder: PathBuf,
-    /// The packaged unit's working folder, which is also its default ledger.
+    /// The working folder of the packaged systemd service, which is also its default ledger.
     pub service_folder: PathBuf,
-    /// The home folder of the packaged unit's user.
+    /// The home folder of the user that the packaged systemd service runs as.
     pub service_home: Option<PathBuf>,
 }
 
 impl Machine {
-    /// Describes this machine, with the places of `packaging/tandem-validator.service`.
+    /// Returns this machine's configuration paths, which follow `packaging/tandem-validator.service`.
     pub fn current(home: Option<&str>) -> Self {
         let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
         let service_user = users.lines().find(|line| line.starts_with("sol:"));
@@ -47,7 +47,7 @@ impl Machine {
         }
     }
 
-    /// Returns the installed configuration: the unit's flags file if it has flags, and otherwise `validator.toml`.
+    /// Returns the installed configuration: systemd's environment file if it has flags, or else `validator.toml`.
     pub fn installed_config(&self) -> Option<PathBuf> {
         if let Some(named) = &self.named_config {
             return Some(named.clone()).filter(|named| !named.as_os_str().is_empty());
@@ -60,9 +60,8 @@ impl Machine {
         Some(self.package_folder.join("validator.toml")).filter(|file| !matches!(file.try_exists(), Ok(false)))
     }
 
-    /// Rewrites the relative paths and `~/` in `settings` to the files that the validator itself uses, and adds the
-    /// validator's default ledger if the file names none. `is_typed` says that `--config` named the file: the current
-    /// user's folders are tried first then.
+    /// Resolves relative paths and `~/` in `settings` as the validator would, and adds its default ledger if none is
+    /// set. If `--config` named the file (`is_typed`), the current user's folders are tried first.
     pub fn locate(&self, program: &Command, file: &Path, is_typed: bool, settings: &mut Vec<Setting>) {
         let is_packaged = file.parent().is_some_and(|folder| is_same_file(folder, &self.package_folder));
         if settings.iter().all(|setting| setting.name != LEDGER) {
@@ -95,7 +94,7 @@ impl Machine {
         }
     }
 
-    /// Looks for a key file that is not in the working folder beside the configuration's keys, then beside its file.
+    /// Finds a key file missing from the working folder: next to the configured keys, then the configuration file.
     pub fn find_key(&self, name: &str, settings: &[Setting]) -> Option<PathBuf> {
         if !is_relative_path(name) || self.working_folder.join(name).symlink_metadata().is_ok() {
             return None;
@@ -107,7 +106,7 @@ impl Machine {
     }
 }
 
-/// Returns `path` within the first folder that has it, or else within the first folder.
+/// Joins `path` to the first of `folders` in which it exists, or else to the first folder.
 fn first_existing(folders: &[Option<PathBuf>], path: &str) -> Option<String> {
     let paths: Vec<PathBuf> = folders.iter().flatten().map(|folder| folder.join(path)).collect();
     paths.iter().find(|path| path.exists()).or(paths.first()).map(|path| path.to_string_lossy().into_owned())

@@ -17,7 +17,7 @@ use {
 #[derive(Serialize, PartialEq, Debug)]
 pub struct EffectiveFlag {
     pub flag: String,
-    /// The flag's values, of which a switch has none.
+    /// The flag's values. A boolean flag has none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<String>,
     #[serde(flatten)]
@@ -61,7 +61,7 @@ pub fn provenance(words: Vec<OsString>) -> Result<Vec<EffectiveFlag>, Failure> {
     Ok(given.collect())
 }
 
-/// Returns the values of each flag in a command line that has been expanded. A mistake in it gives no flags.
+/// Returns each flag's values in a command line that includes the configuration's settings, or none if it is invalid.
 pub fn flag_values(words: &[OsString]) -> BTreeMap<String, Vec<String>> {
     let Ok(matches) = Cli::command().try_get_matches_from(words) else { return BTreeMap::new() };
     let (command, matches) = innermost(Cli::command(), &matches);

@@ -1,4 +1,4 @@
-//! Finds out how a script, a unit or another client's configuration starts the validator.
+//! Finds out how a script, a systemd unit or another client's configuration starts the validator.
 
 use {
     super::{
@@ -13,12 +13,12 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// The parser and the reader recurse. This is many times what their limits on nesting allow them to use.
+/// The stack size for the recursive script parser and reader. It is many times what their nesting limits allow.
 const STACK_BYTES: usize = 128 << 20;
-/// Ends the wait for a parser that backtracks in spite of those limits. Real scripts take milliseconds.
+/// The time limit for reading a start script, in case the parser backtracks badly. Real scripts take milliseconds.
 const TIME_MAX: Duration = Duration::from_secs(20);
 
-/// Reads a file of any format but Tandem's own TOML. Nothing is executed.
+/// Finds the validator's start command in a file of any format but Tandem's own TOML. Nothing is executed.
 pub fn start_in(file: &Path, text: &str, access: Access) -> Result<(Launch, Start), Failure> {
     let origin = Location::new(file, 1);
     let (sender, receiver) = mpsc::channel();

@@ -1,8 +1,8 @@
 //! Chooses the settings of a configuration file that a subcommand takes.
 //!
 //! The choice follows clap's description of the subcommand, so a new subcommand needs no entry here. It takes a setting
-//! if it has a flag with the same name and the same kind of value. Switches such as `--require-tower` change what a
-//! command does, so only those of the store are taken.
+//! if it has a flag with the same name and the same kind of value. Boolean flags such as `--require-tower` change what
+//! a command does, so only those of the vote store are taken.
 
 use {
     super::{
@@ -21,14 +21,14 @@ use {
     tandem_types::{Pubkey, Signer},
 };
 
-/// These settings name files that a start writes, or tell one start what to do.
+/// The settings that only apply to starting the validator: files that it writes, and one-time startup actions.
 const START_ONLY: [&str; 6] =
     ["log", "release-log", "init-complete-file", "wait-for-supermajority", "expected-bank-hash", "hard-fork"];
 
-/// These settings belong to the file's ledger, and do not hold for another one that `--ledger` names.
+/// The settings that are tied to the configured ledger, and are dropped if `--ledger` names another one.
 const OF_THE_LEDGER: [&str; 4] = ["accounts", "snapshots", "tower", "genesis-hash"];
 
-/// `shadow` takes these to follow the validator's cluster. It keeps its own ports, folders and limits.
+/// The settings that `validator shadow` inherits to join the same cluster. It has its own ports, folders and limits.
 const OF_THE_CLUSTER: [&str; 9] = [
     "feature",
     "cluster",
@@ -41,10 +41,10 @@ const OF_THE_CLUSTER: [&str; 9] = [
     "gossip-host",
 ];
 
-/// Vote history and tower files name their identity within this many bytes.
+/// The number of bytes at the start of a vote history or tower file that are searched for its identity.
 const HEADER_BYTES: u64 = 64 << 10;
 
-/// Returns the settings that mean the same to the command as they do to a start, in the form that it takes them.
+/// Returns the configuration file's settings that apply to the subcommand, converted to the subcommand's own flags.
 pub(super) fn select(line: &CommandLine, settings: &[Setting]) -> Vec<Setting> {
     if line.has_all_start_flags() {
         return settings.to_vec();
@@ -97,7 +97,7 @@ fn has_same_meaning(line: &CommandLine, name: &str) -> bool {
         && own.get_value_names() == of_start.get_value_names()
 }
 
-/// Returns whether the command line describes a store of its own, which the file's setting `name` would change.
+/// Returns whether the command line selects its own vote store, which the configured setting `name` would change.
 fn names_other_store(line: &CommandLine, name: &str) -> bool {
     let is_file_store = line.value("tower-storage").map_or_else(|| line.has_typed("tower"), |kind| kind == "file");
     let is_whole_etcd = line
@@ -106,10 +106,10 @@ fn names_other_store(line: &CommandLine, name: &str) -> bool {
     (is_file_store && name != "tower") || (is_whole_etcd && name.starts_with("etcd-"))
 }
 
-/// Returns the key file of the identity that votes, as an `identity` setting.
+/// Returns the key file of the failover pair's voting identity, as an `identity` setting.
 ///
-/// A secondary's `identity` is only a standby key, and the pair's identity is one of its authorized voters. Among
-/// several voters it is the one whose store the ledger has seen. If that does not decide it, none is guessed.
+/// On a secondary machine, `identity` is only a standby key, and the voting identity is an authorized voter. Among
+/// several, it is the one with a `seen-<address>.json` in the ledger. If that is ambiguous, the result is `None`.
 fn pair_identity(settings: &[Setting]) -> Option<Setting> {
     let find = |name: &str| settings.iter().find(|setting| setting.name == name && !setting.words.is_empty());
     if find("no-check-vote-account").is_none() {
@@ -125,7 +125,7 @@ fn pair_identity(settings: &[Setting]) -> Option<Setting> {
     Some(Setting::implied("identity", &voters.file, key))
 }
 
-/// Returns false if the command line is about another identity, to which the file's vote account does not belong.
+/// Returns whether the command line concerns the configured `identity`, so that the configured vote account applies.
 fn is_about(line: &CommandLine, identity: Option<&Setting>) -> bool {
     let address = || address_of(identity?.values().first()?);
     if line.has_typed("identity") {
@@ -148,7 +148,7 @@ fn mentions(file: &str, address: &Pubkey) -> bool {
     is_read && (contains(&address.to_bytes()) || contains(address.to_string().as_bytes()))
 }
 
-/// Reads only regular files, because standard input or a pipe can be read only once and the command needs it.
+/// Parses an address, or reads it from a key file. It skips stdin and pipes, whose content the command still needs.
 fn address_of(text: &str) -> Option<Pubkey> {
     let file = Some(Path::new(text)).filter(|path| text != "-" && path.is_file());
     text.parse().ok().or_else(|| Some(tandem_identity::read_keypair_file(file?).ok()?.pubkey()))

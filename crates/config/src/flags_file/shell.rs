@@ -30,26 +30,26 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Limits the work for one file. A byte that an expansion produces costs 1.
+/// The work limit for evaluating one start script. Each byte that a shell expansion produces costs 1.
 const BUDGET: usize = 16 << 20;
-/// The cost of a command, a word, or a variable that is copied for a branch.
+/// The share of the work limit `BUDGET` used by a shell command, a word, or a variable that is copied for a branch.
 const STEP: usize = 128;
 /// Limits how deep commands, function calls, sourced files and expansions nest, all together.
 const DEPTH_MAX: usize = 64;
 
-/// Says whether a shell command succeeds. `None` means that only running the command would tell.
+/// Whether a shell command succeeds. `None` means that only running the command would tell.
 type Outcome = Result<Option<bool>, Failure>;
 
 pub struct Shell {
     pub state: State,
-    /// Collects the validator's start command and the notes that the script has yielded so far.
+    /// The validator's start command and the notes for the operator that the script has yielded so far.
     pub start: Start,
     access: Access,
     script: Rc<Script>,
     place: Location,
     functions: BTreeMap<String, Rc<Function>>,
     frame: Frame,
-    /// The first command that looks like a start of the validator, but cannot be followed.
+    /// The error for the first command that seems to start the validator, but cannot be evaluated.
     suspect: Option<Failure>,
     budget: usize,
     depth: usize,
@@ -61,7 +61,7 @@ struct Function {
     body: CompoundCommand,
 }
 
-/// The paths that have left the current function or loop early, and the variables that `local` has hidden.
+/// The script states saved at `return`, `break` and `continue`, and the variables that `local` has shadowed.
 #[derive(Default)]
 struct Frame {
     returned: Vec<State>,
@@ -87,13 +87,13 @@ impl Shell {
         }
     }
 
-    /// Follows the text of a script file, which starts at `origin`.
+    /// Evaluates a script file's text without running it. `origin` is the location of its first line.
     pub fn read_file(&mut self, origin: &Location, text: &str) -> Outcome {
         self.spend(text.len() * 16 + STEP * 64)?;
         self.read_script(Script::parse(origin, text, true)?)
     }
 
-    /// Returns what was found. Its `launch` is empty if nothing in the file looks like a start of the validator.
+    /// Returns the result of reading the script. Its `launch` is `None` if no command seems to start the validator.
     pub fn finish(self) -> Result<Start, Failure> {
         match self.suspect {
             // A comment right after the program's name leaves it without flags, and is the cause to name.
@@ -104,7 +104,7 @@ impl Shell {
         }
     }
 
-    /// Follows the argument of `eval` or `bash -c`.
+    /// Evaluates the argument of `eval` or `bash -c` as a script.
     fn read_inline(&mut self, text: &str) -> Outcome {
         self.spend(text.len() * 16)?;
         self.read_script(Script::parse(&self.place, text, false)?)
@@ -249,8 +249,8 @@ impl Shell {
         Ok(None)
     }
 
-    /// Follows `body` unless its condition is false, and returns the state at its end. The current state is then that
-    /// of the path that has not entered it.
+    /// Evaluates a conditional branch unless `condition` is false, and returns the variables at its end. The current
+    /// state becomes that of skipping the branch.
     fn branch(&mut self, condition: Option<bool>, body: &CompoundList) -> Result<Option<State>, Failure> {
         if condition == Some(false) || !self.state.is_reached {
             return Ok(None);
@@ -287,7 +287,7 @@ impl Shell {
         Ok(None)
     }
 
-    /// Follows a loop with an unknown number of rounds until another round makes no further variable unknown.
+    /// Evaluates a loop with an unknown iteration count, until another pass makes no further variable unknown.
     fn repeat(&mut self, mut condition: impl FnMut(&mut Self) -> Outcome, body: &CompoundList) -> Outcome {
         let cause = self.place.clone();
         let mut ends = Vec::new();
@@ -309,7 +309,7 @@ impl Shell {
         Ok(None)
     }
 
-    /// Follows one round of a loop, and returns the paths that `break` out of it.
+    /// Evaluates one iteration of a shell loop, and returns the script's state at each `break`.
     fn loop_body(&mut self, body: &CompoundList, cause: &Location) -> Result<Vec<State>, Failure> {
         let outer = (mem::take(&mut self.frame.broken), mem::take(&mut self.frame.continued));
         self.list(body)?;
@@ -351,7 +351,7 @@ impl Shell {
         self.frame.hidden.push((name.to_owned(), self.state.variables.get(name).cloned()));
     }
 
-    /// Follows commands that run in a process of their own, and so change no variable of this one.
+    /// Evaluates commands in a subshell, so that they change no variable of the enclosing script.
     fn subshell(&mut self, run: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
         self.spend(self.functions.len() * STEP)?;
         let outer = (self.fork()?, mem::take(&mut self.frame), self.functions.clone());

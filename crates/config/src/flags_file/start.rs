@@ -1,4 +1,4 @@
-//! The start command and the remarks that reading a script or a unit yields, and the access that the reader has.
+//! The result of reading a start script or systemd unit (the validator command and notes), and what may be accessed.
 
 use {
     super::word::{Field, Location, Word, shortened},
@@ -6,41 +6,41 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Limits each list of remarks about one file.
+/// The most entries in each list of notes for the operator about one start script or systemd unit.
 pub const REMARKS_MAX: usize = 200;
 
-/// The environment variables that Tandem reads too.
+/// The environment variables of an existing validator setup that Tandem also reads.
 const SHARED_VARIABLES: [&str; 4] = ["RUST_BACKTRACE", "RUST_LOG", "SOLANA_METRICS_CONFIG", "SSL_CERT_FILE"];
 
-/// Explains a line that starts with a flag, and is no part of the command.
+/// The message for a script line that starts with a flag but is not part of the validator command.
 pub(super) const LOST_LINE: &str =
     "the validator never got this line, because a comment or a missing backslash ends the command before it";
 
-/// Reads a file that another one names.
+/// A function that reads a file which a start script or systemd unit refers to.
 pub type ReadFile = fn(&Path) -> io::Result<String>;
 
-/// Says what the reader may find out about the machine that it runs on.
+/// The access to this machine that is allowed while a start script is evaluated.
 #[derive(Clone, Copy)]
 pub struct Access {
     pub open: ReadFile,
-    /// Is true if tests of files and `$(nproc)` get this machine's answer, with a note.
+    /// Whether a script's file tests and `$(nproc)` are evaluated on this machine, with a note to the operator.
     pub answers_here: bool,
 }
 
 impl Access {
-    /// Lets the reader open the files that a script names, and nothing else.
+    /// The access that allows reading the files that a start script names, and nothing else.
     pub const FILES: Self = Self { open: open_regular_file, answers_here: false };
 }
 
 #[derive(Default)]
 pub struct Start {
     pub launch: Option<Launch>,
-    /// The assumptions that the reader has made, and the settings that it has left out.
+    /// Notes for the operator on what was assumed or left out when the script or systemd unit was read.
     pub notes: Vec<String>,
-    /// The lines with flags that the old service never got.
+    /// The lines of the script or systemd unit with flags that never reach the validator command.
     pub lost_lines: Vec<Location>,
     pub skipped: Vec<SkippedCommand>,
-    /// The validator's environment. It has no values, because they may hold passwords.
+    /// The validator's environment variables and where each is set. Values are omitted, as they may hold passwords.
     variables: BTreeMap<String, Location>,
 }
 
@@ -48,15 +48,15 @@ pub struct Start {
 pub struct Launch {
     pub place: Location,
     pub is_tandem: bool,
-    /// The words after the program's name.
+    /// The validator command's arguments, without the program's name.
     pub words: Vec<Word>,
-    /// The working folder, if the file sets one.
+    /// The validator's working folder, if the script or systemd unit sets one.
     pub folder: Option<Field>,
     /// The value of `TANDEM_LEDGER`.
     pub default_ledger: Option<Word>,
 }
 
-/// A command that the old service ran besides the validator.
+/// A command other than the validator in a start script or systemd unit. Tandem does not run it.
 pub struct SkippedCommand {
     pub place: Location,
     pub name: String,
@@ -64,7 +64,7 @@ pub struct SkippedCommand {
 }
 
 impl Launch {
-    /// Returns the start of a validator with these arguments, in an unknown folder.
+    /// Creates a validator command with these arguments and no known working folder.
     pub fn new(place: &Location, is_tandem: bool, words: Vec<Word>) -> Self {
         Self { place: place.clone(), is_tandem, words, folder: None, default_ledger: None }
     }
@@ -93,8 +93,8 @@ impl Start {
         }
     }
 
-    /// Notes a variable that is set when the validator starts. One that the script does not export counts only if
-    /// Tandem reads it, because the unit may have exported it.
+    /// Records an environment variable that is set when the validator starts. One that the script does not export
+    /// counts only if Tandem reads it, because the systemd unit may have exported it.
     pub fn add_variable(&mut self, name: &str, is_exported: bool, place: &Location) {
         let is_general = ["HOME", "IFS", "LOGNAME", "PATH", "TANDEM_LEDGER", "USER"].contains(&name);
         let is_listed = is_exported && !is_general && super::word::is_variable_name(name);
@@ -103,7 +103,7 @@ impl Start {
         }
     }
 
-    /// Records a start of the validator, and refuses a second one with different flags.
+    /// Records the command that starts the validator, and refuses a second one with different flags.
     pub fn add_launch(&mut self, launch: Launch) -> Result<(), Failure> {
         match &self.launch {
             None => self.launch = Some(launch),
@@ -120,7 +120,8 @@ impl Start {
         Ok(())
     }
 
-    /// Returns a note for each variable that Tandem reads and `is_set` denies, and one note for all other variables.
+    /// Returns notes on the script's environment: one per variable that Tandem reads, unless `is_set` says that it is
+    /// already set, and one for all variables that Tandem ignores.
     pub fn variable_notes(&self, is_set: impl Fn(&str) -> bool) -> Vec<String> {
         let (shared, others): (Vec<_>, Vec<_>) = self.variables.iter().partition(|(name, _)| {
             SHARED_VARIABLES.iter().chain(&tandem_notify::VARIABLES).any(|shared| shared == name)
@@ -137,7 +138,7 @@ impl Start {
     }
 }
 
-/// Reads only regular files, because opening a pipe would wait for its writer.
+/// Reads a text file. Fails unless it is a regular file, because opening a pipe would wait for its writer.
 pub fn open_regular_file(path: &Path) -> io::Result<String> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));

@@ -1,5 +1,5 @@
-//! Checks the environment file from which the packaged unit takes its flags. systemd reads only the last `FLAGS=`, and
-//! silently drops other lines. A machine could then start without `--tower-storage etcd`, and would not be fenced.
+//! Checks the environment file with the packaged service's flags. systemd reads only the last `FLAGS=`, and silently
+//! drops other lines. A machine could then start without `--tower-storage etcd`, which prevents double voting.
 
 use {
     super::word::shortened,
@@ -12,7 +12,7 @@ use {
 const FILE: &str = "/etc/tandem/flags";
 const UNIT: &str = "/tandem-validator.service";
 
-/// Fails if systemd has dropped or misread flags. Call it first. It only checks the packaged unit's validator.
+/// Fails if this process is the packaged service and systemd dropped or misread its flags. Call it first at startup.
 pub fn check_environment_file() -> Result<(), Failure> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let is_other_command = || Cli::try_parse().is_ok_and(|cli| matches!(cli.run_args(), Ok(None)));
@@ -36,7 +36,7 @@ pub(super) fn check(file: &Path, taken: &str) -> Result<(), Failure> {
     check_text(file, &text, taken)
 }
 
-/// Refuses the first line of `text` with a flag that is not among the words `taken`.
+/// Fails at the first line of the environment file with a flag that is missing from `taken`, which systemd has read.
 pub(super) fn check_text(file: &Path, text: &str, taken: &str) -> Result<(), Failure> {
     let taken: BTreeSet<&str> = words_of(taken).collect();
     let is_lost = |line: &SuspectLine| {

@@ -17,11 +17,11 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Limits the bytes that a command grows to when its variables are replaced.
+/// The size limit of a systemd unit's command after its variables are expanded.
 const COMMAND_BYTES_MAX: usize = 1 << 20;
 const ENVIRONMENT_FILES_MAX: usize = 32;
 
-/// Reads a systemd unit, and returns how it starts the validator. `open` reads the files that it names.
+/// Reads a systemd unit, and returns how it starts the validator. `access` reads the files that it names.
 pub fn read(origin: &Location, text: &str, access: Access) -> Result<Start, Failure> {
     let (mut shell, open) = (Shell::new(origin, Value::Unset, access), access.open);
     let unit = Unit::load(origin, text, open, &mut shell.start)?;
@@ -57,7 +57,7 @@ pub fn read(origin: &Location, text: &str, access: Access) -> Result<Start, Fail
     shell.finish()
 }
 
-/// Reads an environment file that a unit takes its flags from as `$NAME`.
+/// Reads a systemd environment file whose variable `name` holds the validator's flags.
 pub fn read_flags_file(origin: &Location, text: &str, name: &str) -> Result<Start, Failure> {
     let (mut start, mut flags) = (Start::default(), None);
     for variable in environment_file::variables(text) {
@@ -103,7 +103,7 @@ fn set_user_and_folder(unit: &Unit, shell: &mut Shell) {
     }
 }
 
-/// Environment files win over `Environment=`, whatever their order in the unit.
+/// Exports the systemd unit's variables to `shell`. Environment files override `Environment=` in any order.
 fn set_environment(unit: &Unit, shell: &mut Shell, open: ReadFile) -> Result<(), Failure> {
     let words_of = |key| unit.list(key).into_iter().map(Directive::words).collect::<Result<Vec<_>, _>>();
     for word in words_of("PassEnvironment")?.concat().iter().filter(|word| is_variable_name(&word.text)) {
@@ -181,7 +181,7 @@ fn command_fields(command: &[RawWord], unit: &Unit, shell: &mut Shell) -> Result
     Ok(fields)
 }
 
-/// A word `$NAME` is split into words. `${NAME}` is replaced anywhere and never split. `$NAME` within a word stays.
+/// Expands variables like systemd: `$NAME` only as a whole word, which is split, and `${NAME}` anywhere, unsplit.
 fn with_variables(word: &Word, shell: &mut Shell) -> Vec<Field> {
     let place = &word.place;
     let mut value_of = |name: &str| match shell.state.get(name, place) {

@@ -1,15 +1,15 @@
-//! The words of a command, each with the line that it comes from.
+//! The arguments of a command in a script or systemd unit, each with the file and line that it comes from.
 
 use {
     std::{fmt, path::Path, sync::Arc},
     tandem_env::exit::Failure,
 };
 
-/// Stands for the home folder while a file is read. The folder is that of the user who runs the validator, who is
-/// seldom the one who converts, so it becomes `~` in the end.
+/// The placeholder for the home folder while a start script is read. It finally becomes `~`, because the user who runs
+/// the validator is seldom the one who converts the script.
 pub const HOME: &str = "\u{e000}";
 
-/// A line of a file. The default stands for the command line.
+/// A file name and line number, for messages. The default value stands for the command line.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub struct Location {
     pub file: Option<Arc<Path>>,
@@ -17,12 +17,12 @@ pub struct Location {
 }
 
 impl Location {
-    /// Returns a line of a file. The first line is 1.
+    /// Creates the location of a line in `file`. The first line is 1.
     pub fn new(file: &Path, line: usize) -> Self {
         Self { file: Some(file.into()), line }
     }
 
-    /// Returns another line of the same file.
+    /// Returns the location of another line in the same file.
     pub fn at(&self, line: usize) -> Self {
         Self { file: self.file.clone(), line }
     }
@@ -36,7 +36,7 @@ impl Location {
         }
     }
 
-    /// Returns the failure for something in this line that keeps the flags from being known.
+    /// Returns a usage error at this file and line, which says why the validator's flags cannot be determined.
     pub fn refuse(&self, what: impl fmt::Display) -> Failure {
         Failure::usage(self.message(what)).remedy(
             "write the flags out, or convert those of the running validator: \
@@ -44,7 +44,7 @@ impl Location {
         )
     }
 
-    /// Returns a value that this line makes unknown for the given reason.
+    /// Returns the marker for a shell value that cannot be determined, with this line and `why` as the cause.
     pub fn unknown(&self, why: impl fmt::Display) -> UnknownValue {
         UnknownValue { place: self.clone(), why: why.to_string().into(), program: None }
     }
@@ -68,7 +68,7 @@ impl Word {
 pub struct UnknownValue {
     pub place: Location,
     pub why: Arc<str>,
-    /// The validator's file name, if the value is that program in an unknown folder.
+    /// The validator binary's name, if the unknown value is a path to it, as in `$BIN/agave-validator`.
     pub program: Option<Arc<str>>,
 }
 
@@ -78,10 +78,10 @@ impl From<UnknownValue> for Failure {
     }
 }
 
-/// One word of a command after expansion.
+/// One argument of a shell command after expansion, or the reason why it cannot be determined.
 pub type Field = Result<Word, UnknownValue>;
 
-/// Returns the text of a field, or an empty text if it is unknown.
+/// Returns the text of an expanded shell argument, or an empty string if it is unknown.
 pub fn text_of(field: &Field) -> &str {
     field.as_ref().map_or("", |word| &word.text)
 }

@@ -31,7 +31,7 @@ pub(crate) fn random_instruction(world: &mut World, rng: &mut ChainRng, _: &Bank
     Some(vec![Instruction { program_id, accounts, data }])
 }
 
-/// Verifies one signature, which is valid three times in four (agave-precompiles ed25519.rs: Ed25519SignatureOffsets).
+/// Makes an Ed25519 precompile call, valid three times in four (agave-precompiles: Ed25519SignatureOffsets).
 pub(crate) fn ed25519(world: &mut World, rng: &mut ChainRng, _: &Bank) -> Option<Vec<Instruction>> {
     let message = rng.bytes(20);
     let signer = world.payer(rng);

@@ -50,7 +50,8 @@ pub(crate) fn full_trace(world: &mut World, rng: &mut ChainRng, _: &Bank) -> Opt
     Some([create].into_iter().chain(others).collect())
 }
 
-/// Names about 64 accounts, the limit of version 1, or about 96, its limit under SIMD-0596. The fee payer may add one.
+/// Generates instructions with about 64 accounts, the limit of a version 1 transaction, or about 96, its limit under
+/// SIMD-0596. The fee payer may add one.
 pub(crate) fn many_accounts(world: &mut World, rng: &mut ChainRng, _: &Bank) -> Option<Vec<Instruction>> {
     let payer = world.payer(rng);
     let mut transfer = system::transfer(&payer, &payer, 1);

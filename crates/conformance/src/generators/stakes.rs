@@ -99,7 +99,7 @@ fn authorities(bank: &Bank, account: &Pubkey) -> Option<(Pubkey, Pubkey)> {
     state.authorized().map(|authorized| (authorized.staker, authorized.withdrawer))
 }
 
-/// The number of newest stake accounts that are searched. Some chains have thousands.
+/// The most stake accounts, newest first, that an instruction generator scans. Some chains have thousands.
 const SCANNED_MAX: usize = 100;
 /// The most stake accounts that fit into one transaction.
 const STAKES_IN_ONE_MAX: usize = 8;

@@ -1,4 +1,4 @@
-//! Votes, and all that a validator can change about its vote account.
+//! Generates votes, and the instructions with which a validator changes its vote account.
 
 use {
     crate::{

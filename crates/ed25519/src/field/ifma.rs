@@ -209,7 +209,7 @@ mod tests {
     impl Limbs<8, 5> for IfmaField {
         const WIDTHS: [u32; 5] = [BITS; 5];
 
-        /// Every operation of this backend carries, so a sum has the same bound as a single element.
+        /// Returns a limb's upper bound, which is the same for sums because every IFMA operation propagates carries.
         fn limb_max(_index: usize, _terms: u64) -> u64 {
             DIGIT + (1 << 18)
         }

@@ -27,7 +27,7 @@ fn simd_backend_needs_avx512ifma_field_matches_big_integers_at_the_limb_bounds()
     check_backend::<IfmaField, 8, 5>();
 }
 
-/// The bounds of an operation, each as a number of reduced elements that were added up.
+/// The limb bounds of a field operation, each as a multiple of the bound of a reduced element.
 struct Terms {
     left: u64,
     right: u64,

@@ -10,15 +10,14 @@ impl Header {
 }
 
 impl UpdateParent {
-    /// Returns the marker as a block component of 54 bytes. It must begin a FEC set.
+    /// Serializes the UpdateParent marker as a block component of 54 bytes. It must begin a FEC set.
     pub fn to_component(&self) -> Vec<u8> {
         parent_marker(UPDATE_PARENT, self.as_header())
     }
 }
 
 impl Footer {
-    /// Serializes the footer as a block component. Its bitmaps come from verified certificates of at most a few
-    /// thousand voters, so all lengths fit.
+    /// Serializes the footer as a block component. All lengths fit: verified certificates have a few thousand voters.
     pub fn to_component(&self) -> Vec<u8> {
         let mut data = vec![VERSION];
         data.extend(self.bank_hash.to_bytes());

@@ -13,13 +13,13 @@ use {
     tar::{Archive, Entry},
 };
 
-/// Limits what the tar library reads between two members. It keeps long names, pax headers and the maps of sparse
-/// files in memory, at whatever size their headers claim.
+/// A limit on the header bytes between two members of a tar archive. The tar library keeps long names, pax headers and
+/// the maps of sparse files in memory, at whatever size their headers claim.
 pub struct HeaderLimit {
     bytes_left: Rc<Cell<u64>>,
 }
 
-/// Reads an archive under a [`HeaderLimit`].
+/// A reader of a tar archive that fails if a member's headers exceed the [`HeaderLimit`].
 pub struct HeaderLimitReader<R> {
     source: R,
     bytes_left: Rc<Cell<u64>>,
@@ -32,7 +32,7 @@ impl HeaderLimit {
         (Archive::new(HeaderLimitReader { source, bytes_left: bytes_left.clone() }), Self { bytes_left })
     }
 
-    /// Allows the content of `member`, and the headers of the next one.
+    /// Resets the read limit to cover the content of this tar member and the headers of the next one.
     pub fn admit(&self, member: &Entry<'_, impl Read>) -> io::Result<()> {
         // The size of a sparse member includes its holes, which take no room in the archive.
         let is_sparse = member.header().entry_type().is_gnu_sparse();
@@ -43,7 +43,7 @@ impl HeaderLimit {
 }
 
 impl<R> HeaderLimitReader<R> {
-    /// Returns the stream, without the limit.
+    /// Returns the underlying reader, which has no limit on tar headers.
     pub fn into_inner(self) -> R {
         self.source
     }
@@ -58,7 +58,7 @@ impl<R: Read> Read for HeaderLimitReader<R> {
     }
 }
 
-/// Adds the bytes that are read from `source` to `bytes`.
+/// A reader that counts in `bytes` how much it has read from `source`.
 pub struct CountingReader<R> {
     pub source: R,
     pub bytes: Arc<AtomicU64>,
@@ -72,14 +72,14 @@ impl<R: Read> Read for CountingReader<R> {
     }
 }
 
-/// Says how much may be unpacked: `free_bytes`, and `ratio` bytes for each compressed byte that was read.
+/// A limit on decompressed size: `free_bytes`, plus `ratio` bytes for each compressed byte that was read.
 #[derive(Clone, Copy)]
 pub struct ExpansionLimit {
     pub free_bytes: u64,
     pub ratio: u64,
 }
 
-/// Reads unpacked bytes under an [`ExpansionLimit`].
+/// A reader of decompressed data that fails once the data exceeds its [`ExpansionLimit`].
 pub struct ExpansionReader<R> {
     source: R,
     limit: ExpansionLimit,
@@ -88,7 +88,7 @@ pub struct ExpansionReader<R> {
 }
 
 impl ExpansionLimit {
-    /// Limits `source`, which is unpacked from a stream of which `compressed` counts the bytes.
+    /// Applies this size limit to the decompressor `source`. `compressed` must count the bytes that it has consumed.
     pub fn limit<R: Read>(self, source: R, compressed: Arc<AtomicU64>) -> ExpansionReader<R> {
         ExpansionReader { source, limit: self, compressed, unpacked: 0 }
     }
@@ -109,5 +109,5 @@ fn invalid(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// This is enough for the map of a sparse file with 40,000 holes.
+/// The size limit of one tar member's headers, which is enough for the map of a sparse file with 40,000 holes.
 const HEADER_BYTES_MAX: u64 = 1 << 20;

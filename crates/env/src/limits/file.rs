@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-/// A configuration, a start script or a file of certificates has at most this many bytes.
+/// The size limit of a configuration file, a start script or a certificate file.
 pub const TEXT_BYTES_MAX: u64 = 4 << 20;
 
 /// Returns the content of a file or pipe, or an error if it has more than `bytes_max`.

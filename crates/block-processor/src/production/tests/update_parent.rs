@@ -1,4 +1,4 @@
-//! A block of slot 4 that began on slot 3 switches to the genesis block.
+//! Tests UpdateParent with a block of slot 4 that switches its parent from slot 3 to the genesis block.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The index answers the same while its files are merged, and a search then takes few reads.
+//! Tests that merging the history's index files changes no lookup result, and leaves a lookup with few reads.
 
 use {super::*, std::time::Duration};
 
@@ -84,7 +84,7 @@ fn files_that_a_restart_could_fall_behind_are_not_merged() {
     assert_eq!(writer.disk().read().runs.len(), 1 + 24);
 }
 
-/// Two days make about 5,000 files. These have a tenth of their signatures, which saves at most one read for each.
+/// Searches two days' 5,000 index files. They have a tenth of the real signatures, which saves at most one read each.
 #[test]
 #[ignore = "it is a benchmark, which ci/bench/blocks runs"]
 fn benchmark_an_unknown_signature_in_two_days_of_history() {

@@ -1,12 +1,12 @@
-//! A history that a released version wrote opens whole. A node writes an index file only after 4,096 blocks, so
-//! `testdata/dad03e48` was written by `record` below, with that version's code.
+//! Tests that a transaction history from a released version is fully readable. A node writes an index file only after
+//! 4,096 blocks, so `testdata/dad03e48` was written by `record` below, with that version's code.
 
 use {super::*, std::process::Command};
 
 const TESTDATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata");
 const SAMPLE: &str = "10 70 60 4 60";
 
-/// The first two blocks are in an index file. The second one has more than one part.
+/// Returns the test blocks. The first two are in an index file, and the second has several compressed groups.
 fn blocks() -> [BlockRecord; 3] {
     [rich_block(), block(8, &Vec::from_iter(3..73)), block(10, &[80])]
 }

@@ -2,7 +2,7 @@
 
 use super::{FlagOutcome, Group};
 
-/// The flags, grouped by reason. A name that ends in `=` takes one value, and one in `=+` takes several.
+/// The ignored and refused agave flags, by reason. A name that ends in `=` takes one value, and in `=+` several.
 pub const GROUPS: &[Group] = &[
     Group {
         treatment: FlagOutcome::Unneeded,

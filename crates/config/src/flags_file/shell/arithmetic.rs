@@ -21,7 +21,7 @@ impl Shell {
         expression.and_then(|expression| self.evaluate(&expression)).ok_or_else(|| self.unsupported(raw))
     }
 
-    /// Makes the variables of an expression unknown if it may assign to one of them.
+    /// Marks the variables in a shell arithmetic expression as unknown, if the expression may assign to one.
     pub(super) fn forget_assigned(&mut self, raw: &str) {
         let without_comparisons = raw.replace("==", " ").replace("!=", " ");
         if !["=", "++", "--"].iter().any(|operator| without_comparisons.contains(operator)) {

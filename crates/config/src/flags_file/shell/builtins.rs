@@ -1,4 +1,4 @@
-//! Simple commands: assignments, and the commands of bash that change its variables or its path through the script.
+//! Evaluates assignments, and the bash builtins that change a script's variables or its control flow.
 
 use {
     super::{ARGUMENTS, Outcome, STEP, Shell, Value, state::EXPORT_ALL},
@@ -66,7 +66,7 @@ impl Shell {
         }
     }
 
-    /// Returns the value that a variable has after an assignment, and moves to the assignment's line.
+    /// Returns the value that a shell assignment gives its variable, and sets the current line for messages.
     fn assigned_value(&mut self, assignment: &Assignment) -> Value {
         self.place = self.script.first_line(&assignment.loc);
         self.assigned_words(assignment).map_or_else(Value::Unknown, |words| Value::Words(words.into()))
@@ -107,7 +107,7 @@ impl Shell {
         Ok(words)
     }
 
-    /// Follows `export`, `declare`, `local` and the like.
+    /// Evaluates `export`, `declare`, `local` and the like.
     fn declare(&mut self, command: &str, items: &[Item]) -> Outcome {
         // All values are expanded before the first one is assigned.
         let (mut options, mut variables) = (String::new(), Vec::new());
@@ -279,7 +279,7 @@ impl Shell {
         }
     }
 
-    /// Follows `unset`, and the commands that give variables a value from outside the script.
+    /// Evaluates `unset`, and the commands that give variables a value from outside the script.
     fn overwrite(&mut self, command: &str, arguments: &[Field]) -> Outcome {
         let unknown = self.place.unknown(format!("they use a variable that `{command}` sets"));
         for field in arguments {
@@ -304,7 +304,7 @@ impl Shell {
         Ok(None)
     }
 
-    /// Makes all variables unknown, and says so because the validator's environment may be among them.
+    /// Marks all shell variables as unknown, and warns the operator that the validator's environment may be affected.
     pub fn forget_all(&mut self, cause: &UnknownValue) -> Result<(), Failure> {
         self.spend(self.state.size())?;
         self.state.forget_all(&UnknownValue { program: None, ..cause.clone() });

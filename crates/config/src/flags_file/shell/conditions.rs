@@ -1,5 +1,5 @@
-//! Decides the conditions that compare known texts or numbers. A test of a file may give another answer at the next
-//! start, so it is decided only if `Access::answers_here` allows it.
+//! Evaluates shell conditions that compare known strings or numbers. A file test may give another result when the
+//! validator next starts, so it is evaluated only if `Access::answers_here` allows it.
 
 use {
     super::{DEPTH_MAX, Shell, arithmetic::decimal, expansion::Part},
@@ -9,7 +9,7 @@ use {
 };
 
 impl Shell {
-    /// Decides `[[ … ]]`.
+    /// Evaluates the condition `[[ … ]]`. Returns `None` if only running the script would tell.
     pub(super) fn extended_test(&mut self, test: &ExtendedTestExpr, depth: usize) -> Option<bool> {
         let mut inner = |test| (depth < DEPTH_MAX).then(|| self.extended_test(test, depth + 1)).flatten();
         let not = |status: Option<bool>| status.map(|status| !status);
@@ -76,7 +76,7 @@ impl Shell {
         })
     }
 
-    /// Decides `test …` and `[ … ]`.
+    /// Evaluates the conditions `test …` and `[ … ]`. Returns `None` if only running the script would tell.
     pub(super) fn test(&mut self, arguments: &[Field]) -> Option<bool> {
         let words: Vec<&str> =
             arguments.iter().map(|field| Some(&*field.as_ref().ok()?.text)).collect::<Option<_>>()?;

@@ -7,7 +7,7 @@ use {
     std::rc::Rc,
 };
 
-/// A part of a word after expansion, and before splitting.
+/// A part of a shell word after expansion, and before word splitting.
 pub(super) enum Part {
     Quoted(String),
     /// Unquoted text of the script itself, which is not split.
@@ -25,11 +25,11 @@ pub(super) enum Part {
 enum Context {
     Unquoted,
     Quoted,
-    /// Within the `y` of an unquoted `${X:-y}`.
+    /// The text is the default value `y` of an unquoted `${X:-y}`.
     Default,
 }
 
-/// The value of a parameter. `words` is `None` if the parameter is not set.
+/// The value of a shell parameter. `words` is `None` if the parameter is not set.
 struct Lookup {
     words: Option<Rc<[Word]>>,
     /// True for `$@` and `${a[@]}`, which give one word for each element.
@@ -37,7 +37,7 @@ struct Lookup {
 }
 
 impl Shell {
-    /// Expands a word of a command to the words that the command gets.
+    /// Expands and splits one shell word into the arguments that the command receives.
     pub(super) fn fields(&mut self, raw: &str, place: &Location) -> Vec<Field> {
         let outer = std::mem::replace(&mut self.place, place.clone());
         let words = self.parts(raw).and_then(|parts| self.split(raw, parts));
@@ -65,7 +65,7 @@ impl Shell {
         Ok(parts)
     }
 
-    /// Returns a variable's elements, and takes one that the script does not set to be unset.
+    /// Returns a shell variable's array elements. A variable that the script never sets is assumed to be unset.
     pub(super) fn elements(&mut self, name: &str) -> Result<Option<Rc<[Word]>>, UnknownValue> {
         match self.state.get(name, &self.place) {
             Value::Words(words) => Ok(Some(words)),
@@ -364,8 +364,8 @@ fn expanded(text: &str, context: Context) -> Part {
     }
 }
 
-/// Returns the output of the two commands that need not be run: a comment in backticks, which scripts use within a
-/// continued command, and a search for the validator's program.
+/// Returns the output of a command substitution that is known without running it: a comment in backticks, which scripts
+/// use within a continued command, or a lookup of the validator binary's path.
 fn known_output(command: &str) -> Option<&str> {
     if command.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#')) {
         return Some("");

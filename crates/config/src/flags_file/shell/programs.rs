@@ -1,4 +1,4 @@
-//! Follows a command through wrappers, shells and other scripts to the validator.
+//! Traces a script's command through wrappers such as `sudo`, shells and other scripts to the validator binary.
 
 use {
     super::{FOLDER, Outcome, STEP, Shell, Value, wrappers::unwrap_command},
@@ -17,9 +17,9 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// These programs are the validator itself wherever they are, so their files are never read.
+/// The names of validator binaries. A program with such a name, in any folder, is never read as a script.
 const VALIDATORS: [&str; 3] = ["agave-validator", "solana-validator", "jito-validator"];
-/// Leaving these commands out changes nothing for the validator.
+/// The commands of a start script that can be skipped without affecting the validator.
 const WITHOUT_EFFECT: [&str; 8] = ["date", "dirname", "grep", "logger", "pgrep", "sleep", "tee", "which"];
 
 /// Returns whether a file name is that of a validator program, such as `agave-validator` or `agave-validator-2.3`.
@@ -30,8 +30,8 @@ pub fn is_validator(name: &str) -> bool {
 }
 
 impl Shell {
-    /// Follows a command that is no part of the shell. `is_service` says that it replaces the script or is a unit's
-    /// `ExecStart=`, so that it must lead to the validator.
+    /// Evaluates a call of an external program. `is_service` says that it comes from `exec` or systemd's `ExecStart=`,
+    /// so that it must lead to the validator.
     pub fn run_program(&mut self, fields: &[Field], place: &Location, is_service: bool) -> Outcome {
         self.place = place.clone();
         self.subshell(|shell| {
@@ -40,7 +40,7 @@ impl Shell {
         })
     }
 
-    /// Reads a file that the script names, and returns its first line's place and its text.
+    /// Reads a file that the script names, and returns the location of its first line and its text.
     pub fn open_file(&mut self, name: &Field) -> Result<(Location, String), UnknownValue> {
         let name = name.clone().map_err(|_| self.place.unknown("the file's name is not known"))?.text;
         let script = self.place.file.as_deref().and_then(|file| path::absolute(file).ok()).unwrap_or_default();
@@ -152,7 +152,7 @@ impl Shell {
         }
     }
 
-    /// Follows `bash -c TEXT` and `bash FILE`.
+    /// Evaluates the script that `bash -c TEXT` or `bash FILE` would run.
     fn shell_command(&mut self, mut words: &[Field], is_service: bool) -> Result<(), Failure> {
         let mut is_inline = false;
         while let Some((option, rest)) = words.split_first().filter(|(first, _)| text_of(first).starts_with(['-', '+']))

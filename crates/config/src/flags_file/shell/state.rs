@@ -1,4 +1,4 @@
-//! The variables of a script at one point of one path through it.
+//! Tracks a shell script's variables along one control-flow path.
 
 use {
     super::STEP,
@@ -13,10 +13,10 @@ use {
 pub const ARGUMENTS: &str = "@";
 /// The working folder is kept as a variable of this name.
 pub const FOLDER: &str = ".";
-/// This variable is set while `set -a` exports every assignment.
+/// The name of the pseudo-variable that is set while `set -a` exports every assignment.
 pub const EXPORT_ALL: &str = "-a";
 
-/// bash, a login or systemd sets these variables, so they are never taken to be unset.
+/// The variables that bash, a login or systemd sets, and that are therefore never assumed to be unset.
 const PRESET: &str = "CREDENTIALS_DIRECTORY CACHE_DIRECTORY CONFIGURATION_DIRECTORY EPOCHREALTIME EPOCHSECONDS EUID \
     FUNCNAME GROUPS HOSTNAME HOSTTYPE INVOCATION_ID LANG LINENO LOGNAME LOGS_DIRECTORY MACHTYPE OLDPWD OPTARG OPTIND \
     OSTYPE PATH PIPESTATUS PPID PWD RANDOM REPLY RUNTIME_DIRECTORY SECONDS SHELL SHLVL SRANDOM STATE_DIRECTORY UID USER \
@@ -27,23 +27,23 @@ pub enum Value {
     Unset,
     /// The script has not set the variable, and whoever starts the script may have.
     Inherited,
-    /// An array. A plain variable is an array of one word.
+    /// A known value, as the elements of a shell array. A scalar variable has one element.
     Words(Rc<[Word]>),
     Unknown(UnknownValue),
 }
 
 impl Value {
-    /// Returns the value of a plain variable with this text.
+    /// Creates the value of a scalar shell variable from `text`.
     pub fn text(text: &str, place: &Location) -> Self {
         Self::Words([Word::new(text, place)].into())
     }
 
-    /// Returns an array of the fields, which is unknown if one of them is.
+    /// Creates a shell array from expanded words. The whole array is unknown if one of them is.
     pub fn from_fields(fields: &[Field]) -> Self {
         fields.iter().cloned().collect::<Result<_, _>>().map_or_else(Self::Unknown, Self::Words)
     }
 
-    /// Returns the value of a plain variable that is known.
+    /// Returns the text of a scalar shell variable, or `None` if it is unset or unknown.
     pub fn as_text(&self) -> Option<&str> {
         match self {
             Self::Words(words) => words.first().map(|word| &*word.text),
@@ -51,7 +51,7 @@ impl Value {
         }
     }
 
-    /// Takes in the value from another path, and returns whether this one has changed.
+    /// Merges a variable's value from another branch, making it unknown if they differ. Returns whether it changed.
     fn merge(&mut self, other: &Self, name: &str, cause: &Location) -> bool {
         let texts = |words: &[Word]| words.iter().map(|word| word.text.clone()).collect::<Vec<_>>();
         let unknown = match (&*self, other) {
@@ -84,9 +84,9 @@ pub struct Variable {
 #[derive(Clone)]
 pub struct State {
     pub variables: BTreeMap<String, Variable>,
-    /// The value of all other variables.
+    /// The value assumed for every variable that the script has not set.
     others: Value,
-    /// Says whether the script can reach this point, which it cannot after `exit`, `exec` or `return`.
+    /// Whether the script can reach this point, which it cannot after `exit`, `exec` or `return`.
     pub is_reached: bool,
 }
 
@@ -154,7 +154,7 @@ impl State {
         }
     }
 
-    /// Keeps only what a script gets from the process that starts it.
+    /// Switches to a child script's state, which has only the exported variables and its own `arguments`.
     pub fn enter_process(&mut self, arguments: Value, place: &Location) {
         let is_array = |value: &Value| matches!(value, Value::Words(words) if words.len() != 1);
         self.variables
@@ -178,8 +178,7 @@ impl State {
         self.export(FOLDER, folder, place);
     }
 
-    /// Takes in another path that leads to the same point, and returns whether this state has changed. `cause` is the
-    /// line at which the two have parted.
+    /// Merges the variables of another branch, which split off at line `cause`. Returns whether any state changed.
     pub fn merge(&mut self, other: &Self, cause: &Location) -> bool {
         if !other.is_reached {
             return false;
@@ -201,7 +200,7 @@ impl State {
         self.others.merge(&other.others, "*", cause) || has_changed
     }
 
-    /// Estimates the cost of copying this state and merging the copy back.
+    /// Estimates the work of copying the script's variables for a branch and merging them back.
     pub fn size(&self) -> usize {
         let size = |value: &Value| match value {
             Value::Words(words) => words.iter().map(|word| 1 + word.text.len() / STEP).sum(),

@@ -14,16 +14,16 @@ use {
 const BYTES_MAX: usize = 128 << 10;
 /// Limits the brackets and keywords that can open a nested part, and with them the depth of the parser's recursion.
 const OPENERS_MAX: usize = 2_000;
-/// The parser's time doubles with each level of some commands, and grows faster with each level within a word.
+/// The nesting limit of shell commands. Parse time can double with each level, and grows even faster within a word.
 const COMMAND_DEPTH_MAX: usize = 12;
 const WORD_DEPTH_MAX: usize = 6;
 
 pub struct Script {
     pub commands: Vec<CompoundList>,
-    /// The lines that start with a flag although no command continues into them.
+    /// The script lines that start with a flag but continue no command, as after a missing backslash.
     pub lost_lines: Vec<Location>,
     origin: Location,
-    /// False for the argument of `eval` or `bash -c`, all of which counts as the line of `origin`.
+    /// Whether the script is a file. Otherwise it is an `eval` or `bash -c` argument, located wholly at `origin`.
     is_file: bool,
     /// The end index and the line of each word. The syntax tree has no lines for the elements of an array.
     words: Vec<(usize, usize)>,
@@ -93,7 +93,7 @@ impl Script {
         self.place(line).refuse(format!("this cannot be read as a shell script: {what}"))
     }
 
-    /// Checks the nesting of commands, and notes the line of each word and the lines with lost flags.
+    /// Checks the nesting depth, and records each word's line and the lines of flags that belong to no command.
     fn scan(&mut self, tokens: &[Token]) -> Result<(), Failure> {
         let mut closers: Vec<&str> = Vec::new();
         let mut openers = 0;
@@ -157,7 +157,7 @@ pub fn pieces_of(word: &str) -> Option<Vec<WordPieceWithSource>> {
     word::parse(word, &ParserOptions::default()).ok()
 }
 
-/// A token's start position lies before any line continuation that precedes it, so its line is taken from its end.
+/// Returns a token's first line. It counts back from the end, since the start lies before any line continuation.
 fn line_of(text: &str, location: &TokenLocation) -> usize {
     location.end.line.saturating_sub(text.matches('\n').count()).max(1)
 }

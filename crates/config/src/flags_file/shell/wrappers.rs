@@ -1,8 +1,8 @@
-//! Programs that start another program and pass its arguments on unchanged.
+//! Recognizes wrappers such as `sudo` and `taskset`, which start another program with its arguments unchanged.
 
 use crate::flags_file::word::{Field, text_of};
 
-/// Each row has a program, its options that take a value in the next word, and the number of its own operands.
+/// The known wrapper programs, each with its options that take a separate value, and its number of own operands.
 const WRAPPERS: [(&str, &str, usize); 24] = [
     ("authbind", "--depth", 0),
     ("chpst", "-u -U -o -n -m", 0),
@@ -30,7 +30,7 @@ const WRAPPERS: [(&str, &str, usize); 24] = [
     ("timeout", "-k -s --kill-after --signal", 1),
 ];
 
-/// Describes how a wrapper such as `sudo` or `taskset` changes the command that it starts.
+/// The command that a wrapper such as `sudo` or `taskset` starts, and the changes that the wrapper makes to it.
 #[derive(Default)]
 pub struct WrappedCommand<'a> {
     pub command: &'a [Field],
@@ -38,13 +38,13 @@ pub struct WrappedCommand<'a> {
     pub variables: Vec<&'a Field>,
     pub folder: Option<Field>,
     pub changes_user: bool,
-    /// True if the command may not get the variables that were exported so far.
+    /// Whether the wrapper, such as `sudo`, may withhold exported variables from the command that it starts.
     pub drops_variables: bool,
     /// True if the command starts in the home folder of another user.
     pub is_login: bool,
 }
 
-/// Returns `None` unless `program` is a wrapper with a command.
+/// Returns the command that a wrapper such as `sudo` starts, or `None` unless `program` is a wrapper with a command.
 pub fn unwrap_command<'a>(program: &str, mut words: &'a [Field]) -> Option<WrappedCommand<'a>> {
     let (_, with_value, mut operands) = *WRAPPERS.iter().find(|(name, ..)| *name == program)?;
     let changes_user = ["chpst", "doas", "gosu", "runuser", "setpriv", "sudo"].contains(&program);

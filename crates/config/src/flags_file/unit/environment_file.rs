@@ -1,4 +1,4 @@
-//! The file of `EnvironmentFile=` (systemd.exec(5)). It looks like a shell script, but nothing in it is expanded.
+//! Parses an `EnvironmentFile=` (systemd.exec(5)). It looks like a shell script, but nothing in it is expanded.
 
 use {
     crate::flags_file::word::is_variable_name,
@@ -43,7 +43,7 @@ impl Reader<'_> {
         self.letters.next().inspect(|letter| self.line += usize::from(*letter == '\n'))
     }
 
-    /// Quotes count only at the start of a value and directly after another quoted part.
+    /// Parses a variable's value. Quotes are special only at its start and directly after another quoted part.
     fn value(&mut self) -> String {
         let mut value = String::new();
         loop {

@@ -1,4 +1,4 @@
-//! A unit with its drop-ins, and the specifiers that follow from its name and place (systemd.unit(5)).
+//! Loads a systemd unit with its drop-ins, and resolves specifiers such as `%i` (systemd.unit(5)).
 
 use {
     super::syntax::{Directive, directives},
@@ -16,7 +16,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// The folders of the system's units. An earlier one overrides a later one.
+/// The folders in which systemd looks for system units. An earlier one overrides a later one.
 const SYSTEM_FOLDERS: [&str; 6] = [
     "/etc/systemd/system.control",
     "/etc/systemd/system",
@@ -29,11 +29,11 @@ const BYTES_MAX: usize = 256 << 10;
 
 pub struct Unit {
     directives: Vec<Directive>,
-    /// The file's name without `.service`.
+    /// The name of the systemd unit's file without `.service`.
     name: String,
-    /// Says whether the unit is a systemd user unit. It is `None` if the file does not show that.
+    /// Whether this is a systemd user unit, or `None` if its file does not show that.
     is_of_user: Option<bool>,
-    /// The home folder of the user who owns the unit, if it is a user unit.
+    /// The home folder of the owning user, if this is a systemd user unit.
     pub user_home: PathBuf,
 }
 
@@ -62,7 +62,7 @@ impl Unit {
         Ok(Self { directives: all, name: name.unwrap_or_default().to_owned(), is_of_user, user_home })
     }
 
-    /// Returns the directives with this key that follow the last empty one, which resets the list.
+    /// Returns the systemd directives with this key. An empty value discards all earlier ones.
     pub fn list(&self, key: &str) -> Vec<&Directive> {
         let with_key = self.directives.iter().rev().filter(|directive| directive.key == key);
         let mut list: Vec<_> = with_key.take_while(|directive| !directive.value.is_empty()).collect();
@@ -70,12 +70,12 @@ impl Unit {
         list
     }
 
-    /// Returns the directive with this key that is in force.
+    /// Returns the last systemd directive with this key, which is the one in force.
     pub fn last(&self, key: &str) -> Option<&Directive> {
         self.list(key).pop()
     }
 
-    /// Replaces the specifiers in a text, such as `%i`.
+    /// Replaces systemd's specifiers, such as `%i`, in `text`.
     pub fn resolve(&self, text: &str, place: &Location) -> Field {
         let (mut resolved, mut letters) = (String::new(), text.chars());
         while let Some(letter) = letters.next() {
@@ -123,7 +123,7 @@ pub fn home_of(user: &str) -> Option<String> {
     record.get(5).map(|home| (*home).to_owned())
 }
 
-/// Lists the drop-ins in the order in which they apply. A copy of a unit has only those that lie beside it.
+/// Lists a systemd unit's drop-in files in the order in which they apply. A copied unit has only those next to it.
 fn drop_ins(file: &Path, name: &str, origin: &Location) -> Result<Vec<PathBuf>, Failure> {
     let system = SYSTEM_FOLDERS.map(Path::new);
     let installed: Vec<PathBuf> =

@@ -1,4 +1,4 @@
-//! The lines and words of a unit file (systemd.syntax(7)).
+//! Parses a systemd unit file into directives and words (systemd.syntax(7)).
 
 use {crate::flags_file::word::Location, std::iter::Peekable, tandem_env::exit::Failure};
 
@@ -11,7 +11,7 @@ pub struct Directive {
     lines: Vec<(usize, usize)>,
 }
 
-/// A word without its quotes and escapes, and before specifiers and variables are replaced.
+/// A word of a systemd directive, unquoted and unescaped, before specifiers and variables are replaced.
 #[derive(Clone)]
 pub struct RawWord {
     pub text: String,
@@ -20,7 +20,7 @@ pub struct RawWord {
     pub is_separator: bool,
 }
 
-/// Returns the directives, and adds the lines that start with a flag and that systemd ignores to `lost_lines`.
+/// Parses a systemd unit's directives. `lost_lines` gets the lines that start with a flag and that systemd ignores.
 pub fn directives(origin: &Location, text: &str, lost_lines: &mut Vec<Location>) -> Vec<Directive> {
     let (mut directives, mut is_service) = (Vec::new(), true);
     // A comment is passed over even within a continued line, and never continues itself.
@@ -60,7 +60,7 @@ impl Directive {
         self.origin.clone()
     }
 
-    /// Splits the value at white space outside quotes, and replaces C escapes.
+    /// Splits the systemd directive's value at white space outside quotes, and replaces C escapes.
     pub fn words(&self) -> Result<Vec<RawWord>, Failure> {
         let mut words = Vec::new();
         let mut letters = self.value.char_indices().peekable();
@@ -105,7 +105,7 @@ fn next_word(letters: &mut Peekable<impl Iterator<Item = (usize, char)>>) -> Res
     if quote.is_some() { Err("a quote is never closed") } else { Ok(word) }
 }
 
-/// Splits a variable's value as a word `$NAME` does: quotes group and are removed, and a backslash escapes anything.
+/// Splits a variable's value as systemd does for `$NAME`: quotes group words, and a backslash escapes anything.
 pub fn split_value(value: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut letters = value.chars();
