@@ -31,7 +31,7 @@ pub fn compare_result(ours: &BankResult, theirs: &BankResult) -> Vec<String> {
         .collect()
 }
 
-/// agave 4.5.0 lists a stake account's block revenue by itself. The oracle still adds it to the inflation reward.
+/// Adds our block revenue rewards to the inflation rewards, as the linked agave does. agave 4.5.0 lists them apart.
 fn with_revenue_merged(mut ours: BankResult, theirs: &BankResult) -> BankResult {
     for mut revenue in Vec::from_iter(ours.rewards.extract_if(.., |reward| reward.1 == "BlockRevenueSharing")) {
         if let Some(inflation) = ours.rewards.iter_mut().find(|reward| reward.0 == revenue.0) {

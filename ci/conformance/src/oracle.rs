@@ -100,7 +100,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Returns a new bank for a block that is replayed.
+    /// Creates agave's bank for `slot` as a child of its bank for `parent`.
     pub fn child(&self, parent: Slot, slot: Slot) -> Result<BankWithScheduler, String> {
         let parent = self.bank(parent)?;
         let leader = leader_at(&parent, slot).ok_or("agave knows no leader of it")?;

@@ -14,7 +14,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Prints one line for each form of a restart at the root of a Tandem ledger that begins at its genesis.
+/// Replays a Tandem ledger from genesis, and prints agave's bank hash and shred version for four restarts at its root.
 pub fn print_restarts(folder: &Path) -> Result<(), Box<dyn Error>> {
     let (genesis, blockstore) = (Genesis::load(folder)?, ReadOnlyBlockstore::open(folder)?);
     let (root, gate) = (blockstore.reader().root(), raise_block_limits_to_100m::ID);

@@ -14,7 +14,7 @@ use {
 
 const LIMIT_BYTES: u64 = 64 << 20;
 
-/// Counts the bytes that are allocated, whatever the cache believes that it holds.
+/// An allocator that counts the heap bytes in use, independently of the read cache's own accounting.
 struct CountingAllocator(AtomicUsize);
 
 #[global_allocator]
@@ -43,7 +43,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Returns the heap of a store whose accounts were all written and read twice.
+/// Returns the heap bytes that an accounts store uses after all its accounts were written and read twice.
 fn held_bytes(cache_bytes_max: u64, count: u64, bytes: usize) -> Result<usize, Box<dyn Error>> {
     let (folder, before) = (tempfile::tempdir()?, HEAP.0.load(Relaxed));
     let store =

@@ -1,4 +1,4 @@
-//! Keeps what rooted blocks wrote until every watcher has seen it. Nothing is kept while no watcher is behind the root.
+//! Keeps the account writes of rooted blocks in memory until every subscriber (`WriteWatch`) has advanced past them.
 
 use {
     solana_account::{AccountSharedData, ReadableAccount},
@@ -12,14 +12,14 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Holds the last value of each account that a block wrote, sorted by address. A deleted account has no lamports.
+/// The last value of each account that a block wrote, sorted by address. A deleted account has no lamports.
 pub type BlockWrites = Arc<[(Pubkey, AccountSharedData)]>;
 
-/// Keeps the writes of blocks readable after they are rooted, until it is advanced past them or dropped.
+/// A guard that keeps rooted blocks' account writes readable, until it is advanced past them or dropped.
 pub struct WriteWatch(Arc<AtomicU64>);
 
 impl WriteWatch {
-    /// Releases the writes of all blocks up to `slot`.
+    /// Declares that this subscriber no longer needs the account writes of the blocks up to `slot`.
     pub fn advance(&self, slot: Slot) {
         self.0.store(slot, SeqCst);
     }
@@ -38,7 +38,7 @@ impl RootedWrites {
         WriteWatch(watch)
     }
 
-    /// Takes the writes of a block that is being rooted, if a watcher still needs them.
+    /// Keeps the account writes of a block that is being rooted, if a `WriteWatch` has not passed its slot.
     pub(crate) fn add(&mut self, slot: Slot, writes: impl FnOnce() -> Option<BlockWrites>) {
         self.watches.retain(|watch| watch.strong_count() > 0);
         let seen = self.watches.iter().filter_map(Weak::upgrade).map(|watch| watch.load(SeqCst)).min();
@@ -59,6 +59,6 @@ impl RootedWrites {
     }
 }
 
-/// The memory limit for the writes that are kept for watchers. Above it, the oldest blocks are dropped.
+/// The memory limit for rooted blocks' writes that subscribers have yet to read. Above it, the oldest are dropped.
 pub(crate) const WATCHED_BYTES_MAX: usize = 512 << 20;
 const ENTRY_BYTES: usize = 160;

@@ -69,7 +69,8 @@ use {
 #[doc(alias("clean_accounts", "shrink_candidate_slots"))]
 pub struct DiskStore {
     folders: Folders,
-    /// This is set once the folder's index checkpoint belongs to this store, and never in a read-only store.
+    /// The file that records how far the accounts log is committed. It is unset if read-only, and until the
+    /// folder's index checkpoint belongs to this accounts store.
     commit_file: OnceLock<CommitFile>,
     uncommitted_bytes: u64,
     index: Arc<Index>,
@@ -83,15 +84,15 @@ pub struct DiskStore {
     load_threads: usize,
     increment: Option<IncrementBase>,
     writer: Mutex<Writer>,
-    /// This is apart from `writer`, so that a scrape of the metrics never waits for a flush.
+    /// The counters of bytes written. They have their own lock, so that a metrics scrape never waits for a flush.
     write_stats: Mutex<WriteStats>,
     /// The lock that lets only one compaction run at a time.
     compacting: Mutex<()>,
     /// The lock that lets only one sync run at a time, because Linux reports a lost page to one caller only.
     syncing: Mutex<()>,
-    /// Merges and checkpoints take this lock, because a checkpoint removes the index files that it does not name.
+    /// The lock for index merges and checkpoints. A checkpoint would delete the file that a merge is still writing.
     maintenance: Mutex<()>,
-    /// Holds the first error of a read or a sync. Whatever was computed after it may be wrong.
+    /// The first error of a disk read or sync. Any result that was computed after it may be wrong.
     broken: OnceLock<StoreError>,
 }
 
@@ -99,25 +100,24 @@ pub struct DiskStore {
 enum Access {
     ReadOnly,
     ReadWrite,
-    /// The store is written to files without a name, which vanish with the process.
+    /// A temporary accounts store in unnamed files, which vanish with the process.
     Scratch,
 }
 
-/// Sets the sizes and the folders of a store.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
     pub cache_bytes_max: u64,
-    /// The programs whose addresses are kept in memory. `None` keeps those of the last run, and none in a new store.
+    /// The programs whose accounts are indexed in memory. `None` keeps the stored choice (none in a new store).
     pub owners: Option<OwnerFilter>,
-    /// The secondary indexes on disk. `None` means the same as for `owners`.
+    /// The secondary indexes to keep on disk. `None` keeps the stored choice (none in a new store).
     pub secondary: Option<AccountIndex>,
-    /// The size of a segment of the log while there are few accounts.
+    /// The smallest size of a segment file of the accounts log, which applies while there are few accounts.
     pub segment_bytes_min: u64,
-    /// A shard of the index keeps at least this many changes in memory before they are merged into its file.
+    /// The fewest changes that an accounts index shard buffers in memory before they are merged into its file.
     pub merge_changes_min: usize,
     /// The number of threads that write the accounts of a snapshot.
     pub load_threads: usize,
-    /// The log's segments are spread over the store's own folder and these.
+    /// Further folders over which the accounts log's segment files are spread, besides the main folder.
     pub other_folders: Vec<PathBuf>,
 }
 
@@ -139,26 +139,26 @@ impl Default for StoreOptions {
 /// The state for appending to the log. One thread holds it at a time, so the log and index change in the same order.
 struct Writer {
     tail: Arc<Segment>,
-    /// The next batch is written at this offset of `tail`.
+    /// The offset in the last log segment at which the next batch of accounts is written.
     end: u64,
     usage: BTreeMap<u32, Usage>,
-    /// These segments are compacted, but the checkpoint on disk may still name them.
+    /// The log segments that are compacted but not deleted, because the index checkpoint may still refer to them.
     retired: Vec<u32>,
-    /// A start would replay this many bytes of the log.
+    /// The bytes appended to the accounts log since the last index checkpoint, which a restart would replay.
     since_checkpoint: u64,
     checkpoint_bytes: u64,
     /// The size of the index files that were written since the last checkpoint.
     merged_bytes: u64,
-    /// The log is durable up to this position.
+    /// The position up to which the accounts log is synced to disk.
     synced: LogEnd,
-    /// Compaction appends to this segment, which lies before the checkpoint's position in the log.
+    /// The log segment into which compaction copies live accounts. It precedes the index checkpoint's log position.
     cold: Option<Arc<Segment>>,
     walks: Vec<Weak<ReplacedRecords>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Usage {
-    /// The bytes of the records that the index still points to.
+    /// The bytes of a log segment's records that the accounts index still points to.
     live: u64,
     total: u64,
 }
@@ -228,7 +228,7 @@ impl DiskStore {
         self.segments.read().expect(NO_PANIC).get(&location.segment).cloned()
     }
 
-    /// Keeps an error for `check`, because a read from inside a transaction cannot return one.
+    /// Saves a disk error for `check` to report, because an account load inside a transaction cannot return one.
     fn set_broken(&self, error: StoreError) {
         tracing::error!("accounts cannot be read: {error}");
         let _the_first_counts = self.broken.set(error);
@@ -344,7 +344,7 @@ impl RootedStore for DiskStore {
     }
 }
 
-/// Turns a note's name, which has at most 32 bytes, into a key.
+/// Converts the name of a stored metadata value, which has at most 32 bytes, into its key in the accounts log.
 fn note_key(name: &str) -> Pubkey {
     let mut key = [0; 32];
     key[..name.len()].copy_from_slice(name.as_bytes());
@@ -352,7 +352,7 @@ fn note_key(name: &str) -> Pubkey {
 }
 
 const NO_PANIC: &str = "invariant: no panic while this is held";
-/// Says why a store is broken. The error itself goes to the caller of the sync.
+/// The message that the accounts store reports after a failed sync. Only the sync's caller gets the I/O error.
 const SYNC_FAILED: &str = "a sync of their disk failed";
 const SEGMENTS_ABOUT: u64 = 64;
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;

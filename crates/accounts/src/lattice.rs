@@ -100,7 +100,7 @@ pub fn account_element(pubkey: &Pubkey, account: &AccountSharedData) -> LtHash {
     LtHash::of([&account.lamports().to_le_bytes(), account.data(), &message_tail(pubkey, account)])
 }
 
-/// Returns what is hashed after an account's lamports and data.
+/// Returns the last input bytes of an account's lattice hash: its executable flag, owner and address.
 fn message_tail(pubkey: &Pubkey, account: &impl ReadableAccount) -> [u8; 65] {
     let mut tail = [0; 65];
     tail[0] = u8::from(account.executable());

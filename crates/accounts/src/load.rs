@@ -7,7 +7,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Holds some of the accounts that one slot of a snapshot wrote.
+/// A group of a snapshot's accounts that were all written in the same slot.
 pub trait AccountChunk: Send {
     /// Returns the slot that wrote the accounts.
     fn slot(&self) -> Slot;
@@ -15,10 +15,10 @@ pub trait AccountChunk: Send {
     fn for_each(&self, visit: &mut dyn FnMut(&Pubkey, &AccountRef<'_>));
 }
 
-/// Yields the chunks of a snapshot in their order.
+/// An iterator over a snapshot's groups of accounts, in the snapshot's order.
 pub type Chunks<'a> = dyn Iterator<Item = Box<dyn AccountChunk>> + Send + 'a;
 
-/// Fills a store that has no faster way of its own.
+/// Loads a snapshot's accounts through ordinary commits, for an accounts store without a bulk loader.
 pub(crate) fn fill_by_commits<S: RootedStore + ?Sized>(
     store: &S,
     chunks: &mut Chunks<'_>,
@@ -34,7 +34,7 @@ pub(crate) fn fill_by_commits<S: RootedStore + ?Sized>(
 
 struct Loader<'a, S: ?Sized> {
     store: &'a S,
-    /// The next batch. `before` holds each account's stored value, and `places` its position in the batch.
+    /// The accounts to commit next. `before` holds each one's stored value, and `places` its position in this list.
     versions: Vec<Version>,
     before: Vec<Option<AccountSharedData>>,
     places: HashMap<Pubkey, usize>,
@@ -44,7 +44,6 @@ struct Loader<'a, S: ?Sized> {
     totals: Totals,
 }
 
-/// The result of loading a snapshot's accounts into a store.
 pub struct LoadSummary {
     pub deleted: HashMap<Pubkey, Slot>,
     pub totals: Totals,

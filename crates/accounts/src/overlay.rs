@@ -15,15 +15,15 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Lets a tool replay some blocks on a stopped validator's accounts without writing to them.
+/// An in-memory layer over an accounts store, on which a tool can replay blocks without changing that store.
 pub struct OverlayStore<S> {
     base: S,
-    /// An account without lamports hides the one in the base.
+    /// The changed accounts. One without lamports is deleted, and hides its version in the underlying store.
     accounts: DashMap<Pubkey, Change<(AccountSharedData, Slot)>, ahash::RandomState>,
     indexes: AccountIndex,
-    /// Lists the changed accounts under the keys of the base's secondary indexes.
+    /// The addresses of the changed accounts by secondary index key (program, wallet or mint).
     listed: DashMap<IndexKey, HashSet<Pubkey, ahash::RandomState>, ahash::RandomState>,
-    /// A commit holds this lock, so whoever holds it sees whole commits.
+    /// The overlay's metadata and counters. Each commit holds this lock, so other holders see only whole commits.
     state: Mutex<State>,
 }
 
@@ -35,9 +35,9 @@ struct Change<T> {
 #[derive(Default)]
 struct State {
     notes: HashMap<String, Change<Option<Vec<u8>>>>,
-    /// Counts the accounts of both layers together.
+    /// The number of accounts in the overlay and the underlying store together.
     len: usize,
-    /// Counts the memory of the changes.
+    /// The memory that the overlay's changes use.
     bytes: u64,
     commits: u64,
     newest_slot: Slot,
@@ -66,8 +66,8 @@ impl<S: RootedStore> OverlayStore<S> {
         self.state().bytes
     }
 
-    /// Moves the commits so far into the base as one batch, while later ones go on. `before` gets the batch's slot
-    /// before the base changes. Only one call may run at a time.
+    /// Flushes the overlay to the underlying store as one batch, while later commits go on. `before` is called first
+    /// with the batch's slot. Only one call may run at a time.
     pub(crate) fn move_to_base(&self, before: &dyn Fn(Slot)) -> Result<(), StoreError> {
         let state = self.state();
         let (slot, commit) = (state.newest_slot, state.commits);
@@ -92,12 +92,12 @@ impl<S: RootedStore> OverlayStore<S> {
         Ok(())
     }
 
-    /// Counts the accounts again after the base was filled. The overlay must be empty.
+    /// Resets the account count after a snapshot was loaded into the underlying store. The overlay must be empty.
     pub(crate) fn count_base(&self) {
         self.state().len = self.base.len();
     }
 
-    /// Moves an address in `listed`. A key that both versions have lists the address all the time.
+    /// Updates the overlay's secondary index for a changed account. It stays listed under unchanged keys throughout.
     fn relist(&self, address: &Pubkey, old: Option<&AccountSharedData>, new: Option<&AccountSharedData>) {
         let keys = |account| Option::into_iter(account).flat_map(|it: &AccountSharedData| self.indexes.keys_of(it));
         for key in keys(new).filter(|key| keys(old).all(|other| other != *key)) {

@@ -9,7 +9,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Selects programs, wallets or mints.
+/// The programs, wallets or mints that an account index includes or excludes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnerFilter {
     Only(BTreeSet<Pubkey>),
@@ -50,8 +50,8 @@ impl Default for OwnerFilter {
 }
 
 pub(crate) struct Owners {
-    /// An owner's keys are spread over buckets, because the stake program has millions. A reader copies one bucket at
-    /// a time, and a bucket that grows moves only its own keys.
+    /// The account addresses by owner program and bucket. The stake program has millions, so a reader copies one bucket
+    /// at a time, and a bucket that grows moves only its own keys.
     by_owner: DashMap<(Pubkey, u8), HashSet<Pubkey, RandomState>, RandomState>,
     known: OwnerFilter,
 }
@@ -61,7 +61,7 @@ impl Owners {
         Self { by_owner: DashMap::default(), known }
     }
 
-    /// Keeps only the lists of `wanted`. Returns false if that leaves lists to be filled from all accounts.
+    /// Changes which owner programs are indexed. Returns false if a full accounts scan must fill in new ones.
     pub(crate) fn change_to(&mut self, wanted: &OwnerFilter) -> bool {
         let is_known = match wanted {
             OwnerFilter::Only(owners) => owners.iter().all(|owner| self.known.contains(owner)),
@@ -121,7 +121,7 @@ impl Owners {
     }
 }
 
-/// People grind keys for their first and last characters, so the bucket is taken from the middle.
+/// Returns an address's bucket from its middle, because vanity addresses share their first or last characters.
 fn bucket_of(key: &Pubkey) -> u8 {
     key.as_array()[16]
 }

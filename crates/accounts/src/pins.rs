@@ -21,14 +21,14 @@ use {
 
 type LoadedAccount = Option<(AccountSharedData, Slot)>;
 
-/// Keeps a frozen block's accounts readable until the last clone is dropped.
+/// A guard that keeps a frozen block's accounts readable until its last clone is dropped.
 #[derive(Clone)]
 pub struct Pin(Arc<OldValues>);
 
 struct OldValues {
     ancestors: Ancestors,
     values: DashMap<Pubkey, LoadedAccount, RandomState>,
-    /// A value that is not in `values` is right if a slot below this one wrote it.
+    /// An account that the pin has not copied is valid for the pinned block only if it was written before this slot.
     trusted_below: AtomicU64,
     is_full: AtomicBool,
     bytes: AtomicUsize,
@@ -40,7 +40,7 @@ impl Pin {
         &self.0.ancestors
     }
 
-    /// Copies the values of accounts that are about to change, as far as the memory limit allows.
+    /// Copies accounts into the pin before a root or purge changes them, as far as the memory limit allows.
     pub(crate) fn keep(&self, keys: &[Pubkey], load: impl Fn(&Pubkey) -> LoadedAccount) {
         let old = &*self.0;
         for key in keys.iter().take_while(|_| !old.is_full.load(SeqCst)).filter(|key| !old.values.contains_key(key)) {
@@ -62,7 +62,7 @@ impl Pin {
         self.0.trusted_below.fetch_min(slot, SeqCst);
     }
 
-    /// Returns the pinned block's value. `current` must have been read before this call.
+    /// Returns an account as the pinned block saw it: the pin's copy, or else `current`, which must be loaded first.
     pub(crate) fn correct(&self, key: &Pubkey, current: LoadedAccount) -> LoadedAccount {
         if let Some(old) = self.0.values.get(key) {
             return old.clone();
@@ -75,7 +75,7 @@ impl Pin {
         current
     }
 
-    /// Returns the accounts that have changed since the block. Once the pin is full, it does not know all of them.
+    /// Returns the accounts that changed after the pinned block. Some are missing once the memory limit is reached.
     pub(crate) fn changed_keys(&self) -> Vec<Pubkey> {
         let keys = self.0.values.iter().map(|entry| *entry.key()).collect();
         HAS_READ_OTHER_SLOT.set(HAS_READ_OTHER_SLOT.get() || self.0.is_full.load(SeqCst));
@@ -89,8 +89,8 @@ impl Drop for OldValues {
     }
 }
 
-/// Runs `read` on this thread. Returns `None` if a pin could not give it an account of the pinned block, because the
-/// pins were out of memory or another version has replaced the block.
+/// Runs `read`, and returns `None` if it may have loaded an account from another block than the pinned one. That
+/// happens if the pins reach their memory limit, or if another version of the block replaces it.
 pub fn read_one_slot<T>(read: impl FnOnce() -> T) -> Option<T> {
     HAS_READ_OTHER_SLOT.set(false);
     let result = read();
@@ -101,7 +101,7 @@ thread_local! {
     static HAS_READ_OTHER_SLOT: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Leads from a block to its pin, without keeping the pin alive.
+/// A block's weak reference to the `Pin` that keeps its accounts readable after later roots.
 #[derive(Debug, Default)]
 pub(crate) struct PinLink(ArcSwapOption<Weak<OldValues>>);
 
@@ -111,7 +111,7 @@ impl PinLink {
     }
 }
 
-/// Lists all pins. It has no lock, because readers have a low priority and replay purges slots.
+/// The registry of all blocks pinned by readers. It is lock-free, so low-priority readers cannot delay replay.
 #[derive(Default)]
 pub(crate) struct Pins {
     all: ArcSwap<Vec<Weak<OldValues>>>,
@@ -119,7 +119,7 @@ pub(crate) struct Pins {
 }
 
 impl Pins {
-    /// Returns the block's pin, which is created if nobody holds it.
+    /// Returns the guard that keeps this block's accounts readable after later roots, and creates it if none exists.
     pub(crate) fn pin(&self, ancestors: &Ancestors) -> Pin {
         ancestors.pin().unwrap_or_else(|| {
             let new = Arc::new(OldValues {

@@ -19,8 +19,7 @@ use {
 };
 
 impl Accounts {
-    /// Starts to bring these accounts into the read cache, in their order, and returns at once. It does not look at
-    /// `keys` while reads are fast, or while too many wait already.
+    /// Loads accounts into the read cache in the background, in order, unless reads are fast or the queue is full.
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a Pubkey>) {
         if !self.rooted.has_slow_reads() {
             return;
@@ -51,14 +50,14 @@ fn read(store: &dyn RootedStore, key: &Pubkey) {
     }
 }
 
-/// Keeps a moving average of the time that a read from the log takes.
+/// A moving average of the time that reading an account from disk takes.
 #[derive(Default)]
 pub(crate) struct ReadTime {
     nanos: AtomicU64,
 }
 
 impl ReadTime {
-    /// Adds one read. A long one counts less, because its thread may only have been descheduled.
+    /// Adds a read's duration to the average. A long one counts less, as its thread may only have been descheduled.
     pub fn add(&self, took: Duration) {
         let (average, took) = (self.nanos.load(Relaxed), took.min(8 * SLOW).as_nanos() as u64);
         self.nanos.store(average - average / SMOOTHING + took / SMOOTHING, Relaxed);
@@ -70,12 +69,12 @@ impl ReadTime {
     }
 }
 
-/// These threads mostly sleep, so their number does not depend on the cores. Without them, replay reads by itself.
+/// The prefetch threads. They mostly sleep, so their number ignores the core count. If `None`, nothing is prefetched.
 static READERS: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
     ThreadPoolBuilder::new().num_threads(READS_AT_ONCE).thread_name(|number| format!("prefetch-{number}")).build().ok()
 });
 
-/// Counts the keys that wait for a reader.
+/// The number of accounts that are queued for prefetching.
 static WAITING: AtomicUsize = AtomicUsize::new(0);
 
 /// The most accounts that wait to be prefetched. A full block references about this many.

@@ -26,14 +26,13 @@ pub trait RootedStore: Send + Sync {
     fn for_each(&self, visit: &mut Visitor<'_>);
     /// Returns a view of the current accounts for a later scan. Its memory grows with each commit until it is dropped.
     fn frozen(&self) -> Box<dyn FrozenAccounts>;
-    /// Counts the accounts. A store on disk also counts the notes that it has written.
+    /// Returns the number of accounts. The disk store also counts its metadata records.
     fn len(&self) -> usize;
-    /// Returns an error if any read has failed. That account seemed absent, so later results cannot be trusted.
+    /// Returns an error if any account read has failed. The account seemed absent, so later results may be wrong.
     fn check(&self) -> Result<(), &StoreError>;
     /// Returns whether the store's content survives a restart.
     fn is_durable(&self) -> bool;
 
-    /// Returns which secondary indexes the store keeps.
     fn secondary_indexes(&self) -> AccountIndex {
         AccountIndex::default()
     }
@@ -49,12 +48,12 @@ pub trait RootedStore: Send + Sync {
         Ok(())
     }
 
-    /// Returns true while reads wait for a disk, so that it pays to make them ahead.
+    /// Returns whether account reads currently wait for the disk, so that prefetching pays off.
     fn has_slow_reads(&self) -> bool {
         false
     }
 
-    /// Returns zeros for a store without a read cache.
+    /// Returns the read cache's size and counters, or zeros if there is no read cache.
     fn read_cache_stats(&self) -> ReadCacheStats {
         ReadCacheStats::default()
     }
@@ -79,7 +78,7 @@ pub trait RootedStore: Send + Sync {
         fill_by_commits(self, chunks)
     }
 
-    /// Reads what the last run had in its read cache, and verifies the index, unless that is cancelled.
+    /// Refills the read cache with its accounts from before the restart, and verifies the index, until cancelled.
     fn warm_up(&self, _is_cancelled: &dyn Fn() -> bool) -> Result<(), StoreError> {
         Ok(())
     }
@@ -90,12 +89,12 @@ pub trait RootedStore: Send + Sync {
         Ok(())
     }
 
-    /// Returns zeros for a store that writes no files.
+    /// Returns the counters of bytes written to disk, or zeros for an in-memory accounts store.
     fn write_stats(&self) -> WriteStats {
         WriteStats::default()
     }
 
-    /// Saves what makes the next start fast. It does not flush a write cache.
+    /// Saves state at shutdown so that the accounts store reopens quickly. It does not flush a write cache.
     fn close(&self) -> Result<(), StoreError> {
         Ok(())
     }
@@ -110,10 +109,10 @@ pub trait RootedStore: Send + Sync {
     }
 }
 
-/// Counts the bytes that a store has written since it was opened, by their cause.
+/// The bytes that the accounts store has written since it was opened, by cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteStats {
-    /// The memory of the roots that wait in the write cache.
+    /// The memory used by rooted accounts that the write cache has not flushed yet.
     pub unflushed_bytes: u64,
     pub root_bytes: u64,
     pub compaction_bytes: u64,
@@ -148,7 +147,7 @@ pub type RefVisitor<'a> = dyn FnMut(&Pubkey, &AccountRef<'_>) -> ControlFlow<()>
 /// A callback that gets the position of a requested key, and its account.
 pub type IndexedVisitor<'a> = dyn Fn(usize, &AccountRef<'_>) + Sync + 'a;
 
-/// The keys of one owner's accounts. They are copied out of the index a part at a time, while it goes on changing.
+/// An iterator over account addresses from an index. It copies them in parts, while the index may change.
 pub type Keys<'a> = Box<dyn Iterator<Item = Pubkey> + 'a>;
 
 /// The changes that a new root commits to the store atomically.

@@ -2,7 +2,6 @@
 
 use {crate::OwnerFilter, solana_account::ReadableAccount, std::collections::BTreeSet, tandem_types::Pubkey};
 
-/// Names a kind of secondary index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum IndexKind {
     Program,
@@ -11,10 +10,10 @@ pub enum IndexKind {
     TokenMint,
 }
 
-/// Holds a program, a wallet or a mint, under which an index lists accounts.
+/// A program, wallet or mint under which a secondary index lists accounts.
 pub type IndexKey = (IndexKind, Pubkey);
 
-/// Lists the secondary indexes that the operator wants. The default is none.
+/// The secondary indexes that the operator has enabled. The default is none.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 #[doc(alias = "AccountSecondaryIndexes")]
 pub struct AccountIndex {
@@ -34,13 +33,13 @@ impl AccountIndex {
         keys.keys().filter(|key| self.covers(key))
     }
 
-    /// Returns whether the keys of this program's accounts depend on their data.
+    /// Returns whether the secondary index keys of this program's accounts depend on the account data.
     pub(crate) fn reads_data_of(&self, program: &Pubkey) -> bool {
         TOKEN_PROGRAMS.contains(program) && self.by.iter().any(|by| *by != IndexKind::Program)
     }
 }
 
-/// Selects the accounts that meet all given conditions. The default selects every account.
+/// An account scan's filter by program, wallet and mint, all of which must match. The default matches every account.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Selection {
     pub program: Option<Pubkey>,
@@ -54,7 +53,7 @@ impl Selection {
         Self { program: Some(program), ..Self::default() }
     }
 
-    /// Adds a condition.
+    /// Narrows the scan filter to the accounts that also have this program, wallet or mint.
     #[must_use]
     pub fn and(self, (by, key): IndexKey) -> Self {
         match by {
@@ -64,7 +63,7 @@ impl Selection {
         }
     }
 
-    /// Returns the conditions. The one that usually selects the fewest accounts comes first.
+    /// Returns the program, wallet and mint that the scan filter requires, usually the most selective first.
     pub fn keys(self) -> impl Iterator<Item = IndexKey> {
         let kinds = [IndexKind::TokenOwner, IndexKind::TokenMint, IndexKind::Program];
         let keys = kinds.into_iter().zip([self.token_owner, self.token_mint, self.program]);
@@ -90,7 +89,7 @@ fn token_key(account: &impl ReadableAccount, at: usize) -> Option<Pubkey> {
     is_token.then(|| Pubkey::try_from(&account.data()[at..at + 32]).ok()).flatten()
 }
 
-/// Lists SPL Token and Token-2022.
+/// The program ids of SPL Token and Token-2022.
 pub const TOKEN_PROGRAMS: [Pubkey; 2] = [
     Pubkey::from_str_const("TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA"),
     Pubkey::from_str_const("TokenzQdBNbLqP5VEhdkAS6EPFLC1PHnBqCXEpPxuEb"),

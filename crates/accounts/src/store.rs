@@ -33,7 +33,6 @@ pub struct Accounts {
     /// The versions of each account that unrooted slots wrote, in ascending slot order.
     unrooted: DashMap<Pubkey, Vec<Version>, RandomState>,
     written: Mutex<HashMap<Slot, HashSet<Pubkey, RandomState>>>,
-    /// Counts the data of the unrooted versions.
     unrooted_bytes: AtomicU64,
     pub(crate) rooted: Arc<dyn RootedStore>,
     elements: ElementCache,
@@ -108,17 +107,17 @@ impl Accounts {
         }
     }
 
-    /// Keeps what a frozen block sees readable. No root may have passed the block yet, unless it is pinned already.
+    /// Keeps a frozen block's accounts readable after later roots. The first pin must precede any root past the block.
     pub fn pin(&self, ancestors: &Ancestors) -> Pin {
         self.pins.pin(ancestors)
     }
 
-    /// Starts to keep the writes of the blocks that are rooted from now on.
+    /// Returns a guard that keeps each block's account writes readable after it is rooted, from now on.
     pub fn watch_writes(&self) -> WriteWatch {
         self.rooted_writes().watch()
     }
 
-    /// Returns what a frozen block wrote, or `None` if it was purged, or was rooted and no watch has kept its writes.
+    /// Returns a frozen block's account writes, or `None` if it was purged, or rooted with no `WriteWatch` active.
     pub fn block_writes(&self, slot: Slot) -> Option<BlockWrites> {
         self.unrooted_writes(slot).or_else(|| self.rooted_writes().get(slot))
     }
@@ -184,7 +183,7 @@ impl Accounts {
         self.remove_slot(slot);
     }
 
-    /// Copies into the pin what its block sees of the accounts that `slot` wrote.
+    /// Saves in `pin` the pinned block's values of the accounts that `slot` wrote.
     fn keep_for(&self, pin: &Pin, slot: Slot) {
         pin.keep(&self.keys_written_in(slot), |key| self.load(key, pin.ancestors()));
     }
@@ -296,8 +295,8 @@ impl Accounts {
     }
 }
 
-/// Returns the account in a buffer that fits it. The engine's buffers have room to grow, and keep their size when a
-/// program shrinks the account, but every cache after this point counts the length of the data.
+/// Returns the account without spare buffer capacity. The SVM's buffers have room to grow and never shrink, but the
+/// accounts caches count only the data length towards their memory limits.
 pub fn shrunk_to_fit(account: &AccountSharedData) -> AccountSharedData {
     let data = account.data();
     if account.capacity() <= data.len() + data.len() / 8 {
@@ -308,7 +307,7 @@ pub fn shrunk_to_fit(account: &AccountSharedData) -> AccountSharedData {
     AccountSharedData::create_from_existing_shared_data(lamports, data, owner, is_executable, account.rent_epoch())
 }
 
-/// The fewest keys that are worth a thread. Fewer take less time than waking it.
+/// The fewest accounts per thread in parallel work. Fewer take less time than waking the thread.
 const KEYS_A_THREAD_MIN: usize = 256;
 
 impl Default for Accounts {

@@ -15,7 +15,7 @@ pub struct Totals {
     pub accounts: u64,
 }
 
-/// A change of the totals from many accounts. All sums wrap, so subtracting a version cancels it exactly.
+/// A change of the lattice hash, lamports and account count. Sums wrap, so subtracting an account cancels it exactly.
 #[derive(Default)]
 pub(crate) struct TotalsChange {
     added: LatticeSum,
@@ -30,7 +30,7 @@ impl TotalsChange {
         (self.lamports, self.accounts) = (self.lamports.wrapping_add(account.lamports), self.accounts.wrapping_add(1));
     }
 
-    /// Undoes `add`, which may also have been called on another change that this one is added to later.
+    /// Subtracts an account from the totals. It may have been added to another `TotalsChange` that is merged later.
     pub(crate) fn subtract(&mut self, key: &Pubkey, account: &AccountRef<'_>) {
         self.subtracted.add(key, account);
         (self.lamports, self.accounts) = (self.lamports.wrapping_sub(account.lamports), self.accounts.wrapping_sub(1));
@@ -54,7 +54,7 @@ impl Totals {
         self.accounts = self.accounts.wrapping_add(other.accounts);
     }
 
-    /// Replaces each account of `before` by the version at the same position.
+    /// Updates the totals by subtracting the accounts in `before` and adding their new `versions`.
     pub(crate) fn replace(&mut self, before: &[Option<AccountSharedData>], versions: &[Version]) {
         let pairs = || versions.par_iter().zip(before);
         self.lattice.mix_in(&lattice_of(versions.par_iter().map(|version| (&version.key, &version.account))));

@@ -14,7 +14,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Puts a write cache in front of a store. Its owner decides when it is flushed.
+/// A cache that buffers rooted accounts in memory in front of an accounts store, until the caller flushes it.
 #[doc(alias = "AccountsCache")]
 pub struct WriteCache<S> {
     overlay: OverlayStore<S>,

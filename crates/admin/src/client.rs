@@ -22,7 +22,6 @@ use {
     zeroize::Zeroizing,
 };
 
-/// A connection to the admin socket of a running validator.
 pub struct AdminClient {
     stream: UnixStream,
     path: PathBuf,
@@ -103,7 +102,7 @@ impl AdminClient {
     }
 }
 
-/// Describes a socket error. Both ways in which a closed connection shows get the same text.
+/// Describes a socket error. A broken pipe and a reset are both reported as a closed connection.
 fn lost(what: &str, error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset => CLOSED.to_owned(),

@@ -18,7 +18,7 @@ use {
 pub struct AdminContext {
     pub rpc_addr: Option<SocketAddr>,
     pub started: SystemTime,
-    /// Sends a request to the role stage, and fails if that stage has exited.
+    /// A callback that sends a request to the stage that runs identity changes and failover. It fails if that exited.
     pub role: Box<dyn Fn(RoleRequest) -> Result<(), Failure> + Send + Sync>,
     pub contact: Arc<ArcSwap<ContactInfo>>,
     pub status: Arc<ArcSwap<NodeStatus>>,
@@ -33,10 +33,10 @@ pub struct AdminContext {
     pub flags: crate::reload::FlagValues,
 }
 
-/// A request from the admin socket to the role stage. Each is answered exactly once.
+/// An admin request to the role stage, which runs identity changes and failover. Each is answered exactly once.
 #[allow(clippy::large_enum_variant)] // These requests are rare, so boxing would save nothing.
 pub enum RoleRequest {
-    /// `vote-history import` into a file store, whose lock this validator holds.
+    /// A request to import a vote history into the file-based vote store, whose lock this validator holds.
     Import {
         bytes: Vec<u8>,
         watermark: Option<Slot>,

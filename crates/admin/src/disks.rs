@@ -25,7 +25,7 @@ pub struct Folders {
 }
 
 impl Folders {
-    /// Lists each with its name. A log that goes to a device or a pipe is left out, because it fills no disk.
+    /// Returns the node's output paths with their labels. A log to a device or pipe fills no disk, and is left out.
     pub fn named(&self) -> Vec<(String, &Path)> {
         let all = [
             ("ledger", Some(&self.ledger)),

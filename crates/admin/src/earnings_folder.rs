@@ -16,10 +16,10 @@ use {
     tandem_types::{Epoch, Slot},
 };
 
-/// Names the folder with one machine's records.
+/// The folder that records the earnings of the blocks that one machine has produced.
 pub struct EarningsFolder(PathBuf);
 
-/// Holds the blocks of both machines in one epoch, each in the order of their slots.
+/// The earnings of the blocks that each machine of the failover pair produced in one epoch, in slot order.
 #[derive(Default)]
 pub struct EpochBlocks {
     pub own: Vec<BlockEarnings>,
@@ -28,7 +28,7 @@ pub struct EpochBlocks {
 }
 
 impl EpochBlocks {
-    /// Reads an epoch, which may have no file.
+    /// Reads the block earnings of `epoch` for this machine and its failover peer. A missing file counts as empty.
     pub fn read(ledger: &Path, epoch: Epoch) -> io::Result<Self> {
         let [own, other] = EarningsFolder::both(ledger).map(|records| records.read(epoch));
         let ((own, bad_own), (mut other, bad_other)) = (own?, other?);
@@ -38,25 +38,25 @@ impl EpochBlocks {
         Ok(Self { own, other, unreadable_lines: bad_own + bad_other })
     }
 
-    /// Returns the blocks of both machines.
+    /// Returns the earnings of the blocks that this machine and its failover peer have produced.
     pub fn all(&self) -> impl Iterator<Item = &BlockEarnings> {
         self.own.iter().chain(&self.other)
     }
 }
 
 impl EarningsFolder {
-    /// Returns this machine's records, and its copy of the other machine's.
+    /// Returns this machine's earnings folder, and the folder with its copy of the failover peer's earnings.
     pub fn both(ledger: &Path) -> [Self; 2] {
         ["earnings", "earnings/other"].map(|folder| Self(ledger.join(folder)))
     }
 
-    /// Returns the newest epoch in which either machine has made a block.
+    /// Returns the newest epoch in which this machine or its failover peer has produced a block.
     pub fn newest_epoch(ledger: &Path) -> io::Result<Option<Epoch>> {
         let [own, other] = Self::both(ledger).map(|records| epochs(&records.0));
         Ok(own?.into_iter().chain(other?).max())
     }
 
-    /// Returns the details of a block, and whether this machine has made it.
+    /// Returns a produced block's earnings details, and true if this machine and not its failover peer produced it.
     pub fn find(ledger: &Path, slot: Slot) -> io::Result<Option<(BlockDetail, bool)>> {
         for (records, is_own) in Self::both(ledger).iter().zip([true, false]) {
             if let Some(detail) = records.details_from(slot, 1)?.pop().filter(|detail| detail.earnings.slot == slot) {
@@ -66,7 +66,7 @@ impl EarningsFolder {
         Ok(None)
     }
 
-    /// Appends a block to the files of its epoch, and removes the details of old epochs.
+    /// Appends a produced block's earnings to its epoch's files, and deletes the detail files of old epochs.
     pub fn append(&self, block: &BlockDetail) -> io::Result<()> {
         let (details, epoch) = (self.0.join(DETAILS), block.earnings.epoch);
         fs::create_dir_all(&details)?;
@@ -102,7 +102,7 @@ impl EarningsFolder {
         Ok(found)
     }
 
-    /// Returns the slot of the newest block that has details.
+    /// Returns the slot of the newest produced block that has a detailed earnings record.
     pub fn newest_slot(&self) -> io::Result<Option<Slot>> {
         let folder = self.0.join(DETAILS);
         let Some(epoch) = epochs(&folder)?.pop() else { return Ok(None) };

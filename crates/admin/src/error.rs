@@ -6,7 +6,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// A refusal as it goes over the socket: exit status, reason, and remedy.
+/// The wire format of a refused admin request: the command's exit status, the reason and the remedy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AdminError {
     pub status: u8,
@@ -34,6 +34,6 @@ pub(super) fn stopping() -> ErrorObjectOwned {
     ErrorObjectOwned::owned(INTERNAL, "the validator is stopping", None::<()>)
 }
 
-/// Agave answers a refusal with "invalid params"; ours carries the exit status in `data`.
+/// The JSON-RPC code of a refused admin request: "invalid params", as in agave. We add the exit status in `data`.
 pub(super) const REFUSED: i32 = -32602;
 const INTERNAL: i32 = -32603;

@@ -1,6 +1,5 @@
-//! Keeps etcd's leadership on the owner's machine, for `--etcd-leader-follows-owner`.
-//!
-//! This only makes writes faster. Nothing waits for it, and a failure is only logged.
+//! Keeps etcd's Raft leader on the voting machine, for `--etcd-leader-follows-owner`. This only makes writes faster, so
+//! nothing waits for it, and a failure is only logged.
 
 use {
     arc_swap::ArcSwap,
@@ -14,7 +13,7 @@ use {
     tandem_status::NodeStatus,
 };
 
-/// Starts the background thread if the store's options ask for it. The thread ends when `status` is dropped.
+/// Starts the thread that moves etcd's leader to the voting machine, if enabled. It ends when `status` is dropped.
 pub fn follow_owner(kv: &EtcdKv, status: &Arc<ArcSwap<NodeStatus>>) -> Result<(), Failure> {
     if !kv.leader_follows_owner() {
         return Ok(());
@@ -41,10 +40,10 @@ fn run(kv: &EtcdKv, status: &Weak<ArcSwap<NodeStatus>>) {
     }
 }
 
-/// Decides when the owner next looks where etcd's leader is.
+/// The timer for the voting machine's next attempt to move etcd's leader to itself.
 #[derive(Default)]
 struct Schedule {
-    /// The term in which this node is ACTIVE, and the earliest time for the next attempt.
+    /// The failover term in which this node votes, and the earliest time for its next attempt to move etcd's leader.
     next: Option<(Option<u64>, Instant)>,
 }
 
@@ -58,7 +57,7 @@ impl Schedule {
         false
     }
 
-    /// Schedules the next attempt. `outcome` is `None` after a failure.
+    /// Schedules the next attempt to move etcd's leader here. `outcome` is `None` if the last one failed.
     fn record(&mut self, outcome: Option<LeadershipMove>, now: Instant) {
         let pause = match outcome {
             Some(LeadershipMove::Postponed) => POLL_EVERY,
@@ -71,19 +70,19 @@ impl Schedule {
     }
 }
 
-/// Returns true if this node is the owner and is neither in a leader window nor shortly before one.
+/// Returns whether this node is the voting machine, and is neither in nor shortly before its leader slots.
 fn is_good_moment(status: &NodeStatus) -> bool {
     let now = status.tip.max(status.cluster_tip);
     status.role == "ACTIVE" && status.next_leader_slot.is_none_or(|slot| slot.saturating_sub(now) > QUIET_SLOTS)
 }
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
-/// The first votes of a new owner, and the old owner's last writes, must not be disturbed.
+/// The wait after a failover before etcd's leader is moved, so that both machines' handover writes run undisturbed.
 const AFTER_TAKEOVER: Duration = Duration::from_secs(3);
 const RECHECK_EVERY: Duration = Duration::from_secs(5);
-/// A transfer delays votes, so a leadership that keeps drifting away is not chased more often than this.
+/// The shortest time between two transfers of etcd's leadership, because each transfer delays votes.
 const BETWEEN_MOVES: Duration = Duration::from_secs(60);
-/// Covers a transfer and one write that is lost in it, at slots of 200 ms.
+/// The slots before our leader slot in which etcd's leader is not moved. At 200 ms, they cover a move and a lost write.
 const QUIET_SLOTS: u64 = 8;
 
 #[cfg(test)]

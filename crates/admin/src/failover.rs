@@ -1,4 +1,4 @@
-//! The admin methods behind `validator failover`. Store calls run on blocking threads.
+//! The admin methods behind `validator failover`. Calls to the vote store run on blocking threads.
 
 use {
     crate::{
@@ -94,7 +94,7 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
     Ok(())
 }
 
-/// The most rounds in one rehearsal, so that it ends before the client's timeout.
+/// The most practice handovers in one `failover rehearse`, so that it ends before the client's timeout.
 const ROUNDS_MAX: u32 = 1_000;
 
 /// Reads the addresses that the machines of this vote account have announced to each other.
@@ -129,14 +129,14 @@ async fn require_recovery(context: &AdminContext, known: &Recovery) -> Reply<()>
     Err(refusal(failure.remedy("see `failover recover`; nothing was changed")))
 }
 
-/// Returns the last vote of an owner that took over after the store's loss, once all its lockouts have expired.
-/// Only then may a dead owner's tower be kept. Before that, the store may have lost its votes too, so the next owner
-/// must adopt the chain's tower and wait.
+/// Returns the last vote cast since the vote store lost data, once all its lockouts have expired. Only then may a dead
+/// machine's stored tower be kept. Before that, votes may be missing, so its successor must adopt the on-chain tower
+/// and wait.
 fn expired_vote(known: &Recovery) -> Option<u64> {
     known.voted_since.filter(|voted| voted.saturating_add(CHAIN_TOWER_HOLD_SLOTS) <= known.tip)
 }
 
-/// Sends the operator's override to the role stage. Returns whether the stored votes are kept.
+/// Forwards the operator's order to vote again despite a distrusted vote store. Returns whether its votes are kept.
 async fn recovery_override(context: &AdminContext, recovery_override: RecoveryOverride) -> Reply<bool> {
     ask::<Result<bool, Failure>>(context, |reply| FailoverRequest::RecoveryOverride { recovery_override, reply })
         .await?

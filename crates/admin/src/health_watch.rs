@@ -31,11 +31,11 @@ use {
     tandem_types::{MonoTime, Slot},
 };
 
-/// Holds the node's current state, from which the health verdict is computed.
+/// The node's current state, from which the health verdict is computed.
 pub struct Observation<'a> {
     pub now: MonoTime,
     pub node: &'a NodeStatus,
-    /// The presence record that this machine would write now.
+    /// The status record that this machine would now publish in etcd for its failover peer.
     pub here: PresenceRecord,
     pub store: StoreView<'a>,
     pub has_stake: bool,
@@ -46,9 +46,9 @@ pub struct Observation<'a> {
 
 #[derive(Clone, Copy)]
 pub enum StoreView<'a> {
-    /// No other machine shares the vote store.
+    /// The vote store is a local file, which no other machine shares.
     File,
-    /// Holds the latest read of etcd and the time at which it was sent.
+    /// The vote store is in etcd. The value is the latest read of the failover pair's state, with its request time.
     Etcd(Option<(MonoTime, &'a PairActivity)>),
 }
 
@@ -62,9 +62,9 @@ pub struct HealthWatch {
     /// The time of the last confirmed block, or the time at which the wait for the next one was restarted.
     progress_at: Option<MonoTime>,
     term: Option<u64>,
-    /// The current owner answers only for the slots after this one.
+    /// The slot after which missed votes and blocks count against the machine that now owns the identity.
     owner_since: Slot,
-    /// The last active owner, and when it was last seen active.
+    /// The machine that last voted with the staked identity, and when it was last seen active.
     last_active: Option<(Owner, MonoTime)>,
     preparing_since: Option<MonoTime>,
     link_missing_since: Option<MonoTime>,
@@ -74,7 +74,7 @@ pub struct HealthWatch {
     has_caught_up_standby: bool,
 }
 
-/// The verdict needs no more than this many of the identity's latest leader slots.
+/// The number of the validator's latest leader slots that are kept for the health checks.
 pub const LEADER_SLOTS_KEPT: usize = 32;
 
 impl HealthWatch {
@@ -83,7 +83,7 @@ impl HealthWatch {
         self.progress_at = Some(now);
     }
 
-    /// Returns the slot after which the owner of `term` answers for votes and blocks, once that term has been observed.
+    /// Returns the slot after which the identity's owner in failover `term` must vote and lead, if that term was seen.
     pub fn owner_since(&self, term: u64) -> Option<Slot> {
         (self.term == Some(term)).then_some(self.owner_since)
     }
@@ -96,7 +96,7 @@ impl HealthWatch {
         self.leader_slots.push_back(slot);
     }
 
-    /// Takes in the present state, and returns the verdict.
+    /// Records the node's current state, and returns the results of the health checks.
     pub fn observe(&mut self, observation: Observation<'_>) -> Health {
         let evidence = self.gather(observation);
         self.has_caught_up_standby = matches!(&evidence.standby, Standby::Running(standby)
@@ -111,29 +111,29 @@ impl HealthWatch {
         health
     }
 
-    /// Returns whether clients should use this machine. An owner leaves them to a standby that has caught up. The
-    /// pair's link shows the standby's end at once, long before its record in etcd does.
+    /// Returns whether clients should use this machine. The voting machine leaves them to a caught-up standby while the
+    /// two are connected, because a lost connection shows the standby's failure long before etcd does.
     pub fn is_serving(&self, node: &NodeStatus) -> bool {
         let is_linked = node.pair_link.as_ref().is_none_or(|link| link.is_connected);
         node.caught_up && !(node.term.is_some() && self.has_caught_up_standby && is_linked)
     }
 
-    /// Returns the machine that was active at the last observation.
+    /// Returns the machine that was voting with the staked identity at the last health check.
     pub fn owner(&self) -> Option<OwnerReport> {
         self.owner.clone()
     }
 
-    /// Returns what this machine publishes in its presence record for the others.
+    /// Returns the health data that this machine publishes in etcd for its failover peers.
     pub fn shared(&self) -> Option<SharedHealth> {
         serde_json::to_value(&self.report).ok()
     }
 
-    /// Returns the receivers of the other running machines, or `None` until it is known whether there are any.
+    /// Returns the running failover peers' notification receivers, or `None` until it is known whether peers exist.
     pub fn other_deliveries(&self) -> Option<OtherDeliveries> {
         self.other_deliveries.clone()
     }
 
-    /// Returns the machines that were part of the pair and are down.
+    /// Returns the known machines of the failover pair that are down.
     pub fn absent_machines(&self) -> Vec<AbsentMachine> {
         self.machines.absent()
     }
@@ -198,7 +198,7 @@ impl HealthWatch {
         }
     }
 
-    /// Makes this machine's own checks, and merges them with those of the others.
+    /// Runs this machine's health checks, and merges them with those that its failover peers have published.
     fn check_machines(&mut self, seen: &Observation<'_>, store_answers: bool) -> Vec<Check> {
         let host = &seen.here.host;
         let running = self.machines.except(host).filter(|(_, machine)| store_answers && !machine.is_down);
@@ -253,7 +253,7 @@ impl HealthWatch {
         }
     }
 
-    /// Keeps track of when the current owner began to answer for votes and blocks.
+    /// Tracks the slot from which the identity's current owner is responsible for votes and blocks.
     fn note_owner(&mut self, owner: &Owner, seen: &Observation<'_>, claim: Option<&OwnerRecord>) {
         let (now, node) = (seen.now, seen.node);
         let is_preparing = matches!(owner, Owner::Preparing { .. });
@@ -278,7 +278,7 @@ impl HealthWatch {
         }
     }
 
-    /// Keeps naming the last owner for the moment of a handover, when neither machine is known to be active.
+    /// Returns the identity's owner to report. In the brief gap of a handover, that is still the previous owner.
     fn bridge_handover(&mut self, owner: Owner, now: MonoTime) -> Owner {
         match (&owner, &self.last_active) {
             (Owner::Active { .. }, _) => self.last_active = Some((owner.clone(), now)),
@@ -326,14 +326,14 @@ fn is_linked(node: &NodeStatus) -> bool {
     node.pair_link.as_ref().is_some_and(|link| link.is_connected)
 }
 
-/// A node reads etcd every second, and at least every 2.5 s when it is slow. A read may take 2 s.
+/// The age of the last read at which etcd counts as unreachable. Reads start every 1 to 2.5 s, and may take 2 s.
 const STORE_SILENT: Duration = Duration::from_secs(6);
-/// The new owner's record is written and read within this time.
+/// How long a handover may show no voting machine. The new one's record in etcd is written and read in this time.
 const HANDOVER_MAX: Duration = Duration::from_secs(4);
-/// A validator that has caught up claims the identity within this time, if it is going to.
+/// The grace period in which a validator that has caught up claims the staked identity, if it is going to.
 const FIRST_CLAIM_MAX: Duration = Duration::from_secs(60);
 /// The time without a confirmed block after which the chain counts as stalled: five leader windows.
 const STALLED: Duration = Duration::from_secs(8);
 const CUT_OFF_SLOTS: Slot = 8;
-/// The blocks of a node that is further behind say nothing about the present.
+/// The most slots that a node may lag while its blocks still count as current for the health checks.
 const BEHIND_SLOTS_MAX: u64 = 32;

@@ -27,20 +27,20 @@ pub enum Setting {
     BlockEngine { url: Option<String>, chooses_region: bool },
     /// The URL of the BAM node, or `None` to turn BAM off.
     Bam(Option<String>),
-    /// These addresses get a copy of the shreds of our own blocks.
+    /// The addresses that get a copy of the shreds of our own blocks.
     OwnShredReceivers(Vec<SocketAddr>),
-    /// These addresses get a copy of the shreds that we retransmit.
+    /// The addresses that get a copy of the shreds that we retransmit.
     RetransmitShredReceivers(Vec<SocketAddr>),
-    /// The transaction ports treat these nodes as if they had this stake.
+    /// The stakes by node identity that the TPU uses in place of the real ones.
     StakeOverrides(HashMap<Pubkey, u64>),
-    /// A block's compute units are released over this time. Zero turns pacing off.
+    /// The time over which the scheduler spreads a block's compute unit budget. Zero turns pacing off.
     PacingFillTime(Duration),
 }
 
-/// Applies a setting to the node, or says why not.
+/// A callback that applies a block production setting to the running node.
 pub type ChangeSetting = Box<dyn Fn(Setting) -> Result<(), Failure> + Send + Sync>;
 
-/// BAM ends the session of a leader whose round trip is longer, and bars its address for five minutes.
+/// The longest round trip that Jito's BAM allows. It disconnects a slower leader and bans its address for 5 minutes.
 pub const BAM_ROUND_TRIP_MAX_US: u64 = 30_000;
 
 /// Splits a list of addresses at its commas.
@@ -54,7 +54,7 @@ pub fn resolve_receiver(name: &str) -> Result<SocketAddr, String> {
     found.find(SocketAddr::is_ipv4).ok_or_else(|| format!("{name} has no IPv4 address"))
 }
 
-/// Each kind of shred receiver has at most this many addresses.
+/// The most addresses in each list of extra shred receivers (for own and for retransmitted shreds).
 pub const SHRED_RECEIVERS_MAX: usize = 32;
 
 /// Reads agave's YAML file, in which `staked_map_id` maps identities to lamports.

@@ -125,7 +125,7 @@ fn identity_params<K: DeserializeOwned>(params: &Params<'_>) -> Reply<(K, Identi
     Ok((key, IdentityFlags { require_tower, may_adopt: sequence.optional_next()? == Some(false) }))
 }
 
-/// Merges the bytes of a vote history or tower file into the store.
+/// Merges the bytes of a vote history or tower file into the vote store.
 async fn import(context: &AdminContext, params: &Params<'_>) -> Reply<ImportReport> {
     let (reply, answer) = oneshot::channel();
     let (bytes, watermark) = params.parse()?;
@@ -213,5 +213,5 @@ fn invalid(reason: &str, remedy: Option<&str>) -> ErrorObjectOwned {
 }
 
 const TAKING_OVER: [&str; 3] = ["ACQUIRED", "RECOVERED", "CAUGHT_UP"];
-/// A handover that takes longer than this is stuck: the intent deadline is 2 s and catching up has its own limit.
+/// The time after which an identity handover counts as stuck. A takeover request has 2 s, and catch-up its own limit.
 const HANDOVER_TIME_MAX: Duration = Duration::from_secs(120);

@@ -1,5 +1,4 @@
-//! The state of the pair for people: the health verdict, both machines, the newest slots and the changes of owner. The
-//! screen of `monitor` and the dashboard both show this report.
+//! The failover pair's report for `monitor` and the dashboard: health, machines, recent slots and handovers.
 
 use {
     crate::{
@@ -28,7 +27,6 @@ use {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PairReport {
     pub at_unix_ms: u64,
-    /// The health verdict in one line.
     pub headline: Headline,
     /// The health checks. A validator of an earlier version reports none.
     #[serde(default)]
@@ -39,13 +37,13 @@ pub struct PairReport {
     /// The vote store's state, or `None` if etcd is not used or does not answer.
     pub store: Option<StoreReport>,
     pub store_error: Option<String>,
-    /// The newest changes of owner and notes of operators, the newest last.
+    /// The latest handovers of the staked identity and the operators' notes, oldest first.
     pub events: Vec<HistoryEntry>,
     /// The most recent finalized slots, oldest first.
     pub slots: Vec<SlotLine>,
 }
 
-/// A machine of the pair, as it describes itself. One that has stopped writing to etcd has the role SILENT.
+/// The self-reported status of one failover machine. One that has stopped writing to etcd has the role SILENT.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MachineLine {
     pub host: String,
@@ -56,18 +54,18 @@ pub struct MachineLine {
     pub tip: Option<Slot>,
     pub caught_up: bool,
     pub term: Option<u64>,
-    /// Says whether the machine would take over automatically. It is `None` if automatic failover is off there.
+    /// A text on whether the machine would take over automatically, or `None` if its automatic failover is off.
     pub auto: Option<String>,
     pub version: Option<String>,
-    /// The commit that its binary was built from, if it reports one.
+    /// The git commit that the machine's validator binary was built from, if it reports one.
     #[serde(default)]
     pub commit: Option<String>,
-    /// The time at which a machine with the role SILENT was last heard from.
+    /// The time at which the machine was last heard from, if it has stopped writing to etcd.
     #[serde(default)]
     pub absent_since_unix_ms: Option<u64>,
     #[serde(default)]
     pub problems: Vec<String>,
-    /// Is true if the machine would lose votes or blocks as the owner.
+    /// Whether the machine would miss votes or blocks if it held the staked identity.
     #[serde(default)]
     pub is_unfit: bool,
 }
@@ -78,8 +76,8 @@ pub fn describe_build(version: Option<&str>, commit: Option<&str>) -> String {
     format!("version {}{commit}", version.unwrap_or("unknown"))
 }
 
-/// Rewords the outlook of automatic failover or the end of a term for people. The JSON and the store keep the original
-/// texts, because scripts and older versions read them.
+/// Rewords for display the status of automatic failover, or the reason why a machine gave up the identity. JSON output
+/// and the vote store keep the original texts, because scripts and older versions read them.
 pub fn in_plain_words(text: &str) -> String {
     let text = text.strip_prefix("cause=").and_then(|rest| rest.split_once("; ")).map_or(text, |(_, reason)| reason);
     text.replace("would not promote: the owner speaks", "ready to take over")
@@ -94,7 +92,7 @@ pub struct PairView {
 }
 
 impl PairView {
-    /// Creates the source of pair reports. Without etcd, they cover only this machine.
+    /// Creates the source of status reports on the failover pair. Without etcd, they cover only this machine.
     pub fn new(
         status: Arc<ArcSwap<NodeStatus>>,
         inspector: Option<Arc<StoreInspector>>,
@@ -109,7 +107,7 @@ impl PairView {
         self.status.load().term.is_some() && self.report().machines.iter().any(is_ready)
     }
 
-    /// Returns the pair report, and may block on etcd. A cache limits the reads to about two per second.
+    /// Returns the failover pair's status, and may block on etcd. A cache limits the reads to about two per second.
     pub fn report(&self) -> Arc<PairReport> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((at, report)) = &*last
@@ -230,7 +228,7 @@ impl PairReport {
         machines
     }
 
-    /// Replaces the machines' names in the store, which contain their ledger paths, by short ones.
+    /// Shortens the machine names in this report, which the vote store records as `HOSTNAME:LEDGER_PATH`.
     fn shorten(&mut self) {
         let machines = self.machines.iter().map(|machine| &machine.host);
         let names = ShortNames::new(machines.chain(self.events.iter().map(|event| &event.host)));
@@ -259,7 +257,7 @@ pub(crate) mod tests {
         tandem_types::Keypair,
     };
 
-    /// Returns the view of a single machine with a file store.
+    /// Returns a status report source for tests, with one machine and a file-based vote store.
     pub fn view() -> Arc<PairView> {
         let status = NodeStatus::starting(&Keyring::new(Keypair::new()));
         let line = SlotLine { slot: 7, owner: None, leads: true, has_block: true, vote: None };

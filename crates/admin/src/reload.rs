@@ -12,20 +12,19 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Replaces the values of `--allow-unknown-feature` and `--feature`, or says why not.
+/// A callback that replaces the values of `--allow-unknown-feature` and `--feature` in the running node.
 pub type SetFeatures = Box<dyn Fn(&[Pubkey], &[String]) -> Result<(), String> + Send + Sync>;
 
-/// The values of each flag that was given. `Debug` leaves the values out, because some are tokens.
+/// The values of each command-line flag that was given. `Debug` omits them, because some are secret tokens.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct FlagValues(pub BTreeMap<String, Vec<String>>);
 
-/// The configuration that a validator uses at the moment.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RunningConfig {
-    /// Holds the flags as they were at the start.
+    /// The command-line flags with which the validator was started.
     pub flags: FlagValues,
     pub authorized_voters: Vec<String>,
-    /// Is `None` if this validator cannot change its endpoints while it runs.
+    /// The etcd endpoints in use, or `None` if this validator cannot change them while it runs.
     pub etcd_endpoints: Option<Vec<String>>,
     /// The settings for new feature gates, or `None` if this validator cannot change them while it runs.
     #[serde(default)]
@@ -35,11 +34,11 @@ pub struct RunningConfig {
 /// The differences between a running validator and its configuration file.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ConfigChanges {
-    /// Lists the keys that `validator reload` applies.
+    /// The changed configuration keys that `validator reload` can apply.
     pub reloadable: Vec<String>,
-    /// Lists the keys that take effect only at a restart.
+    /// The changed configuration keys that take effect only at a restart.
     pub restart: Vec<String>,
-    /// Lists the authorized voters that are loaded, and that a restart would lose.
+    /// The authorized voters that are loaded now, and that a restart would lose.
     pub unsaved_voters: Vec<String>,
 }
 

@@ -41,7 +41,7 @@ impl RpcClient {
         Ok(Self { url: url.to_owned(), agent: config.build().into() })
     }
 
-    /// Returns the page at the URL as text. It may have 10 MB.
+    /// Fetches this client's URL with HTTP GET, and returns a body of up to 10 MB as text.
     pub fn get(&self) -> Result<String, RpcError> {
         let text = self.agent.get(&self.url).call().and_then(|mut response| response.body_mut().read_to_string());
         text.map_err(|error| RpcError::Transport { url: self.url.clone(), reason: error.to_string() })

@@ -112,9 +112,9 @@ pub fn params(keypair: &Keypair, more: &[&str]) -> Zeroizing<String> {
 }
 
 const KEY_BYTES: usize = 64;
-/// The longest array whose length is still counted for the error message.
+/// The longest JSON array, sent as a keypair, whose length is still counted for the error message.
 const NUMBERS_MAX: usize = 1_024;
-/// The capacity for the parameters. The key's 64 numbers and commas take at most 256 bytes.
+/// The buffer size for JSON-RPC parameters with a keypair, whose 64 numbers and commas take at most 256 bytes.
 const TEXT_BYTES_MAX: usize = 512;
 
 #[cfg(test)]

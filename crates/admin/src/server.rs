@@ -47,14 +47,13 @@ pub struct AdminServer {
 
 struct Service {
     methods: Methods,
-    /// This is set while the validator is starting.
+    /// The startup progress to report. It is set only while the validator is starting.
     startup: Option<Startup>,
 }
 
 impl AdminServer {
-    /// Listens on `<ledger>/admin.rpc`, mode 0600. The ledger's lock is held by this process, so a socket file that is
-    /// already there was left by a process that died.
-    /// Of more than `connections_max` connections the one that has been quiet longest is closed.
+    /// Listens on `<ledger>/admin.rpc` with mode 0600. An existing socket file is stale, because this process holds the
+    /// ledger's lock. Beyond `connections_max` connections, the one that has been idle longest is closed.
     pub fn start(
         ledger: &Path,
         context: AdminContext,

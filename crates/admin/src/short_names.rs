@@ -1,12 +1,12 @@
-//! Shortens the names of machines for people. In the store a name is `HOSTNAME:LEDGER_PATH`.
+//! Shortens machine names for display. The vote store records them as `HOSTNAME:LEDGER_PATH`.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-/// Maps full names to as much of them as tells the machines apart.
+/// A map from full machine names (`HOSTNAME:LEDGER_PATH`) to short ones that are still distinct.
 pub(crate) struct ShortNames(Vec<(String, String)>);
 
 impl ShortNames {
-    /// Chooses the host names if they differ, else the ledger folders, else the full names.
+    /// Shortens machine names to their host names if those differ, else to their ledger folders, else not at all.
     pub fn new<'a>(names: impl Iterator<Item = &'a String>) -> Self {
         let full: BTreeSet<&str> = names.map(String::as_str).filter(|name| name.contains(':')).collect();
         let shorteners: [fn(&str) -> Option<&str>; 2] = [|name| name.split(':').next(), |name| name.rsplit('/').next()];
@@ -23,7 +23,7 @@ impl ShortNames {
         Self(Vec::new())
     }
 
-    /// Replaces each full name in the text.
+    /// Replaces each full machine name in `text` by its short name.
     pub fn apply(&self, text: &mut String) {
         for (full, short) in &self.0 {
             if text.contains(full) {

@@ -17,7 +17,7 @@ use {
     tandem_env::{exit::Status, machine::format_size},
 };
 
-/// Holds the current phase of a start. Clones share it.
+/// The current phase of the validator's startup, which all clones share.
 #[derive(Clone, Default)]
 pub struct Startup(Arc<Mutex<Option<Phase>>>);
 
@@ -25,18 +25,18 @@ struct Phase {
     name: &'static str,
     unit: &'static str,
     began: Instant,
-    /// A resumed download does not begin at zero, and only what came since counts for the rate.
+    /// The progress when this startup phase began. The rate excludes it, as a resumed download does not begin at zero.
     done_at_first: u64,
     done: u64,
     total: u64,
 }
 
-/// The answer of `tandemStartup`.
+/// The validator's startup progress, as the admin method `tandemStartup` returns it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(alias = "ValidatorStartProgress")]
 pub struct StartupReport {
     pub phase: String,
-    /// `done`, `total` and `per_second` count in this unit. It is empty for a phase that counts nothing.
+    /// The unit of `done`, `total` and `per_second`. It is empty for a startup phase without measurable progress.
     pub unit: String,
     pub done: u64,
     pub total: Option<u64>,
@@ -59,17 +59,17 @@ impl Startup {
         }
     }
 
-    /// Records that the validator runs.
+    /// Records that the validator has finished starting.
     pub fn finish(&self) {
         *self.phase() = None;
     }
 
-    /// Returns `None` once the validator runs.
+    /// Returns the startup progress, or `None` once the validator has finished starting.
     pub fn report(&self) -> Option<StartupReport> {
         self.phase().as_ref().map(|phase| phase.report(phase.began.elapsed()))
     }
 
-    /// Returns the report for the dashboard, as fields and as one line of text.
+    /// Returns the startup progress as JSON for the dashboard, both as fields and as one line of text.
     pub fn to_json(&self) -> String {
         let report = self.report();
         json!({ "text": report.as_ref().map(ToString::to_string), "startup": report }).to_string()
@@ -92,7 +92,7 @@ impl Phase {
 }
 
 impl StartupReport {
-    /// Asks the validator of `ledger`. Returns `None` if none answers, or if it has finished its start.
+    /// Queries the startup progress of `ledger`'s validator. Returns `None` if none answers or startup is over.
     pub fn ask(ledger: &Path) -> Option<Self> {
         AdminClient::connect_within(ledger, Duration::from_secs(3)).ok()?.call(METHOD, json!([])).ok()?
     }
@@ -119,7 +119,7 @@ impl fmt::Display for StartupReport {
     }
 }
 
-/// Returns the methods of a starting validator.
+/// Returns the admin RPC methods that are available during startup.
 pub(crate) fn methods(startup: Startup) -> RpcModule<Startup> {
     let mut module = RpcModule::new(startup);
     let unique = "invariant: every method has a name of its own";
@@ -129,7 +129,7 @@ pub(crate) fn methods(startup: Startup) -> RpcModule<Startup> {
     module
 }
 
-/// Turns the reply to a method that a starting validator does not have into a refusal that says why.
+/// Replaces a "method not found" reply by an error that says that the validator is still starting.
 pub(crate) fn explain(startup: &Startup, reply: String) -> String {
     let mut parsed: Value = serde_json::from_str(&reply).unwrap_or_default();
     if parsed["error"]["code"] != METHOD_NOT_FOUND_CODE {

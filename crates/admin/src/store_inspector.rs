@@ -22,41 +22,41 @@ use {
     tokio::sync::oneshot,
 };
 
-/// A failover request that only the role stage can answer.
+/// An admin request about failover that only the node's failover state machine can answer.
 pub enum FailoverRequest {
     Plan {
         identity: Option<Pubkey>,
         facts: Box<StoreFacts>,
-        /// The newest vote that the node knew of before `facts` were read.
+        /// The newest vote that the node knew of before it read the vote store for this handover plan.
         known_vote: Option<Slot>,
         reply: oneshot::Sender<report::PlanReport>,
     },
     Recovery {
         reply: oneshot::Sender<Recovery>,
     },
-    /// An operator overrides the store's quarantine. The reply is true if the stored votes are kept.
+    /// An operator's order to vote again despite a distrusted vote store. The reply is true if its votes are kept.
     RecoveryOverride {
         recovery_override: RecoveryOverride,
         reply: oneshot::Sender<Result<bool, Failure>>,
     },
 }
 
-/// The pair's staked identity, once it is known. A secondary learns it from the vote account.
+/// The failover pair's staked identity, once it is known. A standby learns it from the vote account.
 pub type SharedIdentity = Arc<ArcSwapOption<Pubkey>>;
 
 pub struct StoreInspector {
     pub kv: EtcdKv,
     pub genesis_hash: Hash,
-    /// The chain of the running node. Without one, the chain in which the identity was last used is read.
+    /// The chain whose vote store records are read. `None` selects the one on which the identity was last used.
     pub chain: Option<ChainFork>,
     pub pair_identity: SharedIdentity,
-    /// The vote account, or `None` for that of the identity's last claim.
+    /// The vote account, or `None` to use the one that was recorded when a machine last claimed the identity.
     pub vote_account: Option<Pubkey>,
     /// This machine's name, as the failover history records it.
     pub host: String,
 }
 
-/// Timeouts for store calls. They are short, because an operator is waiting.
+/// The timeouts for calls to the vote store. They are short, because an operator is waiting.
 const LIMITS: Limits = Limits { call_deadline: Duration::from_millis(1_000), write_timeout: Duration::from_secs(3) };
 
 impl StoreInspector {
@@ -83,7 +83,7 @@ impl StoreInspector {
         })
     }
 
-    /// Reads the pair's owner, heartbeat, hold and machines from the vote store.
+    /// Reads from the vote store the identity's owner, its heartbeat, any pause of failover, and the machines.
     pub fn view(&self) -> Result<StoreReport, Failure> {
         let mut store = self.store()?;
         let snapshot = store.read().map_err(failure)?;
@@ -91,12 +91,12 @@ impl StoreInspector {
         Ok(StoreReport::of(store.describe(), self.identity()?, &snapshot, &pulse, wall_clock()))
     }
 
-    /// Reads the store's state in the form that the role machine needs to plan a handover.
+    /// Reads the vote store's state in the form that the failover state machine needs to plan a handover.
     pub fn facts(&self) -> Result<StoreFacts, Failure> {
         self.store()?.read().map(|snapshot| snapshot.facts()).map_err(failure)
     }
 
-    /// Reads the past terms and the operators' notes, oldest first.
+    /// Reads the history of which machine owned the identity, with the operators' notes, oldest first.
     pub fn history(&self) -> Result<HistoryReport, Failure> {
         let mut store = self.store()?;
         let terms = store.history().map_err(failure)?;
@@ -105,12 +105,12 @@ impl StoreInspector {
         Ok(history)
     }
 
-    /// Reads the hold on automatic failover, which may be off or expired.
+    /// Reads the operator's pause (hold) of automatic failover. The returned record may be switched off or expired.
     pub fn hold(&self) -> Result<Option<HoldRecord>, Failure> {
         self.store()?.pulse().map(|pulse| pulse.hold.map(|hold| hold.value)).map_err(failure)
     }
 
-    /// Sets or ends the hold on automatic failover. Without `lasts`, a hold never expires.
+    /// Pauses or resumes automatic failover. Without `lasts`, the pause never expires.
     pub fn set_hold(&self, on: bool, reason: String, lasts: Option<Duration>) -> Result<HoldRecord, Failure> {
         let at = wall_clock();
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
@@ -124,7 +124,7 @@ impl StoreInspector {
         rehearse::rehearse(self, rounds)
     }
 
-    /// Returns the store's part of the recovery report. A running node adds what the chain shows.
+    /// Returns the vote store's part of the `failover recover` report. A running node adds the on-chain votes.
     pub fn recovery(&self) -> Result<RecoverReport, Failure> {
         Ok(match self.store()?.read() {
             Ok(snapshot) => RecoverReport::of_store(self.kv_name(), &snapshot),
@@ -138,7 +138,7 @@ impl StoreInspector {
     }
 }
 
-/// Converts a store error into a command failure with the matching exit status.
+/// Converts a vote store error into a command failure with the matching exit status.
 pub fn failure(error: StoreError) -> Failure {
     match &error {
         StoreError::Unavailable { .. } => Failure::caused(Status::StoreLost, &error)

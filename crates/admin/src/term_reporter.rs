@@ -1,4 +1,4 @@
-//! Completes the history in etcd: the cost of each change of owner, and what happened to this machine as the owner.
+//! Adds to the failover history in etcd the votes and blocks that each handover missed, and why this machine failed.
 
 use {
     crate::store_inspector::{StoreInspector, report::HistoryEntry, terms::SlotCounts},
@@ -13,30 +13,30 @@ use {
     tandem_status::NodeStatus,
 };
 
-/// Lists the terms in the store's history whose cost is final, each with that cost if this process has seen it.
+/// A callback that lists the finalized handovers by term, each with its vote and block counts if this node saw them.
 pub type FinalCosts = Box<dyn Fn(&[HistoryEntry]) -> Vec<(u64, Option<SlotCounts>)> + Send>;
 
 pub struct TermReporter {
     inspector: Arc<StoreInspector>,
     final_costs: FinalCosts,
-    /// Holds the term that this machine owns and the id of its boot, so that the next process can tell what happened.
+    /// The file with this machine's failover term and boot id, from which the next process infers how this one ended.
     file: PathBuf,
     owned: Option<u64>,
-    /// Lists the terms of this machine that have ended, each with what to store unless it was released in order.
+    /// The ended terms in which this machine owned the identity, each with the cause to report if it did not hand over.
     ended: Vec<(u64, String)>,
-    /// Costs are stored, or cannot be known here, up to this term.
+    /// The failover term up to which each handover's missed votes and blocks are stored, or cannot be known here.
     reported: u64,
 }
 
 impl TermReporter {
-    /// Reads what the last process on this ledger has left.
+    /// Creates the reporter, and reads from `ledger` whether the previous process ended while it owned the identity.
     pub fn new(inspector: Arc<StoreInspector>, final_costs: FinalCosts, ledger: &Path) -> Self {
         let file = ledger.join("owned-term");
         let ended = fs::read_to_string(&file).ok().and_then(|text| explain_end(&text, &boot_id()));
         Self { inspector, final_costs, file, owned: None, ended: ended.into_iter().collect(), reported: 0 }
     }
 
-    /// Runs until the node stops. etcd is asked only while a report is outstanding.
+    /// Writes reports on past handovers to etcd until the node stops. It calls etcd only while a report is pending.
     pub async fn run(mut self, status: Weak<ArcSwap<NodeStatus>>) {
         while let Some(status) = status.upgrade() {
             let step = tokio::task::spawn_blocking(move || {
@@ -96,7 +96,7 @@ impl TermReporter {
     }
 }
 
-/// Returns the term in the text of `owned-term`, and what must have happened to the process that wrote it.
+/// Parses the `owned-term` file. Returns the previous process's failover term, and how that process must have ended.
 fn explain_end(text: &str, boot_id: &str) -> Option<(u64, String)> {
     let (term, earlier_boot) = text.trim().split_once(' ')?;
     let what = if earlier_boot == boot_id {

@@ -24,7 +24,7 @@ use {
     tempfile::TempDir,
 };
 
-/// The seed of the only key for which the mock role stage refuses to take over.
+/// The seed of the only keypair that the mock validator refuses as its new identity.
 const JUNK: u8 = 66;
 
 struct Bench {

@@ -37,7 +37,7 @@ pub fn skipped_slot(message: &[u8]) -> Option<u64> {
     read(message).filter(|(_, kind, _)| *kind == Kind::Skip).map(|(slot, ..)| slot)
 }
 
-/// Holds the votes by slot, each once for each voter.
+/// The audited Alpenglow votes by slot, without repeats from the same voter.
 #[derive(Default)]
 pub struct AlpenglowVotes(BTreeMap<u64, Vec<SeenVote>>);
 
@@ -46,7 +46,7 @@ struct SeenVote {
     /// The shred version, or `None` for a vote from a vote history. Votes for different versions do not conflict.
     version: Option<u16>,
     voter: Voter,
-    /// The last bytes of the signature, which are enough to compare two.
+    /// The last bytes of the vote's BLS signature, which are enough to tell two signatures apart.
     signature: [u8; 16],
     place: Location,
 }

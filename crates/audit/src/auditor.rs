@@ -34,7 +34,7 @@ pub struct Auditor {
     /// Whether any vote came from a capture or ledger, which does not show the order of sending.
     unordered: bool,
     alpenglow_votes: AlpenglowVotes,
-    /// Is false if all Alpenglow votes are taken to be of one validator.
+    /// Whether the Alpenglow votes may come from several validators. If not, all count as one validator's.
     splits_voters: bool,
     blocks: Blocks,
     machines: usize,
@@ -62,13 +62,13 @@ impl Auditor {
         Self { splits_voters: true, ..self }
     }
 
-    /// Adds one machine's release log under a generated name. Call it once for each machine.
+    /// Adds one machine's log of sent votes and shreds under a generated name. Call it once for each machine.
     pub fn add_machine(&mut self, records: Vec<Record>) {
         let name = format!("machine {}", self.machines);
         self.add_log(&name, records);
     }
 
-    /// Adds the release log of the machine called `name`.
+    /// Adds the log of the votes and shreds that the machine called `name` has sent.
     pub fn add_log(&mut self, name: &str, records: Vec<Record>) {
         let source = self.places.add(name, "record");
         let machine = self.machines;

@@ -20,14 +20,14 @@ impl BlockReader {
         }
     }
 
-    /// Hands each transaction to `take`, with the index of the first shred of its batch. Returns how many batches had a
-    /// hole, or held something that could not be read to its end.
+    /// Passes each transaction to `take`, with the first shred index of its entry batch. Returns how many entry batches
+    /// lacked a shred or could not be parsed.
     pub fn transactions(&self, mut take: impl FnMut(u32, &Transaction<'_>)) -> u64 {
         self.batches(|start, batch| read_batch(batch, start, &mut take).is_some())
     }
 
-    /// Hands each complete batch to `read`, with the index of its first shred. Returns how many batches had a hole or
-    /// made `read` return false.
+    /// Passes each complete entry batch to `read`, with its first shred index. Returns how many entry batches lacked a
+    /// shred or made `read` return false.
     pub fn batches(&self, mut read: impl FnMut(u32, &[u8]) -> bool) -> u64 {
         let mut unread = 0;
         let (mut batch, mut start, mut next, mut whole) = (Vec::new(), 0, 0, true);
@@ -47,7 +47,7 @@ impl BlockReader {
     }
 }
 
-/// An entry batch: a count, then for each entry the number of hashes, the hash, and its transactions.
+/// Passes an entry batch's transactions to `take`. After a count, each entry has a hash count, hash and transactions.
 fn read_batch(bytes: &[u8], start: u32, take: &mut impl FnMut(u32, &Transaction<'_>)) -> Option<()> {
     let mut reader = Reader(bytes);
     for _ in 0..reader.count()? {

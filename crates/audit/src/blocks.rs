@@ -45,7 +45,7 @@ struct SeenShred {
 }
 
 impl Blocks {
-    /// Adds a shred and returns true, if `identities` is empty or has its signer. `machine` is its release log's index.
+    /// Adds a shred and returns true, if `identities` is empty or has its signer. `machine` is its sender's index.
     pub fn add(
         &mut self,
         shred: &ShredView<'_>,

@@ -18,7 +18,7 @@ use {
 pub enum RecordKind {
     Vote = 1,
     Shred = 2,
-    /// An Alpenglow vote message. It must be written with its vote store position.
+    /// An Alpenglow vote message. Its record must identify the vote store write that authorized it.
     AlpenglowVote = 3,
 }
 
@@ -26,7 +26,7 @@ pub enum RecordKind {
 pub struct Record {
     pub kind: RecordKind,
     pub unix_nanos: u64,
-    /// The vote store position, or `None` in logs of older versions.
+    /// The vote store write that authorized this vote or shred, or `None` in logs of older versions.
     pub position: Option<RecordPosition>,
     pub bytes: Vec<u8>,
 }
@@ -94,7 +94,7 @@ impl ReleaseLog {
     }
 }
 
-/// Reads all records of a release log. A truncated last record is ignored, because its content was never sent.
+/// Reads a log of sent votes and shreds. A truncated last record is ignored, because its content was never sent.
 pub fn read_log(path: &Path) -> Result<Vec<Record>, LogError> {
     let bytes = std::fs::read(path).map_err(|source| LogError::Io { path: path.to_owned(), source })?;
     let mut reader = Reader(&bytes);
@@ -135,7 +135,7 @@ fn whole_bytes(path: &Path, file: &File, length: u64) -> Result<u64, LogError> {
     Ok(whole)
 }
 
-/// Returns whether a release log may begin with these bytes. An empty file is a valid log.
+/// Returns whether a log of sent votes and shreds may begin with these bytes. An empty file is a valid log.
 pub(crate) fn is_log_prefix(bytes: &[u8]) -> bool {
     bytes.first().is_none_or(|kind| kind_of(*kind).is_some())
 }

@@ -13,17 +13,17 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// The parent that a marker names.
+/// The new parent block that an UpdateParent marker (SIMD-0337) names.
 #[derive(Clone, Copy)]
 pub struct UpdateParent {
     slot: u64,
     id: [u8; 32],
 }
 
-/// Finds the markers among the data shreds of one block, which may come in any order. `T` says where one was seen.
+/// A finder of UpdateParent markers in one block's data shreds, in any order. `T` says where a shred was seen.
 pub struct Markers<T> {
-    /// The first shreds of FEC sets that parse as a marker, by index. In the middle of a batch these are bytes of a
-    /// transaction, which anybody can choose.
+    /// The first shreds of FEC sets that parse as an UpdateParent marker, by index. One in the middle of an entry batch
+    /// is no marker, but transaction bytes that anybody can choose.
     candidates: BTreeMap<u32, (UpdateParent, T)>,
     /// The indexes of the shreds that have the data-complete flag.
     batch_ends: BTreeSet<u32>,
@@ -36,7 +36,7 @@ impl<T> Default for Markers<T> {
 }
 
 impl<T: Copy> Markers<T> {
-    /// Looks at one data shred.
+    /// Records whether a data shred ends an entry batch or may hold an UpdateParent marker.
     pub fn add(&mut self, shred: &ShredView<'_>, seen: T) {
         if shred.ends_batch {
             self.batch_ends.insert(shred.index);
@@ -48,7 +48,7 @@ impl<T: Copy> Markers<T> {
         }
     }
 
-    /// Returns the markers that are known to begin a batch, in the block's order.
+    /// Returns the UpdateParent markers that are known to begin an entry batch, in block order.
     pub fn updates(&self) -> impl Iterator<Item = (UpdateParent, T)> {
         let begins_batch = |index: u32| index.checked_sub(1).is_some_and(|before| self.batch_ends.contains(&before));
         self.candidates.iter().filter(move |(index, _)| begins_batch(**index)).map(|(_, found)| *found)
@@ -56,8 +56,8 @@ impl<T: Copy> Markers<T> {
 }
 
 impl UpdateParent {
-    /// Returns the id of the block with this marker. The tree's leaves are the roots of all sets, those before the
-    /// marker included, and then one leaf for the new parent and the number of sets.
+    /// Returns the id of a block with this UpdateParent marker. Its Merkle leaves are the roots of all FEC sets, even
+    /// those before the marker, and then one leaf for the new parent and the number of FEC sets.
     pub fn block_id(self, set_roots: Vec<[u8; 32]>) -> [u8; 32] {
         let mut level = set_roots;
         let parent = Sha256::new().chain_update(self.slot.to_le_bytes()).chain_update(self.id);

@@ -48,7 +48,7 @@ pub struct Finding {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Item {
     pub what: String,
-    /// The input file and the position in it where the item was seen.
+    /// The input file and the position in it where the vote or shred was seen.
     pub seen: String,
 }
 
@@ -106,12 +106,12 @@ pub struct Location {
     pub number: u64,
 }
 
-/// The name of each input, with the unit in which its items are numbered.
+/// The name of each audited file, with the word for its numbered items, such as "packet".
 #[derive(Default)]
 pub struct InputNames(Vec<(String, &'static str)>);
 
 impl InputNames {
-    /// Registers an input and returns its index.
+    /// Registers an audited file and returns its index. `unit` is the word for its items, such as "packet".
     pub fn add(&mut self, name: &str, unit: &'static str) -> usize {
         self.0.push((name.to_owned(), unit));
         self.0.len() - 1

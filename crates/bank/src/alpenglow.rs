@@ -166,7 +166,7 @@ pub struct GenesisCertificate {
 
 const NS_PER_SECOND: i64 = 1_000_000_000;
 
-/// The genesis certificate's address. Like the next three, it is a PDA of Alpenglow's feature id.
+/// The address of Alpenglow's genesis certificate. Like its other state accounts, it is a PDA of the feature id.
 pub(crate) const CERTIFICATE: Pubkey = Pubkey::from_str_const("42Ym56TQ7AKFThRv5nyoSABq5ZPgE2TLKo8BALZEtoU1");
 pub(crate) const TIME: Pubkey = Pubkey::from_str_const("GaGQ2vyb3xuUwjKiq9tQQWoqhzWYh7LbiLXvqG2sUzzG");
 pub(crate) const INFLATION: Pubkey = Pubkey::from_str_const("3vJzniWALu2qGFJ1ZY6JD3Y2ZmA5zWqmVdDX7yBXHgu7");

@@ -134,7 +134,7 @@ impl EpochEntry {
     }
 }
 
-/// The values that every batch needs from the feature set, computed in advance.
+/// The values that every transaction batch needs from the feature set, computed in advance.
 #[derive(Clone)]
 pub(crate) struct RuntimeCaches {
     pub(crate) svm_features: SVMFeatureSet,

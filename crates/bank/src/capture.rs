@@ -9,11 +9,11 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Counts the bytes that were captured and that the stream has not taken yet. It is unset on a node without a stream.
+/// The bytes of captured account writes that the gRPC stream has not consumed yet. It is unset without a stream.
 #[derive(Default)]
 pub(crate) struct WriteCapture(OnceLock<Arc<AtomicUsize>>);
 
-/// Holds the accounts as a transaction has left them. They count against the limit until this is dropped.
+/// The accounts that one transaction wrote, for the gRPC stream. They count against its memory limit until dropped.
 #[derive(Clone, Debug)]
 pub struct CapturedWrites {
     pub accounts: Vec<(Pubkey, AccountSharedData)>,
@@ -35,8 +35,8 @@ impl WriteCapture {
         self.0.get().is_some()
     }
 
-    /// Splits a batch's writes at the `ends` of its transactions. Returns nothing if they would exceed the limit, which
-    /// a block can do by writing one large account many times.
+    /// Splits a batch's account writes by transaction at `ends`, for the gRPC stream. Returns nothing above the
+    /// stream's memory limit, which a block can reach by writing one large account many times.
     pub(crate) fn take(&self, accounts: Vec<(Pubkey, AccountSharedData)>, ends: &[usize]) -> Vec<CapturedWrites> {
         let Some(in_flight) = self.0.get() else { return Vec::new() };
         let bytes = accounts.iter().map(|(_, account)| WRITE_BYTES + account.data().len()).sum();

@@ -32,11 +32,11 @@ pub(crate) struct CheckRules {
     pub(crate) strict_nonce: bool,
 }
 
-/// Describes a transaction that a leader may queue.
+/// The nonce account and fee payer balance of a transaction that passed a leader's checks on arrival.
 pub struct PayerInfo {
-    /// Names the nonce account, if the transaction relies on one.
+    /// The durable nonce account, if the transaction relies on one.
     pub nonce: Option<Pubkey>,
-    /// The payer can pay this many lamports of fees in all.
+    /// The total lamports that the fee payer can spend on fees.
     pub spendable: u64,
 }
 
@@ -56,8 +56,7 @@ impl Bank {
             .collect()
     }
 
-    /// Checks what a leader can know before it queues a transaction: that its blockhash or nonce is good, that it was
-    /// not processed, and that its payer can pay `fee`.
+    /// Checks before a leader queues `tx` that its blockhash or nonce is valid, it is new, and its payer can pay `fee`.
     pub fn check_arrival(&self, tx: &PreparedTx, fee: u64) -> Result<PayerInfo, TransactionError> {
         self.check_without_payer(tx)?;
         let (mut payer, _) = self.load(tx.fee_payer()).ok_or(TransactionError::AccountNotFound)?;
@@ -69,7 +68,7 @@ impl Bank {
         Ok(PayerInfo { nonce, spendable })
     }
 
-    /// Works like `check_arrival` for a transaction whose payer may be funded before it runs.
+    /// Checks a transaction before a leader queues it, except for its fee payer, which may be funded before it runs.
     pub fn check_without_payer(&self, tx: &PreparedTx) -> Result<(), TransactionError> {
         let blockhashes = self.blockhashes.read().expect("invariant: no panic while the blockhashes are held").clone();
         let statuses = self.forks.statuses.read().expect("invariant: no panic while the statuses are held");
@@ -118,7 +117,7 @@ impl Bank {
         })
     }
 
-    /// Applies the account lock limit (solana-accounts-db: account_locks.rs). Preparing has refused duplicate accounts.
+    /// Checks the account lock limit (solana-accounts-db: account_locks.rs). Sanitizing already rejected duplicates.
     fn check_locks(&self, tx: &PreparedTx) -> Result<(), TransactionError> {
         let accounts = tx.account_keys().len();
         if accounts <= LOCKS_MAX_BEFORE {

@@ -106,7 +106,7 @@ impl Bank {
         self.collected_fees.lock().expect("invariant: no panic while the fees are held").accumulate(&fees);
     }
 
-    /// Returns the writes of each transaction, or nothing if they are not captured.
+    /// Stores a batch's changed accounts. Returns each transaction's writes if the gRPC stream captures them.
     fn store_results(&self, txs: &[PreparedTx], results: &[TransactionProcessingResult]) -> Vec<CapturedWrites> {
         let (mut accounts, mut ends) = (Vec::new(), Vec::new());
         for (tx, result) in txs.iter().zip(results) {

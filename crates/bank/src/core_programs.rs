@@ -30,7 +30,7 @@ struct Migration {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
-    /// A program of loader v3 keeps its address and its authority.
+    /// An upgrade of a loader v3 program, which keeps its address and its authority.
     Upgrade,
     /// A move from loader v2 to v3, without an authority. Before SIMD-0444, a funded ProgramData address blocks it.
     Move,
@@ -66,7 +66,6 @@ const MIGRATIONS: [Migration; 3] = [
     },
 ];
 
-/// The reason why a migration failed and left the program unchanged.
 #[derive(Debug, thiserror::Error)]
 enum MigrationError {
     #[error("account {0} does not exist")]

@@ -37,7 +37,7 @@ pub struct RequestedCost {
     features: Arc<FeatureSet>,
 }
 
-/// Lets a replayed block exceed the cost limits, and keeps the first excess.
+/// The permission for a replayed block to exceed the cost limits. It records the first limit error that it waives.
 pub(crate) type CostWaiver = OnceLock<DeadBlock>;
 
 impl Bank {
@@ -112,7 +112,7 @@ impl Bank {
         costs.try_add(cost, writable_accounts(tx)).map(|_| cost.sum()).map_err(TransactionError::from)
     }
 
-    /// Replaces a reservation by the actual cost.
+    /// Replaces a transaction's reserved cost in the cost tracker by its actual cost.
     pub(crate) fn settle(&self, tx: &PreparedTx, reserved: u64, used: u64) {
         let mut costs = self.costs.lock().expect("invariant: no panic while the costs are held");
         costs.update_cost(reserved, used, writable_accounts(tx));

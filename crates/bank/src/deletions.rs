@@ -29,7 +29,7 @@ impl Deletions {
         Ok(store.note(DELETIONS)?.and_then(|bytes| bincode::deserialize(&bytes).ok()))
     }
 
-    /// Returns the names of the notes about deletions that a store with this root has.
+    /// Returns the names of the accounts store's metadata records that track deleted accounts up to `root`.
     pub(crate) fn note_names(store: &dyn RootedStore, root: Slot) -> Result<Vec<String>, StoreError> {
         let Some(known) = Self::read(store)? else { return Ok(Vec::new()) };
         let mut names = vec![DELETIONS.to_owned()];

@@ -1,6 +1,5 @@
-//! Rules of agave 4.5 that belong in the execution engine, and that the linked engine (4.5.0-alpha.4) lacks.
-//!
-//! This module goes when the engine's crates of 4.5 are linked. Its tests stay, and then judge the engine.
+//! Execution rules of agave 4.5 that the linked SVM crates (the "engine", 4.5.0-alpha.4) lack. Remove this module once
+//! the 4.5 crates are linked, but keep its tests to check them.
 
 pub(crate) mod batch_gates;
 pub(crate) mod loader;

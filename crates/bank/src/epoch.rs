@@ -45,7 +45,7 @@ impl Bank {
         self.processor.set_program_runtime_environment(environment);
     }
 
-    /// Adds the stakes of an epoch that no ancestor prepared.
+    /// Adds the epoch stakes of `epoch` to this bank, unless it has inherited them from an ancestor.
     pub(crate) fn add_epoch_stakes(&mut self, epoch: Epoch) {
         if !self.epoch_stakes.contains_key(&epoch) {
             self.insert_epoch_stakes(self.top_epoch_stakes(epoch));

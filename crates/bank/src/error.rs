@@ -29,7 +29,7 @@ pub enum DeadBlock {
 }
 
 impl DeadBlock {
-    /// Returns a function that blames `tx` for an error. It does not borrow `tx`, which preparing consumes.
+    /// Returns a function that turns an error of `tx` into a `DeadBlock`. It does not borrow `tx`, which gets consumed.
     pub(crate) fn caused_by(tx: &VersionedTransaction) -> impl Fn(TransactionError) -> Self + use<> {
         let signature = tx.signatures.first().copied().unwrap_or_default();
         move |error| Self::Transaction { signature, error }

@@ -87,7 +87,7 @@ impl ExecutedBatch<'_> {
         })
     }
 
-    /// Returns the index and the error of the first transaction that was not processed through its own fault.
+    /// Returns the index and error of the first unprocessed transaction that caused its own rejection.
     pub fn first_error(&self) -> Option<(usize, &TransactionError)> {
         let mut errors = self.processed().enumerate().filter_map(|(index, result)| Some((index, result.err()?)));
         errors.find(|(_, error)| **error != TransactionError::CommitCancelled)

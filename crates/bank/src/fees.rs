@@ -13,7 +13,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Holds the fees of a block that are not burned, in lamports.
+/// The fees of a block that are not burned, in lamports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaderFees {
     pub signature_fees: u64,
@@ -153,7 +153,6 @@ impl Bank {
 
 /// The share of signature fees that is burned. Like agave, we ignore the percentage in the genesis.
 const BURNED_PERCENT: u64 = solana_fee_calculator::DEFAULT_BURN_PERCENT as u64;
-/// 100 %, in basis points.
 const BPS_MAX: u16 = 10_000;
 /// The fee that is charged per signature. The fee rate governor's rate only appears in sysvars and nonces.
 pub(crate) const LAMPORTS_PER_SIGNATURE: u64 = 5000;

@@ -27,7 +27,6 @@ pub struct Forks {
     records_transactions: AtomicBool,
     feature_settings: RwLock<Arc<FeatureSettings>>,
     pub(crate) capture: WriteCapture,
-    /// The id of the newest bank.
     pub(crate) last_bank_id: AtomicU64,
     pub(crate) deletions: Mutex<Option<Deletions>>,
     /// The bank metadata that the rooted store already has. The lock is held while a root is written.
@@ -91,13 +90,13 @@ impl Forks {
         self.records_transactions.load(Ordering::Relaxed)
     }
 
-    /// Makes commits carry each transaction's writes, and counts the ids of later banks from `first_bank_id`.
+    /// Enables capturing each transaction's account writes for the gRPC stream. Bank ids go on from `first_bank_id`.
     pub fn capture_writes(&self, first_bank_id: u64) {
         self.capture.turn_on();
         self.last_bank_id.store(first_bank_id, Ordering::Relaxed);
     }
 
-    /// Returns whether the node has a stream that wants each transaction's writes.
+    /// Returns whether each transaction's account writes are captured for the gRPC stream.
     pub fn captures_writes(&self) -> bool {
         self.capture.is_on()
     }

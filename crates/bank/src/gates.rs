@@ -17,9 +17,9 @@ use {
 /// The component that implements a feature gate's rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rules {
-    /// The linked execution engine implements the rules.
+    /// The linked SVM crates of agave implement the feature gate's rules.
     Engine,
-    /// Tandem implements the rules, because the gate is newer than the engine.
+    /// Tandem implements the feature gate's rules, because the gate is newer than the linked SVM crates.
     Ours,
     /// The gate is real but not implemented, so the node stops when it activates.
     Announced,
@@ -33,7 +33,6 @@ pub enum Rules {
 pub struct Gate {
     pub id: Pubkey,
     pub name: &'static str,
-    /// The number of the gate's SIMD.
     pub simd: Option<u16>,
     /// An agave release that has the gate. For a retired gate it is the last such release.
     pub release: &'static str,
@@ -108,8 +107,7 @@ const fn later(id: Pubkey, name: &'static str, simd: Option<u16>, release: &'sta
     Gate { id, name, simd, release, rules }
 }
 
-/// The gates that came after agave 4.4.0, or that the engine's list has under another id.
-/// `cargo xtask follow gates` prints such rows.
+/// The gates newer than agave 4.4.0, or with another id in the linked SVM. `cargo xtask follow gates` prints rows.
 static LATER: [Gate; 17] = [
     later(ids::PROGRAM_DATA_FLOOR, "loaderv3_programdata_size_floor", None, "4.4.1", Rules::Ours),
     later(

@@ -16,7 +16,6 @@ use {
     tandem_types::{Hash, VersionedTransaction},
 };
 
-/// The choice of whether signatures still need verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VerifyMode {
     /// The signatures must be verified now.

@@ -114,7 +114,7 @@ impl InvokeContextCallback for PaddingLoader<'_> {
     }
 }
 
-/// Returns whether the account reaches the size floor. One without lamports is closed, whatever data it has.
+/// Returns whether the account is at least as long as a ProgramData header. One without lamports counts as closed.
 fn is_whole(account: &AccountSharedData) -> bool {
     account.lamports() > 0 && account.data().len() >= FLOOR
 }
@@ -215,7 +215,7 @@ mod tests {
         }
     }
 
-    /// Anybody can send lamports to the ProgramData address, and the engine then sees an account without data.
+    /// Anybody can send lamports to the ProgramData address, and the SVM then sees an account without data.
     #[test]
     fn it_counts_the_same_where_the_batch_touches_the_program_data() {
         let World { start, payers, .. } = world_of(None, true);

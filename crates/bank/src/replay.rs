@@ -52,15 +52,14 @@ impl BlockExecution {
         self.workers.cost_waiver().get_or_init(Default::default);
     }
 
-    /// Returns the first excess that `waive_cost_limits` has let through.
+    /// Returns the block's first cost limit error that was ignored because of `waive_cost_limits`.
     pub fn cost_excess(&self) -> Option<DeadBlock> {
         self.workers.cost_waiver().get()?.get().cloned()
     }
 
-    /// Starts to execute the next entries, and counts their ticks. Returns the next transactions that have finished, in
-    /// their order. It waits for the others only at the block's last tick, or to find the first fault.
-    ///
-    /// Signatures are verified beside the execution. After an error the bank may hold what nobody has signed.
+    /// Starts to execute the next entries and registers their ticks. Returns the newly finished transactions in block
+    /// order, and waits for the rest only at the last tick or to find the first error. Signatures are verified in
+    /// parallel with execution, so after an error the bank may hold writes of unsigned transactions.
     pub fn feed(&mut self, entries: Vec<Entry>, verify: VerifyMode) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let ticks: Vec<Hash> = entries.iter().filter(|entry| entry.is_tick()).map(|entry| entry.hash).collect();
         let began = Instant::now();
@@ -79,25 +78,24 @@ impl BlockExecution {
         Ok(finished)
     }
 
-    /// Returns the next transactions that have finished, without feeding more.
+    /// Returns the block's transactions that have finished executing since the last call, in block order.
     pub fn finished(&mut self) -> Result<Vec<ReplayedTx>, DeadBlock> {
         self.workers.finished()
     }
 
-    /// Waits for everything that was fed, and returns the transactions that `feed` has not. No worker touches the bank
-    /// afterwards, until the next `feed`.
+    /// Waits for all submitted transactions and returns the remaining results. Workers then idle until the next `feed`.
     pub fn wait(&mut self) -> Result<Vec<ReplayedTx>, DeadBlock> {
         self.workers.wait()
     }
 
-    /// Returns where the time has gone so far.
+    /// Returns the time that each phase of this block's replay has taken so far.
     pub fn timings(&self) -> ReplayTimings {
         ReplayTimings { prepare: self.preparing, ..self.workers.timings() }.with_work(&self.bank.work)
     }
 }
 
 impl Bank {
-    /// Executes the next entries of another leader's block to their end.
+    /// Executes the next entries of another leader's block, and waits until all their transactions have finished.
     pub fn execute_entries(
         self: &Arc<Self>,
         entries: Vec<Entry>,

@@ -10,17 +10,17 @@ use {
     tandem_types::{BlockId, Hash, Pubkey, Slot},
 };
 
-/// Lists the changes that the instructions for a restart ask for.
+/// The account changes that the operators have agreed on for a cluster restart.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RestartChanges {
     pub deactivated_features: Vec<Pubkey>,
     pub destaked_vote_accounts: Vec<Pubkey>,
     pub removed_accounts: Vec<Pubkey>,
-    /// Must be true if accounts are removed, because their lamports cease to exist.
+    /// Whether the capitalization may change. Removing accounts requires this, because their lamports cease to exist.
     pub may_change_capitalization: bool,
 }
 
-/// Says why the changes cannot be made.
+/// The reason why the account changes for a cluster restart cannot be applied.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RestartError {
     #[error("the account {0} does not exist")]
@@ -41,8 +41,8 @@ impl RestartChanges {
 }
 
 impl Bank {
-    /// Returns the frozen child of `parent` that has the changes, only ticks, and these further hard forks. Its hash is
-    /// the one that agave's ledger tool gets. Its features are still the parent's, so it is only good for a snapshot.
+    /// Returns a frozen, tick-only child of `parent` with a cluster restart's account changes and hard forks. Its hash
+    /// matches agave's ledger tool. Its features are still the parent's, so it is only good for a snapshot.
     pub fn restart_child(
         parent: &Arc<Bank>,
         changes: &RestartChanges,
@@ -99,5 +99,5 @@ impl Bank {
     }
 }
 
-/// This is the tag of `StakeStateV2::Initialized`.
+/// The serialized tag of `StakeStateV2::Initialized`.
 const STAKE_INITIALIZED: u32 = 1;

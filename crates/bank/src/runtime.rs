@@ -270,7 +270,7 @@ fn native_account(data: Vec<u8>) -> AccountSharedData {
     .into()
 }
 
-/// The engine evicts down to the same share of the cache.
+/// The percentage of its capacity to which eviction shrinks the program cache. The SVM uses the same value.
 const EVICTED_TO_PERCENT: u8 = 90;
 const CACHE_IS_WHOLE: &str = "invariant: no panic while the program cache is held";
 

@@ -141,7 +141,7 @@ impl SavedBank {
         }
     }
 
-    /// Reads the last root that an earlier run stored, or returns `None` if there is none.
+    /// Reads the fields of the last root bank from the accounts store, or returns `None` if none was saved.
     pub fn read(store: &dyn RootedStore) -> Result<Option<Self>, RestoreError> {
         // The format version comes first, and decides whether the rest can be read.
         let Some(bytes) = store.note(BANK)? else { return Ok(None) };
@@ -161,13 +161,13 @@ impl SavedBank {
         self.lattice_and_lamports().map(|(lattice, lamports)| (lattice.checksum(), lamports))
     }
 
-    /// Returns the sum of the lattice hash of that root's accounts, and their lamports.
+    /// Returns the stored root's accounts lattice hash and capitalization.
     pub fn lattice_and_lamports(&self) -> Result<(LtHash, u64), RestoreError> {
         let lt_hash = self.lt_hash.as_slice().try_into().map_err(|_| RestoreError::Saved(BANK.to_owned()))?;
         Ok((LtHash::from_bytes(lt_hash), self.capitalization))
     }
 
-    /// Removes all notes of this root from `store`, so that the bank of a later snapshot can be saved there.
+    /// Removes this root bank's metadata from the accounts store, so that a later snapshot's bank can be saved there.
     pub fn remove_from(&self, store: &dyn RootedStore) -> Result<(), StoreError> {
         let names = [BANK, STATUSES_BEFORE].map(str::to_owned).into_iter();
         let names = names.chain(self.epochs.iter().copied().map(epoch_note));

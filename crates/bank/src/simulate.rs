@@ -37,7 +37,7 @@ pub struct SimulationResult {
 }
 
 impl Bank {
-    /// Runs a transaction on this bank and discards its writes. Prepare it with `Verify::Done` to skip signature
+    /// Runs a transaction on this bank and discards its writes. Prepare it with `VerifyMode::Done` to skip signature
     /// checks. Its blockhash must stay valid long enough to be forwarded to a leader.
     pub fn simulate(&self, tx: &PreparedTx, with_inner_instructions: bool) -> SimulationResult {
         let txs = std::slice::from_ref(tx);

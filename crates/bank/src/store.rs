@@ -15,8 +15,8 @@ impl Bank {
         self.forks.accounts.load(pubkey, &self.ancestors)
     }
 
-    /// Writes accounts and updates the stakes cache. The caller must keep the bank from freezing (see `hold_open`), and
-    /// must adjust the capitalization if it creates or burns lamports.
+    /// Writes accounts and updates the stakes cache. The caller must keep the bank from freezing (see `freeze_guard`),
+    /// and must adjust the capitalization if it creates or burns lamports.
     pub fn store(&self, accounts: &[(Pubkey, AccountSharedData)]) {
         {
             let rules = self.cache_rules();

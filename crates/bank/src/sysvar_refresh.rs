@@ -1,7 +1,5 @@
-//! Refreshes the engine's sysvar cache after a footer, without waiting for a transaction.
-//!
-//! The engine holds that cache while it executes. A leader's batch may still run when its block has ended, and is then
-//! thrown away. In that case the last such batch does the refresh.
+//! Refreshes the SVM's sysvar cache after a block footer, without blocking. The SVM locks that cache while it executes,
+//! and a leader's discarded batches may still run after the block's end. The last of them then does the refresh.
 
 use {crate::Bank, std::sync::MutexGuard};
 

@@ -48,7 +48,7 @@ pub struct GateAccount {
     pub gate: Option<Gate>,
     /// The activation slot, or `None` while the gate is pending. It then activates next epoch at the earliest.
     pub activated_at: Option<Slot>,
-    /// Is true for an unknown gate that is taken to have no rules. See [`GateAccount::tolerate`].
+    /// Whether this is an unknown feature gate that is assumed not to affect execution. See [`GateAccount::tolerate`].
     pub is_tolerated: bool,
 }
 
@@ -180,7 +180,7 @@ fn list(gates: &[GateAccount]) -> String {
     gates.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// This row keeps the exit ahead of an announced gate under test while every real gate has its rules.
+/// A fake feature gate that is known but not implemented, to test that the node exits before such a gate activates.
 const ANNOUNCED_TEST_GATE: Gate =
     Gate { id: TEST_GATE, name: "test_gate_without_rules", simd: None, release: "unreleased", rules: Rules::Announced };
 

@@ -1,7 +1,5 @@
-//! Runs one session with a BAM node, which orders all transactions of our blocks.
-//!
-//! The node ends a session whose login or pongs take over 30 ms, so both are done on the network thread and wait for
-//! no stage.
+//! Runs one session with a node of Jito's BAM, which orders all transactions of our blocks. The BAM node disconnects if
+//! a login or pong takes over 30 ms, so the network thread handles both without waiting for other threads.
 
 mod batch;
 pub mod messages;
@@ -45,7 +43,7 @@ impl LeaderFeed {
     }
 }
 
-/// Returns the addresses in a registry's document.
+/// Parses the addresses of BAM nodes from the document that a BAM registry serves.
 pub fn parse_registry(document: &str) -> Result<Vec<SocketAddr>, String> {
     #[derive(Deserialize)]
     struct Registry {
@@ -87,7 +85,7 @@ struct Session<'a> {
     outgoing: mpsc::Sender<Up>,
     results: mpsc::Sender<BatchResult>,
     feed: watch::Sender<LeaderState>,
-    /// Holds the time of the node's last heartbeat.
+    /// The time of the BAM node's last heartbeat.
     heard_at: watch::Sender<Option<Instant>>,
 }
 
@@ -127,7 +125,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Logs in, and then sends heartbeats, the leader's state and the results.
+    /// Logs in to the BAM node, and then sends it heartbeats, the leader's state and the results of its batches.
     async fn send_loop(&self, mut results: mpsc::Receiver<BatchResult>) -> Result<Infallible, EngineError> {
         let (Challenge { challenge }, authority) =
             (call(self.driver.channel, GET_CHALLENGE, (), None).await?, self.driver.authority);
@@ -161,7 +159,7 @@ impl Session<'_> {
         Err(EngineError::Malformed("no heartbeat for 6 s"))
     }
 
-    /// Reports the node's terms once it has sent a heartbeat, and when they change. Bad ones leave the last good ones.
+    /// Reports the BAM node's builder fee and addresses after its first heartbeat, and then each valid change of them.
     async fn follow_config(&self) -> Result<Infallible, EngineError> {
         let mut terms = self.terms().await?;
         let _the_sender_outlives_this = self.heard_at.subscribe().wait_for(Option::is_some).await.is_ok();
@@ -203,7 +201,7 @@ impl Session<'_> {
     }
 }
 
-/// The node closes the stream at a message with more results.
+/// The most batch results in one message. The BAM node closes the stream if a message has more.
 const RESULTS_PER_MESSAGE: usize = 24;
 const RESULTS_WAITING_MAX: usize = 1 << 16;
 /// The capacity of the queue to the BAM node, which bounds how many messages a pong waits behind.
@@ -211,7 +209,7 @@ const UNSENT_MAX: usize = 8;
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 const ASK_CONFIG_EVERY: Duration = Duration::from_secs(1);
-/// A node that overfills the queue gets only a part of a core for its refusals.
+/// The pause after a BAM node overfills the batch queue, so that rejecting its batches cannot occupy a whole core.
 const FLOOD_PAUSE: Duration = Duration::from_millis(5);
 const QUIC_PORT_OFFSET: u16 = 6;
 const SHRED_RECEIVERS_MAX: usize = 32;

@@ -15,7 +15,7 @@ use {
     tonic_prost::ProstCodec,
 };
 
-/// Says why a connection or a session has ended.
+/// The reason why a connection or session with a block engine or BAM node has ended.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EngineError {
     #[error("cannot connect: {0}")]
@@ -43,7 +43,7 @@ impl EngineError {
         message.to_lowercase().replace('_', " ").contains("too many pings")
     }
 
-    /// Keeps only the beginning of the engine's own text, which is shown quoted.
+    /// Converts a failed gRPC call's status into an error, with the server's message cut to 200 characters.
     pub(crate) fn of_call(path: &'static str, status: &Status) -> Self {
         // The reason for a closed connection is only in the deepest cause.
         let cause = iter::successors(status.source(), |error| (*error).source()).last();
@@ -130,5 +130,5 @@ fn request<Q>(question: Q, token: Option<&AsciiMetadataValue>) -> Request<Q> {
 const DEADLINE: Duration = Duration::from_secs(10);
 pub(crate) const PING_EVERY: Duration = Duration::from_secs(5);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// This is gRPC's usual limit, so no engine that works with other clients exceeds it.
+/// The largest streamed message. It is gRPC's default, so no block engine that works with other clients exceeds it.
 const STREAM_MESSAGE_BYTES_MAX: usize = 4 << 20;

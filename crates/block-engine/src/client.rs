@@ -1,6 +1,5 @@
-//! Keeps a connection to the nearest region or BAM node on a thread of its own, and runs sessions over it.
-//!
-//! The connection needs no login, so the standby of a pair has it too, and a new owner loses no time.
+//! Keeps a connection to the nearest block engine region or BAM node on its own thread, and runs sessions over it.
+//! Connecting needs no login, so a standby is connected too, and loses no time when it takes over the identity.
 
 use {
     crate::{
@@ -18,28 +17,27 @@ use {
     tonic::transport::Channel,
 };
 
-/// Holds the settings of a [`Client`].
 pub struct ClientSetup {
     pub protocol: Protocol,
     pub url: EngineUrl,
-    /// The client of an engine uses its nearest region, and not `url` itself.
+    /// Whether to connect to the block engine's nearest region instead of `url` itself.
     pub chooses_region: bool,
-    /// A builder that asks for a larger share of the tips is not used.
+    /// The highest percentage of the tips that a block builder may charge. One that asks for more is not used.
     pub builder_percent_max: u64,
-    /// Says whether an address that a server names may be used.
+    /// A callback that decides whether an address supplied by the block engine or BAM may be contacted.
     pub allows_address: Box<dyn Fn(SocketAddr) -> bool + Send + Sync>,
-    /// Is called after each event, and after each change of the connection.
+    /// A callback that wakes the consumer after each session event and each change of the connection's state.
     pub wake: Box<dyn Fn() + Send + Sync>,
 }
 
 /// The protocol of the server: Jito's block engine or BAM.
 pub enum Protocol {
     Engine,
-    /// Holds the function that reads a registry.
+    /// Jito's BAM protocol, with the function that downloads a registry of BAM nodes.
     Bam(Fetch),
 }
 
-/// Returns the small document at a URL, or why not. It may block.
+/// A function that downloads a small document from a URL. It may block.
 pub type Fetch = fn(&str) -> Result<String, String>;
 
 impl Protocol {
@@ -48,14 +46,14 @@ impl Protocol {
     }
 }
 
-/// Describes the connection, which says nothing about a login.
+/// The state of the connection to a block engine or BAM node, whether or not the validator is logged in.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Connection {
-    /// The first attempt has not ended.
+    /// The first connection attempt is still in progress.
     Opening,
-    /// This region has answered, and this is its fastest round trip on the connection.
+    /// The client is connected to this URL, with the fastest round trip that it has measured on the connection.
     Open(EngineUrl, Duration),
-    /// The last attempt has failed, and the next one follows.
+    /// The last connection attempt has failed, and the client will retry.
     Failed(EngineError),
 }
 
@@ -108,7 +106,7 @@ impl Client {
         self.connection.borrow().clone()
     }
 
-    /// Logs in as soon as a region has answered. The session before it must have been dropped.
+    /// Starts a session that logs in as soon as the client is connected. The previous session must have been dropped.
     pub fn log_in(&self, authority: Box<dyn Authority>) -> Session {
         let (events, batches) = (mpsc::channel(EVENTS_WAITING_MAX), mpsc::channel(BATCHES_WAITING_MAX));
         let _the_connector_lives_as_long_as_the_client =
@@ -138,17 +136,17 @@ impl Session {
 struct Connector {
     setup: Arc<ClientSetup>,
     requests: mpsc::UnboundedReceiver<LoginRequest>,
-    /// This login waits for the connection to a better region.
+    /// A login request that waits while the client reconnects to a better block engine region.
     postponed: Option<LoginRequest>,
     state: watch::Sender<Connection>,
     ranking: watch::Receiver<Ranking>,
     failure: Arc<Notify>,
-    /// These regions have failed, and are tried before this time only when all have.
+    /// The regions that have failed, each with the time until which it is skipped unless all regions have failed.
     avoided: Vec<(EngineUrl, Instant)>,
     ping_every: Duration,
 }
 
-/// Says why a region is left, and for how long.
+/// The error that made the client leave a block engine region, and how long that region is avoided.
 struct Failure(EngineError, Duration);
 
 impl Connector {
@@ -187,7 +185,7 @@ impl Connector {
         self.ranking.borrow().iter().flatten().find(|region| !is_avoided(region)).cloned()
     }
 
-    /// Serves logins at one region. Returns `Ok` to connect anew, to a better region or with fewer pings.
+    /// Connects to one region and runs sessions there. Returns `Ok` to reconnect to a better one or with fewer pings.
     async fn stay_at(&mut self, region: &Region) -> Result<(), Failure> {
         let unreachable = |error| Failure(error, AVOID_UNREACHABLE_FOR);
         let channel = connect(&region.url, self.ping_every).await.map_err(unreachable)?;
@@ -226,7 +224,7 @@ impl Connector {
         }
     }
 
-    /// Runs one session. Returns why it has ended and whether the server had accepted it, unless its owner dropped it.
+    /// Runs one session. Returns its final error and whether the login had succeeded, or `None` if it was dropped.
     async fn serve(&self, region: &Region, channel: &Channel, request: LoginRequest) -> Option<(EngineError, bool)> {
         let LoginRequest { authority, events, batches } = request;
         let (setup, authority, is_accepted) = (&*self.setup, &*authority, watch::Sender::new(false));
@@ -255,11 +253,11 @@ impl Connector {
     }
 }
 
-/// A message has up to 4 MiB, and several times that once it is decoded.
+/// The most queued session events. Each holds a message of up to 4 MiB, and several times that once decoded.
 const EVENTS_WAITING_MAX: usize = 2;
 /// The most BAM batches that may be queued. Each has up to 20 KiB.
 const BATCHES_WAITING_MAX: usize = 4_096;
-/// A probe also reopens a connection that the server has closed.
+/// The interval between test calls on an idle connection, which also reopen it if the server has closed it.
 const PROBE_EVERY: Duration = Duration::from_secs(30);
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);

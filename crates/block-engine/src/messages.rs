@@ -1,21 +1,19 @@
-//! The protobuf messages and method paths that a validator uses. Fields that it does not believe are left out.
+//! The block engine's protobuf messages and gRPC method paths. Fields that the validator does not trust are omitted.
 #![allow(missing_docs, reason = "the names are those of the protocol")]
 
 use prost::Message;
 
-/// Asks for a text to sign.
+/// The gRPC method that returns the challenge that a validator signs to log in.
 pub const GENERATE_CHALLENGE: &str = "/auth.AuthService/GenerateAuthChallenge";
-/// Exchanges the signed text for tokens.
+/// The gRPC method that exchanges a signed challenge for an access token and a refresh token.
 pub const GENERATE_TOKENS: &str = "/auth.AuthService/GenerateAuthTokens";
-/// Exchanges the refresh token for a new access token.
 pub const REFRESH_TOKEN: &str = "/auth.AuthService/RefreshAccessToken";
-/// Lists the engine's regions. It needs no token.
+/// The gRPC method that lists the block engine's regions. It needs no access token.
 pub const GET_ENDPOINTS: &str = "/block_engine.BlockEngineValidator/GetBlockEngineEndpoints";
-/// Returns the builder's account and percent.
+/// The gRPC method that returns the block builder's account and its percentage of the tips.
 pub const GET_BUILDER_FEE: &str = "/block_engine.BlockEngineValidator/GetBlockBuilderFeeInfo";
-/// Streams ordinary transactions.
+/// The gRPC method that streams transactions that are not in bundles.
 pub const SUBSCRIBE_PACKETS: &str = "/block_engine.BlockEngineValidator/SubscribePackets";
-/// Streams bundles.
 pub const SUBSCRIBE_BUNDLES: &str = "/block_engine.BlockEngineValidator/SubscribeBundles";
 
 /// The value of `ChallengeRequest::role` for a validator.
@@ -37,7 +35,7 @@ pub struct ChallengeResponse {
 
 #[derive(Clone, Message)]
 pub struct TokensRequest {
-    /// Holds the whole signed text, which begins with the identity.
+    /// The whole signed login text: the validator identity followed by the server's challenge.
     #[prost(string, tag = "1")]
     pub challenge: String,
     #[prost(bytes = "vec", tag = "2")]
@@ -46,7 +44,7 @@ pub struct TokensRequest {
     pub signed_challenge: Vec<u8>,
 }
 
-/// Answers a login. The answer to a refresh has the same form, without the refresh token.
+/// The block engine's reply to a login. The reply to a token refresh is the same, without the refresh token.
 #[derive(Clone, Message)]
 pub struct TokensResponse {
     #[prost(message, optional, tag = "1")]
@@ -129,7 +127,7 @@ pub struct Bundle {
     pub packets: Vec<Packet>,
 }
 
-/// Holds one transaction, as it would come over QUIC.
+/// One serialized transaction, as it would arrive over QUIC.
 #[derive(Clone, Message)]
 pub struct Packet {
     #[prost(bytes = "vec", tag = "1")]

@@ -23,17 +23,17 @@ pub(crate) struct Region {
     pub shred_receiver: Option<SocketAddr>,
 }
 
-/// Lists the regions in the order in which they are tried. It is empty until the first ranking has ended.
+/// The block engine's regions in the order in which they are tried. It is empty until they are first measured.
 pub(crate) type Ranking = Result<Vec<Region>, EngineError>;
 
-/// Holds the regions to be ranked, and those that come after them in any case.
+/// The block engine regions to rank by round trip, and the fallback endpoints that are always tried after them.
 #[derive(Default)]
 struct RegionList {
     regions: Vec<Region>,
     fallbacks: Vec<Region>,
 }
 
-/// Ranks the regions again and again, so that no login waits for that. `failure` brings the next ranking forward.
+/// Ranks the regions by round trip periodically, so that no login waits for it. `failure` triggers an early ranking.
 pub(crate) async fn keep_ranked(setup: &ClientSetup, ranking: watch::Sender<Ranking>, failure: &Notify) {
     let mut last_good: Option<RegionList> = None;
     loop {
@@ -91,7 +91,7 @@ async fn list(setup: &ClientSetup) -> Result<RegionList, EngineError> {
     Ok(RegionList { fallbacks: regions.clone(), regions })
 }
 
-/// The engine's global endpoint comes after its regions, and last the operator's own URL.
+/// Fetches the block engine's regions. The fallbacks are its global endpoint, and then the configured URL.
 async fn list_regions(setup: &ClientSetup) -> Result<RegionList, EngineError> {
     let EndpointsResponse { global, regions } =
         call(&connect(&setup.url, PING_EVERY).await?, GET_ENDPOINTS, (), None).await?;
@@ -122,7 +122,7 @@ async fn rank(setup: &ClientSetup, listed: &RegionList) -> (Vec<Region>, bool) {
     (ranked, timed.len() == listed.regions.len())
 }
 
-/// Refuses an endpoint that would drop TLS, or lead to an address that the node does not send to.
+/// Converts an advertised endpoint to a region, unless it would drop TLS or resolves to a disallowed address.
 async fn admit(setup: &ClientSetup, endpoint: &Endpoint) -> Option<Region> {
     let url: EngineUrl = endpoint.url.parse().ok()?;
     let addresses = resolve(&url.host_and_port()).await;
@@ -149,11 +149,11 @@ async fn round_trip(setup: &ClientSetup, url: &EngineUrl) -> Option<Duration> {
 }
 
 const RANK_EVERY: Duration = Duration::from_secs(300);
-/// A region that has not answered may be the nearest one, and may be back soon.
+/// The interval between rankings while a region does not answer. It is short, because that region may be the nearest.
 const RANK_DEGRADED_EVERY: Duration = Duration::from_secs(10);
 const READ_REGISTRY_EVERY: Duration = Duration::from_secs(45);
 const RANK_PAUSE_MIN: Duration = Duration::from_secs(2);
 const REGIONS_MAX: usize = 32;
 const PROBES: usize = 3;
-/// A region that needs longer for a connection and three calls is of no use to a leader.
+/// The time limit for measuring a region with a connection and three calls. A slower region is useless to a leader.
 const RANKING_TIME_MAX: Duration = Duration::from_secs(3);

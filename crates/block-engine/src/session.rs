@@ -32,36 +32,36 @@ pub trait Authority: Send + Sync {
     fn is_owner(&self) -> bool;
     /// Signs the login text for an engine's challenge, or says why not.
     fn sign_login(&self, challenge: &str) -> Result<Login, String>;
-    /// Signs BAM's prefix and a node's challenge, or says why not.
+    /// Signs a BAM node's login challenge, with BAM's domain prefix, or returns why it cannot be signed.
     fn sign_bam_login(&self, challenge: &str) -> Result<Signature, String>;
 }
 
-/// Holds a signed login text.
+/// A block engine's login challenge, signed by the validator identity.
 pub struct Login {
     pub text: String,
     pub signature: Signature,
 }
 
-/// Reports what has happened in a session. Nothing that an event carries is verified.
+/// An event in a session with a block engine or BAM node. The transactions that it carries are not verified.
 pub enum Event {
-    /// The server has accepted the login and named its builder. This comes before all work, and may come again.
+    /// The server has accepted the login and set its builder fee. This precedes all transactions, and may repeat.
     Accepted(SessionTerms),
     /// The stream of bundles or batches is open.
     StreamOpened,
-    /// Holds ordinary transactions.
+    /// Serialized transactions from the block engine that are not in bundles.
     Packets(Vec<Vec<u8>>),
-    /// Holds bundles, each as the list of its transactions.
+    /// Bundles from the block engine, each as a list of serialized transactions.
     Bundles(Vec<Vec<Vec<u8>>>),
     /// The session is over, and this is its last event.
     Ended(EngineError),
 }
 
-/// The builder fee and the addresses that a server sets for a session. This node may use all of the addresses.
+/// The builder fee and the addresses that a block engine or BAM node sets for a session, without disallowed ones.
 #[derive(Clone)]
 pub struct SessionTerms {
     pub builder: BuilderFee,
     pub shred_receivers: Vec<SocketAddr>,
-    /// BAM takes transactions and forwarded ones for us at these QUIC addresses.
+    /// The QUIC TPU and TPU forwards addresses at which BAM receives transactions for this validator.
     pub tpu: Option<[SocketAddr; 2]>,
     /// The feed on which a BAM session expects the state of the block in production.
     pub leader_feed: Option<bam::LeaderFeed>,
@@ -82,7 +82,7 @@ struct Token {
 }
 
 impl Driver<'_> {
-    /// Runs until something fails. The first bundle can arrive three round trips after the call.
+    /// Runs a block engine session until it fails. The first bundle can arrive three round trips after the start.
     pub(crate) async fn run(&self) -> Result<Infallible, EngineError> {
         let (access, refresh) = self.log_in().await?;
         self.check_owner()?;
@@ -170,7 +170,7 @@ impl Driver<'_> {
         Ok(BuilderFee { account, percent })
     }
 
-    /// Waits for room, so that HTTP/2's flow control slows down an engine that sends more than the node can check.
+    /// Queues a session event. It waits if the queue is full, so that HTTP/2 flow control slows a flooding server.
     pub(crate) async fn send(&self, event: Event) {
         if self.events.send(event).await.is_ok() {
             (self.setup.wake)();

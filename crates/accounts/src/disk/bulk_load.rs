@@ -24,22 +24,22 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Describes the state that an incremental snapshot is applied to.
+/// The existing accounts state on top of which an incremental snapshot is loaded.
 pub(super) struct IncrementBase {
     base: Slot,
     lattice: LtHash,
     lamports: u64,
-    /// The segments before this one belong to the old state.
+    /// The first log segment that is written for the incremental snapshot. Earlier ones hold the existing accounts.
     first_segment: u32,
 }
 
 struct Worker {
     totals: TotalsChange,
-    /// The new entries of each shard. A deletion is listed twice, so that it is read like a key that occurs twice.
+    /// The new accounts index entries by shard. A deletion is listed twice, so that duplicate resolution reads it.
     entries: Vec<Vec<Entry>>,
-    /// The place of each chunk's first record, and the chunk's number in the snapshot.
+    /// For each chunk of snapshot accounts, the log location of its first record and its number in the snapshot.
     chunks: Vec<(Location, usize)>,
-    /// The segment that the worker writes to, and its length.
+    /// The accounts log segment that this loader thread writes to, and its length.
     segment: Option<(Arc<Segment>, u64)>,
     buffer: Vec<u8>,
     secondary: RunBuilder,
@@ -49,13 +49,13 @@ struct KeyVersion {
     location: Location,
     header: Header,
     data: Vec<u8>,
-    /// The highest rank wins. A record of the old state has none.
+    /// The sort key among an account's versions, of which the highest is kept. It is `None` if stored before the load.
     rank: Option<(Slot, usize, Location)>,
 }
 
 impl DiskStore {
-    /// Prepares `fill` to apply an incremental snapshot whose base slot is not later than this store's root. The
-    /// sums are those of the root's accounts. Until `install`, the next `open` still finds the old state.
+    /// Prepares `fill` to apply an incremental snapshot whose base slot is at most the stored root. `lattice` and
+    /// `lamports` are the root's totals. Until `install`, the next `open` still finds the old accounts.
     pub fn begin_increment(mut self, base: Slot, lattice: LtHash, lamports: u64) -> Result<Self, StoreError> {
         self.sync_log()?;
         self.commit_file.take();
@@ -165,8 +165,8 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Puts the newest version of each key into a shard of the index. Returns the correction of the totals for the
-    /// versions that lost, and the keys whose newest version is a deletion.
+    /// Puts the newest version of each loaded account into an index shard. Returns the change of the lattice hash and
+    /// other totals that cancels the older versions, and the keys whose newest version is a deletion.
     fn index_shard(
         &self,
         shard: usize,
@@ -244,7 +244,7 @@ impl DiskStore {
         self.secondary.moved(self.index.hashed(&header.key), tags, Tags::default());
     }
 
-    /// Reads a version of an account. `order` is given for a new record. Returns `None` if the record is a note.
+    /// Reads an account version, or returns `None` for a metadata record. `order` ranks the newly loaded versions.
     fn read_contender(
         &self,
         location: Location,
@@ -261,8 +261,8 @@ impl DiskStore {
         Ok(segment.read(location, |header| !header.is_note())?.map(contender))
     }
 
-    /// Deletes the accounts that were written after the base slot and that the increment does not name. They were
-    /// created and closed between the two snapshots. Returns the correction of the totals.
+    /// Deletes the accounts that were written after the base slot and that the incremental snapshot lacks, as they were
+    /// created and closed between the two snapshots. Returns the change of the lattice hash and other totals.
     fn remove_unnamed(&self, IncrementBase { base, first_segment, .. }: &IncrementBase) -> Result<Totals, StoreError> {
         let lengths: Vec<(u32, u64)> =
             self.writer().usage.range(..first_segment).map(|(number, usage)| (*number, usage.total)).collect();
@@ -290,7 +290,7 @@ impl DiskStore {
         })
     }
 
-    /// Creates a segment that does not continue the log.
+    /// Creates a log segment that is not linked to the previous one, so that crash recovery does not replay it.
     fn create_detached_segment(&self) -> Result<Arc<Segment>, StoreError> {
         let mut writer = self.writer();
         let mut segments = self.segments.write().expect(NO_PANIC);
@@ -301,7 +301,7 @@ impl DiskStore {
         Ok(segment)
     }
 
-    /// Sends later commits to a new segment that does not continue the log, and returns its number.
+    /// Sends later commits to a new log segment that crash recovery does not replay, and returns its number.
     fn start_detached_tail(&self) -> Result<u32, StoreError> {
         let tail = self.create_detached_segment()?;
         let mut writer = self.writer();
@@ -309,13 +309,13 @@ impl DiskStore {
         Ok(writer.tail.number)
     }
 
-    /// Returns the size of a loaded segment. Most accounts of a snapshot never change, so large files suit them.
+    /// Returns the log segment size for a snapshot load. Most of its accounts never change, so large files suit them.
     fn loaded_segment_bytes(&self) -> u64 {
         self.segment_bytes(&self.writer().usage).max((16 * self.segment_bytes_min).min(super::SEGMENT_BYTES_MAX))
     }
 }
 
-/// The disk is asked to write pieces of this size, however small the files of the snapshot are.
+/// The bytes after which a snapshot load starts writeback to disk, however small the snapshot's files are.
 const WRITEBACK_BYTES: u64 = 8 << 20;
-/// A load keeps about this much of a segment in the page cache. Most accounts of a snapshot are never read again.
+/// The bytes of a log segment that a snapshot load leaves in the page cache. Most accounts are never read again.
 const CACHED_BYTES: u64 = 32 << 20;

@@ -41,7 +41,7 @@ pub(super) struct SegmentState {
 }
 
 impl DiskStore {
-    /// Returns whether a checkpoint would save or free several times as many bytes as it costs.
+    /// Returns whether an index checkpoint would save several times its size in disk space or startup log replay.
     pub(super) fn is_checkpoint_due(&self) -> bool {
         let writer = self.writer();
         let freed = writer.retired.len() as u64 * self.segment_bytes(&writer.usage) + writer.merged_bytes;
@@ -81,13 +81,13 @@ impl DiskStore {
         self.remove_unused_shard_files()
     }
 
-    /// Removes the files that the index does not use. The checkpoint on disk must not name any of them.
+    /// Deletes the shard files that the accounts index no longer uses. The checkpoint on disk must not refer to them.
     pub(super) fn remove_unused_shard_files(&self) -> Result<(), StoreError> {
         let used: HashSet<u64> = (0..SHARDS).filter_map(|shard| Some(self.index.file(shard)?.number)).collect();
         self.folders.remove_shard_files_unless(|number| used.contains(&number))
     }
 
-    /// Returns the size of the new file.
+    /// Writes a new index checkpoint file in place of the old one, and returns its size.
     fn replace_checkpoint_file(
         &self,
         position: LogEnd,
@@ -146,7 +146,7 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Copies the index by owner while commits go on. The replay of the log corrects every key that moved meanwhile.
+    /// Serializes the index by owner program during commits. At startup, log replay corrects keys changed meanwhile.
     fn write_owners(&self, out: &mut impl Write) -> io::Result<()> {
         let named = match self.owners.known() {
             OwnerFilter::Only(owners) => owners,

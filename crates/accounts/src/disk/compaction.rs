@@ -23,7 +23,7 @@ struct LiveRecord {
 }
 
 impl DiskStore {
-    /// Syncs the log first, because the disk may have no room for the rest.
+    /// Syncs the accounts log first, in case the disk is full. Then runs due compactions, merges and checkpoints.
     pub(super) fn sync_and_compact(&self) -> Result<(), StoreError> {
         self.sync_log()?;
         {
@@ -62,7 +62,7 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Returns a segment without live records, or one that is mostly garbage if the log has too much of that.
+    /// Returns a log segment to compact: one with no live records or, if the log has excess garbage, under half live.
     fn due_for_compaction(&self) -> Option<Arc<Segment>> {
         let writer = self.writer();
         let (segment, usage) = self.most_wasteful(&writer)?;
@@ -137,7 +137,7 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Returns a cold segment that has room. A new one is an empty segment of the log that a checkpoint has passed.
+    /// Returns the log segment that compaction copies into. A new one is placed before a checkpoint's log position.
     fn cold_segment(&self) -> Result<Arc<Segment>, StoreError> {
         let mut writer = self.writer();
         let has_room = |cold: &Arc<Segment>| writer.usage[&cold.number].total < self.segment_bytes(&writer.usage);
@@ -154,12 +154,12 @@ impl DiskStore {
     }
 }
 
-/// The log may have an eighth of its live bytes as garbage, or this many segments if that is more.
+/// The accounts log may hold one garbage byte per this many live bytes, or `GARBAGE_SEGMENTS` segments if more.
 const LIVE_BYTES_PER_GARBAGE: u64 = 8;
 const GARBAGE_SEGMENTS: u64 = 2;
 /// The bytes that compaction moves in one step, which takes a few milliseconds.
 const PIECE_BYTES: u64 = 1 << 20;
-/// A shard is merged when it has one change for so many entries. The changes then take 0.2 bytes an account.
+/// An index shard's file is rewritten at one buffered change per this many entries (0.2 bytes of RAM per account).
 const ENTRIES_PER_CHANGE: usize = 128;
 /// The most index shards merged in one pass. All shards fill at the same rate, so this spreads out their merges.
 const MERGES_AT_ONCE: usize = 64;

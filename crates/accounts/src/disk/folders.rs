@@ -21,14 +21,14 @@ use {
 
 pub(super) struct Folders {
     paths: Vec<PathBuf>,
-    /// A scratch store has no lock, because no other process can find its files.
+    /// The locks on the accounts folders. A temporary store has none, because no other process can find its files.
     _locks: Vec<FolderLock>,
     pub(super) access: Access,
     last_shard_file: AtomicU64,
 }
 
 impl Folders {
-    /// Locks the folders for writing. One of `others` that cannot be used is left out with a warning.
+    /// Locks the accounts folders for writing. An unusable folder in `others` is skipped with a warning.
     pub(super) fn lock(main: &Path, others: &[PathBuf]) -> Result<Self, StoreError> {
         let mut locks = vec![FolderLock::acquire(main)?];
         for folder in others {
@@ -46,7 +46,7 @@ impl Folders {
         Ok(Self { paths, _locks: locks, access: Access::ReadWrite, last_shard_file: AtomicU64::new(last_shard_file) })
     }
 
-    /// Locks `main` for reading, and finds the other folders from the list that the last writer left there.
+    /// Locks the main accounts folder for reading, and finds the other folders from the list file in it.
     pub(super) fn lock_shared(main: &Path) -> Result<Self, StoreError> {
         let lock = FolderLock::acquire_shared(main)?;
         let list = read_list(main)?;
@@ -68,7 +68,7 @@ impl Folders {
         self.paths.iter().map(PathBuf::as_path)
     }
 
-    /// Lists the other folders in a file in the first one, so that the ledger tools need only that folder's path.
+    /// Writes the extra accounts folders' paths to a file in the main one, so that ledger tools need only one path.
     pub(super) fn write_list(&self) -> Result<(), StoreError> {
         let mut list = Vec::new();
         for folder in &self.paths[1..] {
@@ -109,7 +109,7 @@ impl Folders {
         Ok(found)
     }
 
-    /// Removes the newest first, so that after a crash the oldest remaining file still shows where they came from.
+    /// Deletes unused log segments, newest first, so that after a crash the oldest still shows the others' origin.
     pub(super) fn remove_segments_unless(&self, is_used: impl Fn(u32) -> bool) -> Result<(), StoreError> {
         let mut unused = self.list_segments()?.into_iter().rev().filter(|(number, _)| !is_used(*number));
         unused.try_for_each(|(number, folder)| Segment::remove(folder, number))

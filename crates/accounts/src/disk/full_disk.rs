@@ -10,7 +10,7 @@ use {
 };
 
 impl DiskStore {
-    /// Calls `write`. If the disk is full, it frees garbage for `bytes` more, and calls `write` once again.
+    /// Calls `write`. If the disk is full, compacts the accounts log to free `bytes`, and retries once.
     pub(super) fn with_room(&self, bytes: u64, write: impl Fn() -> Result<(), StoreError>) -> Result<(), StoreError> {
         match write() {
             // A store without a commit file is still being loaded, and a checkpoint would commit that load.
@@ -23,7 +23,7 @@ impl DiskStore {
         }
     }
 
-    /// Grows the reserve files to their size, as far as the disk allows.
+    /// Refills the files that reserve disk space for compaction on a full disk, as far as there is room.
     pub(super) fn keep_reserve(&self) {
         let bytes = self.reserve_bytes();
         for path in self.folders.all().map(|folder| folder.join(RESERVE_FILE)) {
@@ -32,7 +32,7 @@ impl DiskStore {
         }
     }
 
-    /// Compacts one segment after the other until `wanted` bytes are free, and returns how many are.
+    /// Compacts log segments one by one until `wanted` bytes are freed, and returns the bytes freed.
     fn free_garbage(&self, wanted: u64) -> Result<u64, StoreError> {
         let _alone = self.compacting.lock().expect(NO_PANIC);
         let is_worth_it = |live: u64, total: u64| 8 * live < 7 * total && total - live > GARBAGE_BYTES_MIN;
@@ -61,7 +61,7 @@ impl DiskStore {
         Ok(freed)
     }
 
-    /// Returns room for the survivors of one segment, and for a new checkpoint beside the old one.
+    /// Returns the disk space to reserve: enough for one log segment's live records and a second index checkpoint.
     fn reserve_bytes(&self) -> u64 {
         let writer = self.writer();
         self.segment_bytes(&writer.usage) + 2 * writer.checkpoint_bytes
@@ -69,5 +69,5 @@ impl DiskStore {
 }
 
 pub(super) const RESERVE_FILE: &str = "reserve";
-/// Less garbage than this frees no block of the disk.
+/// The fewest garbage bytes that are worth compacting, because less frees no disk block.
 const GARBAGE_BYTES_MIN: u64 = 4_096;

@@ -24,7 +24,7 @@ use {
 #[doc(alias = "AccountsIndex")]
 pub(super) struct Index {
     shards: Box<[RwLock<Shard>]>,
-    /// The seed is secret, so that nobody can make accounts whose hashes collide.
+    /// The seed for hashing account addresses. It is secret, so that nobody can create accounts whose hashes collide.
     seed: Seed,
 }
 
@@ -38,7 +38,7 @@ struct Shard {
     removed: HashSet<Location, RandomState>,
 }
 
-/// Holds a copy of a shard at one moment.
+/// A point-in-time copy of one shard of the accounts index.
 #[derive(Default)]
 pub(super) struct ShardState {
     pub(super) file: Option<Arc<ShardFile>>,
@@ -52,7 +52,7 @@ pub(super) struct Entry {
     pub(super) location: Location,
 }
 
-/// Holds the 42 bits of a key's hash that the index uses.
+/// The 42 bits of an account address's hash that the accounts index uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct KeyHash {
     pub(super) shard: usize,
@@ -97,12 +97,12 @@ impl Index {
         Ok(found)
     }
 
-    /// Returns whether the record at `place` is the newest one of its key.
+    /// Returns whether the log record at `location` is the newest version of its account.
     pub(super) fn holds(&self, key: KeyHash, location: Location) -> Result<bool, StoreError> {
         self.read(key.shard).holds(Entry { tag: key.tag, location })
     }
 
-    /// Runs `then` if the record at `place` is the newest one of its key, and keeps that so until `then` returns.
+    /// Runs `then` if the log record at `location` is its account's newest version, and blocks updates meanwhile.
     pub(super) fn if_holds(&self, key: KeyHash, location: Location, then: impl FnOnce()) -> Result<(), StoreError> {
         let shard = self.read(key.shard);
         if shard.holds(Entry { tag: key.tag, location })? {
@@ -111,7 +111,7 @@ impl Index {
         Ok(())
     }
 
-    /// Replaces `old`, which the index must hold, by `new`. `then` runs before another thread can see the change.
+    /// Moves a key from its indexed log location `old` to `new`. `then` runs before other threads see the change.
     pub(super) fn replace(&self, key: KeyHash, old: Option<Location>, new: Option<Location>, then: impl FnOnce()) {
         let mut shard = self.write(key.shard);
         if let Some(location) = old {
@@ -212,7 +212,7 @@ impl Shard {
         self.added.insert_unique(spread(entry.tag), entry, |entry| spread(entry.tag));
     }
 
-    /// Drops the entry from the added ones if it is among them, and otherwise hides it in the file.
+    /// Removes an index entry: from the shard's in-memory additions, or else by marking its file entry as removed.
     fn remove(&mut self, entry: Entry) {
         if let Ok(found) = self.added.find_entry(spread(entry.tag), |other| *other == entry) {
             found.remove();
@@ -247,7 +247,7 @@ impl Candidates {
     }
 }
 
-/// Spreads a tag over 64 bits, because hash tables use the highest and the lowest ones.
+/// Spreads a 32-bit key hash over 64 bits, because hash tables use both the highest and the lowest bits.
 fn spread(tag: u32) -> u64 {
     u64::from(tag).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }

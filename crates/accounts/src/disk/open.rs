@@ -63,7 +63,7 @@ impl DiskStore {
         Self::create(Folders::scratch(folder), 0, options)
     }
 
-    /// Returns how many bytes lay behind the last complete batch when the store was opened.
+    /// Returns how many bytes followed the accounts log's last complete batch when it was opened.
     pub fn uncommitted_bytes(&self) -> u64 {
         self.uncommitted_bytes
     }
@@ -75,7 +75,7 @@ impl DiskStore {
         Self::create(self.folders, first, options)
     }
 
-    /// Makes this store the one that the folders hold, durably and in one step, and removes the files of the old one.
+    /// Atomically and durably replaces the previous accounts store on disk by this one, and deletes the old files.
     pub fn install(&self) -> Result<(), StoreError> {
         self.write_checkpoint()?;
         self.create_commit_file()?;
@@ -83,7 +83,7 @@ impl DiskStore {
         self.remove_unused_segments()
     }
 
-    /// Creates a store whose first segment follows no other, so that a start removes it unless a checkpoint names it.
+    /// Creates an empty accounts store. Until an index checkpoint refers to its log, a restart deletes that log.
     fn create(folders: Folders, first: u32, options: &StoreOptions) -> Result<Self, StoreError> {
         let seed = random_seed();
         let half = |at: usize| u64::from_le_bytes(*seed[at..].first_chunk().expect("invariant: a seed has 32 bytes"));
@@ -97,7 +97,7 @@ impl DiskStore {
         Ok(Self::over(folders, index, (owners, secondary), segments, writer, options))
     }
 
-    /// Builds the store in memory and verifies the end of its log. It writes nothing.
+    /// Opens the accounts store from an index checkpoint and verifies the end of its log, without writing anything.
     fn from_checkpoint(
         folders: Folders,
         checkpoint: Checkpoint,
@@ -140,7 +140,7 @@ impl DiskStore {
         Ok(store)
     }
 
-    /// Moves an index of the first format from memory into files. The old checkpoint holds until the last step.
+    /// Converts a version 1 accounts index into shard files. The old checkpoint stays valid until the last step.
     fn migrate(&self) -> Result<(), StoreError> {
         tracing::info!(folder = %self.folders.main().display(), "converting the accounts index to mapped files");
         (0..SHARDS)
@@ -215,7 +215,7 @@ impl DiskStore {
         }
     }
 
-    /// Rebuilds the index by owner from all accounts, because other owners are wanted than the checkpoint has.
+    /// Rebuilds the index by owner program from all accounts, after the set of indexed programs has changed.
     fn find_owners(&self, progress: &mut dyn FnMut(Progress)) -> Result<(), StoreError> {
         let folder = self.folders.main().display();
         tracing::info!(%folder, "reading every account, because other owners are indexed than in the last run");
@@ -230,8 +230,8 @@ impl DiskStore {
     }
 }
 
-/// Returns `None` for a folder without accounts. A store writes its first checkpoint while its log is still empty, so a
-/// log with records and no checkpoint is damaged.
+/// Reads the index checkpoint, or returns `None` for a folder without accounts. The first checkpoint is written while
+/// the accounts log is empty, so a log with records and no checkpoint is damaged.
 fn read_checkpoint(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Option<Checkpoint>, StoreError> {
     if let Some(checkpoint) = Checkpoint::read(folder, progress)? {
         return Ok(Some(checkpoint));
@@ -244,7 +244,7 @@ fn read_checkpoint(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Result<
     Ok(None)
 }
 
-/// Each store has a random seed of its own, which also identifies its log.
+/// Derives the accounts log's id from the index's hash seed, which is random for each accounts store.
 fn log_id([low, high]: Seed) -> LogId {
     (u128::from(high) << 64 | u128::from(low)).to_le_bytes()
 }

@@ -30,13 +30,12 @@ pub fn bypass_read_cache_on_this_thread() {
     IS_BYPASSED.set(true);
 }
 
-/// The size of the read cache, and how it has served since the store was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReadCacheStats {
     pub bytes: u64,
     pub bytes_max: u64,
     pub hits: u64,
-    /// Counts the accounts that had to be read from disk. A lookup of an account that does not exist is no miss.
+    /// The number of accounts that had to be read from disk. Lookups of nonexistent accounts do not count.
     pub misses: u64,
     pub missed_bytes: u64,
 }
@@ -72,12 +71,12 @@ impl ReadCache {
         Self { accounts, misses: AtomicU64::new(0), missed_bytes: AtomicU64::new(0) }
     }
 
-    /// Returns the account, and counts that as a use unless this thread bypasses the cache.
+    /// Returns a cached account, and marks it as recently used unless this thread bypasses the cache.
     pub fn get(&self, key: &Pubkey) -> Option<CacheEntry> {
         if IS_BYPASSED.get() { self.peek(key) } else { self.accounts.get(key) }
     }
 
-    /// Returns the account without counting that as a use.
+    /// Returns a cached account without marking it as recently used.
     pub fn peek(&self, key: &Pubkey) -> Option<CacheEntry> {
         self.accounts.peek(key)
     }
@@ -97,7 +96,7 @@ impl ReadCache {
         self.accounts.insert(key, cached);
     }
 
-    /// Notes the new place of an account that compaction has moved, without counting that as a use.
+    /// Updates a cached account's log location after compaction, without marking it as recently used.
     pub fn moved(&self, key: Pubkey, location: Location) {
         if let Some(cached) = self.peek(&key) {
             let _evicted_meanwhile = self.accounts.replace(key, CacheEntry { location, ..cached }, true);
@@ -149,7 +148,7 @@ thread_local! {
 }
 
 const ENTRY_OVERHEAD_BYTES: u64 = 256;
-/// A shard has room for 25 accounts of the largest size, so that large accounts spread evenly enough.
+/// The smallest read cache shard. It fits 25 accounts of the largest size, so that those spread evenly enough.
 const SHARD_BYTES_MIN: u64 = 256 << 20;
 const SHARDS_MAX: u64 = 64;
 const SHARD_ACCOUNTS_AT_FIRST: usize = 1_024;

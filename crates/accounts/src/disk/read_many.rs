@@ -14,7 +14,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Holds the place of a record, and the position of its key in the caller's list.
+/// An account's location in the log, and the index of its address among the requested keys.
 type ReadRequest = (Location, usize);
 
 impl DiskStore {
@@ -72,7 +72,7 @@ fn are_neighbours(first: Location, second: Location) -> bool {
     first.segment == second.segment && second.at_bytes() - first.at_bytes() <= GAP_BYTES_MAX
 }
 
-/// Returns the bytes that hold a run's records, unless the last one is large.
+/// Returns the byte range of one read that covers these neighbouring log records. A large last one may exceed it.
 fn bytes_of(run: &[ReadRequest]) -> Range<u64> {
     run[0].0.at_bytes()..run[run.len() - 1].0.at_bytes() + FIRST_READ_BYTES as u64
 }

@@ -42,7 +42,7 @@ pub(super) struct Header {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Location {
     pub(super) segment: u32,
-    /// The offset counts in units of 8 bytes.
+    /// The record's offset in its log segment, in units of 8 bytes.
     offset: u32,
 }
 

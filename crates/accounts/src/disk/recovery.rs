@@ -14,20 +14,20 @@ use {
     tandem_env::LogEnd,
 };
 
-/// Describes the bytes of the accounts log that follow its last complete batch.
+/// The part of the accounts log that follows its last complete batch.
 pub(super) struct Remainder {
-    /// The last segment that continues the log.
+    /// The last segment of the accounts log that is linked to its predecessor without a gap.
     tail: Arc<Segment>,
-    /// The end of the last complete batch in `tail`.
+    /// The offset in the last log segment at which the last complete batch of accounts ends.
     end: u64,
-    /// How far the records of `tail` are valid.
+    /// The offset at which the last log segment's valid records end, and why.
     walked: WalkEnd,
-    /// The segments after `tail`, which do not continue the log.
+    /// The segment files that follow a gap in the accounts log, and so are not replayed.
     pub(super) later: Vec<Arc<Segment>>,
 }
 
 impl DiskStore {
-    /// Applies every complete batch from `from` on to the index, and moves the writer behind the last one.
+    /// Indexes every complete batch of the accounts log after `from`, and sets the write position after the last one.
     pub(super) fn replay_log(&self, from: LogEnd, progress: &mut dyn FnMut(Progress)) -> Result<Remainder, StoreError> {
         let mut segments: Vec<_> =
             self.segments.read().expect(NO_PANIC).range(from.segment..).map(|(_, segment)| segment.clone()).collect();
@@ -59,7 +59,7 @@ impl DiskStore {
         Ok(Remainder { tail: writer.tail.clone(), end: writer.end, walked, later: segments.split_off(replayed) })
     }
 
-    /// Returns the end of the last complete batch, and how far the records are valid.
+    /// Indexes one log segment's batches. Returns where the last complete batch ends, and where valid records end.
     fn replay_segment(
         &self,
         writer: &mut Writer,
@@ -89,8 +89,8 @@ impl DiskStore {
 }
 
 impl Remainder {
-    /// Returns the damage if committed data is missing. The index checkpoint needs the log up to `checkpointed`, and
-    /// `committed` is the position in the commit file, if the store has a valid one.
+    /// Fails if the accounts log lacks committed data. It must reach `checkpointed`, which the index checkpoint needs,
+    /// and `committed`, the position in the commit file if that file is valid.
     pub(super) fn verify(
         &self,
         checkpointed: LogEnd,
@@ -118,14 +118,14 @@ impl Remainder {
         })
     }
 
-    /// Returns the number of bytes that were never committed.
+    /// Returns the number of uncommitted bytes at the end of the accounts log.
     pub(super) fn bytes(&self) -> Result<u64, StoreError> {
         let later: u64 = self.later.iter().map(|segment| segment.bytes()).sum::<Result<_, _>>()?;
         Ok(self.tail.bytes()? - self.end + later)
     }
 
-    /// Judges a store without a commit file, as earlier versions wrote it. Only an unfinished last batch, or the files
-    /// of a snapshot that was not loaded to its end, pass as interrupted. Every other early end counts as damage.
+    /// Returns whether the accounts log ends early from a crash and not from damage, for older stores that have no
+    /// commit file. Only an unfinished last batch or an unfinished snapshot load counts as a crash.
     fn is_interrupted_write(&self) -> Result<bool, StoreError> {
         if let Some(next) = self.later.first() {
             let is_unwritten = next.bytes()? < HEAD_BYTES as u64 && self.later.len() == 1;
@@ -176,6 +176,6 @@ fn has_commit_record(segment: &Segment, range: Range<u64>) -> Result<bool, Store
     Ok(false)
 }
 
-/// The first segment of a store has this in place of the previous segment's length.
+/// The value that the accounts log's first segment stores in place of the previous segment's length.
 pub(super) const NO_PREDECESSOR: u64 = u64::MAX;
 const SCAN_BYTES: usize = 1 << 20;

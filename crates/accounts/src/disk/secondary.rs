@@ -37,7 +37,7 @@ pub(super) struct SecondaryIndex {
     pub(super) wanted: AccountIndex,
     seed: Seed,
     state: RwLock<State>,
-    /// The lock that lets only one build or merge run at a time.
+    /// The lock that lets only one build or merge of the secondary indexes run at a time.
     upkeep: Mutex<()>,
 }
 
@@ -45,15 +45,15 @@ pub(super) struct SecondaryIndex {
 struct State {
     runs: Vec<Arc<Run>>,
     changes: BTreeMap<(u64, u64), i32>,
-    /// Is false while the indexes need to be built.
+    /// Whether the secondary indexes cover all accounts. If not, they must be rebuilt.
     is_complete: bool,
-    /// The checkpoint on disk names these runs.
+    /// The secondary index files that the checkpoint on disk refers to.
     saved: Vec<Arc<Run>>,
-    /// A build or a large merge has ended since the last checkpoint.
+    /// Whether a rebuild or large merge of the secondary indexes has finished since the last checkpoint.
     needs_checkpoint: bool,
 }
 
-/// Holds the hashes of the keys under which an account is listed.
+/// The hashes of the program, wallet and mint under which the secondary indexes list an account.
 pub(super) type Tags = [Option<u64>; 3];
 
 impl SecondaryIndex {
@@ -69,7 +69,7 @@ impl SecondaryIndex {
         tags
     }
 
-    /// Notes that an account was created or closed, or has another program, wallet or mint.
+    /// Updates the secondary indexes for an account that was created or closed, or changed program, wallet or mint.
     pub(super) fn moved(&self, address: KeyHash, from: Tags, to: Tags) {
         if from != to {
             let mut state = self.write();
@@ -114,7 +114,7 @@ impl SecondaryIndex {
         Some(fewest?.1.filter(|entry| entry.count > 0).map(|entry| KeyHash::from_bits(entry.address)))
     }
 
-    /// Asks for a new build, unless `runs` have been replaced by one already.
+    /// Marks the secondary indexes for a rebuild, unless the damaged files in `runs` were already replaced.
     fn set_damaged(&self, runs: &[Arc<Run>], error: &StoreError) {
         let mut state = self.write();
         if state.runs.iter().any(|run| runs.iter().any(|other| Arc::ptr_eq(run, other)))

@@ -25,7 +25,7 @@ pub(super) struct Segment {
     pub(super) number: u32,
     path: PathBuf,
     file: File,
-    /// No record in the file is of a later slot. The value is `Slot::MAX` while that slot is unknown.
+    /// An upper bound on the slots of this segment's records, or `Slot::MAX` while it is unknown.
     newest_slot: AtomicU64,
 }
 
@@ -114,12 +114,12 @@ impl Segment {
         self.newest_slot.fetch_max(slot, Relaxed);
     }
 
-    /// Records the newest slot that a checkpoint has, or from which a replay of the log begins.
+    /// Sets the upper bound on the slots of this segment's records, from a checkpoint or before a log replay.
     pub(super) fn set_newest_slot(&self, newest: Slot) {
         self.newest_slot.store(newest, Relaxed);
     }
 
-    /// Records the newest slot that a complete read has found, unless it is known.
+    /// Sets the highest slot of this segment's records after a full scan, unless it is already known.
     pub(super) fn learn_newest_slot(&self, newest: Slot) {
         let _known = self.newest_slot.compare_exchange(Slot::MAX, newest, Relaxed, Relaxed);
     }
@@ -241,7 +241,7 @@ pub(super) struct WalkEnd {
 struct OffsetReader<'a> {
     file: &'a File,
     at: u64,
-    /// The reader drops the segment's pages from the page cache, so that a long read does not evict the accounts index.
+    /// Whether to drop the read pages from the page cache, so that a long scan does not evict the accounts index.
     is_uncached: bool,
 }
 

@@ -70,7 +70,7 @@ fn random_batch(rng: &mut StdRng, slot: Slot) -> (Vec<Version>, Vec<Note>) {
     (accounts, vec![("slot".to_owned(), Some(slot.to_le_bytes().to_vec())), ("sometimes".to_owned(), note)])
 }
 
-/// All accounts and notes that can be read from a store.
+/// All accounts and metadata values that can be read from an accounts store.
 #[derive(Debug, PartialEq)]
 struct Content {
     accounts: BTreeMap<Pubkey, (AccountSharedData, Slot)>,

@@ -23,7 +23,7 @@ use {
 
 pub(super) struct LogView {
     index: Arc<Index>,
-    /// The log's segments, each with its length when the view was taken.
+    /// The accounts log's segments, each with its length at the moment that the scan shows.
     segments: Vec<(Arc<Segment>, u64)>,
     replaced: Arc<ReplacedRecords>,
     len: usize,
@@ -38,13 +38,13 @@ pub(super) struct ReplacedRecords {
 
 #[derive(Default)]
 struct WalkState {
-    /// The walk has finished these segments.
+    /// The numbers of the log segments that the accounts scan has finished.
     passed: HashSet<u32>,
     locations: BTreeMap<u32, HashSet<Location>>,
 }
 
 impl ReplacedRecords {
-    /// Remembers a place before the index drops it, so that a walk always finds it in one of the two.
+    /// Saves a replaced record's location before the accounts index drops it, so that a running scan still visits it.
     pub(super) fn keep(&self, location: Location) {
         let mut ahead = self.ahead();
         if !ahead.passed.contains(&location.segment) && (location.segment, location.at_bytes()) < self.end {

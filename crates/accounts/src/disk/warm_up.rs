@@ -7,7 +7,7 @@ use {
 };
 
 impl DiskStore {
-    /// Commits the keys of the cached accounts as a note. A cache that refills in a moment is not worth that.
+    /// Stores the read cache's addresses for the next startup, unless the cache is small enough to refill quickly.
     pub(super) fn save_cached_keys(&self) -> Result<(), StoreError> {
         if self.cache.stats().bytes < CACHED_BYTES_MIN {
             return Ok(());
@@ -16,7 +16,7 @@ impl DiskStore {
         self.write(&Batch { slot: 0, accounts: &[], notes: &[(NOTE.to_owned(), Some(keys))] })
     }
 
-    /// Reads the accounts that the last run had cached into the read cache, and then the files of the index.
+    /// Refills the read cache with the accounts that it held before the restart, and then verifies the index files.
     pub(super) fn load_cached_keys(&self, is_cancelled: &dyn Fn() -> bool) -> Result<(), StoreError> {
         let note = self.note(NOTE)?.unwrap_or_default();
         let keys = note.as_chunks().0.iter().take_while(|_| !is_cancelled());

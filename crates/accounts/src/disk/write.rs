@@ -14,7 +14,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Describes the record that a new one replaces.
+/// The log record of an account's previous version, which a write replaces.
 #[derive(Clone, Copy)]
 struct OldRecord {
     location: Location,
@@ -23,12 +23,12 @@ struct OldRecord {
     tags: Tags,
 }
 
-/// Describes a record that is in the log and not yet in the index.
+/// A record that was appended to the accounts log and is not yet indexed.
 pub(super) struct NewRecord<'a> {
     pub(super) header: Header,
     pub(super) location: Location,
     pub(super) tags: Tags,
-    /// An account that is given here is also put into the read cache.
+    /// The written account, if it should also be put into the read cache.
     pub(super) account: Option<&'a AccountSharedData>,
 }
 
@@ -51,7 +51,7 @@ fn records<'a>(batch: &Batch<'a>) -> impl Iterator<Item = Record<'a>> + use<'a> 
 }
 
 impl DiskStore {
-    /// Appends a batch and applies it. A failed write leaves the log as it was.
+    /// Appends a batch of accounts to the log and indexes it. A failed write leaves the log unchanged.
     pub(super) fn write(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
         let mut sizes = batch.notes.iter().filter_map(|(_, note)| note.as_ref().map(Vec::len));
         if let Some(bytes) = sizes.find(|bytes| *bytes > record::DATA_BYTES_MAX as usize) {
@@ -115,7 +115,7 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Finds the record that `head` replaces.
+    /// Finds the current log record of the key in `header`, which the new record replaces.
     fn newest(&self, header: &Header) -> Result<Option<OldRecord>, StoreError> {
         if !header.is_note()
             && let Some(cached) = self.cache.peek(&header.key)

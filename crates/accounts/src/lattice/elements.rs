@@ -13,10 +13,10 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Holds the hash of the newest version of each account that was hashed here.
+/// A cache of accounts' lattice hashes, each for the version that was hashed last.
 pub struct ElementCache(Cache<Pubkey, Arc<CachedHash>, HeldBytes>);
 
-/// Says whether other threads may help with a large account.
+/// The choice of whether a large account is hashed on one thread or on all.
 #[derive(Clone, Copy)]
 pub(super) enum Threads {
     One,
@@ -33,7 +33,7 @@ struct CachedHash {
 }
 
 impl ElementCache {
-    /// Takes `before` out of `sum` and puts `after` in.
+    /// Subtracts the account version `before` from the lattice hash `sum`, and adds the version `after`.
     pub(super) fn replace(
         &self,
         sum: &mut LtHash,
@@ -106,7 +106,7 @@ impl CachedHash {
     }
 }
 
-/// Hashes the piece that begins at `offset` of the message that the parts make up.
+/// Returns the BLAKE3 chaining value of the 16 KiB at `offset` in the concatenated `parts`.
 fn hash_piece(parts: [&[u8]; 3], offset: usize) -> ChainingValue {
     let (mut hasher, mut begin) = (blake3::Hasher::new(), 0);
     hasher.set_input_offset(offset as u64);
@@ -126,7 +126,7 @@ fn merge(pieces: &[ChainingValue]) -> ChainingValue {
     merge_subtrees_non_root(&merge(left), &merge(right), Mode::Hash)
 }
 
-/// BLAKE3's left subtree takes the largest power of two that leaves something for the right one.
+/// Splits chaining values into BLAKE3's two subtrees. The left gets the largest power of two below their count.
 fn split(pieces: &[ChainingValue]) -> (&[ChainingValue], &[ChainingValue]) {
     pieces.split_at(pieces.len().next_power_of_two() / 2)
 }
@@ -142,7 +142,7 @@ impl Weighter<Pubkey, Arc<CachedHash>> for HeldBytes {
 
 /// The size of the hash cache, which fits all vote accounts and a few seconds of mainnet's writes.
 const BYTES_MAX: u64 = 64 << 20;
-/// A hash takes 2 KB itself, so keeping it for a smaller account costs more than it saves.
+/// The smallest account whose lattice hash is cached. The hash takes 2 KB, so below that it costs more than it saves.
 const CACHED_DATA_BYTES_MIN: usize = 2_048;
 const PIECE_BYTES: usize = 16 << 10;
 const LARGE_BYTES_MIN: usize = 2 * PIECE_BYTES;

@@ -15,16 +15,16 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Holds the sum of one slot. Threads may report writes at the same time, but not of the same account.
+/// One slot's change to the accounts lattice hash. Threads may add writes concurrently, but not of the same account.
 #[derive(Default)]
 pub struct RunningSum(Mutex<SumState>);
 
 #[derive(Default)]
 struct SumState {
-    /// The sum so far. It is `None` before the first write and after the freeze, to keep frozen banks small.
+    /// The slot's lattice hash change. It is `None` before the first write and after the freeze, to keep banks small.
     sum: Option<Box<LtHash>>,
     deferred: AHashMap<Pubkey, DeferredAccount>,
-    /// Lists the deferred accounts that were written since they were last hashed.
+    /// The accounts that were written since they were last hashed, and wait for an idle thread or the freeze.
     stale: Vec<Pubkey>,
 }
 
@@ -36,8 +36,8 @@ struct DeferredAccount {
 }
 
 impl RunningSum {
-    /// Notes writes of the slot. `replaced` has for each what the slot itself had written there before, and `parent`
-    /// reads an account as the parent sees it.
+    /// Adds account writes to the slot's lattice hash, or defers their hashing. `replaced` has each account's earlier
+    /// value from the same slot, and `parent` loads an account from the parent bank.
     pub fn note_writes(
         &self,
         accounts: &[(Pubkey, AccountSharedData)],
@@ -66,7 +66,7 @@ impl RunningSum {
         }
     }
 
-    /// Takes one marked account for which `is_final` holds. The caller must pass it to `catch_up`.
+    /// Takes one account that awaits hashing and satisfies `is_final`. The caller must pass it to `catch_up`.
     pub fn take_stale(&self, is_final: impl Fn(&Pubkey) -> bool) -> Option<Pubkey> {
         let SumState { deferred, stale, .. } = &mut *self.so_far();
         let mut newest = stale.iter().enumerate().rev().take(CANDIDATES_MAX);
@@ -77,7 +77,7 @@ impl RunningSum {
         Some(key)
     }
 
-    /// Moves the sum to `newest`, a version that was read after `take_stale`. This must not run beside `end`.
+    /// Updates the lattice hash to the account version `newest`, read after `take_stale`. It must not overlap `end`.
     pub fn catch_up(&self, key: &Pubkey, newest: AccountSharedData, cache: &ElementCache) {
         let Some(summed) = self.so_far().deferred.get(key).map(|entry| entry.summed.clone()) else { return };
         let mut sum = LtHash::identity();
@@ -88,7 +88,7 @@ impl RunningSum {
         (entry.summed, entry.is_being_hashed) = (Some(newest), false);
     }
 
-    /// Returns the slot's sum after its last write. `newest` reads what the slot wrote last.
+    /// Returns the slot's lattice hash change after its last write. `newest` loads an account's final value.
     pub fn end(&self, newest: impl Fn(&Pubkey) -> Option<AccountSharedData> + Sync, cache: &ElementCache) -> LtHash {
         let SumState { sum, deferred, .. } = std::mem::take(&mut *self.so_far());
         let rest = Vec::from_iter(deferred.into_iter().filter(|(_, entry)| entry.is_stale || entry.is_being_hashed));
@@ -123,7 +123,7 @@ impl SumState {
     }
 }
 
-/// Returns whether two versions have the same hash.
+/// Returns whether two versions of an account have the same lattice hash.
 fn is_same(before: &AccountSharedData, after: &AccountSharedData) -> bool {
     before.lamports() == after.lamports()
         && before.owner() == after.owner()
@@ -135,7 +135,7 @@ fn is_same(before: &AccountSharedData, after: &AccountSharedData) -> bool {
 const PARALLEL_BYTES_MIN: usize = 1 << 20;
 /// An upper estimate of the fixed cost of one 2 KiB lattice hash, expressed in bytes of input.
 const ELEMENT_BYTES_ESTIMATE: usize = 4_096;
-/// An idle thread looks at this many marked accounts, so that it holds the lock only briefly.
+/// The most accounts that an idle thread checks when it picks one to hash, so that it holds the lock only briefly.
 const CANDIDATES_MAX: usize = 128;
 
 #[cfg(test)]

@@ -56,8 +56,7 @@ macro_rules! rotate_right {
     }};
 }
 
-/// Returns what the portable hash returns for the concatenated parts. Returns `None` if the portable code is
-/// selected, or if this backend would not be faster on this processor.
+/// Returns the lattice hash of the concatenated parts, or `None` if AVX2 is disabled or not faster on this CPU.
 pub(super) fn hash(parts: [&[u8]; 3]) -> Option<LtHash> {
     // SAFETY: `is_faster` has checked that the processor has AVX2.
     is_faster().then(|| unsafe { hash_eight_wide(parts) })
@@ -131,7 +130,7 @@ fn output(chained: &[__m256i; 8], block: &[u32; 16], block_bytes: usize, flags: 
     hash
 }
 
-/// Runs one compression (section 2.2 of the paper) in each of the eight lanes. `block` returns a word of the message.
+/// Runs one BLAKE3 compression (section 2.2 of its paper) in each of eight SIMD lanes. `block` yields message words.
 #[target_feature(enable = "avx2")]
 #[inline]
 fn compress(

@@ -1,4 +1,4 @@
-//! Tests forks, roots, pins and watches.
+//! Tests the accounts-db across forks and roots, including reads of blocks that the root has passed.
 
 use {
     super::*,

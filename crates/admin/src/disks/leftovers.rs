@@ -10,7 +10,6 @@ use {
     },
 };
 
-/// Tells the operator when one of agave's folders may be removed.
 pub const LEFTOVER_REMEDY: &str = "remove it once you no longer need to go back to agave on this machine";
 
 /// A folder of agave that takes up space.
@@ -40,7 +39,7 @@ impl Folders {
     }
 }
 
-/// Agave keeps each bank snapshot in a folder that is named after its slot.
+/// Returns whether `folder` has a subfolder named after a slot, as agave's bank snapshots are.
 fn has_slot_folder(folder: &Path) -> bool {
     let is_slot = |entry: fs::DirEntry| entry.file_name().to_str().is_some_and(|name| name.parse::<u64>().is_ok());
     fs::read_dir(folder).into_iter().flatten().flatten().any(is_slot)

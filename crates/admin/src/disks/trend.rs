@@ -9,17 +9,17 @@ use {
     tandem_status::disks::DiskUsage,
 };
 
-/// There is no forecast before a disk has been watched for this long.
+/// The time for which a disk's usage must be sampled before there is a forecast of when it fills.
 pub const FORECAST_AFTER: Duration = Duration::from_secs(3_600);
-/// Samples are kept for this long, so that each half of them spans an interval between two full snapshots.
+/// How long disk usage samples are kept. Each half of this time spans an interval between two full snapshots.
 const WINDOW: Duration = Duration::from_secs(2 * 86_400);
-/// A disk that lasts longer than ten years counts as not growing.
+/// The longest forecast until a disk is full. Beyond these ten years, its usage counts as not growing.
 const FORECAST_SECONDS_MAX: u64 = 3_650 * 86_400;
 
-/// Holds the samples of one disk from the last two days.
+/// The usage samples of one disk from the last two days.
 #[derive(Default, Debug)]
 pub struct Trend {
-    /// Each sample has its time and the bytes in use.
+    /// The disk usage samples, as (time, bytes in use).
     samples: VecDeque<(Duration, u64)>,
 }
 

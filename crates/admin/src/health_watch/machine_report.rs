@@ -19,17 +19,17 @@ use {
     tandem_types::Epoch,
 };
 
-/// The part of a presence record that only the health verdict and the notifications read.
+/// The health data in a machine's status record in etcd, which only health checks and notifications read.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct MachineReport {
-    /// The machine's own checks that are not green.
+    /// The machine's own health checks that did not pass.
     pub checks: Vec<Check>,
     pub deliveries: Vec<Delivery>,
     pub feature_settings: Option<Vec<String>>,
 }
 
-/// Says whether this machine has the keys that may vote in this epoch and in those that the chain has scheduled.
+/// Whether this machine has the authorized voter keys for the current epoch and the scheduled later ones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum VoterKeys {
     /// The node has not caught up, or the vote account does not exist.
@@ -41,7 +41,7 @@ pub enum VoterKeys {
     },
 }
 
-/// Returns the checks that apply to this machine. `link_missing_for` counts only while another machine runs.
+/// Runs this machine's health checks. `link_missing_for` is how long a running failover peer has been disconnected.
 pub(super) fn checks(seen: &Observation<'_>, link_missing_for: Duration) -> Vec<Check> {
     let (host, node) = (seen.here.host.as_str(), seen.node);
     let all = [
@@ -56,7 +56,7 @@ pub(super) fn checks(seen: &Observation<'_>, link_missing_for: Duration) -> Vec<
     all.into_iter().filter_map(|(name, check)| Some(Check { name: name.to_owned(), ..check? })).collect()
 }
 
-/// Replaces each check by that of another machine if it is worse there.
+/// Replaces each health check by a failover peer's result for the same check, if that result is worse.
 pub(super) fn merge<'a>(mut checks: Vec<Check>, others: impl Iterator<Item = (&'a String, &'a Machine)>) -> Vec<Check> {
     for (host, machine) in others {
         let unreported = |name: &str| Check {
@@ -101,7 +101,7 @@ pub(super) fn compare_feature_settings<'a>(
 }
 
 impl MachineReport {
-    /// Keeps what another machine needs of this machine's checks.
+    /// Builds the summary of this machine's health checks that is published to its failover peer.
     pub fn new(checks: &[Check], seen: &Observation<'_>) -> Self {
         let checks = checks.iter().filter(|check| check.level != Level::Fine).cloned().collect();
         Self { checks, deliveries: seen.deliveries.clone(), feature_settings: seen.node.feature_settings.clone() }
@@ -175,5 +175,5 @@ fn check_deliveries(host: &str, deliveries: &[Delivery]) -> Option<Check> {
     (!services.is_empty()).then(|| fine(format!("no message to {} has failed", services.join(", "))))
 }
 
-/// A machine looks up the address of the other one this often.
+/// How long the failover peers may be disconnected without a warning. They look up each other's address this often.
 const LINK_MISSING_MAX: Duration = Duration::from_secs(3);

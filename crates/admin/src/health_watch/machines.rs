@@ -1,5 +1,4 @@
-//! Remembers the machines of the pair. A presence record vanishes from etcd seconds after its machine dies, and the
-//! machine must stay on show.
+//! Remembers the failover pair's machines, so that a dead one is still reported after its etcd record expires.
 
 use {
     super::machine_report::MachineReport,
@@ -14,21 +13,21 @@ use {
     tandem_types::{MonoTime, UnixMillis},
 };
 
-/// This machine and the others, by name.
+/// This machine and its known failover peers, by name.
 #[derive(Default)]
 pub(super) struct Machines(BTreeMap<String, Machine>);
 
 pub(super) struct Machine {
     pub record: PresenceRecord,
-    /// Is `None` for a version that does not publish its own checks.
+    /// The health checks that the machine has published, or `None` if its version publishes none.
     pub report: Option<MachineReport>,
     /// The time at which the machine's presence record last changed, by our monotonic and wall clocks.
     pub heard_at: (MonoTime, UnixMillis),
-    /// The time of the first read of etcd that lacked its record.
+    /// The time of the first read of etcd that lacked this machine's status record.
     missing_since: Option<MonoTime>,
     pub is_down: bool,
     was_ready: bool,
-    /// The time at which the machine was last the active owner or a ready standby, or else was first seen.
+    /// The time at which the machine was last voting or ready as a standby, or else was first seen.
     ready_at: MonoTime,
 }
 
@@ -36,7 +35,7 @@ pub(super) struct Machine {
 pub(super) const NAMESAKE: &str = "the other machine";
 
 impl Machines {
-    /// Notes a record. `wall` is this machine's wall clock.
+    /// Updates the machine `name` from its published status record. `wall` is the local wall clock time.
     pub fn note(&mut self, name: &str, record: &PresenceRecord, now: MonoTime, wall: UnixMillis) {
         let known = self.0.get(name).filter(|known| known.record.started_at == record.started_at && !known.is_down);
         let is_ready = record.role == "ACTIVE" || obstacle(record).is_none();
@@ -52,7 +51,7 @@ impl Machines {
         self.0.insert(name.to_owned(), machine);
     }
 
-    /// Notes the other machines in a read of etcd that was sent at `read_at`.
+    /// Updates the failover peers' state from a read of etcd that was sent at `read_at`.
     pub fn note_others(&mut self, here: &PresenceRecord, pulse: &PairActivity, read_at: MonoTime, now: MonoTime) {
         let mut records: Vec<&PresenceRecord> = pulse.machines.iter().collect();
         // The record of a process outlives it by seconds, so a restarted machine has two.
@@ -95,7 +94,7 @@ impl Machines {
         self.0.keys()
     }
 
-    /// Returns the best machine besides the owner, or `None` if no other has ever been seen.
+    /// Returns the machine best able to take over the identity from `owner`, or `None` if no other was ever seen.
     pub fn standby(&self, owner: Option<&str>, now: MonoTime) -> Option<Standby> {
         let others = self.0.iter().filter(|(name, _)| Some(name.as_str()) != owner);
         let running = others.clone().filter(|(_, machine)| !machine.is_down);
@@ -126,7 +125,7 @@ impl Machines {
 }
 
 impl Machine {
-    /// Returns the problems in its presence record.
+    /// Returns the problems that this machine has published in its status record in etcd.
     pub fn problems(&self) -> Vec<Problem> {
         let kinds = self.record.problem_kinds.iter().map(String::as_str).chain(std::iter::repeat(""));
         self.record.problems.iter().zip(kinds).map(|(text, kind)| parse_problem(text, kind)).collect()
@@ -153,7 +152,7 @@ pub(super) fn is_stepping_down(role: &str) -> bool {
     ["HALT_LEAD", "HALT_VOTE", "LOCKED"].contains(&role)
 }
 
-/// Returns the name of the machine that wrote a record, or `None` if this process or an earlier one here wrote it.
+/// Returns the failover peer that wrote a status record, or `None` if this or an earlier local process wrote it.
 fn name_of<'a>(record: &'a PresenceRecord, here: &PresenceRecord) -> Option<&'a str> {
     if record.host != here.host {
         return Some(&record.host);
@@ -172,12 +171,12 @@ fn obstacle(record: &PresenceRecord) -> Option<Obstacle> {
     }
 }
 
-/// Splits the form "what; remedy" that presence records use.
+/// Parses a problem that a machine has published in etcd as "description; remedy".
 fn parse_problem(text: &str, kind: &str) -> Problem {
     let (what, remedy) = text.split_once("; ").unwrap_or((text, "run `validator doctor`"));
     let prevents_duty = ProblemKind::ALL.iter().any(|known| known.name() == kind && known.prevents_duty());
     Problem { kind: kind.to_owned(), what: what.to_owned(), remedy: remedy.to_owned(), prevents_duty }
 }
 
-/// A running machine whose lease has expired, as in a pause of etcd, writes its record again within this time.
+/// How long a machine's etcd record may be missing until it counts as down. A live one renews an expired lease sooner.
 const MISSING_MAX: Duration = Duration::from_millis(1_500);

@@ -1,5 +1,4 @@
-//! Plays a pair through faults and handovers, with one watch for each machine, slots of 400 ms and a read of etcd
-//! every second.
+//! Tests the health checks on a simulated failover pair, with 400 ms slots and one etcd read per second.
 
 use {
     crate::{
@@ -80,7 +79,7 @@ impl Pair {
         pair
     }
 
-    /// Lets time pass, and returns the levels on which the running machines agree.
+    /// Simulates `seconds`, asserts that the running machines agree on health, and returns the first 3 checks' levels.
     fn run(&mut self, seconds: u64) -> [Level; 3] {
         (0..seconds * 10).for_each(|_| self.step());
         let mut running = self.machines.iter().filter(|machine| machine.is_running);
@@ -123,7 +122,7 @@ impl Pair {
         }
     }
 
-    /// Returns what etcd holds. A record outlives its machine by the 3 s of its lease.
+    /// Returns the simulated content of etcd. A machine's status record outlives it by the 3 s of its lease.
     fn pulse(&self) -> PairActivity {
         let records = self.machines.iter().map(|machine| machine.record.clone());
         let value = OwnerRecord {
@@ -248,7 +247,7 @@ fn a_machine_that_was_cloned_with_its_host_name_is_a_standby() {
 }
 
 impl Pair {
-    /// Returns a check as the owner sees it.
+    /// Returns the level, the unknown flag and the text of the named health check on the voting machine.
     fn check(&self, name: &str) -> (Level, bool, &str) {
         let check = self.machines[self.owner].health.checks.iter().find(|check| check.name == name).unwrap();
         (check.level, check.is_unknown, &check.text)

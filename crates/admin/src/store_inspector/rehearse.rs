@@ -23,7 +23,7 @@ use {
     tandem_wire::tower_file::SavedTower,
 };
 
-/// Runs `rounds` rounds, and reports each phase's latency and whether fencing always worked.
+/// Runs practice handovers, and reports each phase's latency and whether etcd always refused the replaced machine.
 pub fn rehearse(inspector: &StoreInspector, rounds: u32) -> Result<RehearsalReport, Failure> {
     let mut clock = PhaseTimings::default();
     let mut fenced_every_time = true;
@@ -52,7 +52,7 @@ fn open(inspector: &StoreInspector, shadow: &DummyIdentity) -> Result<VoteStore,
     Ok(store.rehearsal(shadow.0.pubkey()))
 }
 
-/// Runs one round, and returns whether the former owner's write was fenced.
+/// Rehearses a handover and a forced takeover. Returns whether etcd refused the replaced machine's next write.
 fn round(
     shadow: &DummyIdentity,
     ours: &mut VoteStore,
@@ -112,7 +112,7 @@ fn recorded(error: RecordError) -> Failure {
     Failure::caused(status, &error)
 }
 
-/// An identity that exists for one rehearsal only.
+/// A throwaway validator identity for one `failover rehearse`.
 struct DummyIdentity(Keypair);
 
 impl DummyIdentity {
@@ -166,5 +166,5 @@ impl PhaseTimings {
     }
 }
 
-/// The term after the three claims of one round.
+/// The failover term at the end of a rehearsal round, in which the identity is claimed three times.
 const LAST_TERM: Term = Term(3);

@@ -15,7 +15,7 @@ use {
     tandem_types::{Pubkey, Slot, UnixMillis},
 };
 
-/// The pair's state according to the vote store.
+/// The failover pair's state according to the vote store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StoreReport {
     pub store: String,
@@ -25,19 +25,19 @@ pub struct StoreReport {
     pub owner: Option<OwnerRecord>,
     pub last_vote: Option<Slot>,
     pub watermark: Option<Slot>,
-    /// The age of the owner's last heartbeat, which depends on both machines' wall clocks.
+    /// The age of the voting machine's last heartbeat, which depends on both machines' wall clocks.
     pub heartbeat_age_ms: Option<u64>,
     pub heartbeat_tip: Option<Slot>,
     pub held: bool,
     pub hold: Option<HoldRecord>,
     /// The machines that have written a presence record in the last few seconds.
     pub machines: Vec<PresenceRecord>,
-    /// The machine that has asked to take over in the current term, if any.
+    /// The machine that has asked to take over the identity from its current owner, if any.
     pub intent_to: Option<String>,
 }
 
 impl StoreReport {
-    /// Builds the report, without heartbeats and intents from terms that have ended.
+    /// Builds the report on the vote store. It omits heartbeats and takeover requests from before the last handover.
     pub fn of(
         store: String,
         identity: Pubkey,
@@ -80,7 +80,7 @@ pub struct PlanReport {
     /// Drawbacks of the handover that would not prevent it.
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// Lists the problems of the machine that would take over. They do not stop a handover.
+    /// The problems of the machine that would take over the identity. They do not stop a handover.
     #[serde(default)]
     pub problems: Vec<Problem>,
 }
@@ -100,7 +100,7 @@ pub struct Refusal {
 }
 
 impl PlanReport {
-    /// Builds the report from the role machine's handover plan.
+    /// Builds the report of what a handover of `identity` would do, from the failover state machine's plan.
     pub fn of(identity: Pubkey, plan: &Plan) -> Self {
         let refused = plan.refused.iter().map(|(kind, reason, remedy)| Refusal {
             status: kind.exit_status().code(),
@@ -118,20 +118,20 @@ impl PlanReport {
         }
     }
 
-    /// Returns true if the machine that would take over would lose votes or blocks as the owner.
+    /// Returns whether the machine that would take over the identity would then miss votes or blocks.
     pub fn is_unfit(&self) -> bool {
         self.problems.iter().any(|problem| problem.prevents_duty)
     }
 }
 
 impl Step {
-    /// Creates a plan step without a time limit.
+    /// Creates a step of a handover plan that has no time limit.
     pub fn note(what: &str) -> Self {
         Self { what: what.to_owned(), at_most_ms: None }
     }
 }
 
-/// The failover history: terms and operators' notes, oldest first.
+/// The failover history: each change of the identity's owner and each operator's note, oldest first.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HistoryReport {
     pub entries: Vec<HistoryEntry>,
@@ -141,7 +141,7 @@ pub struct HistoryReport {
 pub struct HistoryEntry {
     pub at_unix_ms: u64,
     pub host: String,
-    /// The term that began, or `None` if the entry is a note.
+    /// The number of the period of identity ownership that this history entry begins, or `None` for an operator's note.
     pub term: Option<u64>,
     pub what: String,
     /// The reason why the owner released the identity, if it did.
@@ -151,16 +151,16 @@ pub struct HistoryEntry {
     pub slot_at_claim: Option<Slot>,
     pub released_at_unix_ms: Option<u64>,
     pub last_vote_slot: Option<Slot>,
-    /// The votes and leader slots around the claim, once they are finalized.
+    /// The counts of votes and leader slots around this takeover of the identity, once those slots are finalized.
     #[serde(default)]
     pub cost: Option<SlotCounts>,
-    /// Says what happened to an owner that did not end its term in order. That machine adds it when it can.
+    /// The cause, if the machine lost the identity without releasing it. That machine reports it afterwards.
     #[serde(default)]
     pub failure: Option<String>,
 }
 
 impl HistoryReport {
-    /// Merges the terms and the notes by their timestamps.
+    /// Merges the changes of the identity's owner and the operators' notes into one history, by timestamp.
     pub fn of(terms: &[LogRecord], notes: &[NoteRecord]) -> Self {
         let terms = terms.iter().map(|log| HistoryEntry {
             at_unix_ms: log.claimed_at.0,
@@ -190,7 +190,7 @@ impl HistoryReport {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RehearsalReport {
     pub rounds: u32,
-    /// True if the store refused the former owner's write in every round.
+    /// Whether the vote store refused the replaced machine's write in every rehearsed takeover.
     pub fenced_every_time: bool,
     pub phases_ms: BTreeMap<String, Percentiles>,
     /// The other machines that have the vote store open.
@@ -208,24 +208,24 @@ pub struct Percentiles {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RecoverReport {
     pub store: String,
-    /// The reason for a quarantine, or `None` if the store is readable and has every known vote.
+    /// The reason why the vote store is distrusted, or `None` if it is readable and has every known vote.
     pub quarantined: Option<String>,
-    /// The reason why a missing vote history blocks voting, or `None` if the store or the cluster has the last vote.
+    /// The reason why a missing vote history blocks voting, or `None` if the vote store or cluster has the last vote.
     #[serde(default)]
     pub unrecorded: Option<String>,
     pub store_last_vote: Option<Slot>,
-    /// True if the store has votes, or a record that the identity has never voted.
+    /// Whether the vote store has votes, or a record that the identity has never voted.
     #[serde(default)]
     pub store_has_record: bool,
     pub store_watermark: Option<Slot>,
     pub store_revision: Option<u64>,
-    /// The newest vote that the node ever saw in the store. This and the next fields need a running node.
+    /// The newest vote that the node ever saw in the vote store. Only a running node fills this and the next fields.
     pub seen_in_store: Option<Slot>,
     pub chain_last_vote: Option<Slot>,
     pub gossip_last_vote: Option<Slot>,
     pub tip: Option<Slot>,
     pub safe_from: Option<Slot>,
-    /// The newest vote that was cast after this node began to doubt the store.
+    /// The identity's newest vote since this node began to suspect that the vote store has lost votes.
     #[serde(default)]
     pub voted_since: Option<Slot>,
     /// True if the cluster cannot finalize without this identity, which therefore cannot sit out slots.
@@ -235,7 +235,7 @@ pub struct RecoverReport {
 }
 
 impl RecoverReport {
-    /// Starts a report from a successful read of the store.
+    /// Starts a recovery report from a successful read of the vote store.
     pub fn of_store(store: String, snapshot: &StoreSnapshot) -> Self {
         Self {
             store,
@@ -247,12 +247,12 @@ impl RecoverReport {
         }
     }
 
-    /// Starts a report for an unreadable store, which counts as quarantined.
+    /// Starts a recovery report for an unreadable vote store, which blocks voting.
     pub fn of_failure(store: String, reason: &str) -> Self {
         Self { store, quarantined: Some(reason.to_owned()), ..Self::default() }
     }
 
-    /// Adds what the node knew *before* the store was read, so that a vote in between does not look like a rollback.
+    /// Adds the votes that the node knew *before* it read the vote store, so a vote in between does not look lost.
     pub fn with(mut self, known: &Recovery) -> Self {
         self.seen_in_store = known.seen_in_store;
         self.chain_last_vote = known.chain;

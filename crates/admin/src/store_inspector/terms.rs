@@ -1,4 +1,4 @@
-//! Stores what is known of a term only afterwards: what its beginning has cost, and how its owner has failed.
+//! Stores reports on past failovers: the votes and blocks that each one missed, and how the voting machine failed.
 //! These records are hints. They never decide who may sign, and one that cannot be read is ignored.
 
 use {
@@ -13,7 +13,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Counts the votes and leader slots in a range of finalized slots.
+/// The counts of the validator's votes and leader slots in a range of finalized slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SlotCounts {
@@ -21,7 +21,7 @@ pub struct SlotCounts {
     pub slots: u64,
     pub landed: u64,
     pub missed: u64,
-    /// Counts the slots for which the process that counted does not know the vote's outcome.
+    /// The number of slots for which the reporting node does not know whether the validator's vote landed.
     pub unseen: u64,
     pub produced: u64,
     pub skipped: u64,
@@ -39,12 +39,12 @@ impl fmt::Display for SlotCounts {
 }
 
 impl StoreInspector {
-    /// Stores the cost of the change of owner with which `term` began.
+    /// Stores the counts of votes and leader slots around the handover of the identity that began `term`.
     pub fn store_cost(&self, term: u64, cost: &SlotCounts) -> Result<(), Failure> {
         self.store_term_report(term, COST, serde_json::json!(cost))
     }
 
-    /// Stores what happened to the owner of a term that it did not end in order.
+    /// Stores why the machine that owned the identity in `term` stopped without releasing it.
     pub fn store_failure(&self, term: u64, what: &str) -> Result<(), Failure> {
         self.store_term_report(term, FAILURE, what.into())
     }
@@ -85,8 +85,8 @@ impl StoreInspector {
 
 const COST: &str = "cost";
 const FAILURE: &str = "failure";
-/// The number of term reports to keep, which equals the length of the store's history.
+/// The number of past handovers whose reports are kept, which equals the length of the vote store's history.
 const TERMS_KEPT: u64 = 64;
 const REPORTS_MAX: u32 = 512;
-/// etcd takes 128 operations in one transaction.
+/// The most old reports that one etcd transaction deletes. etcd allows 128 operations in a transaction.
 const DELETES_MAX: usize = 100;

@@ -1,11 +1,11 @@
-//! Sorts votes in the order in which they were recorded: by term and revision within a vote store, ignoring clocks.
+//! Sorts votes in the order in which a vote store recorded them (failover term, then revision), ignoring clocks.
 //!
-//! Only time can order two stores, between which an operator has switched. Each term is placed at the time when its
-//! first vote was sent, and no earlier than the previous term of its store.
+//! If an operator has switched vote stores, only time can order the two. Each term is placed at the time when its first
+//! vote was sent, and no earlier than the previous term of its vote store.
 
 use {super::ReleasedVote, std::collections::BTreeMap};
 
-/// Sorts one account's votes by vote store position. If any lacks one, it sorts by send time and returns false.
+/// Sorts votes in the order of their vote store writes. If any lacks that, it sorts by send time and returns false.
 pub fn by_position(votes: &mut [ReleasedVote]) -> bool {
     let mut begins: BTreeMap<(u64, u64), u64> = BTreeMap::new();
     for vote in votes.iter() {

@@ -165,7 +165,7 @@ fn a_log_survives_a_cut_at_any_byte() {
     std::fs::remove_dir_all(&folder).expect("clean up");
 }
 
-/// Returns a release log record of a vote. `at` is (time, store, term, revision).
+/// Returns the log record of a sent vote. `at` is (send time, vote store id, failover term, revision).
 fn placed(at: (u64, u64, u64, u64), bytes: Vec<u8>) -> Record {
     let position = Some(RecordPosition { store: at.1, term: at.2, revision: at.3 });
     Record { kind: V, unix_nanos: at.0, position, bytes }

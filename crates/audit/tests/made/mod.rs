@@ -181,7 +181,7 @@ impl Folder {
         path
     }
 
-    /// Writes a release log whose timestamps count up from `start`. If `placed`, so do its vote store revisions.
+    /// Writes a log of sent votes and shreds, with timestamps from `start` on. `placed` adds vote store revisions.
     pub fn release_log(&self, name: &str, start: u64, placed: bool, records: &[(RecordKind, Vec<u8>)]) -> PathBuf {
         let path = self.path(name);
         let mut log = ReleaseLog::append(&path).expect("a log");

@@ -33,7 +33,7 @@ fn notarize(shreds: &[Shred], parent: u64) -> Vec<u8> {
     [&[1, 1][..], &SLOT.to_le_bytes(), &block.0.to_bytes(), &[0; 192], &1u16.to_le_bytes()].concat()
 }
 
-/// Returns why one machine's log is a violation, which must not depend on the order of its shreds.
+/// Audits the shreds and the vote, and returns each violation's reason. Reversing their order must change nothing.
 fn reasons(shreds: &[Shred], vote: Option<Vec<u8>>) -> Vec<String> {
     let mut records: Vec<_> = payloads(shreds).into_iter().map(|shred| (RecordKind::Shred, shred)).collect();
     records.extend(vote.map(|vote| (RecordKind::AlpenglowVote, vote)));

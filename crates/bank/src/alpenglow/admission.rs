@@ -6,7 +6,7 @@ use {
     tandem_types::{Epoch, Pubkey, Slot},
 };
 
-/// The admission status of a vote account in one epoch.
+/// Whether a vote account is admitted to vote under Alpenglow in one epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochAdmission {
     pub epoch: Epoch,

@@ -70,7 +70,7 @@ impl Bank {
         self.signers_of(&sums)
     }
 
-    /// Verifies aggregate signatures. Our vote waits for this, so it runs in parallel if there are enough cores.
+    /// Verifies a footer's aggregate signatures, in parallel if there are enough cores, because our vote waits for it.
     fn verify_aggregates(&self, sums: &[SignedStatement<'_>], shred_version: u16) -> Result<(), FooterError> {
         let check = |(statement, votes): &SignedStatement<'_>| {
             let (slot, entry) = (statement.slot(), self.entry_of(statement.slot())?);

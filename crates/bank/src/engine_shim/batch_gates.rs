@@ -19,7 +19,7 @@ pub(super) struct LoaderGates {
     pub(super) remove_extend_program: bool,
 }
 
-/// Keeps a bank's gates visible on this thread. Dropping it restores the gates that were visible before.
+/// A guard that exposes a bank's feature gates to builtins on this thread. Dropping it restores the previous gates.
 #[must_use]
 pub(crate) struct BatchGates {
     previous: Option<LoaderGates>,

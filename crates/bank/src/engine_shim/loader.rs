@@ -1,5 +1,4 @@
-//! Loader v3 with SIMD-0684 and SIMD-0685: an entry point that handles what agave 4.5 changed, and passes all other
-//! instructions to the engine's loader.
+//! A loader v3 entry point that adds agave 4.5's changes (SIMD-0684, SIMD-0685) to the linked SVM's loader.
 
 mod deploy;
 
@@ -16,7 +15,7 @@ use {
     std::error::Error,
 };
 
-/// Returns the function that registers a builtin's entry point: ours for loader v3, the engine's for all others.
+/// Returns the function that registers a builtin's entry point: ours for loader v3, and agave's for all others.
 pub(crate) fn register_fn(builtin: &BuiltinPrototype) -> BuiltinFunctionRegisterer {
     if bpf_loader_upgradeable::check_id(&builtin.program_id) { LoaderV3::register } else { builtin.register_fn }
 }
@@ -24,7 +23,7 @@ pub(crate) fn register_fn(builtin: &BuiltinPrototype) -> BuiltinFunctionRegister
 /// The entry point of loader v3. The runtime also calls it to execute each program that the loader owns.
 struct LoaderV3;
 
-/// An instruction for which the engine's loader would give another result than agave 4.5.
+/// A loader v3 instruction for which the linked SVM version would give another result than agave 4.5.
 enum ChangedInstruction {
     DeployWithMaxDataLen { max_data_len: usize },
     ExtendProgram,
@@ -53,7 +52,7 @@ impl BuiltinFunctionDefinition<InvokeContext<'static, 'static>> for LoaderV3 {
     }
 }
 
-/// Returns `None` if the engine's loader is to process the current instruction.
+/// Returns the current loader v3 instruction if agave 4.5 changed it, or `None` to leave it to the linked loader.
 fn changed_instruction(context: &InvokeContext) -> Result<Option<ChangedInstruction>, InstructionError> {
     let instruction = context.transaction_context.get_current_instruction_context()?;
     let calls_loader = bpf_loader_upgradeable::check_id(instruction.get_program_key()?)
@@ -78,7 +77,7 @@ fn changed_instruction(context: &InvokeContext) -> Result<Option<ChangedInstruct
     })
 }
 
-/// The price of every instruction of loader v3. The engine keeps its constant private.
+/// The cost of every loader v3 instruction. agave's own constant is private.
 const LOADER_COMPUTE_UNITS: u64 = 2_370;
 const DEPLOY_TAG: u32 = 2;
 const EXTEND_PROGRAM_TAG: u32 = 6;

@@ -16,19 +16,18 @@ use {
     tandem_epoch::gate_ids::{BIG_MOD_EXP, INVOKE_SIGNED_V2, SECP256R1_SYSCALLS},
 };
 
-/// The engine downcasts this error to find a transaction's status, so the boxed type must be the one that agave boxes.
+/// A syscall's error. The SVM downcasts it to find the transaction's status, so the boxed type must match agave's.
 type Error = Box<dyn std::error::Error>;
 
-/// Returns the engine's view of a feature set. The engine has `sol_big_mod_exp`, but knows only its withdrawn gate.
+/// Converts a feature set for the linked SVM, which has `sol_big_mod_exp` but knows only its withdrawn gate.
 pub(crate) fn svm_features(features: &FeatureSet) -> SVMFeatureSet {
     let mut svm_features = features.runtime_features();
     svm_features.enable_big_mod_exp_syscall |= features.is_active(&BIG_MOD_EXP);
     svm_features
 }
 
-/// Returns the engine's environment with the syscalls that the active gates add or replace.
-///
-/// Programs can tell which names are registered, so this must add no name that agave lacks.
+/// Returns the SVM's runtime environment with the syscalls that the active gates add or replace. Programs can tell
+/// which names are registered, so this must add no name that agave lacks.
 pub(crate) fn extend(
     engine: ProgramRuntimeEnvironment,
     features: &FeatureSet,

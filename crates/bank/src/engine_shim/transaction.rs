@@ -34,7 +34,7 @@ enum Inner {
     Wide(WideTx),
 }
 
-/// A version 1 transaction that was sanitized without the engine's limit of 64 accounts.
+/// A version 1 transaction that was sanitized without the linked SVM's limit of 64 accounts.
 #[derive(Debug)]
 struct WideTx {
     transaction: SanitizedTransaction,
@@ -86,7 +86,7 @@ impl Deref for PreparedTx {
 }
 
 impl WideTx {
-    /// Applies every limit of version 1 except the number of accounts, with the engine's errors.
+    /// Sanitizes a version 1 transaction with the linked SVM's limits and errors, except its limit on accounts.
     fn try_create(
         tx: VersionedTransaction,
         message_hash: Hash,
@@ -121,7 +121,7 @@ impl WideTx {
     }
 }
 
-/// Returns how many accounts a version 1 transaction may name. The older `increase_tx_account_lock_limit` has no say.
+/// Returns the most accounts in a version 1 transaction. `increase_tx_account_lock_limit` does not affect this.
 pub(crate) fn v1_accounts_max(features: &FeatureSet) -> usize {
     if features.is_active(&V1_ACCOUNTS_128.id) {
         return 128;
@@ -138,8 +138,8 @@ fn is_valid_heap_size(bytes: u32) -> bool {
     bytes.is_multiple_of(1024) && (MIN_HEAP_FRAME_BYTES..=MAX_HEAP_FRAME_BYTES).contains(&bytes)
 }
 
-/// SIMD-0596.
+/// The most accounts in a version 1 transaction under SIMD-0596.
 const V1_ACCOUNTS_MAX: usize = 96;
-/// SIMD-0385.
+/// The most accounts in a version 1 transaction before SIMD-0596, as SIMD-0385 set it.
 const V1_ACCOUNTS_MAX_BEFORE: usize = 64;
 const V1_SIGNATURES_MAX: usize = 12;

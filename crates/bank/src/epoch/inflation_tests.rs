@@ -18,8 +18,8 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Firedancer's rates for epochs of 32 slots that last 400 ms in epoch 0 and 200 ms after it, as in the test genesis.
-/// The first two are those of epochs 1 and 2 with SIMD-0550 active from slot 0; the last is epoch 1's without it.
+/// Firedancer's inflation rates for the test genesis: epochs of 32 slots, of 400 ms in epoch 0 and then 200 ms. The
+/// doubled rates are for epochs 1 and 2 with SIMD-0550 active from slot 0, and the third is for epoch 1 without it.
 const DOUBLED_RATE_1: u128 = 79_999_988_426_150;
 const DOUBLED_RATE_2: u128 = 79_999_982_639_225;
 const SINGLE_RATE_1: u128 = 79_999_994_726_375;
@@ -66,7 +66,7 @@ fn next_epoch(parent: &Arc<Bank>) -> Arc<Bank> {
     block(&bank, (epoch + 1) * SLOTS_PER_EPOCH)
 }
 
-/// Returns the capitalization at the end of the epoch that `first_of_epoch` pays.
+/// Returns the capitalization at the end of the epoch before the bank `first_of_epoch`.
 fn closing_capitalization(first_of_epoch: &Bank) -> u64 {
     first_of_epoch.parent().unwrap().capitalization()
 }

@@ -17,12 +17,12 @@ pub struct UnknownActivations {
     hasher: BankHasher,
     lattice: LtHash,
     activated_here: BTreeSet<Pubkey>,
-    /// Each gate, with the change of the lattice hash if the cluster has decided otherwise than this node.
+    /// Each pending unknown gate, with the lattice hash change if the cluster differs from us on activating it.
     candidates: Vec<(Pubkey, LtHash)>,
 }
 
 impl Bank {
-    /// Returns `None` unless this bank is frozen, begins an epoch, and could have activated an unknown gate.
+    /// Returns the unknown feature gates that this block could have activated, if it is frozen and begins an epoch.
     pub fn unknown_activations(&self) -> Option<UnknownActivations> {
         let lattice = self.lattice.get().filter(|_| self.epoch_schedule().get_epoch(self.parent_slot) < self.epoch)?;
         let (mut activated_here, mut candidates) = (BTreeSet::new(), Vec::new());
@@ -45,8 +45,8 @@ impl Bank {
 }
 
 impl UnknownActivations {
-    /// Returns the unknown gates whose activation gives this bank hash, if that is all that differs. The guesses that
-    /// differ least from this node's come first, and their number is bounded.
+    /// Returns the unknown feature gates whose activation alone would give the bank hash `wanted`. It tries a bounded
+    /// number of combinations, beginning with those closest to what this node activated.
     pub fn explain(&self, wanted: Hash) -> Option<BTreeSet<Pubkey>> {
         let mut guesses_left = GUESSES_MAX;
         let changed = (1..=self.candidates.len())
@@ -54,7 +54,7 @@ impl UnknownActivations {
         Some(&changed ^ &self.activated_here)
     }
 
-    /// Tries each choice of `count` candidates from number `first` on.
+    /// Searches the gates from index `first` on for `count` whose toggled activation gives the bank hash `wanted`.
     fn search(
         &self,
         lattice: &LtHash,

@@ -1,7 +1,7 @@
-//! Rules that are built before their gates have ids, and the settings that bind them to ids.
+//! Features that are implemented before their gates have ids, and the `--feature` settings that bind them to ids.
 //!
-//! Each has a placeholder id, which the rules ask the feature set for. It is active while the bound gate is. Nobody has
-//! the key of a placeholder, and no account is ever read at one.
+//! The code checks a placeholder id, which is active while the bound gate is. Nobody has a placeholder's private key,
+//! and no account is ever read at its address.
 
 #[cfg(test)]
 mod tests;
@@ -61,15 +61,15 @@ pub fn feature_settings(
 }
 
 impl Gate {
-    /// Returns the rules that the operator has bound to this id.
+    /// Returns the implemented feature that the operator has bound to this gate id with `--feature`.
     pub(crate) fn bound_to(id: &Pubkey, settings: &FeatureSettings) -> Option<Self> {
         AHEAD.iter().find(|gate| settings.bound.get(gate.name) == Some(id)).map(|gate| Self { id: *id, ..*gate })
     }
 }
 
 impl Bank {
-    /// Makes each placeholder active exactly if its bound gate is. Every new bank does this, because the settings may
-    /// change while the node runs.
+    /// Activates each placeholder feature id exactly if the gate that `--feature` binds it to is active. Every new bank
+    /// does this, because the settings may change while the node runs.
     pub(crate) fn apply_bindings(&mut self) {
         let settings = self.forks.feature_settings();
         for gate in &AHEAD {

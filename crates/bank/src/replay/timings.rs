@@ -1,34 +1,34 @@
-//! Says where the time of a block's replay has gone.
+//! The timings of the phases of a block's replay.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
-/// Holds the times of one block. A time of the workers is the sum over all of them.
+/// The duration of each phase of one block's replay. Parallel phases are summed over all worker threads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplayTimings {
-    /// Sanitizing the transactions and resolving their lookup tables.
+    /// The time spent sanitizing transactions and resolving their lookup tables.
     pub prepare: Duration,
     pub signatures: Duration,
-    /// Loading, executing and committing the transactions.
+    /// The time spent loading, executing and committing transactions.
     pub execute: Duration,
-    /// The longest chain of transactions that had to wait for each other.
+    /// The execution time of the longest chain of transactions that had to wait for each other.
     pub critical_path: Duration,
-    /// Finding and compiling programs, ahead of their transactions or as a part of `execute`.
+    /// The time spent finding and compiling programs, ahead of their transactions or as a part of `execute`.
     pub compile: Duration,
-    /// Hashing accounts while the block was still arriving.
+    /// The time spent hashing accounts while the block was still arriving.
     pub hash: Duration,
-    /// The elapsed time in which workers ran and the caller did not wait for them.
+    /// The wall time in which replay workers ran in the background, without the replay thread waiting for them.
     pub unattended: Duration,
-    /// Crediting the footer's votes.
+    /// The time spent crediting the votes in the Alpenglow block footer.
     pub footer: Duration,
     pub freeze: Duration,
-    /// The account data that the transactions have written, each write counted.
+    /// The bytes of account data that the block's transactions wrote, including repeated writes of an account.
     pub copied_bytes: u64,
 }
 
-/// Counts work that the batches of one bank do.
+/// The counters that a bank's transaction batches update for the replay metrics.
 #[derive(Default)]
 pub(crate) struct BankWork {
     pub copied_bytes: AtomicU64,
@@ -36,7 +36,7 @@ pub(crate) struct BankWork {
 }
 
 impl ReplayTimings {
-    /// Returns the times with the names that the log and the metrics use.
+    /// Returns each replay phase's duration, with the name that logs and metrics use for it.
     pub fn named(&self) -> [(&'static str, Duration); 8] {
         [
             ("prepare", self.prepare),

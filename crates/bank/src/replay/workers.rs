@@ -20,17 +20,16 @@ use {
     tandem_types::Pubkey,
 };
 
-/// A replayed transaction and its result.
 pub type ReplayedTx = (PreparedTx, CommitInfo);
 
-/// Returns for each transaction whether all of its signatures are valid.
+/// A function that returns for each transaction whether all of its signatures are valid.
 pub(super) type VerifyBatch = fn(&[SignedMessage]) -> Vec<bool>;
 
 pub(super) struct Workers(Arc<Shared>);
 
 struct Shared {
     queue: Mutex<WorkQueue>,
-    /// Wakes the caller when the last worker has left.
+    /// The condition variable that wakes the replay thread when the last running worker has stopped.
     has_left: Condvar,
     threads: usize,
     verify_batch: VerifyBatch,
@@ -39,7 +38,7 @@ struct Shared {
 
 #[derive(Default)]
 struct WorkQueue {
-    /// This is taken away at the end, so that a worker that starts late holds no bank.
+    /// The bank being replayed. It is cleared when replay ends, so that a worker that starts late cannot hold it.
     bank: Option<Arc<Bank>>,
     graph: DependencyGraph,
     /// The state of each node of the dependency graph.
@@ -48,16 +47,16 @@ struct WorkQueue {
     returned: usize,
     /// The signature batches that await verification, each with the index of its first transaction.
     unverified: VecDeque<(usize, Vec<SignedMessage>)>,
-    /// Has the first transaction of each batch that waits for verification or is being verified.
+    /// The index of the first transaction of each batch whose signature verification has not finished.
     unproven: BTreeSet<usize>,
     bad_signature: Option<(usize, DeadBlock)>,
-    /// These read-only accounts of waiting transactions may be programs.
+    /// The read-only accounts of waiting transactions, which idle workers compile ahead if they are programs.
     uncompiled: VecDeque<Pubkey>,
     named: AHashSet<Pubkey>,
     running: usize,
     /// The number of workers that were spawned and have not started yet.
     called: usize,
-    /// The caller waits or has waited, so no optional work is begun.
+    /// Whether the replay thread has begun to wait for the workers, which then start no optional work.
     is_awaited: bool,
     panic: Option<Box<dyn Any + Send>>,
     /// A moving average of the time that a transaction takes.
@@ -96,12 +95,12 @@ impl Workers {
         Self(Arc::new(Shared { queue, has_left: Condvar::new(), threads, verify_batch, cost_waiver }))
     }
 
-    /// Returns the cell that holds the waiver of the cost limits, if the block has one.
+    /// Returns the cell that is set if this block may exceed the cost limits.
     pub fn cost_waiver(&self) -> &OnceLock<CostWaiver> {
         &self.0.cost_waiver
     }
 
-    /// Adds transactions, and their signatures if those are to be verified.
+    /// Queues transactions for execution, and the messages in `signed` for signature verification.
     pub fn add(&self, txs: Vec<PreparedTx>, signed: Vec<SignedMessage>) {
         let (mut txs, mut signed) = (txs.into_iter(), signed.into_iter());
         // The workers need the lock too, and they can begin with the first part.
@@ -129,7 +128,7 @@ impl Workers {
         self.wait()
     }
 
-    /// Works until everything is done, and returns the rest of the transactions or the first fault.
+    /// Helps to execute all queued transactions, and returns the results not yet returned, or the block's first error.
     pub fn wait(&self) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let mut queue = self.0.queue();
         queue.is_awaited = true;
@@ -149,7 +148,7 @@ impl Workers {
         queue.bad_signature.clone().map_or_else(|| queue.take_finished(), |(_, dead)| Err(dead))
     }
 
-    /// Returns where the time of the finished transactions went.
+    /// Returns the time that the finished transactions spent in each phase of replay.
     pub fn timings(&self) -> ReplayTimings {
         let queue = self.0.queue();
         ReplayTimings { critical_path: queue.graph.critical_path(), ..queue.timings }
@@ -165,7 +164,7 @@ impl Drop for Workers {
 }
 
 impl Shared {
-    /// Takes tasks as long as there are any, unless enough workers run already.
+    /// Runs replay tasks on this thread until none is ready, unless enough workers are running already.
     fn work<'a>(self: &'a Arc<Self>, mut queue: MutexGuard<'a, WorkQueue>) -> MutexGuard<'a, WorkQueue> {
         if queue.running >= self.threads {
             return queue;
@@ -195,7 +194,7 @@ impl Shared {
         queue
     }
 
-    /// Calls as many workers as there are tasks for, and releases the lock.
+    /// Spawns a replay worker for each ready task, up to the thread limit, and unlocks the work queue.
     fn call_workers(self: &Arc<Self>, mut queue: MutexGuard<'_, WorkQueue>) {
         let optional = usize::from(!queue.is_awaited && !queue.uncompiled.is_empty());
         let tasks = queue.graph.ready().div_ceil(queue.batch_max()) + queue.unverified.len().max(optional);
@@ -250,7 +249,7 @@ impl WorkQueue {
         Some((bank, task))
     }
 
-    /// A program is compiled under a read lock on its account, as it would be by a transaction.
+    /// Returns the next task that compiles a program ahead. It read-locks the program's account, like a transaction.
     fn next_program(&mut self) -> Option<Task> {
         let mut keys = std::iter::from_fn(|| self.uncompiled.pop_front());
         let task = keys.find_map(|key| Some(Task::Compile(self.graph.begin_read(&key)?, key)))?;
@@ -307,7 +306,7 @@ impl WorkQueue {
         Ok(finished)
     }
 
-    /// Returns the largest batch size. The engine's setup for a batch costs as much as a transfer, but a dependent
+    /// Returns the most transactions in one SVM batch. A batch's setup costs as much as a transfer, but a dependent
     /// transaction waits for the whole batch. Only fast transactions are therefore batched.
     fn batch_max(&self) -> usize {
         let fitting = self.usual_time.map_or(1, |usual| BATCH_TIME.as_nanos() / usual.as_nanos().max(1));

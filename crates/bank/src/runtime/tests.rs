@@ -1,6 +1,4 @@
-//! Tests of the loader and syscall gates of agave 4.5, and their helpers.
-//!
-//! The tests only send transactions to banks, so they hold for any engine that is linked.
+//! Tests the loader and syscall gates of agave 4.5 through transactions only, so that any SVM version can run them.
 
 mod activation;
 mod invoke_signed_v2;
@@ -34,7 +32,6 @@ use {
     tandem_types::{Pubkey, VersionedTransaction},
 };
 
-/// The state of a feature gate's account.
 #[derive(Clone, Copy)]
 enum GateState {
     Active,
@@ -55,7 +52,7 @@ const OFF_BY_DEFAULT: [Pubkey; 8] = [
 ];
 
 const COMPUTE_BUDGET_UNITS: u64 = 150;
-/// The most units that a transaction's other instructions can have.
+/// The most compute units that a test transaction has left after its compute budget instruction.
 const UNITS_MAX: u64 = 1_400_000 - COMPUTE_BUDGET_UNITS;
 
 /// Funded accounts that can sign. The first pays all fees.
@@ -109,7 +106,7 @@ fn genesis_bank(gates: &[(Pubkey, GateState)]) -> Arc<Bank> {
     bank
 }
 
-/// Returns the open bank of slot 1 of a new chain.
+/// Returns the unfrozen bank of slot 1 of a new chain.
 fn open_bank(gates: &[(Pubkey, GateState)]) -> Arc<Bank> {
     Bank::child(&genesis_bank(gates), 1)
 }
@@ -134,7 +131,7 @@ fn account(lamports: u64, owner: Pubkey, data: Vec<u8>) -> AccountSharedData {
     Account { lamports, data, owner, executable: false, rent_epoch: u64::MAX }.into()
 }
 
-/// Builds a transaction whose `instructions` may use `units`. It is signed by the wallets that it needs.
+/// Builds a transaction whose `instructions` may use `units` compute units, signed by the test wallets that it needs.
 fn transaction(bank: &Bank, instructions: &[Instruction], units: u64) -> VersionedTransaction {
     const SET_COMPUTE_UNIT_LIMIT: u8 = 2;
     let limit = u32::try_from(units + COMPUTE_BUDGET_UNITS).unwrap();

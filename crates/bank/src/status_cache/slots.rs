@@ -37,7 +37,7 @@ struct Row {
     error: Option<NonZero<u32>>,
 }
 
-/// A table from a key's hash to the rows that may hold the key. The hash is seeded against crafted collisions.
+/// A map from a hashed signature or message hash to its candidate status entries, seeded against crafted collisions.
 #[derive(Debug, Default)]
 struct Index {
     hasher: RandomState,
@@ -48,7 +48,7 @@ struct Index {
 struct RowRef {
     slot: Slot,
     row: u32,
-    /// The low 32 bits of the key's hash, which let the table grow without reading the rows.
+    /// The low 32 bits of the key's hash, which let the hash table grow without reading the status entries.
     tag: u32,
 }
 
@@ -143,7 +143,7 @@ impl Index {
         entry.expect("invariant: every row has its place").remove();
     }
 
-    /// Returns the rows that may hold `key`. In rare cases they include a row of another key with the same tag.
+    /// Returns the status entries that may have `key`. Rarely, one belongs to another key with the same 32-bit hash.
     fn find(&self, key: &[u8]) -> impl Iterator<Item = RowRef> {
         let tag = self.tag(key);
         self.places.iter_hash(spread(tag)).copied().filter(move |place| place.tag == tag)
@@ -154,7 +154,7 @@ impl Index {
     }
 }
 
-/// Repeats the tag in both halves of a hash, because the table uses both the lowest and the highest bits.
+/// Repeats a 32-bit hash in both halves of a `u64`, because the hash table uses the lowest and the highest bits.
 fn spread(tag: u32) -> u64 {
     u64::from(tag) << 32 | u64::from(tag)
 }

@@ -1,4 +1,4 @@
-//! Describes a batch of BAM, and makes sure that each gets exactly one result.
+//! The transaction batches that a BAM node sends, each of which gets exactly one result in reply.
 
 use {
     super::messages::{self, BatchResult, Committed, Executed, IndexedError, NotCommitted, Outcome, Reason},
@@ -8,19 +8,19 @@ use {
 
 /// Transactions that BAM has ordered next for the block. Their signatures are not verified.
 pub struct Batch {
-    /// The batch may not run in a later slot.
+    /// The last slot in which the batch may be executed.
     pub last_slot: Slot,
-    /// The transactions are committed only if all succeed. Otherwise there is one, which is committed even if it fails.
+    /// Whether the batch commits only if all transactions succeed. If not, its one transaction commits even on failure.
     pub is_atomic: bool,
-    /// Holds one to five transactions, or why the batch has no valid form.
+    /// The batch's one to five serialized transactions, or the reason why it is malformed.
     pub packets: Result<Vec<Vec<u8>>, Refusal>,
     pub reply: Reply,
 }
 
-/// Says why a batch is not committed. The indexes are those of its transactions.
+/// The reason why a BAM batch was not committed. An index identifies a transaction within the batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// The block was closed while a worker had the batch.
+    /// The leader's block ended while a worker thread was processing the batch.
     BlockClosed,
     OutsideLeaderSlot,
     QueueFull,
@@ -29,18 +29,18 @@ pub enum Refusal {
     /// The transaction has a bad size, form, signature or lookup table.
     Malformed(usize),
     Vote(usize),
-    /// Holds the index, and the place of the error among the variants of `TransactionError`.
+    /// The index of the failed transaction in the batch, and the variant number of its `TransactionError`.
     Transaction(usize, u32),
 }
 
-/// Sends the result of one batch. If it is dropped before, the result is `Refusal::OutsideLeaderSlot`.
+/// The handle that sends one batch's result to the BAM node. Dropping it unused sends `Refusal::OutsideLeaderSlot`.
 pub struct Reply {
     seq_id: u32,
     results: Option<mpsc::Sender<BatchResult>>,
 }
 
 impl Batch {
-    /// Checks the form of a batch. Its result will go to `results`.
+    /// Validates a batch message from the BAM node. The batch's execution result will be sent to `results`.
     pub fn new(batch: messages::Batch, results: mpsc::Sender<BatchResult>) -> Self {
         let messages::Batch { seq_id, max_schedule_slot: last_slot, packets } = batch;
         let reverts =
@@ -58,12 +58,12 @@ impl Batch {
 }
 
 impl Reply {
-    /// Reports that the transactions are in an entry of the block.
+    /// Reports to the BAM node that the batch's transactions were committed to the block.
     pub fn committed(mut self, transactions: Vec<Executed>) {
         self.send(Outcome::Committed(Committed { transactions }));
     }
 
-    /// Reports that the batch has left no trace.
+    /// Reports to the BAM node that none of the batch's transactions was committed, and why.
     pub fn refuse(mut self, refusal: Refusal) {
         self.send(refusal.outcome());
     }

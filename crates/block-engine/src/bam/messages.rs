@@ -3,11 +3,11 @@
 
 use prost::{Message, Oneof};
 
-/// Asks for a text to sign.
+/// The gRPC method that returns the challenge that a validator signs to log in.
 pub const GET_CHALLENGE: &str = "/bam_api.BamNodeApi/GetAuthChallenge";
-/// Returns the builder and the node's addresses. It needs no login.
+/// The gRPC method that returns the block builder's fee and the BAM node's addresses. It needs no login.
 pub const GET_CONFIG: &str = "/bam_api.BamNodeApi/GetBuilderConfig";
-/// Streams batches down, and the leader's state and the results up.
+/// The gRPC stream on which a BAM node sends batches, and the validator sends its leader state and batch results.
 pub const SCHEDULER_STREAM: &str = "/bam_api.BamNodeApi/InitSchedulerStream";
 
 #[derive(Clone, PartialEq, Message)]
@@ -50,7 +50,7 @@ pub struct Socket {
     pub port: u32,
 }
 
-/// Wraps a message to the node in its version.
+/// The versioned wrapper of a message from the validator to the BAM node.
 #[derive(Clone, PartialEq, Message)]
 pub struct UpEnvelope {
     #[prost(message, optional, tag = "1")]
@@ -77,7 +77,7 @@ pub enum Up {
     Pong(Ping),
 }
 
-/// Wraps a message from the node in its version.
+/// The versioned wrapper of a message from the BAM node to the validator.
 #[derive(Clone, PartialEq, Message)]
 pub struct DownEnvelope {
     #[prost(message, optional, tag = "1")]

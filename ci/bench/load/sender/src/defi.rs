@@ -11,13 +11,13 @@ use {
 
 type Key = [u8; 32];
 
-/// Holds an instruction's program, its accounts with whether it writes them, and its data.
+/// An instruction: its program, its accounts with their writable flags, and its data.
 struct Call(Key, Vec<(Key, bool)>, Vec<u8>);
 
-/// Makes the transactions of one run.
+/// The transaction generator for the DeFi benchmark load.
 pub struct Defi {
     draws: SeededRng,
-    /// The burst has only transactions that change 8 bytes in each of two accounts of 10 MiB.
+    /// Whether to send the burst load, whose transactions all change 8 bytes in each of two 10 MiB accounts.
     is_burst: bool,
 }
 
@@ -66,7 +66,7 @@ impl Defi {
     }
 }
 
-/// Prints the accounts of the load as solana-genesis reads them.
+/// Prints the genesis accounts that the DeFi load needs, in the format that solana-genesis reads.
 pub fn print_accounts() {
     let print = |key: Key, owner: Key, data: &[u8], is_program: bool| {
         let [key, owner] = [key, owner].map(|key| bs58::encode(key).into_string());

@@ -7,23 +7,23 @@ use {
 
 #[derive(Clone, Copy)]
 pub enum Profile {
-    /// Contention and prices have heavy tails, programs are mixed, and a fifth of the offers are worthless.
+    /// A load with heavy-tailed contention and prices, mixed programs, and one worthless transaction in five.
     Mainnet,
     /// Three high-priced transactions write one hot account for each cheap one that writes others.
     Contended,
-    /// Twenty offers with a high price and a payer without lamports come for each cheap transaction.
+    /// A load with twenty high-priced transactions from unfunded payers for each cheap valid transaction.
     Unpayable,
-    /// Every hundredth of many cheap transfers pays well.
+    /// A flood of cheap transfers, in which every hundredth pays a high priority fee.
     Overload,
 }
 
-/// Makes the transactions of one run.
+/// The transaction generator for the benchmark loads that compete by priority fee.
 pub struct Market {
     profile: Profile,
     draws: SeededRng,
     penniless: Vec<Account>,
     last: Vec<u8>,
-    /// Has a line for each transaction that a block could take: time, signature, class, reward, and contended accounts.
+    /// A log with a line for each includable transaction: time, signature, class, reward and contended accounts.
     pub arrivals: String,
 }
 
@@ -31,16 +31,16 @@ pub struct Market {
 enum Work {
     Transfer,
     Token,
-    /// The memo program spends about 350 compute units on each byte, and stands in for a swap.
+    /// A memo of this many bytes, which stands in for a swap. Each byte costs about 350 compute units.
     Memo(usize),
 }
 
 struct Offer {
     work: Work,
     units_asked: u32,
-    /// The price is in millionths of a lamport for each compute unit that is asked for.
+    /// The compute unit price in micro-lamports.
     price: u64,
-    /// Numbers the contended accounts that the transaction writes.
+    /// The indexes of the contended accounts that the transaction writes.
     pools: Vec<u16>,
     fails: bool,
     flaw: Option<Flaw>,
@@ -131,7 +131,6 @@ impl Market {
     }
 }
 
-/// Holds the state of a seeded generator.
 pub struct SeededRng(pub u64);
 
 impl SeededRng {

@@ -30,24 +30,24 @@ use {
 pub(in crate::disk) struct Checkpoint {
     pub(in crate::disk) index: Index,
     pub(in crate::disk) owners: Owners,
-    /// This section describes the secondary indexes, and has a checksum of its own.
+    /// The checkpoint's serialized description of the secondary indexes, which has its own checksum.
     pub(in crate::disk) secondary: Vec<u8>,
     pub(in crate::disk) segments: Vec<SegmentState>,
-    /// The log is replayed from this position.
+    /// The position from which the accounts log is replayed at startup.
     pub(in crate::disk) position: LogEnd,
     pub(in crate::disk) required_end: LogEnd,
     pub(in crate::disk) bytes: u64,
     pub(in crate::disk) is_first_format: bool,
 }
 
-/// Holds a shard whose file is opened only once the checkpoint has passed its checksum.
+/// An accounts index shard as a checkpoint lists it. Its file is opened only after the checksum is verified.
 struct UnopenedShard {
     id: ShardId,
     state: ShardState,
 }
 
 impl Checkpoint {
-    /// Returns `None` if the folder has no checkpoint.
+    /// Reads the accounts index checkpoint in `folder`, or returns `None` if there is none.
     pub(in crate::disk) fn read(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Option<Self>, StoreError> {
         let path = folder.join(NAME);
         let file = match File::open(&path) {
@@ -125,7 +125,7 @@ impl Checkpoint {
     }
 }
 
-/// Reads the fields of a checkpoint and computes their checksum.
+/// A reader of an index checkpoint's fields, which also computes their checksum.
 struct Input {
     file: BufReader<File>,
     sum: crc32fast::Hasher,
@@ -163,7 +163,7 @@ impl Input {
         self.items(count, parse)
     }
 
-    /// Refuses a damaged count before it can ask for more memory than the file is long.
+    /// Reads `count` items of `N` bytes. A count that exceeds the rest of the file fails before memory is allocated.
     fn items<const N: usize, T>(&mut self, count: u32, parse: impl FnMut(&[u8; N]) -> T) -> io::Result<Vec<T>> {
         if u64::from(count) * N as u64 > self.bytes.saturating_sub(self.bytes_read) {
             return Err(io::ErrorKind::UnexpectedEof.into());

@@ -30,12 +30,12 @@ pub(in crate::disk) struct ShardFile {
     is_synced: AtomicBool,
 }
 
-/// Identifies a shard's file, so that no other file can be taken for it.
+/// The identity of an index shard's file. Its checksum covers this, so no other file can be mistaken for it.
 #[derive(Clone, Copy)]
 pub(in crate::disk) struct ShardId {
     pub(in crate::disk) seed: Seed,
     pub(in crate::disk) shard: usize,
-    /// Files are numbered from 1 in the order in which they are written.
+    /// The shard file's sequence number, counted from 1 in the order of writing.
     pub(in crate::disk) number: u64,
 }
 
@@ -126,7 +126,7 @@ impl ShardFile {
         (0..self.layout.buckets()).try_for_each(|bucket| self.bucket(bucket).map(drop))
     }
 
-    /// Asks for the whole file in pieces, because the kernel reads only one readahead window for each request.
+    /// Prefetches the shard file in pieces, because the kernel reads only one readahead window for each request.
     fn read_ahead(&self) {
         for at in (0..self.map.len()).step_by(READ_AHEAD_BYTES) {
             let _only_a_hint = self.map.advise_range(Advice::WillNeed, at, READ_AHEAD_BYTES.min(self.map.len() - at));
@@ -237,7 +237,7 @@ fn encode(id: ShardId, entries: &[Entry]) -> Vec<u8> {
     bytes
 }
 
-/// Starts from a value that is never zero, so that a page of zeros does not pass for empty buckets.
+/// Returns a bucket's CRC-32 from a nonzero initial value, so that a zeroed page does not pass as empty buckets.
 fn bucket_checksum(bucket: usize, entries: &[u8]) -> u32 {
     let mut checksum = crc32fast::Hasher::new_with_initial(!(bucket as u32));
     checksum.update(entries);
@@ -246,7 +246,7 @@ fn bucket_checksum(bucket: usize, entries: &[u8]) -> u32 {
 
 const READ_AHEAD_BYTES: usize = 128 << 10;
 const MAGIC: &[u8; 8] = b"TDMSHRD1";
-/// A bucket holds 16 to 32 entries on average, so the directory adds at most half a byte for each.
+/// The lowest average of entries per bucket. At 16 to 32, the bucket directory adds at most half a byte per entry.
 const BUCKET_ENTRIES_MIN: usize = 16;
 
 #[cfg(test)]

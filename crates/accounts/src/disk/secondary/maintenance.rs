@@ -16,7 +16,7 @@ use {
 type CancelCheck<'a> = &'a (dyn Fn() -> bool + Sync);
 
 impl DiskStore {
-    /// Moves the changes from memory into a run if there are many. The caller holds `maintenance`, or loads the store.
+    /// Writes the buffered secondary index changes to a file if there are many. Hold `maintenance`, except in a load.
     pub(in crate::disk) fn flush_secondary(&self) -> Result<(), StoreError> {
         let changes = {
             let state = self.secondary.read();
@@ -63,7 +63,7 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Indexes the accounts as they are at one moment. The changes since that moment are recorded as always.
+    /// Rebuilds the secondary indexes from a point-in-time view of all accounts. Later commits are indexed as usual.
     fn build_secondary(&self, is_cancelled: CancelCheck<'_>) -> Result<(), StoreError> {
         let (frozen, old_runs) = {
             let _no_flush_meanwhile = self.maintenance.lock().expect(NO_PANIC);
@@ -124,7 +124,7 @@ impl DiskStore {
     }
 }
 
-/// Returns the largest run that the smaller ones have grown to a share of, together with those.
+/// Returns the index files to merge: the largest that is at most 4 times all smaller ones together, and those.
 fn due_for_merge(mut runs: Vec<Arc<Run>>) -> Vec<Arc<Run>> {
     runs.sort_by_key(|run| Reverse(run.len));
     let mut smaller: usize = runs.iter().map(|run| run.len).sum();
@@ -137,6 +137,6 @@ fn due_for_merge(mut runs: Vec<Arc<Run>>) -> Vec<Arc<Run>> {
 
 /// The factor that sets how many index changes are buffered. With the default options, they take about 1 MiB.
 const CHANGES_PER_SHARD_CHANGE: usize = 64;
-/// The size ratio that triggers a merge. It keeps all runs together within 125 % of the largest one.
+/// The size ratio at which secondary index files are merged. It keeps their total within 125 % of the largest.
 const ENTRIES_PER_NEW_ENTRY: usize = 4;
 const ACCOUNTS_PER_LOG_LINE: usize = 20_000_000;

@@ -33,14 +33,14 @@ pub(super) struct Entry {
 }
 
 pub(in crate::disk) struct Run {
-    /// The id is random, so that no other file can be taken for this one.
+    /// The id of this secondary index file. It is random, so that no other file can be mistaken for this one.
     pub(super) id: u64,
     pub(super) len: usize,
     map: Mmap,
     file: RunPath,
 }
 
-/// Removes a file when it is dropped, unless a checkpoint names the file.
+/// The path of a secondary index file. Dropping it deletes the file, unless a checkpoint refers to the file.
 struct RunPath {
     path: PathBuf,
     is_kept: AtomicBool,
@@ -113,7 +113,7 @@ impl Run {
         Ok(Arc::new(Self { id, len, map, file: path }))
     }
 
-    /// Makes the file durable, and keeps it when the run is dropped.
+    /// Syncs this secondary index file, and prevents its deletion on drop.
     pub(super) fn keep(&self) -> Result<(), StoreError> {
         let RunPath { path, is_kept } = &self.file;
         if !is_kept.load(Relaxed) {
@@ -123,7 +123,7 @@ impl Run {
         Ok(())
     }
 
-    /// Marks the run's file for deletion when the run is dropped.
+    /// Marks this secondary index file for deletion on drop.
     pub(super) fn release(&self) {
         self.file.is_kept.store(false, Relaxed);
     }
@@ -132,7 +132,7 @@ impl Run {
         self.map.len() as u64
     }
 
-    /// Verifies the pages of some entries, and returns those entries.
+    /// Returns a range of this index file's entries, after verifying their pages' checksums.
     pub(super) fn read(self: &Arc<Self>, range: Range<usize>) -> Result<Source, StoreError> {
         for page in range.start / PAGE_ENTRIES..range.end.div_ceil(PAGE_ENTRIES) {
             if page % PAGES_READ_AHEAD == 0 && range.len() > PAGE_ENTRIES {
@@ -145,7 +145,7 @@ impl Run {
         Ok(Box::new(range.map(move |at| run.entry(at))))
     }
 
-    /// Returns the position of the first entry whose tag does not satisfy `is_before`.
+    /// Returns the position of the first entry whose program, wallet or mint hash does not satisfy `is_before`.
     fn partition_point(&self, is_before: impl Fn(u64) -> bool) -> Result<usize, StoreError> {
         let (mut low, mut high, mut verified) = (0, self.len, None);
         while low < high {
@@ -184,7 +184,7 @@ fn checksum(id: u64, number: usize, page: &[u8; PAGE_BYTES]) -> [u8; 4] {
     checksum.finalize().to_le_bytes()
 }
 
-/// Returns the entries with a tag and their number before the merge, or `None` if that is above `count_max`.
+/// Counts and merges the index entries for one program, wallet or mint hash. Returns `None` above `count_max`.
 pub(super) fn find(
     runs: &[Arc<Run>],
     changes: Vec<Entry>,
@@ -204,7 +204,7 @@ pub(super) fn find(
 
 pub(super) type Source = Box<dyn Iterator<Item = Entry>>;
 
-/// Merges sorted entries. It adds up the counts of each tag and address, and leaves out the sums of zero.
+/// An iterator that merges sorted secondary index entries. An account's insertions and removals cancel out.
 pub(super) struct MergeIter {
     sources: Vec<Source>,
     heads: BinaryHeap<Reverse<(Entry, usize)>>,
@@ -241,7 +241,7 @@ impl Iterator for MergeIter {
     }
 }
 
-/// Turns many changes in any order into runs, in bounded memory.
+/// A builder that sorts secondary index changes into files, in bounded memory.
 #[derive(Default)]
 pub(in crate::disk) struct RunBuilder {
     entries: Vec<Entry>,
@@ -253,7 +253,7 @@ impl RunBuilder {
         self.entries.extend(entries(address, tags, 1));
     }
 
-    /// Writes a run if enough entries wait.
+    /// Writes the buffered secondary index entries to a sorted file, if the buffer is full.
     pub(in crate::disk) fn spill(&mut self, folder: &Path) -> Result<(), StoreError> {
         if self.entries.len() >= BUILDER_ENTRIES { self.write(folder) } else { Ok(()) }
     }
@@ -279,5 +279,5 @@ const PAGE_ENTRIES: usize = PAGE_BYTES / ENTRY_BYTES - 1;
 const CHECKSUM_AT: usize = PAGE_BYTES - 4;
 const PAGES_READ_AHEAD: usize = 32;
 const PAGES_PER_SYNC: usize = 8_192;
-/// The entries that a `RunBuilder` buffers before it writes a run. They take 12 MiB.
+/// The number of secondary index entries that are buffered before a sorted file is written. They take 12 MiB.
 const BUILDER_ENTRIES: usize = 1 << 19;

@@ -19,23 +19,23 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Holds the indexes as they were at a checkpoint's position in the log.
+/// The state of the secondary indexes that one accounts index checkpoint stores.
 #[derive(Default)]
 pub(in crate::disk) struct IndexSection {
     runs: Vec<Arc<Run>>,
-    /// The section is empty if there is no complete index.
+    /// The serialized description of the secondary indexes. It is empty unless they are completely built.
     pub(in crate::disk) section: Vec<u8>,
 }
 
 impl IndexSection {
-    /// Makes the runs durable. This must come before the checkpoint that names them.
+    /// Syncs the secondary index files. This must precede the checkpoint that refers to them.
     pub(in crate::disk) fn keep(&self) -> Result<(), StoreError> {
         self.runs.iter().try_for_each(|run| run.keep())
     }
 }
 
 impl SecondaryIndex {
-    /// Opens the indexes that a checkpoint's section describes. `wanted` is `None` to take whichever it has.
+    /// Opens the secondary indexes that a checkpoint describes. If `wanted` is `None`, the stored kinds are kept.
     pub(in crate::disk) fn open(folder: &Path, seed: Seed, section: &[u8], wanted: Option<&AccountIndex>) -> Self {
         let parsed = parse(section).filter(|(known, ..)| wanted.is_none_or(|wanted| wanted == known));
         let Some((known, runs, changes)) = parsed else {
@@ -53,7 +53,7 @@ impl SecondaryIndex {
         indexes
     }
 
-    /// Returns what a checkpoint has to say. The caller keeps commits out meanwhile.
+    /// Serializes the secondary indexes' state for a checkpoint. The caller must block commits meanwhile.
     pub(in crate::disk) fn save(&self) -> IndexSection {
         let state = self.read();
         if !state.is_complete || self.wanted.by.is_empty() {
@@ -71,7 +71,7 @@ impl SecondaryIndex {
         IndexSection { runs: state.runs.clone(), section: [&checksum_of(&body)[..], &body].concat() }
     }
 
-    /// Notes that the checkpoint with `saved` is durable, which frees the runs that only the last one named.
+    /// Records that the checkpoint with `saved` is durable, and frees the files that only the previous one needed.
     pub(in crate::disk) fn set_saved(&self, saved: IndexSection) {
         let is_saved = |run: &Arc<Run>| saved.runs.iter().any(|other| Arc::ptr_eq(run, other));
         let mut state = self.write();
@@ -81,7 +81,7 @@ impl SecondaryIndex {
         before.iter().filter(|run| !is_saved(run)).for_each(|run| run.release());
     }
 
-    /// Removes the runs that a killed process or a replaced store has left. No build or merge may be running.
+    /// Deletes secondary index files left by a crash or a replaced accounts store. No build or merge may be running.
     pub(in crate::disk) fn remove_unused_runs(&self, folder: &Path) -> Result<(), StoreError> {
         let state = self.read();
         let is_used = |id: &u64| state.runs.iter().chain(&state.saved).any(|run| run.id == *id);

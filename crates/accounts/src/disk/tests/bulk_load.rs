@@ -18,7 +18,7 @@ impl AccountChunk for Chunk {
     }
 }
 
-/// Returns chunks whose slots come in any order and repeat, with deletions and many versions of each key.
+/// Returns chunks of snapshot accounts with unordered and repeated slots, deletions and many versions of each key.
 pub(super) fn random_chunks(seed: u64, slots: std::ops::Range<Slot>) -> Vec<Chunk> {
     let mut rng = StdRng::seed_from_u64(seed);
     let chunk = |_| {

@@ -1,4 +1,4 @@
-//! Kills a process, or refuses its writes, at seeded points of a load, an increment, a merge and a migration.
+//! Kills a process, or fails its writes, at seeded points of snapshot loads, an index merge and a format migration.
 
 use {
     super::{
@@ -53,7 +53,7 @@ fn old_state(operation: &str) -> TempDir {
     folder
 }
 
-/// Encodes the index as the first format has it, without an index by owner.
+/// Encodes the accounts index as a version 1 checkpoint, without an index by owner program.
 fn first_format(store: &DiskStore) -> Vec<u8> {
     let position = |end: LogEnd| [&end.segment.to_le_bytes()[..], &end.at.to_le_bytes()].concat();
     let (end, usage) = (store.sync_log().unwrap(), store.writer().usage.clone());

@@ -33,7 +33,7 @@ fn a_changed_byte_is_found_and_named() {
 
 type Files = BTreeMap<String, Vec<u8>>;
 
-/// Reads every file but the lock file, in which a start writes its pid.
+/// Reads every file in `folder` except the lock file, whose pid changes when the accounts store is opened.
 fn files(folder: &Path) -> Files {
     let names = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     names
@@ -83,7 +83,7 @@ fn lookups(store: &DiskStore) -> Result<impl PartialEq + use<>, String> {
     Ok((accounts, owned, note("slot")?, note("sometimes")?))
 }
 
-/// Opens the damaged files as a check and as a start. Returns whether the damage was reported.
+/// Opens a damaged accounts store read-only and then for writing. Returns whether the damage was reported.
 #[track_caller]
 fn is_reported(damaged: &Files, name: &str, good: &DiskStore, what: &str) -> bool {
     let folder = folder_with(damaged);

@@ -1,4 +1,4 @@
-//! A sync that fails once is final for the bytes that it covered.
+//! Tests that the accounts store never treats bytes as durable once their fsync has failed.
 
 use {
     super::*,
@@ -10,7 +10,7 @@ thread_local! {
     static SYNCS_LEFT: Cell<Option<u32>> = const { Cell::new(None) };
 }
 
-/// Fails once, as a thin volume without space does.
+/// Injects one fsync error if the test has scheduled it, as a full thin-provisioned volume would.
 pub(in crate::disk) fn fail_if_asked() -> io::Result<()> {
     let left = SYNCS_LEFT.get();
     SYNCS_LEFT.set(left.and_then(|left| left.checked_sub(1)));

@@ -1,4 +1,4 @@
-//! A store on a full disk frees its own garbage.
+//! Tests that the accounts store compacts its log to free space when its disk is full.
 
 use {super::*, std::process::Command};
 

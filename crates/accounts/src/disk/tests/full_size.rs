@@ -7,7 +7,7 @@ use {
     std::{env, time::Instant},
 };
 
-/// Returns an entry that lies in one of 600 segments of 1 GiB. `version` gives the same key another place.
+/// Returns an index entry that points into one of 600 segments of 1 GiB. Each `version` gives another location.
 fn entry(shard: usize, number: u64, version: u32) -> Entry {
     let mixed = (((shard as u64) << 32) | number).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let tag = ((mixed ^ (mixed >> 31)).wrapping_mul(0xD6E8_FEB8_6659_FD93) >> 32) as u32;

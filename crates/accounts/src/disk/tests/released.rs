@@ -1,5 +1,5 @@
-//! A store that a released version wrote opens whole. A node writes shard files only for half a million accounts, so
-//! each folder of `testdata` was written by `record`, with that version's code and the small sizes of these tests.
+//! Tests that accounts stores of released versions open without loss. A node writes index shard files only at half a
+//! million accounts, so `record` wrote each `testdata` folder with that version's code and small test sizes.
 
 use super::{
     secondary::{assert_exact, indexed, open_indexed, run_files, token},

@@ -1,4 +1,4 @@
-//! The secondary indexes give what a read of all accounts gives, whatever happens to the store.
+//! Tests that the secondary indexes always find the same accounts as a full scan.
 
 use {
     super::{
@@ -235,7 +235,7 @@ fn an_indexed_scan_sees_its_block_through_forks_roots_and_flushes() {
     }
 }
 
-/// Runs until the next test kills it.
+/// The child process of a crash test, which commits accounts until it is killed.
 #[test]
 #[ignore = "a part of after_kills_indexed_and_plain_scans_are_equal"]
 fn commit_for_ever() {

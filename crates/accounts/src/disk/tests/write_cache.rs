@@ -1,4 +1,4 @@
-//! Tests the write cache, and the read cache's way through a restart.
+//! Tests the accounts write cache, and the refilling of the read cache after a restart.
 
 use {super::*, crate::WriteCache};
 
@@ -7,7 +7,7 @@ fn open_cached(folder: &Path) -> WriteCache<DiskStore> {
     WriteCache::new(DiskStore::open(folder, &options, &mut |_| {}).unwrap())
 }
 
-/// Commits a root that rewrites an account of 1 MiB, creates an account, and closes the one of the root before.
+/// Commits a root that rewrites a 1 MiB account, creates an account, and closes the previous root's new account.
 fn root(store: &dyn RootedStore, slot: Slot) {
     let version = |n: u64, lamports, bytes| Version {
         key: key(n as u16),

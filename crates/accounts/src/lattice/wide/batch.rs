@@ -16,23 +16,23 @@ use {
 };
 
 pub(crate) struct Batch {
-    /// Messages wait by their number of blocks, because all lanes take the same steps. The first queue holds the root
-    /// blocks of messages that are longer than one BLAKE3 chunk.
+    /// The unhashed messages, grouped by their number of BLAKE3 blocks because all SIMD lanes take the same steps. The
+    /// first queue holds the root blocks of messages that are longer than one BLAKE3 chunk.
     queues: [Queue; CHUNK_LEN / BLOCK_BYTES + 1],
-    /// Holds, for each 32-bit word of the output, the sums of all eight lanes.
+    /// The running sums of all eight SIMD lanes, for each 32-bit word of the lattice hash.
     sums: Vec<[__m256i; 16]>,
 }
 
 #[derive(Default)]
 struct Queue {
-    /// Holds the messages one after the other, each padded with zeros to whole blocks.
+    /// The concatenated messages that await hashing, each padded with zeros to whole BLAKE3 blocks.
     bytes: Vec<u8>,
     last_block_bytes: [u32; LANES],
     messages: usize,
 }
 
 impl Batch {
-    /// Returns `None` if this backend is not to be used on this processor.
+    /// Creates an empty lattice hash sum, or returns `None` if the AVX2 backend is not used on this CPU.
     pub(in crate::lattice) fn new() -> Option<Self> {
         // SAFETY: `is_faster` has checked that the processor has AVX2.
         is_faster().then(|| unsafe { Self::empty() })
@@ -84,7 +84,7 @@ impl Batch {
         hash
     }
 
-    /// Adds the hashes of a queue's messages to the sums, and empties the queue.
+    /// Hashes the queued messages of one length class, adds them to the lattice hash sum, and empties their queue.
     #[target_feature(enable = "avx2")]
     fn hash_queue(&mut self, class: usize) {
         let (queue, blocks) = (&mut self.queues[class], class.max(1));

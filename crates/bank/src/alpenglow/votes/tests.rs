@@ -63,7 +63,7 @@ fn the_votes_of_many_give_the_same_accounts_on_any_number_of_threads() {
     assert_eq!(hashes, [hashes[0]; 3]);
 }
 
-/// The caller is no thread of the pool and sleeps while the pool works, so its processor time is the serial part.
+/// Times a block from footer to bank hash. This thread sleeps while rayon works, so its CPU time is the serial part.
 #[test]
 #[ignore = "it is a benchmark, which ci/bench/blocks runs"]
 fn benchmark_from_the_footer_to_the_bank_hash() {

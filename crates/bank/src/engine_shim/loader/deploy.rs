@@ -22,7 +22,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Processes the current instruction. The caller has charged the loader's compute units.
+/// Processes a DeployWithMaxDataLen instruction. The caller has charged the loader's compute units.
 pub(super) fn process(context: &mut InvokeContext, max_data_len: usize) -> Result<(), InstructionError> {
     let deployment = Deployment::check(context, max_data_len)?;
     deployment.create_program_data(context)?;

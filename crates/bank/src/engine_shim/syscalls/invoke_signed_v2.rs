@@ -30,7 +30,7 @@ struct CpiInstruction {
     data_len: u64,
 }
 
-/// One account entry in VM memory. The flags are bytes, because a program can put any value there.
+/// One account meta of a CPI in VM memory. The flags are bytes, because a program can put any value there.
 #[repr(C)]
 struct CpiAccount {
     index_in_caller: IndexOfAccount,
@@ -38,9 +38,9 @@ struct CpiAccount {
     is_signer: u8,
 }
 
-/// The account that an entry points to in the caller's input.
+/// The account in the calling program's serialized input that a CPI's account meta refers to.
 struct SerializedAccount<'a> {
-    /// The key as it now stands in the input. The program may have overwritten it.
+    /// The account's address as it is now in the calling program's serialized input, which the program may overwrite.
     key: &'a Pubkey,
     record_addr: u64,
 }
@@ -144,7 +144,7 @@ fn flag(byte: u8) -> Result<bool, InstructionError> {
     bool::try_from(byte).map_err(|_| InstructionError::InvalidArgument)
 }
 
-/// Checks and charges the entries as if they were account infos, and returns the accounts that they point to.
+/// Checks and charges a CPI's account metas as if they were account infos, and returns the accounts that they refer to.
 /// `translate_instruction` has already limited their number.
 fn read_entries<'a>(
     context: &'a InvokeContext,
@@ -164,8 +164,8 @@ fn read_entries<'a>(
     entries.iter().map(read).collect()
 }
 
-/// Checks that the first entry with an account's key points to that account's own record. agave looks accounts up by
-/// the keys in the input, so a program that has overwritten or swapped keys must fail here as it does there.
+/// Checks that the first CPI account meta with an account's key refers to that account's own serialized copy. agave
+/// finds accounts by the keys in the program's input, so a program that overwrote or swapped keys must fail here too.
 fn check_first_entry_with_key(
     context: &InvokeContext,
     entries: &[SerializedAccount],
@@ -192,7 +192,7 @@ fn record<'a>(
     records.get(usize::from(index_in_caller)).ok_or(InstructionError::MissingAccount)
 }
 
-/// Maps the fields of a serialized account that the engine reads before a CPI and updates after it.
+/// Maps the fields of a serialized account that the SVM reads before a CPI and updates after it.
 fn map_record<'a>(context: &InvokeContext, record: &SerializedAccountMetadata) -> Result<CallerAccount<'a>, Error> {
     let memory = context.memory_contexts.memory_mapping()?;
     let features = context.get_feature_set();
@@ -227,7 +227,7 @@ fn charge_for_bytes(context: &InvokeContext, bytes: u64) -> Result<(), Error> {
 
 /// Pointers are always checked for alignment, because the syscall refuses callers of loader v1.
 const ALIGNED: bool = true;
-/// An entry is charged as an `AccountMeta` and again as an account info (SIMD-0339), although it has only 4 bytes.
+/// The bytes charged for each 4-byte CPI account as an `AccountMeta`, besides those as an account info (SIMD-0339).
 const ACCOUNT_META_BYTES: u64 = 34;
 const ACCOUNT_INFO_BYTES: u64 = 80;
 /// The position of the data length in a serialized account, after the flags, key, owner and lamports.

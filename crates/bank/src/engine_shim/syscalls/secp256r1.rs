@@ -23,7 +23,7 @@ use {
     },
 };
 
-/// The coordinates x and y. All zeros is the point at infinity.
+/// A secp256r1 point as its coordinates x and y. All zeros is the point at infinity.
 type PointBytes = [u8; 64];
 type ScalarBytes = [u8; 32];
 type Context = InvokeContext<'static, 'static>;
@@ -165,7 +165,7 @@ fn read<const N: usize>(context: &Context, addr: u64) -> Result<[u8; N], Error> 
     Ok(*translate_type(context.memory_contexts.memory_mapping()?, addr, context.get_check_aligned())?)
 }
 
-/// Returns `None` if the bytes at `addr` are readable but do not encode a point of the curve.
+/// Reads a secp256r1 point from VM memory. Returns `None` if the bytes are readable but not a point of the curve.
 fn read_point(context: &Context, addr: u64, order: Endianness) -> Result<Option<ProjectivePoint>, Error> {
     Ok(AffinePoint::from_uncompressed(&read(context, addr)?, order).map(AffinePoint::to_projective))
 }
@@ -198,9 +198,9 @@ const POINTS_MAX: u64 = 512;
 // The prices are those that Firedancer charges for SIMD-0565.
 const VALIDATE_UNITS: u64 = 20;
 const DECOMPRESS_UNITS: u64 = 610;
-/// A subtraction costs the same as an addition.
+/// The compute units of a secp256r1 point addition or subtraction.
 const ADD_UNITS: u64 = 520;
 const MULTIPLY_UNITS: u64 = 9_000;
 const MULTISCALAR_BASE_UNITS: u64 = 9_000;
-/// The price of each point after the first.
+/// The compute units for each point after the first in a multiscalar multiplication.
 const MULTISCALAR_POINT_UNITS: u64 = 3_800;

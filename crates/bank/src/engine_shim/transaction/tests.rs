@@ -49,7 +49,7 @@ fn only_the_withdrawn_gate_raises_the_limit_of_version_0() {
     }
 }
 
-/// The reference is a version 0 transaction, which the engine runs under `increase_tx_account_lock_limit`.
+/// Compares a version 1 transaction of over 64 accounts with a version 0 one under `increase_tx_account_lock_limit`.
 #[test]
 fn a_wide_transaction_leaves_the_same_accounts_as_version_0_with_a_lookup_table() {
     let (ours, engines) = (start(ON, OFF), start(OFF, ON));
@@ -90,7 +90,7 @@ fn the_limit_rises_in_the_block_that_activates_the_gate() {
     assert_eq!(replay(&first, wide), Ok(()));
 }
 
-/// A leader prepares transactions on one bank and may then build its block on a fork that is still before the boundary.
+/// A leader may sanitize a transaction after SIMD-0596 activates, and then build on a fork where it is still inactive.
 #[test]
 fn a_wide_transaction_prepared_after_the_boundary_is_refused_on_a_fork_before_it() {
     let start = start(PENDING, ON);
@@ -187,8 +187,8 @@ fn replay(bank: &std::sync::Arc<Bank>, tx: VersionedTransaction) -> Result<(), T
     }
 }
 
-/// Returns transfers that name `accounts` accounts, with the payer and the system program. The last 20 are paid, and
-/// the first transfer names the others as writable.
+/// Returns transfers that reference `accounts` accounts, including the payer and the system program. The last 20
+/// accounts receive lamports, and the first transfer lists the others as writable.
 fn transfers(accounts: usize) -> Vec<Instruction> {
     let first_paid = accounts - 22;
     let mut transfers: Vec<_> =

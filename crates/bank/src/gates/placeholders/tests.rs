@@ -1,4 +1,4 @@
-//! Allowed gates and bound rules activate like any other gate.
+//! Tests that the gates named by `--allow-unknown-feature` and `--feature` activate like any other gate.
 
 use {
     super::*,

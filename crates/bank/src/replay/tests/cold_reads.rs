@@ -15,14 +15,14 @@ use {
     tandem_types::Slot,
 };
 
-/// Account number `n` of these is read from the disk once, and is cached afterwards.
+/// Returns the address of the `n`th test account whose first read is slow, and whose later reads are cached.
 fn cold_key(n: usize) -> Pubkey {
     let mut key = [COLD; 32];
     key[..2].copy_from_slice(&(n as u16).to_le_bytes());
     key.into()
 }
 
-/// Every read of such an account takes `SLEEP`, so that a transaction that names one sleeps.
+/// The address of a test account whose every read takes `SLEEP`, which slows each transaction that references it.
 pub(super) const SLEEPY: Pubkey = Pubkey::new_from_array([0x51; 32]);
 pub(super) const SLEEP: Duration = Duration::from_millis(2);
 const COLD: u8 = 0xc0;

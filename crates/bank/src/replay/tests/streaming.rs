@@ -1,4 +1,4 @@
-//! Feeds a block to the workers in parts, as its shreds would arrive.
+//! Tests the replay of a block whose entries arrive in parts, as its shreds would.
 
 use {
     super::{
@@ -20,7 +20,7 @@ fn payer(number: usize) -> Keypair {
     Keypair::new_from_array(*blake3::hash(&number.to_le_bytes()).as_bytes())
 }
 
-/// Returns a bank with funded payers, in which `sleeping` transactions sleep.
+/// Returns a bank with funded payers on a mock disk that delays every read of the `SLEEPY` account.
 fn sleepy_bank(payers: usize) -> Arc<Bank> {
     let funded = (0..payers).map(|number| (payer(number).pubkey(), AccountSharedData::new(SOL, 0, &Pubkey::default())));
     let (genesis, accounts) = (genesis_with(funded.collect()), Accounts::over(Arc::new(SlowDisk::default())));

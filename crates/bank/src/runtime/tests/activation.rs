@@ -100,7 +100,7 @@ fn a_program_that_names_a_syscall_deploys_only_with_its_gate() {
     }
 }
 
-/// SIMD-0688 activates at the first boundary, together with one new syscall. Another follows at the second boundary.
+/// SIMD-0688 and one new syscall activate at the first epoch boundary, and a second syscall at the next one.
 #[test]
 fn the_single_environment_begins_at_the_boundary() {
     for loader in [Off, Active] {
@@ -195,8 +195,8 @@ fn a_simulation_obeys_the_gates() {
     }
 }
 
-/// Checks in every slot around the boundary that the gate's rule, and no other, begins with the new epoch. The probes
-/// call the same programs each time, so the program cache holds them from before the activation.
+/// Checks in every slot around an epoch boundary that the rule of `gate`, and no other, begins with the new epoch. Each
+/// slot calls the same programs, so the program cache holds them from before the activation.
 fn check_activation(gate: Pubkey) {
     grow(genesis_bank(&[(gate, Pending)]), BOUNDARY + 10, |bank| {
         let expected = if bank.slot() < BOUNDARY { &[][..] } else { &[gate] };
@@ -230,7 +230,7 @@ fn rules_in_effect(bank: &Bank) -> Vec<Pubkey> {
     GATES.into_iter().zip(observed).filter_map(|(gate, is_in_effect)| is_in_effect.then_some(gate)).collect()
 }
 
-/// Returns whether a result is the one with a gate. It must otherwise be the one without the gate.
+/// Returns whether `result` equals `with_gate`, and panics unless it equals that or `without_gate`.
 #[track_caller]
 fn is_new<T: PartialEq + std::fmt::Debug>(
     result: Result<T, InstructionError>,
@@ -241,7 +241,7 @@ fn is_new<T: PartialEq + std::fmt::Debug>(
     result == with_gate
 }
 
-/// Computes 4^13 mod 497 = 445. The price is 422, plus 2² · 75 / 189 rounded up.
+/// Returns whether `sol_big_mod_exp` is active: 4^13 mod 497 must give 445, for 422 + ⌈2² · 75 / 189⌉ compute units.
 fn has_big_mod_exp(bank: &Bank) -> bool {
     let mut program = Program::new();
     let [base, exponent, modulus] = [4u16, 13, 497].map(|number| program.constant(&number.to_le_bytes()));

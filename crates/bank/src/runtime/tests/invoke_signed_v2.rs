@@ -27,7 +27,6 @@ const INVOKE_V2: &str = "sol_invoke_signed_v2";
 const CPI_UNITS: u64 = 946;
 const SEED: &[u8] = b"store";
 
-/// The owner of an account in a test case.
 #[derive(Clone, Copy)]
 enum Owner {
     System,
@@ -40,16 +39,16 @@ enum Owner {
 #[derive(Clone)]
 struct Case {
     owner: Owner,
-    /// The target has this many bytes of 7 before the call.
+    /// The data length of the CPI's target account before the call. Every byte has the value 7.
     data_len: usize,
-    /// Changes that the caller makes to the target before the CPI.
+    /// A function that emits the calling program's changes to the target account before the CPI.
     before: fn(&mut Program, Record),
-    /// The data length that the caller sets before the CPI.
+    /// The length to which the calling program resizes the target account before the CPI.
     new_len: Option<u64>,
     /// The callee's change to its first account, or `None` if the callee is the system program.
     callee: Option<fn(&mut Program, Record)>,
     data: Vec<u8>,
-    /// The index in the caller's instruction, and the writable and signer flags.
+    /// The CPI's accounts, as (index in the caller's instruction, is writable, is signer).
     entries: Vec<(u16, bool, bool)>,
     passes_seeds: bool,
 }
@@ -78,8 +77,8 @@ impl Case {
         }
     }
 
-    /// Builds the caller. It uses the C syscall if its instruction data is 0, and otherwise the new one. It returns the
-    /// target's owner, lamports and data length as it sees them after the CPI.
+    /// Builds the calling program, which uses `sol_invoke_signed_c` if its instruction data is 0 and otherwise v2. Its
+    /// return data has the target account's owner, lamports and data length after the CPI.
     fn caller(&self, callee_id: Pubkey, callee_len: usize) -> Program {
         const INFOS: u64 = MM_HEAP_START + 1_024;
         let target = (Pubkey::new_from_array([1; 32]), self.data_len);
@@ -121,7 +120,7 @@ impl Case {
         program
     }
 
-    /// Stores the programs and accounts, and returns the caller's instruction and the caller's own units.
+    /// Stores the test's programs and accounts. Returns the calling program's instruction and its own compute units.
     fn prepare(&self, bank: &Bank, uses_v2: bool) -> (Instruction, u64) {
         let callee_id = self.callee.map_or(system_program::id(), |body| {
             let mut callee = Program::new();
@@ -147,8 +146,8 @@ impl Case {
         (Instruction::new_with_bytes(caller_id, &[uses_v2.into(), bump], metas), caller.own_units())
     }
 
-    /// Makes the call through both syscalls in each memory mode, and checks that they agree in status, units, logs and
-    /// accounts. Returns the target after a successful call, and the units of the syscall with its callee.
+    /// Runs the CPI through the C and v2 syscalls in each memory mode, and checks that status, compute units, logs and
+    /// accounts agree. Returns the target account afterwards, and the compute units of the syscall and its callee.
     #[track_caller]
     fn run(&self) -> Result<(AccountSharedData, u64), InstructionError> {
         let [first, second, third] = banks().map(|bank| {
@@ -241,7 +240,7 @@ fn an_account_named_twice_is_charged_once_and_gets_both_flags() {
     assert_eq!(Case { entries: vec![(TARGET, false, false)], ..write }.run(), Err(ReadonlyDataModified));
 }
 
-/// Each term is rounded down by itself.
+/// Each summand of a CPI's compute unit cost is rounded down separately.
 #[test]
 fn entries_and_data_cost_what_they_cost_in_the_c_syscall() {
     for (count, data_len) in [(0, 0), (3, 249), (4, 250), (7, 499), (8, 10_240), (255, 0)] {
@@ -269,7 +268,7 @@ fn the_limits_are_those_of_the_c_syscall() {
     assert_eq!(Case { entries: vec![(CALLEE, true, false)], ..idle }.run(), Err(PrivilegeEscalation));
 }
 
-/// Returns an instruction whose program transfers lamports through the new syscall.
+/// Returns an instruction whose program transfers lamports through `sol_invoke_signed_v2`.
 pub(super) fn simple_transfer(bank: &Bank) -> Instruction {
     transfer_to_target().prepare(bank, true).0
 }
@@ -294,5 +293,5 @@ fn banks() -> [Arc<Bank>; 3] {
     })
 }
 
-/// The three instructions of a program that does nothing.
+/// The compute units of a program that does nothing, which has three SBPF instructions.
 const IDLE_CALLEE_UNITS: u64 = 3;

@@ -32,7 +32,7 @@ pub(super) struct Deployment {
     program_data: Option<AccountSharedData>,
     payer: AccountSharedData,
     metas: Vec<AccountMeta>,
-    /// The instruction names only this many of `metas`.
+    /// The number of leading account metas that the deploy instruction includes.
     meta_count: usize,
     max_data_len: u64,
     /// The instruction data is cut or padded to this length.
@@ -73,7 +73,7 @@ impl Deployment {
         Self { program_data: Some(account(lamports, system_program::id(), Vec::new())), ..Self::new(&Program::new()) }
     }
 
-    /// Stores the accounts and returns the instruction.
+    /// Stores the deployment's accounts in `bank`, and returns its DeployWithMaxDataLen instruction.
     pub(super) fn prepare(&self, bank: &Bank) -> Instruction {
         bank.store_and_count(&self.program_id, self.program.clone());
         bank.store_and_count(&self.buffer_address, self.buffer.clone());
@@ -148,7 +148,7 @@ const CHANGES: [Change; 35] = [
     ("a broken ELF", |it| it.buffer.resize(200, 0), Err(InvalidAccountData)),
 ];
 
-/// Changes that are tried only alone, because they allocate 10 MiB or replace the payer.
+/// The deployment test cases that are not combined with others, because they allocate 10 MiB or replace the payer.
 const SINGLE_CHANGES: [Change; 3] = [
     ("the longest length", |it| it.max_data_len = MAX_PERMITTED_DATA_LENGTH - 45, Err(INSUFFICIENT_LAMPORTS)),
     ("a payer with data", |it| it.payer.resize(1, 0), Err(InvalidArgument)),
@@ -169,7 +169,7 @@ fn the_gate_changes_no_deployment_to_an_empty_address() {
     assert_eq!(finish_and_check(&with), finish_and_check(&without));
 }
 
-/// With two faults in one deployment, the order of the checks decides the status and the units.
+/// With two faults in one deployment, the order of the loader's checks decides the status and the compute units.
 #[test]
 fn the_gate_keeps_the_order_of_the_checks() {
     let [without, with] = [Off, Active].map(|state| open_bank(&[(PREFUNDED_PROGRAM_DATA, state)]));
@@ -261,7 +261,7 @@ fn the_gate_keeps_the_ban_on_old_sbpf_versions() {
     assert_eq!(outcome, deployment.send(&without));
 }
 
-/// agave 4.5 makes these two checks without a gate. Earlier versions fail only after the CPI, with other errors.
+/// agave 4.5 checks the program account's owner and writability early, ungated. Older versions fail with other errors.
 #[test]
 fn an_unusable_program_account_fails_before_the_cpi() {
     for state in [Off, Active] {
@@ -371,19 +371,19 @@ fn a_program_may_use_the_tags_of_the_loader() {
     }
 }
 
-/// Freezes the bank, checks that no lamports were made or lost, and returns the units that the block used.
+/// Freezes the bank, checks that no lamports were made or lost, and returns the block's cost in compute units.
 fn finish_and_check(bank: &Bank) -> u64 {
     finish(bank);
     assert_capitalization(bank);
     bank.block_cost().used
 }
 
-/// The system program's errors.
+/// The system program's error `AccountAlreadyInUse`.
 pub(super) const ALREADY_IN_USE: InstructionError = Custom(0);
 const INSUFFICIENT_LAMPORTS: InstructionError = Custom(1);
 
 const LOADER_UNITS: u64 = 2_370;
-/// The loader's units and the system program's.
+/// The compute units of a deployment: those of the loader and of its CPI to the system program.
 const DEPLOY_UNITS: u64 = LOADER_UNITS + 150;
 const BUFFER_LAMPORTS: u64 = SOL / 1_000;
 const DEPLOY_TAG: [u8; 4] = 2u32.to_le_bytes();

@@ -14,14 +14,14 @@ use {
     tandem_types::Pubkey,
 };
 
-/// A program under construction. It returns success after its last step.
+/// An SBPF test program under construction. It returns success after its last instruction.
 #[derive(Clone)]
 pub(super) struct Program {
     rodata: Vec<u8>,
     text: Vec<u8>,
     /// The offset in `text` and the name of each syscall.
     calls: Vec<(usize, &'static str)>,
-    /// The number of instructions that run up to the current end. Each costs one unit.
+    /// The number of SBPF instructions that the program built so far executes. Each costs one compute unit.
     pub(super) steps: u64,
 }
 
@@ -77,9 +77,9 @@ impl Program {
         self.emit(ebpf::CALL_IMM, 0, 0, 0, -1);
     }
 
-    /// Calls the syscall that the first byte of the instruction data selects. Both paths take equally many steps.
+    /// Emits a call of one of two syscalls, chosen by the first instruction data byte. Both branches are equally long.
     pub(super) fn either_syscall(&mut self, [first, second]: [(&'static str, &[u64]); 2]) {
-        /// The length of a path: five arguments of two slots each, the call and a jump.
+        /// The SBPF instruction slots in one syscall branch: five arguments of two slots each, the call and a jump.
         const PATH_SLOTS: i16 = 12;
         self.emit(ebpf::LD_B_REG, 1, 6, 0, 0);
         self.emit(ebpf::JNE64_IMM, 1, 0, PATH_SLOTS, 0);
@@ -102,7 +102,7 @@ impl Program {
         self.syscall("sol_set_return_data", &[MM_HEAP_START, len]);
     }
 
-    /// Returns the units of a successful run, apart from syscalls other than one `return_heap`.
+    /// Returns the compute units that the program uses on success, without syscalls other than one `return_heap`.
     pub(super) fn own_units(&self) -> u64 {
         self.steps + EPILOGUE_STEPS + RETURN_DATA_UNITS
     }
@@ -204,17 +204,15 @@ impl ElfFile {
     }
 }
 
-/// An argument for `call_syscall`.
 #[derive(Clone, Copy)]
 pub(super) enum Arg<'a> {
     Value(u64),
-    /// The address of these bytes in read-only memory.
+    /// A syscall argument that points to these bytes in read-only VM memory.
     Bytes(&'a [u8]),
-    /// The address of 64 writable bytes that hold `UNTOUCHED`.
+    /// A syscall argument that points to a writable 64-byte result buffer, prefilled with `UNTOUCHED`.
     Output,
 }
 
-/// The result of one syscall, as the program saw it.
 #[derive(Debug, PartialEq)]
 pub(super) struct SyscallOutcome {
     /// The return value and the 64 bytes at `Arg::Output`, or the error that ended the program.
@@ -230,7 +228,7 @@ pub(super) fn call_syscall(bank: &Bank, name: &'static str, args: &[Arg]) -> Sys
     call_syscall_from(bank, Program::new(), name, args, None)
 }
 
-/// Appends one syscall to `program` and runs it. With `units_left`, the syscall finds exactly that many units.
+/// Appends one syscall to `program` and runs it. `units_left` sets the compute units that remain at the syscall.
 pub(super) fn call_syscall_from(
     bank: &Bank,
     mut program: Program,
@@ -267,7 +265,7 @@ pub(super) struct Record {
     pub(super) data: u64,
 }
 
-/// Returns the record of each instruction account, given its address and data length. Duplicates share one record.
+/// Returns each account's VM addresses in a program's input, given its key and data length. Duplicates share them.
 pub(super) fn records(accounts: &[(Pubkey, usize)]) -> Vec<Record> {
     const REALLOC_SPACE: usize = 10_240;
     let (mut records, mut start) = (Vec::<Record>::new(), MM_INPUT_START + 8);

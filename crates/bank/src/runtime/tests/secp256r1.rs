@@ -39,7 +39,7 @@ const MULTIPLY: u64 = 2;
 const INFINITY: [u8; 64] = [0; 64];
 const UNMAPPED: Arg = Value(0);
 
-/// P-256 by OpenSSL, on the syscalls' encodings in big endian.
+/// OpenSSL's P-256 as the reference implementation, with the syscalls' big-endian encoding of points and scalars.
 struct Reference(EcGroup);
 
 impl Reference {
@@ -148,7 +148,7 @@ fn decompression_agrees_with_openssl() {
     assert!((8..36).contains(&valid_count), "some random coordinates are valid and some are not: {valid_count}");
 }
 
-/// The pairs include infinity on either side, P + P and P + (−P).
+/// The tested pairs of points include infinity on either side, P + P and P + (−P).
 #[test]
 fn addition_and_subtraction_agree_with_openssl() {
     let (bank, reference) = (bank_with_gate(), Reference::new());
@@ -329,8 +329,7 @@ fn without_the_gate_the_curve_is_unknown() {
     }
 }
 
-/// Calls a syscall with the curve, the inputs and a result address. `expected` is in big endian; `None` means that the
-/// inputs are invalid.
+/// Checks a curve syscall's result and compute units. `expected` is big-endian, or `None` for invalid inputs.
 #[track_caller]
 fn check(bank: &Bank, name: &'static str, curve: u64, inputs: &[Arg], expected: Option<Vec<u8>>, units: u64) {
     let outcome = call_syscall(bank, name, &[&[Value(curve)], inputs, &[Output]].concat());

@@ -1,4 +1,4 @@
-//! Compares our transaction type with the engine's on random transactions, valid and invalid ones.
+//! Compares `PreparedTx` with agave's `RuntimeTransaction` on random valid and invalid transactions.
 
 use {
     super::super::{Inner, PreparedTx, WideTx},
@@ -92,7 +92,7 @@ fn features() -> FeatureSet {
     features
 }
 
-/// Returns what each method of the engine's traits says about `tx`.
+/// Returns the result of each `SVMTransaction` and `TransactionMeta` method for `tx`, as text.
 fn accessors(tx: &(impl SVMTransaction + TransactionMeta), features: &FeatureSet) -> Vec<String> {
     let account = |index| {
         let roles = (tx.is_signer(index), tx.is_invoked(index), tx.is_instruction_account(index));

@@ -22,7 +22,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// The accounts of the caller's instruction.
+/// The signer's index among the calling program's instruction accounts. The other accounts' indexes follow.
 const SIGNER: usize = 0;
 const RECIPIENT: usize = 1;
 const OWNED: usize = 2;
@@ -47,7 +47,7 @@ fn a_transfer_fails_after_the_caller_has_swapped_two_keys() {
     }
 }
 
-/// The runtime does not look up the key of an executable account, so only the order decides here.
+/// An executable account's key is never looked up, so if it is overwritten with another's, only their order matters.
 #[test]
 fn only_the_first_entry_with_a_key_counts() {
     for bank in banks() {
@@ -81,10 +81,10 @@ fn random_changes_to_every_field_give_the_outcome_of_the_c_syscall() {
     }
 }
 
-/// A change to one account's record in the caller's input.
+/// A change that the calling program makes to one account in its serialized input before the CPI.
 #[derive(Clone, Copy, Debug)]
 enum Change {
-    /// The word with the duplicate marker and the signer, writable and executable flags.
+    /// A new value for a serialized account's first 8 bytes: duplicate marker, signer, writable and executable flags.
     Flags(u64),
     Key(Pubkey),
     Owner(Pubkey),
@@ -92,7 +92,7 @@ enum Change {
     DataLen(u64),
     Data(u64),
     RentEpoch(u64),
-    /// The word before the first record, which belongs to no account.
+    /// A new value for the account count at the start of the program's serialized input.
     AccountCount(u64),
 }
 
@@ -110,7 +110,7 @@ impl Call {
         Self { changes, entries: vec![SIGNER, RECIPIENT], data: system::transfer(&wallet(1), &wallet(1), 5).data }
     }
 
-    /// Makes the call through both syscalls, checks that they agree, and returns the outcome of the new one.
+    /// Runs the CPI through `sol_invoke_signed_c` and `_v2`, checks that they agree, and returns the outcome of v2.
     #[track_caller]
     fn compare(&self, bank: &Bank) -> Outcome {
         let caller = self.caller(bank).install(bank);
@@ -125,7 +125,7 @@ impl Call {
         v2
     }
 
-    /// Builds the caller. It returns the owners, lamports and data lengths that its input holds after the CPI.
+    /// Builds the calling program, whose return data has its accounts' owners, lamports and lengths after the CPI.
     fn caller(&self, bank: &Bank) -> Program {
         const INFOS: u64 = MM_HEAP_START + 1_024;
         let (records, lens) = (layout(bank), data_lens(bank));
@@ -174,7 +174,7 @@ impl Call {
     }
 }
 
-/// Resets the accounts, runs the caller, and returns the outcome and the accounts after it.
+/// Resets the test accounts, runs the program `caller`, and returns the outcome and the accounts afterwards.
 fn run(bank: &Bank, caller: Pubkey, uses_v2: bool) -> (Outcome, Vec<Option<AccountSharedData>>) {
     let (addresses, lens) = (addresses(), data_lens(bank));
     for index in SIGNER..=READONLY {
@@ -251,5 +251,5 @@ impl Random {
     }
 }
 
-/// A record begins with one word of flags, which the key follows.
+/// The bytes of flags that precede an account's key in a program's serialized input.
 const FLAGS_LEN: u64 = 8;

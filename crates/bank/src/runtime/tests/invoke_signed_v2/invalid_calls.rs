@@ -1,4 +1,4 @@
-//! The errors that only `sol_invoke_signed_v2` has, and the units that it has charged when it finds each.
+//! Tests the errors that only `sol_invoke_signed_v2` has, and the compute units that it charges before each.
 
 use {
     super::{CPI_UNITS, INVOKE_V2, banks, entry},
@@ -17,7 +17,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Eight entries cost one unit as account metas, and two more as account infos.
+/// The number of accounts in the test CPI. Eight cost one compute unit as account metas, and two as account infos.
 const COUNT: u64 = 8;
 const AFTER_METAS: u64 = CPI_UNITS + 1;
 const AFTER_INFOS: u64 = AFTER_METAS + 2;
@@ -87,7 +87,7 @@ fn an_account_whose_key_was_overwritten_is_missing() {
     }
 }
 
-/// Returns a program with an instruction of `COUNT` entries that begin with `first`, and the instruction's address.
+/// Returns a program with a CPI instruction whose `COUNT` account metas begin with `first`, and its VM address.
 fn with_entries(first: &[[u8; 4]]) -> (Program, u64) {
     let mut entries = first.to_vec();
     entries.resize(COUNT as usize, entry(0, 0, 0));
@@ -103,7 +103,7 @@ fn instruction(program: &mut Program, entries_addr: u64, count: u64) -> u64 {
     program.constant(&words(&[program_id, entries_addr, count, 0, 0]))
 }
 
-/// Appends the syscall and runs the program with two accounts. The outcome has only the units of the syscall.
+/// Appends the CPI syscall and runs the program with two accounts. Only the syscall's compute units are reported.
 fn call(bank: &Bank, mut program: Program, instruction_addr: u64, loader: Pubkey) -> Outcome {
     program.syscall(INVOKE_V2, &[instruction_addr]);
     let metas = vec![AccountMeta::new(wallet(1), false), AccountMeta::new_readonly(system_program::id(), false)];
