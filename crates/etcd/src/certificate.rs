@@ -39,8 +39,8 @@ impl Certificate {
         (self.not_after - now()).div_euclid(24 * 3600)
     }
 
-    /// Returns the certificate whose expiry ends the use of a file. One valid authority is enough, because an old one
-    /// stays in the file while it is replaced. A chain needs all its certificates.
+    /// Returns the certificate that decides when a PEM file expires. In a CA file that is the last to expire, as an old
+    /// CA stays while it is replaced. In a chain it is the first, as a chain needs all its certificates.
     pub fn decisive(path: &Path, is_authority_file: bool) -> Result<Self, FileError> {
         let (all, expiry) = (Self::read(path)?.into_iter(), |certificate: &Self| certificate.not_after);
         let found = if is_authority_file { all.max_by_key(expiry) } else { all.min_by_key(expiry) };
@@ -53,7 +53,6 @@ impl Certificate {
         Self::parse(certificates(Path::new(""), text, "").ok()?.first()?)
     }
 
-    /// Parses a certificate in DER.
     pub(crate) fn parse(der: &[u8]) -> Option<Self> {
         X509Certificate::from_der(der).ok().map(|(_, found)| facts(&found))
     }

@@ -25,7 +25,7 @@ pub struct CheckReport {
 pub enum CheckError {
     #[error("etcd certificate file {0}")]
     File(FileError),
-    /// Has one line for each member. `is_outage` is true if one of them may become usable without a change here.
+    /// No etcd member is usable. `lines` has each one's reason, and `is_outage` is whether one may recover by itself.
     #[error("no etcd member can be used:\n{}", .lines.join("\n"))]
     NoMember { lines: Vec<String>, is_outage: bool },
     #[error("the etcd endpoints belong to different clusters ({0}): name the members of one cluster only")]
@@ -77,7 +77,7 @@ impl EtcdKv {
     }
 }
 
-/// Tells the operator what is lost where etcd does not answer status requests.
+/// The warning that restores are harder to detect, for an etcd that refuses status requests.
 pub const STATUS_REFUSED: &str = "this etcd shows its status only to root. Votes are recorded as usual, but a restore \
     that keeps the cluster id is noticed only by older revisions and votes";
 

@@ -102,7 +102,6 @@ pub(crate) fn is_tls_failure(error: &etcd_client::Error) -> bool {
     }
 }
 
-/// Returns the failure to connect among the causes of `status`, if there is one.
 fn connect_failure(status: &Status) -> Option<&ConnectFailure> {
     let mut error: Option<&(dyn Error + 'static)> = status.source();
     while let Some(at) = error {

@@ -130,6 +130,6 @@ fn latency(mut samples: Vec<Duration>) -> Latency {
 }
 
 const SAMPLES: usize = 30;
-/// A distant member gets fewer samples, so that `doctor` does not take a minute.
+/// The fewest latency samples per etcd member. Distant ones get fewer, so that `doctor` does not take a minute.
 const SAMPLES_MIN: usize = 3;
 const SAMPLING_TIME: Duration = Duration::from_secs(2);

@@ -87,7 +87,7 @@ impl EtcdKv {
         read(&self.core.members().iter().map(|member| member.metrics()).collect::<Vec<_>>())
     }
 
-    /// Reads the certificate files now and logs their problems, as each new connection does. Open ones are unaffected.
+    /// Rereads the certificate files and logs their problems, as each new connection does. Open connections stay.
     pub fn reload_certificates(&self) {
         if let Some(tls) = &self.core.tls {
             tls.config();
@@ -188,7 +188,7 @@ impl Core {
         self.members.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Replaces the members. One that stays keeps its connection, and calls that have begun are not disturbed.
+    /// Replaces the list of etcd members. Those that stay keep their connections, and running calls are unaffected.
     pub(crate) async fn set_members(&self, addresses: &[Address]) -> Result<(), etcd_client::Error> {
         let (before, mut after) = (self.members(), Vec::new());
         for address in addresses {
@@ -226,7 +226,7 @@ impl Core {
         order
     }
 
-    /// Records an answer. The member becomes the preferred one only if that one has failed or is slow.
+    /// Notes that `member` has answered, and prefers it from now on if the preferred member has failed or is slow.
     pub(crate) fn answered(&self, member: &Arc<Member>) {
         member.answered();
         let best = &self.preferred();

@@ -17,11 +17,11 @@ use {
     },
 };
 
-/// The time at which the members are measured next.
+/// The time of the next latency measurement of etcd's members.
 pub(crate) struct Schedule(Mutex<Instant>);
 
 impl Schedule {
-    /// Delays the first measurement, so that a command that makes a few calls and exits sends nothing extra.
+    /// Creates a schedule whose first latency measurement is delayed, so that a short command sends nothing extra.
     pub(crate) fn new() -> Self {
         Self(Mutex::new(Instant::now() + FIRST_AFTER))
     }
@@ -58,7 +58,7 @@ impl Core {
         took > self.options.hedge_after && fastest.is_some_and(|fastest| took > fastest * 2)
     }
 
-    /// Prefers the first endpoint among those that are about as fast as the fastest.
+    /// Measures every etcd member's latency, and prefers the first one that is about as fast as the fastest.
     async fn measure_all(self: Arc<Self>) {
         let mut measurements = JoinSet::new();
         let members = self.members();
@@ -92,7 +92,7 @@ impl Core {
 
 const FIRST_AFTER: Duration = Duration::from_millis(500);
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
-/// The first measurement also connects, which takes seven round trips in all.
+/// The time limit of a latency measurement. The first one also connects, which takes seven round trips in all.
 const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Members that differ by less than this count as equally fast.
+/// The difference in latency below which two etcd members count as equally fast.
 const NOISE: Duration = Duration::from_millis(10);

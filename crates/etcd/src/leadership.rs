@@ -16,15 +16,14 @@ use {
 /// The outcome of [`EtcdKv::move_leadership_here`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeadershipMove {
-    /// The local member was the leader already.
     AlreadyHere,
-    /// Another member leads, and the caller said that this is a bad moment.
+    /// etcd's leadership was not moved, because the caller's `is_good_moment` returned false.
     Postponed,
     Moved,
 }
 
 impl EtcdKv {
-    /// Returns true if the operator lets the owner move etcd's leadership.
+    /// Returns whether the voting machine is configured to move etcd's leadership to its local member.
     pub fn leader_follows_owner(&self) -> bool {
         self.core.options.leader_follows_owner
     }
@@ -64,7 +63,7 @@ async fn transfer(core: &Core, is_good_moment: impl FnOnce() -> bool) -> Result<
     Ok(LeadershipMove::Moved)
 }
 
-/// Asks all members at once, so that a dead one causes no delay.
+/// Returns the member that is etcd's leader. It asks all members at once, so that a dead one causes no delay.
 async fn find_leader(core: &Core, cluster_id: u64) -> Option<Arc<Member>> {
     let mut asked = JoinSet::new();
     for member in core.members().iter() {

@@ -85,7 +85,7 @@ struct Health {
     certificate: OnceLock<Vec<u8>>,
 }
 
-/// The last two measurements of one member.
+/// The last two round-trip times that were measured to one etcd member.
 #[derive(Default)]
 pub(crate) struct RoundTrips(Mutex<[Option<Duration>; 2]>);
 
@@ -320,7 +320,7 @@ impl Connector {
 pub(crate) trait Io: AsyncRead + AsyncWrite + Send {}
 impl<T: AsyncRead + AsyncWrite + Send> Io for T {}
 
-/// A byte stream that counts in `Health::open` until it is dropped.
+/// A byte stream to an etcd member. `Health::open` counts it as an open connection until it is dropped.
 struct Connection {
     io: Pin<Box<dyn Io>>,
     health: Arc<Health>,
@@ -366,6 +366,6 @@ const KEEP_ALIVE: Duration = Duration::from_secs(6);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest wait for the server's first byte, because a proxy may wait for us to send first.
 const FIRST_BYTE_WAIT: Duration = Duration::from_millis(300);
-/// The idle time after which a member is probed before a write. An owner votes several times a second.
+/// The idle time after which an etcd member is probed before a write. A voting node writes several times a second.
 const FRESH_MS: u64 = 1000;
 const SUSPECT_MS: u64 = 5000;

@@ -23,11 +23,11 @@ pub struct MemberView {
 #[derive(Clone, Debug)]
 pub struct ClusterMember {
     pub id: u64,
-    /// Is empty for a member that was added and has never started.
+    /// The etcd member's name, which is empty if it was added and has never started.
     pub name: String,
     pub peer_url: String,
     pub is_learner: bool,
-    /// Is true once the member has run. From then on it must not start again without its data.
+    /// Whether the etcd member has ever run. If so, it must not start again without its data.
     pub has_started: bool,
 }
 
@@ -37,7 +37,6 @@ pub enum MemberChange {
     AddLearner(String),
     Promote(u64),
     Remove(u64),
-    /// Gives a member another peer URL.
     SetPeerUrl(u64, String),
     /// Makes the member with this id etcd's leader. Only the current leader accepts the request.
     MoveLeader(u64),
@@ -60,7 +59,7 @@ impl EtcdKv {
         Ok(done.ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))?.map_err(io::Error::other)?)
     }
 
-    /// Asks the first endpoint for the members. The read before it fails unless that member is part of a quorum.
+    /// Returns etcd's members as the first endpoint sees them. Fails unless that member is part of a quorum.
     pub fn member_view(&self) -> Result<MemberView, String> {
         self.ask_first(|mut client| async move {
             client.get(PROBE_KEY, None).await?;
@@ -77,7 +76,7 @@ impl EtcdKv {
         })
     }
 
-    /// Sends a change to the first endpoint. After an error it may have happened all the same.
+    /// Sends a membership change to the first endpoint. The change may have been applied even after an error.
     pub fn change_members(&self, change: MemberChange) -> Result<(), String> {
         self.ask_first(|mut client| async move {
             match change {
@@ -110,5 +109,5 @@ impl EtcdKv {
     }
 }
 
-/// This leaves time for a login over ssh.
+/// The time limit of a membership request to etcd, which leaves time for a login over ssh.
 const DEADLINE: Duration = Duration::from_secs(6);

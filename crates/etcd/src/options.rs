@@ -21,12 +21,12 @@ pub struct EtcdOptions {
     pub hedge_after: Duration,
     /// The time for which a key written by `PutLeased` lives without renewal.
     pub lease_ttl: Duration,
-    /// Is true if the first endpoint is the member on this machine, and the owner may make it etcd's leader.
+    /// Whether this machine may make its local etcd member, the first endpoint, the leader while it owns the identity.
     pub leader_follows_owner: bool,
 }
 
 impl EtcdOptions {
-    /// Returns options with timings for members that are up to 300 ms apart. The list may end in a comma.
+    /// Returns options with timings for etcd members up to 300 ms apart. Empty endpoints are ignored.
     pub fn new(mut endpoints: Vec<String>) -> Self {
         endpoints.retain(|endpoint| !endpoint.trim().is_empty());
         Self {
@@ -42,7 +42,7 @@ impl EtcdOptions {
         }
     }
 
-    /// Returns the endpoints in the form that [`crate::EtcdKv::endpoints`] has.
+    /// Returns the endpoints with scheme and port, as [`crate::EtcdKv::endpoints`] does.
     pub fn normalized_endpoints(&self) -> Result<Vec<String>, OpenError> {
         Ok(Address::parse_all(&self.endpoints)?.iter().map(ToString::to_string).collect())
     }

@@ -32,7 +32,7 @@ struct Contents {
 }
 
 impl PairTls {
-    /// Takes the paths from the etcd options. Returns `None` if one of the three is not set.
+    /// Takes the CA, certificate and key paths from the etcd options. Returns `None` if one is not set.
     pub fn of(options: &EtcdOptions) -> Option<Self> {
         let EtcdOptions { cacert_file, cert_file, key_file, .. } = options;
         Some(Self { authority: cacert_file.clone()?, certificate: cert_file.clone()?, key: key_file.clone()? })

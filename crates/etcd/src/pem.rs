@@ -16,7 +16,6 @@ pub struct FileError {
     pub remedy: String,
 }
 
-/// A file's path and contents.
 pub(crate) type Content<'a> = (&'a Path, &'a [u8]);
 
 pub(crate) fn read_one(path: &Path, flag: &str) -> Result<Vec<u8>, FileError> {

@@ -33,13 +33,13 @@ pub(crate) struct Report {
 /// The reason why a member cannot be used.
 pub(crate) struct MemberFailure {
     pub reason: String,
-    /// Whether it may pass without another certificate, address or permission.
+    /// Whether the failure may end by itself, without a change of certificate, address or permission.
     pub is_outage: bool,
     pub has_no_leader: bool,
 }
 
 impl Probe {
-    /// Questions `member`. Fails if the read fails or a request times out.
+    /// Sends the probe's read and status request to `member`. Fails if the read fails or a request times out.
     pub(crate) async fn run(self, core: &Core, member: &Member) -> Result<Report, MemberFailure> {
         let limit = self.request_timeout.unwrap_or(Duration::MAX);
         let header = match within(limit, member.client().await.get(PROBE_KEY, None)).await? {
@@ -76,7 +76,6 @@ where
     answers.into_iter().map(|(_, answer)| answer).collect()
 }
 
-/// Waits at most `limit` for a member's answer.
 pub(crate) async fn within<T>(limit: Duration, answer: impl Future<Output = T>) -> Result<T, MemberFailure> {
     let reason = || format!("no answer within {} ms: it hangs, or its cluster has no leader", limit.as_millis());
     time::timeout(limit, answer).await.map_err(|_elapsed| MemberFailure::new(reason(), true))

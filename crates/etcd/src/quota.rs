@@ -29,8 +29,8 @@ impl EtcdKv {
     }
 }
 
-/// etcd reports its quota from 3.6 on. For older versions it is assumed to be the default, or the largest that etcd
-/// recommends if the database has clearly outgrown the default.
+/// Returns etcd's database quota, which etcd reports from 3.6 on. For older versions it assumes the default, or the
+/// largest recommended quota if the database has clearly outgrown the default.
 fn quota(reported: i64, used_bytes: u64) -> u64 {
     match u64::try_from(reported) {
         Ok(bytes @ 1..) => bytes,

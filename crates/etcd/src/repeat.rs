@@ -56,7 +56,7 @@ impl Core {
         }
     }
 
-    /// Sends a copy to each member at intervals, until one is answered. It reports no errors: the first attempt does.
+    /// Resends a transaction to each member at intervals until one answers. Only the first attempt reports errors.
     async fn send_copies(
         self: &Arc<Self>,
         store: Option<u64>,

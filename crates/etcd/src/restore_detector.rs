@@ -30,7 +30,7 @@ struct LogPositions {
 pub(crate) struct Origin {
     /// etcd's cluster id.
     pub store_id: u64,
-    /// The round in which the cluster was found restored. Each `RestoreDetector::reset` starts a new round.
+    /// If the etcd cluster was found restored from a backup, the number of `RestoreDetector::reset` calls before that.
     restored: Option<u32>,
 }
 

@@ -19,7 +19,7 @@ pub(crate) async fn find_mistake(endpoint: &str) -> Option<&'static str> {
     is_tls.then_some("it speaks TLS: write https:// instead of http://")
 }
 
-/// Starts a handshake that trusts nobody. Only a TLS server answers it with a certificate or an alert.
+/// Returns whether `address` speaks TLS: it answers a handshake that trusts no CA with a certificate or an alert.
 async fn speaks_tls(address: &Address) -> Option<bool> {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().ok()?;

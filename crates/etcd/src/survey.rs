@@ -16,7 +16,7 @@ use {
     tokio::time::{Instant, timeout},
 };
 
-/// Keeps one connection to each endpoint.
+/// A health checker for etcd's members, with its own connection to each endpoint.
 pub struct Surveyor {
     kv: EtcdKv,
     connections: Vec<Option<Connection>>,
@@ -30,12 +30,12 @@ struct Connection {
 }
 
 impl Surveyor {
-    /// Connects only at the first survey.
+    /// Creates a health checker for the endpoints of `kv`. It connects only at the first call of `survey`.
     pub fn new(kv: &EtcdKv) -> Self {
         Self { kv: kv.clone(), connections: Vec::new() }
     }
 
-    /// Asks all members at once, and blocks for at most three seconds. Returns `None` if this machine is too busy.
+    /// Asks all etcd members for their health, within three seconds. Returns `None` if this machine is too busy.
     pub fn survey(&mut self) -> Option<Vec<MemberAnswer>> {
         let mut connections = std::mem::take(&mut self.connections).into_iter();
         let asked = ask_all(self.kv.core.clone(), move |core, member| {
@@ -47,8 +47,7 @@ impl Surveyor {
         Some(answers)
     }
 
-    /// Reads the files of the certificate authority and of this machine's client certificate. For each file it returns
-    /// the certificate whose expiry ends its use, or the reason why the file cannot be read.
+    /// Returns, for the CA file and the client's file, the certificate that decides its expiry, or the read error.
     pub fn certificate_files(&self) -> Vec<(PathBuf, Result<Certificate, String>)> {
         let Some(tls) = &self.kv.core.tls else { return Vec::new() };
         let files = [(Some(tls.authority()), true), (tls.certificate(), false)];
@@ -110,7 +109,7 @@ async fn outcome(core: &Core, connection: &mut Connection) -> MemberOutcome {
     }
 }
 
-/// A new connection and its requests take six round trips.
+/// The time limit for checking one etcd member. A new connection and its requests take six round trips.
 const DEADLINE: Duration = Duration::from_millis(2_500);
 const SLACK: Duration = Duration::from_millis(500);
 const RECONNECT_EVERY: Duration = Duration::from_secs(5);

@@ -17,7 +17,7 @@ use {
 };
 
 const DEADLINE: Duration = Duration::from_secs(3);
-/// Is shorter than etcd's own request timeout, and long enough for a busy machine. The model tests the exact deadlines.
+/// The time in which a call must fail: below etcd's own timeout, but enough for a busy machine. `model.rs` is exact.
 const GIVES_UP_WITHIN: Duration = Duration::from_secs(3);
 
 /// Restarts the cluster's only member, which keeps its data.
@@ -242,7 +242,7 @@ fn new_certificate_files_are_used_without_a_restart() {
     assert!(error.contains("mine/validator.pem"), "{error}");
 }
 
-/// A node whose certificate files were renewed in time can reconnect after the expiry. Another one reports the cause.
+/// A node that renewed its certificate in time can reconnect after the expiry. One that did not reports the cause.
 #[test]
 fn an_expired_certificate_matters_only_to_who_did_not_renew_it() {
     let mut cluster = Etcd::alone(1).unwrap();

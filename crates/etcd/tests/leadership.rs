@@ -7,14 +7,14 @@ use {
     tandem_lab::harness::{etcd::Etcd, process},
 };
 
-/// Opens the store as the machine of `member` does, with that member first.
+/// Opens a client whose first endpoint is `member`, as on the machine where that member runs.
 fn client_beside(cluster: &Etcd, member: usize) -> EtcdKv {
     let mut options = cluster.options();
     options.endpoints.rotate_left(member);
     EtcdKv::open(options).unwrap()
 }
 
-/// Retries, because a busy machine can cause an election at any time.
+/// Tries to move etcd's leadership until the outcome is `wanted`, as a busy machine can cause elections any time.
 fn until(kv: &EtcdKv, is_good_moment: bool, wanted: LeadershipMove) {
     let end = Instant::now() + Duration::from_secs(20);
     loop {

@@ -112,7 +112,7 @@ impl Agave {
         vec![Compare::value(Self::names().0, CompareOp::Equal, self.instance)]
     }
 
-    /// Takes the instance key and loads the tower. Returns `None` if it is fenced or there is no tower.
+    /// Takes agave's instance lock in etcd and loads the tower. Returns `None` if the lock is lost or no tower exists.
     fn load(&mut self) -> Option<StoredTower> {
         let (instance, tower) = Self::names();
         let take = etcd_client::Txn::new().and_then(vec![TxnOp::put(instance, self.instance, None)]);

@@ -18,14 +18,14 @@ fn put(value: &str) -> Op {
     Op::Put { key: KEY.into(), value: value.into() }
 }
 
-/// The owner is paused while its store is replaced by a backup that still names it as the owner.
+/// The identity's owner is paused while its store is replaced by a backup that still names it as the owner.
 #[test]
 fn a_write_for_the_store_of_before_does_not_happen_in_the_restored_one() {
     let (before, reply) = restored_with("another");
     assert!(reply.store_id != before.store_id, "{reply:?}");
 }
 
-/// The write must also fail if the restore keeps the cluster's token, and therefore its id.
+/// A write meant for the old etcd must also fail if the restore keeps the cluster's token, and therefore its id.
 #[test]
 fn nor_does_it_when_the_restored_one_has_the_id_of_before() {
     let (before, reply) = restored_with("tandem-dev");

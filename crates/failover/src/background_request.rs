@@ -14,23 +14,23 @@ use {
     tandem_types::{InstanceId, MonoTime, Term, UnixMillis},
 };
 
-/// One call to the store. `asked` is when the role driver asked for it.
+/// A vote store call for automatic failover, made in the background. `asked` is when it was requested.
 pub enum BackgroundRequest {
-    /// Writes the owner's heartbeat.
+    /// Writes the heartbeat that shows the standbys that the identity's owner is alive.
     Heartbeat { asked: MonoTime, deadline: Duration, heartbeat_writer: HeartbeatWriter, sign: HeartbeatStatus },
-    /// Writes this machine's presence record.
+    /// Writes this machine's presence record, which shows its status to the other machines.
     Announce { asked: MonoTime, presence: Box<PresenceRecord> },
-    /// Reads the owner, the hold and the other machines' presence records.
+    /// Reads the identity's owner, the state of `failover hold` and the other machines' presence records.
     Poll { asked: MonoTime },
-    /// Does both in one transaction, and also reads why the owner of `term` released the identity, if it has.
+    /// Does `Announce` and `Poll` in one transaction, and reads why the identity was released in `term`, if it was.
     Probe { asked: MonoTime, deadline: Duration, presence: Box<PresenceRecord>, term: Term },
 }
 
-/// Is long, so that these calls succeed and measure the latency even when it has suddenly grown.
+/// The time limit of calls on presence records. It is long, so that even a suddenly grown latency is measured.
 const PRESENCE_DEADLINE: Duration = Duration::from_secs(2);
 
 impl BackgroundRequest {
-    /// Blocks until the store has answered or the deadline has passed. Returns what the role driver is to be told.
+    /// Performs the vote store call, blocking until its deadline at most. Returns the result for the role driver.
     pub fn run(self, kv: &mut dyn Kv, keys: &Keys, instance: InstanceId, wall: UnixMillis) -> Option<FailoverInput> {
         match self {
             BackgroundRequest::Heartbeat { asked, deadline, heartbeat_writer, sign } => {

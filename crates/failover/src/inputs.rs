@@ -25,35 +25,34 @@ pub enum VotingInput {
     TowerVote { decision: Box<Decision>, frozen_at: Option<MonoTime> },
     /// Asks to record and send Alpenglow votes.
     Votes(VoteRequest),
-    /// Asks for the Alpenglow vote history after a claim. If there is none, no slot up to `floor` is ever voted in.
+    /// Asks for the vote history after claiming the identity. If none exists, no slot up to `floor` is ever voted in.
     OpenHistory { term: Term, floor: Slot },
-    /// Tells which leader slots come soon, so that they can be claimed ahead.
+    /// The identity's next leader slots, to be claimed in the vote store in advance.
     UpcomingSlots(UpcomingSlots),
-    /// Asks for the claim of a slot that is about to begin. A slot that was claimed ahead is answered at once.
+    /// Asks to claim a leader slot that is about to begin. One that was claimed in advance is answered at once.
     ClaimSlot(Slot),
-    /// The producer will not use these claims, nor any that were made ahead. They are given back to the store.
+    /// Gives these unused leader slot claims back to the vote store, with all that were made in advance.
     ReturnClaims(Vec<LeaderSlotClaim>),
-    /// Holds a command of the role driver.
     Store(StoreCommand),
-    /// Holds the store worker's result for the request in flight.
+    /// The result of the vote store request that was in flight.
     Completed(Box<StoreResult>),
 }
 
 /// The Alpenglow votes of one decision. They are recorded together, then signed and sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VoteRequest {
-    /// Is `None` for votes that are already recorded and are only sent again. Nobody waits for an answer to those.
+    /// The id for the answer. It is `None` for recorded votes that are only sent again, as nobody waits for those.
     pub id: Option<VoteRequestId>,
     pub votes: Vec<ProposedVote>,
-    /// The voter will decide no new vote up to this slot.
+    /// The voter's root. It will decide no new vote up to this slot.
     pub root: Slot,
-    /// When the block was frozen, if this is its Notarize vote and it has waited for nothing else.
+    /// The time at which the voted block was frozen, for a Notarize vote that has waited for nothing else.
     pub frozen_at: Option<MonoTime>,
 }
 
-/// A command of the role driver for the vote store. Results come back as events for the role machine.
+/// A command of the role driver for the vote store. Results come back as events for the role state machine.
 pub enum StoreCommand {
-    /// Closes the open store and opens this identity's. `StoreOpened` or `StoreNotOpened` is the answer.
+    /// Closes the open vote store and opens this identity's. `StoreOpened` or `StoreNotOpened` is the answer.
     Open {
         identity: Pubkey,
     },
@@ -75,22 +74,22 @@ pub enum StoreCommand {
         slot: Slot,
         options: ClaimOptions,
     },
-    /// Sets the on-chain tower that votes are checked against while the store has no tower.
+    /// Sets the on-chain tower that votes are checked against while the vote store has no tower.
     AdoptChainTower {
         tower: Tower,
     },
     Release {
         reason: String,
     },
-    /// Applies an operator's `failover recover` to the store.
+    /// Applies an operator's `failover recover` to the vote store.
     RecoveryOverride {
         recovery_override: RecoveryOverride,
-        /// The reply, which is true if the store's records were left unchanged.
+        /// The reply, which is true if the vote store's records were left unchanged.
         reply: Reply<Result<bool, RecoveryRefusal>>,
     },
     /// Writes or imports agave's vote history or tower file.
     File(FileCommand),
-    /// Refuses votes and leader slot claims until `Resume`. It is answered once none is in flight.
+    /// Refuses votes and leader slot claims until `Resume`. The answer comes once no such write is in flight.
     HaltVotes,
     Resume {
         permit: Permit,
@@ -99,16 +98,16 @@ pub enum StoreCommand {
 
 /// An operator's statement about a quarantined or lost vote store, given with `failover recover`.
 pub enum RecoveryOverride {
-    /// The store is the identity's own and has lost nothing.
+    /// The vote store is the identity's own and has lost nothing.
     Store,
-    /// The store may have lost votes up to `slot`. Their Tower lockouts have expired by then, and no Alpenglow vote is
-    /// ever cast in those slots again.
+    /// The vote store may have lost votes up to `slot`. Their Tower lockouts have expired by then, and no Alpenglow
+    /// vote is ever cast in those slots again.
     NoTower {
         slot: Slot,
-        /// A vote newer than any lost one. If the store has recorded it, the store's records are kept.
+        /// The slot of a vote newer than any lost one. If the vote store has recorded it, its records are kept.
         voted_since: Option<Slot>,
     },
-    /// The store has lost the vote history, and the last vote was for this slot.
+    /// The vote store has lost the vote history, and the last vote was for this slot.
     LastVote(Slot),
 }
 
@@ -123,28 +122,28 @@ pub enum RecoveryRefusal {
 /// A callback that answers a requester, who may have left. Dropping it signals that no answer will come.
 pub type Reply<T> = Box<dyn FnOnce(T) + Send>;
 
-/// An observation about the owner or the other machines, for automatic failover.
+/// An observation about the identity's owner or the other machines, for automatic failover.
 pub enum FailoverInput {
-    /// The owner wrote a heartbeat, a tower or a leader slot claim at this revision.
+    /// The identity's owner wrote a heartbeat, a tower or a leader slot claim at this revision.
     OwnerWrite(Revision),
-    /// The heartbeat of an owner that may vote.
+    /// A heartbeat from the identity's owner, which reports that it is able to vote.
     Heartbeat(HeartbeatRecord),
     Owner {
         record: Box<OwnerRecord>,
         revision: Revision,
     },
     Hold(Box<HoldRecord>),
-    /// The pair's link to this process has closed or fallen silent, or carries data again.
+    /// The direct connection to the other machine's process `peer` has closed or fallen silent, or works again.
     Link {
         peer: InstanceId,
         is_up: bool,
     },
-    /// The audit entry of a released term says why it ended.
+    /// The owner of `term` has released the identity, for the `cause` that the audit log gives.
     Released {
         term: Term,
         cause: ReleaseCause,
     },
-    /// The store has committed a heartbeat or presence record that was asked for at this time.
+    /// The vote store has committed a heartbeat or presence record that was asked for at this time.
     Written {
         asked: MonoTime,
     },
@@ -153,12 +152,12 @@ pub enum FailoverInput {
         asked: MonoTime,
         pulse: Box<PairActivity>,
     },
-    /// The answer to `BackgroundRequest::Probe`. There is no pulse if the store did not answer in time.
+    /// The answer to `BackgroundRequest::Probe`. `pulse` is `None` if the vote store did not answer in time.
     Probed {
         asked: MonoTime,
         pulse: Option<Box<PairActivity>>,
     },
-    /// A heartbeat was refused. `successor` is the new owner's record if its claim was a planned handover.
+    /// The vote store refused our heartbeat after a takeover. `successor` is the new owner if that was planned.
     HeartbeatFenced {
         term: Term,
         by: String,
@@ -169,7 +168,7 @@ pub enum FailoverInput {
 /// The voter's summary of the tower or vote history that a new owner is about to adopt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PreparedHistory {
-    /// The term of the claim, so that a late answer is not mistaken for that of a later claim.
+    /// The term in which the identity was claimed, so that a late summary is not used for a later claim.
     pub term: Term,
     pub last_vote: Option<Slot>,
     /// The block of the last Tower vote, which must be replayed before voting starts.

@@ -31,7 +31,7 @@ pub trait LeaderIo {
     fn give_up(&mut self, now: MonoTime, slot: Slot, why: AbandonReason) -> Result<(), Failure>;
     /// Counts a leader slot that stays without a block.
     fn missed(&mut self, slot: Slot, why: AbandonReason);
-    /// Reports that block production has stopped until the role machine allows it again.
+    /// Reports that block production has stopped until the failover state machine allows it again.
     fn halted(&mut self) -> Result<(), Failure>;
 
     /// Describes the Alpenglow leader window that begins with `first`, including whether `identity` leads it.
@@ -64,9 +64,9 @@ pub struct LeaderDriver {
     leader: Leader,
     /// The ready parents of the newest leader window, kept in case this node takes over during that window.
     parents: Vec<(Slot, Block)>,
-    /// No further slot will begin, so none is claimed ahead.
+    /// Whether block production is stopping, so that no more leader slots are claimed in advance.
     is_halting: bool,
-    /// The previous owner makes the blocks up to this slot, so they are not missed here.
+    /// The last slot that the identity's previous owner leads. Slots up to it do not count as missed here.
     leads_after: Option<Slot>,
     effects: Vec<Effect>,
 }
@@ -175,13 +175,13 @@ impl LeaderDriver {
     }
 
     /// Gives all slot claims back after this process was paused. Call it before anything is signed, because the role
-    /// machine may learn only later that another machine has taken over.
+    /// state machine may learn only later that another machine has taken over.
     pub fn slept(&mut self, now: MonoTime, io: &mut impl LeaderIo) -> Result<(), Failure> {
         self.return_claims(io)?;
         self.event(now, Event::Slept, io)
     }
 
-    /// Reports the identity's slots in the window that begins with `first` and in the windows after it.
+    /// Sends the voting driver our leader slots from the leader window at `first` on, to be claimed in advance.
     fn report_windows(&self, first: Slot, parent: Block, io: &mut impl LeaderIo) -> Result<(), Failure> {
         let step = NUM_CONSECUTIVE_LEADER_SLOTS;
         let ready = |slot| io.ready(self.authority.identity(), slot, parent);
@@ -213,14 +213,14 @@ impl LeaderDriver {
         self.event(now, Event::ParentReady(ready), io)
     }
 
-    /// Describes the next window if it may start early on this frozen block.
+    /// Describes the leader window after the frozen `block`, if it may start on that block before `ParentReady`.
     fn as_optimistic_parent(&self, block: Block, io: &impl LeaderIo) -> Option<ReadyParent> {
         let first = block.slot.checked_add(1).filter(|next| next.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS))?;
         let identity = self.authority.identity()?;
         io.allows_update_parent(block, first).then(|| io.ready(Some(identity), first, block))
     }
 
-    /// Exchanges the slot's claim for its only signer. Without one the slot is missed.
+    /// Exchanges the leader slot's claim for its only block signer. If that fails, the slot is missed.
     fn take_signer(&mut self, now: MonoTime, slot: Slot, io: &mut impl LeaderIo) -> Option<BlockSigner> {
         let signer = self.authority.signer(slot, io.is_free(slot));
         if let Err(why) = signer {

@@ -1,4 +1,4 @@
-//! Holds what this node needs to sign a block: the identity's permit from the role machine, and the slot's claim.
+//! Holds what this node needs to sign a block: the identity's permit from the role state machine, and the slot's claim.
 
 use {
     std::collections::BTreeMap,
@@ -14,7 +14,7 @@ pub struct LeaderAuthority {
     claims: BTreeMap<Slot, LeaderSlotClaim>,
 }
 
-/// Claims are for upcoming slots, so one that is this many slots old was never used and is dropped.
+/// The age in slots at which a leader slot claim is dropped as unused, since claims are for upcoming slots.
 const CLAIMS_KEPT_SLOTS: u64 = 64;
 
 impl LeaderAuthority {
@@ -41,12 +41,12 @@ impl LeaderAuthority {
         slot
     }
 
-    /// Removes the claims that have not become a signer, so that they can be given back.
+    /// Removes the leader slot claims that no block has used, so that they can be given back to the vote store.
     pub fn take_unused(&mut self) -> Vec<LeaderSlotClaim> {
         std::mem::take(&mut self.claims).into_values().collect()
     }
 
-    /// Ends leading for the identity.
+    /// Ends this node's permission to produce blocks for the identity.
     pub fn end(&mut self) {
         self.identity = None;
     }

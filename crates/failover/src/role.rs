@@ -1,5 +1,5 @@
-//! The role driver feeds events to the role machine and performs its effects in order. It holds the identity's key
-//! during a takeover, and the claim while this node is the owner.
+//! The role driver feeds events to the role state machine and performs its effects in order. It holds the identity's
+//! key during a takeover, and the claim while this node is the owner.
 
 mod auto;
 mod io;
@@ -37,7 +37,6 @@ pub use {
 /// The flags of `set-identity`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct IdentityFlags {
-    /// Whether `--require-tower` was given.
     pub require_tower: bool,
     /// Whether `--do-not-require-vote-history` was given.
     pub may_adopt: bool,
@@ -52,14 +51,14 @@ pub struct RoleDriver {
     unanswered: BTreeSet<RequestId>,
     /// The unstaked keypairs of `set-identity` requests that are not answered yet.
     standby_keys: BTreeMap<RequestId, Keypair>,
-    /// The pending request whose key is in the keyring, and the key that it replaced, if any.
+    /// The pending `set-identity` request whose key is in the keyring, and the key that it replaced, if any.
     brought: Option<(RequestId, Option<HeldKey>)>,
     claim: Option<Claim>,
-    /// The block of the adopted tower's last vote.
+    /// The last voted block in the tower that this node took over with the identity.
     adopted_vote: Option<BlockKey>,
     last_vote: Option<Slot>,
     chain: ChainStatus,
-    /// The reason for the quarantine that was last logged, without its numbers.
+    /// The last logged reason for distrusting the vote store, with its numbers removed.
     quarantine_cause: Option<String>,
     /// The reason why this node cannot vote for its vote account, and the identity that the account named then.
     objection: Option<(String, Option<Pubkey>)>,
@@ -68,7 +67,7 @@ pub struct RoleDriver {
 }
 
 impl RoleDriver {
-    /// Creates the driver. `auto` is set only for a store that several machines share.
+    /// Creates the driver. `auto` is set only for a vote store that several machines share.
     pub fn new(keyring: Arc<Keyring>, machine: Machine, consensus: Consensus, auto: Option<AutoSetup>) -> Self {
         Self {
             keyring,
@@ -100,7 +99,7 @@ impl RoleDriver {
         self.chain
     }
 
-    /// Returns the block of the adopted tower's last vote.
+    /// Returns the last voted block in the tower that this node took over with the identity.
     pub fn adopted_vote(&self) -> Option<BlockKey> {
         self.adopted_vote
     }
@@ -130,12 +129,12 @@ impl RoleDriver {
         !self.unanswered.is_empty()
     }
 
-    /// Returns when the role machine's timer or the next step of automatic failover is due.
+    /// Returns when the role state machine's timer or the next step of automatic failover is due.
     pub fn next_deadline(&self, now: MonoTime) -> Option<MonoTime> {
         [self.machine.next_deadline(), self.auto_deadline(now)].into_iter().flatten().min()
     }
 
-    /// Passes the chain's current status to the role machine. It must be called often.
+    /// Passes the chain's current status to the role state machine. It must be called often.
     pub fn poll(&mut self, now: MonoTime, status: ChainStatus, io: &mut impl RoleIo) -> Result<(), Failure> {
         self.chain = status;
         self.event(now, Event::Chain(status), io)
@@ -151,7 +150,7 @@ impl RoleDriver {
         &self.votes
     }
 
-    /// Fires the role machine's timer if its deadline has passed.
+    /// Fires the role state machine's timer if its deadline has passed.
     pub fn timer(&mut self, now: MonoTime, io: &mut impl RoleIo) -> Result<(), Failure> {
         if self.machine.next_deadline().is_some_and(|deadline| deadline <= now) {
             self.event(now, Event::Timer, io)?;
@@ -159,7 +158,7 @@ impl RoleDriver {
         Ok(())
     }
 
-    /// Handles a successful claim of the identity, whose tower and watermark are adopted next.
+    /// Handles a successful claim of the identity. Its tower and highest claimed leader slot are taken over next.
     pub fn claimed(&mut self, now: MonoTime, claim: Claim, io: &mut impl RoleIo) -> Result<(), Failure> {
         let facts = claim.facts();
         self.last_vote = facts.last_vote;
@@ -202,7 +201,7 @@ impl RoleDriver {
         Ok(())
     }
 
-    /// Passes an event to the role machine and performs its effects in order.
+    /// Passes an event to the role state machine and performs its effects in order.
     pub fn event(&mut self, now: MonoTime, event: Event, io: &mut impl RoleIo) -> Result<(), Failure> {
         if let Event::Recorded { slot } = &event {
             // A vote for a block that came late is recorded after those that skip the rest of its window.
@@ -225,7 +224,7 @@ impl RoleDriver {
         Ok(())
     }
 
-    /// Logs changes of the quarantine, so that a standby that cannot take over does not look ready.
+    /// Logs changes of the vote store's quarantine, so that a standby that cannot take over does not look ready.
     fn report_quarantine(&mut self, io: &mut impl RoleIo) {
         // A reason may name the identity's newest vote, which changes while another client still votes.
         let cause = self.machine.reported_quarantine().map(|reason| reason.replace(|it: char| it.is_ascii_digit(), ""));

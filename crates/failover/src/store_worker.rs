@@ -21,12 +21,11 @@ use {
     tandem_vote::{Decision, DecisionKind},
 };
 
-/// A function that opens the vote store of an identity.
 pub type OpenStore = Box<dyn FnMut(&Pubkey) -> Result<(VoteStore, Box<dyn LastSeenStorage>), Failure> + Send>;
 
-/// Saves what this machine has seen of a store, for its next run.
+/// Local storage for the newest vote store state that this machine has seen, so that it survives a restart.
 pub trait LastSeenStorage: Send {
-    /// Replaces what was saved before.
+    /// Saves `known` as the last-seen state of the vote store, replacing the earlier one.
     fn keep(&mut self, known: &LastSeen, when: Durability) -> Result<(), Failure>;
 }
 
@@ -35,11 +34,11 @@ pub trait LastSeenStorage: Send {
 pub enum Durability {
     /// The value is durable when the call returns.
     Now,
-    /// The call does not wait.
+    /// The call returns without waiting for the value to become durable.
     Soon,
 }
 
-/// Describes this machine in the store's records.
+/// The description of this machine in the vote store's records.
 pub struct OwnerInfo {
     pub instance: InstanceId,
     pub host: String,
@@ -48,9 +47,9 @@ pub struct OwnerInfo {
     pub require_tower: bool,
 }
 
-/// One request of the voting driver.
+/// A request from the voting driver to the thread that accesses the vote store.
 pub struct StoreRequest {
-    /// Holds unused claims, which the store takes back before it does the task.
+    /// Unused leader slot claims, which are given back to the vote store before the request's task runs.
     pub(crate) returned_claims: Vec<LeaderSlotClaim>,
     pub(crate) task: Task,
 }
@@ -68,7 +67,7 @@ impl StoreRequest {
     }
 }
 
-/// Returns the slot of a vote that says that the voter has replayed that slot's block.
+/// Returns the vote's slot, if this kind of vote implies that the voter has replayed that slot's block.
 fn voted_block(vote: &Vote) -> Option<Slot> {
     if let Vote::Notarize { slot, .. } = vote { Some(*slot) } else { None }
 }
@@ -95,26 +94,24 @@ pub(crate) struct VoteCasts {
 
 /// The outcome of one [`StoreRequest`].
 pub enum StoreResult {
-    /// Answers a write. `newest_vote` is the highest slot in the vote history after it.
+    /// The result of recording votes and leader slots. `newest_vote` is the vote history's highest slot afterwards.
     Written { batch: Result<RecordedBatch, RecordError>, newest_vote: Option<Slot> },
-    /// Answers a Tower vote.
     TowerVote(Result<RecordedTowerVote, RecordError>),
-    /// Holds the vote history that binds the owner of `term`.
+    /// The stored Alpenglow vote history, which the identity's owner in `term` must not contradict.
     HistoryOpened { term: Term, recorded: StoredHistory },
     /// This machine owns the identity now.
     Claimed(Claim),
-    /// Answers a command of the role driver.
+    /// The result of a `StoreCommand`, as an event for the role state machine.
     Event(RoleEvent),
-    /// Ends an operator's command. `answer` tells the operator, and is called after the role driver has `event`.
+    /// The result of an operator's command. `answer` replies to the operator, after the role driver has got `event`.
     Answered { event: Option<RoleEvent>, answer: Box<dyn FnOnce() + Send> },
-    /// The store has refused something that nobody waits for.
+    /// The vote store has refused a request whose answer nobody waits for.
     Failed(RecordError),
-    /// The request has completed and has no result.
     Done,
 }
 
 impl StoreResult {
-    /// Returns the newest block that an earlier owner or run has voted for, if this result opens their votes.
+    /// Returns the newest slot whose block the identity has voted for, if this result loads its tower or vote history.
     pub fn block_voted_before(&self) -> Option<Slot> {
         match self {
             Self::HistoryOpened { recorded, .. } => recorded.votes.iter().filter_map(voted_block).max(),
@@ -124,7 +121,7 @@ impl StoreResult {
         }
     }
 
-    /// Returns the term under which the store accepted this request's write, or `None` if nothing was written.
+    /// Returns the term under which the vote store accepted this request's write, or `None` if nothing was written.
     pub fn written_term(&self) -> Option<Term> {
         match self {
             Self::Written { batch: Ok(RecordedBatch { claims, votes }), .. } => {
@@ -140,17 +137,17 @@ impl StoreResult {
 
 /// The worker's settings.
 pub struct StoreSetup {
-    /// Signs the tower that is stored with each Tower vote.
+    /// The keys that sign the tower which is stored with each Tower vote.
     pub keys: VoteKeys,
     pub open: OpenStore,
     pub owner: OwnerInfo,
     pub vote_account: Option<Pubkey>,
-    /// The identity whose store is opened at once. Others follow by `StoreCommand::Open`.
+    /// The identity whose vote store is opened at once. Others follow by `StoreCommand::Open`.
     pub identity: Option<Pubkey>,
     pub wall_clock: fn() -> UnixMillis,
 }
 
-/// Owns the open vote store.
+/// The worker that performs requests on the open vote store, one at a time.
 pub struct StoreWorker {
     setup: StoreSetup,
     open: Option<OpenedStore>,
@@ -161,12 +158,12 @@ struct OpenedStore {
     identity: Pubkey,
     store: VoteStore,
     last_seen_storage: Box<dyn LastSeenStorage>,
-    /// The last-seen state that was saved most recently.
+    /// The vote store state that was most recently saved to [`LastSeenStorage`].
     kept: Option<LastSeen>,
 }
 
 impl StoreWorker {
-    /// Opens the store of `setup.identity`, if that is known.
+    /// Creates the worker, and opens the vote store of `setup.identity` if that is set.
     pub fn new(setup: StoreSetup) -> Result<Self, Failure> {
         let identity = setup.identity;
         let mut worker = Self { setup, open: None, files: None };
@@ -174,19 +171,19 @@ impl StoreWorker {
         Ok(worker)
     }
 
-    /// Lets the worker exchange votes with agave through files.
+    /// Lets the worker import and write agave's vote history or tower file.
     pub fn with_files(self, files: Box<dyn VoteFiles>) -> Self {
         Self { files: Some(files), ..self }
     }
 
-    /// Ends the worker. The store then has every vote that this process has sent.
+    /// Ends the worker. The vote store then has every vote that this process has sent.
     pub fn stop(&mut self) {
         if let (Some(mut open), Some(files)) = (self.open.take(), &mut self.files) {
             files.stopped_voting(&mut open.store);
         }
     }
 
-    /// Performs a request, however long the store takes.
+    /// Performs a request, however long the vote store takes.
     pub fn perform(&mut self, request: StoreRequest) -> Result<StoreResult, Failure> {
         let StoreRequest { returned_claims, task } = request;
         if let Some(open) = &mut self.open {
@@ -243,8 +240,8 @@ impl StoreWorker {
         Ok(())
     }
 
-    /// Saves the store's last-seen state. A quarantine, an operator's decision and a new store id are durable before
-    /// they are reported.
+    /// Saves the vote store's last-seen state. A quarantine, an operator's decision and a new store id are durable
+    /// before they are reported.
     fn keep(&mut self) -> Result<(), Failure> {
         let Some(OpenedStore { store, last_seen_storage, kept, .. }) = &mut self.open else { return Ok(()) };
         let known = store.known();
@@ -259,8 +256,8 @@ impl StoreWorker {
     }
 }
 
-/// Reads a store that has just been opened and told what earlier runs have seen of it. `seen_before` says whether
-/// there was anything to tell. Returns an error if this node must not start with this store.
+/// Checks a newly opened vote store against its saved last-seen state, which the caller must have given it.
+/// `seen_before` is whether such a state exists. Returns an error if this node must not start with this store.
 pub fn check_store_at_start(store: &mut VoteStore, seen_before: bool) -> Result<(), Failure> {
     match store.read() {
         // This machine has never seen the store, and it holds something that this software does not write.
@@ -280,8 +277,8 @@ fn not_open() -> RecordError {
     RecordError::NotOwner { why: "no store is open".to_owned() }
 }
 
-/// Converts the voter's decision into the store's type. The two crates share no type, so that one mistake cannot pass
-/// both checks.
+/// Converts a Tower vote into the vote store's type. The voter and the store each check votes and share no type, so
+/// that one mistake cannot pass both checks.
 fn tower_decision(decision: &Decision, identity: Pubkey, vote_account: Pubkey) -> TowerVoteDecision {
     TowerVoteDecision {
         identity,

@@ -41,7 +41,7 @@ pub trait TowerIo {
 pub struct TowerDriver {
     voter: Voter,
     vote_account: Option<Pubkey>,
-    /// The claimed tower, which the voter adopts on `VoterInput::Activate`.
+    /// The tower that came with the claim of the identity. The voter continues it from `VoterInput::Activate` on.
     prepared: Option<AdoptedTower>,
     /// The times at which the newest blocks were frozen, for measuring vote latency.
     frozen_at: BTreeMap<Slot, MonoTime>,
@@ -132,7 +132,7 @@ impl TowerDriver {
         }
     }
 
-    /// Examines the claimed tower, which the voter adopts when it is activated.
+    /// Examines the tower that came with the claim of the identity, and keeps it until the voter is activated.
     fn prepare(&mut self, takeover: Takeover, io: &mut impl TowerIo) -> Result<(), Failure> {
         let Takeover { term, identity, tower: adopted, .. } = takeover;
         self.voter.set_identity(identity);

@@ -8,27 +8,27 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// No slot is claimed that lies further than this after the end of the current leader window.
+/// The most slots past the end of the current leader window at which a leader slot is claimed in advance.
 pub(crate) const CLAIM_AHEAD_SLOTS_MAX: u64 = 4 * NUM_CONSECUTIVE_LEADER_SLOTS;
 
-/// A claim may wait for a read and for one write before its own write.
+/// The vote store calls to allow for claiming a leader slot: a read and a write ahead of it, and its own write.
 const STORE_CALLS_TO_CLAIM: u32 = 3;
 
 /// The identity's next leader slots, as the producer reports them each time the chain moves on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UpcomingSlots {
-    /// Lists the identity's slots from `current` on.
+    /// The identity's leader slots from `current` on.
     pub slots: Vec<Slot>,
     /// The slot that begins now.
     pub current: Slot,
-    /// The number of slots until the next report: a window under Alpenglow, one slot under Tower BFT.
+    /// The slots until the producer next reports its leader slots: a leader window, or one slot under Tower BFT.
     pub step: u64,
     pub slot_time: Duration,
 }
 
 impl UpcomingSlots {
-    /// Returns the slots that cannot wait for the next report, if a store call takes up to `latency`. That is at least
-    /// the windows of the current step and of the next one, so that a short stall of the store costs no block.
+    /// Returns the leader slots that must be claimed now, if a vote store call takes up to `latency`. They cover at
+    /// least the leader windows of this `step` and the next, so that a short stall of the store costs no block.
     pub(crate) fn due(&self, latency: Duration) -> Vec<Slot> {
         let step_time = self.slot_time.as_nanos().max(1) * u128::from(self.step);
         let steps = (latency * STORE_CALLS_TO_CLAIM).as_nanos().div_ceil(step_time).max(1);

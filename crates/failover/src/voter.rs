@@ -1,5 +1,4 @@
-//! The one interface of a voter. The role driver and the voting driver send the same inputs under Alpenglow and under
-//! Tower BFT, and the wiring decides once which voter reads them.
+//! Defines the inputs that the Alpenglow voter and the Tower BFT voter share. A node runs only one of the two.
 
 use {
     tandem_identity::SignedVotes,
@@ -27,20 +26,20 @@ pub enum VoterInput {
     Activate,
     /// The voter decides nothing more until the next `Activate`.
     StandDown,
-    /// Says whether the store has recorded the votes of a request.
+    /// The answer to a vote request, which says whether the vote store has recorded its votes.
     Answered { id: VoteRequestId, recorded: bool },
-    /// Holds the vote history that the Alpenglow voter has asked the store for.
+    /// The vote history that the Alpenglow voter has requested from the vote store.
     HistoryOpened { term: Term, recorded: StoredHistory },
-    /// Holds our own Alpenglow votes after they were sent. Only then may the voter's pool count them.
+    /// Our own Alpenglow votes after they were sent. Only then may the consensus pool count them.
     Signed(SignedVotes),
 }
 
-/// Describes a new term to the voter.
+/// The data that the voter needs when this machine takes the identity over.
 pub struct Takeover {
     pub term: Term,
     pub identity: Pubkey,
-    /// If the store has no history, earlier owners may have voted up to this slot. `None` means that nobody can have.
+    /// The slot up to which the identity may have voted if the vote store has no history, or `None` if it cannot have.
     pub outlives: Option<Slot>,
-    /// The tower to continue. It is empty under Alpenglow, where the voter reads its history after the claim.
+    /// The tower to continue. It is empty under Alpenglow, where the voter reads the vote history itself.
     pub tower: AdoptedTower,
 }

@@ -36,14 +36,14 @@ use {
     tandem_types::{MonoTime, Pubkey, Slot},
 };
 
-/// Sequences record, sign and send for one identity.
+/// The driver that records each vote of an identity in the vote store, then signs it, and then sends it.
 #[doc(alias = "VotingService")]
 pub struct VotingDriver<P> {
     io: P,
     keys: VoteKeys,
     vote_account: Option<Pubkey>,
     shred_version: u16,
-    /// Is present while the role machine lets this node vote and lead, and the store has not refused it.
+    /// The permission to sign. It is set while this node may vote and lead, and the vote store has not refused it.
     permit: Option<Permit>,
     queue: Queue,
     /// The one request that the store worker has not answered yet, and when it was submitted.
@@ -52,7 +52,7 @@ pub struct VotingDriver<P> {
     latency: StoreLatency,
 }
 
-/// The context of a store request, which is kept until its result arrives.
+/// The context of a vote store request, which is kept until its result arrives.
 enum PendingRequest {
     Write { slots: Vec<Slot>, votes: Vec<QueuedVotes>, hashed: HashedVotes },
     TowerVote { id: VoteRequestId, slot: Slot, timing: VoteTiming },
@@ -62,7 +62,7 @@ enum PendingRequest {
 /// The times from which a vote's latency is measured.
 #[derive(Clone, Copy)]
 struct VoteTiming {
-    /// When the block was frozen, if the vote has waited for nothing else.
+    /// The time at which the voted block was frozen, if the vote has waited for nothing else.
     frozen_at: Option<MonoTime>,
     queued_at: MonoTime,
 }
@@ -119,7 +119,7 @@ impl<P: VotingIo> VotingDriver<P> {
         Ok(())
     }
 
-    /// Submits the next request, unless one is in flight. Answers on the way what needs no store.
+    /// Submits the next vote store request, unless one is in flight. Requests that need no store are answered at once.
     pub fn submit_next(&mut self) -> Result<(), Failure> {
         while self.in_flight.is_none() {
             match self.queue.next() {
@@ -132,7 +132,7 @@ impl<P: VotingIo> VotingDriver<P> {
         Ok(())
     }
 
-    /// Returns how long a write usually takes, while this node votes and has made enough writes to tell.
+    /// Returns how long a vote store write usually takes, if this node votes and has enough samples.
     pub fn write_latency(&self) -> Option<Duration> {
         self.permit.as_ref().and_then(|_| self.latency.typical())
     }
@@ -187,7 +187,7 @@ impl<P: VotingIo> VotingDriver<P> {
         Ok(())
     }
 
-    /// Hands a task to the store worker, and returns the time.
+    /// Hands a task to the store worker, and returns the time of submission.
     fn submit(&mut self, task: Task) -> Result<MonoTime, Failure> {
         assert!(self.in_flight.is_none(), "the store has at most one request in flight");
         let now = self.io.now();
@@ -248,7 +248,7 @@ impl<P: VotingIo> VotingDriver<P> {
         }
     }
 
-    /// Gives the producer the claims that it waits for, and refuses those of `requested` that have not come.
+    /// Gives the block producer the leader slot claims that it waits for, and refuses `requested` slots without one.
     fn answer_claims(&mut self, requested: &[Slot]) -> Result<(), Failure> {
         let answers = self.claims.take_answers(requested);
         answers.into_iter().try_for_each(|(slot, claim)| self.io.answer_slot(slot, claim))
@@ -259,7 +259,7 @@ impl<P: VotingIo> VotingDriver<P> {
         self.claims.return_reserved();
     }
 
-    /// Logs a refusal of the store. If it ends this node's term, nothing more is signed and the role driver is told.
+    /// Logs a vote store error. If it ends our ownership of the identity, signing stops and the role driver is told.
     fn report(&mut self, error: &RecordError) -> Result<(), Failure> {
         self.io.refused(error);
         // After a planned handover, the leader slots that are already claimed stay with this node.

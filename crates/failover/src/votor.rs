@@ -40,7 +40,7 @@ pub trait VotorIo {
 pub struct VotorDriver {
     voter: Voter<AggregateSignature>,
     effects: Vec<Effect<AggregateSignature>>,
-    /// The term whose vote history is being loaded.
+    /// The term of ownership of the identity for which the vote history is being loaded.
     term: Option<Term>,
     /// The loaded vote history, which Votor adopts when it is activated.
     prepared: Option<AdoptedHistory>,
@@ -71,12 +71,12 @@ impl VotorDriver {
         self.voter.finalized()
     }
 
-    /// Returns true if the pool can count this vote of all these voters as one aggregate.
+    /// Returns whether the consensus pool can count `vote` as one aggregate from the validators with these `ranks`.
     pub fn admits(&self, ranks: &[usize], vote: Vote) -> bool {
         self.voter.admits(ranks, vote)
     }
 
-    /// Returns true if the voter has already cast a vote that forbids this one.
+    /// Returns whether the validator with this `rank` has already cast a vote that conflicts with `vote`.
     pub fn conflicts(&self, rank: usize, vote: Vote) -> bool {
         self.voter.conflicts(rank, vote)
     }

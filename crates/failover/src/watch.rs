@@ -11,28 +11,28 @@ use {
     tandem_role::event::Event,
 };
 
-/// An input for the role driver that results from a change in the store.
+/// An input for the role driver that results from a change in the vote store.
 pub enum Hint {
     Failover(FailoverInput),
     Event(Box<Event>),
 }
 
-/// The store keys of one identity whose changes matter to the role driver.
+/// The vote store keys of one identity whose changes matter to the role driver.
 pub struct WatchedKeys {
     owner: String,
     intent: String,
     hold: String,
     alive: String,
-    /// The prefix of the audit entries.
+    /// The key prefix of the vote store's audit log.
     logs: String,
-    /// The keys that only the owner writes: the heartbeat, the tower and the leader slot watermark.
+    /// The keys that only the identity's owner writes: the heartbeat, the tower and the leader slot watermark.
     signs: [String; 3],
-    /// agave's instance key, which is all that an agave node writes when it takes the identity.
+    /// agave's `<identity>/instance` key in etcd, which is all that an agave node writes when it takes the identity.
     agave: Option<String>,
 }
 
 impl WatchedKeys {
-    /// Selects the keys to watch from an identity's keys.
+    /// Selects the vote store keys to watch for one identity.
     pub fn new(keys: &Keys) -> Self {
         Self {
             owner: keys.owner(),
@@ -56,7 +56,7 @@ impl WatchedKeys {
         hints
     }
 
-    /// Decodes a heartbeat. That of an owner that cannot vote is ignored, as it must not delay a takeover.
+    /// Decodes a heartbeat. Returns `None` if its sender cannot vote, as that must not delay a takeover.
     fn heartbeat(&self, entry: &KeyValue) -> Option<HeartbeatRecord> {
         (entry.key == self.alive)
             .then(|| HeartbeatRecord::decode(&entry.value).ok())?

@@ -29,7 +29,7 @@ impl AgaveKeys {
     }
 }
 
-/// The values of agave's instance key and tower key.
+/// The values of agave's etcd keys `<identity>/instance` and `<identity>/tower`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AgaveView {
     pub instance: Option<Versioned<Vec<u8>>>,
@@ -85,12 +85,12 @@ fn agave_owner(instance: &[u8], term: Term) -> OwnerRecord {
     }
 }
 
-/// Returns whether the owner is an agave node.
+/// Returns whether the identity's owner is an agave node.
 pub fn is_agave(owner: &OwnerRecord) -> bool {
     owner.host == AGAVE_HOST
 }
 
-/// Returns whether agave's instance key is unchanged since our claim.
+/// Returns whether agave's instance key in etcd is unchanged since we claimed the identity.
 pub(crate) fn is_ours(agave: &AgaveView, owner_revision: Revision) -> bool {
     agave.instance.as_ref().is_some_and(|instance| instance.mod_revision == owner_revision)
 }

@@ -7,20 +7,20 @@ use {
     tandem_types::{Slot, Term, UnixMillis},
 };
 
-/// The heartbeat that the identity's owner writes to the store.
+/// The heartbeat that the identity's owner writes to the vote store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HeartbeatRecord {
     pub term: Term,
     pub beat: u64,
     #[serde(default)]
     pub tip: Slot,
-    /// Whether the owner votes or is about to. Standbys ignore the heartbeat of one that stays unable to vote.
+    /// Whether the heartbeat's sender votes or is about to. Standbys ignore a sender that stays unable to vote.
     #[serde(default = "yes")]
     pub may_vote: bool,
-    /// Whether the owner sees blocks being finalized.
+    /// Whether the identity's owner sees blocks being finalized.
     #[serde(default)]
     pub finalizes: bool,
-    /// The owner's wall clock time, for display only.
+    /// The identity owner's wall clock time, for display only.
     #[serde(default)]
     pub at: UnixMillis,
 }
@@ -38,28 +38,28 @@ pub struct HoldRecord {
     #[serde(deserialize_with = "one_line")]
     pub reason: String,
     pub at: UnixMillis,
-    /// The time at which the hold expires, by the reader's wall clock.
+    /// The time at which `failover hold` expires, by the reader's wall clock.
     #[serde(default)]
     pub until: Option<UnixMillis>,
-    /// The number of changes to the hold so far, which numbers their audit entries.
+    /// The number of changes to `failover hold` so far, which numbers their audit entries.
     #[serde(default)]
     pub count: u64,
 }
 
 impl HoldRecord {
-    /// Returns whether the hold is on and has not expired.
+    /// Returns whether automatic failover is suspended: `failover hold` is on and has not expired.
     pub fn holds(&self, now: UnixMillis) -> bool {
         self.on && self.until.is_none_or(|until| now < until)
     }
 
-    /// Returns the hold that stands in for an unreadable record. It is on, because not failing over is the safe choice.
+    /// Returns the `failover hold` state to assume for an unreadable record. It is on, as not failing over is safe.
     pub fn unreadable() -> Self {
         let reason = "the hold record in the store cannot be read".to_owned();
         Self { on: true, by: String::new(), reason, at: UnixMillis(0), until: None, count: 0 }
     }
 }
 
-/// An audit entry for something other than a change of owner.
+/// An entry in the vote store's audit log for anything but a change of the identity's owner.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NoteRecord {
     pub at: UnixMillis,
@@ -73,12 +73,12 @@ pub fn printable(text: &str) -> String {
     text.chars().map(|sign| if sign.is_control() { sign.escape_default().to_string() } else { sign.into() }).collect()
 }
 
-/// Reads a text that an operator has typed. Every view and log gets it from here, whichever version has written it.
+/// Deserializes an operator's text with control characters escaped, so it is safe to print whichever version wrote it.
 fn one_line<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {
     String::deserialize(input).map(|text| printable(&text))
 }
 
-/// The status that each machine publishes about itself while it has the store open. It expires with its lease.
+/// The status that each machine publishes about itself while it has the vote store open. It expires with its lease.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PresenceRecord {
     pub host: String,
@@ -92,19 +92,19 @@ pub struct PresenceRecord {
     pub auto: Option<String>,
     /// The machine's wall clock time, for display only.
     pub at: UnixMillis,
-    /// The machine's current problems, each as "what; remedy".
+    /// The machine's current problems, each as "problem; remedy".
     #[serde(default)]
     pub problems: Vec<String>,
-    /// Is true if one of the problems would cost the machine votes or blocks as the owner.
+    /// Whether the machine has a problem that would cost it votes or blocks as the identity's owner.
     #[serde(default)]
     pub is_unfit: bool,
-    /// Is true if the machine is the owner and the chain shows that its votes or blocks are lost.
+    /// Whether the machine owns the identity and the chain shows that its votes or blocks are lost.
     #[serde(default)]
     pub asks_for_handover: bool,
-    /// How long a write to the store usually takes from that machine.
+    /// How long a write to the vote store usually takes from the reporting machine.
     #[serde(default)]
     pub store_latency_ms: u64,
-    /// Describes the machine's tip flags, for `pair check`. Earlier versions leave it empty.
+    /// The machine's flags for Jito tips as text, for `pair check`. Earlier versions leave it empty.
     #[serde(default)]
     pub tip_flags: String,
     /// The commit that the machine's binary was built from. Earlier versions leave out this and the next fields.
@@ -113,19 +113,19 @@ pub struct PresenceRecord {
     /// The start time of the process by its own wall clock, which tells two processes with the same `host` apart.
     #[serde(default)]
     pub started_at: UnixMillis,
-    /// Names the kind of each entry of `problems`, in the same order.
+    /// The kind of each entry of `problems`, in the same order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problem_kinds: Vec<String>,
-    /// Says why this standby would refuse to take over, as "what; remedy".
+    /// The reason why this standby would refuse to take the identity over, as "problem; remedy".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objection: Option<String>,
-    /// Holds the machine's own health checks and the state of its notifications. Version 0.2.0 leaves it out.
+    /// The machine's own health checks and the state of its notifications. Version 0.2.0 leaves it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<SharedHealth>,
     /// The round trip to the BAM node that the machine would use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bam_round_trip_us: Option<u64>,
-    /// Says whether the machine has a route to a multicast group for shreds, if it looks for one.
+    /// Whether the machine has a route to a multicast group for shreds, or `None` if it does not check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_multicast_route: Option<bool>,
 }
@@ -134,20 +134,20 @@ pub struct PresenceRecord {
 pub type SharedHealth = serde_json::Value;
 
 impl PresenceRecord {
-    /// Returns true if the machine is the owner and the chain shows that its blocks are lost.
+    /// Returns true if the machine is the identity's owner and the chain shows that its blocks are lost.
     pub fn reports_lost_blocks(&self) -> bool {
         self.asks_for_handover && self.problem_kinds.iter().any(|kind| kind == LEADER_SLOTS_LOST)
     }
 }
 
-/// The name of the problem that an owner reports when its blocks are skipped.
+/// The name of the problem that an identity's owner reports when its blocks are skipped.
 pub const LEADER_SLOTS_LOST: &str = "leader_slots_lost";
 
 /// Why an owner released the identity. It is stored as a `cause=NAME; ` prefix of [`LogRecord::ended`], in the same
 /// transaction as the release. A suffix tells an operator's commands apart, so that 0.2.0 reads them all as `operator`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReleaseCause {
-    /// An operator decided it, by a tool or with a version that does not name the command.
+    /// An operator released the identity, with a tool or a version that does not record which command it was.
     Operator,
     /// An operator ended the process, which may be about to restart.
     Exit,
@@ -157,7 +157,7 @@ pub enum ReleaseCause {
     Handover,
     /// A restarted primary asked for the identity.
     Failback,
-    /// The owner could not go on, or its host stopped it.
+    /// The identity's owner could not keep running, or its host stopped it.
     Failure,
 }
 
@@ -168,7 +168,7 @@ impl ReleaseCause {
         format!("{prefix}{reason}{suffix}")
     }
 
-    /// Reads the cause from such a text. A missing or unknown cause counts as an operator's decision.
+    /// Parses the cause from a text made by [`Self::label`]. A missing or unknown cause counts as `Operator`.
     pub fn parse(text: &str) -> Self {
         let is_named = |cause: &Self| text.starts_with(cause.affixes().0) && text.ends_with(cause.affixes().1);
         [Self::Exit, Self::Silence, Self::Handover, Self::Failback, Self::Failure]
@@ -177,7 +177,7 @@ impl ReleaseCause {
             .unwrap_or(Self::Operator)
     }
 
-    /// Returns the cause in the audit entry of a term, or `None` if the term was not released.
+    /// Returns why the identity was released according to an audit entry, or `None` if it was not released.
     pub fn of(log: &LogRecord) -> Option<Self> {
         log.released_at.map(|_| Self::parse(log.ended.as_deref().unwrap_or_default()))
     }
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn the_released_version_reads_our_presence_record() {
-        /// The record as version 0.1.0 declares it.
+        /// The presence record as version 0.1.0 declares it.
         #[derive(Serialize, Deserialize)]
         struct OldRecord {
             host: String,

@@ -1,29 +1,29 @@
-//! Names the store's keys. They contain the genesis hash, so one identity's records for two clusters never mix.
+//! Names the vote store's keys. They contain the genesis hash, so one identity's records for two clusters never mix.
 
 use {
     crate::{agave_keys::AgaveKeys, records::ChainKey},
     tandem_types::{Hash, InstanceId, Pubkey, Term},
 };
 
-/// The store keys of an identity, below `/tandem/v1/<genesis hash>/<identity>/`. The vote account's keys lie outside
-/// that prefix, because they outlive a change of identity.
+/// The vote store keys of an identity, below `/tandem/v1/<genesis hash>/<identity>/`. The vote account's keys lie
+/// outside that prefix, because they outlive a change of identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keys {
     /// The prefix `/tandem/v1/<genesis hash>/`.
     cluster: String,
     prefix: String,
-    /// agave's keys, if `--etcd-mirror-agave-keys` is set.
+    /// The etcd keys of agave's tower storage, if `--etcd-mirror-agave-keys` is set.
     agave: Option<AgaveKeys>,
-    /// The vote account and its store key, which is cached because every transaction of an owner needs it.
+    /// The vote account and its store key, which is cached because every transaction of an identity's owner needs it.
     account: Option<Box<(Pubkey, String)>>,
-    /// The other identity that last claimed the vote account, and its keys. A claim takes over from it.
+    /// The vote account's previous identity and its vote store keys. Claiming our identity takes over from it.
     before: Option<Box<(Pubkey, Keys)>>,
     /// The hard fork whose votes and leader slots these keys address.
     chain: ChainKey,
 }
 
 impl Keys {
-    /// Returns the keys of `identity` in the cluster with this genesis hash.
+    /// Returns the vote store keys of `identity` in the cluster with this genesis hash.
     pub fn new(genesis_hash: &Hash, identity: &Pubkey) -> Self {
         Self::in_cluster(format!("/tandem/v1/{genesis_hash}/"), identity)
     }
@@ -39,7 +39,7 @@ impl Keys {
         }
     }
 
-    /// Adds the vote account, whose key all claims and recorded votes then compare too.
+    /// Adds the vote account. Claims and vote writes then also require that its vote store record is unchanged.
     pub fn for_account(self, vote_account: &Pubkey) -> Self {
         let name = format!("{}account/{vote_account}", self.cluster);
         Self { account: Some(Box::new((*vote_account, name))), ..self }
@@ -55,17 +55,17 @@ impl Keys {
         Self { before, ..self }
     }
 
-    /// Returns the same keys for the votes and leader slots of another chain.
+    /// Returns these vote store keys for the votes and leader slots of another hard fork.
     pub fn of_chain(self, chain: ChainKey) -> Self {
         Self { chain, ..self }
     }
 
-    /// Returns the chain that the keys are for.
+    /// Returns the hard fork whose votes and leader slots these keys address.
     pub fn chain(&self) -> ChainKey {
         self.chain
     }
 
-    /// Appends the chain's suffix to `name`.
+    /// Appends the suffix that identifies the hard fork to the key `name`.
     fn in_chain(&self, name: &str) -> String {
         match (self.chain.fork, self.chain.shred_version) {
             (None, _) => name.to_owned(),
@@ -89,7 +89,7 @@ impl Keys {
         Self { agave: Some(AgaveKeys::new(identity)), ..self }
     }
 
-    /// Returns agave's keys if they are mirrored.
+    /// Returns the etcd keys of agave's tower storage, if `--etcd-mirror-agave-keys` is set.
     pub fn agave(&self) -> Option<&AgaveKeys> {
         self.agave.as_ref()
     }
@@ -99,7 +99,7 @@ impl Keys {
         self.shadow(format!("{}{REHEARSAL}", self.prefix))
     }
 
-    /// Returns rehearsal keys under the throwaway identity `shadow`, separate from those of any other rehearsal.
+    /// Returns keys for `failover rehearse` under the throwaway identity `shadow`, which no other rehearsal shares.
     pub fn rehearsal_of(&self, shadow: &Pubkey) -> Self {
         self.shadow(format!("{}{REHEARSAL}{shadow}/", self.prefix))
     }
@@ -130,7 +130,7 @@ impl Keys {
         format!("{}owner", self.prefix)
     }
 
-    /// Returns the key that only the claims of process `instance` write.
+    /// Returns the key that only process `instance` writes, each time that it claims the identity.
     pub fn claim(&self, instance: InstanceId) -> String {
         format!("{}claim/{instance}", self.prefix)
     }
@@ -140,7 +140,7 @@ impl Keys {
         format!("{}tower", self.prefix)
     }
 
-    /// Returns the key of the leader slot watermark in this chain.
+    /// Returns the key that stores the highest leader slot claimed on this hard fork.
     pub fn window(&self) -> String {
         format!("{}{}", self.prefix, self.in_chain("window"))
     }
@@ -150,7 +150,7 @@ impl Keys {
         format!("{}intent", self.prefix)
     }
 
-    /// Returns the key of the owner's leased heartbeat.
+    /// Returns the key of the identity owner's leased heartbeat.
     pub fn alive(&self) -> String {
         format!("{}alive", self.prefix)
     }
@@ -170,7 +170,7 @@ impl Keys {
         format!("{}machine/{instance}", self.prefix)
     }
 
-    /// Returns the prefix of the audit entries that are not changes of owner.
+    /// Returns the key prefix of the audit entries for anything but changes of the identity's owner.
     pub fn notes(&self) -> String {
         format!("{}note/", self.prefix)
     }
@@ -180,27 +180,27 @@ impl Keys {
         format!("{}note/{number:020}", self.prefix)
     }
 
-    /// Returns the prefix of the reports that are added to a term afterwards.
+    /// Returns the key prefix of the reports that are written later about a term of ownership of the identity.
     pub fn reports(&self) -> String {
         format!("{}report/", self.prefix)
     }
 
-    /// Returns the key of one report. The term is padded, so that keys sort by it.
+    /// Returns the key of the report `name` about a term of ownership. The term is padded, so that keys sort by it.
     pub fn report(&self, term: u64, name: &str) -> String {
         format!("{}{term:020}/{name}", self.reports())
     }
 
-    /// Returns the prefix of the terms' audit entries.
+    /// Returns the key prefix of the audit log, which has an entry for each term of ownership of the identity.
     pub fn logs(&self) -> String {
         format!("{}log/", self.prefix)
     }
 
-    /// Returns the key of the vote history's head. It belongs to the vote account, as votes bind its next identity too.
+    /// Returns the key of the `HistoryHead`. It is per vote account, as votes also bind the account's next identity.
     pub fn votes(&self) -> String {
         format!("{}/head", self.votes_of())
     }
 
-    /// Returns the prefix of the vote history's leader windows.
+    /// Returns the prefix of the vote history's keys, of which there is one for each leader window.
     pub fn vote_windows(&self) -> String {
         format!("{}/window/", self.votes_of())
     }

@@ -66,7 +66,7 @@ pub struct TxnReply {
     pub revision: Revision,
     /// The store's id, such as etcd's cluster id. If it changes, another store answers at this address.
     pub store_id: u64,
-    /// One entry for each op of the branch taken, in order; empty for puts and deletes.
+    /// The values read by each operation that the transaction ran, in order. Puts and deletes have an empty entry.
     pub reads: Vec<Vec<KeyValue>>,
 }
 

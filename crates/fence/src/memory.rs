@@ -1,5 +1,5 @@
-//! Implements the store's transactions in memory, as the reference that the etcd backend must match. The file store
-//! saves this state to disk, and the model checks run against it.
+//! Implements the vote store's transactions in memory, as the reference that the etcd backend must match. The file
+//! store saves this state to disk, and the model checks run against it.
 
 use {
     crate::kv::{KeyValue, Op, Revision, Txn, TxnReply},

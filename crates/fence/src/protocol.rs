@@ -59,12 +59,12 @@ pub struct StoreView {
     pub tower: Option<Versioned<Vec<u8>>>,
     pub window: Option<Versioned<WindowRecord>>,
     pub intent: Option<Versioned<IntentRecord>>,
-    /// The head of the vote account's Alpenglow vote history.
+    /// The summary record of the vote account's Alpenglow vote history.
     pub votes: Option<Versioned<HistoryHead>>,
     pub agave: Option<AgaveView>,
-    /// The record of the identity that last claimed the vote account, if the keys name an account.
+    /// The record of the identity that last claimed the vote account, if a vote account was given.
     pub account: Option<Versioned<AccountRecord>>,
-    /// The records of the other identity that last claimed the vote account, if the keys name one.
+    /// The records of the vote account's previous identity, if `Keys::after` has named one.
     pub before: Option<Predecessor>,
     /// The revision of the newest heartbeat of this identity or its predecessor, or 0 if there is none.
     pub beat: Revision,
@@ -73,7 +73,7 @@ pub struct StoreView {
 }
 
 impl StoreView {
-    /// Returns the owner record's revision, which a claim based on this view must compare.
+    /// Returns the revision of the `OwnerRecord`. A claim of the identity succeeds only while it is unchanged.
     pub fn owner_revision(&self) -> Revision {
         revision_of(self.owner.as_ref())
     }
@@ -105,7 +105,7 @@ fn revision_of<T>(found: Option<&Versioned<T>>) -> Revision {
     found.map_or(0, |found| found.mod_revision)
 }
 
-/// The claim that every write of an owner compares, so that the write fails after a newer claim.
+/// A fencing token from claiming the identity. Each vote store write checks it, and fails after a newer claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fence {
     pub term: Term,
@@ -113,7 +113,7 @@ pub struct Fence {
     pub owner_revision: Revision,
 }
 
-/// An owner's fence, and the current revisions of the records that only it may write.
+/// The fencing token of the identity's owner, and the current revisions of the records that only it may write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Ownership {
     pub fence: Fence,
@@ -122,7 +122,7 @@ pub struct Ownership {
     pub watermark: Option<Slot>,
 }
 
-/// The newest store revision that this process has seen. A store that shows less was restored or replaced (I6).
+/// The newest vote store revision that this process has seen. A lower one means a restored or replaced store (I6).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SeenRevision {
     pub store_id: Option<u64>,
@@ -130,7 +130,7 @@ pub struct SeenRevision {
 }
 
 impl SeenRevision {
-    /// Notes a reply's revision. Fails if the store's id has changed or its revision has gone back.
+    /// Notes a reply's revision. Fails if the vote store's id has changed or its revision has gone back.
     pub fn observe(&mut self, reply: &TxnReply) -> Result<(), Quarantine> {
         match self.store_id {
             Some(known) if known != reply.store_id => {
@@ -170,7 +170,7 @@ fn went_back(known: Revision, found: Revision) -> String {
     }
 }
 
-/// The reason why a store operation can never succeed.
+/// The reason why a vote store operation can never succeed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Fault {
     /// This process no longer owns the identity, and must stop signing at once.
@@ -211,13 +211,13 @@ pub enum Step<T> {
     Again(KvError),
 }
 
-/// One store transaction, with the code that interprets its reply.
+/// One vote store transaction, with the code that interprets its reply.
 pub trait Operation {
     type Output;
 
     fn txn(&self) -> &Txn;
 
-    /// Interprets a reply that is known to be no older than any earlier one.
+    /// Interprets the vote store's reply, whose revision was already checked not to have gone back.
     fn interpret(&self, reply: &TxnReply) -> Result<Self::Output, Fault>;
 
     /// Returns whether the operation writes. Only then can an unanswered attempt have changed anything.
@@ -242,7 +242,7 @@ impl<O: Operation> PendingOperation<O> {
         self.operation.txn()
     }
 
-    /// Handles the result of one attempt. Fails if this process is fenced or the store cannot be trusted.
+    /// Handles the result of one attempt. Fails if this process is fenced or the vote store cannot be trusted.
     pub fn handle(
         &mut self,
         seen_revision: &mut SeenRevision,
@@ -262,7 +262,7 @@ impl<O: Operation> PendingOperation<O> {
         }
     }
 
-    /// Returns a read that shows whether an attempt was applied. Even a store that is out of space answers it.
+    /// Returns a read that shows whether an unanswered write was applied. Even a store out of space answers it.
     pub fn read_back(&self) -> Txn {
         let Txn { compares, otherwise, .. } = self.operation.txn();
         Txn { compares: compares.clone(), then: Vec::new(), otherwise: otherwise.clone() }
@@ -285,7 +285,7 @@ impl<O: Operation> PendingOperation<O> {
         Ok(Some(output))
     }
 
-    /// Returns whether an unanswered attempt may have been applied, or still may be.
+    /// Returns whether an unanswered attempt at this transaction may have been applied, or still may be.
     pub fn unresolved(&self) -> bool {
         self.unresolved
     }
@@ -335,7 +335,7 @@ fn claimed(keys: &Keys, fence: &Fence) -> [Compare; 2] {
     [keys.owner(), keys.claim(fence.instance)].map(|key| unchanged(key, fence.owner_revision))
 }
 
-/// Returns the compares of every write of an owner, which fail once a Tandem or agave node has claimed since.
+/// Returns the conditions of each fenced write. They fail once a Tandem or agave node claims the identity after us.
 fn owned(keys: &Keys, fence: &Fence) -> Vec<Compare> {
     let mut compares = claimed(keys, fence).to_vec();
     if let Some(agave) = keys.agave() {
@@ -376,7 +376,7 @@ fn view_of(shape: ReadLayout, reply: &TxnReply) -> Result<StoreView, Fault> {
     })
 }
 
-/// Checks that the owner record read by a successful write is ours, as a second defense behind the compares.
+/// Checks that a successful write has read us as the identity's owner, as a second defense behind its conditions.
 fn check_owner(fence: &Fence, read: &[KeyValue]) -> Result<(), Fault> {
     let owner = record::<OwnerRecord>(read)?;
     match &owner {
@@ -406,7 +406,7 @@ fn still_own(fence: &Fence, view: &StoreView) -> Result<(), Fault> {
     }
 }
 
-/// Fails if only the vote account's record has changed. Every real claim changes our owner record too.
+/// Fails if the vote account's record has changed although we still own the identity. A real claim changes both.
 fn account_still_own(fence: &Fence, view: &StoreView) -> Result<(), Fault> {
     match &view.account {
         Some(account) if account.mod_revision != fence.owner_revision => {

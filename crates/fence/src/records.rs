@@ -1,4 +1,4 @@
-//! Defines the store's values. They are JSON, so `etcdctl get` shows them and older versions ignore new fields.
+//! Defines the vote store's values. They are JSON, so `etcdctl get` shows them and older versions ignore new fields.
 
 mod chain;
 
@@ -23,41 +23,41 @@ pub struct OwnerRecord {
     pub version: String,
     /// The identity this machine uses while it is standby (base58).
     pub standby_identity: String,
-    /// The highest slot that the claimant had replayed.
+    /// The highest slot that the machine had replayed when it claimed the identity.
     pub slot_at_claim: Slot,
     /// Whether the owner has released the identity, so that any machine may claim it at once.
     #[serde(default)]
     pub released: bool,
-    /// A place for the id of the heartbeat's lease. This version never sets it, and it is no part of the fence.
+    /// A field reserved for the id of the heartbeat's lease. This version never sets it, and fencing ignores it.
     #[serde(default)]
     pub lease: Option<u64>,
     pub preference: Preference,
-    /// The claimant's wall clock time, for information only.
+    /// The machine's wall clock time when it claimed the identity, for information only.
     #[serde(default)]
     pub claimed_at: UnixMillis,
-    /// A random number that proves in a read-back whose claim succeeded, as a cloned or rolled-back process has all
-    /// other fields equal. It is 0 in records of the first version, which no process takes for its own.
+    /// A random number that shows after a lost reply who claimed the identity, as a cloned or rolled-back process has
+    /// all other fields equal. It is 0 in records of the first version, which no process takes for its own.
     #[serde(default)]
     pub nonce: Nonce,
-    /// The vote account whose votes are recorded under this claim. The first version omits it.
+    /// The vote account that the identity's owner records votes for. Tandem's first version omits it.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub vote_account: Option<Pubkey>,
     /// The identity that has taken the vote account over, and whose claim wrote this record.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub moved_to: Option<Pubkey>,
-    /// A release copies [`LogRecord::ended`] here, so that one read shows its cause. Versions up to 0.2.0 do not.
+    /// Why the identity was released, copied from [`LogRecord::ended`] to save a read. Versions up to 0.2.0 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<String>,
-    /// Identifies the owner's machine across restarts. Tools and versions up to 0.2.0 have no machine id.
+    /// The id of the machine that owns the identity, stable across restarts. Tools and versions up to 0.2.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<String>,
-    /// Holds the reason if this claim was a planned handover. The previous owner then finishes its leader slots.
+    /// The reason, if the identity was claimed in a planned handover. The old owner then finishes its leader slots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover: Option<String>,
 }
 
 impl OwnerRecord {
-    /// Returns true if this owner understands a claim as a planned handover. Older versions must be asked to release.
+    /// Returns whether the identity can be claimed from this owner as a planned handover. Older ones must release it.
     pub fn accepts_handover_claim(&self) -> bool {
         self.machine.is_some() && self.moved_to.is_none()
     }
@@ -80,10 +80,10 @@ pub struct AccountRecord {
     #[serde(with = "instance_hex")]
     pub instance: InstanceId,
     pub nonce: Nonce,
-    /// The other identity that signed the tower which this claim inherited. The first vote replaces that tower.
+    /// The earlier identity that signed the vote account's inherited tower. The first new vote replaces that tower.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub tower_of: Option<Pubkey>,
-    /// The last hard fork of each chain that the account was claimed in, in order. The first one's keys have no suffix.
+    /// The last hard fork of each chain in which the vote account was claimed, in order. The first has no key suffix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forks: Vec<Option<Slot>>,
     /// The chains of `forks` in more detail. An older version drops this field when it claims. That is correct, because
@@ -93,11 +93,11 @@ pub struct AccountRecord {
 }
 
 pub const ACCOUNT_SHAPE: u32 = 1;
-/// Marks an account with vote histories for several chains. Older versions would read the wrong one, and refuse it.
+/// The record format for vote histories on several hard forks. Older versions would read the wrong one, so refuse it.
 pub const FORKED_ACCOUNT_SHAPE: u32 = 2;
-/// Marks an account with two chains at one hard fork slot. Older versions would confuse them, and refuse this shape.
+/// The record format for two chains with one hard fork slot. Older versions would confuse them, and refuse it.
 pub const REPEATED_FORK_ACCOUNT_SHAPE: u32 = 3;
-/// Marks an account whose votes were exported for good. Older versions ignore new keys and fields, but refuse this.
+/// The record format once an account's votes are exported for good. Older versions refuse it, unlike a new field.
 pub const SEALED_ACCOUNT_SHAPE: u32 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -112,11 +112,11 @@ pub enum Preference {
 pub struct WindowRecord {
     pub term: Term,
     pub watermark: Slot,
-    /// A random number that identifies this write in a read-back.
+    /// A random number by which the writer recognizes this record after a lost reply.
     #[serde(default)]
     pub nonce: Nonce,
-    /// Is set by a release: the owner of `term` began no block above this slot, so the next term may claim those slots
-    /// again. The watermark itself never goes down, because versions that ignore this field would distrust the store.
+    /// The slot above which the identity's owner began no block before releasing it, so the next owner may claim those
+    /// slots again. `watermark` never goes down, because versions that ignore this field would distrust the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given_back_above: Option<Slot>,
 }
@@ -128,20 +128,20 @@ pub struct Nonce(pub u64);
 /// A claimant's request that the owner of `term_seen` release the identity.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct IntentRecord {
-    /// The owner's host name, as the claimant read it.
+    /// The host name of the identity's owner, as the requesting machine read it.
     pub from: String,
-    /// The claimant's host name.
+    /// The host name of the machine that asks for the identity.
     pub to: String,
-    /// The claimant's process.
+    /// The process that asks for the identity.
     #[serde(with = "instance_hex")]
     pub instance: InstanceId,
-    /// The time that the claimant waits. Each side counts from when it writes or sees the record, on its own clock.
+    /// How long the requester waits for the identity's release. Each side counts from writing or seeing this record.
     pub deadline_ms: u64,
     pub reason: String,
     pub term_seen: Term,
 }
 
-/// The audit entry of one term of ownership.
+/// The audit log's entry for one term, during which one process owned the identity.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LogRecord {
     pub term: Term,
@@ -149,7 +149,7 @@ pub struct LogRecord {
     pub instance: InstanceId,
     pub host: String,
     pub version: String,
-    /// The reason for the claim, such as an operator's command, a restart or an automatic failover.
+    /// The reason for claiming the identity, such as an operator's command, a restart or an automatic failover.
     pub reason: String,
     pub slot_at_claim: Slot,
     pub claimed_at: UnixMillis,
@@ -161,7 +161,7 @@ pub struct LogRecord {
     pub watermark: Option<Slot>,
     #[serde(default)]
     pub previous_host: Option<String>,
-    /// The reason why the term ended. Earlier versions wrote it over `reason`.
+    /// The reason why this ownership of the identity ended. Earlier versions wrote it over `reason`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<String>,
 }

@@ -17,12 +17,12 @@ pub struct HistoryHead {
     /// The format version, [`VOTES_SHAPE`]. An unknown one is refused, as it may imply unknown rules.
     pub shape: u32,
     pub term: Term,
-    /// A random number that identifies this write in a read-back.
+    /// A random number by which the writer recognizes this record after a lost reply.
     pub nonce: Nonce,
     /// No new vote is cast up to this slot, because those slots are rooted or their votes are unknown. Above it, a
     /// leader window without a key has no votes.
     pub closed: Slot,
-    /// The highest slot ever voted in. After a recovery, the last slot in which the lost owner may have made a block.
+    /// The highest slot ever voted in. After `failover recover`, the last slot in which the identity may have led.
     pub newest: Option<Slot>,
 }
 

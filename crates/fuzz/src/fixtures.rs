@@ -17,7 +17,7 @@ use {
 
 pub(crate) static KEYPAIR: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([1; 32]));
 
-/// Servers and their clients share one thread, so a server runs only during a check.
+/// The runtime of the fuzzed servers and their clients. It has one thread, so a server runs only during a check.
 pub(crate) static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_current_thread().enable_all().build().unwrap());
 

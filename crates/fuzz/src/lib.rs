@@ -16,7 +16,7 @@ use std::{fs, path::Path};
 /// A parser or a piece of SIMD code, with the properties that it must have for any input.
 pub struct Target {
     pub name: &'static str,
-    /// Panics if a property does not hold. Returns whether the input was valid.
+    /// The function that tests one input. It panics on a violation, and returns whether the input was valid.
     pub check: fn(&[u8]) -> bool,
     /// Returns valid inputs, from which all others are mutated.
     pub seeds: fn() -> Vec<Vec<u8>>,

@@ -57,7 +57,7 @@ fn read_number(field: &[u8]) -> u64 {
     field.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// Picks a count field near a random place, which is much cheaper than listing all fields of a large input.
+/// Picks a likely length field near a random offset, which is much cheaper than listing all in a large input.
 fn pick_count(input: &[u8], rng: &mut ChaCha8Rng) -> Option<Range<usize>> {
     let start = rng.random_range(0..input.len()).saturating_sub(WINDOW_BYTES / 2);
     let window = &input[start..input.len().min(start + WINDOW_BYTES)];
@@ -71,7 +71,7 @@ fn falsify_count(input: &mut [u8], rng: &mut ChaCha8Rng) {
     write_number(&mut input[field], *counts.choose(rng).unwrap());
 }
 
-/// Raises a count and repeats the bytes after it, which is a valid longer list if the element size was guessed right.
+/// Raises a length field and repeats the bytes after it. That gives a valid list if the element size is guessed.
 fn grow_list(input: &mut Vec<u8>, rng: &mut ChaCha8Rng) {
     let Some(field) = pick_count(input, rng) else { return };
     let element_bytes = *[1, 8, 12, 16, 32, 40, 48, 64, input.len() - field.end].choose(rng).unwrap();

@@ -23,7 +23,7 @@ use {
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// Is set by any panic, also by one that a server's runtime catches.
+/// Whether any thread has panicked, even if a server's runtime caught the panic.
 static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
 
 macro_rules! properties {
@@ -132,5 +132,5 @@ fn run_alone() -> MutexGuard<'static, ()> {
     guard
 }
 
-/// Limits an input to the size that ci/fuzz allows.
+/// The largest fuzz input, which is the size that ci/fuzz allows.
 const INPUT_BYTES_MAX: usize = 1 << 16;

@@ -47,7 +47,7 @@ pub struct ValidatorSpec {
     pub lamports: u64,
     /// The balance of the stake account, including its rent-exempt reserve.
     pub stake_lamports: u64,
-    /// The key from `bls_pubkey`. `None` writes 48 zeros, as solana-genesis does, which still passes admission.
+    /// The validator's BLS public key. `None` writes 48 zeros, as solana-genesis does, and the validator is admitted.
     pub bls: Option<[u8; 48]>,
 }
 
@@ -67,7 +67,7 @@ pub struct DevelopmentGenesis {
     pub alpenglow: bool,
     /// The release whose feature gates are active from slot 0. Every validator of the cluster must know them all.
     pub release: AgaveRelease,
-    /// The gates that stay inactive. Each may be named by its id in either release.
+    /// The feature gates that stay inactive. Each may be named by its id in either supported agave release.
     pub deactivated_features: Vec<Pubkey>,
     /// The programs that are deployed in the genesis, such as `standard_programs`.
     pub programs: Vec<Program>,

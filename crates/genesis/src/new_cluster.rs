@@ -26,7 +26,7 @@ pub fn mark_new_cluster(ledger: &Path) -> Result<(), GenesisError> {
 pub struct NewClusterMarker(Option<PathBuf>);
 
 impl NewClusterMarker {
-    /// Checks for the marker file without removing it.
+    /// Checks whether `ledger` has the marker file of a new cluster, without removing it.
     pub fn read(ledger: &Path) -> Self {
         Self(Some(ledger.join(FILE)).filter(|path| path.exists()))
     }
@@ -36,7 +36,7 @@ impl NewClusterMarker {
         self.0.is_some()
     }
 
-    /// Removes the marker durably. Call this before a vote or anything else that binds the validator is sent.
+    /// Removes the new cluster's marker file durably. Call this before sending a vote or any other binding message.
     pub fn end(&mut self) -> Result<(), GenesisError> {
         let Some(path) = &self.0 else { return Ok(()) };
         let folder = path.parent().unwrap_or(path);

@@ -53,7 +53,7 @@ impl ActiveSet {
         }
     }
 
-    /// Replaces the oldest peer of each bucket by one that is drawn by stake, after `fill`.
+    /// Fills the active set, and replaces the oldest peer of each stake bucket by one that is drawn by stake.
     pub fn rotate(&mut self, rng: &mut ChaChaRng, candidates: &[(Pubkey, u64)]) {
         self.grow_to(ACTIVE_SET + 1, rng, candidates);
         for bucket in &mut self.buckets {
@@ -61,17 +61,17 @@ impl ActiveSet {
         }
     }
 
-    /// Removes the peers that are no candidates any more, and fills the free places. No other peer leaves.
+    /// Removes only the peers that are not in `candidates`, and fills the active set up from `candidates`.
     pub fn fill(&mut self, rng: &mut ChaChaRng, candidates: &[(Pubkey, u64)]) {
         self.grow_to(ACTIVE_SET, rng, candidates);
     }
 
-    /// Returns whether a new candidate would get a place without a rotation.
+    /// Returns whether any stake bucket of the active set has room for another peer.
     pub fn has_room(&self) -> bool {
         self.buckets.iter().any(|bucket| bucket.len() < ACTIVE_SET)
     }
 
-    /// Returns the peers in the bucket of our own records.
+    /// Returns the peers in the stake bucket that our own CRDS values are pushed to.
     pub fn own_peers(&self, me: &Pubkey, stakes: &HashMap<Pubkey, u64>) -> BTreeSet<Pubkey> {
         self.buckets[bucket_of(me, me, stakes)].iter().map(|peer| peer.node).collect()
     }

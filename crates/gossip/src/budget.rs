@@ -81,7 +81,7 @@ pub fn scan_cost(records: usize, mask_bits: u32, keys: usize) -> u64 {
 const SEND_BYTES_PER_NODE: u64 = 1024;
 const SEND_INTERVAL_MS: u64 = 100;
 const SEND_INTERVALS_SAVED: u64 = 5;
-/// The budget assumes at least this many staked nodes. agave's two make joining a small cluster slow.
+/// The fewest staked nodes that the pull response budget assumes. agave's 2 makes joining a small cluster slow.
 const STAKED_NODES_ASSUMED_MIN: u64 = 16;
 const SCAN_CAPACITY: u64 = 16 * 65_536;
 const SCAN_PER_MS: u64 = 4 * 65_536 / 1000;

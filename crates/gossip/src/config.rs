@@ -40,7 +40,7 @@ pub(crate) const PRUNE_TIMEOUT_MS: u64 = 500;
 pub(crate) const ACTIVE_MS: u64 = 60_000;
 /// A node counts as silent when it has missed two renewals of its contact info.
 pub(crate) const SILENT_AFTER_MS: u64 = 20_000;
-/// Limits how many silent staked nodes are sent our contact info each second.
+/// The most silent staked nodes that are sent our contact info each second.
 pub(crate) const SILENT_CALLS_PER_SECOND: usize = 8;
 /// Hashes of replaced values stay in our pull filters this long, so that peers do not resend them.
 pub(crate) const PURGED_MS: u64 = 5 * TIMEOUT_MS;

@@ -68,7 +68,7 @@ pub enum Effect {
     },
     /// New votes from other machines, even with our identity. The CRDS signatures are verified, the transactions not.
     Votes(Vec<GossipVote>),
-    /// This node has appeared, left, or changed its contact info.
+    /// The peer with this identity has appeared, left, or changed its contact info.
     ContactChanged(Pubkey),
     /// A complete proof that a leader made two blocks; its shreds are not verified.
     DuplicateProof {
@@ -115,7 +115,7 @@ pub enum Reason {
     NotForUs,
     ScanBudget,
     SendBudget,
-    /// The table is full for this origin.
+    /// The CRDS table has no room for another value of this origin.
     TableFull,
     /// Gossip holds a newer vote of this identity: publishing an older one would look like a second voter.
     OlderVoteThanInGossip,

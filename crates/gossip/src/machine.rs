@@ -83,7 +83,7 @@ pub struct Gossip {
 #[derive(Clone, Copy)]
 struct Twin {
     outset: u64,
-    /// The wallclock of the first contact info that we saw from this instance.
+    /// The wallclock of the first contact info that we saw from the other node with our identity.
     first: UnixMillis,
     alive: bool,
     reported_at: MonoTime,
@@ -248,8 +248,7 @@ impl Gossip {
         })
     }
 
-    /// Returns the newest slot that a node has announced, in its EpochSlots or with a snapshot. Alpenglow has no
-    /// EpochSlots.
+    /// Returns the newest slot that `node` has announced with a snapshot or, before Alpenglow, in its `EpochSlots`.
     pub fn newest_slot(&self, node: &Pubkey) -> Option<Slot> {
         let records = self.table.of_origin(node).filter_map(|(_, entry)| match entry.value.data() {
             CrdsData::EpochSlots(_, slots) => Some(slots),

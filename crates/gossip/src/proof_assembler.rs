@@ -39,7 +39,7 @@ impl ProofAssembler {
         DuplicateProof::join(chunk.num_chunks, &chunks).ok()
     }
 
-    /// Evicts the lowest slot of `from` if that origin is at its limit, or the lowest of all if the map is full.
+    /// Evicts the duplicate proof with the lowest slot: of `from` if that origin is at its limit, or of all when full.
     fn make_room(&mut self, from: Pubkey, slot: Slot) {
         if self.partial.contains_key(&(from, slot)) {
             return;

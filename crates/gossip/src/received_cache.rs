@@ -66,7 +66,8 @@ const UPSERTS_MIN: u32 = 20;
 const EARLIER_IN_TIME_MAX: u8 = 2;
 const SENDERS_MAX: usize = 50;
 const ORIGINS_MAX: usize = 8_192;
-/// Pruning keeps this many senders and `STAKE_SHARE` (CRDS_GOSSIP_PRUNE_{MIN_INGRESS_NODES,STAKE_THRESHOLD_PCT}).
+/// The fewest senders per origin that pruning keeps, along with `STAKE_SHARE` of the stake
+/// (CRDS_GOSSIP_PRUNE_{MIN_INGRESS_NODES,STAKE_THRESHOLD_PCT}).
 const SENDERS_KEPT_MIN: usize = 2;
 const STAKE_SHARE: f64 = 0.15;
 

@@ -40,7 +40,7 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Returns for each account and transaction the milliseconds from the end of its run of entries to its arrival.
+/// Subscribes, and returns each account and transaction update's delay in ms since its entries were executed.
 async fn subscribe(url: String, kind: Kind, time: Duration) -> Result<Vec<f64>> {
     let addresses =
         Vec::from_iter((0..100).filter(|_| kind == Kind::Filtered).map(|_| Pubkey::new_unique().to_string()));

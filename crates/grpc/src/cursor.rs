@@ -1,5 +1,4 @@
-//! Chooses the updates of the log that a subscriber gets, before its filters apply. Live and replayed updates take
-//! this one path.
+//! Selects a subscriber's updates from the in-memory log, before its filters apply, for both live and past slots.
 
 use {
     crate::{
@@ -20,12 +19,12 @@ pub(crate) struct Cursor {
     whole_bank: Option<(u64, u64)>,
     commitment: Commitment,
     from_slot: Option<Slot>,
-    /// The banks up to this id were under way when the subscription began, so their content is left out.
+    /// The highest id of the banks that had begun before the subscription. Their content is not sent.
     skipped_banks: u64,
     gaps: u64,
 }
 
-/// Says why `Cursor::read` has returned.
+/// The reason why `Cursor::read` has returned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Stop {
     CaughtUp,
@@ -35,7 +34,7 @@ pub(crate) enum Stop {
 }
 
 impl Cursor {
-    /// Begins at `from_slot`, or else with the next block that the subscriber can get whole.
+    /// Creates a subscriber's position in the update log: at `from_slot`, or else at the next whole block.
     pub(crate) fn new(log: &Log, commitment: Commitment, from_slot: Option<Slot>) -> Result<Self, Status> {
         let state = log.read();
         let mut cursor =
@@ -102,7 +101,7 @@ impl Cursor {
         self.whole_bank.map_or(self.next, |(_, at)| at)
     }
 
-    /// Moves past an item, and returns whether the subscriber gets it.
+    /// Moves the cursor past one logged update, and returns whether the subscriber gets it.
     fn advance(&mut self, item: &Item) -> bool {
         if let Some((id, at)) = self.whole_bank {
             self.whole_bank = (at + 1 < self.next).then_some((id, at + 1));

@@ -25,7 +25,7 @@ use {
     },
 };
 
-/// Holds whole gRPC messages, each with its flag and length.
+/// A buffer of encoded gRPC messages, each with its compression flag and length.
 pub(crate) struct Messages {
     pub(crate) bytes: Vec<u8>,
     compression: Option<Compression>,
@@ -41,7 +41,7 @@ impl Messages {
         self.add(&[], |out| write(signal, tandem_env::unix_nanos(), out));
     }
 
-    /// Adds a message for each kind of filter that the item matches.
+    /// Encodes a logged update once for each kind of the subscriber's filters that it matches.
     pub(crate) fn add_matching(
         &mut self,
         log: &Log,
@@ -278,9 +278,9 @@ fn block(
     Ok(block)
 }
 
-/// A message begins with a flag for compression and a length of four bytes.
+/// The size of a gRPC message's header: a compression flag and a length of four bytes.
 const HEAD_BYTES: usize = 5;
-/// This is the protobuf key of `SubscribeUpdate.filters`.
+/// The protobuf key of `SubscribeUpdate.filters`.
 const FILTERS_KEY: u8 = 1 << 3 | 2;
 const COMPRESSED_BYTES_MIN: usize = 1_024;
 const BLOCKS_BYTES_MAX: usize = 256 << 20;

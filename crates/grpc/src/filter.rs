@@ -20,7 +20,7 @@ use {
 
 pub(crate) type NamedFilters<T> = Vec<(String, T)>;
 
-/// Holds the filters of one request. The default matches nothing.
+/// The filters of one subscription request. The default matches nothing.
 #[derive(Default)]
 pub struct Filters {
     commitment: Option<Commitment>,
@@ -35,7 +35,7 @@ pub struct Filters {
     pub(crate) entries: NamedFilters<bool>,
     /// The footer filters, each with whether it includes the certificates.
     pub(crate) footers: NamedFilters<bool>,
-    /// These parts of an account's data are sent. Without any, all of it is.
+    /// The ranges of an account's data to send. If there are none, all data is sent.
     pub(crate) slices: Vec<Range<usize>>,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct BlockFilter {
 }
 
 impl Filters {
-    /// Returns `INVALID_ARGUMENT` with the cause if the request is malformed or beyond a limit.
+    /// Builds a request's filters. Fails with `INVALID_ARGUMENT` and the cause if it is malformed or exceeds a limit.
     pub fn new(request: SubscribeRequest, limits: &FilterLimits) -> Result<Self, Status> {
         let budget = &mut Budget::default();
         // Each block filter reads the whole block and gets a message of its own.
@@ -86,7 +86,7 @@ impl Filters {
         })
     }
 
-    /// Returns the level at which the subscriber gets a bank's content, or `None` if it asks for slots at most.
+    /// Returns the commitment at which the subscriber gets a bank's content, or `None` if it wants only slot updates.
     pub(crate) fn content_commitment(&self) -> Option<Commitment> {
         let transactions = self.transactions.len() + self.statuses.len();
         let blocks = self.blocks.len() + self.blocks_meta.len() + self.entries.len() + self.footers.len();

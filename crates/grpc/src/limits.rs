@@ -7,7 +7,7 @@ use {
     tonic::Status,
 };
 
-/// The default limits nothing. An unknown key is an error, because it may be a rule that would not be enforced.
+/// The operator's limits on filters, none by default. An unknown key is an error, as it may be an unenforced rule.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FilterLimits {
@@ -20,18 +20,18 @@ pub struct FilterLimits {
     #[serde(alias = "entry")]
     pub(crate) entries: KindLimits,
     pub(crate) block_footer: KindLimits,
-    /// `SubscribeDeshred` is not served, so these limits always hold.
+    /// The limits for `SubscribeDeshred`, which are accepted and ignored because that method is not served.
     #[serde(rename = "deshred_transactions")]
     _deshred_transactions: Value,
 }
 
-/// Holds the limits on one kind of filter.
+/// The operator's limits on one kind of subscription filter, such as account filters.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct KindLimits {
-    /// Limits the number of filters of this kind.
+    /// The most filters of one kind in a subscription request.
     pub(crate) max: Count,
-    /// A filter may name no address at all.
+    /// Whether a filter may list no address, and so match all.
     #[serde(alias = "account_include_any")]
     pub(crate) any: Permission,
     #[serde(alias = "account_include_max")]
@@ -73,7 +73,7 @@ impl Permission {
     }
 }
 
-/// A count is a number, or a text such as "100_000".
+/// Reads a count from a number, or from a text such as "100_000".
 impl<'de> Deserialize<'de> for Count {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let value = Value::deserialize(deserializer)?;

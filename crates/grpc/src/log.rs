@@ -26,20 +26,20 @@ pub struct Log {
 pub(crate) struct State {
     chunks: VecDeque<Arc<Chunk>>,
     bytes: usize,
-    /// The position of the next update.
+    /// The log position that the next appended update gets.
     pub(crate) end: u64,
-    /// The log has every block from this slot on.
+    /// The slot from which on the update log has every block.
     pub(crate) first_available: Slot,
     pub(crate) gaps: u64,
     pub(crate) newest_bank_id: u64,
 }
 
-/// Holds the updates that one event has caused.
+/// A batch of subscriber updates that were appended to the log together.
 pub(crate) struct Chunk {
     pub(crate) first: u64,
     pub(crate) items: Vec<Item>,
     pub(crate) unix_nanos: u64,
-    /// Is set if all updates are of one bank, so that a reader of another bank can skip them.
+    /// The bank's id if all updates in this chunk are of one bank, so that a reader of another bank can skip them.
     pub(crate) only_bank: Option<u64>,
     newest_bank_slot: Option<Slot>,
     bytes: usize,
@@ -47,9 +47,9 @@ pub(crate) struct Chunk {
 
 pub(crate) struct Item {
     pub(crate) update: Update,
-    /// A later update of the same bank has written this account again.
+    /// Whether a later update of the same bank has written this update's account again.
     pub(crate) is_overwritten: AtomicBool,
-    /// A transaction is encoded once, on first use, for all subscribers.
+    /// The protobuf encoding of a transaction update, which is made on first use and shared by all subscribers.
     pub(crate) encoded: OnceLock<Box<[u8]>>,
 }
 
@@ -68,7 +68,7 @@ impl Log {
         Self { state: RwLock::new(state), bytes_max, announced: watch::Sender::new(0), subscribers: AtomicU64::new(0) }
     }
 
-    /// Adds the sequencer's next output, and drops the oldest updates beyond the memory limit.
+    /// Appends a batch of updates to the log, and drops the oldest ones beyond the memory limit.
     pub fn append(&self, output: Output<TransactionRecord, BlockRecord>, unix_nanos: u64) {
         let Output { first, updates, overwritten, gap } = output;
         let banks = || updates.iter().filter_map(Update::bank);

@@ -7,14 +7,14 @@ use {
     std::{net::SocketAddr, path::PathBuf},
 };
 
-/// Holds what carries over from the file.
+/// The settings that are taken from the configuration file of Yellowstone's Geyser plugin.
 #[derive(Debug)]
 pub struct PluginConfig {
     pub address: SocketAddr,
     /// The files of the certificate chain and of its key.
     pub tls: Option<[PathBuf; 2]>,
     pub settings: Settings,
-    /// Lists the keys that only tune the plugin, and have no effect here.
+    /// The configuration keys that only tune Yellowstone's plugin, and have no effect in Tandem.
     pub ignored: Vec<String>,
 }
 
@@ -31,7 +31,7 @@ struct Compressions {
 }
 
 impl PluginConfig {
-    /// Returns the cause if the text is malformed, or has a key that may restrict access and is not enforced here.
+    /// Parses Yellowstone's configuration. Fails if it is malformed, or has an unenforced key that may restrict access.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut file: Map<String, Value> =
             serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;
@@ -61,7 +61,7 @@ fn take<T: DeserializeOwned>(grpc: &mut Map<String, Value>, key: &str) -> Result
     grpc.remove(key).map(serde_json::from_value).transpose().map_err(|error| format!("`grpc.{key}`: {error}"))
 }
 
-/// The keys that begin like this size the plugin's queues, threads and buffers.
+/// The prefixes of the configuration keys that size the Yellowstone plugin's queues, threads and buffers.
 const TUNING: [&str; 11] = [
     "channel_capacity",
     "encoder_threads",

@@ -36,20 +36,19 @@ use {
     yellowstone_grpc_proto::geyser::geyser_server::{GeyserServer, SERVICE_NAME},
 };
 
-/// Holds what the server reads of the node.
+/// The node's state and callbacks that the gRPC server uses.
 pub struct Context {
     pub log: Arc<Log>,
     pub chain: Arc<ArcSwap<ChainView>>,
     pub availability: Box<dyn Fn() -> Availability + Send + Sync>,
-    /// Adds one to a counter.
     pub count: Box<dyn Fn(Counter) + Send + Sync>,
 }
 
-/// Says whether clients should use this node. The health check answers `SERVING` only in the first state.
+/// Whether gRPC clients should use this node. The health check answers `SERVING` only for `Serving`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Availability {
     Serving,
-    /// The node votes, and the other machine of its pair has caught up.
+    /// This node votes and its standby has caught up, so clients should use the standby.
     StandbyServes,
     /// The node is a little behind, and keeps its subscribers.
     Lagging,
@@ -71,7 +70,7 @@ pub(crate) struct Shared {
     pub(crate) state: ArcSwap<State>,
     pub(crate) large_messages: Arc<Semaphore>,
     places: Arc<Semaphore>,
-    /// The bytes that were sent so far have used the bandwidth up to this time.
+    /// The time by which all bytes sent so far would have left at the rate of the bandwidth limit.
     bandwidth_used_until: Mutex<Instant>,
 }
 
@@ -174,7 +173,7 @@ impl Availability {
 }
 
 impl Shared {
-    /// Waits until all subscribers together may send `bytes` more.
+    /// Waits until the bandwidth limit, which all subscribers share, allows sending `bytes` more.
     pub(crate) async fn wait_for_bandwidth(&self, bytes: usize) {
         let Some(rate) = self.settings.bandwidth else { return };
         let now = Instant::now();
@@ -216,6 +215,6 @@ pub(crate) const SUBSCRIBERS_MAX: usize = 256;
 const REQUEST_BYTES_MAX: usize = 8 << 20;
 const UNARY_BYTES_MAX: usize = 4 << 10;
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
-/// Subscribers may be this far ahead of the bandwidth limit.
+/// The burst that the subscribers' bandwidth limit allows, as sending time at the full rate.
 const BURST: Duration = Duration::from_millis(10);
 const AVAILABILITY_INTERVAL: Duration = Duration::from_millis(50);

@@ -1,4 +1,4 @@
-//! Holds what the operator can set of the gRPC server.
+//! The operator's settings for the gRPC server.
 
 use {
     crate::{FilterLimits, Log},
@@ -11,21 +11,21 @@ use {
 pub struct Settings {
     /// Every call but the health check must have this `x-token`.
     pub token: Option<Token>,
-    /// The log gets three quarters of this, and large messages on their way to subscribers get the rest.
+    /// The memory limit: three quarters for the update log, and the rest for large messages that are being sent.
     pub memory_bytes: usize,
     /// All subscribers together get this many bytes a second.
     pub bandwidth: Option<u64>,
-    /// A stream uses the first of these that its client accepts.
+    /// The compression methods in order of preference. A stream uses the first that its client accepts.
     pub compression: Vec<Compression>,
     pub filter_limits: FilterLimits,
     pub is_unary_disabled: bool,
     /// A subscriber that reads nothing for this long is disconnected.
     pub stall_time: Duration,
-    /// An owner ends its streams this long after its standby has begun to serve.
+    /// The time after which the voting machine ends its gRPC streams, once its standby has begun to serve.
     pub handover_time: Duration,
 }
 
-/// Holds the hash of a token, which can be compared in constant time and gives nothing away in a log.
+/// The hash of an `x-token`, which can be compared in constant time and gives nothing away in a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Token(blake3::Hash);
 
@@ -53,7 +53,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Creates the log of a node that starts from the block of `root`.
+    /// Creates the in-memory log of subscriber updates for a node that starts from the block of `root`.
     pub fn new_log(&self, root: Slot) -> Log {
         Log::new(self.memory_bytes - self.large_message_bytes(), root)
     }
@@ -64,7 +64,7 @@ impl Settings {
 }
 
 impl Token {
-    /// Hashes a token.
+    /// Hashes the text of an `x-token` access token.
     pub fn new(text: &[u8]) -> Self {
         Self(blake3::hash(text))
     }

@@ -1,4 +1,4 @@
-//! Serves one call of `Subscribe`: it takes the client's requests, and sends what the cursor and the filters yield.
+//! Serves one call of `Subscribe`: it reads the client's requests, and sends the updates that match its filters.
 
 use {
     crate::{
@@ -32,19 +32,19 @@ use {
 pub(crate) struct Subscriber {
     pub(crate) shared: Arc<Shared>,
     pub(crate) compression: Option<Compression>,
-    /// Has room for one piece of data, and for the final status.
+    /// The channel to the HTTP response body, with room for one data frame and the final gRPC status.
     pub(crate) frames: mpsc::Sender<Frame<Bytes>>,
     pub(crate) close_connection: Arc<Notify>,
 }
 
-/// Holds messages until the socket has taken them. Large ones count against the memory limit until then.
+/// Encoded messages that wait for the socket. Large ones count against the memory limit until they are sent.
 struct SendBuffer {
     bytes: Vec<u8>,
     _room: Option<OwnedSemaphorePermit>,
 }
 
 impl Subscriber {
-    /// Runs until the stream has ended and the client has taken its status, or has had time to.
+    /// Serves a subscription until it has ended and the client has read the final status, or has had time to.
     pub(crate) async fn run(self, requests: Streaming<SubscribeRequest>, _place: OwnedSemaphorePermit) {
         let (Ok(last), context) = (self.frames.reserve().await, &self.shared.context) else { return };
         (context.count)(Counter::GrpcSubscriptions);
@@ -177,16 +177,16 @@ impl AsRef<[u8]> for SendBuffer {
     }
 }
 
-/// The gRPC library reports a malformed or too large request with codes that would make the client try it again.
+/// Turns tonic's status for a malformed or oversized request into `INVALID_ARGUMENT`, so that clients do not retry.
 fn as_bad_request(status: Status) -> Status {
     let is_bad =
         std::error::Error::source(&status).is_none() && [Code::Internal, Code::OutOfRange].contains(&status.code());
     if is_bad { Status::invalid_argument(status.message()) } else { status }
 }
 
-/// Small messages are collected until they have this size.
+/// The size up to which small gRPC messages are batched before they are sent.
 pub(crate) const PIECE_BYTES: usize = 32 << 10;
-/// A subscriber with many filters lets the others run after this much work.
+/// The number of filter comparisons after which a subscriber's task yields to the others.
 const COMPARISONS_AT_ONCE: usize = 16_384;
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// A subscriber notices within this time that the node has fallen behind, even if no update comes.

@@ -1,4 +1,4 @@
-//! Tests the server with Yellowstone's Rust client, on blocks that the tests describe to the sequencer.
+//! Tests the gRPC server with Yellowstone's Rust client, on made-up blocks.
 
 mod filters;
 mod limits;

@@ -26,7 +26,7 @@ impl BlockSigner {
         self.claim.slot()
     }
 
-    /// Returns the term in which the slot was claimed.
+    /// Returns the term of ownership of the identity in which this leader slot was claimed.
     pub fn term(&self) -> Term {
         self.claim.term()
     }
@@ -46,7 +46,7 @@ impl BlockSigner {
         Ok(self.key.sign_message(root.as_ref()))
     }
 
-    /// Builds and signs one of the block's few tip cranks. The slot's claim fences it, so it needs no record.
+    /// Builds and signs a Jito tip crank, of which a block has few. The leader slot's claim covers it without a record.
     pub fn sign_tip_crank(&mut self, crank: &Crank, blockhash: Hash) -> Result<VersionedTransaction, Refusal> {
         self.permit.admits(self.claim.term())?;
         self.cranks_left = self.cranks_left.checked_sub(1).ok_or(Refusal::CrankSignedBefore(self.slot()))?;

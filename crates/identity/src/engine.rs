@@ -11,7 +11,7 @@ use {
 pub struct EngineKeys(Arc<Keyring>);
 
 impl Keyring {
-    /// Returns the handle of the block engine stage.
+    /// Returns the handle for signing logins to a block engine or a BAM node.
     pub fn engine_keys(self: &Arc<Self>) -> EngineKeys {
         EngineKeys(self.clone())
     }
@@ -32,7 +32,7 @@ impl EngineKeys {
         self.sign(identity, permit, &text, challenge).map(|signature| (text, signature))
     }
 
-    /// Returns the signature of BAM's prefix and the challenge. As a transaction, that text would need 88 signers.
+    /// Signs BAM's login prefix and the challenge. That text cannot pass as a transaction, as it would need 88 signers.
     pub fn sign_bam_login(&self, identity: &Pubkey, permit: &Permit, challenge: &str) -> Result<Signature, Refusal> {
         self.sign(identity, permit, &format!("X_OFF_CHAIN_JITO_BAM_V1\0{challenge}"), challenge)
     }

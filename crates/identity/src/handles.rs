@@ -59,7 +59,7 @@ impl VoteKeys {
         self.0.sign_tower_vote(recorded, permit, authorized_voter)
     }
 
-    /// Prepares the signing of Alpenglow votes for the cluster with this shred version. It signs nothing.
+    /// Hashes Alpenglow votes with the cluster's shred version, so that signing them later is faster.
     pub fn hash_votes(&self, votes: impl Iterator<Item = Vote>, shred_version: u16) -> HashedVotes {
         self.0.hash_votes(votes, shred_version)
     }

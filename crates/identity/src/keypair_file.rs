@@ -77,7 +77,7 @@ pub fn read_existing_keypair(path: &Path) -> Result<Keypair, Failure> {
     })
 }
 
-/// Explains a text that was given for a key file and is something else, such as a keyword of agave.
+/// Returns an error message if a keypair argument is not a file path, such as agave's `ASK` or `usb://`.
 pub fn explain_non_path(text: &str) -> Option<String> {
     let scheme = text.split_once(':').map(|(scheme, _)| scheme);
     Some(if text == "ASK" || scheme == Some("prompt") {
@@ -196,7 +196,7 @@ pub fn write_keypair_file(key: &Keypair, path: &Path) -> Result<Pubkey, KeypairF
     Ok(key.pubkey())
 }
 
-/// Returns whether users other than the owner have access to the file, which deserves a warning.
+/// Returns whether users other than the file's owner have access to a keypair file, which deserves a warning.
 pub fn is_readable_by_others(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o077 != 0)
 }

@@ -139,7 +139,7 @@ impl Keyring {
         self.standby.load().pubkey()
     }
 
-    /// Returns a permit to sign what is recorded in `term`, and revokes all earlier permits.
+    /// Returns a permit to sign the votes and leader slots recorded in `term`, and revokes all earlier permits.
     pub fn unlock(&self, term: Term) -> Permit {
         self.gate.unlock(term)
     }

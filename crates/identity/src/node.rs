@@ -1,5 +1,5 @@
-//! Signs messages to peers and TLS handshakes, which need no term. Each has a method that signs nothing else, so no
-//! vote and no Merkle root can be signed here.
+//! Signs messages to peers and TLS handshakes, which does not require owning the staked identity. Each kind has a
+//! method that signs nothing else, so no vote and no Merkle root can be signed here.
 
 use {
     crate::{key::SecretKey, refusal::Refusal},

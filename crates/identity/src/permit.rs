@@ -36,7 +36,7 @@ impl PermitCounter {
     }
 }
 
-/// The permission to sign in one term. `Keyring::unlock` issues it, and the next `Keyring::lock` revokes it.
+/// The permission to sign during one ownership of the identity, from `Keyring::unlock` until `Keyring::lock`.
 #[derive(Clone, Debug)]
 pub struct Permit {
     term: Term,
@@ -45,7 +45,7 @@ pub struct Permit {
 }
 
 impl Permit {
-    /// Returns the term that the permit was issued for.
+    /// Returns the term of ownership of the identity that this permit was issued for.
     pub fn term(&self) -> Term {
         self.term
     }

@@ -196,7 +196,7 @@ fn recorded_votes_are_signed_with_the_voters_derived_key() {
     ));
 }
 
-/// `solana create-vote-account` derives the BLS key from the identity, also where it names another voter.
+/// `solana create-vote-account` derives the BLS key from the identity, even with another authorized voter.
 #[test]
 fn votes_are_signed_with_the_key_that_they_are_checked_with() {
     let keyring = keyring();

@@ -43,7 +43,7 @@ impl SignedTowerVote {
         self.slot
     }
 
-    /// Returns the term in which the vote was recorded.
+    /// Returns the term of ownership of the identity in which the vote was recorded.
     pub fn term(&self) -> Term {
         self.at.term
     }

@@ -50,13 +50,13 @@ pub struct SigningResult {
     pub unsigned: Vec<(Slot, Refusal)>,
 }
 
-/// Holds the hashes of votes that are about to be signed. They take no key, so they can be made during the write.
+/// The hashes of votes to sign. Hashing needs no key, so it runs while the vote store records the votes.
 pub struct HashedVotes {
     votes: BTreeMap<Vote, HashedVote>,
     shred_version: u16,
 }
 
-/// Hashing more votes than this could take longer than the write, and would delay the first vote of the batch.
+/// The most votes to hash in advance. More could outlast the vote store write, and delay the batch's first vote.
 const HASHED_AHEAD_MAX: usize = 8;
 
 impl Keyring {

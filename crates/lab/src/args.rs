@@ -1,4 +1,4 @@
-//! Flags of the playground and of the fault tests.
+//! The flags of `validator dev` and of the fault tests.
 
 use {
     crate::{
@@ -95,7 +95,7 @@ pub struct DevArgs {
 }
 
 impl DevArgs {
-    /// Returns the playground's cluster: two voters, which finalize blocks whatever the pair does, and the pair.
+    /// Returns the cluster of `validator dev`: a failover pair, and two validators that finalize blocks without it.
     pub fn cluster(&self, program: PathBuf) -> ClusterSpec {
         let spec = ClusterSpec::new(program).slow_slots();
         if self.block_engine {

@@ -32,7 +32,7 @@ struct Demo<'a> {
 
 /// How long a node may take to replay, catch up and take the identity back.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(60);
-/// The time that a node may take to exit after losing the identity.
+/// The time that a node may take to exit after another machine has taken its identity over.
 const END_TIME_MAX: Duration = Duration::from_secs(15);
 /// The gap before the next leader slot that a planned handover waits for, with etcd on loopback.
 const IDLE_TIME_MIN: Duration = Duration::from_millis(1_200);

@@ -1,5 +1,5 @@
-//! `tandem-lab distance`: measures what the distance between two cities costs a pair, counted from the finalized chain.
-//! The method is described in docs/performance.md.
+//! `tandem-lab distance`: measures what the distance between two cities costs a failover pair, counted from the
+//! finalized chain. The method is described in docs/performance.md.
 
 mod failover;
 mod handovers;
@@ -62,9 +62,9 @@ enum Case {
     Steady(u64, EtcdLeader),
     VotePath,
     Handovers(u64),
-    /// These incidents happen in turn, and the pause should be at most this many milliseconds.
+    /// Measures the gap in votes. The fields are etcd's round trip, the incidents to cycle, and the target, in ms.
     Pauses(u64, &'static [Incident], u32),
-    /// The owner and the third machine lose power in turn, while etcd's leader is on the third.
+    /// The voting machine and the etcd-only third machine lose power in turn, while etcd's leader is on the latter.
     LeaderAway(u64, u32),
     BrokenLinks(u64),
     Disturbances,
@@ -73,7 +73,7 @@ enum Case {
     Mixed,
 }
 
-/// Neighbouring rows with the same setup share one cluster.
+/// The benchmark's experiments by name. Neighbouring ones with the same setup share one cluster.
 const ROWS: [(&str, Case); 27] = [
     ("0-owner", Case::Steady(0, EtcdLeader::Owner)),
     ("0-standby", Case::Steady(0, EtcdLeader::Standby)),
@@ -106,13 +106,13 @@ const ROWS: [(&str, Case); 27] = [
 
 const HANDOVERS: &[Incident] = &[Incident::Handover, Incident::HandoverInOwnWindow];
 const KILLS: &[Incident] = &[Incident::Kill, Incident::Kill, Incident::KillAfterHandover];
-/// Lists the order of the power cuts. Two of three hit the owner's machine, which also runs etcd's leader.
+/// The order of the simulated power cuts. Two of three hit the voting machine, which also runs etcd's leader.
 const POWER_CUTS: &[Incident] = {
     use Incident::{OwnerLosesPower as Owner, StandbyLosesPower as Standby, ThirdLosesPower as Third};
     &[Owner, Owner, Standby, Owner, Owner, Third]
 };
 
-/// Runs the chosen rows and prints the table. A row that fails does not stop the others.
+/// Runs the chosen experiments and prints a table of results. One that fails does not stop the others.
 pub fn run(args: &DistanceArgs) -> Result<(), Failure> {
     check(args)?;
     interrupt::catch_signals();

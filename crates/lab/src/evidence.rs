@@ -1,4 +1,4 @@
-//! The checks that every run shares: no conflicting votes or blocks were sent, and the transfers landed.
+//! The checks at the end of each lab test: no conflicting votes or blocks were sent, and the test transfers landed.
 
 use {super::load::TransferCounts, tandem_audit::Verdict};
 

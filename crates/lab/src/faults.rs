@@ -67,7 +67,6 @@ pub fn run(args: &FaultTestsArgs) -> Result<(), Failure> {
     Err(Failure::failed(format!("scenarios failed: {}", bad.join(", "))))
 }
 
-/// Returns the round trip between the members of etcd.
 fn store_round_trip(args: &FaultTestsArgs) -> Duration {
     if args.two_cities { two_cities::ROUND_TRIP } else { Duration::ZERO }
 }
@@ -110,7 +109,7 @@ fn chosen(only: &[String]) -> Result<Vec<&'static Scenario>, Failure> {
         .collect()
 }
 
-/// The cluster that the rounds share. It is replaced only when it cannot be restored.
+/// The cluster that the fault scenarios share. It is replaced only when it cannot be restored after a fault.
 struct Labs<'a> {
     folder: &'a Path,
     args: &'a FaultTestsArgs,
@@ -141,7 +140,7 @@ impl Labs<'_> {
     }
 }
 
-/// Runs a scenario's rounds. An error ends the whole run, but `row` still has the finished rounds.
+/// Runs a scenario's rounds. An error aborts all fault tests, but `row` keeps the results of finished rounds.
 fn play(scenario: &'static Scenario, row: &mut Row, labs: &mut Labs<'_>, started: Instant) -> Result<(), Failure> {
     let mut rounds = Vec::new();
     let ended = play_rounds(scenario, row, &mut rounds, labs, started);

@@ -105,7 +105,7 @@ fn v3_and_1_14_11_as_the_sdk_writes_them() {
     }
 }
 
-/// The SDK no longer knows this layout; the fields are put together by hand as vote_state_0_23_5.rs had them.
+/// The SDK has dropped the 0.23.5 vote state layout, so this test encodes it as vote_state_0_23_5.rs did.
 #[test]
 fn v0_23_5_by_hand() {
     let mut bytes = 0_u32.to_le_bytes().to_vec();

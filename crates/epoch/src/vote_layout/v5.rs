@@ -118,7 +118,7 @@ fn slot(reader: &mut Reader<'_>) -> Result<Option<Slot>, VoteLayoutError> {
     reader.u64().map(|slot| Some(slot).filter(|slot| *slot != Slot::MAX))
 }
 
-/// Returns whether each entry continues the previous one's total, apart from at most one Alpenglow migration marker.
+/// Returns whether each epoch's credits start at the previous total. One Alpenglow migration marker is allowed.
 fn follow_one_another(sums: &[EpochCredits]) -> bool {
     let is_mark = |sum: &EpochCredits| (sum.epoch, sum.credits, sum.previous) == ALPENGLOW_MARKER;
     let follows =

@@ -101,7 +101,7 @@ fn what_cannot_be_used_is_named_with_the_line_that_fixes_it() {
     }
 }
 
-/// Such mixed files occur while an authority is being replaced, and in a system's CA bundle.
+/// Files with usable and unusable CA certificates occur while a CA is being replaced, and in a system's bundle.
 #[test]
 fn one_bad_authority_does_not_stand_in_the_way_of_a_good_one() {
     let (good, _) = Authority::create("new", 9).unwrap();

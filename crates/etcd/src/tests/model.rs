@@ -47,7 +47,6 @@ impl World {
         Self::with(true).await
     }
 
-    /// Creates a cluster and a client. `answers_status` is whether the members answer status requests.
     async fn with(answers_status: bool) -> Self {
         let cluster = cluster::cluster();
         let mut links = Vec::new();
@@ -216,7 +215,7 @@ fn a_member_that_lies_is_found_out() {
     assert!(found.is_some_and(|wrong| wrong.contains("was said, and it was written at")));
 }
 
-/// An owner writes in every slot. Any fault of one member may delay or fail at most one of those writes.
+/// An identity's owner writes in every slot. Any fault of one member may delay or fail at most one of those writes.
 #[test]
 fn one_bad_member_of_three_is_left_behind() {
     for (state, bad) in State::REAL.into_iter().flat_map(|state| (0..usize::from(MEMBERS)).map(move |bad| (state, bad)))

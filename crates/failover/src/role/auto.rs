@@ -1,5 +1,5 @@
-//! Runs automatic failover: sends the owner's heartbeat, publishes this machine's presence record, and promotes a
-//! standby when the policy says so.
+//! Runs automatic failover: sends the identity owner's heartbeat, publishes this machine's presence record, and
+//! promotes a standby when the policy says so.
 
 use {
     super::{RoleCounter, RoleDriver, RoleIo},
@@ -19,9 +19,9 @@ use {
     tandem_types::{MonoTime, Slot, UnixMillis},
 };
 
-/// The settings for heartbeats and automatic failover. They exist only with a shared store and a known identity.
+/// The settings for heartbeats and automatic failover. They exist only with a shared vote store and a known identity.
 pub struct AutoSetup {
-    /// This machine's name in the store.
+    /// This machine's name in the vote store.
     pub host: String,
     pub version: String,
     /// The settings of `--failover auto`, or `None` if it is off.
@@ -34,27 +34,26 @@ pub struct PromotionOutlook {
     pub explained: String,
     /// The number of automatic promotions left in the hourly budget.
     pub promotions_left: usize,
-    /// The time for which the owner had written nothing at the last read of the store.
+    /// The time for which the identity's owner had written nothing at the last read of the vote store.
     pub owner_silent_for: Option<Duration>,
 }
 
-/// This machine's problems, as the other machines get to see them.
+/// This machine's problems and settings, which it publishes to the other machines through the vote store.
 #[derive(Default)]
 pub struct Fitness {
-    /// Each entry is "what; remedy".
+    /// This machine's current problems, each as "problem; remedy".
     pub problems: Vec<String>,
-    /// Is true if this machine would lose votes or blocks as the owner.
+    /// Whether this machine would lose votes or blocks as the identity's owner.
     pub is_unfit: bool,
-    /// Is true if it is the owner and does lose them.
+    /// Whether this machine owns the identity and is losing votes or blocks, so that a standby should take over.
     pub asks_for_handover: bool,
-    /// Describes the tip flags, which both machines should share.
+    /// This machine's flags for Jito tips as text. Both machines of a pair should have the same.
     pub tip_flags: String,
     /// The round trip to the BAM node that this machine would use.
     pub bam_round_trip_us: Option<u64>,
     pub has_multicast_route: Option<bool>,
-    /// Names the kind of each entry of `problems`.
     pub problem_kinds: Vec<String>,
-    /// Says why this standby would refuse to take over, as "what; remedy".
+    /// The reason why this standby would refuse to take the identity over, as "problem; remedy".
     pub objection: Option<String>,
     /// The commit that the binary was built from.
     pub commit: Option<String>,
@@ -67,31 +66,31 @@ pub(super) struct AutoFailover {
     setup: Option<AutoSetup>,
     monitor: Option<Monitor>,
     hold: Option<HoldRecord>,
-    /// When `hold` was known to be current. A read that was sent earlier must not replace it.
+    /// The time at which the state of `failover hold` was last current. A read sent earlier must not replace it.
     hold_at: MonoTime,
-    /// The latest read of the owner and the presence records, and when it was sent.
+    /// The latest read of the identity's owner and the machines' presence records, and when it was requested.
     pulse: Option<(MonoTime, PairActivity)>,
     fitness: Fitness,
     own_latency: StoreLatency,
-    /// The largest latency that another machine reports.
+    /// The largest vote store latency that another machine reports.
     others_latency: Duration,
-    /// The larger of this machine's latency and the others'.
+    /// The largest vote store latency of any machine, including this one.
     latency: Duration,
-    /// The newest heartbeat that the watch has delivered, with its time of arrival.
+    /// The newest heartbeat of the identity's owner, and the time at which the vote store's watch delivered it.
     beat: Option<(MonoTime, OwnerHeartbeat)>,
-    /// The number of this owner's last heartbeat, and when the next one is due.
+    /// The number of the last heartbeat that this machine sent as the identity's owner, and when the next is due.
     heart: Option<(u64, MonoTime)>,
     presence_at: MonoTime,
     presence_as: Option<RoleState>,
 }
 
-/// The interval between a machine's presence records. Their lease outlasts two intervals.
+/// The interval at which a machine writes its presence record. The record's lease outlasts two intervals.
 const PRESENCE_EVERY: Duration = Duration::from_secs(1);
-/// The longest presence interval. It grows with a slow store, so that calls do not queue up and distort the latency.
+/// The longest interval between presence records. A slow vote store stretches it, as queued calls distort latency.
 const PRESENCE_EVERY_MAX: Duration = Duration::from_millis(2_500);
-/// How long the content of a heartbeat is believed, with a store that has no latency.
+/// How long a heartbeat of the identity's owner counts as recent. Twice the vote store's latency is added.
 const HEARTBEAT_FRESH: Duration = Duration::from_secs(2);
-/// etcd's leader may have died with the owner. A probe waits for the election, and is answered right after it.
+/// The extra time that a standby's probe allows for an etcd election, as etcd's leader may die with the voting node.
 const ELECTION_MAX: Duration = Duration::from_secs(2);
 
 impl AutoFailover {
@@ -106,7 +105,7 @@ impl AutoFailover {
         }
     }
 
-    /// Passes evidence to the monitor, which exists only with `--failover auto`.
+    /// Passes an observation to the monitor of the identity's owner, which exists only with `--failover auto`.
     fn notify_monitor(&mut self, note: impl FnOnce(&mut Monitor)) {
         if let Some(monitor) = &mut self.monitor {
             note(monitor);
@@ -128,7 +127,7 @@ impl AutoFailover {
 }
 
 impl RoleDriver {
-    /// Returns the content of the owner's last heartbeat, if that is recent.
+    /// Returns the content of the identity owner's last heartbeat, if that is recent.
     pub fn owner_heartbeat(&self, now: MonoTime) -> Option<OwnerHeartbeat> {
         let fresh_for = HEARTBEAT_FRESH + 2 * self.auto.latency;
         self.auto.beat.filter(|(at, _)| now.since(*at) < fresh_for).map(|(_, sign)| sign)
@@ -139,23 +138,23 @@ impl RoleDriver {
         self.auto.fitness = fitness;
     }
 
-    /// Returns the latest read of the owner and the presence records, and when it was sent.
+    /// Returns the latest read of the identity's owner and the machines' presence records, and when it was requested.
     pub fn pulse(&self) -> Option<(MonoTime, &PairActivity)> {
         self.auto.pulse.as_ref().map(|(asked, pulse)| (*asked, pulse))
     }
 
-    /// Returns the hold on automatic failover, if one is in force.
+    /// Returns the operator's `failover hold`, which suspends automatic failover, if one is in force.
     pub fn hold(&self, now: UnixMillis) -> Option<&HoldRecord> {
         self.auto.hold.as_ref().filter(|hold| hold.holds(now))
     }
 
-    /// Returns true if the hourly budget keeps this standby from replacing the owner.
+    /// Returns whether the hourly limit on automatic failovers keeps this standby from taking the identity over.
     pub fn is_held_back_by_budget(&self, now: MonoTime, wall: UnixMillis) -> bool {
         self.machine.is_standing_by()
             && self.decide(now, self.hold(wall).is_some()).0 == Decision::Wait(Wait::BudgetSpent)
     }
 
-    /// Handles an observation from the store's watch or from a background request.
+    /// Handles an observation from the vote store's watch or from a background request.
     pub fn hint(&mut self, now: MonoTime, input: FailoverInput, io: &mut impl RoleIo) -> Result<(), Failure> {
         match input {
             FailoverInput::OwnerWrite(revision) => {
@@ -234,7 +233,7 @@ impl RoleDriver {
         }
     }
 
-    /// Returns what the policy wants, and the evidence for it.
+    /// Returns whether automatic failover should take the identity over now, and the observation behind that.
     fn decide(&self, now: MonoTime, is_held: bool) -> (Decision, Option<Observation>) {
         let seen = self.auto.monitor.as_ref().and_then(|it| it.observe(now, is_held, self.auto.fitness.is_unfit));
         let Some((record, observed)) = seen else { return (Decision::Wait(Wait::NoOwner), None) };
@@ -257,7 +256,7 @@ impl RoleDriver {
         self.event(now, Event::Promote { reason, observed, candidate }, io)
     }
 
-    /// Sends a heartbeat from the claim on, whatever the chain does. The standbys compare its tip with their own.
+    /// Sends a due heartbeat while this node owns the identity, even in a stalled chain. Standbys compare its tip slot.
     fn beat(&mut self, now: MonoTime, tip: Slot, io: &mut impl RoleIo) {
         let Some(claim) = self.claim.as_ref().filter(|claim| self.machine.term() == Some(claim.term)) else {
             self.auto.heart = None;
@@ -284,8 +283,8 @@ impl RoleDriver {
         self.machine.local_objection(candidate).or_else(|| self.lacks_key())
     }
 
-    /// Returns why this standby could not take over. `by_hand` describes it with the key that `set-identity` brings,
-    /// which does not help a standby that is meant to take over by itself.
+    /// Returns why this standby could not take the identity over. `by_hand` describes the node with the key that
+    /// `set-identity` would supply. It is ignored with `--failover auto`, where no operator supplies a key.
     pub fn takeover_objection(&self, by_hand: &Candidate, io: &impl RoleIo) -> Option<String> {
         if self.machine.term().is_some() {
             None
@@ -356,7 +355,7 @@ impl RoleDriver {
         }
     }
 
-    /// A standby of 0.2.0 does not compare tips, so an owner that is cut off from the cluster must ask it for help.
+    /// Returns whether this voting node is far behind a standby. It then asks for a handover, as 0.2.0 ignores lag.
     fn is_owner_far_behind(&self) -> bool {
         let far_ahead = self.chain.tip.saturating_add(2 * self.machine.caught_up_slots_max());
         let is_ahead = |machine: &PresenceRecord| machine.caught_up && machine.tip > far_ahead;

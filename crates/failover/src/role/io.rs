@@ -23,10 +23,10 @@ pub trait RoleIo {
     fn candidate(&self, with: Option<&Keypair>) -> Candidate;
     /// Converts a stored tower into the voter's type.
     fn adopted(&self, stored: &StoredTower) -> AdoptedTower;
-    /// Returns the on-chain tower in the voter's and the store's types, or why it cannot be used.
+    /// Returns the on-chain tower in the voter's and the vote store's types, or why it cannot be used.
     fn chain_tower(&self) -> Result<(AdoptedTower, Tower), String>;
 
-    /// Sets up the store watch and background requests for `identity`. Returns `None` if the store is not shared.
+    /// Sets up the vote store watch and background requests for `identity`. Returns `None` if the store is not shared.
     fn watch_identity(&mut self, identity: Pubkey) -> Result<Option<AutoSetup>, Failure>;
     /// Sends a vote store command to the voting driver, which answers with an event.
     fn store(&mut self, command: StoreCommand) -> Result<(), Failure>;
@@ -35,7 +35,7 @@ pub trait RoleIo {
 
     /// Sends an input to the voter.
     fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure>;
-    /// Starts block production. The previous owner makes the blocks up to the slot `after`.
+    /// Starts block production. The identity's previous owner produces the blocks up to the slot `after`.
     fn allow_lead(&mut self, identity: Pubkey, permit: Permit, after: Option<Slot>) -> Result<(), Failure>;
     /// Stops block production. `Event::LeaderSlotDone` reports when it has stopped.
     fn halt_lead(&mut self, abandon: bool) -> Result<(), Failure>;

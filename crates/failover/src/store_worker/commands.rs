@@ -88,7 +88,7 @@ impl StoreWorker {
         RoleEvent::StoreOpened { identity }
     }
 
-    /// Closes the store before another is opened, because a folder has one lock. It first releases the identity: a
+    /// Closes the vote store before another is opened, because a folder has one lock. It first releases the identity: a
     /// claim may have succeeded too late to be used, and nobody else would give that back.
     fn leave_store(&mut self) {
         if let Err(error) = self.release("this machine turned to another identity".to_owned()) {
@@ -127,7 +127,7 @@ impl StoreWorker {
         })
     }
 
-    /// Completes a claim with the votes of the file in the ledger folder, or gives it back.
+    /// Merges agave's vote file into the vote store after claiming the identity. On failure it releases the identity.
     fn merge_file(&mut self, claim: Claim, tip: Slot) -> StoreResult {
         let (Some(open), Some(files)) = (&mut self.open, &mut self.files) else { return StoreResult::Claimed(claim) };
         match files.claimed(&mut open.store, tip) {
@@ -144,7 +144,7 @@ impl StoreWorker {
         }
     }
 
-    /// Performs `failover recover`: the operator ends a quarantine, as far as what this machine has seen allows it.
+    /// Performs `failover recover`, which ends the vote store's quarantine if this machine's observations allow it.
     fn recovery_override(
         &mut self,
         recovery_override: &RecoveryOverride,

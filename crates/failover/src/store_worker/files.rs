@@ -9,34 +9,34 @@ use {
     tandem_types::{Pubkey, Slot, Term},
 };
 
-/// Keeps the file current or absent. Only the store worker records votes, so none is recorded during a call.
+/// Keeps agave's vote history or tower file current or absent. Calls block the only thread that records votes.
 pub trait VoteFiles: Send {
-    /// Judges the file after a read of the store, and removes one that has become outdated.
+    /// Compares agave's vote file with a fresh read of the vote store, and removes the file if it is outdated.
     fn inspect(&mut self, store: &mut VoteStore, snapshot: &StoreSnapshot) -> FileFacts;
-    /// Returns whether the identity has a file.
+    /// Returns whether the ledger folder has agave's vote history or tower file for `identity`.
     fn exists(&self, identity: &Pubkey) -> bool;
-    /// Merges the file after a claim, and removes it before the first vote. Returns the store's content if it has
-    /// changed. After an error the claim must not be used.
+    /// Merges agave's vote file into the vote store after a claim of the identity, and removes it before the first
+    /// vote. Returns the store's content if it has changed. After an error the claim must not be used.
     fn claimed(&mut self, store: &mut VoteStore, tip: Slot) -> Result<Option<StoreSnapshot>, String>;
-    /// Is called after votes were recorded.
+    /// Notes that the vote store has recorded new votes of `identity`.
     fn voted(&mut self, identity: &Pubkey);
-    /// Is called when this process will record no further vote: before a release, and at its end.
+    /// Notes that this process records no more votes, because it is about to release the identity or to exit.
     fn stopped_voting(&mut self, store: &mut VoteStore);
-    /// Performs an operator's command, and returns the call that answers it.
+    /// Performs an operator's command on agave's vote file, and returns a callback that sends the reply.
     fn command(&mut self, store: &mut VoteStore, command: FileCommand) -> Box<dyn FnOnce() + Send>;
 }
 
-/// An operator's command about the file. If no store is open, its reply is dropped.
+/// An operator's command on agave's vote history or tower file. Without an open vote store its reply is dropped.
 pub enum FileCommand {
-    /// Writes the file after `set-identity` to an unstaked key.
+    /// Writes agave's vote history or tower file after `set-identity` to an unstaked key.
     Write(Reply<FileWriteReport>),
-    /// Merges a file for `vote-history import`. `watermark` is the last leader slot that an interchange file names.
+    /// Merges the file of `vote-history import` into the vote store. `watermark` is the file's last leader slot.
     Import { bytes: Vec<u8>, watermark: Option<Slot>, reply: Reply<Result<(Comparison, Term), Failure>> },
 }
 
 /// The answer to [`FileCommand::Write`].
 pub struct FileWriteReport {
-    /// Holds the path of the current file, if there is one, or why it could not be written.
+    /// The path of the up-to-date vote history or tower file, if there is one, or why it could not be written.
     pub file: Result<Option<PathBuf>, String>,
     /// The highest slot in which this machine may have begun a block.
     pub last_leader_slot: Option<Slot>,

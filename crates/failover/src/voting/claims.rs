@@ -1,5 +1,4 @@
-//! Holds the claims of leader slots from the store's answer until the producer needs them, and collects the unused
-//! ones to give them back.
+//! Keeps leader slot claims until the block producer needs them, and collects unused ones for the vote store.
 
 use {
     std::collections::{BTreeMap, BTreeSet},
@@ -9,22 +8,22 @@ use {
 
 #[derive(Default)]
 pub(super) struct Claims {
-    /// Holds the slots that are claimed ahead.
+    /// The leader slot claims that were made in advance.
     reserved: BTreeMap<Slot, LeaderSlotClaim>,
-    /// Lists the slots for which the producer waits.
+    /// The leader slots whose claims the block producer waits for.
     wanted: BTreeSet<Slot>,
-    /// Holds unused claims until the next request takes them to the store.
+    /// Unused leader slot claims, which the next request gives back to the vote store.
     returned: Vec<LeaderSlotClaim>,
-    /// The highest slot that was submitted since claims were last returned.
+    /// The highest leader slot requested from the vote store since unused claims were last given back.
     submitted_max: Option<Slot>,
-    /// The highest slot that was claimed since claims were last returned.
+    /// The highest leader slot granted by the vote store since unused claims were last given back.
     claimed_max: Option<Slot>,
-    /// The write in flight was submitted before the producer gave its claims up, so its claims are given back too.
+    /// Whether the write in flight claims leader slots that the producer has since given up, so they are given back.
     is_write_stale: bool,
 }
 
 impl Claims {
-    /// Returns the slot's claim if it is here. Otherwise it notes that the producer waits for it.
+    /// Takes the claim of a leader slot. If it has not arrived, notes that the block producer waits for it.
     pub fn take(&mut self, slot: Slot) -> Option<LeaderSlotClaim> {
         let claim = self.reserved.remove(&slot);
         if claim.is_none() {
@@ -33,13 +32,13 @@ impl Claims {
         claim
     }
 
-    /// Prepares a write: keeps only the slots that have not been submitted, or that the producer waits for.
+    /// Keeps only the leader slots that were not yet requested from the vote store, or that the producer waits for.
     pub fn keep_unclaimed(&mut self, slots: &mut Vec<Slot>) {
         slots.retain(|slot| Some(*slot) > self.submitted_max || self.wanted.contains(slot));
         self.submitted_max = self.submitted_max.max(slots.iter().max().copied());
     }
 
-    /// Takes the claims of a completed write.
+    /// Adds the leader slot claims that a vote store write has granted.
     pub fn add(&mut self, claims: Vec<LeaderSlotClaim>) {
         if self.is_write_stale {
             return self.returned.extend(claims);
@@ -52,12 +51,12 @@ impl Claims {
         }
     }
 
-    /// Returns the highest slot whose claim is here or with the producer.
+    /// Returns the highest leader slot that is claimed and was not given back.
     pub fn highest(&self) -> Option<Slot> {
         self.claimed_max
     }
 
-    /// Returns the answers that the producer is owed now: a claim, or none for a slot that was `requested` in vain.
+    /// Returns the leader slots that the producer waits for, with their claim, or `None` if `requested` and refused.
     pub fn take_answers(&mut self, requested: &[Slot]) -> Vec<(Slot, Option<LeaderSlotClaim>)> {
         // A slot that the producer has asked for during a stale write is in the queue again.
         let requested = if std::mem::take(&mut self.is_write_stale) { &[] } else { requested };
@@ -66,7 +65,7 @@ impl Claims {
         settled.into_iter().map(|slot| (slot, self.reserved.remove(&slot))).collect()
     }
 
-    /// The producer has given up `claims`, and waits for no other. The reserved ones are given back with them.
+    /// Queues `claims` and all advance claims for return to the vote store, and forgets the slots that are waited for.
     pub fn return_all(&mut self, claims: Vec<LeaderSlotClaim>, is_writing: bool) {
         self.returned.extend(claims);
         self.wanted.clear();
@@ -74,17 +73,17 @@ impl Claims {
         self.return_reserved();
     }
 
-    /// Gives back the slots that were claimed ahead.
+    /// Queues the leader slots that were claimed in advance for return to the vote store.
     pub fn return_reserved(&mut self) {
         self.returned.extend(std::mem::take(&mut self.reserved).into_values());
         (self.submitted_max, self.claimed_max) = (None, None);
     }
 
-    /// Removes the unused claims, which the next request takes to the store.
+    /// Takes the unused leader slot claims, for the next request to give back to the vote store.
     pub fn take_returned(&mut self) -> Vec<LeaderSlotClaim> {
         std::mem::take(&mut self.returned)
     }
 }
 
-/// This is three times the most that is ever claimed ahead.
+/// The most leader slot claims to keep, which is three times the most that are ever made in advance.
 const RESERVED_MAX: usize = 64;

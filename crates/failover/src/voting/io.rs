@@ -13,15 +13,15 @@ use {
 /// Why a vote that the voter has decided was not sent.
 #[derive(Clone, Copy, Debug)]
 pub enum MissedVote<'a> {
-    /// This machine is not the owner any more.
+    /// This machine is not the identity's owner any more.
     NotOwner,
-    /// The store has not recorded the vote.
+    /// The vote store has not recorded the vote.
     Refused(&'a RecordError),
     /// The vote is recorded, but its key is missing or locked.
     NotSigned,
 }
 
-/// Performs the voting driver's effects. No method waits for the store. An error ends the node.
+/// Performs the voting driver's effects. No method waits for the vote store. An error ends the node.
 pub trait VotingIo {
     /// Reads the monotonic clock.
     fn now(&mut self) -> MonoTime;
@@ -31,22 +31,22 @@ pub trait VotingIo {
     fn authorized_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<Pubkey>;
     /// Returns which key signs Alpenglow votes in `slot`.
     fn vote_signer(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<VoteSigner>;
-    /// Writes a Tower vote to the release log, then sends it to the leaders and to gossip.
+    /// Writes a Tower vote to the log of sent votes, then sends it to the leaders and to gossip.
     fn send_tower_vote(&mut self, vote: SignedTowerVote) -> Result<(), Failure>;
-    /// Writes Alpenglow votes to the release log, then sends them to all voters.
+    /// Writes Alpenglow votes to the log of sent votes, then sends them to all voters.
     fn send_votes(&mut self, votes: &SignedVotes) -> Result<(), Failure>;
     /// Sends an event to the role driver.
     fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
-    /// Gives the role driver the store's answer to a successful claim of the identity.
+    /// Gives the role driver the vote store's answer to a successful claim of the identity.
     fn claimed(&mut self, claim: Claim) -> Result<(), Failure>;
     /// Sends an input to the voter. Each vote request with an id is answered exactly once.
     fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure>;
-    /// Gives the producer the claim that it has asked for, or tells it that there is none.
+    /// Gives the block producer the leader slot claim that it has asked for, or tells it that there is none.
     fn answer_slot(&mut self, slot: Slot, claim: Option<LeaderSlotClaim>) -> Result<(), Failure>;
-    /// Counts a refusal of the store.
+    /// Counts a write that the vote store has refused, for the metrics.
     fn refused(&mut self, error: &RecordError);
-    /// Counts a vote that was not sent.
+    /// Counts a vote that was decided but not sent, for the metrics.
     fn missed(&mut self, why: MissedVote<'_>);
-    /// Measures a vote that has just been sent: when its block was frozen, when it was queued, and the store's time.
+    /// Reports a sent vote's latency: when its block was frozen, when it was queued, and how long recording it took.
     fn vote_took(&mut self, frozen_at: MonoTime, queued_at: MonoTime, record: Duration);
 }

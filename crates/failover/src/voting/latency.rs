@@ -1,4 +1,4 @@
-//! Measures how long the store's latest writes took.
+//! Measures how long the vote store's latest writes took.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -6,7 +6,7 @@ use std::{collections::VecDeque, time::Duration};
 pub(super) struct StoreLatency(VecDeque<Duration>);
 
 impl StoreLatency {
-    /// Starts a term with the duration of the transaction that claimed it.
+    /// Creates the latency samples, starting with the duration of the write that claimed the identity.
     pub fn starting_with(claim: Duration) -> Self {
         Self([claim].into())
     }
@@ -24,7 +24,7 @@ impl StoreLatency {
         self.0.iter().max().copied().unwrap_or_default()
     }
 
-    /// Returns the median of the latest writes, once there are enough for one pause of the store not to decide it.
+    /// Returns the median duration of recent vote store writes, once there are enough that one stall cannot skew it.
     pub fn typical(&self) -> Option<Duration> {
         let mut sorted: Vec<Duration> = self.0.iter().copied().collect();
         sorted.sort_unstable();

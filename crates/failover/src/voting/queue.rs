@@ -1,5 +1,5 @@
-//! Orders what waits for the store. Votes and leader slots are merged into one write and may overtake reads. Every
-//! other command keeps its place, because it changes what the writes behind it may do.
+//! Orders the requests for the vote store. Votes and leader slots are merged into one write and may overtake reads.
+//! Every other command keeps its position, because it changes what the writes behind it may do.
 
 use {
     super::VoteTiming,
@@ -16,7 +16,7 @@ use {
 #[derive(Default)]
 pub(super) struct Queue {
     items: VecDeque<Item>,
-    /// A write has overtaken the read at the front. That read is next, so that steady voting cannot starve it.
+    /// Whether a write has overtaken the first queued read. That read goes next, so that voting cannot starve it.
     is_read_overdue: bool,
 }
 
@@ -37,7 +37,7 @@ enum Item {
     Task(Task),
 }
 
-/// The content of one transaction.
+/// The leader slots and Alpenglow votes that share one vote store transaction.
 #[derive(Default)]
 pub(super) struct Write {
     pub slots: Vec<Slot>,
@@ -46,7 +46,7 @@ pub(super) struct Write {
 
 pub(super) enum NextRequest {
     Write(Write),
-    /// A Tower vote is a transaction of its own: its voter decides the next one only after the answer.
+    /// A Tower vote. It gets its own vote store write, as the voter decides the next vote only after the answer.
     TowerVote(QueuedTowerVote),
     Task(Task),
 }
@@ -67,17 +67,17 @@ impl Queue {
         self.items.push_back(Item::TowerVote(vote));
     }
 
-    /// Queues a request that is a transaction of its own.
+    /// Queues a request that shares its vote store transaction with no other.
     pub fn push_task(&mut self, task: Task) {
         self.items.push_back(Item::Task(task));
     }
 
-    /// Forgets the leader slots that have not been submitted.
+    /// Drops the queued leader slots, which have not been sent to the vote store yet.
     pub fn drop_slots(&mut self) {
         self.items.retain(|item| !matches!(item, Item::Slots(_)));
     }
 
-    /// Removes and returns what the store should do next.
+    /// Removes and returns what the vote store should do next.
     pub fn next(&mut self) -> Option<NextRequest> {
         if !std::mem::take(&mut self.is_read_overdue)
             && let Some(next) = self.next_write()

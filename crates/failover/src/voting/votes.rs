@@ -1,4 +1,4 @@
-//! Signs and sends the votes that the store has recorded, and answers for those that it has not.
+//! Signs and sends the votes that the vote store has recorded, and reports the others as refused.
 
 use {
     super::{MissedVote, VoteTiming, VotingDriver, VotingIo, queue::QueuedVotes},
@@ -15,12 +15,12 @@ pub(super) struct CompletedWrite {
     pub hashed: HashedVotes,
     /// The highest slot in the vote history after the write.
     pub newest_vote: Option<Slot>,
-    /// When the result arrived.
+    /// The time at which the vote store's result arrived.
     pub at: MonoTime,
 }
 
 impl<P: VotingIo> VotingDriver<P> {
-    /// Finishes one Alpenglow vote request.
+    /// Signs and sends the Alpenglow votes of one request, or refuses the request if they were not recorded.
     pub(super) fn release_votes(
         &mut self,
         request: QueuedVotes,
@@ -78,7 +78,7 @@ impl<P: VotingIo> VotingDriver<P> {
         Ok((Some(slot) == newest).then(|| refusal.to_string()))
     }
 
-    /// Finishes a recorded Tower vote. The voter must count it whether or not it can be signed.
+    /// Signs and sends a recorded Tower vote. The voter must treat it as cast even if it cannot be signed.
     pub(super) fn release_tower_vote(
         &mut self,
         proof: RecordedTowerVote,
@@ -108,7 +108,7 @@ impl<P: VotingIo> VotingDriver<P> {
         }
     }
 
-    /// Answers a vote request that the store has refused. [`Self::report`] has been called for `error`.
+    /// Answers a vote request that the vote store has refused. [`Self::report`] has been called for `error`.
     pub(super) fn refuse_for(&mut self, id: Option<VoteRequestId>, error: &RecordError) -> Result<(), Failure> {
         // Without a permit the role driver already knows that the term has ended.
         if self.permit.is_some() {
@@ -133,7 +133,7 @@ impl<P: VotingIo> VotingDriver<P> {
         self.io.send_to_role(RoleEvent::VoteUnreleased { reason })
     }
 
-    /// The wait for an earlier write counts as the store's time.
+    /// Reports a sent vote's latency. Waiting for an earlier write counts as time spent in the vote store.
     fn note_latency(&mut self, timing: VoteTiming, recorded_at: MonoTime) {
         if let Some(frozen_at) = timing.frozen_at {
             self.io.vote_took(frozen_at, timing.queued_at, recorded_at.since(timing.queued_at));

@@ -16,17 +16,17 @@ use {
     tandem_types::{InstanceId, Slot, Term, UnixMillis},
 };
 
-/// Audit entries older than this many terms are deleted by the claim, so that a store of many restarts stays small.
+/// The number of ownership terms in the audit log. Claims delete older ones, so that restarts do not fill the store.
 const LOG_TERMS_KEPT: u64 = 64;
 
 /// The inputs of a claim of the identity: the owner that was read, and a description of the claimant.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClaimRequest {
-    /// The owner's revision and term as they were read; the claim is for the next term.
+    /// The revision of the identity's `OwnerRecord` when it was read. The claim is for the term after that record's.
     pub owner_revision: Revision,
     pub term_seen: Term,
     pub previous_host: Option<String>,
-    /// The process that the current owner record names.
+    /// The process that the vote store names as the identity's owner before this claim.
     pub previous: Option<InstanceId>,
     pub instance: InstanceId,
     pub host: String,
@@ -38,30 +38,30 @@ pub struct ClaimRequest {
     pub claimed_at: UnixMillis,
     pub lease: Option<u64>,
     pub nonce: Nonce,
-    /// The claim's changes to the vote account's records, or `None` if the keys name no vote account.
+    /// The changes that claiming the identity makes to the vote account's records, or `None` without a vote account.
     pub succession: Option<Succession>,
     pub options: ClaimOptions,
 }
 
-/// The parts of a claim that only a validator sets. Tools use the default.
+/// The options for claiming an identity that only a validator sets. Tools use the default.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClaimOptions {
-    /// See [`OwnerRecord::machine`].
+    /// The id of the claiming machine, for [`OwnerRecord::machine`].
     pub machine: Option<String>,
-    /// See [`OwnerRecord::handover`].
+    /// The reason for a planned handover, for [`OwnerRecord::handover`].
     pub handover: Option<String>,
-    /// Makes the claim fail unless the owner's heartbeat is still at this revision.
+    /// If set, claiming the identity fails unless its current owner's heartbeat is still at this revision.
     pub last_heartbeat: Option<Revision>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClaimOutcome {
     Claimed(Box<GrantedClaim>),
-    /// The owner changed since it was read: nothing was claimed.
+    /// The identity was not claimed, because its owner has changed since it was read.
     Refused(Box<StoreView>),
 }
 
-/// The result of a successful claim: the fence, and the records that only the new owner can now change.
+/// A successful claim of the identity: its fencing token, and the records that only the new owner can now change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GrantedClaim {
     pub held: Ownership,
@@ -73,7 +73,7 @@ pub struct ClaimedRecords {
     pub tower: Option<Versioned<Vec<u8>>>,
     pub window: Option<Versioned<WindowRecord>>,
     pub votes: Option<Versioned<HistoryHead>>,
-    /// The tower in agave's key, which has any votes that an agave node has cast meanwhile.
+    /// The tower in agave's etcd key, which includes any votes that an agave node has cast for the identity.
     pub agave_tower: Option<Versioned<Vec<u8>>>,
     /// The whole Alpenglow vote history, which saves the new owner a round trip. It is `None` if the claim's own reply
     /// was lost or the history is damaged; a separate read then gets it, or reports the damage.
@@ -91,12 +91,12 @@ pub struct Claim {
     shape: ReadLayout,
     /// The index of the first read in the transaction's reply.
     reads_at: usize,
-    /// The prefix of the vote history's windows.
+    /// The prefix of the vote history's keys, of which there is one for each leader window.
     windows: String,
 }
 
 impl Claim {
-    /// Builds the claim of the next term, which succeeds only if the owner record is unchanged since it was read.
+    /// Builds the transaction that claims the identity. It fails if the `OwnerRecord` has changed since it was read.
     pub fn new(keys: &Keys, request: ClaimRequest) -> Self {
         let seen =
             request.succession.as_ref().map_or(request.term_seen, |taken| taken.term_seen.max(request.term_seen));
@@ -173,12 +173,12 @@ impl Claim {
         }
     }
 
-    /// Returns the term that this claim starts.
+    /// Returns the term of ownership that this claim of the identity starts.
     pub fn term(&self) -> Term {
         self.term
     }
 
-    /// Returns the records that this claim writes. The release completes and rewrites them.
+    /// Returns the owner record and audit entry that claiming the identity writes. Releasing it updates both.
     pub fn records(&self) -> (OwnerRecord, LogRecord) {
         (self.owner.clone(), self.log.clone())
     }
@@ -264,7 +264,7 @@ pub struct Release {
 }
 
 impl Release {
-    /// Builds the release from the records of this process's claim, with `log` brought up to date.
+    /// Builds the release of the identity from the records that claiming it wrote. `log` is the updated audit entry.
     pub fn new(keys: &Keys, fence: Fence, owner: &OwnerRecord, log: &LogRecord) -> Self {
         // The vote account is not compared, because a claim of it rewrites our owner record too. agave's instance key
         // is, or a late release would show the identity as free while an agave node votes.
@@ -323,12 +323,12 @@ impl Operation for Release {
     }
 }
 
-/// Completes the audit entry of a term that a planned handover has ended. It changes nothing that decides who may sign.
+/// The write that completes the old owner's audit entry after a planned handover. It has no effect on who may sign.
 #[derive(Clone, Debug)]
 pub struct CompleteLog(Txn);
 
 impl CompleteLog {
-    /// Builds the write, which replaces only the entry that this owner's own claim has made.
+    /// Builds the write of an audit entry. It replaces only the entry that our own claim of the identity has made.
     pub fn new(keys: &Keys, fence: Fence, log: &LogRecord) -> Self {
         let key = keys.log(fence.term);
         let compares = vec![unchanged(key.clone(), fence.owner_revision)];

@@ -11,19 +11,19 @@ use {
     tandem_types::{InstanceId, Term},
 };
 
-/// The records that a standby polls to judge whether the owner is alive, read in one transaction.
+/// The records that a standby polls to judge whether the identity's owner is alive, read in one transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PairActivity {
     pub owner: Option<Versioned<OwnerRecord>>,
     pub beat: Option<Versioned<HeartbeatRecord>>,
     pub hold: Option<Versioned<HoldRecord>>,
     pub machines: Vec<PresenceRecord>,
-    /// The presence record of the very process that the owner record names. Two machines may have the same name.
+    /// The presence record of the process that owns the identity, matched by process as host names may be equal.
     pub owner_presence: Option<PresenceRecord>,
     pub tower_revision: Revision,
-    /// The revision of the heartbeat key, also if its value cannot be read.
+    /// The revision of the last heartbeat of the identity's owner, even if its value cannot be decoded.
     pub heartbeat_revision: Revision,
-    /// The revision of the newest write that only an owner can have made.
+    /// The revision of the newest write that only an identity's owner can have made.
     pub newest_owner_write: Revision,
     pub revision: Revision,
     /// Why the owner released the identity. Only [`ReadActivity::probe`] reads it.
@@ -35,12 +35,12 @@ pub struct PairActivity {
 #[derive(Clone, Debug)]
 pub struct ReadActivity {
     txn: Txn,
-    /// The term whose audit entry a probe reads.
+    /// The term of ownership whose audit entry [`ReadActivity::probe`] reads.
     probed_term: Option<Term>,
 }
 
 impl ReadActivity {
-    /// Builds the read of the owner, its latest writes, the hold and all presence records.
+    /// Builds the read of the identity's owner, its latest writes, `failover hold` and all presence records.
     pub fn new(keys: &Keys) -> Self {
         let machines = Op::GetPrefix { prefix: keys.machines(), limit: MACHINES_MAX };
         let mut then = [keys.owner(), keys.tower(), keys.window(), keys.alive(), keys.hold()].map(get).to_vec();
@@ -48,8 +48,8 @@ impl ReadActivity {
         Self { txn: Txn { compares: vec![], then, otherwise: vec![] }, probed_term: None }
     }
 
-    /// Builds a read that also covers the audit entry of `term` and the vote history. It writes this machine's presence
-    /// record too, so that an answer proves that the store commits writes.
+    /// Builds the read of [`Self::new`], plus the audit entry of `term` and the vote history. It writes this machine's
+    /// presence record too, so that an answer proves that the vote store commits writes.
     pub fn probe(keys: &Keys, instance: InstanceId, presence: &PresenceRecord, term: Term) -> Self {
         // The account's first chain has no suffix, and only a repeated restart has the shred version in it. The standby
         // does not know which of the three applies, so it reads all of them.
@@ -120,7 +120,7 @@ pub struct SetHold {
 }
 
 impl SetHold {
-    /// Builds the write. `before` is the revision at which the hold was read.
+    /// Builds the write of the `failover hold` record. It fails unless that record is still at revision `before`.
     pub fn new(keys: &Keys, before: Revision, hold: &HoldRecord) -> Self {
         let what = match (hold.on, hold.until) {
             (true, Some(until)) => format!("hold on until {} ms: {}", until.0, hold.reason),
@@ -141,7 +141,7 @@ impl SetHold {
 }
 
 impl Operation for SetHold {
-    /// Whether the hold was set. It is false if another process changed it first.
+    /// Whether the `failover hold` record was written. It is false if another process changed it first.
     type Output = bool;
 
     fn txn(&self) -> &Txn {
@@ -192,7 +192,7 @@ impl Operation for WritePresence {
     }
 }
 
-/// The read of the audit entries that are not changes of owner, oldest first.
+/// The read of the audit entries for anything but changes of the identity's owner, oldest first.
 #[derive(Clone, Debug)]
 pub struct ReadNotes {
     txn: Txn,
@@ -223,15 +223,15 @@ impl Operation for ReadNotes {
     }
 }
 
-/// The transaction that deletes the tower of a store that has lost votes, so that the next owner adopts the on-chain
-/// tower. An owner that is still running finds its tower gone at its next vote, and stops.
+/// The transaction that deletes the tower of a vote store that has lost votes, so that the next owner adopts the
+/// on-chain tower. An identity's owner that is still running finds its tower gone at its next vote, and stops.
 #[derive(Clone, Debug)]
 pub struct DropTower {
     txn: Txn,
 }
 
 impl DropTower {
-    /// Builds the deletion, which succeeds only if the owner record and the tower are still at these revisions.
+    /// Builds the deletion of the stored tower. It fails unless the owner record and tower are at these revisions.
     pub fn new(keys: &Keys, owner: Revision, tower: Revision, note: &NoteRecord) -> Self {
         let compares = vec![unchanged(keys.owner(), owner), unchanged(keys.tower(), tower)];
         let then = vec![
@@ -244,7 +244,7 @@ impl DropTower {
 }
 
 impl Operation for DropTower {
-    /// Whether the tower is gone. It is false if the owner or the tower changed since they were read.
+    /// Whether the tower is gone. It is false if the identity's owner or the tower changed since they were read.
     type Output = bool;
 
     fn txn(&self) -> &Txn {
@@ -268,7 +268,7 @@ pub struct DeleteRehearsal {
 }
 
 impl DeleteRehearsal {
-    /// Builds the deletion of what process `instance` wrote. Panics unless `keys` belong to a rehearsal.
+    /// Builds the deletion of what process `instance` wrote for `failover rehearse`. Panics on any other `keys`.
     pub fn new(keys: &Keys, instance: InstanceId, last_term: Term) -> Self {
         assert!(keys.is_rehearsal(), "only a rehearsal may be forgotten");
         let mut names =

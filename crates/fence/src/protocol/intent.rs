@@ -1,4 +1,4 @@
-//! Defines the reads of all records, and the intent that asks an owner to release. Neither decides who may sign.
+//! Defines the read of an identity's records, and the request that its owner release it. Neither decides who may sign.
 
 use {
     super::{Fault, Operation, Quarantine, ReadLayout, StoreView, get_all, unchanged, view_of},
@@ -42,7 +42,7 @@ impl Operation for ReadAll {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum IntentOutcome {
     Written,
-    /// The intent was not written, because the owner has changed since it was read.
+    /// The request to release the identity was not written, because its owner has changed since it was read.
     OwnerChanged(Box<StoreView>),
 }
 
@@ -54,12 +54,12 @@ pub struct WriteIntent {
 }
 
 impl WriteIntent {
-    /// Builds the write, which succeeds only if the owner record is still at `owner_revision`.
+    /// Builds the request to release the identity. It fails unless the owner record is still at `owner_revision`.
     pub fn new(keys: &Keys, owner_revision: Revision, intent: IntentRecord) -> Self {
         Self::to(keys, keys, vec![unchanged(keys.owner(), owner_revision)], intent)
     }
 
-    /// Builds an intent for the owner of the vote account's previous identity, under the keys that it watches.
+    /// Builds a request that the owner of the vote account's previous identity release it, under that identity's keys.
     pub fn to_predecessor(keys: &Keys, owner_revision: Revision, predecessor: Revision, intent: IntentRecord) -> Self {
         let Some((_, before)) = keys.before() else { return Self::new(keys, owner_revision, intent) };
         let compares = vec![unchanged(keys.owner(), owner_revision), unchanged(before.owner(), predecessor)];
@@ -93,7 +93,7 @@ impl Operation for WriteIntent {
     }
 }
 
-/// The read of the terms' audit entries, oldest first.
+/// The read of the audit entry of each term of ownership of the identity, oldest first.
 #[derive(Clone, Debug)]
 pub struct ReadLogs {
     txn: Txn,
@@ -124,5 +124,5 @@ impl Operation for ReadLogs {
     }
 }
 
-/// The most audit entries to read, which is more than claims ever keep.
+/// The most audit entries to read, which is more than the vote store ever keeps.
 const LOG_ENTRIES_MAX: u32 = 128;

@@ -19,7 +19,7 @@ impl<'a> Reads<'a> {
         Ok(read.as_slice())
     }
 
-    /// Takes the next two reads as agave's instance key and tower key.
+    /// Decodes the reply's next two reads as agave's etcd keys `instance` and `tower`.
     pub fn agave(&mut self) -> Result<AgaveView, Fault> {
         Ok(AgaveView { instance: raw(self.next()?)?, tower: raw(self.next()?)? })
     }
@@ -42,7 +42,6 @@ pub(super) fn raw(read: &[KeyValue]) -> Result<Option<Versioned<Vec<u8>>>, Fault
     }
 }
 
-/// Decodes a key's value, if the key exists.
 pub(super) fn record<R: Record>(read: &[KeyValue]) -> Result<Option<Versioned<R>>, Fault> {
     match raw(read)? {
         None => Ok(None),

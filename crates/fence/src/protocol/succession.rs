@@ -34,9 +34,9 @@ pub struct Predecessor {
     pub owner: Option<Versioned<OwnerRecord>>,
     pub tower: Option<Versioned<Vec<u8>>>,
     pub agave: Option<AgaveView>,
-    /// Whether that identity now votes for another vote account.
+    /// Whether the vote account's previous identity now votes for another vote account.
     pub elsewhere: bool,
-    /// The revision of that identity's newest heartbeat, or 0 if there is none.
+    /// The revision of the newest heartbeat of the vote account's previous identity, or 0 if there is none.
     pub beat: Revision,
 }
 
@@ -114,7 +114,7 @@ impl Predecessor {
 pub struct Succession {
     pub identity: Pubkey,
     account: Revision,
-    /// The highest term in any record that was read. The claim's term is higher.
+    /// The highest term of ownership in any record that was read. The identity is claimed for a higher one.
     pub(super) term_seen: Term,
     tower: TowerOrigin,
     before: Option<Predecessor>,
@@ -126,19 +126,19 @@ pub struct Succession {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum TowerOrigin {
-    /// The tower under our own key stays, whoever signed it.
+    /// The tower stored for the claiming identity stays, whoever signed it.
     Own { signed_by: Option<Pubkey> },
-    /// Another identity's tower replaces the one under our key.
+    /// Another identity's tower replaces the one stored for the claiming identity.
     Other { tower: Vec<u8>, signed_by: Pubkey, replaces: Revision },
 }
 
 impl Succession {
-    /// Keeps the tower under the identity's own key. `signed_by` is its signer, which may be an earlier identity.
+    /// Creates a succession that keeps the tower stored for `identity`. Its signer may be an earlier identity.
     pub fn own(view: &StoreView, identity: Pubkey, signed_by: Option<Pubkey>) -> Self {
         Self::new(view, identity, TowerOrigin::Own { signed_by })
     }
 
-    /// Takes over the vote account's `tower` from another identity's key.
+    /// Creates a succession in which `identity` inherits the vote account's `tower` from another identity.
     pub fn inherits(view: &StoreView, identity: Pubkey, tower: Vec<u8>, signed_by: Pubkey) -> Self {
         let replaces = revision_of(view.tower.as_ref());
         Self::new(view, identity, TowerOrigin::Other { tower, signed_by, replaces })
@@ -155,12 +155,12 @@ impl Succession {
         Self { identity, account, term_seen, tower, before: view.before.clone(), forks, chains, seals: false }
     }
 
-    /// Makes the claim seal the account. Every other claim leaves it unsealed.
+    /// Makes this claim mark the vote account's votes as exported for good. Any other claim clears that mark.
     pub fn sealing(self) -> Self {
         Self { seals: true, ..self }
     }
 
-    /// Sets the chains for which the vote account's record lists a vote history.
+    /// Sets the hard forks for which the vote account's record lists a vote history.
     pub fn with_chains(self, chains: Vec<ChainRecord>) -> Self {
         Self { forks: chains.iter().map(|chain| chain.fork).collect(), chains, ..self }
     }
@@ -177,7 +177,7 @@ impl Succession {
         compares
     }
 
-    /// Returns the writes. They must precede the claim's reads, so that those find an inherited tower.
+    /// Returns the writes that assign the vote account. They must precede the claim's read of an inherited tower.
     pub(super) fn writes(&self, keys: &Keys, owner: &OwnerRecord, log: &LogRecord) -> Vec<Op> {
         let Some((_, account)) = keys.account() else { return Vec::new() };
         let mut writes = vec![Op::Put { key: account, value: self.record(owner).encode() }];

@@ -21,10 +21,10 @@ use {
     std::collections::BTreeMap,
 };
 
-/// The stored Alpenglow vote history: its head, and the votes of each leader window.
+/// The stored Alpenglow vote history: its summary record, and the votes of each leader window.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HistoryView {
-    /// The history's head, or `None` if the store has no history for the vote account.
+    /// The vote history's summary record, or `None` if the vote store has no history for the vote account.
     pub head: Option<Versioned<HistoryHead>>,
     pub windows: BTreeMap<u64, WindowVotes>,
 }
@@ -36,7 +36,7 @@ pub struct ReadHistory {
     prefix: String,
 }
 
-/// An unfenced read of the vote history. An active owner may add votes right after it.
+/// A read of the vote history without owning the identity. The voting machine may add votes right after it.
 #[derive(Clone, Debug)]
 pub struct InspectHistory {
     txn: Txn,
@@ -44,7 +44,7 @@ pub struct InspectHistory {
 }
 
 impl ReadHistory {
-    /// Builds the owner's fenced read of the vote history, which no other process can change afterwards.
+    /// Builds a read of the vote history that fails unless we own the identity, so no other process can add votes.
     pub fn new(keys: &Keys, fence: &Fence) -> Self {
         let txn = Txn {
             compares: owned(keys, fence),
@@ -56,14 +56,14 @@ impl ReadHistory {
 }
 
 impl InspectHistory {
-    /// Builds the read for the vote account that `keys` name.
+    /// Builds the read of the vote history of the vote account in `keys`.
     pub fn new(keys: &Keys) -> Self {
         let then = vec![get(keys.votes()), all_windows(keys)];
         Self { txn: Txn { compares: vec![], then, otherwise: vec![] }, prefix: keys.vote_windows() }
     }
 }
 
-/// Returns the read of all leader windows. It asks for one more than the maximum, to detect an excess.
+/// Returns the read of all leader windows' votes. It asks for one more than `WINDOWS_MAX`, to detect an excess.
 pub(super) fn all_windows(keys: &Keys) -> Op {
     Op::GetPrefix { prefix: keys.vote_windows(), limit: WINDOWS_MAX as u32 + 1 }
 }
@@ -125,7 +125,7 @@ impl Operation for InspectHistory {
     }
 }
 
-/// Writes votes. Its output is the revision the next write must compare.
+/// The transaction that records Alpenglow votes. Its output is the revision that the next one must still find.
 #[derive(Clone, Debug)]
 pub struct RecordVotes {
     txn: Txn,
@@ -136,8 +136,8 @@ pub struct RecordVotes {
 }
 
 impl RecordVotes {
-    /// Builds the write. `before` is the head's revision, or 0 at first. `changed` has the full new content of each
-    /// window to write, and `closed` the windows to delete.
+    /// Builds the write of Alpenglow votes. `before` is the revision of the `HistoryHead`, or 0 at first. `changed` has
+    /// all votes of each leader window to write, and `closed` the leader windows to delete.
     pub fn new<'a>(
         keys: &Keys,
         fence: Fence,
@@ -154,8 +154,7 @@ impl RecordVotes {
         Self { txn: Txn { compares, then, otherwise: get_all(keys) }, shape: ReadLayout::of(keys), fence, before, head }
     }
 
-    /// Adds a leader slot claim to this transaction. Both happen or neither does, so the head's nonce resolves an
-    /// unknown outcome for both.
+    /// Adds a leader slot claim to this atomic write. After a lost reply, the `HistoryHead`'s nonce then proves both.
     pub fn with_claim(mut self, claim: &ClaimLeaderSlot) -> Self {
         let Txn { compares, then, .. } = claim.txn();
         let missing: Vec<_> = compares.iter().filter(|compare| !self.txn.compares.contains(compare)).cloned().collect();
@@ -197,12 +196,12 @@ impl Operation for RecordVotes {
     }
 }
 
-/// An unfenced read of the vote history's head.
+/// A read of the vote history's summary record, which does not require owning the identity.
 #[derive(Clone, Debug)]
 pub struct ReadHistoryHead(Txn);
 
 impl ReadHistoryHead {
-    /// Builds the read for the vote account that `keys` name.
+    /// Builds the read of the `HistoryHead` of the vote account in `keys`.
     pub fn new(keys: &Keys) -> Self {
         Self(Txn { compares: vec![], then: vec![get(keys.votes())], otherwise: vec![] })
     }
@@ -224,7 +223,7 @@ impl Operation for ReadHistoryHead {
     }
 }
 
-/// The recovery transaction that replaces the history's head, to forbid votes in slots whose records may be lost.
+/// The recovery transaction that replaces the `HistoryHead`, to forbid votes in slots whose records may be lost.
 #[derive(Clone, Debug)]
 pub struct CloseSlots {
     txn: Txn,
@@ -232,7 +231,7 @@ pub struct CloseSlots {
 }
 
 impl CloseSlots {
-    /// Builds the write, which fails unless the head is still at `before` and each owner key at its given revision.
+    /// Builds the write of a `HistoryHead`. It fails if the old one or an owner record has left its given revision.
     pub fn new(
         keys: &Keys,
         owners: impl Iterator<Item = (String, Revision)>,
@@ -247,7 +246,7 @@ impl CloseSlots {
 }
 
 impl Operation for CloseSlots {
-    /// Whether the slots were closed. It is false if another process has written since the read.
+    /// Whether votes in the lost slots are now forbidden. It is false if another process wrote since they were read.
     type Output = bool;
 
     fn txn(&self) -> &Txn {

@@ -1,4 +1,4 @@
-//! Defines an active owner's writes of its tower, its leader slot watermark and its heartbeat.
+//! Defines the voting machine's writes of its tower, its highest claimed leader slot and its heartbeat.
 
 use {
     super::{
@@ -25,7 +25,7 @@ pub struct RecordTowerVote {
 }
 
 impl RecordTowerVote {
-    /// Builds the write, which succeeds only if the claim and the stored tower are as `held` has them.
+    /// Builds the write of a tower. It fails if the identity's owner or the stored tower differ from `held`.
     pub fn new(keys: &Keys, held: &Ownership, tower: Vec<u8>) -> Self {
         let mut compares = owned(keys, &held.fence);
         // Owner and vote account: a claim writes both, so either alone still refuses what is older.
@@ -69,7 +69,7 @@ impl Operation for RecordTowerVote {
     }
 }
 
-/// Raises the watermark to cover a leader slot. Its output is the revision that the next claim must compare.
+/// The write that raises the highest claimed leader slot. Its output is the revision that the next one must find.
 #[derive(Clone, Debug)]
 pub struct ClaimLeaderSlot {
     txn: Txn,
@@ -80,7 +80,7 @@ pub struct ClaimLeaderSlot {
 }
 
 impl ClaimLeaderSlot {
-    /// Builds the write. A slot that was given back lies below the watermark, which then stays where it is.
+    /// Builds the claim of a leader slot. For a slot that was given back, the highest claimed slot stays as it is.
     pub fn new(keys: &Keys, held: &Ownership, slot: Slot, nonce: Nonce) -> Self {
         let watermark = slot.max(held.watermark.unwrap_or(0));
         let window = WindowRecord { term: held.fence.term, watermark, nonce, given_back_above: None };
@@ -95,7 +95,7 @@ impl ClaimLeaderSlot {
         Self { txn, shape: ReadLayout::of(keys), fence: held.fence, before: held.window_revision, window }
     }
 
-    /// Returns the watermark that this operation writes.
+    /// Returns the highest claimed leader slot after this write.
     pub fn watermark(&self) -> Slot {
         self.window.watermark
     }
@@ -130,8 +130,8 @@ impl Operation for ClaimLeaderSlot {
     }
 }
 
-/// The leased write of the owner's heartbeat, for standbys with automatic failover. It never decides who may sign, but
-/// it compares the fence, so the owner learns early of a takeover.
+/// The leased write of the identity owner's heartbeat, for standbys with automatic failover. It never decides who may
+/// sign, but it compares the fence, so the owner learns early of a takeover.
 #[derive(Clone, Debug)]
 pub struct WriteHeartbeat {
     txn: Txn,
@@ -140,7 +140,7 @@ pub struct WriteHeartbeat {
 }
 
 impl WriteHeartbeat {
-    /// Builds the write. The heartbeat's number changes each time, so that a watch sees it.
+    /// Builds the write of a heartbeat. Its number changes each time, so that a watch sees it.
     pub fn new(keys: &Keys, fence: Fence, heartbeat: &HeartbeatRecord) -> Self {
         let value = heartbeat.encode();
         let txn = Txn {

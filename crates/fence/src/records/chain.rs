@@ -6,21 +6,21 @@ use {
     tandem_types::Slot,
 };
 
-/// One entry of [`super::AccountRecord::chains`].
+/// A chain, identified by its last hard fork, for which a vote account has a vote history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ChainRecord {
     /// The slot of the chain's last hard fork.
     pub fork: Option<Slot>,
-    /// The shred version of its votes. It is unknown after a claim by a version that does not record it.
+    /// The shred version of this chain's votes. It is unknown once an older Tandem version has claimed the identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shred_version: Option<u16>,
-    /// The latest claim that knew its chain was made in this one.
+    /// Whether the identity was last claimed on this chain, counting only claims that named their chain.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub is_current: bool,
-    /// No validator has claimed in this chain, so any votes in it were imported.
+    /// Whether no validator has claimed the identity on this chain, so that any votes for it were imported.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub is_import_only: bool,
-    /// Whether the history has votes from an import that did not name its chain, which may belong to another one.
+    /// Whether this chain's vote history has imported votes that named no chain, and so may belong to another.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub is_unconfirmed: bool,
 }

@@ -1,4 +1,4 @@
-//! The account files of `validator test-validator`.
+//! Fuzzes the account files of `validator test-validator`.
 
 use {
     crate::{Target, fixtures::pubkey},

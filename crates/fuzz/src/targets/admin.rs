@@ -1,4 +1,4 @@
-//! The admin socket's framing and methods, on a real server whose role stage has stopped.
+//! Fuzzes the admin socket's framing and methods, on a real server whose failover stage has stopped.
 
 use {
     crate::{
@@ -89,5 +89,5 @@ fn seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// The methods that open a file or resolve a host that the request names, and the escape that could spell them.
+/// Inputs with these texts are skipped: methods that open a file or resolve a host, and an escape to spell them.
 const SKIPPED: [&str; 5] = ["\"setIdentity\"", "\"addAuthorizedVoter\"", "Overrides", "ReceiverAddress", "\\u00"];

@@ -45,7 +45,7 @@ fn check(input: &[u8]) -> bool {
         | decode::<BuilderFeeResponse>(input).is_some()
 }
 
-/// Asserts that a batch of any form gets exactly one result.
+/// Asserts that each transaction batch from a BAM node gets exactly one result, however malformed it is.
 fn check_batches(envelope: bam::messages::DownEnvelope) {
     let Some(bam::messages::Down::Batches(list)) = envelope.v0.and_then(|body| body.message) else { return };
     let (results, mut sent) = tokio::sync::mpsc::channel(2);

@@ -1,4 +1,4 @@
-//! The operator's files: TOML, start scripts, units, the flags file, Firedancer's TOML, stake overrides and keypairs.
+//! Fuzzes TOML, start scripts, systemd units, the flags file, Firedancer's TOML, stake overrides and keypair files.
 
 use {
     crate::{
@@ -63,7 +63,7 @@ fn check_flags(path: &Path, text: &str) -> bool {
     }
 }
 
-/// Stands in for every file that an input names.
+/// Returns fixed content in place of any file that a fuzz input names, without reading the disk.
 fn open(path: &Path) -> io::Result<String> {
     HAS_OPENED.store(true, Relaxed);
     match path.extension().and_then(|extension| extension.to_str()) {

@@ -61,5 +61,5 @@ const RAW_KEY: u8 = 3;
 const RAW_R: u8 = 4;
 const RAW_S: u8 = 5;
 const UNREDUCED_S: u8 = 6;
-/// Two full groups of eight lanes, and one more.
+/// The most signatures in one input: two full SIMD batches of eight, and one more.
 const SIGNATURES_MAX: usize = 17;

@@ -13,7 +13,7 @@ use {
     tandem_wire::vote_tx::ParsedVote,
 };
 
-/// The decoder reserves up to the size of a whole block for the transactions that an entry announces.
+/// The fuzz target for entries. Its heap limit allows the decoder to reserve a whole block for announced transactions.
 pub static TARGET: Target = Target { name: "entries", check, seeds, heap_bytes_max: 56 << 20 };
 
 fn check(input: &[u8]) -> bool {

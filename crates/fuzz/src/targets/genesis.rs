@@ -1,4 +1,4 @@
-//! `genesis.bin`, and the tar archive inside `genesis.tar.bz2`.
+//! Fuzzes `genesis.bin`, and the tar archive inside `genesis.tar.bz2`.
 
 use {
     crate::{
@@ -10,7 +10,7 @@ use {
     tandem_genesis::{GENESIS_FILE, Genesis},
 };
 
-/// A small archive with a sparse member may unpack to 64 MiB.
+/// The fuzz target for the genesis. Its heap limit is high, as a small sparse archive may unpack to 64 MiB.
 pub static TARGET: Target = Target { name: "genesis", check, seeds, heap_bytes_max: 200_000_000 };
 
 fn check(input: &[u8]) -> bool {

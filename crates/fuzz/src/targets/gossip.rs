@@ -16,7 +16,7 @@ use {
     },
 };
 
-/// The SDK reserves room for up to 65,535 elements of each list in a vote transaction before it reads them.
+/// The fuzz target for gossip. Its heap limit lets the SDK reserve 65,535 elements per list of a vote transaction.
 pub static TARGET: Target = Target { name: "gossip", check, seeds, heap_bytes_max: 8 << 20 };
 
 fn check(input: &[u8]) -> bool {

@@ -14,7 +14,7 @@ use {
 
 pub static TARGET: Target = Target { name: "grpc", check, seeds, heap_bytes_max: 64 << 20 };
 
-/// Asserts that a refusal is `INVALID_ARGUMENT` with a short text, and that limits never allow more.
+/// Asserts that a refused subscription gets a short `INVALID_ARGUMENT`, and that adding limits never admits more.
 fn check(input: &[u8]) -> bool {
     let is_config = str::from_utf8(input).is_ok_and(|text| PluginConfig::parse(text).is_ok());
     let Ok(request) = SubscribeRequest::decode(input) else { return is_config };

@@ -34,7 +34,7 @@ struct Archive {
 struct Member {
     name: String,
     content: Vec<u8>,
-    /// The member with its tar header, as a zstd frame of its own.
+    /// One file of the snapshot archive with its tar header, as a zstd frame of its own.
     frame: Vec<u8>,
 }
 

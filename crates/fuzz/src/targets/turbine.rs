@@ -43,7 +43,7 @@ fn check(mut input: &[u8]) -> bool {
     true
 }
 
-/// Reads the nodes. Their stakes add up to at most `u64::MAX`, as all lamports do.
+/// Decodes Turbine nodes from a fuzz input. Their stakes add up to at most `u64::MAX`, as all lamports do.
 fn read_nodes(input: &[u8]) -> Vec<Node> {
     let groups = input.as_chunks::<9>().0.iter();
     let stakes = groups.flat_map(|[count, stake @ ..]| iter::repeat_n(u64::from_le_bytes(*stake), (*count).into()));

@@ -11,19 +11,19 @@ use {
 
 #[derive(Default)]
 pub(super) struct Announcement {
-    /// The addresses that were announced to and have not pinged since. Each ping counts once, so forged pings cannot
-    /// make this node send more.
+    /// The addresses that got our contact info directly and have not pinged us since. Only one ping of each causes a
+    /// resend, so forged pings cannot make this node send more.
     not_pinged: BTreeSet<SocketAddr>,
     repeats: BTreeSet<(MonoTime, SocketAddr)>,
 }
 
 impl Announcement {
-    /// Returns when the next repeat is due.
+    /// Returns when our contact info is next due to be sent again.
     pub fn next_deadline(&self) -> Option<MonoTime> {
         self.repeats.first().map(|(at, _)| *at)
     }
 
-    /// Schedules a repeat for a node that was just sent a pong.
+    /// Schedules our contact info to be sent again to a node whose ping we have just answered.
     pub fn answered_ping(&mut self, now: MonoTime, from: SocketAddr) {
         if self.not_pinged.remove(&from) {
             self.repeats.extend(AFTER_PONG.map(|delay| (now + delay, from)));
@@ -32,7 +32,7 @@ impl Announcement {
 }
 
 impl Gossip {
-    /// Announces to `leaders`, then to the largest stakes. An unstaked identity is left to ordinary gossip.
+    /// Sends our contact info to `leaders`, then to the most staked nodes. It does nothing if we are unstaked.
     pub(super) fn handle_announce(&mut self, step: &mut Step, leaders: &[Pubkey]) {
         self.announcement = Announcement::default();
         if self.stakes.get(&self.me.pubkey).is_none_or(|stake| *stake == 0) {
@@ -60,8 +60,8 @@ impl Gossip {
     }
 }
 
-/// The number of nodes that are told directly. The others learn the address from them.
+/// The most nodes that get our contact info directly after an identity change. The others learn it from them.
 const NODES_MAX: usize = 200;
-/// agave verifies the pushes in a batch of packets before it handles the pongs, so the repeat must come a bit later.
+/// The delays from our pong to resending our contact info. agave checks a packet batch's pushes before its pongs.
 const AFTER_PONG: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(30)];
 const REPEATS: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(600)];

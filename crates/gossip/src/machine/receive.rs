@@ -177,7 +177,7 @@ impl Gossip {
         false
     }
 
-    /// Checks a received contact info with our own identity, and reports a later instance in our cluster as a twin.
+    /// Checks a received contact info with our own identity, and reports it if it is a later instance in our cluster.
     pub(super) fn check_own_identity(&mut self, step: &mut Step, info: &ContactInfo) {
         if info.shred_version != self.me.shred_version {
             return step.count(Reason::OtherShredVersion);
@@ -363,7 +363,7 @@ impl Gossip {
         self.at.push = Some(self.at.push.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// A free place in the push set is filled soon. A full set changes only when it rotates.
+    /// Schedules a refill of the active set if it has room for `node`. A full set changes only when it rotates.
     fn offer_to_push_set(&mut self, now: MonoTime, node: &Pubkey) {
         if self.active_set.has_room() && !self.active_set.contains(node) {
             self.at.fill_push_set.get_or_insert(now + FILL_PUSH_SET_AFTER);

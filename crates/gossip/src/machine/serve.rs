@@ -56,7 +56,7 @@ impl Gossip {
         }
     }
 
-    /// Inserts a verified caller's contact info (agave awaits a push), only if ours is stale: inserts get pushed on.
+    /// Inserts a verified pull requester's contact info (agave does not) only if our copy is stale, to limit pushes.
     fn insert_caller(&mut self, step: &mut Step, from: SocketAddr, caller: &Arc<CrdsValue>) {
         let Some(info) = caller.contact_info().filter(|info| info.shred_version == self.me.shred_version) else {
             return;
@@ -72,7 +72,7 @@ impl Gossip {
         }
     }
 
-    /// Returns the values that the filter lacks, contact infos first and then the newest, as the budget cuts the tail.
+    /// Returns the values that a pull filter lacks. Contact infos and new values go first, in case the budget runs out.
     fn missing_values(&mut self, filter: &CrdsFilter, caller_wallclock: u64) -> Vec<Arc<CrdsValue>> {
         // Newer values are on their way by push; the jitter keeps peers from answering alike (crds_gossip_pull.rs).
         let newest = caller_wallclock.saturating_add(self.rng.random_range(0..TIMEOUT_MS / 4));

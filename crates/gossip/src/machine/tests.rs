@@ -52,7 +52,7 @@ struct Net {
     loss_percent: u32,
     /// The percentage of packets in which a byte is corrupted.
     damage_percent: u32,
-    /// No packet passes between these addresses and the others.
+    /// The addresses that are partitioned from all other nodes.
     cut_off: Vec<SocketAddr>,
     rng: ChaChaRng,
 }

@@ -71,7 +71,7 @@ impl Addresses {
         self.listed.contains(address) || self.cuckoo.as_ref().is_some_and(|cuckoo| cuckoo.contains(address.as_array()))
     }
 
-    /// Returns whether one of `addresses` is named, or the filter names none and so takes everything.
+    /// Returns whether the filter lists one of `addresses`, or lists none and so matches everything.
     pub(crate) fn allows<'a>(&self, addresses: impl IntoIterator<Item = &'a Pubkey>) -> bool {
         self.is_empty() || addresses.into_iter().any(|address| self.contains(address))
     }

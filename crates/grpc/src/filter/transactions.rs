@@ -17,7 +17,7 @@ pub(crate) struct TransactionFilter {
     included: Addresses,
     excluded: Addresses,
     required: Addresses,
-    /// Says which owners of the transaction's token accounts count among its addresses.
+    /// The rule for which token account owners count among a transaction's addresses when it is matched.
     wallets: Option<Wallets>,
 }
 

@@ -24,7 +24,7 @@ fn no_kind_of_signed_bytes_parses_as_another_kind() {
     }
 }
 
-/// Returns what the identity signs for each kind of message, with `chosen` wherever a peer has a say.
+/// Returns the bytes that the identity signs for each kind of message, with `chosen` in fields that peers control.
 fn signed_bytes(chosen: Pubkey) -> Vec<(&'static str, Vec<u8>)> {
     let (keyring, identity, now) = (Arc::new(keyring()), key(IDENTITY).pubkey(), UnixMillis(1_800_000_000_000));
     let permit = keyring.unlock(Term(1));

@@ -1,6 +1,6 @@
-//! Assembles a small SBPF v0 program into a shared object, so that the stand-ins need no Solana toolchain.
+//! Assembles a small SBPF v0 program into a shared object, so that the mock tip programs need no Solana toolchain.
 
-/// Numbers a register. Calls preserve 6 to 9, and 10 is the frame pointer.
+/// The number of an SBPF register. Calls preserve 6 to 9, and 10 is the frame pointer.
 pub(super) type Register = u8;
 
 #[derive(Default)]
@@ -9,7 +9,7 @@ pub(super) struct Assembler {
     syscalls: Vec<(usize, &'static str)>,
 }
 
-/// Lists the operations in use. Each value is the opcode of the form with an immediate operand.
+/// The SBPF operations in use. Each value is the opcode of the form with an immediate operand.
 #[derive(Clone, Copy)]
 pub(super) enum Op {
     Add = 0x07,
@@ -31,7 +31,7 @@ impl Assembler {
         self.emit(op as u8 | 8, to, from, 0, 0);
     }
 
-    /// Sets `to` to the address `offset` bytes after that in `base`.
+    /// Emits code that sets register `to` to register `base` plus `offset`.
     pub(super) fn address(&mut self, to: Register, base: Register, offset: i16) {
         self.with_register(Op::Move, to, base);
         self.with_value(Op::Add, to, offset.into());
@@ -54,7 +54,7 @@ impl Assembler {
         self.emit(0, 0, 0, 0, (value >> 32) as i32);
     }
 
-    /// Runs `body` unless the comparison of the two registers holds.
+    /// Emits `body`, after a jump that skips it if the comparison `op` of the two registers holds.
     pub(super) fn unless(&mut self, op: Op, first: Register, second: Register, body: impl FnOnce(&mut Self)) {
         let jump = self.text.len();
         self.emit(op as u8 | 8, first, second, 0, 0);
@@ -68,7 +68,7 @@ impl Assembler {
         self.emit(0x85, 0, 0, 0, -1);
     }
 
-    /// Ends the program. A status other than 0 is its custom error.
+    /// Emits code that exits the program with `status`. Any value but 0 is a custom program error.
     pub(super) fn exit(&mut self, status: i32) {
         self.with_value(Op::Move, 0, status);
         self.emit(0x95, 0, 0, 0, 0);

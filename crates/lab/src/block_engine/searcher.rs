@@ -10,7 +10,7 @@ use {
 
 pub const TIP_LAMPORTS: u64 = 1_000_000;
 
-/// Holds a bundle's transactions as they go over the wire, and their signatures.
+/// A bundle's serialized transactions, and their signatures.
 pub struct Bundle {
     pub transactions: Vec<Vec<u8>>,
     pub signatures: Vec<Signature>,

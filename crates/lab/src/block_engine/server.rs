@@ -35,33 +35,33 @@ pub struct Engine {
     _runtime: Runtime,
 }
 
-/// Holds how the engine behaves, and what it has seen.
+/// The mock block engine's settings, and its record of the calls that it has received.
 #[derive(Default)]
 pub struct State {
-    /// The builder asks for this share of the tips.
+    /// The block builder's commission on tips, in percent.
     pub percent: u64,
     /// Each call is answered this late, as if it had crossed a network.
     pub round_trip: Duration,
     /// Access tokens live this many seconds, and refresh tokens four times as long.
     pub token_seconds: u64,
-    /// The endpoints that the engine lists. With `None`, it does not implement that method.
+    /// The mock engine's answer to a request for its endpoints. With `None`, that request is unimplemented.
     pub endpoints: Option<EndpointsResponse>,
     pub is_down: bool,
-    /// The engine names this account as its builder's, and not the usual one.
+    /// The block builder's account that the mock engine reports instead of the default one.
     pub builder: Option<Pubkey>,
     pub calls: usize,
     pub logins: Vec<Pubkey>,
     pub refreshes: usize,
-    /// Lists when each stream of bundles was opened.
+    /// The time at which each stream of bundles was opened.
     pub subscriptions: Vec<Instant>,
     challenge: String,
-    /// These are the open streams, each of which ends when it is dropped.
+    /// The open stream of bundles to the validator. Like `packets`, it ends when it is dropped.
     pub bundles: Option<mpsc::Sender<BundlesResponse>>,
     pub packets: Option<mpsc::Sender<PacketsResponse>>,
 }
 
 impl Engine {
-    /// Listens on a free port.
+    /// Starts the mock block engine on a free loopback port.
     pub fn start() -> Result<Self, Failure> {
         let failed = |error: std::io::Error| Failure::failed(format!("starting the block engine: {error}"));
         let runtime =
@@ -76,7 +76,7 @@ impl Engine {
         Ok(Self { url, state, _runtime: runtime })
     }
 
-    /// Returns the state, for reading or changing.
+    /// Locks the mock block engine's settings and its record of calls.
     pub fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
     }

@@ -10,10 +10,10 @@ use {
     tandem_types::Pubkey,
 };
 
-/// The block engines of the playground and the tests name this account as the builder's.
+/// The block builder's account that the mock block engine reports.
 pub const BUILDER: Pubkey = Pubkey::new_from_array([0xb1; 32]);
 
-/// Returns the stand-ins' addresses, which are those of the real programs on mainnet-beta.
+/// Returns the mock tip programs' addresses, which are those of the real programs on mainnet-beta.
 pub fn programs() -> TipPrograms {
     TipPrograms::new(TipConfig {
         payment_program: Pubkey::from_str_const("T1pyyaTNZsKv2WcRAB8oVnk93mLJw2XzjtVYqCsaHqt"),
@@ -23,7 +23,7 @@ pub fn programs() -> TipPrograms {
     })
 }
 
-/// Returns the flags with which a validator uses the stand-ins and the engine at `url`.
+/// Returns the flags with which a validator uses the mock tip programs and the block engine at `url`.
 pub fn validator_flags(url: &str) -> Vec<String> {
     let TipConfig { payment_program, distribution_program, upload_authority, commission_bps } = programs().config;
     let flags = format!(
@@ -61,7 +61,7 @@ fn write_files(folder: &Path) -> io::Result<Vec<String>> {
     Ok([flags, vec!["--primordial-accounts-file".to_owned(), file.display().to_string()]].concat())
 }
 
-/// Pays the tips out to the old receiver and the old builder, and then changes one of the two.
+/// Assembles the mock tip payment program. It pays the tip receiver and block builder, and then replaces one.
 fn payment_program() -> Vec<u8> {
     let mut code = Assembler::default();
     index_accounts(&mut code, 13);
@@ -102,7 +102,7 @@ fn payment_program() -> Vec<u8> {
     code.link()
 }
 
-/// Creates the epoch's account through the system program, which checks the seeds and the bump.
+/// Assembles the mock tip distribution program. It creates an epoch's PDA, whose seeds the system program call checks.
 fn distribution_program() -> Vec<u8> {
     const SEED: &[u8; 24] = b"TIP_DISTRIBUTION_ACCOUNT";
     let (clock, seed, data, metas, instruction, infos, seeds, signers) =
@@ -141,13 +141,13 @@ fn distribution_program() -> Vec<u8> {
 enum Word {
     Value(u64),
     Frame(i16),
-    /// Names a field of the instruction's account with this index.
+    /// A pointer into one of the instruction's accounts, given by the account's index and the field's offset.
     Field(i16, i16),
-    /// Names an offset from the length of the instruction's data.
+    /// A pointer into the instruction's data, as an offset from the length field that precedes the data.
     Data(i16),
 }
 
-/// Writes words to the stack frame.
+/// Emits code that writes 64-bit `words` to the stack frame, from offset `at` on.
 fn put(code: &mut Assembler, at: i16, words: &[Word]) {
     for (at, word) in (at..).step_by(8).zip(words) {
         match *word {
@@ -163,7 +163,7 @@ fn put(code: &mut Assembler, at: i16, words: &[Word]) {
     }
 }
 
-/// Lists the accounts' addresses in the frame, and leaves register 6 at the length of the instruction's data.
+/// Emits code that saves a pointer to each account on the stack, and points r6 at the instruction data's length.
 fn index_accounts(code: &mut Assembler, count: i16) {
     code.address(6, 1, 8);
     code.with_value(Op::Move, 3, 0xff);
@@ -191,7 +191,7 @@ fn account(code: &mut Assembler, to: Register, index: i16) {
     code.load(to, FRAME, ACCOUNTS + 8 * index);
 }
 
-/// Credits an account, and fails unless the state names it at `named_at`.
+/// Emits code that credits account `index`, and fails unless the program's state has its address at `named_at`.
 fn pay(code: &mut Assembler, index: i16, named_at: i16, lamports: Register) {
     account(code, 1, index);
     for offset in [0, 8, 16, 24] {

@@ -1,4 +1,4 @@
-//! The rows in which a standby with `--failover auto` must leave a healthy owner alone.
+//! The experiments in which a standby with `--failover auto` must not take over from a healthy voting machine.
 
 use {
     super::{
@@ -32,7 +32,7 @@ enum Disturbance {
     CutOffStandbysMember,
 }
 
-/// Drops all packets of the pair's link under a healthy owner, and counts the standby's promotions.
+/// Drops all packets of the direct link between a healthy voting machine and its standby, and counts takeovers.
 pub fn broken_links(bed: &mut Testbed, rounds: u32) -> Result<Measurement, Failure> {
     let count_connections = |bed: &Testbed| bed.cluster.nodes[bed.standby()].counter("tandem_relay_connections_total");
     wait_until_armed(bed)?;
@@ -99,8 +99,8 @@ fn disturb(bed: &mut Testbed, disturbance: Disturbance, length: Duration) -> Res
     cities.etcd.revive()
 }
 
-/// Waits until the identity has voted for some slots after a disturbance, and finds out which machine is the owner.
-/// An attempt that failed but used the standby's `budget` counts as a promotion too.
+/// Returns whether the standby has taken over after a disturbance, once the identity has voted for some slots. A failed
+/// attempt counts too, if it has lowered the standby's `budget` of automatic failovers.
 fn has_promoted(bed: &mut Testbed, budget: Option<usize>) -> Result<bool, Failure> {
     let (owner, standby) = (bed.owner, bed.standby());
     let wanted = Some(bed.observer.finalized_slot()? + SLOTS_AFTER_DISTURBANCE);
@@ -112,7 +112,7 @@ fn has_promoted(bed: &mut Testbed, budget: Option<usize>) -> Result<bool, Failur
     Ok(bed.owner == standby || left.is_some_and(|left| Some(left) < budget))
 }
 
-/// Waits until the standby is caught up and has heard from the owner, and returns its status.
+/// Waits until the standby is caught up and has heard from the voting node, and returns its status.
 pub fn wait_until_armed(bed: &mut Testbed) -> Result<NodeStatus, Failure> {
     bed.cluster.wait_for(bed.standby(), "become ready to promote itself", STEP_TIME_MAX, |status| {
         let failover = &status.failover;

@@ -1,4 +1,4 @@
-//! The rows with planned handovers shortly before the pair's own leader windows.
+//! The experiments with planned handovers shortly before the failover pair's own leader windows.
 
 use {
     super::{
@@ -19,10 +19,10 @@ use {
 #[derive(Serialize)]
 struct Handover {
     to: String,
-    /// The distance from the slot in which the command was started to the pair's next leader window.
+    /// The number of slots from the start of the handover command to the failover pair's next leader window.
     slots_before_window: Slot,
     command_ms: f64,
-    /// The newest frozen slot when the command had returned.
+    /// The newest frozen slot when the handover command returned.
     done_at_slot: Slot,
     chain: ChainCounts,
 }
@@ -38,7 +38,7 @@ pub fn planned(bed: &mut Testbed, round_trip_ms: u64, rounds: u32) -> Result<Mea
 }
 
 /// Hands over between the old version on the primary and this one on the secondary. Then upgrades the primary while it
-/// is the owner, so that this version also starts on a ledger and a vote history that the old one wrote last.
+/// is the voting node, so that this version also starts on a ledger and a vote history that the old one wrote last.
 pub fn between_versions(bed: &mut Testbed, rounds: u32) -> Result<Measurement, Failure> {
     let handovers = back_and_forth(bed, rounds.next_multiple_of(2))?;
     println!("  upgrading the primary while it is the owner");
@@ -90,8 +90,8 @@ fn hand_over(bed: &mut Testbed, distance: Slot) -> Result<Handover, Failure> {
     Ok(Handover { to, slots_before_window: window - current, command_ms, done_at_slot, chain })
 }
 
-/// Returns when the current slot is at most `distance` slots before an own window, with only other leaders between.
-/// The range is from the current slot to the window's first one.
+/// Waits until the failover pair's next leader window is at most `distance` slots away, with only other leaders before
+/// it. Returns the range from the current slot to the window's first one.
 fn wait_for_moment(bed: &Testbed, distance: Slot) -> Result<Range<Slot>, Failure> {
     loop {
         let next = bed.tip()? + 2;
@@ -140,8 +140,8 @@ fn measurement(meets_aim: bool, handovers: &[Handover]) -> Measurement {
 }
 
 const DISTANCE_MAX: Slot = 8;
-/// A handover is charged with every loss from this many slots before its command.
+/// The number of slots before a handover command in which lost votes and blocks are attributed to it.
 const SLOTS_BEFORE: Slot = 4;
-/// The charge ends this many slots after the window or the command, whichever ends later.
+/// Losses count against a handover until this many slots after both its command and the leader window have ended.
 const SLOTS_AFTER: Slot = 8;
 const LOOK_AHEAD_SLOTS: Slot = 64;

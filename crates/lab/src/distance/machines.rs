@@ -1,4 +1,4 @@
-//! Configures a pair and its etcd with the files that `pair init` writes.
+//! Configures a failover pair and its etcd with the files that `pair init` writes.
 
 use {
     super::testbed::city_of,
@@ -11,11 +11,11 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// The number of the third machine in the cluster's network, and of its etcd member.
+/// The network host number of the third machine, which runs only an etcd member.
 pub const THIRD_HOST: usize = 4;
 pub const THIRD_MEMBER: usize = 2;
 
-/// Separates the three machines, and lets `pair init` measure them. The other validators stay near all three.
+/// Adds latency only between the failover pair and the third etcd machine, and lets `pair init` measure it.
 pub fn configure(cluster: &mut Cluster, round_trip_ms: u64, leader_follows_owner: bool) -> Result<(), Failure> {
     let hosts = [PRIMARY, SECONDARY, THIRD_HOST];
     let line = Line { delay: Duration::from_millis(round_trip_ms) / 2, ..Line::default() };

@@ -1,6 +1,6 @@
-//! The rows that measure how long the identity does not vote after a handover or a failure.
+//! The experiments that measure how long the identity does not vote after a handover or a failure.
 //!
-//! The pause is the longest time between two new votes that leave the pair, less that of an undisturbed voter.
+//! The pause is the longest time between two new votes from either machine, minus that of an undisturbed voter.
 
 use {
     super::{
@@ -31,7 +31,7 @@ use {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Incident {
-    /// Measures the noise of the method.
+    /// No incident happens, so the round measures the benchmark's own noise.
     Nothing,
     Handover,
     HandoverInOwnWindow,
@@ -46,18 +46,18 @@ pub enum Incident {
 #[derive(Serialize)]
 struct Round {
     incident: Incident,
-    /// The owner when the incident began.
+    /// The index of the node that owned the identity when the incident began.
     #[serde(skip)]
     owner: usize,
     /// The Unix times in nanoseconds from the incident until the identity votes steadily again.
     times: Range<u64>,
-    /// Is true if the pair was leading at the incident, or lost a window that was about to begin.
+    /// Whether the failover pair was leading at the incident, or lost a leader window that was about to begin.
     in_own_window: bool,
     pause_ms: f64,
     chain: ChainCounts,
 }
 
-/// Runs the incidents in turn. The aim holds for each of them, apart from deaths inside an own leader window.
+/// Measures each incident's gap in votes. The target `aim_ms` excludes crashes during our own leader window.
 pub fn measure(bed: &mut Testbed, incidents: &[Incident], rounds: u32, aim_ms: f64) -> Result<Measurement, Failure> {
     let mut done = Vec::new();
     for (number, &incident) in (1..=rounds).zip(incidents.iter().cycle()) {
@@ -105,7 +105,7 @@ fn summarize(rounds: &[Round], incidents: &[Incident], aim_ms: f64) -> Measureme
     Measurement::new(meets_aim, summary, json!({ "pause_ms": usual, "in_own_window_ms": apart, "rounds": rounds }))
 }
 
-/// Waits until the owner's votes count, the standby is ready, and etcd's leader is where the setup wants it.
+/// Waits until the identity's votes land, the standby is ready, and etcd's leader is on the intended machine.
 fn wait_until_steady(bed: &mut Testbed) -> Result<(), Failure> {
     wait_until_armed(bed)?;
     bed.cluster.wait_for_counted_vote(bed.owner, crate::harness::Slots(200))?;
@@ -166,7 +166,7 @@ fn run_round(bed: &mut Testbed, incident: Incident) -> Result<Round, Failure> {
     Ok(Round { incident, owner, times, in_own_window, pause_ms: 0.0, chain })
 }
 
-/// Returns at a moment from two slots before one of the pair's leader windows until its end.
+/// Waits until one of the failover pair's leader windows is in progress or at most two slots away.
 fn wait_for_own_window(bed: &Testbed) -> Result<(), Failure> {
     let next = bed.tip()? + NUM_CONSECUTIVE_LEADER_SLOTS;
     let own = bed.observer.leader_slots(next..next + 500)?;

@@ -33,7 +33,7 @@ pub struct Measurement {
     summary: String,
     #[serde(rename = "figures")]
     values: Value,
-    /// The audit of everything that the pair has released since its cluster started.
+    /// The audit of all votes and shreds that the failover pair has sent since its cluster started.
     audit: Option<Verdict>,
 }
 
@@ -47,17 +47,17 @@ enum Outcome {
 }
 
 impl Measurement {
-    /// Returns a result with one line for the table and all measured values for the JSON file.
+    /// Returns an experiment's result, with a `summary` line to print and all measured `values` for the JSON report.
     pub fn new(meets_aim: bool, summary: String, values: Value) -> Self {
         Self { outcome: if meets_aim { Outcome::Met } else { Outcome::Missed }, summary, values, audit: None }
     }
 
-    /// Returns the result of a row that cannot run on this machine.
+    /// Returns the result of an experiment that cannot run on this machine.
     pub fn skipped(reason: &str) -> Self {
         Self::without_values(Outcome::Skipped, reason.to_owned())
     }
 
-    /// Adds the audit. The row fails if the audit found anything, or saw no vote.
+    /// Adds the audit of the sent votes and shreds. The experiment fails if it found a violation, or saw no vote.
     pub fn with_audit(mut self, audit: Verdict) -> Self {
         let findings = audit.conflicting_votes + audit.lockout_violations + audit.duplicate_blocks + audit.unreadable;
         if findings > 0 || audit.votes_checked == 0 {
@@ -74,13 +74,13 @@ impl Measurement {
 }
 
 impl Row {
-    /// Returns the row for a measurement, or for the failure that ended it.
+    /// Returns the report's row for an experiment's measurement, or for the failure that ended it.
     pub fn new(name: &'static str, aim: String, measured: Result<Measurement, Failure>, took: Duration) -> Self {
         let failed = |failure: Failure| Measurement::without_values(Outcome::Failed, failure.to_string());
         Self { name, aim, seconds: took.as_secs_f64(), measurement: measured.unwrap_or_else(failed) }
     }
 
-    /// Returns the row's line of the table.
+    /// Formats this experiment's result as one line of the report.
     pub fn text(&self) -> String {
         let outcome = match self.measurement.outcome {
             Outcome::Met => "met",
@@ -93,12 +93,12 @@ impl Row {
 }
 
 impl Report {
-    /// Returns a report without rows about this validator binary.
+    /// Returns an empty benchmark report for this validator binary.
     pub fn new(validator: PathBuf) -> Self {
         Self { validator, rows: Vec::new() }
     }
 
-    /// Returns the table.
+    /// Formats the results of all experiments as a text table.
     pub fn text(&self) -> String {
         let rows: String = self.rows.iter().map(|row| row.text() + "\n").collect();
         format!("validator: {}\n{}\n{rows}", self.validator.display(), line("row", "aim", "outcome", "measured"))
@@ -111,7 +111,7 @@ impl Report {
         fs::write(path, json + "\n").map_err(|error| Failure::failed(format!("--json {}: {error}", path.display())))
     }
 
-    /// Returns an error that names the rows that failed. A missed aim is a result, and not an error.
+    /// Returns an error that names the experiments that failed. Missing a performance target is not a failure.
     pub fn verdict(&self) -> Result<(), Failure> {
         let failed = self.rows.iter().filter(|row| row.measurement.outcome == Outcome::Failed);
         let names: Vec<&str> = failed.map(|row| row.name).collect();

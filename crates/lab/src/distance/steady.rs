@@ -1,4 +1,4 @@
-//! The rows in which the owner stays the same: latency, packet loss, and the node's own share of a vote's time.
+//! The experiments without a handover: etcd latency, packet loss, and the node's own share of a vote's latency.
 
 use {
     super::{
@@ -12,14 +12,14 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW_SLOTS, Slot},
 };
 
-/// The machine of the pair beside which etcd's leader runs.
+/// The machine of the failover pair in whose city etcd's leader runs.
 #[derive(Clone, Copy)]
 pub enum EtcdLeader {
     Owner,
     Standby,
 }
 
-/// Counts `windows` leader windows with this round trip between the etcd members.
+/// Counts the pair's votes and blocks over `windows` leader windows, with this round trip between etcd's members.
 pub fn at_distance(
     bed: &mut Testbed,
     round_trip_ms: u64,
@@ -34,14 +34,14 @@ pub fn at_distance(
     count_windows(bed, member, windows, AIM_PERCENT)
 }
 
-/// Counts `windows` leader windows at 80 ms with 5 % packet loss, and with etcd's leader beside the standby.
+/// Works like [`at_distance`] at 80 ms with 5 % packet loss, and with etcd's leader in the standby's city.
 pub fn with_loss(bed: &mut Testbed, windows: usize) -> Result<Measurement, Failure> {
     let member = city_of(bed.standby());
     bed.set_distance(80, member)?;
     count_windows(bed, member, windows, AIM_PERCENT_WITH_LOSS)
 }
 
-/// Reports the owner's own time from a frozen bank to the vote on the wire, over ten votes for each of `windows`.
+/// Reports the time from a frozen bank to the sent vote, without the vote store's, over `10 * windows` votes.
 pub fn vote_path(bed: &mut Testbed, windows: usize) -> Result<Measurement, Failure> {
     let timed = bed.cluster.status(bed.owner)?.vote_path.votes;
     let missing = (windows * 10).saturating_sub(timed) as u64;
@@ -78,7 +78,7 @@ fn count_windows(bed: &mut Testbed, leader: usize, windows: usize, aim_percent: 
     Ok(Measurement::new(meets_aim, summary, values))
 }
 
-/// Returns the slot after the pair's `windows`-th leader window from `first` on.
+/// Returns the slot after the failover pair's `windows`-th leader window from `first` on.
 fn end_of_windows(bed: &Testbed, first: Slot, windows: usize) -> Result<Slot, Failure> {
     let (wanted, mut own, mut from) = (windows * WINDOW_SLOTS as usize, Vec::new(), first);
     while own.len() < wanted {

@@ -1,4 +1,4 @@
-//! The clusters that the benchmark runs on: two other validators, the pair, and an etcd in three cities.
+//! The clusters that the benchmark runs on: two other validators, the failover pair, and an etcd in three cities.
 
 use {
     super::{DistanceArgs, machines},
@@ -26,16 +26,16 @@ use {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Setup {
-    /// The pair has a third of the stake, and hands over only on command.
+    /// The failover pair has a third of the stake, and hands over only on command.
     Manual,
     /// The pair has the settings of `pair init --failover auto --round-trip 80`.
     Automatic,
     /// The pair has 19 % of the stake, a supervisor, and the files of `pair init --failover auto`. Its three machines
     /// are network namespaces.
     Machines { round_trip_ms: u64, leader_follows_owner: bool },
-    /// The cities are network namespaces, and the lines between them lose 5 % of their packets.
+    /// The simulated cities are network namespaces, and the links between them lose 5 % of their packets.
     Namespaces,
-    /// An agave validator has 81 % of the stake, and the observer has none.
+    /// An agave validator has 81 % of the stake, and the node that observes the chain has none.
     Agave,
     /// The primary runs an earlier version.
     Mixed,
@@ -47,7 +47,7 @@ pub struct Testbed {
     store: Store,
     pub setup: Setup,
     pub observer: Observer,
-    /// The node that has the identity.
+    /// The index of the node that owns the failover pair's identity.
     pub owner: usize,
     _ports: Ports,
     _folder: Folder,
@@ -56,7 +56,7 @@ pub struct Testbed {
 enum Store {
     Relayed(Cities),
     Namespaces(Etcd, Network),
-    /// The cluster owns etcd and the network.
+    /// etcd and the network namespaces are managed by the test's `Cluster`.
     OfCluster,
 }
 
@@ -138,12 +138,12 @@ impl Testbed {
         self.follow_until(FIRST_SLOT)
     }
 
-    /// Returns the node of the pair that is not the owner.
+    /// Returns the node of the failover pair that is not the voting node.
     pub fn standby(&self) -> usize {
         if self.owner == PRIMARY { SECONDARY } else { PRIMARY }
     }
 
-    /// Returns the owner's newest frozen slot.
+    /// Returns the voting node's newest frozen slot.
     pub fn tip(&self) -> Result<Slot, Failure> {
         self.cluster.rpc(self.owner).call("getSlot", json!([{ "commitment": "processed" }])).map_err(Failure::failed)
     }
@@ -159,7 +159,7 @@ impl Testbed {
         self.observer.wait_until_finalized(slot)
     }
 
-    /// Moves etcd's leader, sets the round trip between the cities, and gives the pair a moment to adapt.
+    /// Moves etcd's leader, sets the round trip between the cities, and gives the failover pair a moment to adapt.
     pub fn set_distance(&mut self, round_trip_ms: u64, etcd_leader: usize) -> Result<(), Failure> {
         self.etcd().move_leader(etcd_leader)?;
         let round_trip = Duration::from_millis(round_trip_ms);
@@ -176,7 +176,7 @@ impl Testbed {
         self.observer.wait_until_finalized(self.tip()? + SETTLE_SLOTS)
     }
 
-    /// Returns the store's members.
+    /// Returns the etcd cluster that serves as the vote store.
     pub fn etcd(&self) -> &Etcd {
         match &self.store {
             Store::Relayed(cities) => &cities.etcd,
@@ -185,7 +185,7 @@ impl Testbed {
         }
     }
 
-    /// Returns the store with its relays, for disturbing it.
+    /// Returns etcd with the TCP relays that simulate its distances, for injecting faults.
     pub fn cities(&mut self) -> Result<&mut Cities, Failure> {
         match &mut self.store {
             Store::Relayed(cities) => Ok(cities),
@@ -210,7 +210,7 @@ impl Testbed {
         Ok(())
     }
 
-    /// Stops the owner in order, and starts this version in its place. It must find its vote history in the store.
+    /// Stops node `owner` cleanly and restarts it with this build, which must find its vote history in the vote store.
     pub fn upgrade(&mut self, owner: usize) -> Result<(), Failure> {
         self.cluster.nodes[owner].process.iter_mut().for_each(|process| process.ask_to_end());
         self.cluster.gone(owner, &[Status::Done], STEP_TIME_MAX)?;
@@ -220,7 +220,7 @@ impl Testbed {
         self.cluster.wait_for(owner, "become ACTIVE", START_TIME_MAX, active).map(drop)
     }
 
-    /// Checks everything that the two machines have released for conflicting votes and duplicate blocks.
+    /// Checks everything that the failover pair has sent for conflicting votes and duplicate blocks.
     pub fn audit(&self) -> Result<Verdict, Failure> {
         let mut judge = Auditor::default();
         for node in [PRIMARY, SECONDARY] {
@@ -248,7 +248,7 @@ impl Store {
         Ok(Self::Namespaces(Etcd::start(plan)?, network))
     }
 
-    /// Returns where each validator runs. The lines to the voters have no delay and no loss.
+    /// Returns where each validator runs. Links to the validators outside the failover pair have no delay or loss.
     fn hosts(&self) -> Hosts {
         let hosts = [VOTERS_HOST, VOTERS_HOST, city_of(PRIMARY), city_of(SECONDARY)];
         match self {
@@ -271,14 +271,14 @@ impl Store {
     }
 }
 
-/// Returns the city of a machine of the pair, which is also the number of the etcd member beside it.
+/// Returns the simulated city of the primary or secondary, which is also the index of the etcd member there.
 pub fn city_of(node: usize) -> usize {
     usize::from(node == SECONDARY)
 }
 
-/// The pair stays just below a third of the stake, and the voters finalize blocks without it.
+/// The stakes of two other validators and the failover pair. The pair has under a third, so they finalize without it.
 pub const STAKES: [Stake; 3] = [Stake::sol(3_400), Stake::sol(3_300), Stake::sol(3_290)];
-/// The longest that a running node may take for one step of a row.
+/// The longest that a running node may take for one step of an experiment.
 pub const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 const START_TIME_MAX: Duration = Duration::from_secs(180);
 const FIRST_SLOT: Slot = 12;

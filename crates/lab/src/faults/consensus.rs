@@ -1,5 +1,5 @@
-//! The fault scenarios that test a whole Alpenglow cluster instead of a pair: a misbehaving peer beside agave, and a
-//! cluster of small Tandem validators that has to start by itself.
+//! The fault scenarios that test a whole Alpenglow cluster instead of a failover pair: a misbehaving peer beside agave,
+//! and a cluster of small Tandem validators that has to start by itself.
 
 mod agreement;
 mod leader;
@@ -26,7 +26,7 @@ pub(super) struct Scenario {
     run: Run,
 }
 
-/// How a round is played. The functions get the round's index, by which they vary the fault.
+/// The way to run one round of a consensus scenario. A function gets the round's index, to vary the fault.
 #[derive(Clone, Copy)]
 enum Run {
     BesideAgave(fn(&mut MixedCluster, usize) -> Result<Outcome, Failure>),
@@ -74,7 +74,7 @@ pub(super) const SCENARIOS: [Scenario; 6] = [
     },
 ];
 
-/// Plays the chosen scenarios and appends their rows. After an error the rows have the rounds that were played.
+/// Runs the chosen consensus scenarios and appends their results to `rows`, even partial ones after an error.
 pub(super) fn play(args: &FaultTestsArgs, folder: &Path, rows: &mut Vec<Row>, started: Instant) -> Result<(), Failure> {
     let is_chosen = |scenario: &&Scenario| args.only.is_empty() || args.only.iter().any(|name| name == scenario.name);
     let (beside_agave, alone): (Vec<_>, Vec<_>) =
@@ -112,7 +112,7 @@ fn skip_reason(scenario: &Scenario, args: &FaultTestsArgs) -> Option<&'static st
     lacks_agave.then_some("$TANDEM_PEER names no agave")
 }
 
-/// Keeps a cluster from round to round, until a round fails on it.
+/// The test clusters, each of which is reused until a round of a scenario fails on it.
 struct Clusters<'a> {
     folder: &'a Path,
     made: u32,
@@ -174,5 +174,5 @@ impl Clusters<'_> {
     }
 }
 
-/// A cluster that does not get on within this time is not live. It allows for several standstill timeouts of 10 s.
+/// The time in which a cluster must make progress to count as live. It allows several standstill timeouts of 10 s.
 const LIVE_WITHIN: Duration = Duration::from_secs(60);

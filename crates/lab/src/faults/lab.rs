@@ -36,7 +36,7 @@ pub struct Lab {
     pub dir: PathBuf,
     /// The network namespaces, or `None` if this process may not create them.
     pub network: Option<Network>,
-    /// The further identities that the pair's vote account was moved to.
+    /// The further identities that the failover pair's vote account was moved to.
     pub rotated: Vec<Pubkey>,
     pub setup: Setup,
     pub is_alpenglow: bool,
@@ -48,10 +48,10 @@ pub struct Lab {
     mounts: Vec<Mount>,
 }
 
-/// The audit of the votes and shreds that the pair sent, from its release logs and the packet capture.
+/// The audit of the votes and shreds that the failover pair sent, from its release logs and the packet capture.
 pub struct Audit {
     pub verdict: Verdict,
-    /// The audit of voter B, if a second process ran with its keys.
+    /// The audit of the validator `voter-b`, if a second process ran with its keys.
     pub voter: Option<Verdict>,
     /// The numbers of votes and shreds in the packet capture, if there is one.
     pub wire: Option<(u64, u64)>,
@@ -208,7 +208,7 @@ impl Lab {
         Ok(true)
     }
 
-    /// Waits for a vote of `index` that is newer than what it has voted when this is called.
+    /// Waits until node `index` casts a vote that is newer than its latest one at the time of this call.
     pub fn wait_vote(&mut self, index: usize, limit: Duration) -> Result<(), Failure> {
         let before = self.cluster.status(index).ok().and_then(|status| status.last_vote);
         let newer = |status: &NodeStatus| active(status) && status.last_vote > before;
@@ -269,7 +269,7 @@ impl Lab {
         Ok(())
     }
 
-    /// Audits the whole release logs of the pair and its twins, and the packets captured since the last audit.
+    /// Audits all logged votes and shreds of each process with the pair's keys, and the newly captured packets.
     pub fn audit(&mut self) -> Result<Audit, Failure> {
         let mut judge = self.judge_of(PRIMARY, &[&[self.cluster.pair_identity], self.rotated.as_slice()].concat())?;
         let voter = match self.cluster.with_keys_of(VOTER_B).len() {
@@ -289,7 +289,7 @@ impl Lab {
         Ok(Audit { verdict: judge.verdict(), voter, wire })
     }
 
-    /// Returns an auditor with the release logs of every process that has the keys of node `of`.
+    /// Returns an auditor with the logs of sent votes and shreds of every process that has the keys of node `of`.
     fn judge_of(&self, of: usize, identities: &[Pubkey]) -> Result<Auditor, Failure> {
         let mut judge = Auditor::of_identities(identities.iter().map(Pubkey::to_bytes).collect());
         for node in self.cluster.with_keys_of(of).into_iter().map(|index| &self.cluster.nodes[index]) {

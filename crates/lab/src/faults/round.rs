@@ -14,9 +14,9 @@ use {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Round {
-    /// The time from the fault until an owner was ACTIVE, or until the scenario's own end condition.
+    /// The time from the fault until a machine actively owned the identity, or until the scenario's own end condition.
     pub ms: f64,
-    /// The time from the fault until the owner's next vote.
+    /// The time from the fault until the voting node's next vote.
     pub first_vote_ms: Option<f64>,
     /// The number of confirmed blocks that the identity never voted for, since its last vote before the fault.
     pub slots_missed: u64,

@@ -1,4 +1,4 @@
-//! The clusters on which the fault scenarios of a pair are played.
+//! The clusters on which the fault scenarios of a failover pair are played.
 
 use {
     crate::harness::{ClusterSpec, Stake},
@@ -8,20 +8,20 @@ use {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Setup {
-    /// Two voters have 80 % of the stake, so the cluster goes on whatever the pair does.
+    /// Two voters have 80 % of the stake, so the cluster goes on whatever the failover pair does.
     Usual,
-    /// The pair has 45 % of the stake, so nothing is finalized without it.
+    /// The failover pair has 45 % of the stake, so nothing is finalized without it.
     Weighty,
     /// A further validator has a thirtieth of the stake. It has no node, and the scenario uses its keys.
     SmallVoter,
     /// Epochs take half a minute, and the authorized voter can be changed on its own.
     ShortEpochs,
-    /// The vote account's identity can change soon. Under Alpenglow that takes effect with an epoch, so they are short.
+    /// A cluster for changing the vote account's identity. Under Alpenglow that takes an epoch, so epochs are short.
     Rotating,
 }
 
 impl Setup {
-    /// Returns the cluster. Its slots take 400 ms, because it runs beside three etcd members and a packet capture.
+    /// Describes this setup's cluster. Slots take 400 ms, as it shares the machine with etcd and a packet capture.
     pub fn spec(self, program: PathBuf, is_alpenglow: bool) -> ClusterSpec {
         let stakes = if self == Self::Weighty { [50, 5, 45] } else { [40, 40, 20] };
         let spec = ClusterSpec::new(program).slow_slots().two_voters_and_a_pair(stakes.map(Stake::percent));

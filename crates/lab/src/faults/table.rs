@@ -10,17 +10,17 @@ use {
 pub struct Row {
     pub scenario: &'static str,
     pub what: &'static str,
-    /// The design's target for this scenario, in milliseconds or in words.
+    /// The downtime that this fault scenario aims for, in milliseconds or in words.
     pub target: String,
     pub rounds: u32,
-    /// Whether the release logs and the captured packets are free of conflicting votes and blocks.
+    /// Whether the logs of sent votes and shreds, and the captured packets, are free of conflicting votes and blocks.
     pub safe: bool,
     /// Whether packets were captured and audited in every round.
     pub wire: bool,
     /// The number of the identity's votes in the captured packets.
     pub wire_votes: u64,
     pub wire_shreds: u64,
-    /// The number of rounds in which the pair behaved as the scenario expects.
+    /// The number of rounds in which the failover pair behaved as the scenario expects.
     pub live: u32,
     pub p50_ms: f64,
     pub p99_ms: f64,
@@ -29,21 +29,21 @@ pub struct Row {
     pub slots_missed: u64,
     pub votes_checked: u64,
     pub shreds_checked: u64,
-    /// The finalized blocks that were compared between all nodes, in the scenarios without a pair.
+    /// The number of finalized blocks that were compared between all nodes. Only consensus scenarios set it.
     pub blocks_compared: u64,
-    /// One line for each round of a scenario without a pair, which shows that the fault reached the nodes.
+    /// The evidence that the injected fault reached the nodes, one line per round. Only consensus scenarios set it.
     pub evidence: Vec<String>,
     pub failures: Vec<String>,
     pub skipped: Option<String>,
 }
 
 impl Row {
-    /// Returns an empty row, with the target for an etcd whose members are `round_trip` apart.
+    /// Returns a scenario's empty result row, with its downtime target for etcd members that are `round_trip` apart.
     pub fn new(scenario: &Scenario, round_trip: Duration) -> Self {
         Self::named(scenario.name, scenario.what, scenario.target.describe(round_trip))
     }
 
-    /// Returns an empty row.
+    /// Returns an empty result row for the scenario with this name, description and downtime target.
     pub fn named(scenario: &'static str, what: &'static str, target: String) -> Self {
         Self {
             scenario,
@@ -69,7 +69,7 @@ impl Row {
         }
     }
 
-    /// Adds a round's audit to the row. A conflict, or an audit without any vote, makes the row unsafe.
+    /// Adds one round's audit of votes and shreds. A conflict, or an audit without votes, marks the scenario unsafe.
     pub fn judge(&mut self, audit: &Audit) {
         let verdict = &audit.verdict;
         let (votes, shreds) = audit.wire.unwrap_or_default();
@@ -93,7 +93,7 @@ impl Row {
         }
     }
 
-    /// Computes the row's percentiles from its finished rounds.
+    /// Computes the scenario's downtime percentiles from its finished rounds.
     pub fn close(&mut self, rounds: &[Round]) {
         let at = |mut values: Vec<f64>, percent: usize| {
             values.sort_by(f64::total_cmp);

@@ -12,17 +12,17 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// A running etcd, and how each machine of the pair reaches it.
+/// A running etcd, and how each machine of the failover pair reaches it.
 pub struct Store {
     pub etcd: Etcd,
     /// The relays that simulate the distance where there are no namespaces.
     pub relays: Option<Relays>,
-    /// The store flags of the nodes that need their own.
+    /// The vote store flags by node index, for the nodes that reach etcd through endpoints of their own.
     pub node_flags: Vec<(usize, Vec<String>)>,
 }
 
 impl Store {
-    /// Starts etcd with `round_trip` between the cities: on the lines of `network` if there is one, else in relays.
+    /// Starts etcd with `round_trip` between its members, delayed by `network` if there is one, or else by TCP relays.
     pub fn start(plan: etcd::Plan, network: Option<&Network>, round_trip: Duration) -> Result<Self, Failure> {
         if round_trip.is_zero() {
             return Ok(Self { etcd: Etcd::start(plan)?, relays: None, node_flags: Vec::new() });
@@ -47,7 +47,7 @@ impl Store {
     }
 }
 
-/// Returns each direction between a member of etcd and a host in another city.
+/// Returns the (from, to) host pairs to delay: both directions between an etcd member and a host in another city.
 fn slow_lines() -> Vec<(usize, usize)> {
     let members = (0..usize::from(etcd::MEMBERS)).map(|city| (FIRST_MEMBER + city, city));
     let hosts: Vec<(usize, usize)> = members.chain(PAIR_CITIES).collect();

@@ -19,7 +19,7 @@ pub struct Agave {
 }
 
 impl Agave {
-    /// Fails with the remedy if `$TANDEM_PEER` does not name a build of agave.
+    /// Returns the build of agave that `$TANDEM_PEER` names, or an error that says how to get one.
     pub fn find() -> Result<Self, Failure> {
         let folder = std::env::var_os("TANDEM_PEER").and_then(|folder| fs::canonicalize(folder).ok());
         folder.map(|folder| Self { folder }).filter(|agave| agave.path("agave-validator").is_file()).ok_or_else(|| {
@@ -66,8 +66,8 @@ pub fn build_limit_shim(folder: &Path) -> Result<PathBuf, Failure> {
 
 const MEMO: Pubkey = Pubkey::from_str_const("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr");
 
-/// The shim turns a request for more open files into one for the hard limit. Other limits must fail honestly: an agave
-/// that wrongly believes that it may lock memory loses its snapshot service.
+/// The C source of a library that caps agave's request for more open files at the hard limit. Other limits must still
+/// fail: an agave that wrongly believes that it may lock memory loses its snapshot service.
 const LIMIT_SHIM: &str = r"
 #define _GNU_SOURCE
 #include <sys/resource.h>

@@ -13,7 +13,7 @@ use {
 };
 
 impl Cluster {
-    /// Stops all nodes, audits what they have signed, and compares their bank hashes. Only then is the folder removed.
+    /// Stops all nodes, audits what they signed and compares bank hashes. The test's folder is removed only on success.
     pub fn finish(self) -> Result<(), Failure> {
         self.finish_below(Slot::MAX)
     }
@@ -44,7 +44,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A pair with automatic failover must be voting at the end of every test, unless none of its machines runs.
+    /// Checks at the end of a test that a pair with automatic failover is voting, unless none of its machines runs.
     fn check_that_pairs_vote(&mut self) -> Result<(), Failure> {
         let is_automatic = |node: &usize| self.status(*node).is_ok_and(|status| status.failover.auto);
         let machine = (0..self.nodes.len()).find(is_automatic);
@@ -66,7 +66,7 @@ impl Cluster {
         self.check_exits()
     }
 
-    /// Looks for conflicting votes and duplicate blocks in the release logs, and in the kept vote history files.
+    /// Looks for conflicting votes and duplicate blocks in the logs of what nodes sent, and in saved vote histories.
     pub fn audit(&self) -> Result<Verdict, Failure> {
         let mut verdict = Verdict::default();
         // Each validator has its own judge, because an Alpenglow vote does not name its voter.

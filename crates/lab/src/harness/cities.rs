@@ -24,11 +24,11 @@ use {
 pub struct Cities {
     /// The etcd cluster, whose `endpoints` and `ctl` reach every member without delay.
     pub etcd: Etcd,
-    /// This field comes after `etcd`, so that the members can still reach each other while they shut down.
+    /// The TCP relays between the cities. They are dropped after `etcd`, whose members need them to shut down.
     relays: Relays,
 }
 
-/// The relays of `Cities`, for a caller that owns the `Etcd` itself.
+/// The TCP relays that delay traffic between simulated cities, for a caller that owns the `Etcd` itself.
 pub struct Relays {
     conditions: Arc<Conditions>,
     clients: Vec<Relay>,
@@ -44,19 +44,19 @@ impl Cities {
         Ok(cities)
     }
 
-    /// Separates the members from the relays. The members need the relays for as long as they run.
+    /// Splits this into the etcd cluster and its TCP relays, which must live as long as etcd runs.
     pub fn into_parts(self) -> (Etcd, Relays) {
         (self.etcd, self.relays)
     }
 
-    /// Returns the client URLs for a validator in `city`: first the member beside it, then relays to the others.
+    /// Returns etcd's URLs for a validator in `city`: first that city's member, then delaying relays to the others.
     pub fn endpoints(&self, city: usize) -> Vec<String> {
         let remote = self.relays.clients.iter().enumerate().filter(|(member, _)| *member != city);
         let remote = remote.map(|(_, relay)| self.etcd.plan().url_of(relay.address()));
         self.etcd.endpoints.get(city).cloned().into_iter().chain(remote).collect()
     }
 
-    /// Returns all store flags for a validator in `city`.
+    /// Returns all vote store flags for a validator in `city`.
     pub fn store_flags(&self, city: usize) -> Vec<String> {
         self.etcd.flags_with(&self.endpoints(city))
     }
@@ -76,13 +76,12 @@ impl Cities {
         self.etcd.leader()
     }
 
-    /// Silently cuts `member` off from the other cities, in both directions. The validator beside it still reaches
-    /// all three members.
+    /// Silently cuts etcd `member` off from other cities both ways. Its city's validator still reaches all members.
     pub fn cut_off(&self, member: usize) {
         self.relays.conditions.cut_off(member);
     }
 
-    /// Ends all cuts. The round trip stays as it is.
+    /// Reconnects all etcd members that were cut off. The simulated round trip stays as it is.
     pub fn heal(&self) {
         self.relays.conditions.heal();
     }
@@ -133,11 +132,10 @@ fn dialing_member(pids: &ProcessIds, client: SocketAddr) -> Option<usize> {
     })
 }
 
-/// The city of the primary and of the etcd member with this number.
+/// The number of the primary's simulated city, which is also the index of the etcd member there.
 pub const PRIMARY_CITY: usize = 0;
-/// The city of the secondary and of the etcd member with this number.
+/// The number of the secondary's simulated city, which is also the index of the etcd member there.
 pub const SECONDARY_CITY: usize = 1;
-/// Each node of the pair with its city.
 pub const PAIR_CITIES: [(usize, usize); 2] = [(PRIMARY, PRIMARY_CITY), (SECONDARY, SECONDARY_CITY)];
 
 const LOCAL_ADDRESS_COLUMN: usize = 1;

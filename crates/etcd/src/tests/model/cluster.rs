@@ -33,7 +33,7 @@ pub enum State {
     Unreachable,
     /// The member's process is paused. The kernel accepts connections and bytes, which wait until it resumes.
     Stopped,
-    /// Requests arrive, answers do not.
+    /// The member receives requests, but its answers are lost.
     Mute,
     /// The member answers that it has no leader.
     Leaderless,
@@ -94,7 +94,7 @@ pub enum Space {
 
 pub type Cluster = Arc<Mutex<ClusterState>>;
 
-/// Creates an empty simulated cluster.
+/// Creates a simulated etcd cluster without keys.
 pub fn cluster() -> Cluster {
     let (store, leases) = (MemoryKv::new(STORE_ID), Leases::default());
     Arc::new(Mutex::new(ClusterState {
@@ -253,7 +253,6 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Returns the leases that the transaction's puts are bound to.
 fn leases_of(txn: &PbTxnRequest) -> Vec<i64> {
     let lease = |op: &PbTxnRequestOp| match &op.request {
         Some(PbTxnOpRequest::RequestPut(put)) => Some(put.lease).filter(|id| *id != 0),

@@ -9,7 +9,7 @@ use {
 
 const ROUND_TRIP: Duration = Duration::from_millis(160);
 
-/// `commit` is the time that a member needs for a transaction: one round trip beside the leader, two elsewhere.
+/// Simulates distant etcd members. A transaction takes `commit`: one round trip at the leader, two elsewhere.
 async fn distant_world(local: usize, commit: Duration) -> World {
     let world = World::new().await;
     for (index, link) in world.links.iter().enumerate() {

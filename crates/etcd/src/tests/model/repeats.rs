@@ -1,4 +1,4 @@
-//! Tests the copies of overdue transactions.
+//! Tests the resending of transactions whose answer is overdue.
 
 use {
     super::{

@@ -1,4 +1,4 @@
-//! Tests a restore of etcd from a backup while an owner keeps writing, unaware of it.
+//! Tests a restore of etcd from a backup while an identity's owner keeps writing, unaware of it.
 
 use {
     super::{

@@ -1,4 +1,4 @@
-//! A voting driver, a store worker and a store in memory.
+//! A voting driver, a store worker and a vote store in memory.
 
 use {
     crate::{
@@ -61,13 +61,13 @@ struct TestIo {
     owner_seen: (Revision, Term),
 }
 
-/// This key votes below slot 1000. The key for later slots is missing.
+/// Returns the authorized voter for slots below 1000. The key for later slots is missing.
 fn voter() -> Keypair {
     Keypair::new_from_array([2; 32])
 }
 
 impl Rig {
-    /// Returns the first owner of a new store.
+    /// Returns a test machine that has claimed the identity in an empty vote store.
     pub fn owner() -> Self {
         Self::claim(Store(Arc::new(Mutex::new(MemoryKv::new(1)))), 1, None)
     }
@@ -141,7 +141,7 @@ impl Rig {
         }));
     }
 
-    /// Lets the store perform the request in flight, and returns what has happened since the last call.
+    /// Lets the vote store perform the request in flight, and returns what has happened since the last call.
     pub fn finish_request(&mut self) -> Vec<String> {
         let result = self.worker.perform(self.driver.io.request.take().expect("a request in flight")).unwrap();
         self.notify_monitor(VotingInput::Completed(Box::new(result)));
@@ -168,7 +168,7 @@ impl Rig {
         self.store.0.lock().unwrap().revision
     }
 
-    /// Takes the newest claim that the producer was given.
+    /// Takes the newest leader slot claim that the block producer was given.
     pub fn pop_claim(&mut self) -> LeaderSlotClaim {
         self.driver.io.claims.pop().unwrap()
     }

@@ -42,7 +42,7 @@ fn tower(slot: u64, id: u8) -> Vec<u8> {
     format!("{slot}/{id}").into_bytes()
 }
 
-/// Makes node `id` the owner with a claim based on `view`.
+/// Makes node `id` the identity's owner with a claim based on `view`.
 fn claim(store: &mut MemoryKv, id: u8, view: &StoreView) -> Ownership {
     let claim = Claim::new(&keys(), request(id, view));
     match claim.interpret(&store.apply(claim.txn())).unwrap() {
@@ -51,7 +51,7 @@ fn claim(store: &mut MemoryKv, id: u8, view: &StoreView) -> Ownership {
     }
 }
 
-/// An owner that was paused during a takeover can write nothing when it resumes.
+/// An identity's owner that was paused during a takeover can write nothing when it resumes.
 #[test]
 fn a_paused_owner_wakes_up_fenced() {
     let mut store = MemoryKv::new(1);

@@ -1,4 +1,4 @@
-//! Decides SAFE: all nodes have finalized the same chain, and no Tandem node has contradicted itself.
+//! Checks consensus safety: all nodes have finalized the same chain, and no Tandem node has contradicted itself.
 
 use {
     crate::{
@@ -29,7 +29,7 @@ impl Agreement {
         Ok(())
     }
 
-    /// Judges what was finalized since the last call. An error means that a node could not be asked.
+    /// Records in `row` whether all nodes agree on the newly finalized blocks. Fails if a node cannot be queried.
     pub(super) fn judge(&mut self, cluster: &Cluster, row: &mut Row) -> Result<(), Failure> {
         row.judge(&Audit { verdict: cluster.audit()?, voter: None, wire: None });
 

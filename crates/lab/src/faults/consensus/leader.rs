@@ -1,4 +1,4 @@
-//! The lab validator misbehaves as a leader.
+//! The scenarios in which a Byzantine test validator sends duplicate or partial blocks as the leader.
 
 use {
     super::{
@@ -21,7 +21,7 @@ use {
     tandem_wire::duplicate_shred::DuplicateProof,
 };
 
-/// One version of a block, with a child if the window has room for one.
+/// One of a slot's duplicate blocks, with a child block if the leader window has room for one.
 pub(super) struct Version {
     pub block: Block,
     bank_hash: Hash,
@@ -34,13 +34,13 @@ impl Version {
     }
 }
 
-/// Two versions of a slot, for which agave and Tandem have voted. `versions` is indexed by `AGAVE` and `TANDEM`.
+/// Two duplicate blocks, one voted for by agave and one by Tandem. `versions` is indexed by `AGAVE` and `TANDEM`.
 pub(super) struct Split {
     pub versions: [Version; 2],
     pub sent_at: Instant,
 }
 
-/// Lets each client's version win once, at another place in the window in each of three rounds.
+/// Sends agave and Tandem duplicate blocks, and lets each win once. `round` picks the slot in the leader window.
 pub(super) fn duplicate_block(mixed: &mut MixedCluster, round: usize) -> Result<Outcome, Failure> {
     let (mut took, mut evidence) = (Duration::ZERO, Vec::new());
     for winner in [AGAVE, TANDEM] {
@@ -89,8 +89,8 @@ pub(super) fn partial_block(mixed: &mut MixedCluster, round: usize) -> Result<Ou
     Err(Failure::failed(format!("the partial block did not reach all clients in {TRIES_MAX} windows")))
 }
 
-/// Sends two versions of the block at `position` in a window, until the clients vote for the ones they got. The small
-/// node gets the version of the client `winner`. `also_send` is called with each client and its block.
+/// Sends agave and Tandem different blocks at `position` in a leader window, until each votes for its own. The node
+/// with 5 % stake gets the block of client `winner`. `also_send` is called with each client and its block.
 pub(super) fn split(
     mixed: &mut MixedCluster,
     position: u64,
@@ -122,7 +122,7 @@ pub(super) fn split(
     Err(Failure::failed(format!("the clients did not vote for two versions in {TRIES_MAX} windows")))
 }
 
-/// Returns the index of the version that agave has finalized, or `None` if it skipped the slot.
+/// Returns the index of the duplicate block that agave has finalized, or `None` if it skipped the slot.
 pub(super) fn finalized_version(mixed: &MixedCluster, split: &Split) -> Result<Option<usize>, Failure> {
     let slot = split.versions[AGAVE].block.slot;
     let frozen = mixed.peer.clients()[AGAVE].bank_hashes().get(&slot).copied();
@@ -190,7 +190,7 @@ fn send_until_voted(peer: &mut Peer<3>, clients: &[usize], slot: Slot, shreds: &
     Ok(())
 }
 
-/// Builds a version and drops its banks, which makes room for another. The chain replays it if it gets a certificate.
+/// Builds a duplicate block and drops its banks, so that another can be built. It is replayed if it gets certified.
 fn build(peer: &mut Peer<3>, slot: Slot, parent: &ReplayedBlock, has_child: bool) -> Result<Version, Failure> {
     let first = peer.builder(slot).plain(parent)?;
     let child = has_child.then(|| peer.builder(slot + 1).plain(&first.replayed)).transpose()?;
@@ -205,7 +205,7 @@ fn build(peer: &mut Peer<3>, slot: Slot, parent: &ReplayedBlock, has_child: bool
     Ok(Version { block: first.replayed.block, bank_hash: first.replayed.bank.hash(), shreds })
 }
 
-/// A fault is tried in several windows, because a client on a busy machine may time out before it arrives.
+/// The most leader windows in which a fault is tried, as a client on a busy machine may time out before it arrives.
 const TRIES_MAX: usize = 5;
-/// This is well within the 800 ms that a window's first block may take.
+/// How long a block's shreds are resent. It is well within the 800 ms that a leader window's first block may take.
 const SEND_FOR: Duration = Duration::from_millis(300);

@@ -32,7 +32,7 @@ use {
 pub(super) struct MixedCluster {
     pub peer: Peer<3>,
     pub agreement: Agreement,
-    /// agave ignores a voter for a while after a conflicting vote.
+    /// The time until which agave ignores the Byzantine test validator because of a conflicting vote.
     pub banned_until: Instant,
 }
 
@@ -84,7 +84,7 @@ impl MixedCluster {
         })
     }
 
-    /// Waits for ParentReady of a window that the lab validator leads. Returns its first slot and the parent.
+    /// Waits for ParentReady of the Byzantine validator's next leader window. Returns its first slot and the parent.
     pub(super) fn next_window(&mut self) -> Result<(Slot, Arc<ReplayedBlock>), Failure> {
         // A window that is ready already may be about to time out.
         let begun = self.until("the certificates are read", Duration::ZERO, |peer| Ok(Some(tip(peer) + 1)))?;
@@ -130,6 +130,6 @@ fn certified_blocks(peer: &Peer<3>) -> impl Iterator<Item = Block> {
 pub(super) const AGAVE: usize = 0;
 pub(super) const TANDEM: usize = 1;
 pub(super) const SMALL: usize = 2;
-/// The first round falls into the first epoch, in which gossip carries duplicate-block proofs, and the third does not.
+/// The epoch length. A scenario's first round is in epoch 0, where gossip has duplicate proofs, and its third is not.
 pub(super) const EPOCH_SLOTS: u64 = 128;
 pub(super) const RPC_EVERY: Duration = Duration::from_millis(100);

@@ -31,7 +31,7 @@ impl SmallStakes {
         Ok(Self { cluster: spec.prepare()?, agreement: Agreement::default() })
     }
 
-    /// Starts the cluster. In every second round the first node too has only a copy of the genesis.
+    /// Starts the cluster from its genesis. In odd rounds, not even the first node has the new cluster's marker file.
     pub(super) fn cold_start(&mut self, round: usize) -> Result<Outcome, Failure> {
         let is_marked = round.is_multiple_of(2);
         if !is_marked {
@@ -45,7 +45,7 @@ impl SmallStakes {
         })
     }
 
-    /// Stops all nodes, in another way in each of three rounds, and starts them again with the same flags.
+    /// Stops all nodes in one of three ways, chosen by `round`, and starts them again with the same flags.
     pub(super) fn full_restart(&mut self, round: usize) -> Result<Outcome, Failure> {
         let (how, signal, has_laggard) = [
             ("SIGKILL", Signal::KILL, false),
@@ -73,7 +73,7 @@ impl SmallStakes {
         })
     }
 
-    /// Returns the time until all nodes have finalized a block after `newest`, and then lets them finalize more.
+    /// Starts all nodes, and returns the time until each finalizes a block after `newest`. It then waits for more.
     fn start_all(&mut self, newest: Slot) -> Result<Duration, Failure> {
         let started = Instant::now();
         NAMES.into_iter().try_for_each(|name| self.cluster.start(name))?;

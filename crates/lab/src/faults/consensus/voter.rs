@@ -1,4 +1,4 @@
-//! The lab validator misbehaves as a voter. All its votes have valid signatures.
+//! The scenarios in which a Byzantine test validator sends bad votes, all with valid signatures.
 
 use {
     super::{
@@ -14,7 +14,7 @@ use {
     tandem_types::{Block, BlockId, Hash, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Slot},
 };
 
-/// Votes for slots just beyond the pool's range, in unknown epochs, and at the end of the range of a slot number.
+/// Sends votes for slots just beyond the consensus pool's range, in unknown epochs, and near `u64::MAX`.
 pub(super) fn future_votes(mixed: &mut MixedCluster, _round: usize) -> Result<Outcome, Failure> {
     wait_for_end_of_ban(mixed)?;
     let started = Instant::now();
@@ -31,8 +31,8 @@ pub(super) fn future_votes(mixed: &mut MixedCluster, _round: usize) -> Result<Ou
     Ok(Outcome { took: started.elapsed(), evidence: format!("votes refused as too far ahead: {refused}") })
 }
 
-/// Sends different votes to the clients, first on their blocks and then on two versions of its own. Last it sends
-/// conflicting votes to each of them.
+/// Makes the Byzantine validator send different votes to different nodes, first on their blocks and then on its own
+/// duplicate blocks. Finally it sends conflicting votes to each node.
 pub(super) fn double_votes(mixed: &mut MixedCluster, round: usize) -> Result<Outcome, Failure> {
     wait_for_end_of_ban(mixed)?;
     let winner = [AGAVE, TANDEM][round % 2];
@@ -81,8 +81,7 @@ fn support(peer: &Peer<3>, client: usize, Block { slot, id }: Block) {
     peer.network.send_vote_to(client, Vote::Finalize { slot });
 }
 
-/// Sends the votes that `votes` makes for the current tip, until a counter has grown in every client. Returns the
-/// growth as text.
+/// Sends `votes` for the current tip until the named metric has grown in every node. Returns the growth as text.
 fn send_until_counted(
     mixed: &mut MixedCluster,
     (agave_field, tandem_series): (&str, &str),
@@ -111,5 +110,5 @@ fn wait_for_end_of_ban(mixed: &mut MixedCluster) -> Result<(), Failure> {
 
 /// The id of a block that nobody has made.
 const UNKNOWN: BlockId = BlockId(Hash::new_from_array([7; 32]));
-/// agave's ban lasts 10 s (agave-bls-sigverify 4.4.0, BAN_TIMEOUT). The rest is the time to connect again.
+/// The wait after agave bans a voter: 10 s (agave-bls-sigverify 4.4.0, BAN_TIMEOUT), plus time to reconnect.
 const BAN: Duration = Duration::from_secs(12);

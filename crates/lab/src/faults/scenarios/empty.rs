@@ -28,13 +28,13 @@ use {
     },
 };
 
-/// The time for which a node that must not vote is watched. It exceeds every timer that could delay its claim.
+/// How long a node that must not vote is watched. It exceeds every timer that could delay claiming the identity.
 const WATCH: Duration = Duration::from_secs(25);
 const MOVES_ON: Duration = Duration::from_secs(5);
-/// The slots that a new owner may be behind. A claim allows eight, and the two tips are not read at the same time.
+/// The most slots that a node may lag on claiming the identity: eight, plus slack as tips are read at different times.
 const NEAR: u64 = 10;
 
-/// Restarts the primary with an empty ledger and an intact vote store. It must catch up before it claims.
+/// Restarts the primary with an empty ledger and an intact vote store. It must catch up before taking the identity.
 pub fn ledger(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     lab.end(PRIMARY)?;
@@ -109,9 +109,8 @@ fn replaced(lab: &mut Lab) -> Result<Round, Failure> {
 
 /// Returns the newest slot that either machine has signed an Alpenglow vote for.
 ///
-/// The store can be one vote ahead: after a crash it may hold a vote whose confirmation never reached the owner. If
-/// that slot were given to `--last-vote`, the identity would never vote in it, and a cluster that needs its stake would
-/// halt.
+/// After a crash the vote store may also hold a newer vote that was never signed. With that slot as `--last-vote`, the
+/// identity would never vote in it, and a cluster that needs its stake would halt.
 fn last_signed_vote(lab: &Lab) -> Result<Option<u64>, Failure> {
     let mut newest = None;
     for machine in [PRIMARY, SECONDARY] {
@@ -157,7 +156,7 @@ pub fn deaf(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// Pauses the owner during a takeover, and sends it `set-identity` as it resumes. It must not rely on its old term.
+/// Pauses the voting node during a takeover, and sends it `set-identity` as it resumes. Its old claim must not count.
 pub fn woken_by_set_identity(lab: &mut Lab) -> Result<Round, Failure> {
     let term = lab.cluster.status(PRIMARY)?.term;
     let since = unix_nanos();

@@ -25,10 +25,10 @@ use {
     },
 };
 
-/// A check of the pair after etcd's data was replaced. It gets the slot of the owner's last vote before that.
+/// A check of the pair after etcd's data was replaced. It gets the slot of the voting node's last vote before that.
 type PairCheck = fn(&mut Lab, Option<u64>) -> Result<Round, Failure>;
 
-/// The number of times that the simulated supervisor restarts the owner.
+/// The number of times that the simulated supervisor restarts the voting node.
 const RESTARTS: u32 = 3;
 const SILENT: Duration = Duration::from_secs(12);
 /// The time in which lockouts of 512 slots expire, with a margin for a busy machine.
@@ -130,7 +130,7 @@ pub fn wiped(lab: &mut Lab) -> Result<Round, Failure> {
     with_other_data(lab, |_| Ok(()), refuses_to_vote)
 }
 
-/// Wipes etcd's data, and restarts the owner after every exit, as `Restart=always` does. It must never vote.
+/// Wipes etcd's data, and restarts the voting node after every exit, as `Restart=always` does. It must never vote.
 pub fn wiped_restart_always(lab: &mut Lab) -> Result<Round, Failure> {
     extend_write_timeout(lab)?;
     with_other_data(

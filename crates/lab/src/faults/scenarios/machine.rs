@@ -20,14 +20,14 @@ use {
     },
 };
 
-/// Kills the owner, and lets the secondary take over.
+/// Kills the voting node, and lets the secondary take over.
 pub fn kill(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     lab.cluster.kill(PRIMARY);
     taken_over(lab, since)
 }
 
-/// Pauses the owner during a takeover. When it resumes, it must exit as fenced.
+/// Pauses the voting node while the standby takes over. When it resumes, it must notice that and exit.
 pub fn pause(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     lab.cluster.signal(PRIMARY, Signal::STOP);
@@ -68,7 +68,7 @@ fn skewed(lab: &mut Lab, offset: &str) -> Result<Round, Failure> {
     Ok(Round { ms: report.ms, ..Round::default() })
 }
 
-/// Fills the owner's disk, and lets the secondary take over.
+/// Fills the voting node's disk, and lets the secondary take over.
 pub fn disk_full(lab: &mut Lab) -> Result<Round, Failure> {
     lab.fill_disk()?;
     // The owner needs a moment to hit the full disk.

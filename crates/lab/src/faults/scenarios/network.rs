@@ -26,30 +26,30 @@ use {
 
 /// The `--etcd-write-timeout`, plus time for the process to exit.
 const WRITE_TIMEOUT_AND_END: Duration = Duration::from_secs(10);
-/// An owner claims a leader window up to four windows before it begins. This covers those, the claimed window itself,
-/// and one more for the slot in progress and the age of the status.
+/// How far ahead leader slots may be claimed: four leader windows of advance, the claimed window itself, and one more
+/// for the slot in progress and the age of the node's status.
 const CLAIMED_AHEAD_SLOTS: u64 = 6 * 4;
 
-/// Rejects the owner's packets to etcd. The owner must exit, and the secondary takes over.
+/// Rejects the voting node's packets to etcd. The voting node must exit, and the secondary takes over.
 pub fn etcd_refused(lab: &mut Lab) -> Result<Round, Failure> {
     lab.cut_from_etcd(PRIMARY, Cut::Refused)?;
     replace_owner_without_etcd(lab)
 }
 
-/// Silently drops the owner's packets to etcd. The owner must exit, and the secondary takes over.
+/// Silently drops the voting node's packets to etcd. The voting node must exit, and the secondary takes over.
 pub fn etcd_dropped(lab: &mut Lab) -> Result<Round, Failure> {
     lab.cut_from_etcd(PRIMARY, Cut::Dropped)?;
     replace_owner_without_etcd(lab)
 }
 
-/// Cuts only the direction from etcd to the owner, so a write may take effect without the owner learning of it.
+/// Drops only etcd's answers to the voting node, so a write may take effect without that node learning of it.
 pub fn etcd_answers_dropped(lab: &mut Lab) -> Result<Round, Failure> {
     let network = lab.network.as_ref().ok_or_else(|| Failure::failed("no network namespaces"))?;
     (0..usize::from(MEMBERS)).try_for_each(|member| network.cut_one_way(FIRST_MEMBER + member, PRIMARY))?;
     replace_owner_without_etcd(lab)
 }
 
-/// Lets the secondary take over from an owner that has just lost etcd, and checks what that owner still releases.
+/// Lets the secondary take over from a primary that has just lost etcd, and checks what the primary still sends.
 fn replace_owner_without_etcd(lab: &mut Lab) -> Result<Round, Failure> {
     // The admin socket must answer while the owner waits for the vote store.
     let asked = Instant::now();
@@ -76,7 +76,7 @@ fn replace_owner_without_etcd(lab: &mut Lab) -> Result<Round, Failure> {
     }
 }
 
-/// Cuts the owner off from etcd's leader. It must keep voting through another member.
+/// Cuts the voting node off from etcd's leader. It must keep voting through another member.
 pub fn one_member_dropped(lab: &mut Lab) -> Result<Round, Failure> {
     let leader = lab.etcd.leader()?;
     let since = unix_nanos();
@@ -103,7 +103,7 @@ pub fn nodes_cut(lab: &mut Lab) -> Result<Round, Failure> {
     Ok(round)
 }
 
-/// Cuts the owner off from all hosts, lets the secondary take over, and heals the network.
+/// Cuts the voting node off from all hosts, lets the secondary take over, and heals the network.
 pub fn isolated(lab: &mut Lab) -> Result<Round, Failure> {
     for other in [VOTER_A, VOTER_B, SECONDARY] {
         lab.cut(PRIMARY, other, Cut::Dropped)?;

@@ -25,7 +25,7 @@ use {
     },
 };
 
-/// A primary's claim may be this far behind the tip when it is made.
+/// The most slots that the primary may be behind the cluster's tip when it claims the identity.
 const BEHIND_MAX: u64 = 8;
 
 /// Hands over to the secondary while both machines are healthy.
@@ -35,7 +35,7 @@ pub fn planned(lab: &mut Lab) -> Result<Round, Failure> {
     Ok(round)
 }
 
-/// Hands over while the owner is producing a block.
+/// Hands over while the voting node is producing a block.
 pub fn mid_leader_slot(lab: &mut Lab) -> Result<Round, Failure> {
     let identity = lab.cluster.pair_identity.to_string();
     let rpc = lab.cluster.rpc(VOTER_A);
@@ -123,7 +123,7 @@ pub fn two_takeovers(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, owner, ms)
 }
 
-/// Restarts the owner, which must catch up before it claims again.
+/// Restarts the voting node, which must catch up before it claims the identity again.
 pub fn restart(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     lab.end(PRIMARY)?;
@@ -183,7 +183,7 @@ pub fn upgrade(lab: &mut Lab) -> Result<Round, Failure> {
     Ok(round)
 }
 
-/// Gives the owner an unstaked identity and then the staked one. It must step down without exiting.
+/// Gives the voting node an unstaked identity and then the staked one. It must step down without exiting.
 pub fn junk_identity(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     // Any other key will do; the faucet's is at hand.

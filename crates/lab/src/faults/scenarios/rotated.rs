@@ -33,7 +33,7 @@ const BEFORE_SLOTS: u64 = 6;
 /// The balance from which the new identity pays its vote fees.
 const LAMPORTS: u64 = 5_000_000_000;
 
-/// Pauses the owner from before its root shows the new identity until that identity votes. It must exit as fenced.
+/// Changes the vote account's identity, and pauses the old voter until the new one votes. The old one must exit.
 pub fn asleep(lab: &mut Lab) -> Result<Round, Failure> {
     let new = rotate(lab)?;
     wait_until_due(lab)?;
@@ -51,7 +51,7 @@ pub fn asleep(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, SECONDARY, ms)
 }
 
-/// Changes the identity while the owner runs. The owner releases when its root shows the change or it is asked to.
+/// Changes the vote account's identity. The running node releases the old one once that is rooted or it is asked to.
 pub fn awake(lab: &mut Lab) -> Result<Round, Failure> {
     rotate(lab)?;
     wait_until_due(lab)?;

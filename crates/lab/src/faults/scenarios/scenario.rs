@@ -25,11 +25,11 @@ pub struct Scenario {
 /// The downtime that a scenario aims for with etcd on loopback.
 #[derive(Clone, Copy)]
 pub enum Target {
-    /// The p50 and p99 of a handover in milliseconds, and the words that follow them.
+    /// The target p50 and p99 of a handover in milliseconds, and a text to print after them.
     Handover(u128, u128, &'static str),
-    /// The owner votes again within `RESUME_TIME_MAX`.
+    /// The voting node votes again within `RESUME_TIME_MAX`.
     Resumes,
-    /// A target that does not depend on the latency of the store.
+    /// A target that does not depend on the latency of the vote store.
     Text(&'static str),
 }
 
@@ -47,7 +47,7 @@ impl Target {
     }
 }
 
-/// A forced handover waits for the old owner's silence, and then takes as long as a planned one.
+/// The target for a forced handover: the wait for the old voting node's silence, plus a planned handover's time.
 pub const FORCED: Target = Target::Handover(625, 750, "");
 pub const PLANNED: Target = Target::Handover(25, 150, ", 0 slots missed");
 pub const RESUMES: Target = Target::Resumes;
@@ -63,6 +63,6 @@ pub enum Requirement {
     SmallDisk,
     /// A round takes about seven minutes, so the scenario runs only once.
     Minutes,
-    /// Each round needs a cluster so new that the chain does not show the owner's votes yet.
+    /// Each round needs a cluster so new that the chain does not show the voting node's votes yet.
     NewCluster,
 }

@@ -30,7 +30,7 @@ use {
 /// The size of a value that fills etcd. It must fit into one command-line argument.
 const FILLER_BYTES: u64 = 100_000;
 
-/// Kills etcd's leader. The owner must keep voting.
+/// Kills etcd's leader. The voting node must keep voting.
 pub fn leader_killed(lab: &mut Lab) -> Result<Round, Failure> {
     let leader = lab.etcd.leader()?;
     owner_survives(lab, |lab| {
@@ -39,7 +39,7 @@ pub fn leader_killed(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
-/// Kills an etcd follower. The owner must keep voting.
+/// Kills an etcd follower. The voting node must keep voting.
 pub fn member_killed(lab: &mut Lab) -> Result<Round, Failure> {
     let follower = (lab.etcd.leader()? + 1) % usize::from(MEMBERS);
     owner_survives(lab, |lab| {
@@ -48,7 +48,7 @@ pub fn member_killed(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
-/// Takes etcd's quorum away for less than the write timeout. The owner must resume voting.
+/// Takes etcd's quorum away for less than the write timeout. The voting node must resume voting.
 pub fn quorum_lost_short(lab: &mut Lab) -> Result<Round, Failure> {
     owner_survives(lab, |lab| {
         lab.etcd.kill(0);
@@ -59,7 +59,7 @@ pub fn quorum_lost_short(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
-/// Takes etcd's quorum away for longer than the write timeout. The owner must exit.
+/// Takes etcd's quorum away for longer than the write timeout. The voting node must exit.
 pub fn quorum_lost_long(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     let started = Instant::now();
@@ -75,7 +75,7 @@ pub fn quorum_lost_long(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// Raises etcd's NOSPACE alarm, and disarms it within the write timeout. The owner must resume voting.
+/// Raises etcd's NOSPACE alarm, and disarms it within the write timeout. The voting node must resume voting.
 pub fn no_space(lab: &mut Lab) -> Result<Round, Failure> {
     owner_survives(lab, |lab| {
         let pki = &lab.pki;
@@ -96,7 +96,7 @@ pub fn no_space(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
-/// Fills etcd past its quota. The owner's write may cross it, which etcd then applies but reports as failed.
+/// Fills etcd past its quota. The voting node's write may cross it, which etcd then applies but reports as failed.
 pub fn quota_crossed(lab: &mut Lab) -> Result<Round, Failure> {
     extend_write_timeout(lab)?;
     let size = database_bytes(lab)?;
@@ -132,7 +132,7 @@ fn database_bytes(lab: &Lab) -> Result<u64, Failure> {
     Ok(largest)
 }
 
-/// Compacts and defragments etcd. The owner must keep voting.
+/// Compacts and defragments etcd. The voting node must keep voting.
 pub fn compaction(lab: &mut Lab) -> Result<Round, Failure> {
     owner_survives(lab, |lab| compact(lab))
 }
@@ -167,7 +167,7 @@ fn owner_survives(lab: &mut Lab, fault: impl FnOnce(&mut Lab) -> Result<(), Fail
     lab.round(since, PRIMARY, ms)
 }
 
-/// Restarts the owner with a write timeout of two minutes, so that it survives while etcd's data is changed.
+/// Restarts the voting node with a write timeout of two minutes, so that it survives while etcd's data is changed.
 pub(super) fn extend_write_timeout(lab: &mut Lab) -> Result<(), Failure> {
     lab.end(PRIMARY)?;
     lab.cluster.nodes[PRIMARY].changes.insert("--etcd-write-timeout", Some("120000".to_owned()));
@@ -176,7 +176,6 @@ pub(super) fn extend_write_timeout(lab: &mut Lab) -> Result<(), Failure> {
     lab.wait_vote(PRIMARY, CATCH_UP)
 }
 
-/// Writes a binary value to etcd.
 fn put(lab: &Lab, key: &str, value: &[u8]) -> Result<(), Failure> {
     let mut command = lab.etcd.ctl_command(None, &["put", key]);
     command.stdin(Stdio::piped()).stdout(Stdio::null());

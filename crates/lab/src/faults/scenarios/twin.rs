@@ -1,4 +1,4 @@
-//! The scenarios with a twin: a process with the same keys and another vote store. It must be detected unfenced (I7).
+//! The scenarios with a twin: a process with the same keys and another vote store, so that no fence can stop it (I7).
 
 use {
     crate::{
@@ -24,15 +24,15 @@ use {
     tandem_status::NodeStatus,
 };
 
-/// The time for which a caught-up twin is watched for a claim. No timer delays a claim by more than 20 s.
+/// How long a caught-up duplicate node is watched for claiming the identity. No timer delays that beyond 20 s.
 const WATCH: Duration = Duration::from_secs(25);
 /// The time for which a voter may be locked out after a twin. Turbine goes to the twin's newer address, so the voter
 /// builds its own fork and votes on it up to the threshold depth of 8. That locks it for 2^8 slots, or about 103 s.
 const LOCKED_OUT: Duration = Duration::from_secs(180);
-/// The advice that a node must log when it detects a twin.
+/// The advice that a node must log when it detects another process with its identity.
 const REMEDY: &str = "find the other process and stop it";
 
-/// Starts a twin without `--tower-storage etcd`, so that it has its own file store. It must exit.
+/// Starts a second node with the same keys but without `--tower-storage etcd`, so with its own store. It must exit.
 pub fn file_store(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     let term = lab.cluster.status(PRIMARY)?.term;
@@ -47,12 +47,12 @@ pub fn file_store(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// Starts a twin that uses another etcd cluster. It must never become ACTIVE.
+/// Starts a second node with the same keys on another etcd cluster. It must never become ACTIVE.
 pub fn second_etcd(lab: &mut Lab) -> Result<Round, Failure> {
     with_second_etcd(lab, true)
 }
 
-/// Starts a twin on another etcd without `--adopt-chain-tower`, when the owner has voted for only a few seconds.
+/// Starts a node with the same keys on another etcd without `--adopt-chain-tower`, seconds after the first vote.
 pub fn young(lab: &mut Lab) -> Result<Round, Failure> {
     with_second_etcd(lab, false)
 }
@@ -122,7 +122,7 @@ pub fn second_folder(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// Restarts a node if it has exited, which must have been for a twin. Returns whether it was restarted.
+/// Restarts a node if it has exited, which must have been over a duplicate of its identity. Returns whether it had.
 fn start_if_ended(lab: &mut Lab, index: usize) -> Result<bool, Failure> {
     let process = lab.cluster.nodes[index].process.as_mut();
     let ended = process.is_none_or(|process| process.try_wait().is_some());
@@ -138,7 +138,7 @@ fn votes_again(lab: &mut Lab, index: usize) -> Result<(), Failure> {
     lab.wait_vote(index, LOCKED_OUT)
 }
 
-/// Adds `--adopt-chain-tower`. Without this second mistake, a twin's empty store is quarantined and never claimed.
+/// Adds `--adopt-chain-tower`, without which a duplicate node distrusts its empty vote store and never takes over.
 fn insisting(mut store: Vec<String>) -> Vec<String> {
     store.push("--adopt-chain-tower".to_owned());
     store
@@ -178,5 +178,5 @@ fn owner_goes_on(lab: &mut Lab, term: Option<u64>) -> Result<(), Failure> {
     (after == term).then_some(()).ok_or_else(|| Failure::failed(format!("term {term:?} became {after:?}")))
 }
 
-/// The offset of the second etcd's ports, which clears the client and peer ports of the first.
+/// The offset of the second etcd cluster's ports, which avoids the client and peer ports of the first.
 const PORTS_APART: u16 = 20;

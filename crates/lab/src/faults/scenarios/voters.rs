@@ -28,7 +28,7 @@ use {
     tandem_types::{Keypair, Signer},
 };
 
-/// The distance of the false vote: far beyond any plausible tip, but within the epochs with known stakes.
+/// How many slots ahead the bogus vote is: far beyond any plausible tip, but within the epochs with known stakes.
 const FAR_SLOTS: u64 = 2_000;
 
 /// Sends a small validator's vote for a far future slot. Both machines must still count as caught up.
