@@ -210,7 +210,7 @@ thread_local! {
 /// proto/h1/role.rs, Server::parse). The content length and type do so when they are repeated.
 const SLOW_PATH_HEADERS: [&str; 7] =
     ["connection", "transfer-encoding", "content-length", "content-type", "expect", "upgrade", "origin"];
-/// A larger request goes to the library, which knows whether the operator allows it.
+/// The largest request on the fast path. Larger ones go to hyper's handler, which applies the configured limit.
 const REQUEST_BYTES_MAX: usize = Limits::DEFAULT.request_bytes;
 const HEADERS_MAX: usize = 32;
 /// The size of a read, which equals hyper's initial buffer size.

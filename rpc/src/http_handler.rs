@@ -32,7 +32,7 @@ pub struct HttpHandler {
     operator: Option<Arc<OperatorAccess>>,
 }
 
-/// Holds the full API that a minimal site offers under a secret path, for commands such as `doctor`.
+/// The full RPC API that a server with the minimal API offers under a secret path, for commands such as `doctor`.
 struct OperatorAccess {
     path: String,
     handler: HttpHandler,
@@ -48,7 +48,7 @@ impl HttpHandler {
         Self { hub: RpcSubscriptions::new(context.clone()), methods: Arc::new(methods), context, stop, operator: None }
     }
 
-    /// Limits the site to agave's minimal API. Calls that are posted to `operator_path` still get every method.
+    /// Limits the server to agave's minimal API. Calls that are posted to `operator_path` still get every method.
     pub fn into_minimal(self, operator_path: String) -> Self {
         let operator = OperatorAccess { path: operator_path, handler: self.clone() };
         Self { methods: Arc::new(self.methods.minimal()), operator: Some(Arc::new(operator)), ..self }

@@ -15,7 +15,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// These are agave's values, except for the last two.
+    /// The default limits, which are agave's except for `notification_bytes` and `scan_bytes`.
     pub const DEFAULT: Self = Self {
         multiple_accounts: 100,
         request_bytes: 50 * 1024,

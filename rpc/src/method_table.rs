@@ -77,8 +77,8 @@ impl MethodTable {
         self.add(name, move |params, context| run(params, context).map(Work::Done), true);
     }
 
-    /// Adds a method that may read all accounts. Unless an index has few of them, it waits for its turn among the
-    /// scans. It ends with its client.
+    /// Adds a method that may scan all accounts. A call queues behind other scans unless a secondary index narrows it
+    /// to a few accounts, and is cancelled when its client disconnects.
     pub fn scan<T: Serialize + 'static>(
         &mut self,
         name: &'static str,
@@ -154,7 +154,7 @@ impl CallHandler for &MethodTable {
     }
 }
 
-/// These are the methods of agave's `rpc_minimal` (rpc/src/rpc.rs).
+/// The methods of agave's `rpc_minimal` (rpc/src/rpc.rs).
 const MINIMAL_METHODS: [&str; 12] = [
     "getBalance",
     "getBlockHeight",

@@ -11,7 +11,6 @@ use {
     std::future::Future,
 };
 
-/// A handler that executes JSON-RPC method calls.
 pub trait CallHandler {
     fn call(&mut self, method: &str, params: Params) -> impl Future<Output = Reply<Answer>> + Send;
 }
@@ -29,8 +28,8 @@ impl Answer {
     }
 }
 
-/// Holds the calls of a request that are not answered yet. A batch is answered in parts, each after the client has
-/// taken the one before, because 50 kB of calls can ask for gigabytes.
+/// The unanswered calls of a JSON-RPC request. A batch is answered in parts, each after the client has read the
+/// previous one, because 50 kB of calls can ask for gigabytes.
 pub struct Calls {
     left: std::vec::IntoIter<RequestItem>,
     is_batch: bool,
@@ -65,7 +64,7 @@ impl Calls {
         self.has_answered
     }
 
-    /// Answers calls until their responses fill a piece, and returns that part of the response.
+    /// Answers calls until their responses fill one output buffer, and returns that part of the response.
     pub async fn next_part(&mut self, callee: &mut (impl CallHandler + Send)) -> ResponseText {
         let mut part = ResponseText::default();
         while part.size() < PIECE_BYTES

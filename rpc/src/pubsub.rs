@@ -1,4 +1,4 @@
-//! Subscriptions. Clients who ask for the same share a channel, whose notifications are encoded once for all of them.
+//! WebSocket subscriptions. Clients with equal parameters share a channel, whose notifications are encoded once.
 
 mod connection;
 mod feed;
@@ -33,7 +33,7 @@ use {
     },
 };
 
-/// Holds all subscriptions of this node.
+/// All WebSocket subscriptions of this node.
 #[derive(Clone)]
 #[doc(alias("SubscriptionControl", "SubscriptionsTracker"))]
 pub struct RpcSubscriptions(Arc<Inner>);
@@ -45,7 +45,7 @@ struct Inner {
     routers: Mutex<HashMap<Topic, UnboundedSender<Change>>>,
     recent: Mutex<RecentNotifications>,
     subscription_count: Count,
-    /// The number of channels, including ended ones that a lagging router still holds.
+    /// The number of distinct subscriptions, including ended ones that a lagging notifier task still references.
     channel_count: Count,
 }
 
@@ -55,20 +55,20 @@ type Count = Arc<()>;
 struct Channel {
     id: u64,
     wanted: SubscriptionParams,
-    /// A channel without listeners has ended for good.
+    /// The connections that share this subscription. Once none is left, the subscription has ended for good.
     listeners: Mutex<Vec<Connection>>,
     has_ended: Notify,
     _counted: Count,
 }
 
 impl RpcSubscriptions {
-    /// Creates a hub without subscriptions.
+    /// Creates an empty set of subscriptions.
     pub fn new(context: Arc<Context>) -> Self {
         let (next_id, channels, routers, recent, subscription_count, channel_count) = Default::default();
         Self(Arc::new(Inner { context, next_id, channels, routers, recent, subscription_count, channel_count }))
     }
 
-    /// Sends `line` what happens from now on, and returns the subscription's id. Returns `None` at the node's limit.
+    /// Subscribes `connection` and returns the subscription's id, or `None` at the node's subscription limit.
     fn subscribe(&self, wanted: SubscriptionParams, connection: &Connection) -> Option<u64> {
         let Inner { context, subscription_count, channel_count, .. } = &*self.0;
         let limit = context.limits.subscriptions;
@@ -113,7 +113,7 @@ impl RpcSubscriptions {
         }
     }
 
-    /// Ends a channel, and returns the listeners that it still had.
+    /// Ends a shared subscription, and returns the connections that were still subscribed.
     fn end(&self, channel: &Arc<Channel>) -> Vec<Connection> {
         let listeners = std::mem::take(&mut *lock(&channel.listeners));
         let mut channels = lock(&self.0.channels);
@@ -129,7 +129,7 @@ impl RpcSubscriptions {
         listeners
     }
 
-    /// Closes the connections of a channel that has missed something. A gap that they do not know of would be worse.
+    /// Disconnects a channel's subscribers after a missed notification, because a silent gap would be worse.
     fn disconnect(&self, channel: &Arc<Channel>) {
         self.end(channel).iter().for_each(Connection::cut_off);
     }
@@ -157,7 +157,7 @@ impl RpcSubscriptions {
         }
     }
 
-    /// Works like `publish` on all threads of the runtime, because thousands of clients may follow the slots.
+    /// Notifies a channel's subscribers from all runtime threads, because thousands may subscribe to slots.
     async fn publish_in_parallel(&self, channel: &Channel, result: impl Serialize) {
         let Some(batch) = self.encode(channel, &mut [result].into_iter(), false) else { return };
         let listeners = lock(&channel.listeners).clone();
@@ -193,7 +193,7 @@ impl RpcSubscriptions {
 }
 
 impl Channel {
-    /// Returns false if the channel has ended.
+    /// Adds a connection to this shared subscription. Returns false if the subscription has ended.
     fn join(&self, connection: &Connection) -> bool {
         let mut listeners = lock(&self.listeners);
         if listeners.is_empty() {
@@ -223,7 +223,7 @@ struct Params<T> {
     subscription: u64,
 }
 
-/// Owns the latest notifications. Connections hold only weak references, so all queues together have a limit in bytes.
+/// The latest encoded notifications. Connections queue only weak references, so one byte limit covers all queues.
 #[derive(Default)]
 struct RecentNotifications {
     writes: VecDeque<Arc<Bytes>>,

@@ -11,39 +11,39 @@ use {
     tokio::sync::{OwnedSemaphorePermit, Semaphore},
 };
 
-/// Counts the bytes of the responses that wait. Clones share the count.
+/// The memory budget for responses that clients have not read yet. Clones share it.
 #[derive(Clone)]
 pub struct ResponseMemory {
     room: Arc<Semaphore>,
-    /// Counts what a response has beyond `LARGE_BYTES`.
+    /// The memory budget for the part of each response that exceeds `LARGE_BYTES`.
     room_for_large: Arc<Semaphore>,
 }
 
 impl ResponseMemory {
-    /// Lets waiting responses take `bytes_max` together.
+    /// Creates a budget of `bytes_max` for all responses that clients have not read yet.
     pub fn new(bytes_max: usize) -> Self {
         let room = Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS)));
         Self { room_for_large: room.clone(), room }
     }
 
-    /// Lets a large response continue in `other`. One call may ask for more than this whole memory, and must neither
-    /// fail for that nor keep ordinary calls from being answered.
+    /// Charges the excess of large responses to the budget `other`. One call may ask for more than this whole budget,
+    /// and must neither fail for that nor keep ordinary calls from being answered.
     pub fn with_overflow(self, other: &Self) -> Self {
         Self { room_for_large: other.room.clone(), ..self }
     }
 
-    /// Refuses a response that is sure not to fit, before it is encoded.
+    /// Fails if a response of `bytes` cannot fit the memory budget, so that it need not be encoded.
     pub fn ensure_room(&self, bytes: usize) -> Reply<()> {
         let room = self.room_for_large.available_permits() + LARGE_BYTES + PIECE_BYTES;
         if bytes > room { Err(internal(FULL)) } else { Ok(()) }
     }
 }
 
-/// Holds the text of a response in pieces, so that it is never copied, and each piece is freed once it is sent.
+/// The text of a response, kept in pieces so that it is never copied and each piece is freed once it is sent.
 #[derive(Default)]
 pub struct ResponseText {
     pieces: Vec<Bytes>,
-    /// The last piece does not count against the limit, so a small response is never refused.
+    /// The response's last buffer. It is exempt from the memory limit, so a small response is never refused.
     last: Vec<u8>,
 }
 
@@ -53,12 +53,12 @@ impl ResponseText {
         self.pieces.iter().map(Bytes::len).sum::<usize>() + self.last.len()
     }
 
-    /// Adds a few bytes, whatever the limit says.
+    /// Appends a few bytes to the response without checking the memory limit.
     pub fn push(&mut self, bytes: &[u8]) {
         self.last.extend_from_slice(bytes);
     }
 
-    /// Adds another text without copying its pieces.
+    /// Appends another response text without copying its buffers.
     pub fn append(&mut self, mut other: Self) {
         if !other.pieces.is_empty() {
             self.pieces.push(take(&mut self.last).into());
@@ -74,7 +74,7 @@ impl ResponseText {
         Writer { text: self, memory, pieces_max }
     }
 
-    /// Returns the pieces in their order. None is empty.
+    /// Returns the response's buffers in order. None of them is empty.
     pub fn into_pieces(self) -> impl Iterator<Item = Bytes> + Send {
         self.pieces.into_iter().chain([self.last.into()]).filter(|piece: &Bytes| !piece.is_empty())
     }

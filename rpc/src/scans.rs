@@ -29,12 +29,12 @@ pub struct Scans {
     bytes_max: usize,
     held: AtomicUsize,
     turns: Arc<Semaphore>,
-    /// The responses of scans are far larger than others, and must not keep those from being answered.
+    /// A separate memory budget for scan responses, which are large and must not crowd out other responses.
     pub(crate) responses: ResponseMemory,
 }
 
 impl Scans {
-    /// The results of all running scans together may take `bytes_max`.
+    /// Creates the scan limits, with `bytes_max` of memory for the results of all running scans together.
     pub fn new(bytes_max: usize) -> Self {
         let responses = ResponseMemory::new(LARGE_RESPONSE_BYTES_MIN.max(3 * bytes_max));
         Self { bytes_max, held: AtomicUsize::new(0), turns: Arc::new(Semaphore::new(SCANS_RUNNING_MAX)), responses }
@@ -46,8 +46,8 @@ impl Scans {
     }
 }
 
-/// Runs `work` on a blocking thread: at once if an index has few accounts for it, and otherwise when it has a turn. The
-/// server drops this future when the client disconnects, which cancels the scan.
+/// Runs an account scan on a blocking thread. It queues behind other scans unless a secondary index narrows it to a few
+/// accounts. The server drops this future when the client disconnects, which cancels the scan.
 pub(crate) async fn run<T: Send + 'static>(
     context: Arc<Context>,
     work: impl Fn(&Context, &Scan<'_>) -> Reply<T> + Send + Sync + 'static,
@@ -83,9 +83,9 @@ impl Drop for Client {
 
 pub struct ScannedAccount {
     pub key: Pubkey,
-    /// The account's data is cut to the request's `dataSlice`, if there is one.
+    /// The account, with its data cut to the request's `dataSlice` if there is one.
     pub account: AccountSharedData,
-    /// The length of the account's data before it was cut.
+    /// The full length of the account's data, before `dataSlice` was applied.
     pub space: u64,
 }
 
@@ -135,7 +135,7 @@ impl Scan<'_> {
         Ok(found)
     }
 
-    /// Refuses a response of `bytes` that is sure not to fit.
+    /// Fails if a response of `bytes` cannot fit the memory budget for scan responses.
     pub fn ensure_room(&self, bytes: usize) -> Reply<()> {
         self.all.responses.ensure_room(bytes)
     }
@@ -159,8 +159,8 @@ impl Drop for Scan<'_> {
 
 const ACCOUNT_OVERHEAD_BYTES: usize = 128;
 const FEW_CANDIDATES: usize = 1_000;
-/// `getMultipleAccounts` may ask for 100 accounts of 10 MiB, which take 1,334 MiB in base64. The accounts that scans
-/// find take up to three times their size as JSON.
+/// The smallest memory budget for large responses. `getMultipleAccounts` may ask for 100 accounts of 10 MiB, which take
+/// 1,334 MiB in base64. Scan results take up to three times their size as JSON.
 const LARGE_RESPONSE_BYTES_MIN: usize = 1_400 << 20;
 
 #[cfg(test)]

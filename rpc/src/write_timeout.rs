@@ -13,15 +13,15 @@ use {
     },
 };
 
-/// Fails a write that has to wait, unless the client takes all of it, or `PROGRESS_BYTES`, within `TIMEOUT`.
+/// A stream whose blocked write fails unless the client reads all of it, or `PROGRESS_BYTES`, within `TIMEOUT`.
 pub struct WriteTimeout<S> {
     stream: S,
-    /// Holds the deadline, and the bytes that were written since it was set.
+    /// The deadline of a blocked write, and the number of bytes written since it was set.
     blocked: Option<(Pin<Box<Sleep>>, usize)>,
 }
 
 impl<S> WriteTimeout<S> {
-    /// Wraps a connection.
+    /// Wraps a connection so that its writes time out if the client stops reading.
     pub fn new(stream: S) -> Self {
         Self { stream, blocked: None }
     }

@@ -45,7 +45,6 @@ pub enum Violation {
     RefreshTower(Slot),
 }
 
-/// Formats an optional slot for error messages.
 pub(crate) fn slot_or_none(slot: Option<Slot>) -> String {
     slot.map_or_else(|| "no slot".to_owned(), |slot| format!("slot {slot}"))
 }

@@ -32,7 +32,7 @@ pub struct TowerVoteDecision {
     /// The bank hash of the block voted for.
     pub hash: Hash,
     pub block_id: Hash,
-    /// The tower with this vote in it.
+    /// The tower after this vote is applied.
     pub tower: Tower,
     pub timestamp: Option<UnixTimestamp>,
     pub recent_blockhash: Hash,

@@ -7,7 +7,7 @@ use {
     thiserror::Error,
 };
 
-/// An error of a vote store operation other than a claim or the recording of a vote.
+/// An error of a vote store operation other than claiming the identity or recording a vote.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum StoreError {
     #[error("{store} did not answer in time: {source}")]
@@ -37,14 +37,14 @@ pub enum RecoverError {
 
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum ClaimError {
-    /// The owner changed since it was read: nothing was claimed.
+    /// The identity's owner has changed since the vote store was read, so the identity was not claimed.
     #[error("the owner changed while it was being claimed")]
     Refused(Box<StoreSnapshot>),
     #[error("the store has no record of the votes of {identity}, and one is required; nothing was claimed")]
     TowerMissing { identity: Pubkey },
     #[error("{}", tandem_role::machine::SEALED)]
     Sealed,
-    /// The claim did not happen.
+    /// The vote store was unavailable, so the identity was not claimed.
     #[error("{store} did not take the claim in time: {source}")]
     Unavailable {
         store: String,
@@ -61,7 +61,8 @@ pub enum ClaimError {
     Quarantined { store: String, reason: String },
 }
 
-/// The reason why a vote or leader slot was not recorded. `Fenced`, `StoreLost` and `Quarantined` end the term.
+/// The reason why a vote or leader slot was not recorded. After `Fenced`, `StoreLost` and `Quarantined`, this process
+/// no longer owns the identity.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum RecordError {
     #[error("this machine does not own the identity: {why}")]
@@ -84,7 +85,7 @@ pub enum RecordError {
     NoKey { identity: Pubkey },
     #[error("leader slot {slot} is not above the watermark {watermark}: it may have been used already")]
     SlotNotAboveWatermark { slot: Slot, watermark: Slot },
-    /// Another process owns the identity. `successor` is its record if its claim was a planned handover.
+    /// Another process owns the identity. `successor` is its owner record if it took over in a planned handover.
     #[error("the identity was taken: {by}")]
     Fenced { by: String, successor: Option<Box<OwnerRecord>> },
     #[error("{store} did not take the record within the write timeout{}: {source}", if *.unresolved { ", and it may have happened" } else { "" })]

@@ -1,5 +1,5 @@
-//! Defines the last-seen state of a store, which is saved beside the ledger. With it, even a new process detects a
-//! store that was restored or replaced (I6).
+//! Defines the newest state that this machine has seen in the vote store. It is saved beside the ledger, so that even a
+//! new process detects a store that was restored or replaced (invariant I6).
 //!
 //! The numbers are lower bounds. Losing the newest ones only weakens the check, so they need not be durable with each
 //! vote. A quarantine must be durable, because only an operator may end it, and not a restart.
@@ -18,17 +18,17 @@ pub struct LastSeen {
     pub term: Term,
     pub newest_vote: Option<Slot>,
     pub highest_watermark: Option<Slot>,
-    /// The reason why the store is not trusted, if it is quarantined.
+    /// The reason why the vote store is not trusted, if it is quarantined.
     #[serde(default)]
     pub quarantine: Option<String>,
     /// The slot by which, according to an operator, the lockouts of all lost votes have expired. No vote is cast up to
     /// it, and the on-chain tower may replace a missing one.
     #[serde(default)]
     pub accepted: Option<Slot>,
-    /// The hard fork slot in the keys of the chain that the slots above belong to.
+    /// The hard fork slot in the vote store keys under which the last-seen vote and leader slot were stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fork: Option<Slot>,
-    /// The shred version in those keys, which only a second restart at one slot has.
+    /// The shred version in the vote store's keys, which have one only after a second cluster restart at one slot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shred_version: Option<u16>,
 }
@@ -38,13 +38,13 @@ impl LastSeen {
         ChainKey { fork: self.fork, shred_version: self.shred_version }
     }
 
-    /// Returns the part that stays valid after a move to another store: the newest vote and leader slot.
+    /// Returns the last-seen state that stays valid in another vote store: the newest vote and leader slot.
     pub fn of_another_store(&self) -> Self {
         let Self { newest_vote, highest_watermark, fork, shred_version, .. } = *self;
         Self { newest_vote, highest_watermark, fork, shred_version, ..Self::default() }
     }
 
-    /// Serializes the state as JSON.
+    /// Serializes the vote store's last-seen state as JSON.
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("invariant: numbers and a text always encode")
     }

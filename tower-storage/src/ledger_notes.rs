@@ -1,4 +1,4 @@
-//! Defines the files in which a validator tells later runs and tools which store and which chain it uses.
+//! Defines files in the ledger folder that tell later runs and tools which vote store and hard fork a validator uses.
 
 use {
     crate::store::ChainFork,
@@ -12,17 +12,17 @@ use {
     tandem_types::{Hash, Pubkey},
 };
 
-/// The kind of store, `file` or `etcd`, that each identity was last used with in a ledger folder.
+/// The kind of vote store, `file` or `etcd`, that each identity was last used with in a ledger folder.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LastStores(pub BTreeMap<String, String>);
 
 impl LastStores {
-    /// Returns the path of the file.
+    /// Returns the path of the file that lists each identity's last kind of vote store.
     pub fn path(ledger: &Path) -> PathBuf {
         ledger.join("tower-storage")
     }
 
-    /// Reads the file, which may be missing. Lines that do not begin with an identity are skipped.
+    /// Reads each identity's last kind of vote store. Tolerates a missing file and lines without an identity.
     pub fn read(ledger: &Path) -> io::Result<Self> {
         let text = match fs::read_to_string(Self::path(ledger)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
@@ -36,37 +36,37 @@ impl LastStores {
         Ok(Self(text.lines().filter_map(line).collect()))
     }
 
-    /// Returns whether the identity was last used with etcd. A kind that this version does not know counts too.
+    /// Returns whether the identity was last used with etcd, or with a kind of vote store unknown to this version.
     pub fn is_shared(&self, identity: &Pubkey) -> bool {
         self.0.get(&identity.to_string()).is_some_and(|kind| kind != "file")
     }
 
-    /// Returns the contents of the file.
+    /// Serializes each identity's last kind of vote store, one per line.
     pub fn encode(&self) -> String {
         self.0.iter().map(|(identity, kind)| format!("{identity} {kind}\n")).collect()
     }
 }
 
-/// Describes the latest run of a validator in a ledger folder. The validator locks the file for as long as it runs.
+/// The content of the file that describes a ledger folder's latest validator process, which locks it while running.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LastRun {
     /// The genesis hash in base58.
     pub genesis_hash: String,
     pub chain: ChainFork,
-    /// The folder of the file store, if `--tower` named one.
+    /// The folder of the file-based vote store, if `--tower` named one.
     pub store_folder: Option<String>,
-    /// The validator that wrote the file is still running.
+    /// Whether the validator that last used this ledger folder is still running.
     #[serde(skip)]
     pub is_running: bool,
 }
 
 impl LastRun {
-    /// Returns the path of the file.
+    /// Returns the path of the file that describes the ledger folder's latest validator run.
     pub fn path(ledger: &Path) -> PathBuf {
         ledger.join("vote-chain.json")
     }
 
-    /// Reads the file. Returns `None` if it is missing or describes another cluster.
+    /// Reads the description of the latest validator run. Returns `None` if it is missing or of another cluster.
     pub fn read(ledger: &Path, genesis_hash: &Hash) -> io::Result<Option<Self>> {
         let file = match File::open(Self::path(ledger)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -77,7 +77,7 @@ impl LastRun {
         Ok(Some(Self { is_running, ..run }).filter(|run| run.genesis_hash == genesis_hash.to_string()))
     }
 
-    /// Returns the contents of the file.
+    /// Serializes the description of this validator run.
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("invariant: numbers and strings always encode")
     }

@@ -73,12 +73,11 @@ use {
     tandem_types::{Hash, InstanceId, Pubkey, Slot, Term, UnixMillis},
 };
 
-/// The settings for opening the vote store of one identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VoteStoreConfig {
     pub genesis_hash: Hash,
     pub identity: Pubkey,
-    /// The vote account, whose record is part of the fence. Read-only tools need none.
+    /// The vote account, whose record keeps two identities from voting for it at once. Read-only tools need none.
     pub vote_account: Option<Pubkey>,
     pub instance: InstanceId,
     pub limits: Limits,
@@ -86,7 +85,7 @@ pub struct VoteStoreConfig {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// The time limit for one transaction.
+    /// The time limit for one transaction of the key-value store.
     pub call_deadline: Duration,
     /// The time limit for an operation with all its retries (`--etcd-write-timeout`).
     pub write_timeout: Duration,
@@ -99,7 +98,7 @@ pub struct VoteStore {
     keys: Keys,
     identity: Pubkey,
     vote_account: Pubkey,
-    /// Whether the vote account must still be read from the owner record.
+    /// Whether the vote account's address was not given, and must still be read from the identity's owner record.
     finds_account: bool,
     chain: forks::Selection,
     instance: InstanceId,
@@ -112,10 +111,10 @@ pub struct VoteStore {
     quarantine: Option<String>,
     /// The slot up to which an operator has accepted the loss of votes.
     accepted: Option<Slot>,
-    /// The latest read of the store, on which a claim is based.
+    /// The latest read of the vote store, on which the next claim of the identity is based.
     seen: Option<ClaimBasis>,
     owned_term: Result<OwnedTerm, String>,
-    /// Holds the term that a planned handover has ended, until its audit entry is completed.
+    /// Our ownership term that a planned handover has ended, kept until its audit log entry is completed.
     handed_over: Option<OwnedTerm>,
     /// The time at which the last operation timed out, if it did.
     gave_up_at: Option<Duration>,
@@ -127,18 +126,18 @@ struct OwnedTerm {
     owner: OwnerRecord,
     log: LogRecord,
     tower: Option<StoredTower>,
-    /// The tower that the first vote is checked against while the store has none.
+    /// The tower that the first vote is checked against while the vote store has none.
     base: Tower,
     /// The Alpenglow vote history, once it is opened.
     votes: Option<votes::Votes>,
-    /// The vote history as the claim has read it, until it is used.
+    /// The vote history that was read while claiming the identity, kept until its first use.
     history_at_claim: Option<protocol::HistoryView>,
     leader_slots: LeaderSlots,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClaimRequest {
-    /// The revision at which the owner record was read. The claim fails if it has changed.
+    /// The revision at which the identity's owner record was read. Claiming the identity fails if it has changed.
     pub owner_revision: Revision,
     pub term_seen: Term,
     pub previous_host: Option<String>,
@@ -163,7 +162,7 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Summarizes the claim for the role machine.
+    /// Summarizes this claim of the identity for the failover state machine.
     pub fn facts(&self) -> ClaimFacts {
         ClaimFacts {
             term: self.term,
@@ -206,24 +205,24 @@ impl VoteStore {
         }
     }
 
-    /// Mirrors agave 2.3's keys and obeys their fence (`--etcd-mirror-agave-keys`). Call it before the first read.
+    /// Also uses agave 2.3's etcd tower key and instance lock (`--etcd-mirror-agave-keys`). Call it before any read.
     pub fn mirror_agave(mut self) -> Self {
         self.keys = self.keys.mirror_agave(&self.identity);
         self
     }
 
-    /// Uses the vote account of the identity's last claim if none was given. Tools call it before the first read.
+    /// Defaults the vote account to the one in the identity's owner record. Tools call this before the first read.
     pub fn find_account(mut self) -> Self {
         self.finds_account = self.keys.account().is_none();
         self
     }
 
-    /// Returns the store's name for messages.
+    /// Returns the vote store's name for messages.
     pub fn describe(&self) -> String {
         self.kv.describe()
     }
 
-    /// Returns the store's last-seen state, which is saved beside the ledger for the next run.
+    /// Returns the vote store's last-seen state, which is saved beside the ledger for the next run.
     pub fn known(&self) -> LastSeen {
         LastSeen {
             store_id: self.seen_revision.store_id,
@@ -238,7 +237,7 @@ impl VoteStore {
         }
     }
 
-    /// Merges the last-seen state of earlier runs, so that a store that shows less is quarantined (I6).
+    /// Merges what earlier runs saw in the vote store, so that a rolled-back store is quarantined (invariant I6).
     pub fn remember(&mut self, known: &LastSeen) {
         self.seen_revision.store_id = known.store_id.or(self.seen_revision.store_id);
         self.seen_revision.revision = self.seen_revision.revision.max(known.revision);
@@ -250,7 +249,7 @@ impl VoteStore {
         self.keys = self.keys.clone().of_chain(known.chain());
     }
 
-    /// Returns the reason why the store is not trusted, if it is quarantined.
+    /// Returns the reason why the vote store is not trusted, if it is quarantined.
     pub fn quarantine(&self) -> Option<&str> {
         self.quarantine.as_deref()
     }
@@ -265,19 +264,19 @@ impl VoteStore {
         self.owned_term.as_ref().ok()?.tower.as_ref()
     }
 
-    /// Returns the highest leader slot that this owner cannot claim any more.
+    /// Returns the leader slot watermark. This process can reserve only later slots for block production.
     pub fn watermark(&self) -> Option<Slot> {
         self.owned_term.as_ref().ok()?.leader_slots.highest()
     }
 
-    /// Reads all of the identity's records, and quarantines the store if they are damaged or have gone back.
+    /// Reads all of the identity's records, and quarantines the vote store if they are damaged or were rolled back.
     pub fn read(&mut self) -> Result<StoreSnapshot, StoreError> {
         self.trusted()?;
         let view = self.read_all()?;
         self.snapshot(view).map_err(|reason| self.distrust(reason))
     }
 
-    /// Reads the terms' audit entries, oldest first.
+    /// Reads the audit log of the identity's owners, oldest first.
     pub fn history(&mut self) -> Result<Vec<LogRecord>, StoreError> {
         self.drive(ReadLogs::new(&self.keys)).map_err(|ended| self.store_error(ended))
     }
@@ -384,8 +383,8 @@ impl VoteStore {
         Ok(Claim { term: fence.term, tower, window, votes, heartbeat_writer })
     }
 
-    /// Writes the newer tower to both our key and agave's before the claim counts, so that agave cannot load an older
-    /// one. They differ after votes by agave, or by Tandem without mirroring.
+    /// Writes the newer tower to both our etcd key and agave's while claiming the identity, so that agave cannot load
+    /// an older one. The two differ after votes by agave, or by Tandem without mirroring.
     fn sync_tower_keys(&mut self, tower: &StoredTower) -> Result<(), ClaimError> {
         let Ok(owned_term) = &mut self.owned_term else { return Ok(()) };
         let write = RecordTowerVote::new(&self.keys, &owned_term.held, tower.bytes().to_vec());
@@ -403,7 +402,7 @@ impl VoteStore {
         }
     }
 
-    /// Sets the on-chain tower that the first vote is checked against, if the store has no tower.
+    /// Sets the on-chain tower that the first vote is checked against, if the vote store has no tower.
     pub fn adopt_chain_tower(&mut self, base: Tower) -> Result<(), RecordError> {
         well_formed(&base)?;
         let owned_term = self.owned_term_mut()?;
@@ -413,7 +412,7 @@ impl VoteStore {
         Ok(())
     }
 
-    /// Puts the tower of agave's tower file into the store, unless a newer one is there.
+    /// Stores a tower from agave's tower file. Returns false, without writing, if the stored one is at least as new.
     pub fn import(&mut self, tower: StoredTower) -> Result<bool, RecordError> {
         let owned_term = self.owned_term()?;
         if owned_term.tower.as_ref().is_some_and(|present| present.last_slot() >= tower.last_slot()) {
@@ -428,7 +427,7 @@ impl VoteStore {
         Ok(true)
     }
 
-    /// Asks the owner at `owner_revision` to release. Returns the store's new state if the owner has changed.
+    /// Asks the identity's owner to release it. Returns a new snapshot if the owner changed since `owner_revision`.
     pub fn write_intent(
         &mut self,
         owner_revision: Revision,
@@ -453,7 +452,7 @@ impl VoteStore {
         self.owned_term.as_mut().map_err(|why| RecordError::NotOwner { why: why.clone() })
     }
 
-    /// Decodes a read and compares it with the last-seen state (I6). An error says why the store cannot be trusted.
+    /// Decodes a read of the vote store. Fails with the reason if it is damaged or was rolled back (invariant I6).
     fn snapshot(&mut self, view: StoreView) -> Result<StoreSnapshot, String> {
         let owner_revision = view.owner_revision();
         let seen = self.basis_from(&view)?;

@@ -31,7 +31,7 @@ pub enum Network {
     ReplyLost,
     /// The transaction is held back until the test delivers it.
     Late,
-    /// The transaction crosses the quota. It is applied with an unknown outcome, and all later writes fail.
+    /// The transaction exceeds etcd's space quota. It is applied with an unknown outcome, and all later writes fail.
     NoSpace,
 }
 

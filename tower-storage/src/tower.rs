@@ -21,7 +21,6 @@ pub trait TowerSigner {
     fn sign_tower(&self, tower: &SavedTower) -> Option<Signature>;
 }
 
-/// The newest vote of a tower.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LastVote {
     pub slot: Slot,
@@ -31,7 +30,7 @@ pub struct LastVote {
     pub timestamp: Option<UnixTimestamp>,
 }
 
-/// A tower whose signature, identity and form were checked.
+/// A tower whose signature, identity and structure were verified.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[doc(alias = "SavedTowerVersions")]
 pub struct StoredTower {

@@ -8,7 +8,6 @@ use {
     thiserror::Error,
 };
 
-/// The result of comparing two towers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TowerRelation {
     Same,

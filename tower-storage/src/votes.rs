@@ -1,4 +1,4 @@
-//! Holds a vote account's Alpenglow votes for each slot that is still open.
+//! Keeps a vote account's Alpenglow votes for each slot in which it may still vote.
 
 mod check;
 
@@ -18,7 +18,7 @@ pub struct VoteDecision {
     pub identity: Pubkey,
     pub vote_account: Pubkey,
     pub votes: Vec<ProposedVote>,
-    /// Slots up to this one need no vote any more. It never goes down.
+    /// The voter's root, up to which no slot needs a vote any more. It never decreases.
     pub root: Slot,
 }
 
@@ -46,13 +46,13 @@ impl HistoryWindows {
         window.and_then(|window| window.0.get(&slot)).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the votes of all open slots, and of the last closed one, on which the next vote may depend.
+    /// Returns the votes of all slots that may still get votes, and of the slot before, on which the next may depend.
     pub fn open(&self) -> impl Iterator<Item = Vote> {
         let slots = self.windows.values().flat_map(|window| &window.0);
         slots.filter(|(slot, _)| **slot >= self.closed).flat_map(|(_, votes)| votes.iter().copied())
     }
 
-    /// Checks and adds votes, and returns the changed windows. A repeated vote is allowed and changes nothing.
+    /// Checks and adds votes, and returns the changed leader windows. A repeated vote is allowed and changes nothing.
     pub fn cast(&mut self, votes: &[ProposedVote]) -> Result<BTreeSet<u64>, VoteViolation> {
         let mut changed = BTreeSet::new();
         for cast in votes {
@@ -86,8 +86,8 @@ impl HistoryWindows {
         Ok(changed)
     }
 
-    /// Closes the slots up to `root`. Removes some of the windows below it, but none in `keep`, and returns their
-    /// numbers so that the store deletes them too.
+    /// Forbids new votes up to `root`. Drops the votes of some leader windows below it, but of none in `keep`, and
+    /// returns those windows' indexes so that the vote store deletes them too.
     pub fn close(&mut self, root: Slot, keep: &BTreeSet<u64>) -> Vec<u64> {
         self.closed = self.closed.max(root);
         // The last closed slot's votes determine what is allowed in the next, and may be sent again.
@@ -99,5 +99,5 @@ impl HistoryWindows {
     }
 }
 
-/// The most windows that one write deletes. It keeps writes small, and two votes in each slot soon clear a backlog.
+/// The most old leader windows that one write deletes. Writes stay small, and two per slot soon clear a backlog.
 const CLOSED_AT_ONCE_MAX: usize = 8;

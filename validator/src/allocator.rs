@@ -23,7 +23,7 @@ pub fn return_memory_regularly() {
     }
 }
 
-/// Returns whether jemalloc has purged its arenas, for all of which the number 4096 stands.
+/// Purges all jemalloc arenas (index 4096 means all), and returns whether that succeeded.
 fn purge() -> bool {
     // SAFETY: the name is a C string, and this command neither reads nor writes a value.
     unsafe { tikv_jemalloc_sys::mallctl(c"arena.4096.purge".as_ptr(), null_mut(), null_mut(), null_mut(), 0) == 0 }

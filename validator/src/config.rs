@@ -257,7 +257,7 @@ fn on_loss(wanted: OnLoss) -> tandem_role::OnLoss {
 }
 
 /// Returns this node's name, `machine:ledger`. A ledger folder has one process at a time, so names collide only if two
-/// machines share a host name and a path. The store's random instance ids distinguish even those.
+/// machines share a host name and a path. The vote store's random instance ids distinguish even those.
 fn host_name(ledger: &Path) -> String {
     format!("{}:{}", machine_name(), ledger.display())
 }

@@ -19,7 +19,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// This slot is in the middle of an epoch, and two epoch boundaries follow.
+/// The slot of the snapshot that replay starts from. It is mid-epoch, and two epoch boundaries follow.
 const FROM: Slot = 220;
 
 #[test]

@@ -1,4 +1,4 @@
-//! The step that follows each event: follow the cluster's root, update the reset block, and decide at most one vote.
+//! The step after each voter event: follow the cluster's root, update the reset block, and decide at most one vote.
 
 use {
     crate::{

@@ -14,7 +14,6 @@ pub struct ClockReadings {
     pub wall: UnixMillis,
 }
 
-/// The vote account and identity that the state machine votes for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Config {
     pub vote_account: Pubkey,
@@ -34,7 +33,7 @@ pub enum Event {
     DuplicateSlot(Slot),
     /// This block is duplicate-confirmed according to a source other than votes, such as ancestor hashes repair.
     DuplicateConfirmed(BlockKey),
-    /// The vote store has durably recorded this vote under our term, so it enters the tower.
+    /// The vote store has durably recorded this vote while we own the identity, so it enters the tower.
     Recorded { id: DecisionId },
     /// The vote store has not recorded this vote and never will, so it is discarded.
     Refused { id: DecisionId },
@@ -46,7 +45,7 @@ pub enum Event {
     Timer,
 }
 
-/// The tower that a new owner loads from the vote store.
+/// The tower that a machine loads from the vote store when it takes over the identity.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AdoptedTower {
     pub tower: TowerState,
@@ -56,8 +55,8 @@ pub struct AdoptedTower {
     /// The slots of `tower` that are in our root bank's `SlotHistory` sysvar. The fork tree starts at the root, so
     /// without them an old vote on the rooted chain would look like a vote on another fork.
     pub rooted: Vec<Slot>,
-    /// The slot up to which a tower that was rebuilt from the chain may lack unlanded votes of ours. The new owner has
-    /// waited for their lockouts to expire, so seeing such a vote causes no quarantine.
+    /// The slot up to which a tower that was rebuilt from the chain may lack unlanded votes of ours. This node has
+    /// waited for their lockouts to expire, so seeing such a vote does not stop it from voting.
     pub outlived: Option<Slot>,
 }
 
@@ -68,7 +67,6 @@ pub struct LastVote {
     pub timestamp: Option<UnixTimestamp>,
 }
 
-/// The slot and timestamp of a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VoteTime {
     pub slot: Slot,

@@ -31,7 +31,7 @@ pub struct Voter {
     pub(crate) next_id: DecisionId,
     own_gossip: Option<BlockKey>,
     pub(crate) reset: Option<BlockKey>,
-    /// The latest result of `may_lead` for the slot after `reset`.
+    /// Whether our last leader block had propagated enough to lead the slot after the reset block, at the last check.
     pub(crate) reset_may_lead: bool,
     pub(crate) hold: Option<HoldReason>,
     pub(crate) refresh_at: Option<MonoTime>,
@@ -56,7 +56,7 @@ pub(crate) struct ActiveState {
     pub last_timestamp: Option<VoteTime>,
     /// The slot up to which the tower may lack expired votes of ours (`AdoptedTower::outlived`).
     pub outlived: Option<Slot>,
-    /// The block height of the last vote's recent blockhash, or `None` if that vote precedes the adoption.
+    /// The block height of the last vote's recent blockhash, or `None` if that vote came with a loaded tower.
     pub sent_height: Option<u64>,
     pub refresh_after: MonoTime,
     pub pending: Option<PendingVote>,

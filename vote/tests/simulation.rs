@@ -15,7 +15,7 @@ use {
     },
 };
 
-/// A stream of choices that proptest can shrink.
+/// A stream of random bytes that drives the simulation's choices, and that proptest can shrink.
 struct Choices<'a>(std::iter::Cycle<std::slice::Iter<'a, u8>>, u64);
 
 impl Choices<'_> {

@@ -83,7 +83,7 @@ fn bytes(account: &Option<AccountSharedData>) -> usize {
     account.as_ref().map_or(0, |account| account.data().len())
 }
 
-/// Loads and encodes one account at a time while the response is written, because a hundred may have a gigabyte.
+/// Accounts that are loaded and encoded one by one while the response is written, as a hundred may take a gigabyte.
 pub(super) struct LazyAccounts {
     pub bank: PinnedBank,
     pub keys: Vec<Pubkey>,
@@ -287,10 +287,10 @@ fn substitute_for_parsing(account: &AccountSharedData) -> Option<AccountSharedDa
     VoteAccount::parse(account).ok()?.to_v4()
 }
 
-/// Agave request.rs: MAX_GET_PROGRAM_ACCOUNT_FILTERS; system-interface: MAX_PERMITTED_DATA_LENGTH.
+/// The limits on filters and data size (agave's MAX_GET_PROGRAM_ACCOUNT_FILTERS and MAX_PERMITTED_DATA_LENGTH).
 const FILTERS_MAX: usize = 4;
 const ACCOUNT_BYTES_MAX: usize = 10 * 1024 * 1024;
-/// The JSON of an account and its address takes this much without the data.
+/// The minimum JSON size of an account with its address, excluding the account's data.
 const KEYED_BYTES_MIN: usize = 160;
 /// The most accounts that `getMultipleAccounts` reads without moving to a blocking thread.
 const FEW_ACCOUNTS: usize = 8;

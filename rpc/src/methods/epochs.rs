@@ -188,7 +188,7 @@ struct InflationReward {
 /// The rewards that one block paid to one account for an epoch.
 struct Payment {
     slot: Slot,
-    /// The entry of the inflation reward, or else that of the block revenue.
+    /// The block's reward entry for the account's inflation reward or, without one, for its block revenue.
     entry: RewardInfo,
     inflation: u64,
     revenue: u64,
@@ -268,8 +268,8 @@ fn payment(slot: Slot, rewards: &[(Pubkey, RewardInfo)], address: &Pubkey, types
     Some(Payment { slot, entry: inflation.or(revenue)?, inflation: lamports(inflation), revenue: lamports(revenue) })
 }
 
-/// Agave request.rs: DELINQUENT_VALIDATOR_SLOT_DISTANCE, MAX_GET_SLOT_LEADERS, MAX_GET_INFLATION_REWARD_ADDRESSES,
-/// MAX_RPC_VOTE_ACCOUNT_INFO_EPOCH_CREDITS_HISTORY.
+/// The RPC limits of agave's request.rs: DELINQUENT_VALIDATOR_SLOT_DISTANCE, MAX_GET_SLOT_LEADERS,
+/// MAX_GET_INFLATION_REWARD_ADDRESSES, MAX_RPC_VOTE_ACCOUNT_INFO_EPOCH_CREDITS_HISTORY.
 const DELINQUENT_SLOT_DISTANCE: u64 = 128;
 const SLOT_LEADERS_MAX: u64 = 5000;
 const REWARDED_MAX: usize = 32;

@@ -173,6 +173,7 @@ fn index_in_block(index: usize) -> u32 {
     u32::try_from(index).unwrap_or(u32::MAX)
 }
 
-/// Agave request.rs: MAX_GET_SIGNATURE_STATUSES_QUERY_ITEMS, MAX_GET_CONFIRMED_SIGNATURES_FOR_ADDRESS2_LIMIT.
+/// The most signatures in one call (agave request.rs: MAX_GET_SIGNATURE_STATUSES_QUERY_ITEMS and
+/// MAX_GET_CONFIRMED_SIGNATURES_FOR_ADDRESS2_LIMIT).
 const STATUSES_MAX: usize = 256;
 const SIGNATURES_MAX: usize = 1000;

@@ -113,7 +113,7 @@ fn keys(text: &str) -> HashSet<Pubkey> {
 
 static ACCOUNTS: LazyLock<HashSet<Pubkey>> = LazyLock::new(|| keys(include_str!("supply/accounts.txt")));
 static WITHDRAWERS: LazyLock<HashSet<Pubkey>> = LazyLock::new(|| keys(include_str!("supply/withdrawers.txt")));
-/// Agave request.rs: NUM_LARGEST_ACCOUNTS.
+/// The number of accounts that `getLargestAccounts` returns (agave request.rs: NUM_LARGEST_ACCOUNTS).
 const LARGEST_SHOWN: usize = 20;
 
 #[cfg(test)]

@@ -246,7 +246,7 @@ fn key_at(data: &[u8], offset: usize) -> Option<&[u8; 32]> {
     data.get(offset..)?.first_chunk()
 }
 
-/// Both token programs lay accounts out alike: mint, owner at 32, amount, delegate (a tag of four bytes, a key) at 72.
+/// The account layout of both token programs: mint, owner at 32, amount, and delegate (4-byte tag, key) at 72.
 const PUBKEY_BYTES: usize = 32;
 const ACCOUNT_BYTES: usize = 165;
 const OWNER_OFFSET: usize = 32;

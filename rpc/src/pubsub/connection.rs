@@ -25,7 +25,6 @@ struct State {
     /// The rest of a partly written message, which must be written before anything else.
     rest: Bytes,
     waiting: VecDeque<Frames>,
-    /// The client's subscriptions, by subscription id.
     channels: HashMap<u64, (Arc<Channel>, Count)>,
     /// The waker of the connection's task while it is idle. Only then may notifiers write directly.
     idle: Option<Waker>,

@@ -14,7 +14,7 @@ use {
     tokio::sync::broadcast::{Receiver, error::RecvError},
 };
 
-/// Starts the channel's task. It gets every event that is sent after this call.
+/// Starts the task that feeds a slot, root or vote subscription with every event sent after this call.
 pub fn start(hub: RpcSubscriptions, channel: Arc<Channel>) {
     let context = &hub.0.context;
     let events = || context.events.subscribe();
@@ -84,7 +84,7 @@ fn slot_update(event: &ChainEvent, context: &Context) -> Option<SlotUpdate> {
     })
 }
 
-/// Counts the recorded transactions. Entries are not recorded.
+/// Returns a slot's transaction counts. The entry counts are zero, because the history stores no entries.
 fn stats(context: &Context, slot: Slot) -> SlotTransactionStats {
     let block = context.history.recent(slot);
     let records = || block.iter().flat_map(|block| &block.transactions);

@@ -24,7 +24,7 @@ use {
     },
 };
 
-/// Names a router. Each runs on its own, so that large program notifications do not delay a signature's.
+/// The subscription kind and commitment that one router task serves, so that no kind delays another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Topic(pub Kind, pub CommitmentConfig);
 
@@ -38,7 +38,7 @@ pub enum Kind {
 }
 
 impl Topic {
-    /// Returns `None` for subscriptions that do not depend on the content of blocks.
+    /// Returns a subscription's kind and commitment, or `None` if it does not depend on the content of blocks.
     pub fn of(wanted: &SubscriptionParams) -> Option<Self> {
         Some(match *wanted {
             SubscriptionParams::Account { commitment, .. } => Self(Kind::Account, commitment),
@@ -67,14 +67,14 @@ struct Router {
     topic: Topic,
     routes: Routes,
     watch: Option<WriteWatch>,
-    /// The slot and bank hash of the last block that was sent.
+    /// The slot and bank hash of the last block that subscribers were notified of.
     tip: (Slot, Hash),
     finalized: Slot,
-    /// The blocks above `finalized` that were sent. A switch to another fork takes some of them back.
+    /// The unfinalized slots that subscribers were notified of. A fork switch rolls some of them back.
     sent: BTreeSet<Slot>,
 }
 
-/// Starts a router, which ends when it has no subscription left.
+/// Starts the task that notifies the subscribers of `topic`. It ends when no subscription is left.
 pub fn start(hub: &RpcSubscriptions, topic: Topic) -> UnboundedSender<Change> {
     let (context, Topic(kind, commitment)) = (&hub.0.context, topic);
     let (changes, inbox) = mpsc::unbounded_channel();

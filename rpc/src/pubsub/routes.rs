@@ -45,9 +45,9 @@ impl Key {
 
 pub struct Route {
     channel: Arc<Channel>,
-    /// Blocks up to this slot came before the subscription.
+    /// The slot after which the subscription began. Only later blocks cause notifications.
     after: Slot,
-    /// The slot that wrote the account as the subscriber knows it. It is `None` if the account does not exist.
+    /// The slot of the account's last write that the subscriber knows of, or `None` if the account does not exist.
     written_in: Option<Slot>,
 }
 
@@ -78,16 +78,16 @@ impl Route {
     }
 }
 
-/// Holds the subscriptions of one router by the key that they wait for, and then by their id.
+/// The subscriptions of one kind and commitment, indexed by the address or signature they watch, and then by id.
 pub struct Routes {
     hub: RpcSubscriptions,
     by_key: HashMap<Key, BTreeMap<u64, Route>>,
-    /// The first slot of a fork that was left, until its writes are taken back.
+    /// The first slot of an abandoned fork, until account subscribers have been notified of the rollback.
     abandoned: Option<Slot>,
 }
 
 impl Routes {
-    /// Creates an empty table.
+    /// Creates an empty table of subscriptions.
     pub fn new(hub: RpcSubscriptions) -> Self {
         Self { hub, by_key: HashMap::new(), abandoned: None }
     }
@@ -97,7 +97,7 @@ impl Routes {
         self.by_key.is_empty()
     }
 
-    /// Adds a subscription. One to a transaction that has its commitment already is answered at once.
+    /// Adds a subscription. A signature that has already reached its commitment is reported at once.
     pub fn add(&mut self, route: Route) {
         if !send_status(&self.hub, &route.channel) {
             self.by_key.entry(Key::of(&route.channel.wanted)).or_default().insert(route.channel.id, route);
@@ -112,20 +112,20 @@ impl Routes {
         }
     }
 
-    /// Disconnects the subscribers who had to get the block of `slot`.
+    /// Disconnects the clients that subscribed before `slot`, and would otherwise miss its notifications.
     pub fn disconnect_before(&self, slot: Slot) {
         let missed = self.by_key.values().flat_map(BTreeMap::values).filter(|route| route.after < slot);
         missed.for_each(|route| self.hub.disconnect(&route.channel));
     }
 
-    /// Notes that the blocks from `slot` on that were sent are on another fork.
+    /// Marks the already notified blocks from `slot` on as belonging to an abandoned fork.
     pub fn abandon(&mut self, slot: Slot) {
         self.abandoned = Some(slot);
         let routes = self.by_key.values_mut().flat_map(BTreeMap::values_mut);
         routes.for_each(|route| route.after = route.after.min(slot - 1));
     }
 
-    /// Sends the accounts whose last notification came from a fork that was left.
+    /// Sends the state in `tip` of each subscribed account whose last notification came from an abandoned fork.
     pub fn send_rollbacks(&mut self, tip: &Bank) {
         let Some(abandoned) = self.abandoned.take() else { return };
         for route in self.by_key.values_mut().flat_map(BTreeMap::values_mut) {

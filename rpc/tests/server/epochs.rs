@@ -44,7 +44,7 @@ fn epochs_leaders_and_votes() {
     assert!(node.result("getInflationRate", json!([]))["total"].as_f64().unwrap() > 0.0);
 }
 
-/// Slots 0 to 63 are an epoch, and the stakes of the next are known.
+/// Checks the rank map of Alpenglow voters. Epochs have 64 slots here, and the next epoch's stakes are known.
 #[test]
 fn who_may_vote_under_alpenglow_by_rank() {
     let node = Node::start();

@@ -1,4 +1,4 @@
-//! A chain in memory and a server over it.
+//! A test node: an in-memory chain of banks with an RPC server on top.
 
 use {
     arc_swap::ArcSwap,

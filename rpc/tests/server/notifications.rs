@@ -1,4 +1,4 @@
-//! No notification is lost, however late it is sent, and a fork switch takes writes back.
+//! Tests that late notifications are not lost, and that subscribers see account writes rolled back by a fork switch.
 
 use {
     crate::{

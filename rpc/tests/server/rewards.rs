@@ -33,7 +33,7 @@ fn earn_without_commission(genesis: &mut GenesisConfig, inflation: u64) {
 struct PaidRewards {
     /// The increase of the account's balance.
     lamports: u64,
-    /// The type and lamports of each of its entries in the block that paid it.
+    /// The type and lamports of each reward entry of the stake account, in the block that paid the rewards.
     entries: Vec<(String, u64)>,
     inflation_reward: Value,
 }

@@ -1,4 +1,4 @@
-//! Slow reads: they delay no other method and no root, keep to their slot, and end with their clients.
+//! Tests that slow account reads block neither other calls nor rooting, see one slot, and stop on a disconnect.
 
 use {
     crate::node::{Node, SOL, key},
@@ -22,14 +22,14 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Has an index only for mints. While `is_endless` is set, a scan gets one account a millisecond for ever.
+/// An accounts store that indexes only mints. While `is_endless` is set, scans yield an account each ms for ever.
 #[derive(Default)]
 struct EndlessStore {
     accounts: MemoryStore,
     is_endless: AtomicBool,
     begun: AtomicUsize,
     ended: Arc<AtomicUsize>,
-    /// The next read of this account waits at the barrier twice.
+    /// An account whose next read waits twice at the barrier, so that a test can act in the middle of that read.
     pause: Mutex<Option<(Pubkey, Arc<Barrier>)>>,
 }
 

@@ -42,7 +42,7 @@ fn open_for(kv: &SharedKv, node: u8, letter: u8, vote_account: Pubkey) -> VoteSt
     VoteStore::open(Box::new(kv.clone()), Box::new(FakeClock::default()), opening(node, letter, vote_account))
 }
 
-/// Opens a store that acts like the first version, whose transactions lack the vote account's key.
+/// Opens a vote store that acts like Tandem's first release, which kept no record for the vote account.
 fn first_version(kv: &SharedKv, node: u8, letter: u8) -> VoteStore {
     open_for(kv, node, letter, Pubkey::default())
 }
@@ -510,7 +510,7 @@ proptest! {
     }
 }
 
-/// Returns a tower of slots 1 and 2, signed by A, as the first version wrote it.
+/// Returns a tower of slots 1 and 2, signed by identity A, as Tandem's first release stored it.
 fn first_tower() -> Vec<u8> {
     let hex: String = FIRST_TOWER.split_whitespace().collect();
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()

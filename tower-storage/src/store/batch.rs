@@ -1,5 +1,5 @@
 //! Writes Alpenglow votes and leader slot claims in one transaction. Everything that has waited for the previous write
-//! shares the next one, so the number of writes does not depend on the store's latency.
+//! shares the next one, so the number of writes does not depend on the vote store's latency.
 
 use {
     super::{LeaderSlotClaim, RecordedVotes, VoteStore},
@@ -8,30 +8,30 @@ use {
     tandem_types::Slot,
 };
 
-/// The most decisions in one batch. Each changes one key, and etcd takes 128 operations in a transaction by default.
+/// The most vote decisions in one write. Each changes one key, and etcd allows 128 operations by default.
 pub const BATCH_DECISIONS_MAX: usize = 64;
 
-/// The requests for one transaction.
+/// The votes to record and the leader slots to reserve in one vote store transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Batch {
-    /// Lists the leader slots to claim, in any order.
+    /// The leader slots to reserve for block production, in any order.
     pub leader_slots: Vec<Slot>,
-    /// Lists the voter's decisions in the order in which it made them.
+    /// The vote decisions to record, in the order in which the voter made them.
     pub decisions: Vec<VoteDecision>,
 }
 
-/// The result of a batch whose transaction is durable, or that needed none.
+/// The result of a batch of votes and leader slots, after it was written durably or needed no write.
 #[derive(Debug)]
 pub struct RecordedBatch {
-    /// Holds a claim for each requested slot that was still free, in ascending order.
+    /// A permit to sign a block for each requested leader slot that was still unused, in ascending order.
     pub claims: Vec<LeaderSlotClaim>,
-    /// Holds the result of each decision. A decision that fails the check does not hold back the others.
+    /// The result of each vote decision. One that fails the safety check does not block the others.
     pub votes: Vec<Result<RecordedVotes, RecordError>>,
 }
 
 impl VoteStore {
-    /// Checks the batch, writes it under our term, and only then returns the values that allow signatures. After an
-    /// error nothing of the batch may be signed.
+    /// Checks votes and leader slots, writes them if we still own the identity, and only then returns the proofs that
+    /// allow signing. After an error nothing of the batch may be signed.
     pub fn record_batch(&mut self, batch: Batch) -> Result<RecordedBatch, RecordError> {
         let Batch { mut leader_slots, decisions } = batch;
         assert!(decisions.len() <= BATCH_DECISIONS_MAX, "a batch fits into one transaction");
@@ -64,13 +64,13 @@ impl VoteStore {
         Ok(RecordedBatch { claims, votes })
     }
 
-    /// Records one decision in a transaction of its own.
+    /// Records the votes of one decision in a separate vote store transaction.
     pub fn record_votes(&mut self, decision: VoteDecision) -> Result<RecordedVotes, RecordError> {
         let mut recorded = self.record_batch(Batch { decisions: vec![decision], ..Batch::default() })?;
         recorded.votes.pop().expect("invariant: each decision has a result")
     }
 
-    /// Claims one leader slot in a transaction of its own.
+    /// Reserves one leader slot for block production, in a separate vote store transaction.
     pub fn claim_leader_slot(&mut self, slot: Slot) -> Result<LeaderSlotClaim, RecordError> {
         let mut recorded = self.record_batch(Batch { leader_slots: vec![slot], ..Batch::default() })?;
         let watermark = self.watermark().unwrap_or(0);

@@ -1,4 +1,4 @@
-//! Votes and leader slot claims that share a transaction, and leader slots that are given back.
+//! Tests writing votes and leader slot reservations in one transaction, and giving unused leader slots back.
 
 use {
     super::{
@@ -30,7 +30,7 @@ fn next_validator(kv: &SharedKv, node: u8) -> VoteStore {
     store
 }
 
-/// Returns a store whose owner has claimed slots 8 to 15, has begun 8 and 9, and has given back the others.
+/// Returns a vote store in which leader slots 8 to 15 were reserved, 8 and 9 were begun, and the rest given back.
 fn released_in_slot_9() -> SharedKv {
     let kv = SharedKv::new();
     let mut owner = beginner(&kv, 1, 3);
@@ -169,7 +169,7 @@ fn a_tool_does_not_use_slots_that_were_given_back() {
     assert_eq!(tool.watermark(), Some(15));
 }
 
-/// 5d4af12 knows only these fields, and quarantines a store whose watermark has gone down.
+/// Release 5d4af12 reads only the old fields, and quarantines a vote store whose leader slot watermark goes down.
 #[test]
 fn the_watermark_that_earlier_versions_read_stays_up() {
     let memory = released_in_slot_9().memory();

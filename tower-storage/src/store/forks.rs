@@ -25,62 +25,63 @@ use {
     tandem_types::Slot,
 };
 
-/// The host name under which imports claim the identity.
+/// The host name that the import command records when it temporarily claims the identity.
 pub const IMPORT_HOST: &str = "validator promises import";
 
-/// The chain that a machine votes in under Alpenglow. The default is a chain without hard forks.
+/// The hard forks that identify the chain a machine votes in under Alpenglow. The default has none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ChainFork {
-    /// The slot of its last hard fork.
+    /// The slot of the chain's last hard fork.
     pub last: Option<Slot>,
-    /// The slot of the hard fork before that one.
+    /// The slot of the chain's second-to-last hard fork.
     pub previous: Option<Slot>,
-    /// The cluster is restarting at the last hard fork, and this machine has not rooted a later block.
+    /// Whether the cluster is restarting at the last hard fork, and this machine has not rooted a later block.
     pub is_new: bool,
-    /// Tells two restarts at one slot apart. A chain without hard forks needs none.
+    /// The shred version, which tells two cluster restarts at one slot apart. A chain without hard forks needs none.
     pub shred_version: Option<u16>,
-    /// Another restart may have used the same slot, so a history of unknown shred version may be that restart's.
+    /// Whether another cluster restart may have used the same hard fork slot. A stored vote history of unknown shred
+    /// version may then belong to that restart.
     pub is_repeated: bool,
 }
 
-/// One chain for which the store has a vote history.
+/// A chain, identified by its last hard fork, for which the vote store has a vote history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StoredChain {
     pub fork: Option<Slot>,
     pub shred_version: Option<u16>,
     pub last_vote: Option<Slot>,
-    /// This `VoteStore` reads and writes it.
+    /// Whether this `VoteStore` reads and writes this chain's vote history.
     pub is_selected: bool,
-    /// The identity was last used in it.
+    /// Whether this is the chain in which the identity was last used.
     pub is_current: bool,
 }
 
-/// The kind of program that opened the store, with the hard fork that it expects.
+/// The kind of program that opened the vote store, with the hard fork that it expects.
 #[derive(Clone, Copy, Debug, Default)]
 enum User {
     Validator(ChainFork),
-    /// A tool whose operator has named the chain.
+    /// A command-line tool whose operator has named the hard fork to use.
     Tool(ChainFork),
-    /// A tool that takes the chain from the validator beside it.
+    /// A command-line tool that uses the same hard fork as the local validator.
     Follower(ChainFork),
-    /// A tool that uses the chain in which the identity was last used.
+    /// A command-line tool that uses the hard fork under which the identity was last used.
     #[default]
     ToolWithoutChain,
 }
 
-/// The state of the choice of a chain.
+/// The state for choosing which hard fork's vote history to use.
 #[derive(Clone, Default)]
 pub(super) struct Selection {
     user: User,
-    /// The head of each listed chain's history. Without a list, the head under the keys without a suffix.
+    /// The head record of each hard fork's vote history, or only of the default history if no hard fork is stored.
     heads: Vec<Option<HistoryHead>>,
-    /// `heads` was read for the view that is examined next.
+    /// Whether the vote histories' head records (`heads`) were fetched for the `StoreView` that is examined next.
     has_fresh_heads: bool,
     resolved: ResolvedChain,
 }
 
 impl Selection {
-    /// Returns whether the choice depends on other chains' votes. That is rare, and costs one more read for each chain.
+    /// Returns whether choosing a vote history needs those of other hard forks. That is rare, and costs a read each.
     fn needs_heads(&self, view: &StoreView) -> bool {
         let chains = listed(view);
         view.account.is_some()
@@ -97,21 +98,21 @@ impl Selection {
             }
     }
 
-    /// Returns whether the store was in use up to the restart that is under way, which satisfies `--require-tower`.
+    /// Returns whether the vote store has votes up to the current cluster restart, which satisfies `--require-tower`.
     /// Imported votes do not count, and neither does a backup whose votes end before the hard fork.
     pub(super) fn has_earlier_chain(&self) -> bool {
         let User::Validator(ChainFork { last: Some(fork), is_new: true, .. }) = self.user else { return false };
         self.other_histories().any(|(chain, head)| !chain.is_import_only && head.newest >= Some(fork))
     }
 
-    /// Returns the histories that were read, except the selected one.
+    /// Returns the vote history heads that were read for hard forks other than the selected one.
     fn other_histories(&self) -> impl Iterator<Item = (&ChainRecord, &HistoryHead)> {
         let ResolvedChain { chains, index, .. } = &self.resolved;
         let all = chains.iter().zip(&self.heads).enumerate();
         all.filter(move |(at, _)| at != index).filter_map(|(_, (chain, head))| Some((chain, head.as_ref()?)))
     }
 
-    /// Returns why a validator must not use the store: it has imported votes that may or may not be of its chain.
+    /// Returns an error text if the vote store has imported votes that may or may not belong to our hard fork.
     fn unplaced_import(&self) -> Option<String> {
         let User::Validator(own) = self.user else { return None };
         let is_after_fork = |head: &HistoryHead| head.newest > own.last;
@@ -127,7 +128,7 @@ impl Selection {
     }
 }
 
-/// Returns the flags of `validator vote-history` that select a chain.
+/// Returns the flags of `validator vote-history` that select this hard fork's vote history.
 pub fn chain_flags(fork: Option<Slot>, shred_version: Option<u16>) -> String {
     match (fork, shred_version) {
         (None, _) => "--hard-fork none".to_owned(),
@@ -137,27 +138,27 @@ pub fn chain_flags(fork: Option<Slot>, shred_version: Option<u16>) -> String {
 }
 
 impl VoteStore {
-    /// Selects the chain of a validator, or of a view that must see just what it sees. Call it before the first read.
+    /// Selects a hard fork's vote history for a validator, or a reader that must see the same. Call before any read.
     pub fn in_chain(mut self, chain: ChainFork) -> Self {
         self.chain.user = User::Validator(chain);
         self
     }
 
-    /// Selects the chain that the operator has named for a tool. Call it before the first read. A tool that selects
-    /// no chain gets the one in which the identity was last used, and its claim marks that history as unconfirmed.
+    /// Selects the vote history of the hard fork that a tool's operator has named. Call it before the first read.
+    /// Otherwise a tool gets the last used history, and marks its hard fork as unconfirmed on claiming the identity.
     pub fn in_named_chain(mut self, chain: ChainFork) -> Self {
         self.chain.user = User::Tool(chain);
         self
     }
 
-    /// Selects the chain of the validator beside a tool. Call it before the first read. The tool's claim marks the
-    /// history as unconfirmed until a validator claims in that chain.
+    /// Selects the vote history of the local validator's hard fork for a tool. Call it before the first read. If the
+    /// tool claims the identity, that history's hard fork counts as unconfirmed until a validator claims it there.
     pub fn in_chain_of_validator(mut self, chain: ChainFork) -> Self {
         self.chain.user = User::Follower(chain);
         self
     }
 
-    /// Lists the chains that the store names, and the selected one.
+    /// Lists the chains, one per hard fork, that the vote store knows, including the selected one.
     pub fn chains(&mut self) -> Result<Vec<StoredChain>, StoreError> {
         let view = self.read_all()?;
         let ResolvedChain { chains, index, .. } = self.chain.resolved.clone();
@@ -174,7 +175,7 @@ impl VoteStore {
         Ok(chains.iter().zip(heads).enumerate().map(describe).collect())
     }
 
-    /// Returns whether `history` is the export of another chain's votes, as a stop before a hard fork leaves it.
+    /// Returns whether `history` is an export of another hard fork's votes, as left by an exit before a hard fork.
     pub fn is_export_of_other_chain(&mut self, history: &VoteHistory) -> Result<bool, StoreError> {
         let ResolvedChain { chains, index, .. } = self.chain.resolved.clone();
         for other in (0..chains.len()).filter(|other| *other != index) {
@@ -187,7 +188,7 @@ impl VoteStore {
         Ok(false)
     }
 
-    /// Returns the list of chains that a claim writes, and warns if the history may be that of another restart.
+    /// Returns the hard forks to store on claiming the identity. Warns if our vote history may be another restart's.
     pub(super) fn chains_to_claim(&self) -> Vec<ChainRecord> {
         let ResolvedChain { chains, index, .. } = &self.chain.resolved;
         if let User::Validator(ChainFork { last: Some(fork), is_new: true, .. }) = self.chain.user
@@ -203,7 +204,7 @@ impl VoteStore {
         chains.clone()
     }
 
-    /// Returns whether `view` has the selected chain's history. If not, the next view will.
+    /// Returns whether `view` has the vote history of the selected hard fork. If not, the next read will.
     pub(super) fn is_of_chain(&mut self, view: &StoreView) -> bool {
         let has_fresh_heads = std::mem::take(&mut self.chain.has_fresh_heads);
         if self.chain.needs_heads(view) && !has_fresh_heads {
@@ -228,7 +229,7 @@ impl VoteStore {
         false
     }
 
-    /// Points the keys at this validator's chain again after everything that was known has been dropped.
+    /// Selects the vote history of this validator's hard fork again, after the last-seen state was reset.
     pub(super) fn select_chain(&mut self) -> Result<(), StoreError> {
         match self.chain.user {
             User::Validator(ChainFork { last: Some(_), .. }) => self.read_all().map(drop),
@@ -236,14 +237,14 @@ impl VoteStore {
         }
     }
 
-    /// Reads the other chains' heads if the choice of a chain for `view` depends on them.
+    /// Reads the vote history heads of all hard forks, if they are needed to choose the history to use for `view`.
     pub(super) fn prepare_choice(&mut self, view: &StoreView) -> Result<(), StoreError> {
         let heads = if self.chain.needs_heads(view) { self.read_heads(&listed(view))? } else { Vec::new() };
         (self.chain.heads, self.chain.has_fresh_heads) = (heads, true);
         Ok(())
     }
 
-    /// Fails while an import cannot be placed. The refusal is not remembered: it ends when the chain is named.
+    /// Fails while the hard fork of imported votes is unknown. The failure ends once an operator names it.
     pub(super) fn check_imports(&mut self) -> Result<(), StoreError> {
         let Some(reason) = self.chain.unplaced_import() else { return Ok(()) };
         self.seen = None;

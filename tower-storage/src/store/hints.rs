@@ -1,4 +1,5 @@
-//! Reads and writes heartbeats, presence records and holds, and cleans up rehearsals. None of it decides who may sign.
+//! Reads and writes advisory failover records: heartbeats, each machine's status, and holds on automatic failover. It
+//! also cleans up after `failover rehearse`. None of this decides who may sign.
 
 use {
     super::{OperationError, OwnedTerm, VoteStore},
@@ -17,33 +18,32 @@ use {
     tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
 };
 
-/// The time within which a live owner writes a heartbeat. It starts right after its claim, and writes six a second.
+/// The longest wait for a heartbeat of the identity's owner, which writes six a second from its takeover on.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The writer of one term's heartbeats. It works on any thread, so that no vote waits for a heartbeat.
+/// The heartbeat writer of the identity's owner. It works on any thread, so that no vote waits for a heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeartbeatWriter {
     keys: Keys,
     fence: Fence,
 }
 
-/// The status that an owner reports in each heartbeat.
+/// The status that the identity's owner reports in each heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HeartbeatStatus {
-    /// The heartbeat's sequence number. It changes each time, so that a watch sees it.
+    /// The heartbeat's sequence number. It changes each time, so that an etcd watch sees every heartbeat.
     pub beat: u64,
     pub tip: Slot,
     pub may_vote: bool,
-    /// Whether the owner sees blocks being finalized.
+    /// Whether the identity's owner sees blocks being finalized.
     pub finalizes: bool,
 }
 
-/// The reason why a heartbeat was not written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum HeartbeatError {
-    /// Another process owns the identity. `successor` is its record if its claim was a planned handover.
+    /// Another process owns the identity. `successor` is its owner record if it took over in a planned handover.
     Fenced { by: String, successor: Option<Box<OwnerRecord>> },
-    /// The store gave no usable answer. There is no retry, because the next heartbeat comes soon.
+    /// The vote store gave no usable answer. There is no retry, because the next heartbeat comes soon.
     NoAnswer { reason: String },
 }
 
@@ -52,7 +52,7 @@ impl HeartbeatWriter {
         Self { keys: keys.clone(), fence: owned_term.held.fence }
     }
 
-    /// Returns the term that the heartbeats belong to.
+    /// Returns the term of identity ownership that the heartbeats belong to.
     pub fn term(&self) -> Term {
         self.fence.term
     }
@@ -80,7 +80,7 @@ impl HeartbeatWriter {
     }
 }
 
-/// Writes this machine's presence record, without retries. Returns whether it succeeded.
+/// Publishes this machine's status in the vote store, without retries. Returns whether it succeeded.
 pub fn announce(
     kv: &mut dyn Kv,
     keys: &Keys,
@@ -91,7 +91,7 @@ pub fn announce(
     once(kv, WritePresence::new(keys, instance, presence), deadline).is_ok()
 }
 
-/// Polls the owner's activity for a standby, without retries. It does not detect a restored store, but a claim does.
+/// Reads the voting machine's activity for a standby, without retries. Unlike a takeover, it detects no rollback.
 pub fn read_activity(kv: &mut dyn Kv, keys: &Keys, deadline: Duration) -> Option<PairActivity> {
     once(kv, ReadActivity::new(keys), deadline).ok()
 }
@@ -119,7 +119,7 @@ pub(super) struct IdleOwner {
 }
 
 impl VoteStore {
-    /// Switches to separate keys and the identity `shadow`, for `failover rehearse`. Call it before the first read.
+    /// Switches to separate store keys and a throwaway identity for `failover rehearse`. Call it before any read.
     pub fn rehearsal(mut self, shadow: Pubkey) -> Self {
         self.keys = self.keys.rehearsal_of(&shadow);
         self.identity = shadow;
@@ -132,13 +132,13 @@ impl VoteStore {
         self.answered(forget)
     }
 
-    /// Reads the owner, its heartbeat, the hold and all presence records.
+    /// Reads the identity's owner, its heartbeat, any hold on automatic failover, and each machine's status.
     pub fn pulse(&mut self) -> Result<PairActivity, StoreError> {
         let read = ReadActivity::new(&self.keys);
         self.answered(read)
     }
 
-    /// Reads the audit entries that are not changes of owner, oldest first.
+    /// Reads the audit log entries other than changes of the identity's owner, oldest first.
     pub fn notes(&mut self) -> Result<Vec<NoteRecord>, StoreError> {
         let read = ReadNotes::new(&self.keys);
         self.answered(read)
@@ -157,16 +157,16 @@ impl VoteStore {
         }
     }
 
-    /// Deletes the stored tower with an audit entry, once all lost lockouts have expired. The next owner adopts the
-    /// on-chain tower and waits. Returns false if another process has written meanwhile.
+    /// Deletes the stored tower with an audit entry, once the lockouts of all lost votes have expired. The identity's
+    /// next owner adopts the on-chain tower and waits. Returns false if another process has written meanwhile.
     pub(super) fn drop_tower(&mut self, owners: &[IdleOwner], note: &NoteRecord) -> Result<bool, StoreError> {
         // The binding tower may be stored under the vote account's previous identity.
         let Some(IdleOwner { keys, revision, tower_revision }) = owners.last() else { return Ok(false) };
         self.answered(DropTower::new(keys, *revision, *tower_revision, note))
     }
 
-    /// Returns the owners of this identity and its predecessor, or `None` if one is active on another machine. Only a
-    /// heartbeat written during this call counts, because a backup brings an old one back until its lease ends.
+    /// Returns the owners of the vote account's current and previous identity, or `None` if one is active elsewhere.
+    /// Only a heartbeat written during this call counts, as a restored backup has an old one until its lease ends.
     pub(super) fn idle_owners(&mut self) -> Result<Option<Vec<IdleOwner>>, StoreError> {
         let before = self.keys.before().map(|(_, keys)| keys.clone());
         let mut found = vec![];

@@ -1,4 +1,4 @@
-//! Tests that a store's last-seen state survives a restart, and that only an operator can reset it.
+//! Tests that a vote store's last-seen state survives a restart, and that only an operator can reset it.
 
 use {
     super::{
@@ -10,7 +10,7 @@ use {
     tandem_fence::{hints::NoteRecord, memory::MemoryKv},
 };
 
-/// Returns the store of a restarted process, which loads the serialized last-seen state of `before`.
+/// Returns the vote store of a restarted process, which loads the serialized last-seen state of `before`.
 fn restarted(kv: &SharedKv, before: &VoteStore) -> VoteStore {
     let mut store = open(kv, 9);
     store.remember(&LastSeen::decode(&before.known().encode()).unwrap());
@@ -28,7 +28,7 @@ fn note() -> NoteRecord {
     NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() }
 }
 
-/// Gives the store a new cluster id and keeps its content, as `etcdctl snapshot restore` does.
+/// Gives the vote store a new cluster id and keeps its content, as `etcdctl snapshot restore` does.
 fn moved(kv: &SharedKv) {
     let mut memory = kv.memory();
     memory.store_id += 1;
@@ -132,7 +132,7 @@ fn a_store_that_was_moved_without_a_loss_is_believed_again_and_one_with_a_loss_i
     assert_eq!(store.known(), before);
 }
 
-/// A paused owner sees its successor's votes only in the refusal of its own write (simulator seed 72385).
+/// A paused node learns of its successor's votes only from its own refused write (simulator seed 72385).
 #[test]
 fn what_a_refusal_has_shown_is_missed_when_the_store_has_lost_it() {
     let kv = SharedKv::new();
@@ -173,7 +173,7 @@ fn a_lost_tower_is_forgotten_by_a_persons_word_and_the_word_outlives_a_restart()
     is_quarantined(&mut restarted(&kv, &next));
 }
 
-/// An operator recovers one machine after the other, and the first has already taken over.
+/// `failover recover` on the second machine must keep the tower if the first has already taken over and votes.
 #[test]
 fn the_tower_of_an_owner_at_work_is_not_forgotten() {
     let kv = SharedKv::new();

@@ -6,19 +6,19 @@ use {
     tandem_types::{Slot, Term},
 };
 
-/// The leader slots of one term.
+/// The leader slots that this process has reserved while it owns the identity.
 #[derive(Clone, Debug)]
 pub(super) struct LeaderSlots {
-    /// No slot up to this one can be claimed: an earlier owner may have made its block.
+    /// The highest leader slot that cannot be reserved, because an earlier owner of the identity may have led it.
     floor: Option<Slot>,
-    /// Holds the slots whose `LeaderSlotClaim` was issued in this term and has not been given back.
+    /// The leader slots that we have reserved since claiming the identity, and have not given back.
     issued: BTreeSet<Slot>,
-    /// The previous term's owner began no block above this slot.
+    /// The slot above which the identity's previous owner began no block.
     given_back_above: Option<Slot>,
 }
 
 impl LeaderSlots {
-    /// Starts `term` with the window record that its claim has read.
+    /// Starts tracking leader slots for an ownership term, from the stored record of reserved slots.
     pub fn new(window: Option<&WindowRecord>, term: Term) -> Self {
         // Only the very next term may use slots that were given back. A store from a backup could otherwise offer them
         // again, after an owner in between has made their blocks.
@@ -35,20 +35,20 @@ impl LeaderSlots {
         self.floor.max(self.issued.last().copied())
     }
 
-    /// Makes the slots that the previous owner gave back claimable.
+    /// Allows reserving the leader slots that the identity's previous owner reserved but gave back unused.
     pub fn reopen_given_back(&mut self) {
         if let Some(above) = self.given_back_above.take() {
             self.floor = self.floor.min(Some(above));
         }
     }
 
-    /// Forbids every slot up to `slot`, whatever is given back.
+    /// Forbids reserving any leader slot up to `slot`, even one that was given back unused.
     pub fn close_through(&mut self, slot: Option<Slot>) {
         self.given_back_above = self.given_back_above.map(|above| above.max(slot.unwrap_or(0)));
         self.floor = self.floor.max(slot);
     }
 
-    /// Notes that the claim of `slot` exists.
+    /// Notes that a `LeaderSlotClaim`, which permits signing a block, was issued for `slot`.
     pub fn issue(&mut self, slot: Slot) {
         assert!(self.issued.insert(slot), "a leader slot has at most one claim at a time");
         if self.issued.len() > ISSUED_MAX {
@@ -57,11 +57,11 @@ impl LeaderSlots {
         }
     }
 
-    /// Notes that the claim of `slot` was destroyed unused.
+    /// Notes that the `LeaderSlotClaim` for `slot` was destroyed without signing a block.
     pub fn give_back(&mut self, slot: Slot) {
         self.issued.remove(&slot);
     }
 }
 
-/// Older claims count as used. This is far more than an owner claims ahead.
+/// The most leader slot reservations tracked; older ones count as used. Far fewer are ever reserved ahead.
 const ISSUED_MAX: usize = 128;

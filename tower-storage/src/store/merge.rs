@@ -26,21 +26,21 @@ pub enum VoteFile {
     Tower(Box<StoredTower>),
 }
 
-/// The result of comparing a vote history or tower file with the store.
+/// The result of comparing a vote history or tower file with the vote store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Comparison {
-    /// The file has a vote that the store lacks, and contradicts none.
+    /// The imported file has a vote that the vote store lacks, and contradicts no stored vote.
     Adds,
-    /// The file has every vote of the store that still binds, and no other.
+    /// The imported file has exactly the stored votes that still restrict voting.
     Same,
-    /// The file adds nothing, and the store has a vote that it lacks.
+    /// The imported file adds no vote, and lacks one that the vote store has.
     Older,
-    /// The file and the store cannot come from one honest voter, for this reason.
+    /// The imported file and the stored votes cannot come from one honest voter, for this reason.
     Contradicts(String),
 }
 
 impl VoteFile {
-    /// Returns the highest slot that the file has a vote for.
+    /// Returns the highest voted slot in this vote history or tower file.
     pub fn last_vote(&self) -> Option<Slot> {
         match self {
             Self::History(history) => history.newest(),
@@ -50,7 +50,7 @@ impl VoteFile {
 }
 
 impl StoredHistory {
-    /// Compares a vote history file with these votes.
+    /// Compares agave's vote history file with the stored votes.
     pub fn compare(&self, history: &VoteHistory) -> Comparison {
         let mut merged = HistoryWindows::default();
         let file: Vec<Vote> = history.votes.values().flatten().copied().collect();
@@ -71,7 +71,7 @@ impl StoredHistory {
 }
 
 impl ClaimRequest {
-    /// Builds the claim of a command that changes the store and releases the identity again without voting.
+    /// Builds the request with which a command claims the identity only to edit the vote store, without voting.
     pub fn of_command(snapshot: &StoreSnapshot, host: &str, slot: Slot, reason: String, at: UnixMillis) -> Self {
         Self {
             owner_revision: snapshot.owner_revision,
@@ -91,12 +91,12 @@ impl ClaimRequest {
 }
 
 impl VoteStore {
-    /// Returns the identity whose votes this store records.
+    /// Returns the identity whose votes this vote store records.
     pub fn identity(&self) -> Pubkey {
         self.identity
     }
 
-    /// Compares a file with the store, of which `snapshot` is the latest read. It writes nothing.
+    /// Compares a vote history or tower file with the vote store, whose latest read is `snapshot`. Writes nothing.
     pub fn compare(&mut self, snapshot: &StoreSnapshot, file: &VoteFile) -> Result<Comparison, StoreError> {
         Ok(match (file, &snapshot.tower) {
             (VoteFile::History(history), _) => self.inspect_history()?.unwrap_or_default().compare(history),
@@ -111,10 +111,10 @@ impl VoteStore {
         })
     }
 
-    /// Writes the votes of a file under this owner's term, after [`Self::compare`] has found that it adds some.
+    /// Adds the votes of agave's file to the vote store as the identity's owner. Call [`Self::compare`] first.
     ///
     /// The file names no leader slots, and its writer may have begun the block after `tip` or after its last vote. So
-    /// the rest of that leader window is used up first. A crash between the two writes only loses those slots.
+    /// the rest of that leader window is marked as used first. A crash between the two writes only loses those slots.
     pub fn merge(&mut self, file: &VoteFile, tip: Slot) -> Result<(), RecordError> {
         let led = file.last_vote().unwrap_or(0).max(tip).saturating_add(1) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
         if self.watermark() < Some(led) {
@@ -128,8 +128,8 @@ impl VoteStore {
         }
     }
 
-    /// Returns what agave needs to go on voting. There is nothing without votes, or while the stored tower still has
-    /// the signature of the vote account's previous identity.
+    /// Returns the vote history or tower that agave needs to continue voting. Returns `None` without votes, or while
+    /// the stored tower still has the signature of the vote account's previous identity.
     pub fn vote_file(&mut self, snapshot: &StoreSnapshot) -> Result<Option<VoteFile>, StoreError> {
         Ok(match snapshot.record() {
             None => None,

@@ -1,6 +1,6 @@
 //! Defines the proofs that allow a Tower vote or a block to be signed. Only this file can create a
 //! [`RecordedTowerVote`] or a [`LeaderSlotClaim`]: their fields are private, they are neither `Clone` nor `Default`,
-//! and each is built in exactly one place, after the store has confirmed the write under our term.
+//! and each is built in exactly one place, after the vote store has confirmed the write under our term.
 
 use {
     super::{OwnedTerm, VoteStore},
@@ -22,7 +22,7 @@ pub struct RecordPosition {
     pub revision: Revision,
 }
 
-/// Proof that a vote is legal, durable, and recorded while the term was ours.
+/// Proof that a Tower vote is legal, and was recorded durably while this process owned the identity.
 #[derive(PartialEq, Eq, Debug)]
 #[must_use = "a recorded vote that is not sent is a vote lost"]
 pub struct RecordedTowerVote {
@@ -36,12 +36,12 @@ impl RecordedTowerVote {
         &self.decision
     }
 
-    /// Returns the term in which the vote was recorded.
+    /// Returns the term of identity ownership in which the vote was recorded.
     pub fn term(&self) -> Term {
         self.at.term
     }
 
-    /// Returns the position of the vote's record in the store.
+    /// Returns the position of the vote's record in the vote store.
     pub fn at(&self) -> RecordPosition {
         self.at
     }
@@ -67,19 +67,19 @@ impl LeaderSlotClaim {
         self.slot
     }
 
-    /// Returns the term in which the slot was claimed.
+    /// Returns the term of identity ownership in which the leader slot was reserved.
     pub fn term(&self) -> Term {
         self.at.term
     }
 
-    /// Returns the position of the claim's record in the store.
+    /// Returns the term and revision at which the vote store recorded this leader slot.
     pub fn at(&self) -> RecordPosition {
         self.at
     }
 }
 
 impl VoteStore {
-    /// Checks a Tower vote independently of the voter, writes it under our term, and returns the proof for signing.
+    /// Checks a Tower vote independently, stores it if we still own the identity, and returns the proof for signing.
     pub fn record(
         &mut self,
         decision: TowerVoteDecision,
@@ -112,7 +112,7 @@ impl VoteStore {
         Ok(RecordedTowerVote { decision, at: self.place(term, revision) })
     }
 
-    /// Creates the claim of a slot. `at` is the write that has moved the watermark over it under our term.
+    /// Creates the permit to sign a block for `slot`. `at` is our vote store write that reserved the slot.
     pub(super) fn issue_claim(&mut self, slot: Slot, at: RecordPosition) -> Result<LeaderSlotClaim, RecordError> {
         let owned_term = self.owned_term_mut()?;
         assert!(owned_term.held.watermark >= Some(slot), "a leader slot is durably claimed before its block is signed");
@@ -120,8 +120,8 @@ impl VoteStore {
         Ok(LeaderSlotClaim { identity: self.identity, slot, at })
     }
 
-    /// Destroys a claim that was not used, so that its slot can be claimed again: by this owner, or after a release by
-    /// the next one. Taking the claim by value proves that no block was or will be signed with it.
+    /// Gives up an unused leader slot, so that this process can reserve it again, or the identity's next owner after a
+    /// release. Taking `claim` by value proves that no block was or will be signed with it.
     pub fn give_back(&mut self, claim: LeaderSlotClaim) {
         let is_of_store = claim.identity == self.identity && Some(claim.at.store_id) == self.seen_revision.store_id;
         if let Ok(owned_term) = &mut self.owned_term
@@ -133,8 +133,8 @@ impl VoteStore {
         }
     }
 
-    /// Makes the leader slots that the previous owner gave back claimable in this term. A validator calls this after
-    /// its claim. Tools do not, because they may import blocks that other software has made for those slots.
+    /// Allows reserving the leader slots that the identity's previous owner gave back. A validator calls this after
+    /// taking over. Tools do not, because other software whose votes they import may have led those slots.
     pub fn reopen_given_back_slots(&mut self) {
         if let Ok(owned_term) = &mut self.owned_term {
             owned_term.leader_slots.reopen_given_back();
@@ -148,7 +148,7 @@ impl VoteStore {
 
 #[cfg(test)]
 impl LeaderSlotClaim {
-    /// Duplicates the claim for the model checker, which runs each step of a process from a copy.
+    /// Duplicates this `LeaderSlotClaim` for the model checker, which runs each step of a process from a copy.
     pub(super) fn copy(&self) -> Self {
         Self { ..*self }
     }

@@ -1,4 +1,4 @@
-//! Implements `failover recover`, with which an operator accepts a store, discards its votes or restarts its history.
+//! Implements `failover recover`, which trusts a quarantined vote store, discards its votes or restarts its history.
 
 use {
     super::{StoreSnapshot, VoteStore},
@@ -11,8 +11,8 @@ use {
 };
 
 impl VoteStore {
-    /// Accepts the store whatever its id and revision are, as after a move of etcd. It fails and changes nothing unless
-    /// the store has everything that this machine has ever seen.
+    /// Accepts the vote store whatever its id and revision are, as after a move of etcd. It fails and changes nothing
+    /// unless the store has everything that this machine has ever seen.
     pub fn trust(&mut self) -> Result<StoreSnapshot, StoreError> {
         let before = self.known();
         self.quarantine = None;
@@ -25,7 +25,7 @@ impl VoteStore {
         read
     }
 
-    /// Restores the last-seen state after a failed recovery, and adds what the same store has shown since.
+    /// Restores the vote store's last-seen state after a failed recovery, and adds what that store has shown since.
     fn restore_last_seen(&mut self, before: &LastSeen) {
         let since = self.known();
         self.set_last_seen(before);
@@ -35,7 +35,7 @@ impl VoteStore {
         }
     }
 
-    /// Replaces the last-seen state with `known`, even if that is older.
+    /// Replaces this machine's last-seen state of the vote store with `known`, even if that is older.
     pub(super) fn set_last_seen(&mut self, known: &LastSeen) {
         self.seen = None;
         self.seen_revision = SeenRevision { store_id: known.store_id, revision: known.revision };
@@ -61,7 +61,7 @@ impl VoteStore {
         Ok(forgotten)
     }
 
-    /// Restarts the vote history after `slot`, the last vote according to an operator. Fails beside an active owner.
+    /// Restarts the vote history after `slot`, an operator's stated last vote. Fails while another machine is voting.
     pub fn begin_after(&mut self, slot: Slot, note: &NoteRecord) -> Result<(), RecoverError> {
         // A vote that this machine has seen recorded may have been sent without the operator knowing it.
         let slot = slot.max(self.newest_vote.unwrap_or(0));
@@ -72,7 +72,7 @@ impl VoteStore {
         })
     }
 
-    /// Runs `act` with an empty last-seen state, and restores the old state if it fails.
+    /// Runs `act` after forgetting what this machine has seen in the vote store, and restores that if `act` fails.
     fn with_reset<T>(&mut self, act: impl FnOnce(&mut Self) -> Result<T, RecoverError>) -> Result<T, RecoverError> {
         let before = self.known();
         self.set_last_seen(&LastSeen::default());

@@ -1,4 +1,4 @@
-//! Tests that an operator's recovery of a store binds the identity's next owner.
+//! Tests that the identity's next owner obeys the voting limits that `failover recover` has set.
 
 use {
     super::{
@@ -15,7 +15,7 @@ use {
     tandem_fence::{hints::NoteRecord, records::Nonce},
 };
 
-/// An operator closes the slots of lost votes beside an active owner whose history never had them.
+/// If `failover recover` forbids slots while another machine is voting, the ban applies from the next takeover on.
 #[test]
 fn slots_that_were_given_up_beside_an_owner_at_work_are_closed_for_the_next_one() {
     let kv = SharedKv::new();
@@ -38,7 +38,7 @@ fn slots_that_were_given_up_beside_an_owner_at_work_are_closed_for_the_next_one(
     assert_eq!(active.open_history(0).unwrap().closed, 20);
 }
 
-/// Both machines and their store were replaced, and the operator knows the last vote.
+/// Both machines and their vote store were replaced, and the operator knows the last vote.
 #[test]
 fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     let kv = SharedKv::new();
@@ -68,7 +68,7 @@ fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     assert_eq!(other.begin_after(40, &note), Err(RecoverError::Owned));
 }
 
-/// The cluster may be stalled in a closed slot until that vote is sent again.
+/// A recorded vote may be resent even in a slot where new votes are forbidden, as the cluster may be waiting for it.
 #[test]
 fn what_is_on_record_may_be_said_again_in_a_closed_slot() {
     let kv = SharedKv::new();
@@ -85,7 +85,7 @@ fn what_is_on_record_may_be_said_again_in_a_closed_slot() {
     assert_eq!(again.votes(), [cast[1], Skip { slot: 6 }]);
 }
 
-/// A test clock that runs a closure whenever the store pauses.
+/// A test clock that runs a closure whenever the vote store pauses.
 struct PauseHook<F>(F);
 
 impl<F: FnMut() + Send> RetryClock for PauseHook<F> {
@@ -102,13 +102,13 @@ impl<F: FnMut() + Send> RetryClock for PauseHook<F> {
     }
 }
 
-/// Returns a clock that writes an owner's heartbeat whenever the store pauses.
+/// Returns a clock that writes an owner's heartbeat whenever the vote store pauses.
 pub(super) fn heartbeating(kv: &SharedKv, heartbeat_writer: HeartbeatWriter) -> Box<dyn RetryClock> {
     let (mut kv, sign) = (kv.clone(), HeartbeatStatus { beat: 1, tip: 8, may_vote: true, finalizes: true });
     Box::new(PauseHook(move || heartbeat_writer.beat(&mut kv, Duration::from_secs(1), sign, UnixMillis(9)).unwrap()))
 }
 
-/// If a restored heartbeat passed for an active owner, the slots would stay open to machines that were not recovered.
+/// Recovery must not take a restored heartbeat for a live node, or other machines could vote in the lost slots again.
 #[test]
 fn a_heartbeat_that_a_backup_has_brought_back_does_not_count() {
     let kv = SharedKv::new();
@@ -127,7 +127,8 @@ fn a_heartbeat_that_a_backup_has_brought_back_does_not_count() {
     refused(&mut newcomer, &[Skip { slot: 8 }]);
 }
 
-/// A new owner has no heartbeat yet, and would quarantine the store if its records changed.
+/// Recovery must wait for the first heartbeat of a node that has just claimed the identity. That node would quarantine
+/// the vote store if its records changed.
 #[test]
 fn an_owner_that_has_just_claimed_is_at_work() {
     let kv = SharedKv::new();
@@ -140,7 +141,7 @@ fn an_owner_that_has_just_claimed_is_at_work() {
     assert_eq!(owner.open_history(0), Ok(StoredHistory { closed: 0, newest: None, votes: vec![] }));
 }
 
-/// After a restore, an operator closes the slots up to 40, whether or not the store still has votes for them.
+/// After a restore from backup, an operator forbids votes up to slot 40, whether or not any are still stored.
 #[test]
 fn what_a_person_gives_up_is_never_voted_on_again() {
     let kv = SharedKv::new();

@@ -1,4 +1,4 @@
-//! Adds the records in a refused write's reply to the last-seen state, so that a later recovery checks them too (I6).
+//! Remembers the records returned by a refused vote store write, so that their loss is detected later (invariant I6).
 
 use {
     super::{VoteStore, retry_budget::RetryBudget},
@@ -65,7 +65,7 @@ impl VoteStore {
         answer
     }
 
-    /// Extracts the last vote, watermark and term from a refusal. Unreadable records are left for the next full read.
+    /// Extracts the last vote, leader slot and term from a refused write's reply. Bad records wait for a full read.
     fn state_in_refusal(&self, answer: &Result<TxnReply, KvError>) -> RefusalState {
         let Some(refusal) = answer.as_ref().ok().filter(|reply| !reply.succeeded) else {
             return RefusalState::default();
@@ -88,7 +88,7 @@ impl VoteStore {
         }
     }
 
-    /// Adds a refusal's contents to the last-seen state, unless the fault is a quarantine.
+    /// Remembers the last vote, leader slot and term in a refused write's reply, if another process has taken over.
     pub(super) fn refused(&mut self, fault: Fault, shown: RefusalState) -> Fault {
         if let Fault::Fenced { .. } = &fault {
             self.newest_vote = self.newest_vote.max(shown.last_vote);

@@ -1,4 +1,4 @@
-//! Ends this process's term: releases the identity, or completes the audit entry after a planned handover.
+//! Ends this process's ownership of the identity: releases it, or completes the audit entry after a planned handover.
 
 use {
     super::{OperationError, VoteStore},
@@ -11,7 +11,7 @@ use {
 };
 
 impl VoteStore {
-    /// Releases the identity. The keys must be locked first. Whatever the result, this process records nothing more.
+    /// Releases the identity. Lock the signing keys first. Whatever the result, this process records nothing more.
     pub fn release(&mut self, at: UnixMillis) -> Result<(), StoreError> {
         let is_handed_over = self.handed_over.is_some();
         let owned_term = match std::mem::replace(&mut self.owned_term, Err("it was given back".to_owned())) {
@@ -38,7 +38,7 @@ impl VoteStore {
         self.answered(CompleteLog::new(&self.keys, fence, &log))
     }
 
-    /// Sets the reason that the next release writes into the term's audit entry.
+    /// Sets the reason that the next release of the identity writes to the audit log.
     pub fn explain(&mut self, reason: String) {
         if let Some(owned_term) = self.owned_term.as_mut().ok().or(self.handed_over.as_mut()) {
             owned_term.log.ended = Some(reason);

@@ -40,8 +40,8 @@ pub fn copy_for_rescue(entries: Vec<KeyValue>) -> Vec<Txn> {
 
 impl VoteStore {
     /// Forbids votes and blocks up to shortly after `tip`, and returns the last forbidden slot. `tip` is the cluster's
-    /// tip at a moment after the lost owner's death. Under Tower BFT the tower is dropped instead of the votes, so the
-    /// next owner waits for its lockouts.
+    /// tip at a moment after the voting machine died. Under Tower BFT it drops the stored tower instead of forbidding
+    /// votes, so the identity's next owner waits for the lockouts to expire.
     pub fn rescue(&mut self, tip: Slot, is_alpenglow: bool, at: UnixMillis) -> Result<Slot, RescueError> {
         let snapshot = self.read()?;
         let closed = tip.saturating_add(SLOTS_AHEAD_MAX);
@@ -64,9 +64,10 @@ impl VoteStore {
 }
 
 const HOST: &str = "validator pair rescue";
-/// An owner claims leader slots up to 16 slots and a window ahead, and the survivor's tip may be 8 slots old.
+/// The slots past the tip that a rescue forbids. A leader reserves up to 16 slots and a leader window ahead, and the
+/// surviving machine's tip may be 8 slots old.
 const SLOTS_AHEAD_MAX: Slot = 32;
-/// The last member may also lack claims, and a term must not be given twice.
+/// The term numbers that a rescue skips. The last etcd member may have missed takeovers, and no term may repeat.
 const TERMS_AHEAD_MAX: u64 = 16;
 
 #[cfg(test)]

@@ -86,7 +86,7 @@ impl RetryClock for Clock {
     }
 }
 
-/// A store that loses the replies to the next calls, each after the time given in `spans`.
+/// A vote store that loses the replies to the next calls, each after the time given in `spans`.
 struct PausedKv {
     kv: SharedKv,
     clock: Clock,
@@ -105,7 +105,7 @@ impl Kv for PausedKv {
     }
 }
 
-/// Returns an owner of term 1 whose next calls take these times, and an undelayed handle to its store.
+/// Returns a vote store that owns the identity and whose next calls take these times, and its undelayed backend.
 fn owner_whose_calls_take(seconds: &[u64]) -> (VoteStore, SharedKv) {
     let (kv, clock, spans) = (SharedKv::new(), Clock::default(), Arc::new(Mutex::new(Vec::new())));
     let stopped = PausedKv { kv: kv.clone(), clock: clock.clone(), spans: spans.clone() };

@@ -11,7 +11,7 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_millis(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
 
 impl VoteStore {
-    /// Performs a write of the owner. Any failure ends the owned term, because the store's content is then unknown.
+    /// Writes as the identity's owner. Any failure ends our ownership, because the stored state is then unknown.
     pub(super) fn write<O: Operation>(&mut self, operation: O) -> Result<O::Output, RecordError> {
         self.drive(operation).map_err(|ended| {
             let store = self.kv.describe();

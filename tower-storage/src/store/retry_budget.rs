@@ -1,4 +1,4 @@
-//! Limits how long a store operation is retried.
+//! Limits how long a vote store operation is retried.
 
 use {super::Limits, std::time::Duration};
 

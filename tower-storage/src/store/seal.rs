@@ -1,7 +1,7 @@
-//! Seals a store whose identity moves to another validator, so that no machine of the pair votes beside it.
+//! Seals the vote store when the identity moves to another validator, so that neither failover machine votes again.
 //!
-//! A seal is a claim that writes the vote account's record in a shape that refuses later claims. That one transaction
-//! fences any owner and reads the votes, so the votes cannot change afterwards.
+//! Sealing claims the identity and marks the vote account's record so that later claims are refused. That one
+//! transaction locks out any owner and reads the votes, so the votes cannot change afterwards.
 
 use {
     super::{Claim, ClaimRequest, StoreSnapshot, VoteStore},
@@ -9,22 +9,22 @@ use {
     tandem_types::UnixMillis,
 };
 
-/// The purpose of a claim, which decides whether a seal refuses it.
+/// The reason for claiming the identity, which decides whether a sealed (exported) vote store refuses the claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Purpose {
-    /// The claimant wants to vote or to import votes, which a seal forbids.
+    /// The identity is claimed to vote or to import votes, which is refused after `vote-history export --seal`.
     Use,
     Seal,
     Unseal,
 }
 
 impl VoteStore {
-    /// Seals the store, unless its owner has changed since `snapshot`. The vote account must be known.
+    /// Forbids further claims of the identity, unless its owner changed since `snapshot`. Needs the vote account.
     pub fn seal(&mut self, snapshot: &StoreSnapshot, at: UnixMillis) -> Result<Claim, ClaimError> {
         self.claim_and_release(snapshot, Purpose::Seal, "validator vote-history export --seal", at)
     }
 
-    /// Lifts the seal, unless the owner has changed since `snapshot`.
+    /// Allows claiming the identity again after [`Self::seal`], unless its owner has changed since `snapshot`.
     pub fn unseal(&mut self, snapshot: &StoreSnapshot, at: UnixMillis) -> Result<Claim, ClaimError> {
         self.claim_and_release(snapshot, Purpose::Unseal, "validator vote-history unseal", at)
     }

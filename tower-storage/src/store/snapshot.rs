@@ -14,43 +14,41 @@ use {
 /// A vote account's recorded votes, under the consensus protocol that it used last.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Record<'a> {
-    /// The Tower BFT votes with their lockouts.
     Tower(&'a StoredTower),
-    /// The head of the Alpenglow vote history.
     Votes(&'a HistoryHead),
 }
 
 /// All of an identity's records in the vote store, decoded and checked.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoreSnapshot {
-    /// The owner that a claim replaces: that of this identity, or that of the vote account's previous identity.
+    /// The process that a takeover replaces: the owner of this identity, or of the vote account's previous identity.
     pub owner: Option<OwnerRecord>,
-    /// The revision of this identity's own owner record, which a claim compares.
+    /// The revision of this identity's owner record, which must be unchanged for a takeover to succeed.
     pub owner_revision: Revision,
     /// The vote account's last tower, under whatever identity.
     pub tower: Option<StoredTower>,
-    /// The tower's signer. It is another identity if the tower was just inherited, or if the account has moved.
+    /// The identity that signed the stored tower. It differs from ours just after the vote account changed identity.
     pub signed_by: Option<Pubkey>,
     /// The identity that last claimed the vote account, if that is not this one.
     pub predecessor: Option<Pubkey>,
     pub window: Option<WindowRecord>,
     /// The head of the vote account's Alpenglow vote history, if it has one.
     pub votes: Option<HistoryHead>,
-    /// Whether the account used this store before the last cluster restart, so that an empty history is expected.
+    /// Whether votes were stored here before the last cluster restart, so that an empty vote history is expected.
     pub has_earlier_chain: bool,
     pub intent: Option<IntentRecord>,
-    /// The revision of the owner's last heartbeat.
+    /// The vote store revision of the last heartbeat from the identity's owner.
     pub beat: Revision,
     pub revision: Revision,
     pub store_id: u64,
     /// Whether an operator has accepted the loss of the tower with `failover recover`.
     pub accepted: bool,
-    /// The votes were exported with `--seal`, so every claim is refused.
+    /// Whether the votes were exported with `--seal`, after which no machine may claim the identity.
     pub is_sealed: bool,
 }
 
 impl StoreSnapshot {
-    /// Returns the votes that bind the account now. A tower from before Alpenglow stays stored, but no longer binds.
+    /// Returns the stored votes that restrict voting now. A tower from before Alpenglow stays stored, but is ignored.
     pub fn record(&self) -> Option<Record<'_>> {
         let votes = self.votes.as_ref().map(Record::Votes);
         votes.or_else(|| self.tower.as_ref().map(Record::Tower))
@@ -61,7 +59,7 @@ impl StoreSnapshot {
         last_vote(self.tower.as_ref(), self.votes.as_ref())
     }
 
-    /// Summarizes the store's state for the role machine.
+    /// Summarizes the vote store's state for the failover state machine.
     pub fn facts(&self) -> StoreFacts {
         StoreFacts {
             owner: self.owner.clone(),

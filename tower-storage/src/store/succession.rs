@@ -1,4 +1,4 @@
-//! Finds the vote account's latest tower and owner under any identity, so that a claim can take over from them.
+//! Finds the vote account's latest tower and voting process under any identity, so that a takeover continues them.
 
 use {
     super::{ClaimRequest, StoreError, StoreView, VoteStore, claim_error, seal::Purpose},
@@ -12,13 +12,13 @@ use {
     tandem_types::{InstanceId, Pubkey, Term},
 };
 
-/// One read of the store, with the owner and the tower that a claim would take over.
+/// One read of the vote store, with the owner that claiming the identity would replace and the tower to inherit.
 #[derive(Clone)]
 pub(super) struct ClaimBasis {
     view: StoreView,
-    /// The owner that a claim replaces.
+    /// The process that loses the right to vote if we claim the identity.
     pub owner: Option<OwnerRecord>,
-    /// Whether `owner` belongs to the vote account's previous identity.
+    /// Whether the process to take over from runs under the vote account's previous identity.
     asks_predecessor: bool,
     /// The vote account's latest tower, under any identity.
     pub tower: Option<StoredTower>,
@@ -33,7 +33,7 @@ impl ClaimBasis {
         self.view.before.as_ref().map(|before| before.identity)
     }
 
-    /// Returns whether the vote account's record is sealed.
+    /// Returns whether `vote-history export --seal` has forbidden further voting from this vote store.
     pub fn is_sealed(&self) -> bool {
         self.view.account.as_ref().is_some_and(|account| account.value.shape == SEALED_ACCOUNT_SHAPE)
     }
@@ -59,7 +59,7 @@ impl ClaimBasis {
         self.view.before.is_some() && owners(self) == owners(earlier) && towers(self) != towers(earlier)
     }
 
-    /// Returns the claim's changes to the vote account. Fails if they would overwrite another account's tower.
+    /// Returns a takeover's changes to the vote account's records. Fails if it would overwrite another account's tower.
     pub fn succession(&self, keys: &Keys, identity: Pubkey) -> Result<Option<Succession>, String> {
         let Some((account, _)) = keys.account() else { return Ok(None) };
         let view = &self.view;
@@ -100,8 +100,7 @@ impl VoteStore {
         }
     }
 
-    /// Returns whether `view` covers our chain and the account's last identity, and sets the keys so the next read
-    /// does.
+    /// Returns whether `view` covers our hard fork and the vote account's last identity. If not, the next read will.
     pub(super) fn follow(&mut self, view: &StoreView) -> bool {
         let is_of_chain = self.is_of_chain(view);
         let named = view.account.as_ref().map(|account| account.value.identity).filter(|named| *named != self.identity);
@@ -110,7 +109,7 @@ impl VoteStore {
         is_of_chain && named == examined
     }
 
-    /// Returns the read that a claim is based on, or `None` if another identity has claimed since the request's term.
+    /// Returns the read that a takeover is based on, or `None` if another identity took over since `request` was made.
     pub(super) fn basis_for(&mut self, request: &ClaimRequest) -> Result<Option<ClaimBasis>, ClaimError> {
         if self.seen.is_none() {
             self.read().map_err(claim_error)?;
@@ -120,7 +119,7 @@ impl VoteStore {
         Ok(self.seen.clone().filter(|seen| seen.predecessor().is_none() || term(seen) == request.term_seen))
     }
 
-    /// Builds the claim's transaction from the read that it compares.
+    /// Builds the transaction that claims the identity, provided that the records that were read are unchanged.
     pub(super) fn protocol_request(
         &mut self,
         request: &ClaimRequest,
@@ -172,7 +171,7 @@ impl VoteStore {
         }
     }
 
-    /// Finds the owner to replace and the binding tower in `view`.
+    /// Finds in `view` the process that a takeover would replace, and the tower that it must continue.
     pub(super) fn basis_from(&self, view: &StoreView) -> Result<ClaimBasis, String> {
         let account = view.account.as_ref().map(|account| &account.value);
         let signers = |identity: Pubkey| {
@@ -194,7 +193,7 @@ impl VoteStore {
     }
 }
 
-/// Returns the owner that must release, and whether it is another identity's. Our own identity's owner comes first.
+/// Returns the process to take over from, and whether it owns another identity. Our identity's owner comes first.
 fn asked(view: &StoreView) -> (Option<OwnerRecord>, bool) {
     let own = view.owner.as_ref().map(|owner| &owner.value);
     let predecessor = view.before.as_ref().and_then(|before| Some((before.identity, before.predecessor()?)));
@@ -206,7 +205,7 @@ fn asked(view: &StoreView) -> (Option<OwnerRecord>, bool) {
     }
 }
 
-/// Returns the newer of the towers under our key and agave's, with its signer.
+/// Returns the newer of the towers under Tandem's and agave's etcd keys, with its signer.
 fn newest(
     tower: Option<&Versioned<Vec<u8>>>,
     agave: Option<&Versioned<Vec<u8>>>,
@@ -219,7 +218,7 @@ fn newest(
     Ok(Some(tower.filter(|(tower, _)| tower.last_slot() >= agave.0.last_slot()).unwrap_or(agave)))
 }
 
-/// Decodes a tower signed by the identity or by the one that it inherited from, and returns the signer too.
+/// Decodes a tower signed by our identity or by the vote account's previous one, and returns the signer too.
 fn decode(
     tower: &Versioned<Vec<u8>>,
     (identity, inherited): (Pubkey, Option<Pubkey>),

@@ -22,7 +22,7 @@ pub(super) fn decision(votes: &[Vote], root: Slot) -> VoteDecision {
     VoteDecision { identity: TestSigner::new().identity(), vote_account: vote_account(), votes, root }
 }
 
-/// Returns an owner with an empty vote history.
+/// Returns a vote store that owns the identity, with an empty vote history that forbids votes up to `closed`.
 pub(super) fn beginner(kv: &SharedKv, node: u8, closed: Slot) -> VoteStore {
     let mut store = open(kv, node);
     claim(&mut store);
@@ -86,7 +86,7 @@ fn what_other_software_has_said_binds_and_comes_whole_or_not_at_all() {
     assert!(matches!(tool.inspect_history(), Ok(Some(seen)) if seen == recorded), "whoever owns it");
 }
 
-/// Every pair of votes for a slot, in both orders, against the rules as the design has them.
+/// Checks every pair of Alpenglow votes for one slot, in both orders, against the conflict rules.
 #[test]
 fn no_two_votes_of_a_slot_contradict_each_other() {
     let slot = 8;
@@ -238,7 +238,7 @@ fn act() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// Checks independently of the code under test that no confirmed votes count stake twice or on both sides.
+/// Checks, independently of the code under test, that no recorded votes count our stake twice or conflict.
 fn judge(released: &[Vote]) -> Result<(), String> {
     for one in released {
         let of_slot = released.iter().filter(|other| other.slot() == one.slot());

@@ -1,4 +1,4 @@
-//! Reads the Alpenglow vote history after a claim, and checks and records new votes before they may be signed.
+//! Reads the Alpenglow vote history after a takeover, and checks and records new votes before they may be signed.
 
 use {
     super::{OwnedTerm, RecordPosition, VoteStore, hints::IdleOwner},
@@ -21,7 +21,7 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Term},
 };
 
-/// Proof that votes contradict no earlier vote, are durable, and were recorded while the term was ours.
+/// Proof that votes contradict no earlier vote, and were recorded durably while this process owned the identity.
 #[derive(PartialEq, Eq, Debug)]
 #[must_use = "a recorded vote that is not sent is a vote lost"]
 pub struct RecordedVotes {
@@ -41,47 +41,47 @@ impl RecordedVotes {
         &self.votes
     }
 
-    /// Returns the term in which the votes were recorded.
+    /// Returns the term of identity ownership in which the votes were recorded.
     pub fn term(&self) -> Term {
         self.at.term
     }
 
-    /// Returns the position of the votes' record in the store.
+    /// Returns the position of the votes' record in the vote store.
     pub fn at(&self) -> RecordPosition {
         self.at
     }
 }
 
-/// The part of the stored vote history that binds a new owner.
+/// The part of the stored vote history that restricts the votes of the identity's next owner.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StoredHistory {
     /// No vote may be cast up to this slot.
     pub closed: Slot,
     /// The highest slot that was ever voted in.
     pub newest: Option<Slot>,
-    /// The votes from slot `closed` on. They may be sent again, as the previous owner may not have sent them.
+    /// The votes from slot `closed` on. They may be resent, as the machine that recorded them may not have sent them.
     pub votes: Vec<Vote>,
 }
 
-/// The owner's in-memory copy of the vote history.
+/// The in-memory copy of the vote history, kept while this process owns the identity.
 #[derive(Clone, Debug)]
 pub(super) struct Votes {
     history: HistoryWindows,
-    /// The revision of the history's head, which the next write compares.
+    /// The revision of the vote history's head record, which must be unchanged for the next write to succeed.
     revision: Revision,
 }
 
-/// The votes of one decision after the check, or the reason for its refusal.
+/// The votes of one decision that passed the safety check, or the reason why it was refused.
 pub(super) type CheckedVotes = Result<Vec<Vote>, RecordError>;
 
 /// A change of the vote history that is not written yet.
 #[derive(Clone)]
 pub(super) struct HistoryUpdate {
-    /// The revision of the head that the write compares.
+    /// The revision that the vote history's head record must still have for this update to be applied.
     before: Revision,
-    /// The history after the write.
+    /// The vote history with this update applied.
     history: HistoryWindows,
-    /// The numbers of the leader windows to write, and of those to delete.
+    /// The indexes of the leader windows whose votes this update writes, and of those that it deletes.
     changed: BTreeSet<u64>,
     deleted: Vec<u64>,
 }
@@ -106,8 +106,8 @@ impl VoteStore {
         self.keys.account().map(|(account, _)| account)
     }
 
-    /// Loads the vote history after a claim. If there is none, earlier votes are unknown, so it starts one that forbids
-    /// all votes up to `floor`.
+    /// Loads the vote history after claiming the identity. If there is none, earlier votes are unknown, so it starts
+    /// one that forbids all votes up to `floor`.
     pub fn open_history(&mut self, floor: Slot) -> Result<StoredHistory, RecordError> {
         let held = self.owned_term()?.held;
         let votes = match self.read_history(&held)? {
@@ -212,7 +212,7 @@ impl VoteStore {
         self.owned_term().map(|_| RecordedVotes { identity: self.identity, votes, at })
     }
 
-    /// Reads the open vote history without owning the identity. Returns `None` if the store has none.
+    /// Reads the stored votes that still restrict voting, without owning the identity. `None` means no vote history.
     pub fn inspect_history(&mut self) -> Result<Option<StoredHistory>, StoreError> {
         self.inspect_history_at(&self.keys.clone())
     }
@@ -225,7 +225,7 @@ impl VoteStore {
         }))
     }
 
-    /// Adds votes that other software has cast, and closes the slots up to `root`. It uses a single write, because a
+    /// Adds votes that other software has cast, and forbids new votes up to `root`. It uses a single write, because a
     /// history that lacked some of these votes would allow contradicting them.
     pub fn import_votes(&mut self, root: Slot, cast: &[Vote]) -> Result<(), RecordError> {
         let held = self.owned_term()?.held;
@@ -239,7 +239,7 @@ impl VoteStore {
         self.write_history(&held, HistoryUpdate { changed, ..HistoryUpdate::new(revision, history) }, None).map(drop)
     }
 
-    /// Forbids every vote up to `slot`, as the owner. The history then counts as being that new.
+    /// Forbids every vote up to `slot`, and raises the last voted slot to it. This process must own the identity.
     pub(super) fn close_history(&mut self, slot: Slot) -> Result<(), RecordError> {
         let held = self.owned_term()?.held;
         let (mut history, revision) =

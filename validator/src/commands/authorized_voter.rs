@@ -25,7 +25,7 @@ pub fn authorized_voter(ledger: &Path, command: &AuthorizedVoterCommand) -> Resu
     }
 }
 
-/// Returns a warning if this node is the owner, because it steps down soon after losing its voter keys.
+/// Returns a warning if this node owns the staked identity, as it steps down soon after losing its voter keys.
 fn what_follows(status: &NodeStatus) -> Option<String> {
     let term = status.term?;
     Some(format!(

@@ -10,7 +10,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Runs the command. In JSON, `total` and `blocks` are those of this machine alone.
+/// Runs `validator blocks`. In its JSON output, `total` and `blocks` cover only this machine's blocks.
 pub fn blocks(ledger: &Path, args: &BlocksArgs) -> Result<(), Failure> {
     if !ledger.is_dir() {
         return Err(Failure::failed(format!("there is no ledger folder {}", ledger.display()))

@@ -1,4 +1,4 @@
-//! `validator config`: shows the flags of a start, and converts other formats to the file of `--config`.
+//! `validator config`: shows the effective startup flags, and converts other formats to a file for `--config`.
 
 use {
     crate::{
@@ -12,7 +12,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Runs one of the commands. Neither changes anything.
+/// Runs `validator config show` or `validator config convert`. Neither changes anything.
 pub fn config(command: &ConfigCommand) -> Result<(), Failure> {
     match command {
         ConfigCommand::Show(args) => show(args),
@@ -72,8 +72,8 @@ fn texts(words: &[OsString]) -> Vec<String> {
     words.iter().map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
-/// Refuses flags that no start could use, and warns if they only lack other flags: a file may be a part of a
-/// configuration, whose rest is on the command line. `locate` adds the file and line to a failure.
+/// Rejects flags that the validator could never start with. Missing flags only cause a warning, because the command
+/// line may complete a configuration file. `locate` adds the file and line to a failure.
 fn check_start(args: &RunArgs, locate: impl Fn(Failure) -> Failure) -> Result<(), Failure> {
     let check = |args: &RunArgs| read_with_throwaway_key(Path::new("ledger"), args).map(drop).map_err(&locate);
     let args = for_any_machine(args).map_err(&locate)?;
@@ -84,7 +84,7 @@ fn check_start(args: &RunArgs, locate: impl Fn(Failure) -> Failure) -> Result<()
     Ok(())
 }
 
-/// Adds a stand-in for each flag that another flag can need.
+/// Adds a placeholder for each flag that another flag may require, so that a partial configuration can be checked.
 fn completed(mut args: RunArgs) -> RunArgs {
     args.vote_account.get_or_insert_with(|| Pubkey::default().to_string());
     args.snapshot.no_incremental_snapshots = true;

@@ -109,7 +109,7 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
     Ok(findings)
 }
 
-/// Returns whether the genesis hash will be known only once a start has fetched the genesis.
+/// Returns whether the genesis hash is unknown until the validator first starts and downloads the genesis.
 fn awaits_genesis(target: &DoctorTarget<'_>) -> bool {
     let run = target.run.with_cluster_defaults();
     let will_fetch = !run.entrypoint.is_empty() && !run.fetch.no_genesis_fetch;

@@ -1,4 +1,4 @@
-//! `validator failover …`: each command asks the running validator, or the store itself when none runs.
+//! `validator failover …`: each command asks the running validator, or the vote store itself when none runs.
 
 mod hold;
 mod plan;

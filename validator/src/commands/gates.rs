@@ -17,8 +17,8 @@ pub struct Gates {
 }
 
 impl Gates {
-    /// Reads the slot before the accounts. In the other order, a gate that activates between the two readings would
-    /// seem to leave the operator another epoch.
+    /// Fetches the current slot and then the feature accounts. In the other order, a gate that activates in between
+    /// would seem to leave the operator another epoch.
     pub fn ask(rpc: &RpcClient, settings: &FeatureSettings) -> Result<Self, RpcError> {
         let slot = rpc.call("getSlot", json!([{ "commitment": "confirmed" }]))?;
         let confirmed = json!({ "encoding": "base64", "commitment": "confirmed" });
@@ -55,7 +55,7 @@ impl Gates {
         )
     }
 
-    /// Returns the unknown pending accounts that are not allowed by a flag. They may not be real gates.
+    /// Returns the unknown pending feature accounts that no flag allows. They may not be real feature gates.
     pub fn unrecognized(&self) -> impl Iterator<Item = &GateAccount> {
         self.accounts.iter().filter(|gate| gate.activated_at.is_none() && gate.gate.is_none() && !gate.is_tolerated)
     }

@@ -11,12 +11,12 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Describes one account of `--primordial-accounts-file`.
+/// One account of `--primordial-accounts-file`.
 #[derive(Deserialize)]
 struct Entry {
     balance: u64,
     owner: String,
-    /// The data is in base64, and `~` stands for none.
+    /// The account's data in base64, or `~` for none.
     data: Option<String>,
     executable: bool,
 }

@@ -32,13 +32,13 @@ pub fn set_bam(ledger: &Path, url: Option<&str>) -> Result<(), Failure> {
     change_setting(ledger, "setBamUrl", json!([url]))
 }
 
-/// Runs `validator staked-nodes-overrides`. The validator reads the file, and has another working folder.
+/// Runs `validator staked-nodes-overrides`. The running validator reads `file`, from a different working folder.
 pub fn set_stake_overrides(ledger: &Path, file: &Path) -> Result<(), Failure> {
     let file = std::path::absolute(file).map_err(|error| Failure::usage(format!("{}: {error}", file.display())))?;
     change_setting(ledger, "setStakedNodesOverrides", json!([file.to_string_lossy()]))
 }
 
-/// Replaces one kind of shred receivers, through the admin method of that kind.
+/// Replaces one of the running validator's lists of shred receiver addresses, through the admin call `method`.
 pub fn set_shred_receivers(ledger: &Path, method: &str, lists: &[String]) -> Result<(), Failure> {
     change_setting(ledger, method, json!([lists.join(",")]))
 }

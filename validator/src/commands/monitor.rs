@@ -58,7 +58,7 @@ fn require_not_red(health: &Health) -> Result<(), Failure> {
     Err(Failure::failed(format!("the check {} is red", check.name)).remedy(check.remedy.clone().unwrap_or_default()))
 }
 
-/// Prints a line a second while the validator starts. Beside JSON, these lines go to standard error.
+/// Prints a progress line each second while the validator starts. With JSON output, these go to standard error.
 fn follow_startup(ledger: &Path, is_json: bool) {
     let mut report = StartupReport::ask(ledger);
     while let Some(now) = report.filter(|_| !out::is_closed()) {
@@ -117,7 +117,7 @@ fn line(status: &NodeStatus) -> String {
     )
 }
 
-/// Returns the health verdict as the last part of a line. A validator of an earlier version has none.
+/// Formats the node's health for the end of the status line. It is empty for an older validator that reports none.
 fn verdict(health: &Health) -> String {
     if health.checks.is_empty() {
         return String::new();

@@ -1,4 +1,4 @@
-//! `validator notify test`: sends a test message to each receiver.
+//! `validator notify test`: sends a test message to each configured alert receiver.
 
 use {
     super::finding::{self, Finding},
@@ -7,7 +7,7 @@ use {
     tandem_notify::{Message, Receiver},
 };
 
-/// Fails if a receiver does not accept the message.
+/// Sends a test message to each configured alert receiver, and fails if one does not accept it.
 pub fn notify(command: &NotifyCommand) -> Result<(), Failure> {
     let NotifyCommand::Test { format, receivers } = command;
     let receivers = receivers.receivers();

@@ -1,4 +1,4 @@
-//! `validator pair`: checks a pair from one of its machines. `crates/pair` has the rest.
+//! `validator pair`: checks a failover pair from one of its machines. The other subcommands are in `crates/pair`.
 
 mod addresses;
 mod check;

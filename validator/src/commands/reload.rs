@@ -19,7 +19,7 @@ use {
     tandem_types::{Keypair, Signer},
 };
 
-/// The differences, and what a reload needs to apply them.
+/// The differences between a running validator and its configuration file, with the new values to apply.
 pub struct Comparison {
     pub changes: ConfigChanges,
     endpoints: Option<Vec<String>>,
@@ -55,7 +55,7 @@ pub fn reload(ledger: &Path, only_checks: bool, format: OutputFormat) -> Result<
     Ok(())
 }
 
-/// Reads the validator's command line and files as a restart would. The working folder is the validator's from then on.
+/// Compares the running validator with the configuration that a restart would read. Changes to its working folder.
 pub fn compare(client: &mut AdminClient) -> Result<Comparison, Failure> {
     let running: RunningConfig = client.call("tandemRunningConfig", json!([]))?;
     let words = command_line_of(client.call("pid", json!([]))?)?;

@@ -74,7 +74,7 @@ struct Watch<'a> {
 
 struct Verdict {
     ready: bool,
-    /// True if the known leader schedule has no window that is long enough.
+    /// Whether the known leader schedule has no gap between our leader slots that is long enough.
     hopeless: bool,
     why: String,
     slot: Option<Slot>,
@@ -164,8 +164,8 @@ impl<'a> Watch<'a> {
     }
 }
 
-/// An owner that has caught up fails `getHealth` while it loses votes or blocks. Waiting does not fix that, and a
-/// restart may.
+/// Returns whether the node owns the identity and has caught up. Such a node fails `getHealth` while it loses votes or
+/// blocks, which waiting does not fix and a restart may.
 fn is_caught_up_owner(status: &NodeStatus) -> bool {
     status.caught_up && status.role == "ACTIVE"
 }

@@ -34,7 +34,7 @@ pub fn of_process(pid: u32) -> Option<RunArgs> {
     Some(cli.run_args().ok()??.clone())
 }
 
-/// Returns the command line of a validator on this machine, with the settings that its files have now.
+/// Returns the command line of a local validator, with the current settings of its configuration files.
 pub fn command_line_of(pid: u32) -> Result<Vec<OsString>, Failure> {
     let hidden = |error| Failure::failed(format!("process {pid} cannot be inspected: {error}")).remedy("use sudo");
     let words = fs::read(format!("/proc/{pid}/cmdline")).map_err(hidden)?;

@@ -44,12 +44,12 @@ pub fn set_identity(ledger: &Path, args: &SetIdentityArgs) -> Result<(), Failure
     Ok(())
 }
 
-/// The reply timeout, behind the validator's own. Adopting the chain's tower takes 512 slots, or more if older votes
-/// still turn up.
+/// The longest wait for the reply to `set-identity`, which exceeds the validator's own timeout. Adopting the on-chain
+/// tower takes 512 slots, or more if older votes still turn up.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1800);
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
-/// Prints the role every ten seconds until the command exits. Most handovers finish before the first line.
+/// Prints the node's failover role every ten seconds until the command exits. Most handovers finish sooner.
 fn report_progress(ledger: &Path) {
     loop {
         thread::sleep(REPORT_EVERY);

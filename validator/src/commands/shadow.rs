@@ -36,7 +36,7 @@ use {
     verdict::{End, Verdict},
 };
 
-/// Runs the comparison and returns its exit status. An error means that the run could not begin and has no report.
+/// Runs `validator shadow` and returns its exit status. An error means that it could not begin and has no report.
 pub fn shadow(ledger: &Path, args: &ShadowArgs) -> Result<ExitCode, Failure> {
     // Resolving the entrypoints may take a while, and there is nothing to report yet.
     signals::unblock();
@@ -82,7 +82,7 @@ fn start_node(config: Config, preflight: Preflight, probe: Probe) -> Result<(Nod
     Ok((node.map_err(|error| Failure::failed(format!("starting the node's thread: {error}")))?, findings))
 }
 
-/// The state of the main thread.
+/// The state of the main thread of `validator shadow`, which compares bank hashes and shows progress.
 struct Run<'a> {
     args: &'a ShadowArgs,
     folder: &'a Folder,
@@ -93,9 +93,9 @@ struct Run<'a> {
     findings: Vec<Finding>,
     difference: Option<Difference>,
     started: Instant,
-    /// When the node had loaded its first bank.
+    /// The time at which the node loaded its first bank.
     following_since: Option<Instant>,
-    /// When the last slot was compared, or when following began.
+    /// The time of the last bank hash comparison, or else when the node began to follow the cluster.
     progress_at: Instant,
     slots_matched: u64,
     shown_at: Instant,

@@ -23,7 +23,6 @@ pub struct StoreLocation {
     storage: TowerStorage,
 }
 
-/// Says whether the vote store is opened read-only or for writing.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Access {
     Read,
@@ -31,7 +30,7 @@ pub enum Access {
 }
 
 impl StoreLocation {
-    /// Builds the location from a command's flags. Fails without `--identity`.
+    /// Locates the vote store from a command's flags. Fails without `--identity`.
     pub fn new(ledger: &Path, args: &StoreLocationArgs) -> Result<Self, Failure> {
         let Some(identity) = args.identity.as_deref() else {
             return Err(Failure::usage("no --identity is given")
@@ -40,13 +39,13 @@ impl StoreLocation {
         Self::of(ledger, args, address("--identity", identity)?)
     }
 
-    /// Builds the location from a command's flags, for an identity that the caller already knows.
+    /// Locates the vote store from a command's flags, for an identity that the caller already knows.
     pub fn of(ledger: &Path, args: &StoreLocationArgs, identity: Pubkey) -> Result<Self, Failure> {
         let storage = tower_storage(ledger, &args.store)?;
         Ok(Self { genesis_hash: genesis_hash(ledger, args.genesis_hash.as_deref())?, identity, storage })
     }
 
-    /// Returns the location for the identity that a validator is started with.
+    /// Locates the vote store of the identity that a validator is started with.
     pub fn of_start(config: &Config) -> Result<Self, Failure> {
         let genesis_hash = config.expected_genesis_hash.map_or_else(|| genesis_hash(&config.ledger, None), Ok)?;
         Ok(Self { genesis_hash, identity: config.keys.identity.pubkey(), storage: config.tower_storage.clone() })
@@ -77,7 +76,7 @@ impl StoreLocation {
     }
 }
 
-/// Converts a store error into a failure. An unreachable and a quarantined store have different exit statuses.
+/// Converts a vote store error into a failure. An unreachable and a quarantined store have different exit statuses.
 pub fn store_failure(error: &StoreError) -> Failure {
     let status = match error {
         StoreError::Unavailable { .. } => Status::StoreLost,

@@ -1,5 +1,4 @@
-//! `validator test-validator`: one node without etcd, which an application's tests use in place of
-//! `solana-test-validator`.
+//! `validator test-validator`: one node without etcd that replaces `solana-test-validator` in application tests.
 
 mod accounts;
 mod folder;
@@ -54,7 +53,7 @@ pub fn test_validator(cli: &Cli, args: &TestValidatorArgs, words: &[OsString]) -
     tandem_node::run(config)
 }
 
-/// Reads all inputs before it removes anything, so that a wrong flag costs no ledger.
+/// Creates a new test ledger. It reads all inputs first, so that a wrong flag does not destroy the old ledger.
 fn create(ledger: &Path, args: &TestValidatorArgs) -> Result<(), Failure> {
     let keys = KEY_FILES.map(|_| Keypair::new());
     let [identity, vote, stake, faucet] = keys.each_ref().map(Signer::pubkey);

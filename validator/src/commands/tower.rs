@@ -46,13 +46,13 @@ pub fn tower(ledger: &Path, command: &TowerCommand) -> Result<(), Failure> {
 struct FileTower {
     identity: Pubkey,
     tower: StoredTower,
-    /// The genesis hash. Only interchange files have this field and the next two.
+    /// The genesis hash. Like `vote_account` and `watermark`, it is only in JSON exports, not in agave's tower files.
     genesis_hash: Option<Hash>,
     vote_account: Option<Pubkey>,
     watermark: Option<Slot>,
 }
 
-/// Reads a tower file or an interchange file. If `identity` is given, the tower must belong to it.
+/// Reads a tower from agave's file or from a JSON export. If `identity` is given, the tower must belong to it.
 fn read_file(path: &Path, identity: Option<Pubkey>) -> Result<FileTower, Failure> {
     let path = match identity.filter(|_| path.is_dir()) {
         Some(identity) => path.join(tower_file::file_name(&identity)),
@@ -94,7 +94,7 @@ fn text_before_json(bytes: &[u8]) -> Option<&str> {
     before.trim_start_matches('\u{feff}').lines().map(str::trim).find(|line| !line.is_empty())
 }
 
-/// Returns the subject under which `doctor` and `verify` report this kind of record.
+/// Returns the label under which `doctor` and `verify` report a stored tower or vote history.
 pub fn subject_of(record: Record<'_>) -> &'static str {
     match record {
         Record::Tower(_) => "tower",
@@ -153,7 +153,7 @@ fn named_identity(place: &StoreLocationArgs) -> Result<Option<Pubkey>, Failure> 
     place.identity.as_deref().map(|text| super::store_location::address("--identity", text)).transpose()
 }
 
-/// The largest accepted file. A tower of 31 votes takes 2.6 kB, and its interchange file three times that.
+/// The largest accepted tower file. A tower of 31 votes takes 2.6 kB, and its JSON export three times that.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]

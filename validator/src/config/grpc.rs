@@ -9,7 +9,7 @@ use {
     tandem_node::config::Grpc,
 };
 
-/// Returns the settings, or `None` for a node without gRPC, and warnings for the log.
+/// Returns the gRPC server's settings, or `None` if it is off, and warnings for the log.
 pub fn read(run: &RunArgs) -> Result<(Option<Grpc>, Vec<String>), Failure> {
     let (args, mut warnings) = (&run.grpc, Vec::new());
     let mut grpc = match (args.yellowstone_config()?, args.grpc_port) {
@@ -70,7 +70,7 @@ fn size(flag: &str, text: &str, is_allowed: impl Fn(u64) -> bool, lowest: &str) 
 }
 
 const MEMORY_BYTES_MIN: u64 = 16 << 20;
-/// A standby runs an etcd member that the owner's votes may wait for, so subscribers must not fill its network card.
+/// The default gRPC bandwidth limit with etcd. Votes may wait for the etcd member that shares this network card.
 const PAIR_BANDWIDTH: u64 = 100_000_000;
 
 #[cfg(test)]

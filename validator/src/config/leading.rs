@@ -8,7 +8,7 @@ use {
     tandem_node::config::{EngineChoice, LeaderConfig, TipConfig},
 };
 
-/// Returns the settings, and warnings for the log. A fault in a flag that earlier versions ignored is only a warning.
+/// Returns the block production settings and warnings. A bad flag that earlier versions ignored only warns.
 pub(super) fn read(args: &LeadingArgs, votes: bool) -> Result<(LeaderConfig, Vec<String>), Failure> {
     let mut warnings = Vec::new();
     let mut engine = engine(args)?;
@@ -69,7 +69,7 @@ fn engine(args: &LeadingArgs) -> Result<Option<EngineChoice>, Failure> {
     Ok(Some(EngineChoice { url, chooses_region: !args.disable_block_engine_autoconfig }))
 }
 
-/// Returns the missing flags unless all four are given.
+/// Returns the Jito tip settings if all four tip flags are given, or else the names of the missing flags.
 fn tips(args: &LeadingArgs) -> Result<TipConfig, Vec<&'static str>> {
     let keys =
         [args.tip_payment_program_pubkey, args.tip_distribution_program_pubkey, args.merkle_root_upload_authority];
@@ -83,7 +83,7 @@ fn tips(args: &LeadingArgs) -> Result<TipConfig, Vec<&'static str>> {
     Err(missing.chain(args.commission_bps.is_none().then_some("--commission-bps")).collect())
 }
 
-/// A name that does not resolve is left out, because a copy of the shreds is no reason not to vote.
+/// Resolves shred receiver addresses. A name that does not resolve only warns, as it must not prevent voting.
 fn receivers(flag: &str, lists: &[String], warnings: &mut Vec<String>) -> Result<Vec<SocketAddr>, Failure> {
     let names: Vec<&str> = lists.iter().flat_map(|list| receiver_names(list)).collect();
     if names.len() > SHRED_RECEIVERS_MAX {

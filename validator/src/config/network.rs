@@ -12,7 +12,6 @@ use {
     tandem_node::config::{Network, PortRange, PublicAddresses, PubsubConfig},
 };
 
-/// The IP addresses that this node binds to.
 pub struct Addresses {
     pub sockets: IpAddr,
     pub rpc: IpAddr,
@@ -35,7 +34,7 @@ pub fn addresses(args: &RunArgs) -> Result<Addresses, Failure> {
     Ok(Addresses { sockets, rpc, metrics })
 }
 
-/// Returns the address at which strangers may be able to start account scans, given the one that JSON-RPC binds to.
+/// Returns the RPC address if the public may be able to start account scans there. `bound` is its bind address.
 pub fn public_scan_address(args: &RunArgs, bound: IpAddr) -> Option<String> {
     let port = args.rpc_port.filter(|_| !args.has_minimal_rpc_api())?;
     let is_exposed = match bound.to_canonical() {
@@ -47,7 +46,7 @@ pub fn public_scan_address(args: &RunArgs, bound: IpAddr) -> Option<String> {
     is_exposed.then(|| SocketAddr::new(bound, port).to_string()).or_else(|| args.public.public_rpc_address.clone())
 }
 
-/// Explains the danger of a [`public_scan_address`].
+/// The warning for an RPC port on which the public can start account scans.
 pub const OPEN_SCANS: &str =
     "anyone who reaches it can call getProgramAccounts and other methods that scan all accounts, which slows the node";
 pub const OPEN_SCANS_REMEDY: &str = "on a voting node, use --minimal-rpc-api without --full-rpc-api, or use \
@@ -161,9 +160,8 @@ fn port_range(text: &str) -> Result<PortRange, Failure> {
     Ok(range)
 }
 
-/// The reason why a host could not be resolved.
 enum ResolveError {
-    /// The text is malformed.
+    /// The host name or address is malformed.
     Wrong(Failure),
     /// The host has no IPv4 address.
     Unknown(Failure),

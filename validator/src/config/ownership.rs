@@ -1,4 +1,4 @@
-//! Explains a start that fails on files of another user, as they are left by one start as root.
+//! Explains a startup failure caused by another user's files, such as those left by running once as root.
 
 use {
     rustix::process::geteuid,
@@ -12,11 +12,11 @@ use {
     tandem_node::config::{Config, TowerStorage},
 };
 
-/// Holds the folders and files that a node writes to.
+/// The folders and files that a node writes to.
 pub struct Folders(Vec<PathBuf>);
 
 impl Folders {
-    /// Collects them, without those that are inside another one.
+    /// Collects the paths that the node writes to, except those inside another such path.
     pub fn from_config(config: &Config) -> Self {
         let mut all = vec![&config.ledger, &config.accounts, &config.archives];
         all.extend(&config.incremental_archives);
@@ -30,7 +30,7 @@ impl Folders {
         Self(all)
     }
 
-    /// Gives a failure for lack of permission the remedy `chown -R`, if another user owns some of the node's files.
+    /// Adds the advice `chown -R` to a permission error, if another user owns some of the node's files.
     pub fn explain(&self, failure: Failure) -> Failure {
         if !failure.what.contains("Permission denied") {
             return failure;

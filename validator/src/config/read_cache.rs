@@ -7,8 +7,8 @@ use {
     tandem_env::machine,
 };
 
-/// Returns the size in bytes, and a warning if a flag had to be ignored. Earlier versions accepted these flags with any
-/// value, so a bad value does not stop the start.
+/// Returns the accounts read cache's size in bytes, and a warning if a flag was ignored. A bad value does not prevent
+/// startup, because earlier versions accepted any value.
 pub fn read(args: &RunArgs) -> (u64, Option<String>) {
     let in_mebibytes = |text: &str| text.parse::<u64>().ok()?.checked_mul(1 << 20);
     let given = match (args.accounts_db_read_cache_limit.last(), args.accounts_db_read_cache_limit_mb.last()) {
@@ -19,7 +19,7 @@ pub fn read(args: &RunArgs) -> (u64, Option<String>) {
     size_of("read", given)
 }
 
-/// Works like `read` for the write cache, which has the same default size.
+/// Returns the accounts write cache's size in bytes, by default that of the read cache, and any warning.
 pub fn write_cache(args: &RunArgs) -> (u64, Option<String>) {
     let given = args.accounts_db_write_cache_limit.as_ref().filter(|text| *text != AUTO);
     size_of("write", given.map(|text| ("--accounts-db-write-cache-limit", text, high_watermark(text, in_bytes))))
@@ -43,7 +43,7 @@ fn in_bytes(text: &str) -> Option<u64> {
     text.parse::<ByteSize>().ok().map(|size| size.0)
 }
 
-/// Agave takes a low and a high watermark. The cache here evicts as it goes, so the higher one is its limit.
+/// Parses agave's `LOW,HIGH` cache limits and returns the higher one, because our cache evicts continuously.
 fn high_watermark(text: &str, parse: impl Fn(&str) -> Option<u64>) -> Option<u64> {
     let (low, high) = text.split_once(',').unwrap_or((text, text));
     Some(parse(low.trim())?.max(parse(high.trim())?))

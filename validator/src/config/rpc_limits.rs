@@ -5,8 +5,8 @@ use {
     tandem_node::config::Limits,
 };
 
-/// Returns the limits, and a warning for each flag that had to be ignored. Earlier versions ignored these flags, so a
-/// flag neither stops the start nor refuses a request that those versions served.
+/// Returns the JSON-RPC limits, and a warning for each ignored flag. Earlier versions ignored these flags, so none may
+/// prevent startup or refuse a request that those versions served.
 pub fn read(args: &RpcLimitArgs, memory_bytes: u64) -> (Limits, Vec<String>) {
     let mut warnings = Vec::new();
     let mut read = |flag: &str, given: &Option<String>, lowest: usize| {

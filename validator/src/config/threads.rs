@@ -5,8 +5,7 @@ use {
     tandem_node::config::Threads,
 };
 
-/// Returns the sizes, and a warning for each flag that had to be ignored. Earlier versions accepted these flags with
-/// any value, so a bad value does not stop the start.
+/// Returns the thread pool sizes. A bad flag value only adds a warning, as earlier versions accepted any value.
 pub fn read(args: &ThreadArgs) -> (Threads, Vec<String>) {
     let (mut threads, mut warnings) = (Threads::default(), Vec::new());
     for (flag, given, count) in [

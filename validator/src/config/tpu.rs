@@ -6,8 +6,7 @@ use {
     tandem_node::config::{QuicServerOptions, Tpu},
 };
 
-/// Returns the settings, and a warning for each value that had to be ignored. Earlier versions accepted these flags
-/// with any value, so a bad one does not stop the start.
+/// Returns the TPU settings. A bad flag value only adds a warning, as earlier versions accepted any value.
 pub fn read(limits: &TpuLimitArgs, send: &SendArgs) -> (Tpu, Vec<String>) {
     let mut warnings = Vec::new();
     let mut number = |flag: &str, given: &[String], least: usize, default: usize| -> usize {

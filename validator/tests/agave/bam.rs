@@ -1,4 +1,4 @@
-//! A strict BAM node and a block engine order Tandem's blocks. `TANDEM_TEST_BATCHES` sets how many offers each makes.
+//! Tests blocks ordered by a mock Jito BAM node and block engine. `TANDEM_TEST_BATCHES` sets how much each sends.
 
 pub mod node;
 pub mod offers;
@@ -23,7 +23,7 @@ fn announced_tpu(cluster: &Cluster) -> Result<Value, Failure> {
     Ok(nodes.into_iter().find(|node| node["pubkey"] == identity).unwrap_or_default()["tpuQuic"].clone())
 }
 
-/// Asserts that each result says what the chain has, and returns how many are commits.
+/// Asserts that each batch result reported to BAM matches the chain, and returns how many batches were committed.
 pub fn assert_results(results: &[Value], offers: &Offers, chain: &Chain) -> usize {
     for result in results {
         let offer = &offers.made[result["id"].as_u64().unwrap() as usize];

@@ -12,7 +12,7 @@ use {
     },
 };
 
-/// Starts the engine, which takes bundles as lines on the port after `port`.
+/// Starts the mock block engine, which reads the bundles to send as text lines on the port after `port`.
 fn start_engine(cluster: &Cluster, port: u16) -> (Process, TcpStream) {
     let mut command =
         JavaScript::install(&cluster.dir.join("engine"), &[interop("jito")]).unwrap().command("engine.mjs");

@@ -1,4 +1,4 @@
-//! The main job: Tandem is the hot spare of an agave validator, and an operator's usual script switches between them.
+//! Tests Tandem as the hot spare of an agave validator, with the usual operator script for switching the identity.
 
 use {
     crate::{AGAVE, TANDEM, spec},
@@ -19,13 +19,13 @@ use {
     },
 };
 
-/// The validator that moves, and a Tandem node that has the rest of the stake and hears the votes of both machines.
+/// The node whose identity is switched. `VOTER` has the rest of the stake, and receives both machines' votes.
 pub const STAKED: &str = "staked";
 pub const VOTER: &str = "voter";
 
-/// The arguments are the program and the ledger folder of the active machine, those of the spare, the name of the
-/// vote file, and a flag. Operators run the last two lines over ssh. The book has the pause too: agave's command
-/// returns before agave has stopped voting, so a copy that is made at once may lack the last vote.
+/// The identity switch script. Its arguments are the binary and ledger of the active machine, those of the spare, the
+/// vote file's name, and a flag. Operators run the last two lines over ssh. It pauses, as the manual's does, because
+/// agave's command returns before voting has stopped, so an immediate copy may lack the last vote.
 const SCRIPT: &str = r#"set -e
 "$1" --ledger "$2" set-identity "keys/$2-identity.json"
 sleep 1
@@ -37,7 +37,7 @@ fn an_identity_moves_between_agave_and_tandem() -> Result<(), Failure> {
     switch_back_and_forth(spec(), 4)
 }
 
-/// Starts Tandem from agave's snapshot, and runs the script `switches` times under load.
+/// Starts Tandem from agave's snapshot, and switches the identity between them `switches` times under load.
 pub fn switch_back_and_forth(spec: ClusterSpec, switches: u64) -> Result<(), Failure> {
     let is_alpenglow = spec.is_alpenglow();
     let agave = NodeSpec::standby(AGAVE, STAKED).agave();

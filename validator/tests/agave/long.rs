@@ -1,5 +1,4 @@
-//! The checks beside agave that take minutes and need a quiet machine. `TANDEM_TEST_SLOTS` changes the length of those
-//! that follow a chain.
+//! Tests with agave that take minutes and need a quiet machine. `TANDEM_TEST_SLOTS` sets how many slots they follow.
 
 mod bam_handovers;
 mod catching_up;
@@ -64,7 +63,7 @@ fn start_mixed_load(cluster: &Cluster, scripts: &JavaScript, nodes: &[&str]) -> 
     Process::spawn("the load", command, &cluster.dir.join("load.log"))
 }
 
-/// Stops the load, which must still be running, and returns its summary.
+/// Stops the transaction load generator, which must still be running, and returns its summary.
 fn stop_mixed_load(mut load: Process) -> String {
     load.still_runs();
     load.ask_to_end();

@@ -1,4 +1,4 @@
-//! Tests beside a real agave, which `$TANDEM_PEER` names. Those in `long` belong to the release tier.
+//! Tests with a real agave, which `$TANDEM_PEER` names. Those in `long` run only before a release.
 #![allow(clippy::unwrap_used)]
 
 mod bam;
@@ -21,7 +21,7 @@ fn spec() -> ClusterSpec {
     ClusterSpec::new(VALIDATOR)
 }
 
-/// Returns a folder of the clients that are written in other languages.
+/// Returns the path of a folder in `ci/interop`, which has the test clients written in other languages.
 fn interop(folder: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../ci/interop").join(folder)
 }

@@ -1,4 +1,4 @@
-//! `validator test-validator` and `solana-test-validator` get the same flags.
+//! Compares `validator test-validator` with `solana-test-validator` under the same flags.
 
 use {
     crate::VALIDATOR,

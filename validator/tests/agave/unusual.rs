@@ -1,6 +1,6 @@
-//! A leader writes unusual blocks, and agave 4.4.0 is the judge. The pair must vote as agave does.
+//! A scripted leader sends unusual blocks, and a Tandem failover pair must vote on them as agave 4.4.0 does.
 //!
-//! The test also has handovers, a feature gate that Tandem was made to forget, and a restart of the cluster.
+//! The test also has handovers, a feature gate that is hidden from Tandem, and a restart of the cluster.
 
 mod draft;
 mod finalized;
@@ -24,9 +24,9 @@ use {
 };
 
 const MACHINES: [&str; 2] = ["primary", "secondary"];
-/// A gate that changes no result of a block.
+/// The feature gate that the test hides from Tandem. It changes no result of a block.
 const FORGOTTEN: Pubkey = agave_feature_set::disable_turbine_fanout_experiments::ID;
-/// A client on a busy machine may be late, so a row whose votes can be explained by that is sent again.
+/// The most attempts for one test block. It is sent again if a slow client could explain unexpected votes.
 const TRIES_MAX: u32 = 4;
 
 #[test]
@@ -90,7 +90,7 @@ fn run(mut rows: Vec<Row>) -> Result<(), Failure> {
     restart(halt(leader)?)
 }
 
-/// Returns whether replay has refused the block for the row's rule. Shreds can be refused before replay sees them.
+/// Returns whether `reason` fits the rule that the test block breaks. Shreds can be refused before replay sees them.
 fn is_reason_of(row: Row, reason: Option<&str>) -> bool {
     row.verdict == Verdict::Incomplete || reason.is_none_or(|it| it.contains(&format!("(rule {})", row.rule.name())))
 }
@@ -137,7 +137,7 @@ fn hand_over(leader: &mut Leader<2>) -> Result<(), Failure> {
     })
 }
 
-/// Halts the chain by ending the lab validator, and checks what the pair has made of it.
+/// Halts the chain by stopping the scripted validator, and checks that both Tandem machines agree with agave.
 fn halt(mut leader: Leader<2>) -> Result<Cluster, Failure> {
     leader.release_votes()?;
     let last = leader.head.block.slot;
@@ -155,7 +155,7 @@ fn halt(mut leader: Leader<2>) -> Result<Cluster, Failure> {
     Ok(cluster)
 }
 
-/// Restarts the cluster in the way of testnet's instructions, and hands over once more.
+/// Restarts the cluster as testnet's restart instructions say, and hands the identity over once more.
 fn restart(mut cluster: Cluster) -> Result<(), Failure> {
     let owner = usize::from(!active(&cluster.status(MACHINES[0])?));
     [AGAVE, MACHINES[1 - owner], MACHINES[owner]].into_iter().try_for_each(|node| cluster.stop(node))?;

@@ -60,7 +60,7 @@ fn write_config(bench: &Bench, name: &str, flags: &str) {
     fs::write(bench.path(name), bench.text(&format!("config convert -- {flags}"))).unwrap();
 }
 
-/// The working folder has neither a ledger nor the key.
+/// Runs the emergency `set-identity` command on the standby, from a folder with neither a ledger nor the keypair.
 fn take_over_with_the_emergency_line(bench: &Bench, cluster: &mut Cluster) {
     let run = |line: &str| {
         let mut command = bench.command(line);

@@ -1,5 +1,5 @@
-//! The failover commands around an owner that is killed, and one that is paused and woken. A standby with
-//! `--failover auto` takes over by itself, and only when it may.
+//! Tests the failover commands when the voting machine is killed, or is paused and resumed. A standby with `--failover
+//! auto` takes over by itself, and only when it may.
 
 use {
     crate::{PRIMARY, SECONDARY, VALIDATOR, is_watching, outlook, voter_and_pair},

@@ -1,4 +1,4 @@
-//! The main job: a pair hands over, and fails over.
+//! Tests a planned handover of the identity between two machines, and a failover.
 
 use {
     crate::{PRIMARY, SECONDARY, VOTER_A, is_watching, voter_and_pair},
@@ -59,8 +59,8 @@ fn a_handover_just_before_a_leader_window_loses_no_slot() -> Result<(), Failure>
     cluster.finish()
 }
 
-/// Moves the identity to the secondary shortly before a leader window, and returns the window's first slot.
-/// On a busy machine the old owner may have claimed the window by then. That attempt is undone and repeated.
+/// Moves the identity to the secondary shortly before a leader window, and returns the window's first slot. On a busy
+/// machine the primary may have reserved those slots by then. That attempt is undone and repeated.
 fn hand_over_before_a_window(cluster: &mut Cluster) -> Result<u64, Failure> {
     for _ in 0..ATTEMPTS {
         cluster.wait(SECONDARY, "received certificates, votes and shreds over the relay", |status| {

@@ -22,7 +22,7 @@ fn a_cluster_restarts_twice_with_a_hard_fork() -> Result<(), Failure> {
     cluster.finish()
 }
 
-/// The primary has lost its disk too, and the secondary remembers the old store.
+/// The vote store and the primary's disk are lost, while the secondary still remembers the old vote store.
 #[test]
 fn a_restart_is_the_way_out_when_the_cluster_waits_for_a_lost_vote_history() -> Result<(), Failure> {
     let mut cluster = voting_cluster([50, 5, 45])?;

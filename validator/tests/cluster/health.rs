@@ -1,5 +1,5 @@
-//! Breaks a real pair under Alpenglow in four ways. Each time the health verdict must turn red on every surface of both
-//! machines, and green again after the repair.
+//! Breaks a real failover pair under Alpenglow in four ways. Each time, every status command and HTTP page of both
+//! machines must report critical health, and good health again after the repair.
 
 use {
     crate::{BOTH, PRIMARY, SECONDARY, VOTE_PORT, VOTER_A, voter_and_pair},
@@ -9,21 +9,21 @@ use {
     tandem_status::{NodeStatus, check::Level},
 };
 
-/// The verdict is red within 10 s, which is this many slots. Slots are counted because a busy machine stretches them.
+/// The slots (10 s) within which health must turn critical. Slots are counted because a busy machine stretches them.
 const RED_WITHIN_SLOTS: u64 = 50;
 
 struct Pair {
     cluster: Cluster,
-    /// The best level that the verdict can have here. It is yellow on a machine whose disk is nearly full.
+    /// The best health level possible on the test machine. It is a warning if the disk is nearly full.
     best: Level,
 }
 
 struct Fault {
     name: &'static str,
-    /// The check that turns red, and a part of its text.
+    /// The health check that the fault must make critical, and a part of its text.
     check: &'static str,
     phrase: &'static str,
-    /// The machines that keep running.
+    /// The machines that keep running after the injected fault.
     survivors: &'static [&'static str],
     apply: fn(&mut Pair),
     repair: fn(&mut Pair),
@@ -143,7 +143,7 @@ impl Pair {
         self.wait_for_surfaces(&BOTH, "voting", Level::Fine, "primary votes, last for slot");
     }
 
-    /// Waits until each surface shows `level` for the whole verdict and for `check`, with `phrase` in its text.
+    /// Waits until all status commands and pages show health `level`, overall and for `check` with the text `phrase`.
     fn wait_for_surfaces(&self, machines: &[&str], check: &str, level: Level, phrase: &str) {
         let words = |level| match level {
             Level::Fine => ("fine", "ok", 0, "ok"),

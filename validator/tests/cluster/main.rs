@@ -38,10 +38,10 @@ const PRIMARY: &str = "primary";
 const SECONDARY: &str = "secondary";
 const BOTH: [&str; 2] = [PRIMARY, SECONDARY];
 
-/// A node binds this port for Alpenglow votes, counted from its gossip port, in an empty network namespace.
+/// The offset of the Alpenglow vote port from the gossip port in an empty network namespace.
 const VOTE_PORT: u16 = 9;
 
-/// Returns the usual cluster: a pair, and a voter that finalizes blocks whatever the pair does.
+/// Returns the usual test cluster: a failover pair, and a validator with enough stake to finalize blocks alone.
 fn voter_and_pair() -> ClusterSpec {
     ClusterSpec::new(VALIDATOR).voter(VOTER_A, Stake::percent(75)).pair(Stake::percent(25))
 }
@@ -65,7 +65,7 @@ fn outlook(status: &NodeStatus) -> &str {
     status.failover.outlook.as_deref().unwrap_or_default()
 }
 
-/// Returns whether a standby has heard from the owner, so that it would replace a dead owner at once.
+/// Returns whether a standby has heard from the voting machine, and so would take over at once if that died.
 fn is_watching(status: &NodeStatus) -> bool {
     outlook(status).contains("the owner speaks")
 }

@@ -1,4 +1,4 @@
-//! A pair in a cluster of Alpenglow whose other voter runs a newer version, and activates a gate that this one lacks.
+//! Tests a failover pair under Alpenglow when a newer validator activates a feature gate that the pair lacks.
 
 use {
     crate::{BOTH, PRIMARY, VALIDATOR, VOTER_A, voter_and_pair},
@@ -12,7 +12,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// The first epoch takes 19 s, in which all nodes start even on a busy machine.
+/// The first slot of epoch 1. It comes after 19 s, in which all nodes start even on a busy machine.
 const BOUNDARY: u64 = 96;
 const CANNOT_FOLLOW: i32 = 11;
 /// A gate of this version whose rule does nothing in these clusters: `core_bpf_hash_validation`.

@@ -1,4 +1,4 @@
-//! Gives a real pair each fault that would stop its votes later. A stand-in receiver must hear of each one once.
+//! Injects each fault that would later stop a failover pair's votes. A mock webhook must get one alert for each.
 
 use {
     crate::{BOTH, PRIMARY, SECONDARY, voter_and_pair},
@@ -30,7 +30,7 @@ struct Pair {
     /// The webhook's messages since the pair was first healthy.
     messages: Vec<ReceivedRequest>,
     pings: Vec<IpAddr>,
-    /// The longest time from a fault to its message.
+    /// The longest time from an injected fault to its alert.
     slowest: Duration,
 }
 
@@ -54,7 +54,7 @@ mod long {
 }
 
 impl Pair {
-    /// Starts a pair whose Slack webhook never answers, and waits until its own start is no longer news.
+    /// Starts a failover pair whose Slack webhook never answers, and waits until its startup alerts have ended.
     fn start() -> Result<Self, Failure> {
         let spec = voter_and_pair().pair_flags("--on-store-loss standby --etcd-write-timeout 15000").machines();
         let spec = BOTH.into_iter().fold(spec, |spec, name| spec.with(name, |node| node.log_filter("ureq=trace")));
@@ -88,7 +88,7 @@ impl Pair {
         Ok(pair)
     }
 
-    /// No fault is repaired before the next one, so that each message has only one cause.
+    /// Injects each fault and returns the longest alert delay. None is repaired, so that each alert has one cause.
     fn try_faults(mut self) -> Result<Duration, Failure> {
         assert_eq!(
             (self.verdict(SECONDARY).0, self.cluster.run(SECONDARY, "monitor --fail-on-red")?.status.code()),
@@ -133,7 +133,7 @@ impl Pair {
         self.cluster.finish().map(|_| slowest)
     }
 
-    /// The owner is also the machine that has sent all messages so far.
+    /// Cuts the power of the primary, which has sent all alerts so far. The standby takes over once etcd has a quorum.
     fn lose_the_quorum_and_take_over(&mut self) -> Result<(), Failure> {
         self.expect("voting", "bad", "NOT VOTING: etcd", |cluster| cluster.cut_power(PRIMARY))?;
         let knows_why = |status: &NodeStatus| status.health.checks[0].text.contains("no quorum: 1 of 3 members");
@@ -154,7 +154,7 @@ impl Pair {
         })
     }
 
-    /// Applies a fault, and waits for a message in which `check` has this level, this phrase and a remedy.
+    /// Injects a fault, and waits for an alert in which the health check has this level, this phrase and a remedy.
     fn expect(
         &mut self,
         check: &str,

@@ -61,7 +61,7 @@ fn a_hold_shows_without_automatic_failover(cluster: &mut Cluster) -> Result<(), 
     Ok(())
 }
 
-/// The chain shows votes that came too late for the certificate, and none at all after the owner has stopped.
+/// Checks that the standby reports votes that missed their certificate, and no votes after the voting machine stops.
 fn the_standby_sees_late_and_missing_votes(cluster: &mut Cluster) -> Result<(), Failure> {
     let outcomes = |cluster: &Cluster| -> Result<InclusionOutcomes, Failure> {
         Ok(cluster.status(SECONDARY)?.standing.map(|standing| standing.recent).unwrap_or_default())

@@ -20,7 +20,7 @@ use {
 
 const NAMES: [&str; 3] = ["voter-a", "voter-b", "voter-c"];
 
-/// Holds a mounted image.
+/// A mounted ext4 disk image.
 struct Disk(TempDir);
 
 impl Disk {
@@ -40,7 +40,7 @@ impl Disk {
         assert!(output.status.success(), "{script}: {output:?}");
     }
 
-    /// Drops everything that is not on the image yet.
+    /// Simulates a power cut by dropping all writes that have not reached the disk image.
     fn cut_power(&self) {
         const EXT4_IOC_SHUTDOWN: libc::Ioctl = 0x8004_587d;
         const WITHOUT_JOURNAL_FLUSH: u32 = 2;
@@ -65,11 +65,11 @@ impl Drop for Disk {
     }
 }
 
-/// Holds a cluster of equal voters.
+/// A cluster of validators with equal stakes, each on its own disk image.
 struct Machines {
     cluster: Cluster,
     disks: Vec<Disk>,
-    /// The history of each node has been checked up to this slot.
+    /// The slot up to which each node's block history has been checked.
     checked: Slot,
 }
 
@@ -89,8 +89,7 @@ impl Machines {
         Ok(Self { cluster, disks, checked: 0 })
     }
 
-    /// Cuts the power of these machines at a seeded moment. Returns whether the cluster goes on, and fails if it stalls
-    /// without saying why.
+    /// Cuts these machines' power at a seeded time. Returns whether the cluster resumes; an unexplained stall fails.
     fn cut(&mut self, machines: &[usize], seed: u64) -> Result<bool, Failure> {
         thread::sleep(Duration::from_millis(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(20) % 4_000));
         let finalized = self.cluster.node(NAMES[machines[0]]).finalized_slot()?;
@@ -137,7 +136,7 @@ fn cut_the_only_voter(spec: ClusterSpec, seeds: std::ops::Range<u64>) -> Result<
     machines.cluster.finish()
 }
 
-/// Cuts single machines, and then all of them. Returns whether the cluster has gone on after that.
+/// Cuts the power of single machines, and then of all. Returns whether the cluster has resumed after that.
 fn cut_one_and_then_all(seeds: std::ops::Range<u64>) -> Result<bool, Failure> {
     let mut machines = Machines::start(ClusterSpec::new(VALIDATOR), 3)?;
     for seed in seeds.clone() {
@@ -162,7 +161,7 @@ fn a_cluster_that_loses_all_power_goes_on_or_names_the_missing_blocks_needs_root
     cut_one_and_then_all(1..2).map(drop)
 }
 
-/// Kills all voters when a start has more blocks to replay than votes may be ahead of the root.
+/// Kills and restarts all validators when their on-disk state lags by more slots than a vote may be ahead of the root.
 fn kill_all_far_from_the_durable_point(spec: ClusterSpec, count: usize) -> Result<(), Failure> {
     let names = &NAMES[..count];
     let with_voter = |spec: ClusterSpec, name: &&str| spec.voter(name, Stake::percent(100 / count as u64));

@@ -1,4 +1,4 @@
-//! Responses and notifications of a running node belong to one slot, although every block is rooted at once.
+//! Tests that each RPC response and notification shows a single slot's state, although blocks are rooted at once.
 
 use {
     crate::{VALIDATOR, VOTER_A},
@@ -34,7 +34,7 @@ fn subscribe(socket: &mut Socket, method: &str, key: &str) {
     assert!(read(socket)["result"].is_u64());
 }
 
-/// Reads the clock twice in each request, with large accounts between, from more threads than the machine has cores.
+/// Reads the Clock sysvar twice in each request, with large accounts between, from more threads than there are cores.
 fn read_clocks(cluster: &Cluster, reads: usize) {
     let between = std::iter::repeat_n(sysvar::slot_history::id(), 98);
     let keys = [sysvar::clock::id()].into_iter().chain(between).chain([sysvar::clock::id()]).map(|key| key.to_string());
@@ -59,7 +59,7 @@ fn read_clocks(cluster: &Cluster, reads: usize) {
     println!("none of {reads} reads in {slots} slots mixes two slots");
 }
 
-/// Checks that the program's subscriber gets the same notifications as the subscriber of a stake account.
+/// Checks that `programSubscribe` reports the same stake rewards as `accountSubscribe` on a stake account.
 fn follow_rewards(cluster: &Cluster, rewards: usize, meanwhile: impl FnOnce()) -> Result<(), Failure> {
     let config = json!({ "encoding": "base64", "filters": [{ "dataSize": 200 }] });
     let stakes: Value = cluster.node(VOTER_A).call("getProgramAccounts", json!([stake::id().to_string(), config]))?;

@@ -1,4 +1,4 @@
-//! A node that waiting cannot help says why, and cures it by itself where it may.
+//! Tests that a node that cannot catch up reports why, and recovers by itself if its flags allow that.
 
 use {
     crate::{PRIMARY, SECONDARY, VALIDATOR, VOTER_A, problem, voter_and_pair},

@@ -24,7 +24,7 @@ fn start_pair(spec: ClusterSpec) -> Result<Cluster, Failure> {
     cluster.start_all().map(|()| cluster)
 }
 
-/// Sends transfers to the pair and to the other voter. Every other one fails, because it leaves too little for rent.
+/// Sends transfers to both validators. Every second transfer fails, because it leaves too little for rent.
 fn send_transfers(cluster: &Cluster) -> Result<Traffic<[Signature; 2]>, Failure> {
     let (sender, faucet) = (Sender::new(&Keypair::new())?, cluster.keypair("faucet")?);
     let tpus = [PRIMARY, VOTER_A].map(|node| cluster.node(node).tpu());
@@ -103,7 +103,7 @@ mod long {
         mirror_both_machines(voter_and_pair().tower_bft())
     }
 
-    /// Starts HAProxy with the book's configuration, in which only the addresses are replaced.
+    /// Starts HAProxy with the configuration from the operator's manual, in which only the addresses are replaced.
     fn start_haproxy(cluster: &Cluster) -> Result<process::Process, Failure> {
         let mut config = include_str!("../../../packaging/haproxy/tandem.cfg").to_owned();
         let [one, two] = BOTH.map(|machine| cluster.node(machine).ports);

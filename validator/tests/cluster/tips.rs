@@ -1,4 +1,5 @@
-//! Ordinary transactions pay tips in our blocks, after a leader whose builder takes all, and whatever our engine does.
+//! Tests that we get the Jito tips of ordinary transactions in our blocks, even after a leader whose block builder
+//! takes 100 %, and whatever our block engine does.
 
 use {
     crate::{VALIDATOR, VOTER_A, VOTER_B, landed_percent_min, problem},

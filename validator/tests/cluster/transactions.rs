@@ -1,4 +1,4 @@
-//! Senders keep one connection to one machine of a pair, whichever machine is the owner.
+//! Tests transaction senders that stay connected to one machine of a failover pair while the identity moves.
 
 use {
     crate::{BOTH, PRIMARY, SECONDARY, VOTER_A, landed_percent_min, voter_and_pair},
@@ -10,8 +10,8 @@ use {
     tandem_types::{Keypair, Signer},
 };
 
-/// Returns the cluster, and for an unstaked sender and one with an override the share of landed transactions that are
-/// in the pair's blocks.
+/// Sends transfers while the identity moves to each of `owners`. Returns the cluster, and the share of landed transfers
+/// that are in the pair's blocks, for an unstaked sender and for one with a stake override.
 fn send_through_handovers(spec: ClusterSpec, owners: &[&str]) -> Result<(Cluster, [f64; 2]), Failure> {
     let (provider, overrides) = (Keypair::new(), tempfile::NamedTempFile::new().unwrap());
     fs::write(overrides.path(), format!("staked_map_id:\n  {}: 1000000000000000\n", provider.pubkey())).unwrap();

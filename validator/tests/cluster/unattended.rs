@@ -1,4 +1,4 @@
-//! A pair keeps voting through ordinary events without an operator's help, and its owner stays while its votes count.
+//! Tests that a failover pair keeps voting without an operator, and does not fail over while its votes still count.
 
 use {
     crate::{BOTH, PRIMARY, SECONDARY, VALIDATOR, VOTER_A, is_watching, voter_and_pair},
@@ -61,7 +61,7 @@ fn a_halt_moves_nothing_and_a_crash_just_after_a_handover_is_covered() -> Result
     cluster.finish()
 }
 
-/// Pauses the only other voter, and checks that the primary is still the owner afterwards.
+/// Pauses the only other validator, and checks that the primary still owns the identity afterwards.
 fn halt(cluster: &mut Cluster, length: Duration) -> Result<(), Failure> {
     cluster.wait(SECONDARY, "seen the owner alive", is_watching)?;
     cluster.wait_for_counted_vote(PRIMARY, Slots(100))?;
@@ -74,7 +74,7 @@ fn halt(cluster: &mut Cluster, length: Duration) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes the request of a standby that dies before it claims the identity.
+/// Writes a handover request to the vote store, like a standby that then dies before it claims the identity.
 fn ask_for_the_identity_and_die(cluster: &mut Cluster, term: u64) -> Result<(), Failure> {
     let key = Keys::new(&cluster.genesis()?.hash, &cluster.node(PRIMARY).identity).intent();
     let (from, to, reason) = (SECONDARY.into(), "gone".into(), "set-identity".into());

@@ -210,7 +210,7 @@ fn it_needs_no_openssl_of_the_machine() {
     assert!(needed.contains("libc.so") && !needed.contains("libssl") && !needed.contains("libcrypto"), "{needed}");
 }
 
-/// Operators put the ledger on /mnt, as agave's guide does, and that must override the unit's default.
+/// Operators put the ledger on /mnt, as agave's guide does, and that must override the systemd unit's default.
 #[test]
 fn the_units_ledger_folder_gives_way_to_the_operators() {
     let unit = include_str!("../../../packaging/tandem-validator.service");

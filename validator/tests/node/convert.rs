@@ -1,5 +1,4 @@
-//! `config convert`, `config show` and `--config SCRIPT` from outside. The readers' own cases are in
-//! `testdata/start-scripts.txt`.
+//! Runs `config convert`, `config show` and `--config SCRIPT`. The parser's cases are in `testdata/start-scripts.txt`.
 
 use {std::fs, tandem_lab::harness::Bench};
 

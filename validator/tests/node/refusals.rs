@@ -37,7 +37,6 @@ const STORE_LOST: i32 = 8;
 
 /// The time within which a bad start must fail, even if etcd never answers.
 const REFUSED_WITHIN: Duration = Duration::from_secs(10);
-/// The time that a node gets for a clean exit.
 const ENDS_WITHIN: Duration = Duration::from_secs(20);
 
 fn empty_bench() -> Bench {
@@ -83,7 +82,6 @@ fn ends(command: Command) -> Output {
     process::run(command, 3 * REFUSED_WITHIN).unwrap()
 }
 
-/// Returns the node's newest confirmed slot.
 fn confirmed(bench: &Bench) -> Option<u64> {
     bench.status().map(|status| status.confirmed)
 }

@@ -83,7 +83,7 @@ fn when_all_were_restarted_a_standby_hears_of_the_cluster_within_seconds() -> Re
     cluster.finish()
 }
 
-/// The kernel raises this signal for a mapped page that it cannot read.
+/// The kernel raises SIGBUS for a memory-mapped page that it cannot read.
 #[test]
 fn a_bus_error_names_the_accounts_folder_and_the_next_start_goes_on() {
     let node = Node::new();
@@ -185,7 +185,7 @@ impl Node {
             .sum()
     }
 
-    /// Returns the number of votes that all runs have sent.
+    /// Returns the number of votes that the node has sent across all its restarts.
     fn votes(&self) -> usize {
         let records = read_log(&self.bench.path("released")).unwrap_or_default();
         records.iter().filter(|record| record.kind == RecordKind::AlpenglowVote).count()

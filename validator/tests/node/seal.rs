@@ -1,4 +1,4 @@
-//! Leaves a pair with `vote-history export --seal`, and comes back.
+//! Tests moving an identity out of a failover pair with `vote-history export --seal`, and back in.
 
 use {
     tandem_lab::harness::{Bench, Process, etcd::Etcd},
@@ -8,7 +8,7 @@ use {
 const REFUSED: i32 = 5;
 const STORE: &str = "-l @ledger + -i @i.json";
 
-/// Lets the only validator of a cluster vote through etcd, kills it, and seals the store.
+/// Lets the only validator of a cluster vote through etcd, kills it, and seals the vote store.
 fn sealed_store() -> (Bench, Etcd, u64) {
     let (mut bench, etcd) = (Bench::new(env!("CARGO_BIN_EXE_validator")), Etcd::alone(1).unwrap());
     bench.store = etcd.flags();
@@ -41,7 +41,7 @@ fn wait_for(bench: &Bench, node: &mut Process, what: &str, holds: impl Fn(&NodeS
     node.wait_until(what, || bench.status().is_some_and(|status| holds(&status)));
 }
 
-/// Checks that the running node cannot claim, and says why.
+/// Checks that the running node cannot claim the identity, and reports `cause`.
 fn is_refused(bench: &Bench, node: &mut Process, cause: &str) {
     let term = || bench.json(&format!("vote-history show {STORE}"))["owner"]["term"].clone();
     let before = term();

@@ -46,7 +46,7 @@ fn doctor_checks_the_vote_history_of_a_node_that_has_only_the_genesis_archive() 
     assert_eq!(finding(&bench, &doctor, "vote history").unwrap()["fact"], "not checked");
 }
 
-/// Runs a command and returns its finding on one subject. Findings about this machine may fail the command.
+/// Runs a diagnostic command and returns its finding on `subject`, even if other checks make the command fail.
 fn finding(bench: &Bench, command: &str, subject: &str) -> Option<Value> {
     let output = bench.run(&format!("{command} --output json"));
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{command}: {output:?}"));
@@ -83,7 +83,7 @@ fn forward(mut client: TcpStream, node: SocketAddr) -> io::Result<()> {
     server.shutdown(Shutdown::Both)
 }
 
-/// Gives up after half of the client's timeout, so that a busy machine cannot fail the test.
+/// Waits for a new vote to land, but only for half the RPC timeout, so that a busy machine cannot fail the test.
 fn wait_for_a_new_vote(rpc: &RpcClient) {
     let started = Instant::now();
     let tip: u64 = rpc.call("getSlot", json!([{ "commitment": "processed" }])).unwrap_or_default();

@@ -35,7 +35,7 @@ fn stored(cluster: &Cluster, machine: &str) -> Result<Value, Failure> {
     cluster.json(machine, "vote-history show -i @a-identity.json")
 }
 
-/// Reads the file of `a`, which must end with the last vote in its store.
+/// Reads the vote history file of machine `a`, which must end with the last vote in its vote store.
 fn current_history(cluster: &Cluster) -> Result<VoteHistory, Failure> {
     let history = VoteHistory::read(&fs::read(file(cluster, "a")).unwrap(), &cluster.pair_identity).unwrap();
     assert_eq!(json!(history.newest()), stored(cluster, "a")?["lastVote"]);
@@ -57,7 +57,7 @@ fn assert_refused(cluster: &mut Cluster, machine: &str, parts: &[&str]) {
     assert!(status == Some(REFUSED) && parts.iter().all(|part| error.contains(part)), "{parts:?}: {error}");
 }
 
-/// Waits until the machine has voted for so many more slots that the chain shows some of those votes.
+/// Waits until the machine has cast enough new votes that some of them show on chain.
 fn wait_for_votes(cluster: &mut Cluster, machine: &str) -> Result<(), Failure> {
     let tip = cluster.wait(machine, "become ACTIVE", active)?.tip;
     cluster.wait(machine, "voted", |status| status.last_vote > Some(tip + 16))?;

@@ -1,4 +1,4 @@
-//! The files that the releases dad03e48 and 72aa4d92 stored open whole. `testdata/README.md` says how they were made.
+//! Tests that the files of releases dad03e48 and 72aa4d92 load without loss. `testdata/README.md` gives their origin.
 
 use {
     base64::{Engine, prelude::BASE64_STANDARD},
@@ -106,7 +106,7 @@ fn unpack_each(folder: &str) -> impl Iterator<Item = Bench> {
     ["dad03e48", "72aa4d92"].into_iter().map(move |release| unpack(release, folder))
 }
 
-/// Returns a bench whose folder has the content of this folder of the archive.
+/// Returns a test environment with the contents of `folder` from the test data archive of `release`.
 fn unpack(release: &str, folder: &str) -> Bench {
     let bench = Bench::new(VALIDATOR);
     let archive = fs::File::open(format!("{}/testdata/{release}.tar.zst", env!("CARGO_MANIFEST_DIR"))).unwrap();
@@ -139,7 +139,7 @@ fn restore_etcd(bench: &mut Bench, records: &str) -> Etcd {
     etcd
 }
 
-/// The tools must report what the release reported, and a node must go on from the stored root and votes.
+/// Checks an old release's ledger: tools must report the same, and a node must resume from its root and votes.
 fn check_ledger(bench: &Bench) {
     let show_votes = "vote-history show -i @i.json +";
     for (name, line) in [("check-accounts", "ledger check-accounts"), ("stats", "ledger stats"), ("votes", show_votes)]
@@ -181,6 +181,6 @@ fn assert_keeps(path: &str, now: &Value, before: &Value) {
 
 const VALIDATOR: &str = env!("CARGO_BIN_EXE_validator");
 const INDEXES: &str = "--account-index program-id --account-index spl-token-owner --account-index spl-token-mint";
-/// These fields depend on the clock, or on the etcd cluster into which the records are put.
+/// The JSON fields that are not compared, because they depend on the clock or on the test's etcd cluster.
 const NOT_STORED: [&str; 6] =
     ["seconds", "claimedAgeSeconds", "lastVoteAgeSeconds", "revision", "ownerRevision", "storeId"];

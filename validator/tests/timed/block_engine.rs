@@ -1,4 +1,4 @@
-//! A pair hands its identity back and forth while an engine sends bundles. `TANDEM_TEST_HANDOVERS` sets how often.
+//! Tests identity handovers while a block engine sends bundles. `TANDEM_TEST_HANDOVERS` sets their number.
 
 use {
     crate::VALIDATOR,
@@ -85,7 +85,7 @@ fn the_engine_sees_one_login_for_each_handover_and_the_tips_are_paid() {
     cluster.finish().unwrap();
 }
 
-/// Compares `validator blocks` of both machines with the first epoch's account, which the next epoch's crank pays.
+/// Compares the tips that `validator blocks` reports on both machines with each epoch's tip distribution account.
 fn check_earnings(cluster: &Cluster) {
     let blocks = |machine, epoch: u64| cluster.json(machine, &format!("blocks --epoch {epoch}")).unwrap();
     let sum = |epoch, field: &str| -> u64 {

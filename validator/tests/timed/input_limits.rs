@@ -53,7 +53,7 @@ impl Node {
         Self { process, bench, etcd }
     }
 
-    /// Measures a case. The connections that it returns stay open until the node has finalized another slot.
+    /// Measures a test case's time and memory. Connections that it returns stay open until another slot is finalized.
     fn measure<T>(&self, name: &str, case: impl FnOnce() -> T) {
         // This resets the peak to the current resident size.
         fs::write(format!("/proc/{}/clear_refs", self.process.pid()), "5").unwrap();

@@ -1,4 +1,4 @@
-//! Runs a pair in two cities: 80 ms between the etcd members, and etcd's leader beside the standby.
+//! Tests a failover pair with 80 ms between the etcd members, and etcd's leader at the standby's site.
 
 use {
     serde_json::Value,
@@ -6,8 +6,8 @@ use {
     tandem_lab::harness::process,
 };
 
-/// The thresholds leave room for a busy machine; `tandem-lab distance` measures the real aims. A leader that claims a
-/// window only when its parent is ready makes none of these blocks.
+/// The thresholds leave room for a busy machine; `tandem-lab distance` measures the real targets. At this latency, a
+/// leader that reserved its slots in etcd only at ParentReady would make no blocks.
 #[test]
 fn a_pair_in_two_cities_makes_its_blocks_is_rewarded_and_hands_over() {
     let folder = tempfile::tempdir().unwrap();

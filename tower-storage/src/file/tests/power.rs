@@ -275,7 +275,7 @@ struct ConfirmedState {
     leader_slot: Slot,
 }
 
-/// Runs one process: it opens the store, checks that nothing is lost, claims, votes, leads and releases.
+/// Runs one process that opens the vote store, checks for losses, claims the identity, votes, leads and releases.
 fn live(disk: &ModelDisk, life: u8, given: &mut ConfirmedState) -> Result<(), String> {
     let kv = match FileKv::open_on(Box::new(disk.clone()), FOLDER.into(), life.into()) {
         Ok(kv) => kv,

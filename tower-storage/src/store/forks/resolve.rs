@@ -1,4 +1,4 @@
-//! Holds the rules that pick a chain from the vote account's record. They do no I/O.
+//! Picks which hard fork's vote history to use, from the vote account's record and without I/O.
 
 use {
     super::{ChainFork, IMPORT_HOST, User},
@@ -6,24 +6,24 @@ use {
     tandem_types::Slot,
 };
 
-/// The chain that a user of the store gets.
+/// The hard fork whose vote history a validator or tool will use.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ResolvedChain {
-    /// The list as this user's claim would leave it. It is empty as long as nobody has named a chain.
+    /// The hard forks to store for the vote account when the identity is claimed. Empty until one has been named.
     pub chains: Vec<ChainRecord>,
-    /// The position of the user's chain in the list.
+    /// The index in `chains` of the hard fork whose vote history is selected.
     pub index: usize,
-    /// The last vote of an unnamed import that begins before the restart under way and ends after it.
+    /// The last slot of imported votes that name no hard fork and span the current cluster restart's slot.
     pub undecided_import: Option<Slot>,
 }
 
 impl ChainFork {
-    /// Returns whether `chain` is this chain, and not just possibly so.
+    /// Returns whether `chain` has our hard fork slot and, if there is a hard fork, exactly our shred version.
     pub(super) fn is_certainly(&self, chain: &ChainRecord) -> bool {
         chain.fork == self.last && (self.last.is_none() || chain.shred_version == self.shred_version)
     }
 
-    /// Finds this chain in the list. A history of unknown shred version is shared by all chains at its slot.
+    /// Finds our hard fork in `chains`. An unknown shred version matches any hard fork at the same slot.
     fn position(&self, chains: &[ChainRecord]) -> Option<usize> {
         let may_be = |chain: &ChainRecord| {
             chain.fork == self.last && (chain.shred_version.is_none() || self.shred_version.is_none())
@@ -32,7 +32,7 @@ impl ChainFork {
     }
 }
 
-/// Returns the chains that the store lists. A claim by an older version keeps only their hard fork slots.
+/// Returns the hard forks in the vote account's record. An older release that rewrites it keeps only their slots.
 pub(super) fn listed(view: &StoreView) -> Vec<ChainRecord> {
     let Some(account) = view.account.as_ref().map(|account| &account.value) else { return Vec::new() };
     if !account.chains.is_empty() {
@@ -53,7 +53,7 @@ pub(super) fn current(chains: &[ChainRecord], heads: &[Option<HistoryHead>]) -> 
     chains.iter().position(|chain| chain.is_current).or_else(|| (0..chains.len()).max_by_key(term)).unwrap_or(0)
 }
 
-/// Picks the chain of `user`. `saw_later_chain` says that this machine has used keys with a suffix before.
+/// Picks the vote history for a validator or tool. `saw_later_chain` means it has used a hard fork's keys before.
 pub(super) fn resolve(
     user: User,
     view: &StoreView,

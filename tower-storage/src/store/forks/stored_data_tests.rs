@@ -1,5 +1,4 @@
-//! Opens stores and `LastSeen` files in the exact format of version 5d4af12, which keyed chains by hard fork slot
-//! alone.
+//! Tests opening the vote stores and `LastSeen` files of release 5d4af12, which keyed hard forks by slot alone.
 
 use {
     super::tests::{BEFORE, RESTARTED},
@@ -20,7 +19,7 @@ use {
 const INSTANCE: &str = "01010101010101010101010101010101";
 const REVISION: u64 = 9;
 
-/// Returns the keys and values of a pair that skipped slot 30, and then slot 22 after a restart at slot 20.
+/// Returns the vote store entries of a validator that voted Skip for slot 30, and for 22 after a hard fork at 20.
 fn restarted_pair() -> Vec<(String, String)> {
     let (cluster, identity, account) = (Hash::default(), TestSigner::new().identity(), vote_account());
     let own = |name: &str| format!("/tandem/v1/{cluster}/{identity}/{name}");

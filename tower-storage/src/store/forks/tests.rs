@@ -1,4 +1,4 @@
-//! Tests that each hard fork has its own vote history, while all share one owner.
+//! Tests that each hard fork has its own vote history, while the identity has one owner across all of them.
 
 use {
     super::stored_data_tests::stored_by_5d4af12,
@@ -17,14 +17,14 @@ use {
 pub(super) const BEFORE: ChainFork =
     ChainFork { last: None, previous: None, is_new: false, shred_version: None, is_repeated: false };
 pub(super) const RESTARTED: ChainFork = ChainFork { last: Some(20), is_new: true, shred_version: Some(7), ..BEFORE };
-/// A second restart at the same slot.
+/// A second cluster restart at the same slot as `RESTARTED`, with another shred version.
 const AGAIN: ChainFork = ChainFork { shred_version: Some(8), is_repeated: true, ..RESTARTED };
 
 fn voter(kv: &SharedKv, node: u8, chain: ChainFork) -> VoteStore {
     open(kv, node).in_chain(chain)
 }
 
-/// Returns an owner from before the hard fork, which has voted up to slot 30 and led slot 29.
+/// Returns a vote store that owns the identity before the hard fork, and has voted up to slot 30 and led slot 29.
 fn owner_before(kv: &SharedKv) -> VoteStore {
     let mut owner = voter(kv, 1, BEFORE);
     claim(&mut owner);
@@ -80,7 +80,7 @@ fn the_chain_before_keeps_its_record() {
     refused(&mut back, &[Skip { slot: 30 }]);
 }
 
-/// Public clusters had hard forks long before there were votes.
+/// A hard fork that is older than the stored votes, as on public clusters, must not start a new vote history.
 #[test]
 fn an_old_fork_is_no_restart() {
     let kv = SharedKv::new();
@@ -113,13 +113,13 @@ fn a_store_that_has_lost_the_new_record_is_not_believed() {
     assert!(matches!(again.read(), Err(StoreError::Quarantined { .. })));
 }
 
-/// Claims as a validator with `--require-tower`.
+/// Claims the identity as a validator with `--require-tower` does.
 fn insist(store: &mut VoteStore) -> Result<(), ClaimError> {
     let found = store.read().unwrap();
     store.claim(ClaimRequest { require_tower: true, ..request(&found) }).map(drop)
 }
 
-/// Imports a history with this root and one skipped slot.
+/// Imports a vote history with this root and a Skip vote for `slot`.
 fn import(mut tool: VoteStore, root: Slot, slot: Slot) {
     let found = tool.read().unwrap();
     tool.claim(ClaimRequest { host: IMPORT_HOST.into(), ..request(&found) }).unwrap();
@@ -157,7 +157,7 @@ fn edit_account(kv: &SharedKv, edit: impl FnOnce(&mut AccountRecord)) -> Account
     record
 }
 
-/// A claim by 5d4af12 keeps only the hard fork slots.
+/// Reduces the vote account's record to hard fork slots, as release 5d4af12 does when it claims the identity.
 fn drop_new_fields(kv: &SharedKv) {
     edit_account(kv, |account| account.chains.clear());
 }

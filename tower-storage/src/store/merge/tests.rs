@@ -1,4 +1,4 @@
-//! Files are compared and merged vote by vote.
+//! Tests that agave's vote files are compared with the vote store and merged into it vote by vote.
 
 use {
     super::*,

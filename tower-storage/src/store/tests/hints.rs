@@ -1,4 +1,4 @@
-//! Tests of heartbeats, holds, presence records and rehearsals.
+//! Tests heartbeats, holds on automatic failover, machine status records and `failover rehearse`.
 
 use super::*;
 

@@ -118,7 +118,7 @@ fn our_claim_fences_agave_and_agaves_load_fences_us() {
     assert!(is_agave(&mirrored(&kv, 3).read().unwrap().owner.unwrap()));
 }
 
-/// An owner releases before it notices agave's takeover. The store must still show agave as the owner.
+/// Tandem releases the identity before it notices agave's takeover. The vote store must still show agave as owner.
 #[test]
 fn who_lets_go_too_late_does_not_hide_the_agave_node() {
     let kv = SharedKv::new();

@@ -59,7 +59,7 @@ fn two_nodes() {
     holds(Bound { nodes: vec![budget(1, 2, 1, 1), budget(1, 1, 1, 0)], agaves: 0, faults: 2, crashes: 0 });
 }
 
-/// Despite losses, delays and crashes, a slot is claimed again only after its first claim was destroyed unused.
+/// Despite losses, delays and crashes, a leader slot is reserved again only after it was given back unused.
 #[test]
 fn leader_slots_are_claimed_ahead_and_given_back() {
     let ahead = |claims, slots, releases| Budget { claims_ahead: true, ..budget(claims, 0, slots, releases) };
@@ -67,7 +67,7 @@ fn leader_slots_are_claimed_ahead_and_given_back() {
     holds(Bound { nodes: vec![ahead(1, 1, 1), ahead(1, 2, 0)], agaves: 0, faults: 2, crashes: 0 });
 }
 
-/// The old owner may begin a slot that it has claimed at any time after the handover, and may take the identity back.
+/// After a handover, the old machine may still lead a slot that it had reserved, and may take the identity back.
 #[test]
 fn a_planned_handover_is_one_claim() {
     let node = |claims, releases| Budget { claims_ahead: true, hands_over: true, ..budget(claims, 1, 1, releases) };
@@ -95,7 +95,7 @@ fn identities_of_one_vote_account() {
     holds(Bound { nodes: pair, agaves: 0, faults: 1, crashes: 0 });
 }
 
-/// A machine and its clone claim the same slot in the same term, so only the nonce tells whose claim succeeded.
+/// A machine and its clone reserve the same leader slot, so only the write's nonce tells which of them succeeded.
 #[test]
 fn a_machine_and_its_copy_lead_no_slot_both() {
     let nodes = vec![budget(1, 0, 2, 0), budget(1, 0, 1, 0)];
@@ -110,7 +110,7 @@ fn beside_an_agave_node() {
     holds(Bound { nodes: vec![budget(1, 2, 1, 1), budget(1, 1, 1, 0)], agaves: 1, faults: 1, crashes: 0 });
 }
 
-/// `vote-history export --seal` runs at any moment beside a pair whose machines may crash and start again.
+/// `vote-history export --seal` runs at any moment, while the two failover machines may crash and restart.
 #[test]
 fn nobody_claims_or_votes_after_a_seal() {
     let command = Budget { seals: 1, ..Budget::default() };

@@ -1,4 +1,4 @@
-//! Runs two owners at random over a faulty network. No votes may contradict, and no leader slot is claimed twice.
+//! Races two nodes for one identity over a faulty network. No votes may conflict, and no slot may be led twice.
 
 use {
     crate::{
@@ -12,9 +12,9 @@ use {
 
 #[derive(Clone, Debug)]
 enum Action {
-    /// Reads the store and claims at once.
+    /// Reads the vote store and claims the identity at once.
     Claim,
-    /// Reads the store and keeps the result for a later claim.
+    /// Reads the vote store and keeps the result for a later claim of the identity.
     Read,
     ClaimOnOldRead,
     Vote {

@@ -55,7 +55,7 @@ pub fn pair_identity(
     found
 }
 
-/// Checks the failover hold, and compares the clock, feature gates, keys and stored votes with the chain.
+/// Reports any hold on automatic failover, and checks the clock, features, keys and stored votes against the chain.
 pub fn inspect(
     target: &DoctorTarget<'_>,
     keys: &LocalKeys,
@@ -102,7 +102,7 @@ pub fn inspect(
     findings.extend(bls_key(&voter, vote_account, keys));
 }
 
-/// Compares the store with the chain. A running spare's own store is behind while the other machine votes.
+/// Compares the last stored vote with the chain. A hot spare's local vote store may lag while another machine votes.
 fn compare(target: &DoctorTarget<'_>, state: &VoteAccountInfo, stored: &StoreSnapshot) -> Finding {
     let is_spare = || {
         on_chain::running(&target.ledger).is_some_and(|node| {
@@ -182,7 +182,6 @@ fn bls_key(voter: &Voter, vote_account: Pubkey, keys: &LocalKeys) -> Option<Find
     })
 }
 
-/// A vote account's authorized voter.
 struct Voter {
     key: Pubkey,
     /// The BLS public key in base58, or `None` if the account predates BLS keys.
@@ -215,7 +214,7 @@ fn clock(target: &DoctorTarget<'_>, rpc: &RpcClient) -> Finding {
     judge_clock(clock_offset_ms(asked_at..answered_at, block_time) / 1_000, is_caught_up)
 }
 
-/// `apart` is this machine's time minus that of the newest confirmed block of the node that was asked, in seconds.
+/// Judges the clock offset `apart`: our time minus that of the RPC node's newest confirmed block, in seconds.
 fn judge_clock(apart: i64, is_caught_up: bool) -> Finding {
     if apart > CLOCK_APART_MAX_S && !is_caught_up {
         return Finding::warn(
@@ -237,8 +236,7 @@ fn judge_clock(apart: i64, is_caught_up: bool) -> Finding {
     Finding::ok("clock", fact)
 }
 
-/// The tolerated clock offset, from gossip's `CRDS_GOSSIP_PULL_CRDS_TIMEOUT_MS`. A block's own age adds a second or
-/// two.
+/// The tolerated clock offset, from gossip's `CRDS_GOSSIP_PULL_CRDS_TIMEOUT_MS`. A block's own age adds 1 to 2 s.
 const CLOCK_APART_MAX_S: i64 = 15;
 
 #[cfg(test)]

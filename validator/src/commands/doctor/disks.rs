@@ -69,7 +69,7 @@ pub fn inspect(target: &DoctorTarget<'_>, reported: &[DiskUsage], findings: &mut
     }
 }
 
-/// The running validator's paths win over the flags, in which a path may be relative to another folder.
+/// Returns the folders to check. It prefers the running validator's paths, as those in flags may be relative.
 fn folders(target: &DoctorTarget<'_>, reported: &[DiskUsage]) -> Folders {
     let (ledger, run) = (&target.ledger, &target.run);
     let used =

@@ -77,7 +77,7 @@ fn cluster(all: &[Examination], flags: &str, findings: &mut Vec<Finding>) {
     findings.extend(pre_vote::inspect(all));
 }
 
-/// Judges the time of a write at the fastest member, which is the one that the validator uses.
+/// Judges the write latency of the fastest etcd member, which is the one that the validator uses.
 fn round_trip(write_ms: f64) -> Finding {
     let subject = "store round trip";
     let fact = format!("a write takes {write_ms:.1} ms at the fastest member; votes allow {WRITE_MAX_MS:.0} ms");
@@ -214,7 +214,7 @@ fn quorum(first: &MemberFacts, good: &[&MemberFacts], named: usize, findings: &m
 
 const CALL_DEADLINE: Duration = Duration::from_secs(3);
 const DB_WARN_BYTES: i64 = 1 << 30;
-/// A vote has 8 slots of 200 ms to be rewarded. It may wait for one write, and then needs its own.
+/// The slowest acceptable etcd write. A vote may wait for two writes, and is rewarded only within 8 slots of 200 ms.
 const WRITE_MAX_MS: f64 = 8.0 * 200.0 / 2.0;
 const WRITE_WARN_MS: f64 = WRITE_MAX_MS / 2.0;
 const SLOW_REMEDY: &str = "give etcd a disk of its own (fsync under 10 ms), and bring its members closer together; \

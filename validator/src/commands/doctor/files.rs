@@ -17,7 +17,7 @@ pub struct LocalKeys {
     pub identity: Option<Pubkey>,
     pub authorized_voters: Vec<Pubkey>,
     pub vote_account: Option<Pubkey>,
-    /// Is true if the identity or an authorized voter comes from a pipe, and so was not read.
+    /// Whether the identity or an authorized voter key comes from a pipe, and so was not read.
     pub has_unread_key: bool,
     /// The Alpenglow BLS public key that is derived from each keypair, in base58.
     pub bls_keys: HashMap<Pubkey, String>,

@@ -1,4 +1,4 @@
-//! The machine: open files, socket buffers, ports.
+//! Checks the machine's open-file limit, socket buffers and ports.
 
 use {
     super::{DoctorTarget, Finding},
@@ -55,7 +55,7 @@ pub fn inspect(target: &DoctorTarget<'_>, runs: bool, findings: &mut Vec<Finding
     }
 }
 
-/// Judges the limit of the running validator. Without one, it judges how far a start could raise the limit.
+/// Checks the open-file limit of the running validator or, if none runs, the highest limit that it could set.
 pub fn open_files(pid: Option<u32>) -> Finding {
     let limits = pid.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/limits")).ok()).unwrap_or_default();
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files")?.split_whitespace().next());
@@ -72,7 +72,7 @@ pub fn open_files(pid: Option<u32>) -> Finding {
     Finding::ok("open files", format!("at most {soft}"))
 }
 
-/// Measures what the kernel grants to a new socket, which also works while the validator is down.
+/// Checks the buffer sizes that the kernel grants to a new socket, which also works while the validator is down.
 fn socket_buffers() -> Finding {
     let (subject, options) = ("socket buffer limits", UdpOptions::big());
     let port = UdpPort::bind((Ipv4Addr::UNSPECIFIED, 0).into(), &options).map_err(|error| error.to_string());
@@ -142,7 +142,7 @@ fn port_state(flag: &str, address: SocketAddr, runs: bool, udp_too: bool) -> Fin
 
 /// The lowest open-file limit that fits a few thousand connections and the blockstore's files.
 const OPEN_FILES_MIN: u64 = 8_192;
-/// The validator checks its ports every minute, and a round with silent probers can take a few minutes.
+/// The age at which a port check is stale. One runs every minute, but can take a few if peers do not answer.
 const PORT_CHECK_AGE_MAX: Duration = Duration::from_secs(600);
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use {
     tandem_env::machine::{format_size, total_memory},
 };
 
-/// Returns nothing while the accounts are so few that their index has no files.
+/// Checks that the accounts index and read cache fit in memory. Returns `None` while the index has no files.
 pub fn inspect(target: &DoctorTarget<'_>) -> Option<Finding> {
     let folder = target.run.accounts.first().cloned().unwrap_or_else(|| target.ledger.join("accounts"));
     let index_bytes = Some(tandem_accounts::index_bytes(&folder)).filter(|bytes| *bytes > 0)?;

@@ -132,7 +132,8 @@ pub fn flags(node: Option<&RunningNode>, given: &RunArgs) -> Option<RunArgs> {
     of_process(node.filter(|_| given.identity.is_none())?.pid)
 }
 
-/// Says whether the running validator still has the configuration of its file. An older version cannot tell.
+/// Warns of configuration changes that the running validator has not applied, unless it is too old to tell. Also
+/// returns the loaded authorized voters that are not in the configuration.
 pub fn pending(ledger: &Path) -> (Vec<Finding>, Vec<String>) {
     let working_folder = std::env::current_dir();
     let compared = AdminClient::connect(ledger).and_then(|mut client| reload::compare(&mut client));
@@ -176,7 +177,7 @@ fn problem(problem: &Problem) -> Finding {
     }
 }
 
-/// Reports how many of the latest slots have a vote of the account.
+/// Reports how many of the latest slots include a vote of our vote account.
 fn arrival(recent: InclusionOutcomes) -> Option<Finding> {
     let InclusionOutcomes { in_certificate, in_reward, lost } = recent;
     let all = in_certificate + in_reward + lost;

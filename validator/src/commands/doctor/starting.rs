@@ -39,7 +39,7 @@ fn is_a_start(pid: u32) -> bool {
     matches.is_ok_and(|matches| matches!(matches.subcommand_name(), None | Some("run")))
 }
 
-/// Reports how far the start has come. If the validator does not say, the files that it has written tell.
+/// Reports the validator's startup progress, from the validator itself or else from the files that it has written.
 pub fn finding(ledger: &Path, run: &RunArgs, pid: u32) -> Finding {
     let by_files = || progress(ledger, run.archives().map_or(ledger, |folder| folder));
     let progress = StartupReport::ask(ledger).map_or_else(by_files, |report| report.to_string());

@@ -14,7 +14,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Checks the stored owner and votes, and returns the store's snapshot if it has a usable record.
+/// Checks the identity's stored owner and votes, and returns the vote store's snapshot if it has usable votes.
 pub fn inspect(target: &DoctorTarget<'_>, identity: Pubkey, findings: &mut Vec<Finding>) -> Option<StoreSnapshot> {
     let run = &target.run.with_cluster_defaults();
     let mut store = run.store.clone();

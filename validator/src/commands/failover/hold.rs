@@ -9,7 +9,7 @@ use {
     tandem_fence::hints::HoldRecord,
 };
 
-/// Sets, ends or shows the hold on automatic failover.
+/// Pauses or resumes automatic failover, or shows whether it is paused.
 pub fn hold(ledger: &Path, args: &HoldArgs) -> Result<(), Failure> {
     let on = match args.action {
         HoldAction::On => Some(true),

@@ -47,7 +47,7 @@ pub fn plan(ledger: &Path, args: &PlanArgs) -> Result<(), Failure> {
     }
 }
 
-/// Returns the words before the command that starts the handover, or `None` if the handover would be refused.
+/// Returns the text that introduces the suggested handover command, or `None` if the handover would be refused.
 fn verdict(report: &PlanReport) -> Option<&'static str> {
     report.would_succeed.then_some(if report.is_unfit() {
         "this machine would LOSE VOTES OR BLOCKS as the owner, so fix that first; to hand over regardless"

@@ -119,7 +119,7 @@ fn print_node(node: &NodeStatus) {
     }
 }
 
-/// Prints the past terms and the operators' notes, oldest first.
+/// Prints the identity's past owners and the operators' notes, oldest first.
 pub fn history(ledger: &Path, args: &HistoryArgs) -> Result<(), Failure> {
     let report: HistoryReport = match source(ledger, &args.target)? {
         Source::Node(mut client) => client.call("tandemFailoverHistory", json!([]))?,
@@ -222,7 +222,7 @@ fn last_vote(ledger: &Path, args: &RecoverArgs, slot: u64) -> Result<(), Failure
     Ok(())
 }
 
-/// Applies `--accept-store`. It needs a running node, which knows what the store held before.
+/// Applies `--accept-store`. It needs a running node, which knows what the vote store held before.
 fn accept_store(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
     let Source::Node(mut client) = source(ledger, &args.target)? else {
         return Err(Failure::refused(

@@ -9,7 +9,7 @@ use {
     tandem_types::{AGAVE_RELEASE, Pubkey},
 };
 
-/// Holds what the two files say about this version. A field is `None` if its file was not given.
+/// The scheduled gates that we lack, and the clusters' minimum versions. Each is `None` if its file was not given.
 pub struct Plans {
     pub missing: Option<Vec<ScheduledGate>>,
     pub floors: Option<Vec<Floor>>,
@@ -18,7 +18,7 @@ pub struct Plans {
 #[derive(Serialize, PartialEq, Eq, Debug)]
 pub struct ScheduledGate {
     id: String,
-    /// The name of the schedule's table, such as "Pending Testnet Activation".
+    /// The name of the table in agave's feature schedule, such as "Pending Testnet Activation".
     stage: String,
     title: String,
     agave_versions: Vec<String>,
@@ -27,14 +27,14 @@ pub struct ScheduledGate {
 #[derive(Serialize, PartialEq, Eq, Debug)]
 pub struct Floor {
     cluster: String,
-    /// Is "current", or the name of a coming floor.
+    /// "current" for the cluster's present version floor, or the name of an upcoming one.
     stage: String,
     agave_version: String,
     is_met: bool,
 }
 
 impl Plans {
-    /// Reads each file from a path or a URL.
+    /// Reads agave's feature gate schedule and version floors, each from a path or a URL.
     pub fn read(schedule: Option<&str>, floors: Option<&str>) -> Result<Self, Failure> {
         Ok(Self {
             missing: schedule.map(|source| read("--schedule", source, missing_gates)).transpose()?,
@@ -42,7 +42,7 @@ impl Plans {
         })
     }
 
-    /// Returns a line for each missing gate and each floor.
+    /// Returns a line of output for each scheduled feature gate that we lack, and for each version floor.
     pub fn lines(&self) -> Vec<String> {
         let gates = self.missing.iter().flatten().map(|ScheduledGate { id, stage, title, agave_versions }| {
             format!("missing    {stage:<42}  {id} {title} (agave {})", agave_versions.join(", "))
@@ -55,7 +55,7 @@ impl Plans {
         gates.chain(none).chain(floors).map(|line| line.replace(char::is_control, " ")).collect()
     }
 
-    /// Fails if a scheduled gate is missing, or if a floor is newer than the release whose rules this version has.
+    /// Fails if we lack a scheduled feature gate, or if a version floor is above the agave release that we follow.
     pub fn judge(&self) -> Result<(), Failure> {
         let missing = self.missing.as_ref().map_or(0, Vec::len);
         let unmet = self.floors.iter().flatten().filter(|floor| !floor.is_met).count();
@@ -81,7 +81,7 @@ fn read<T>(flag: &str, source: &str, parse: fn(&Value) -> Result<T, String>) -> 
     })
 }
 
-/// The schedule maps the name of each table to its rows. Only the tables that begin with "Pending" are to come.
+/// Returns the feature gates that we lack, from the schedule's tables whose names begin with "Pending".
 fn missing_gates(schedule: &Value) -> Result<Vec<ScheduledGate>, String> {
     let tables = schedule.as_object().into_iter().flatten();
     let pending = Vec::from_iter(tables.filter(|(stage, _)| stage.to_lowercase().starts_with("pending")));
@@ -103,7 +103,7 @@ fn missing_gates(schedule: &Value) -> Result<Vec<ScheduledGate>, String> {
     Ok(missing)
 }
 
-/// The file maps each cluster to its floors, and each floor has a version for every client. An empty one is no floor.
+/// Parses each cluster's version floors. A floor lists a version per client, and an empty one is skipped.
 fn version_floors(file: &Value) -> Result<Vec<Floor>, String> {
     let mut floors = Vec::new();
     for (cluster, stages) in file.as_object().into_iter().flatten() {

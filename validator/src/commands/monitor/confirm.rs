@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// An action that waits for its code and the Enter key.
+/// An action that waits until the operator types a random confirmation code and Enter.
 pub struct Confirmation<A> {
     action: A,
     code: String,
@@ -20,7 +20,7 @@ pub enum Answer<A> {
 }
 
 impl<A> Confirmation<A> {
-    /// Opens a question with a new code.
+    /// Starts a confirmation prompt for `action`, with a new random code.
     pub fn new(action: A, now: Instant) -> Self {
         let code = (10_000 + RandomState::new().hash_one(now) % 90_000).to_string();
         Self { action, code, typed: 0, asked_at: now }
@@ -31,7 +31,7 @@ impl<A> Confirmation<A> {
         format!("To confirm, type {} and Enter; any other key cancels. > {}", self.code, &self.code[..self.typed])
     }
 
-    /// Takes the next key, or `None` if none was pressed. One wrong key cancels, and so does a long wait.
+    /// Handles a key press, if any, at the confirmation prompt. One wrong key cancels, and so does a long wait.
     pub fn answer(mut self, key: Option<char>, now: Instant) -> Answer<A> {
         match (key, self.code.chars().nth(self.typed)) {
             _ if now.duration_since(self.asked_at) > TIMEOUT => Answer::Cancelled,
@@ -46,14 +46,14 @@ impl<A> Confirmation<A> {
     }
 }
 
-/// The plan that is shown with a question is out of date after this time.
+/// The time after which a confirmation prompt is cancelled, because the handover plan shown with it is stale.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// `#` in `keys` stands for the right code.
+    /// Returns whether typing `keys` after this delay confirms a prompt. `#` stands for the correct code.
     fn confirms(keys: &str, after: Duration) -> bool {
         let now = Instant::now();
         let mut question = Confirmation::new((), now);

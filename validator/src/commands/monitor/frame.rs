@@ -12,7 +12,7 @@ use {
     tandem_types::UnixMillis,
 };
 
-/// Returns exactly `height` lines. `notice` is the answer to the last key, and gets its room before anything else.
+/// Renders the screen as exactly `height` lines. `notice`, the response to the last key press, gets space first.
 pub fn lines(report: &PairReport, width: usize, height: usize, notice: &[String]) -> Vec<String> {
     let wrap = |lines: &[String]| lines.iter().flat_map(|line| wrapped(line, width, "    ")).collect::<Vec<_>>();
     let identity = report.node.pair_identity.as_ref().unwrap_or(&report.node.identity);
@@ -47,7 +47,7 @@ pub fn lines(report: &PairReport, width: usize, height: usize, notice: &[String]
     lines
 }
 
-/// Shows each check of the health verdict. With `is_detailed` its whole text is shown, and the remedy of a red one.
+/// Renders each health check. `is_detailed` adds its full text, and the remedy if the check is critical.
 fn verdict(report: &PairReport, width: usize, is_detailed: bool) -> Vec<String> {
     let mark = |level| match level {
         Level::Fine => "ok  ",
@@ -79,7 +79,7 @@ fn verdict(report: &PairReport, width: usize, is_detailed: bool) -> Vec<String> 
     lines
 }
 
-/// Shows etcd's members in one line. One of them is the only sign of the pair's third machine.
+/// Renders etcd's members in one line. Nothing else shows the third machine, which runs only etcd.
 fn etcd_members(report: &PairReport, width: usize) -> Option<String> {
     let describe = |member: &EtcdMember| format!("{} {}", member.label(), member.state_text());
     let members: Vec<String> = report.node.etcd.as_ref()?.members.iter().map(describe).collect();
@@ -121,7 +121,7 @@ fn machine(machine: &MachineLine) -> [String; 4] {
     [format!("{}{term}: {}{here}", machine.role, machine.host), tip, auto.to_owned(), build]
 }
 
-/// Shows a row of votes for each machine that was the owner, and one row for the identity's blocks.
+/// Renders recent slots: a row of votes for each machine that owned the identity, and one row of its blocks.
 fn strip(slots: &[SlotLine], width: usize) -> Vec<String> {
     let head = 14.min(width / 3);
     let slots = &slots[slots.len().saturating_sub(width.saturating_sub(head + 1))..];

@@ -64,7 +64,7 @@ fn rendered(lines: Result<Vec<String>, Failure>) -> Vec<String> {
     lines.unwrap_or_else(|failure| vec![failure.to_string()])
 }
 
-/// Returns the plan with its refusals and problems first, because a small terminal cuts off the end.
+/// Formats a handover plan with its refusals and problems first, because a small terminal cuts off the end.
 fn plan_lines(plan: PlanReport) -> Vec<String> {
     let refused = plan.refused.iter().map(|refusal| format!("REFUSED: {}; {}", refusal.reason, refusal.remedy));
     let problems = plan.problems.iter().map(|problem| format!("PROBLEM: {}; {}", problem.what, problem.remedy));
@@ -76,13 +76,13 @@ fn plan_lines(plan: PlanReport) -> Vec<String> {
 
 /// An action that a key press requests, and that the operator must confirm.
 enum Action {
-    /// Holds the file of the identity's keypair.
+    /// A takeover of the identity whose keypair is in this file.
     TakeOver(PathBuf),
     Hold,
     EndHold,
 }
 
-/// A hold that is set on the screen ends by itself, so that it cannot be forgotten.
+/// The duration of a pause of automatic failover that is set in the monitor. It expires, so it is never forgotten.
 const HOLD_LASTS: Duration = Duration::from_secs(3_600);
 
 struct View {
@@ -112,7 +112,7 @@ impl View {
         Ok(plan_lines(client.call("tandemFailoverPlan", json!([self.report.node.pair_identity]))?))
     }
 
-    /// Handles a key while no question is open. It changes nothing, and returns the action to confirm, if any.
+    /// Handles a key press outside a confirmation prompt. It only returns the action to confirm, if any.
     fn press(&mut self, key: Option<char>) -> Option<Action> {
         match key? {
             'p' => self.notice = rendered(self.plan()),
@@ -133,7 +133,7 @@ impl View {
         None
     }
 
-    /// Handles a key while a question is open, and returns the question if it still is.
+    /// Handles a key press at a confirmation prompt, and returns the prompt if it is still open.
     fn answer(&mut self, question: Confirmation<Action>, key: Option<char>) -> Option<Confirmation<Action>> {
         match question.answer(key, Instant::now()) {
             Answer::Pending(question) => return Some(question),

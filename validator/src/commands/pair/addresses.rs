@@ -8,7 +8,7 @@ use {
     tandem_fence::hints::{FilesRecord, PresenceRecord},
 };
 
-/// Compares this machine's addresses with those of `other`. `here` is this machine's name in the store.
+/// Compares this machine's addresses with those of `other`. `here` is this machine's name in the vote store.
 pub fn compare(ledger: &Path, client: &mut AdminClient, here: Option<&str>, other: &PresenceRecord) -> Finding {
     // Gossip may not carry a node whose address is wrong, so the addresses in the store are compared too.
     let records: Vec<FilesRecord> = client.call("tandemPairAddresses", json!([])).unwrap_or_default();
@@ -18,7 +18,7 @@ pub fn compare(ledger: &Path, client: &mut AdminClient, here: Option<&str>, othe
     judge(&other.host, &known)
 }
 
-/// Returns the address from the machine's latest start: the store also keeps those of earlier ones.
+/// Returns the address that `host` published at its latest start. `records` also has those of earlier starts.
 fn newest(records: &[FilesRecord], host: &str) -> Option<String> {
     let own = records.iter().filter(|record| record.host == host);
     own.max_by_key(|record| record.at.0).map(|record| record.address.clone())

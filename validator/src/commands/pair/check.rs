@@ -116,7 +116,7 @@ fn problems_of(host: &str, reported: &PeerProblems) -> Option<Finding> {
     })
 }
 
-/// Says nothing if neither machine collects tips. An earlier version publishes no flags, and collects none.
+/// Compares both machines' Jito tip flags. Returns `None` if neither collects tips, as older versions never do.
 fn compare_tips(here: &PresenceRecord, other: &PresenceRecord) -> Option<Finding> {
     let subject = format!("tips on {}", other.host);
     let shown = |flags: &str| if flags.is_empty() { "no tip flags".to_owned() } else { flags.to_owned() };

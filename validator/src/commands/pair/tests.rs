@@ -1,4 +1,4 @@
-//! Tests `pair init` together with the checks of a start, which only this crate has.
+//! Tests that the output of `pair init` passes the validator's startup checks, which only this crate has.
 
 use {
     super::*,

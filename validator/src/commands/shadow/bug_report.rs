@@ -1,4 +1,4 @@
-//! Writes the files that a bug report about a difference needs.
+//! Writes the files for a bug report about a block on which we diverged from the cluster.
 
 use {
     crate::args::version,
@@ -14,7 +14,7 @@ use {
     tandem_node::shadow::{BankDetails, BlockComponent, Difference, Evidence, Stats},
 };
 
-/// The description of a difference, as it appears in the report and in `difference.json`.
+/// The description of a block on which we diverged from the cluster, for the report and `difference.json`.
 #[derive(Serialize)]
 pub struct DifferenceSummary {
     pub slot: u64,
@@ -33,13 +33,13 @@ pub struct DifferenceSummary {
     /// The inputs of our bank hash.
     bank: Option<Value>,
     pub unsupported_gates: Vec<String>,
-    /// The gates that were activated last before the difference, or may have been in its block.
+    /// The feature gates that were activated last before the diverging block, or possibly in it.
     pub latest_gates: Vec<String>,
-    /// The folder with the files. `None` if they could not be written.
+    /// The folder with the bug report's files, or `None` if they could not be written.
     pub files: Option<PathBuf>,
 }
 
-/// Writes `difference-SLOT` inside `folder`. A failure to write is shown, but does not hide the difference.
+/// Writes a diverging block's bug report to `folder/difference-SLOT`. A write error is shown, but is not fatal.
 pub fn write(folder: &Path, difference: &Difference, stats: &Stats, portable_crypto: bool) -> DifferenceSummary {
     let (cluster, local) = (&difference.cluster, difference.local.as_ref());
     let files = folder.join(format!("difference-{}", cluster.slot));

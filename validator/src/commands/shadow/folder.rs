@@ -1,4 +1,4 @@
-//! The folder of a shadow run. Everything that the run writes is inside it, and it is never a validator's folder.
+//! The working folder of `validator shadow`. It contains all that the command writes, and is never a real ledger.
 
 use {
     std::{
@@ -18,17 +18,17 @@ pub const REPORT_TEXT: &str = "report.txt";
 pub const REPORT_JSON: &str = "report.json";
 /// This file marks a folder as created by `validator shadow`.
 const MARKER: &str = "tandem-shadow";
-/// Each of these exists only in the ledger folder of Tandem or agave.
+/// File names that exist only in a ledger folder of Tandem or agave.
 const LEDGER_FILES: [&str; 3] = ["admin.rpc", "genesis-hash", "rocksdb"];
 
-/// A shadow folder that this process has locked.
+/// The working folder of `validator shadow`, locked by this process.
 pub struct Folder {
     path: PathBuf,
     _lock: FolderLock,
 }
 
 impl Folder {
-    /// Creates the folder or takes over that of an earlier run. Any other folder is refused before anything is written.
+    /// Creates or reuses a working folder of `validator shadow`. Refuses any other folder before writing to it.
     pub fn open(path: &Path) -> Result<Self, Failure> {
         let failed = |error: io::Error| {
             Failure::failed(format!("--dir {}: {error}", path.display())).remedy("choose a folder that you can write")

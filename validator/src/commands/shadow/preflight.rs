@@ -22,7 +22,7 @@ use {
     tandem_node::config::{Config, Survey},
 };
 
-/// The command line options that the checks before the download need.
+/// The options for the checks that `validator shadow` runs before it downloads a snapshot.
 pub struct Preflight {
     folder: PathBuf,
     rpc: Option<RpcClient>,
@@ -33,7 +33,7 @@ pub struct Preflight {
 }
 
 impl Preflight {
-    /// Validates `--url`. Contacts nobody.
+    /// Prepares the preflight checks and validates `--url`, without using the network.
     pub fn new(args: &ShadowArgs, folder: &Path) -> Result<Self, Failure> {
         let client = |url| RpcClient::at(url).map_err(|reason| Failure::usage(format!("--url {url}: {reason}")));
         Ok(Self {
@@ -45,7 +45,7 @@ impl Preflight {
         })
     }
 
-    /// Passes each result to `show`, and returns an error at the first one that rules the run out.
+    /// Runs the preflight checks, passes each finding to `show`, and stops with an error at the first failure.
     pub fn run(&self, config: &Config, show: &mut dyn FnMut(Finding)) -> Result<(), Failure> {
         let mut require = |finding: Finding, status: Status| {
             let failure = (finding.verdict == Verdict::Fail).then(|| Failure {
@@ -85,7 +85,7 @@ impl Preflight {
         Finding::ok("gossip", format!("nodes seen: {}{}", survey.nodes, snapshot.unwrap_or_default()))
     }
 
-    /// Many nodes do not serve `getProgramAccounts`, so several are tried.
+    /// Checks that we support the cluster's feature gates. Tries several nodes, as many lack `getProgramAccounts`.
     fn check_gates(&self, config: &Config, survey: &Survey) -> Finding {
         let from_gossip = survey.rpc_addresses.iter().take(RPC_NODES_MAX).map(|address| RpcClient::new(*address));
         let mut reason = "no node has a public JSON-RPC port".to_owned();

@@ -1,4 +1,4 @@
-//! The progress lines and the final report of a shadow run, as text and as JSON.
+//! The progress lines and the final report of `validator shadow`, as text and as JSON.
 
 use {
     super::{
@@ -57,7 +57,7 @@ struct ReplayTimes {
 }
 
 impl Report {
-    /// Builds the report. `stats` is `None` if the node never began to follow.
+    /// Builds the final report of `validator shadow`. `stats` is `None` if the node never followed the cluster.
     pub fn new(
         args: &ShadowArgs,
         verdict: Verdict,
@@ -100,14 +100,14 @@ impl Report {
         (self.total_seconds, self.following_seconds) = (total.as_secs_f64(), following.map(|time| time.as_secs_f64()));
     }
 
-    /// Adds the block that differed, which counts as compared.
+    /// Adds the block on which we diverged from the cluster, and counts it as compared.
     pub fn add_difference(&mut self, difference: DifferenceSummary) {
         self.slots_compared += 1;
         self.differences += 1;
         self.difference = Some(difference);
     }
 
-    /// Prints the report, writes both forms of it into the folder, and returns the exit status.
+    /// Prints the report, writes it to `folder` as text and as JSON, and returns the exit status.
     pub fn publish(&self, folder: &Folder, as_json: bool) -> Result<ExitCode, Failure> {
         let (text, json) = (self.to_text(), serde_json::to_string_pretty(self).map_err(Failure::failed)?);
         println!("{}", if as_json { &json } else { &text });
@@ -197,7 +197,7 @@ pub fn finding_line(finding: &Finding) -> String {
     format!("{mark:<6}{}: {}{advice}", finding.subject, finding.fact)
 }
 
-/// Formats the state of a running comparison as a line.
+/// Formats the progress of the bank hash comparison as one line.
 pub fn progress_line(stats: &Stats, wanted: Option<NonZeroU64>) -> String {
     let wanted = wanted.map(|wanted| format!(" of {wanted}")).unwrap_or_default();
     let lag = stats.lag.map_or("unknown".to_owned(), |lag| format!("{lag} slots"));

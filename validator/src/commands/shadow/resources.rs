@@ -6,7 +6,7 @@ use {
     tandem_env::machine::{disk_space, format_size},
 };
 
-/// An estimate of what following a cluster takes.
+/// An estimate of the disk space and memory needed to follow a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Requirements {
     pub disk_bytes: u64,
@@ -24,8 +24,8 @@ impl Requirements {
     }
 }
 
-/// Compares what is available with what is needed. `is_estimated` is false if the size of the snapshot is unknown, so
-/// that `needed` is only a lower bound.
+/// Compares the available disk space or memory with the need. `is_estimated` is false if the size of the snapshot is
+/// unknown, so that `needed` is only a lower bound.
 pub fn check(subject: &str, available: Option<u64>, needed: u64, is_estimated: bool) -> Finding {
     let watch = format!("watch the {subject} during the run");
     let Some(available) = available else {

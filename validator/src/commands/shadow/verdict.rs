@@ -1,4 +1,4 @@
-//! Decides what a shadow run has shown. Success needs evidence: compared slots, up to the end of the run.
+//! Decides the result of `validator shadow`. Success requires that bank hashes were compared until the very end.
 
 use {
     serde::Serialize,
@@ -7,7 +7,7 @@ use {
     tandem_node::shadow::Difference,
 };
 
-/// Why the run ended.
+/// The reason why `validator shadow` stopped.
 pub enum End {
     SlotsReached,
     DurationOver,
@@ -18,7 +18,7 @@ pub enum End {
     NodeFailed(Failure),
 }
 
-/// The result of a run. The number is the exit status.
+/// The result of `validator shadow`. Each discriminant is the exit status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
@@ -31,7 +31,7 @@ pub enum Outcome {
     Incomplete = 13,
 }
 
-/// An outcome with a sentence that explains it.
+/// The result of `validator shadow`, with a sentence that explains it.
 pub struct Verdict {
     pub outcome: Outcome,
     pub summary: String,
@@ -52,7 +52,7 @@ impl End {
 }
 
 impl Verdict {
-    /// Returns the verdict of a run that found a difference.
+    /// Returns the verdict for a block on which we diverged from the cluster.
     pub fn difference(difference: &Difference) -> Self {
         let (slot, local) = (difference.cluster.slot, difference.local.as_ref());
         let summary = match (local.and_then(|local| local.bank_hash), difference.cluster.bank_hash) {
@@ -68,8 +68,8 @@ impl Verdict {
         Self { outcome: Outcome::Difference, summary }
     }
 
-    /// Returns the verdict of a run that found no difference. `idle` is the time since the last comparison, and `None`
-    /// if the node never began to follow.
+    /// Returns the verdict if no block diverged from the cluster. `idle` is the time since the last bank hash
+    /// comparison, and `None` if the node never followed the cluster.
     pub fn without_difference(end: &End, matched: u64, wanted: Option<NonZeroU64>, idle: Option<Duration>) -> Self {
         let stall = idle.filter(|idle| matches!(end, End::Stalled) || *idle >= IDLE_AT_END_MAX);
         let (outcome, summary) = if let End::NodeFailed(failure) = end {

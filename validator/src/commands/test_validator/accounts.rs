@@ -26,7 +26,7 @@ use {
 
 type KeyedAccount = (Pubkey, Account);
 
-/// Returns the standard accounts and those of the flags. Of two with one address, the later counts.
+/// Returns the default genesis accounts and those that flags add. For a repeated address, the later one wins.
 pub fn read(args: &TestValidatorArgs, plan: &DevelopmentGenesis) -> Result<Vec<KeyedAccount>, Failure> {
     let mut accounts = standard_accounts(plan, mint(args)?);
     if let Some(url) = &args.url {

@@ -14,7 +14,7 @@ use {
 pub const IDENTITY: &str = "validator-keypair.json";
 pub const VOTE_ACCOUNT: &str = "vote-account-keypair.json";
 pub const FAUCET: &str = "faucet-keypair.json";
-/// These are the names that `solana-test-validator` uses. A folder with all four and a genesis is a test ledger.
+/// The keypair file names of `solana-test-validator`. A folder with all four and a genesis is a test ledger.
 pub const KEY_FILES: [&str; 4] = [IDENTITY, VOTE_ACCOUNT, "stake-account-keypair.json", FAUCET];
 
 /// Refuses a folder that is in use, or that has keys or a genesis and is no test ledger.

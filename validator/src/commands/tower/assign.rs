@@ -1,4 +1,4 @@
-//! `validator vote-history assign` names the chain of a stored history whose chain is unknown. It changes no vote.
+//! `validator vote-history assign`: says which hard fork a stored vote history belongs to. It changes no vote.
 
 use {
     super::{
@@ -14,7 +14,7 @@ use {
     tandem_tower_storage::{ChainFork, chain_flags},
 };
 
-/// Records the chain that the flags name, under a claim of its own.
+/// Assigns the stored vote history to the hard fork that the flags name, and briefly claims the identity to do so.
 pub fn assign(ledger: &Path, args: &StoreLocationArgs, take_from_owner: bool) -> Result<(), Failure> {
     let mut source = Source::find(ledger, args, StoreLocation::new(ledger, args)?)?;
     let Chain::Named(chain) = source.chain else {

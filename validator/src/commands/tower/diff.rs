@@ -1,4 +1,4 @@
-//! `validator vote-history diff`.
+//! `validator vote-history diff`: compares two towers.
 
 use {
     super::{Source, named_identity, read_file, read_store, tower_of},
@@ -10,7 +10,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Compares two towers, each from a file or the store, and fails if they differ.
+/// Compares two towers, each from a file or the vote store, and fails if they differ.
 pub fn diff(ledger: &Path, args: &TowerDiffArgs) -> Result<(), Failure> {
     let names = [&args.first, &args.second];
     let mut identity = named_identity(&args.place)?;

@@ -1,4 +1,4 @@
-//! `validator vote-history export`.
+//! `validator vote-history export`: writes the stored tower or vote history to a file.
 
 use {
     super::{Interchange, Source, history, no_tower, read_file, seal::seal, slot_or_none},
@@ -18,7 +18,7 @@ use {
     tandem_wire::tower_file,
 };
 
-/// A file that is ready to be written.
+/// An encoded tower or vote history file that is ready to be written.
 struct Export {
     /// The file name that agave expects in its ledger folder.
     name: String,
@@ -106,8 +106,8 @@ fn encode(
     })
 }
 
-/// Returns whether `path` is the file that the validator keeps in its ledger folder, and has no vote that the store
-/// lacks. A newer file from agave must not be lost.
+/// Returns whether an export may overwrite `path`: it is the validator's own vote file in the ledger folder, and has no
+/// vote that the vote store lacks. A newer file from agave must not be lost.
 fn is_replaceable(path: &Path, own: &Path, store: &mut VoteStore, snapshot: &StoreSnapshot) -> bool {
     let identity = Some(store.identity());
     let is_own =

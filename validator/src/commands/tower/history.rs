@@ -1,4 +1,4 @@
-//! Reads agave's vote history file and imports it into the store.
+//! Reads agave's vote history file and imports it into the vote store.
 
 use {
     super::{Chain, Source, slot_or_none},
@@ -46,7 +46,7 @@ fn read_bytes(path: &Path, identity: Option<Pubkey>) -> Option<Vec<u8>> {
     tandem_env::limits::read_file(path_in(path, identity), BYTES_MAX).ok()
 }
 
-/// Merges the votes into the store.
+/// Merges the votes of agave's vote history into the vote store.
 pub fn import(ledger: &Path, args: &TowerImportArgs, history: &VoteHistory) -> Result<(), Failure> {
     let identity = history.node;
     let source = Source::find_for_import(ledger, &args.place, StoreLocation::of(ledger, &args.place, identity)?)?;
@@ -114,7 +114,7 @@ fn import_here(source: &Source, args: &TowerImportArgs, history: &VoteHistory) -
     Ok(ImportReport { is_written: true, term: write(&mut store, &snapshot, history)? })
 }
 
-/// Builds the refusal of a file that contradicts the store.
+/// Builds the error for an imported file whose votes contradict the vote store.
 pub(super) fn contradiction(file: &Path, why: &str) -> Failure {
     Failure::refused(format!("{} contradicts the vote store: {why}", file.display())).remedy(
         "two validators have voted with this identity, or the file is from another chain; find out which, and remove \
@@ -122,7 +122,7 @@ pub(super) fn contradiction(file: &Path, why: &str) -> Failure {
     )
 }
 
-/// Claims the identity, merges the history and releases the identity. Returns the claim's term.
+/// Claims the identity, merges `history` into the vote store, and releases it. Returns the ownership term used.
 pub(super) fn write(store: &mut VoteStore, snapshot: &StoreSnapshot, history: &VoteHistory) -> Result<u64, Failure> {
     let reason = format!("import of a vote history whose last vote is {}", slot_or_none(history.newest()));
     let claim = super::import::claim(store, snapshot, history.newest().unwrap_or(0), reason)?;

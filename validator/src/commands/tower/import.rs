@@ -1,4 +1,4 @@
-//! `validator vote-history import`: claims the identity, writes the votes under that term, and releases it.
+//! `validator vote-history import`: claims the identity, writes a file's votes to the vote store, and releases it.
 
 use {
     super::{FileTower, Source, history, named_identity, read_file, slot_or_none},
@@ -66,7 +66,7 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Has the running validator merge the file, because it holds the lock of the file store.
+/// Asks the running validator to import a vote file, because it holds the lock of the file-based vote store.
 pub(super) fn through_validator(ledger: &Path, bytes: &[u8], watermark: Option<Slot>) -> Result<ImportReport, Failure> {
     if bytes.len() > SENT_BYTES_MAX {
         return Err(Failure::refused(format!("{} bytes are too many for the running validator's socket", bytes.len()))
@@ -75,7 +75,7 @@ pub(super) fn through_validator(ledger: &Path, bytes: &[u8], watermark: Option<S
     AdminClient::connect(ledger)?.call("tandemImportVoteHistory", json!([bytes, watermark]))
 }
 
-/// A request on the admin socket has at most 128 KiB, and a byte takes up to four characters.
+/// The largest vote file sent over the admin socket, where a request has 128 KiB and a byte takes four characters.
 const SENT_BYTES_MAX: usize = 32_000;
 
 /// Refuses a tower under Alpenglow, where it restricts no vote and would falsely suggest Tower BFT votes.
@@ -97,8 +97,8 @@ fn takes_towers(
         .remedy("nothing needs to be imported; `validator vote-history show` shows the stored votes"))
 }
 
-/// Refuses a watermark far beyond the last vote. It is unsigned and can never be lowered, so a wrong one would stop the
-/// identity's block production until that slot.
+/// Refuses an imported watermark (highest used leader slot) far beyond the last vote. It is unsigned and can never be
+/// lowered, so a wrong one would stop the identity's block production until that slot.
 fn check_watermark(file: &FileTower, args: &TowerImportArgs) -> Result<(), Failure> {
     let newest = file.tower.last_slot().unwrap_or(0);
     let limit = newest.saturating_add(WATERMARK_AHEAD_MAX);
@@ -114,7 +114,7 @@ fn check_watermark(file: &FileTower, args: &TowerImportArgs) -> Result<(), Failu
     ))
 }
 
-/// Returns whether the store already has this tower. Fails if the stored tower is newer or contradicts it.
+/// Returns whether the vote store already has this tower. Fails if the stored tower is newer or contradicts it.
 fn is_there(stored: Option<&StoredTower>, file: &FileTower, args: &TowerImportArgs) -> Result<bool, Failure> {
     let Some(stored) = stored else { return Ok(false) };
     let name = args.file.display();
@@ -183,7 +183,7 @@ fn write(store: &mut VoteStore, snapshot: &StoreSnapshot, file: &FileTower) -> R
     }
 }
 
-/// The most slots by which a watermark may exceed the last vote. Leaders also vote, so an hour is ample.
+/// The most slots by which an imported last leader slot may exceed the last vote. Leaders vote, so an hour is ample.
 const WATERMARK_AHEAD_MAX: u64 = 9_000;
 
 pub(super) fn claim_failure(error: ClaimError) -> Failure {

@@ -1,7 +1,7 @@
-//! Checks agave's vote history in the ledger folder before a start under the staked identity.
+//! Checks agave's vote history file in the ledger folder before the validator starts with the staked identity.
 //!
-//! The node merges the file when it claims the identity, because it can then compare the file with the chain. Only a
-//! move into or out of etcd merges it here: the other machine, or the node's memory of etcd, needs the votes earlier.
+//! The node normally merges the file into the vote store on claiming the identity, when it can check it against the
+//! chain. A move into or out of etcd merges it here, as the other machine or the rollback check needs the votes sooner.
 
 use {
     super::{Chain, Source, history, slot_or_none, source::last_stores},
@@ -19,7 +19,7 @@ use {
     tracing::info,
 };
 
-/// Refuses a start beside a running agave, or with a file that the claim would have to refuse.
+/// Checks agave's vote history file at startup. Fails if agave still runs, or if the file could not be imported.
 pub fn inherit_vote_history(config: &Config) -> Result<(), Failure> {
     let identity = config.keys.identity.pubkey();
     let file = config.ledger.join(history_file_name(&identity));
@@ -94,7 +94,7 @@ fn check(config: &Config, account: Pubkey, file: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the chain of a restart that is under way. The bank is not loaded yet, so only the flags can name it.
+/// Returns the hard fork of a cluster restart in progress. No bank is loaded yet, so only the flags can name it.
 fn chain_of(config: &Config, history: &VoteHistory) -> Result<Chain, Failure> {
     let fork = config.restarted_at.map(|(fork, _)| fork);
     let Some(fork) = fork.filter(|fork| *fork > 0 && history.root <= *fork && history.newest() > Some(*fork)) else {

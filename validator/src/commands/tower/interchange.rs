@@ -36,7 +36,7 @@ struct Vote {
 }
 
 impl Interchange {
-    /// Builds the interchange file for a stored tower.
+    /// Builds the JSON export of a stored tower.
     pub fn of(
         tower: &StoredTower,
         genesis_hash: &Hash,
@@ -58,14 +58,14 @@ impl Interchange {
         }
     }
 
-    /// Returns the file as indented JSON.
+    /// Serializes the exported tower as indented JSON.
     pub fn encode(&self) -> Vec<u8> {
         let mut text = serde_json::to_vec_pretty(self).expect("invariant: plain fields with string keys always encode");
         text.push(b'\n');
         text
     }
 
-    /// Parses and verifies a file, or says why it is unusable.
+    /// Parses and verifies the JSON export of a tower, or says why it is unusable.
     pub fn read(bytes: &[u8], expected: Option<Pubkey>) -> Result<FileTower, String> {
         let file: Self = serde_json::from_slice(bytes).map_err(|error| format!("not an interchange file: {error}"))?;
         if file.format != FORMAT || file.version != VERSION {

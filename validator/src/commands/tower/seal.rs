@@ -1,4 +1,4 @@
-//! Seals the vote store for `validator vote-history export --seal`, and lifts the seal.
+//! Seals the vote store against further voting for `validator vote-history export --seal`, and unseals it.
 
 use {
     super::{Source, import::claim_failure},
@@ -13,7 +13,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Seals the store unless it is sealed already. Returns it with its content, which cannot change any more.
+/// Seals the vote store against further voting, if it is not sealed yet. Returns it with its final content.
 pub fn seal(
     source: &Source,
     vote_account: Option<Pubkey>,

@@ -1,4 +1,4 @@
-//! `validator vote-history show`.
+//! `validator vote-history show`: prints an identity's records in the vote store.
 
 use {
     super::{Source, slot_or_none},
@@ -13,7 +13,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Prints the identity's owner, votes and watermark from the vote store.
+/// Prints the identity's owner, votes and highest reserved leader slot from the vote store.
 pub fn show(ledger: &Path, args: &TowerShowArgs) -> Result<(), Failure> {
     let source = Source::find(ledger, &args.place, StoreLocation::new(ledger, &args.place)?)?;
     let mut store = source.open(Access::Read, None)?;
@@ -40,7 +40,7 @@ fn describe_chain(chain: &StoredChain) -> Value {
     })
 }
 
-/// Lists the chains, unless the cluster has never had a hard fork.
+/// Lists the stored vote histories by hard fork, unless the cluster has never had one.
 fn print_chains(chains: &[StoredChain]) {
     if chains.iter().all(|chain| chain.fork.is_none()) {
         return;

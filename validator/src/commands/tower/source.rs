@@ -1,4 +1,4 @@
-//! Finds the store and the chain that the validator of a ledger folder uses, so that a command uses the same ones.
+//! Finds the vote store and hard fork that a ledger folder's validator uses, so that a command uses the same ones.
 
 use {
     super::slot_or_none,
@@ -13,33 +13,33 @@ use {
     tandem_types::Pubkey,
 };
 
-/// An identity's vote history in one store and one chain.
+/// The vote store and hard fork under which a command finds an identity's vote history.
 pub struct Source {
     pub place: StoreLocation,
     pub chain: Chain,
-    /// The validator that runs in the ledger folder holds the lock of this file store.
+    /// Whether the validator that runs in the ledger folder has locked this file-based vote store.
     pub is_in_use: bool,
 }
 
-/// The chain (hard fork) that a command uses, by its source, from the most reliable to the least.
+/// The hard fork whose vote history a command uses, by how it was found, from the most reliable way to the least.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Chain {
-    /// The chain that `--hard-fork` names.
+    /// The hard fork that `--hard-fork` names.
     Named(ChainFork),
-    /// The chain of the validator that runs in the ledger folder.
+    /// The last hard fork of the validator that runs in the ledger folder.
     Running(ChainFork),
-    /// The chain of the last run in this folder. The cluster may have restarted since, so the store decides.
+    /// The hard fork of the validator's last run. The cluster may have restarted since, so the vote store overrides it.
     Remembered(ChainFork),
     Unknown,
 }
 
 impl Source {
-    /// Resolves the store and the chain without creating or changing anything.
+    /// Finds the vote store and the hard fork to use, without creating or changing anything.
     pub fn find(ledger: &Path, args: &StoreLocationArgs, place: StoreLocation) -> Result<Self, Failure> {
         Self::resolve(ledger, args, place, Err)
     }
 
-    /// Works like [`Self::find`], but only warns if the validator uses another store: an import prepares a move.
+    /// Works like [`Self::find`], but only warns if the validator uses another vote store, as before a migration.
     pub fn find_for_import(ledger: &Path, args: &StoreLocationArgs, place: StoreLocation) -> Result<Self, Failure> {
         Self::resolve(ledger, args, place, |other: Failure| {
             let folder = ledger.join(DEFAULT_STORE);
@@ -82,7 +82,7 @@ impl Source {
         Ok(Self { place, chain, is_in_use })
     }
 
-    /// Opens the store in the chain, if that is certain, and otherwise in the one where the identity was last used.
+    /// Opens the vote store under our hard fork if that is certain, or else under the one the identity last used.
     pub fn open(&self, access: Access, vote_account: Option<Pubkey>) -> Result<VoteStore, Failure> {
         let store = self.place.open(access, vote_account)?;
         Ok(match self.chain {
@@ -92,21 +92,21 @@ impl Source {
         })
     }
 
-    /// Refuses an export that might give the votes of another chain than the one the identity votes in.
+    /// Refuses an export that might contain the votes of another hard fork than the one the identity votes under.
     pub fn check_export(&self, store: &mut VoteStore, snapshot: &StoreSnapshot) -> Result<(), Failure> {
         let chains = store.chains().map_err(|error| store_failure(&error))?;
         let is_owned = snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
         export_doubt(self.chain, &chains, is_owned).map_or(Ok(()), |cause| Err(name_the_chain(cause, &chains)))
     }
 
-    /// Refuses an import whose chain is in doubt, or whose file is from before that chain began.
+    /// Refuses to import a vote history whose hard fork is uncertain, or that predates the selected hard fork.
     pub fn check_import(&self, store: &mut VoteStore, history: &VoteHistory) -> Result<(), Failure> {
         let chains = store.chains().map_err(|error| store_failure(&error))?;
         import_doubt(self.chain, &chains, history).map_or(Ok(()), |cause| Err(name_the_chain(&cause, &chains)))
     }
 }
 
-/// Reads which kind of store each identity was last used with.
+/// Reads which kind of vote store, file or etcd, each identity was last used with.
 pub fn last_stores(ledger: &Path) -> Result<LastStores, Failure> {
     LastStores::read(ledger).map_err(|error| {
         Failure::failed(format!("reading {}: {error}", LastStores::path(ledger).display()))
@@ -114,7 +114,7 @@ pub fn last_stores(ledger: &Path) -> Result<LastStores, Failure> {
     })
 }
 
-/// Refuses the default file store if the validator uses another store. `--tower DIR` is a deliberate choice.
+/// Refuses the default file-based vote store if the validator uses another. An explicit `--tower DIR` is accepted.
 fn check_file_store(
     ledger: &Path,
     args: &StoreLocationArgs,
@@ -143,7 +143,7 @@ fn check_file_store(
     }
 }
 
-/// Returns whether the store selected another chain than `own`.
+/// Returns whether the vote store has selected the vote history of another hard fork than `own`.
 fn differs(own: ChainFork, chains: &[StoredChain]) -> bool {
     let other_version = |chain: &StoredChain| chain.shred_version.is_some_and(|found| Some(found) != own.shred_version);
     chains.iter().any(|chain| chain.is_selected && (chain.fork != own.last || other_version(chain)))
@@ -209,7 +209,7 @@ mod tests {
         ChainFork { last: Some(20), shred_version: Some(7), ..ChainFork::default() }
     }
 
-    /// Returns the first chain, with votes, and a restart that is selected and current.
+    /// Returns two stored chains: one with votes and no hard fork, and the selected one with a hard fork at slot 20.
     fn chains(last_vote: Option<Slot>) -> [StoredChain; 2] {
         let first =
             StoredChain { fork: None, shred_version: None, last_vote: Some(78), is_selected: false, is_current: false };

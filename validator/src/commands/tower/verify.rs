@@ -1,4 +1,4 @@
-//! `validator vote-history verify`.
+//! `validator vote-history verify`: checks a tower file or the stored votes, also against the chain.
 
 use {
     super::{FileTower, Source, describe, named_identity, read_file, slot_or_none, subject_of},
@@ -45,7 +45,7 @@ pub fn verify(ledger: &Path, args: &TowerVerifyArgs) -> Result<(), Failure> {
     finding::report(&findings, args.format.json())
 }
 
-/// Verifies the stored record, and returns its signer and its last vote.
+/// Verifies the stored tower or vote history, and returns its signer and its last vote.
 fn stored(
     ledger: &Path,
     args: &TowerVerifyArgs,
@@ -105,7 +105,7 @@ fn against_the_chain(
     }
 }
 
-/// Checks that the record has the last on-chain vote. If not, it was lost, rolled back, or is not the one in use.
+/// Checks that the stored votes reach the last on-chain vote. If not, they were lost, rolled back, or are not in use.
 pub fn freshness(state: &VoteAccountInfo, recorded: Option<Slot>) -> Finding {
     let (chain, ours) = (slot_or_none(state.last_vote), slot_or_none(recorded));
     let fact = format!("vote account {} last voted in slot {chain} on chain, {ours} on record", state.vote_account);

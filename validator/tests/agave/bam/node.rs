@@ -1,4 +1,4 @@
-//! Runs the strict BAM node of `ci/interop/jito`, and reads what it has seen.
+//! Runs the mock Jito BAM node of `ci/interop/jito`, which checks the protocol strictly, and reads its events.
 
 use {
     crate::interop,
@@ -18,7 +18,7 @@ pub struct BamNode {
 }
 
 impl BamNode {
-    /// Starts the node, and gives the validators its registry and its certificate authority.
+    /// Starts the mock BAM node, and configures the validators with its registry and its certificate authority.
     pub fn start(cluster: &mut Cluster, validators: &[&str]) -> Self {
         let (folder, port) = (cluster.dir.join("bam"), cluster.spare_port(0));
         let mut command = JavaScript::install(&folder, &[interop("jito")]).unwrap().command("bam.mjs");
@@ -48,7 +48,7 @@ impl BamNode {
         format!("127.0.0.1:{}/nodes", self.port + 1)
     }
 
-    /// Gives the node a batch, which it sends once when the validator leads.
+    /// Queues a transaction batch in the mock BAM node, which sends it once when the validator leads.
     pub fn offer(&self, id: usize, is_atomic: bool, packets: &[Vec<u8>]) {
         let packets = Vec::from_iter(packets.iter().map(|packet| BASE64_STANDARD.encode(packet)));
         (&self.feed)
@@ -56,7 +56,7 @@ impl BamNode {
             .unwrap();
     }
 
-    /// Returns the node's events of one kind.
+    /// Returns the events of one kind that the mock BAM node has logged.
     pub fn events(&self, kind: &str) -> Vec<Value> {
         let (log, start) = (self.process.log(), format!(r#"{{"event":"{kind}""#));
         log.lines().filter(|line| line.starts_with(&start)).filter_map(|line| serde_json::from_str(line).ok()).collect()

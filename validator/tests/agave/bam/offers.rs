@@ -22,7 +22,7 @@ pub struct Offer {
     pub is_atomic: bool,
     pub packets: Vec<Vec<u8>>,
     pub signatures: Vec<String>,
-    /// The transaction with this index fails.
+    /// The index of the transaction in this bundle or batch that is built to fail, if any.
     pub failing: Option<usize>,
     written: Vec<Pubkey>,
 }
@@ -31,7 +31,7 @@ pub struct Offer {
 pub type Chain = HashMap<String, (u64, usize, Value)>;
 
 impl Offers {
-    /// Funds a few accounts, so that most offers conflict with one of the last ones.
+    /// Funds only a few accounts, so that most generated bundles and batches conflict with a recent one.
     pub fn new(cluster: &Cluster) -> Result<Self, Failure> {
         let (faucet, payers) = (cluster.keypair("faucet")?, Vec::from_iter((0..12).map(|_| Keypair::new())));
         send(&cluster.reference().rpc(), |blockhash| {
@@ -62,7 +62,7 @@ impl Offers {
         (self.seed >> 33) as usize % below
     }
 
-    /// Returns the id of a new offer of one to three transfers. Some pay a tip, and one offer in ten fails.
+    /// Generates a bundle or batch of one to three transfers, and returns its id. Some tip, and one in ten fails.
     pub fn make(&mut self, blockhash: Hash, may_be_plain: bool) -> usize {
         let (id, size) = (self.made.len(), 1 + self.draw(3));
         let (failing, is_atomic) =
@@ -81,8 +81,8 @@ impl Offers {
         id
     }
 
-    /// Asserts that each offer has landed whole or not at all, and after all earlier ones that it conflicts with.
-    /// Returns how many have landed.
+    /// Asserts that each bundle or batch has landed whole or not at all, and after all earlier ones that it conflicts
+    /// with. Returns how many have landed.
     pub fn assert_order(&self, chain: &Chain, ids: std::ops::Range<usize>) -> usize {
         let (mut last_writes, mut landed) = (HashMap::new(), 0);
         for (id, offer) in ids.clone().zip(&self.made[ids]) {

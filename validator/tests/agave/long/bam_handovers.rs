@@ -1,4 +1,4 @@
-//! A pair under BAM hands over and is killed, while BAM and our own queue both have work.
+//! Tests handovers and kills of a failover pair, while transactions arrive from both Jito's BAM and our own queue.
 
 use {
     crate::{

@@ -23,7 +23,7 @@ use {
 };
 
 const CASES: &str = "empty:0,empty:5,empty:10,empty:15,full:0,full:5,full:10,full:15";
-/// The follower's position, after the two validators.
+/// The host index of the node that catches up. The two validators come before it.
 const FOLLOWER: usize = 2;
 const SLOTS_BEHIND: u64 = 80;
 /// A node has caught up when it is at most this many slots behind the cluster.
@@ -52,7 +52,7 @@ fn tandem_catches_up_beside_agave_needs_root() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Shows where the follower's time went after the line was restored.
+/// The times that a lagging node needed to catch up after its network was restored.
 #[derive(Default)]
 struct Times {
     first_block: Option<Duration>,

@@ -1,5 +1,5 @@
-//! Measures how soon Tandem and agave get the first byte of the right archive from the same crowd, in which 70 % of
-//! the RPC ports are dead. `TANDEM_TEST_CROWDS` sets the number of crowds.
+//! Measures how soon Tandem and agave start downloading the right snapshot from the same set of gossip peers, of which
+//! 70 % have dead RPC ports. `TANDEM_TEST_CROWDS` sets the number of peer sets.
 
 use {
     crate::{AGAVE, TANDEM, number, spec},
@@ -15,7 +15,7 @@ use {
 };
 
 const VOTER: &str = "voter";
-/// agave sometimes keeps asking dead ports for minutes. Such a start counts as this long.
+/// The cap on agave's measured time to find a snapshot, because it sometimes tries dead ports for minutes.
 const AGAVE_TIME_MAX: Duration = Duration::from_secs(45);
 
 #[test]

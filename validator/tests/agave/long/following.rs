@@ -12,7 +12,7 @@ use {
 
 const LATE: &str = "late";
 
-/// The first follower starts from the genesis, forwards transfers and is restarted. The second starts with nothing.
+/// One non-voting node starts from the genesis, forwards transfers and restarts. Another starts with an empty ledger.
 #[test]
 fn followers_have_agaves_bank_hashes_and_accept_its_certificates_needs_nodejs() -> Result<(), Failure> {
     let (slots, [fork_ledger, fetch_block]) = (number("TANDEM_TEST_SLOTS", 300), examples()?);
@@ -131,7 +131,7 @@ fn run(mut command: Command, arguments: &[&Path]) -> Result<String, Failure> {
 }
 
 const PROGRAM_SIZE_FLOOR: Pubkey = Pubkey::from_str_const("8whkDenELnfwYLirBc4Wb4H2Z1z5K7tiykpdxJS7cWg1");
-/// The linked execution engine does not list this gate.
+/// A feature gate that the linked agave crates do not list.
 const DOUBLE_DISINFLATION: Pubkey = Pubkey::from_str_const("ddibiks7RHZR69QXYMCmk4EZNt6WckspTqEEWv6cS38");
 const INACTIVE_ON_MAINNET: &str = "virtual_address_space_adjustments account_data_direct_mapping \
     direct_account_pointers_in_program_input blake3_syscall_enabled enable_big_mod_exp_syscall \

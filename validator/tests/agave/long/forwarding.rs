@@ -1,4 +1,4 @@
-//! agave is the RPC node that sends to one machine of a pair, the leader that Tandem forwards to, and a forwarder.
+//! Tests transaction forwarding, with agave as an RPC node, as the leader that Tandem forwards to, and as a forwarder.
 
 use {
     crate::{AGAVE, TANDEM, number, spec},
@@ -15,7 +15,7 @@ fn beside_agave() -> ClusterSpec {
     spec().epoch_slots(8_192).inactive_gates(&[agave_feature_set::alpenglow_fast_leader_handover::ID])
 }
 
-/// Sends through agave's JSON-RPC while `meanwhile` runs. Returns the pair's share of the offered fees.
+/// Sends transfers through agave's RPC while `meanwhile` runs. Returns the share of their fees that Tandem earned.
 fn earned_share(
     cluster: &mut Cluster,
     meanwhile: impl FnOnce(&mut Cluster) -> Result<(), Failure>,

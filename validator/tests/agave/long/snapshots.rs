@@ -1,5 +1,4 @@
-//! Each client starts from the snapshots of the other, under Tower BFT. `hot_spare.rs` and `hard_fork.rs` do so under
-//! Alpenglow.
+//! Starts agave and Tandem from each other's Tower BFT snapshots. `hot_spare.rs` and `hard_fork.rs` cover Alpenglow.
 
 use {
     super::{agave_with_snapshots, wait_for_incremental_snapshot},

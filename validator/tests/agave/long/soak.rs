@@ -27,7 +27,7 @@ const SECONDARY: &str = "secondary";
 const PAIR_FLAGS: &str = "--on-identity-loss standby --failback sticky --limit-ledger-size 20000 \
                           --full-snapshot-interval-slots 200 --snapshot-interval-slots 50";
 
-/// Hands over and returns how long that took. On a busy machine a standby may fall behind just before the command.
+/// Moves the identity to `standby`, and returns how long that took. On a busy machine it may first have to catch up.
 fn take_over(cluster: &mut Cluster, standby: &str) -> Duration {
     for _attempt in 0..5 {
         cluster.wait(standby, "caught up", standing_by).unwrap();

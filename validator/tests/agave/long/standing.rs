@@ -1,5 +1,5 @@
-//! Four pairs run beside agave, and the votes of each stop counting for another reason. Both machines of a pair must
-//! say so before the epoch that it costs, with a command that helps, and Prometheus must raise the alert.
+//! Runs four failover pairs with agave, and makes the votes of each stop counting for a different reason. Both machines
+//! must warn before the affected epoch and suggest a command, and Prometheus must raise the alert.
 
 use {
     super::solana,
@@ -12,7 +12,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Each pair's name, a part of the reason that it must give, and a part of the remedy.
+/// Each failover pair's name, and text that its warning must contain in the reason and in the remedy.
 const PAIRS: [(&str, &str, &str); 4] = [
     ("poor", "SOL, and needs", "solana transfer"),
     ("keyless", "has no BLS key", "vote-authorize-voter-checked"),

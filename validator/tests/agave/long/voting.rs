@@ -11,7 +11,7 @@ use {
 const PRIMARY: &str = "primary";
 const SECONDARY: &str = "secondary";
 
-/// The pair hands over and back, and then its owner is killed. Every gap in its votes shows in agave's log.
+/// The identity moves to the standby and back, and then the voting machine is killed. agave's log shows any gap.
 #[test]
 fn a_pair_votes_and_leads_beside_agave_through_three_takeovers() -> Result<(), Failure> {
     let spec = spec().epoch_slots(256).agave(AGAVE, Stake::percent(55)).pair(Stake::percent(45));

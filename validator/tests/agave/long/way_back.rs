@@ -1,5 +1,5 @@
-//! The book's way back to agave: a gate activates that agave knows and that is hidden from Tandem. Both machines of the
-//! pair warn and then stop, and agave votes on with the identity.
+//! Tests the documented fallback to agave: a feature gate activates that agave knows and that is hidden from Tandem.
+//! Both Tandem machines warn and then stop, and agave continues voting with the identity.
 
 use {
     super::agave_with_snapshots,

@@ -1,5 +1,5 @@
-//! Builds the block of one row. It differs from an ordinary block only in what the row changes: its entry hashes, its
-//! bank hash and its signatures are computed afterwards.
+//! Builds the block of one test case. It differs from an ordinary block only in what the case changes: its entry
+//! hashes, its bank hash and its signatures are computed afterwards.
 
 use {
     super::{
@@ -28,10 +28,10 @@ pub struct Draft<'a> {
     pub parent: &'a ReplayedBlock,
     pub bank: Arc<Bank>,
     pub footer: Footer,
-    /// The entries before the footer and those after it. An entry whose hash is zero gets the right one.
+    /// The entries before the block footer; `ticks` follow it. A zero entry hash is replaced by the correct one.
     pub entries: Vec<Entry>,
     pub ticks: Vec<Entry>,
-    /// The rank and the key of the lab validator, and of another with which it has more than 80 % of the stake.
+    /// The rank and BLS key of the scripted leader and of a second validator. Together they have over 80 % of stake.
     signers: &'a [(usize, BlsSecretKey); 2],
     execution: BlockExecution,
 }
@@ -85,7 +85,7 @@ impl<'a> Draft<'a> {
         ]);
     }
 
-    /// Returns the votes of the first `count` signers.
+    /// Returns the aggregate BLS signature on `vote` by the first `count` of the test's validator keys.
     pub fn sign(&self, vote: Vote, count: usize) -> Aggregate {
         let (signers, version) = (&self.signers[..count], self.builder.chain.shred_version);
         let mut signatures =
@@ -98,14 +98,14 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Rewards the lab validator for a Skip vote `age` slots ago, and returns that certificate.
+    /// Adds a reward certificate for the leader's Skip vote `age` slots ago to the footer, and returns its votes.
     pub fn reward_skip(&mut self, age: u64) -> &mut Aggregate {
         let slot = self.bank.slot() - age;
         let votes = self.sign(Vote::Skip { slot }, 1);
         &mut self.footer.skipped.insert(RewardCertificate { slot, votes }).votes
     }
 
-    /// Rewards the lab validator for a Notarize vote `age` slots ago, for a block that never had that slot.
+    /// Adds a reward certificate for the leader's Notarize vote `age` slots ago, for a block that never had that slot.
     pub fn reward_notarize(&mut self, age: u64) {
         let (slot, block) = (self.bank.slot() - age, Default::default());
         self.footer.notarized =
@@ -123,7 +123,7 @@ impl<'a> Draft<'a> {
         (0..count).for_each(|index| self.burn(payer, (left + index) / count - overhead));
     }
 
-    /// Works like `spend_up_to`, with so many payers that none reaches the limit of one account.
+    /// Brings the block's cost to exactly `total`, with enough payers that none reaches the per-account cost limit.
     pub fn spread_up_to(&mut self, total: u64) {
         for share in 1..=5 {
             let (payer, blockhash) = (Keypair::new(), self.bank.last_blockhash());
@@ -134,7 +134,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Uses exactly `units` at once: a range proof costs more than that, and is paid for before it is read.
+    /// Adds a transaction that consumes exactly `units` compute units, by a costlier range proof charged up front.
     fn burn(&mut self, payer: &Keypair, units: u64) {
         let limit = [&[2][..], &(units as u32).to_le_bytes()].concat();
         let proof = [&[8][..], &self.entries.len().to_le_bytes()].concat();
@@ -142,7 +142,7 @@ impl<'a> Draft<'a> {
         self.call(payer, &programs.map(|(program, data)| Instruction::new_with_bytes(program, &data, Vec::new())));
     }
 
-    /// Asks for `total` bytes of account data. The requests fail for lack of a signature, and count all the same.
+    /// Adds transactions that allocate `total` bytes. They fail for lack of a signature, but count for the block limit.
     pub fn allocate(&mut self, total: u64) {
         for index in 0..20 {
             let data = [&8u32.to_le_bytes()[..], &((total + index) / 20).to_le_bytes()].concat();
@@ -151,7 +151,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Applies a row's edit, and returns the signed block.
+    /// Applies a test case's edit, and returns the signed block.
     pub fn write(mut self, edit: Edit) -> BuiltBlock {
         if let Edit::Content(edit) = edit {
             edit(&mut self);

@@ -1,6 +1,6 @@
-//! The cluster finalizes blocks that Tandem has refused, as it would after a release that drops a rule.
+//! Tests a cluster that finalizes blocks that Tandem has refused, as it would after an agave release drops a rule.
 //!
-//! The lab validator stands for that release, so no agave takes part and the gates of agave 4.5 are active.
+//! A scripted validator plays that release, so no real agave takes part and the feature gates of agave 4.5 are active.
 
 use {
     super::{
@@ -87,7 +87,7 @@ fn run(mut rows: Vec<Row>, fatal: (&str, BlockRule)) -> Result<(), Failure> {
     stop_at(leader, fatal)
 }
 
-/// Sends a row, for which the pair must vote Skip, and votes for it. Returns its slot.
+/// Sends a test block that Tandem must vote to skip, and finalizes it with scripted votes. Returns its slot.
 fn finalize(leader: &mut Leader<1>, row: Row, is_direct: bool) -> Result<u64, Failure> {
     for _ in 0..TRIES_MAX {
         let (slot, (block, [vote])) = (leader.slot, leader.send_row(row, 1)?);
@@ -103,7 +103,7 @@ fn finalize(leader: &mut Leader<1>, row: Row, is_direct: bool) -> Result<u64, Fa
     panic!("the pair does not vote to skip the block");
 }
 
-/// Finalizes a block with a fault of state. Both machines must exit with the rule's name, and must not root it.
+/// Finalizes a block that breaks a rule on bank state. Both machines must exit naming the rule, and not root it.
 fn stop_at(mut leader: Leader<1>, (name, rule): (&str, BlockRule)) -> Result<(), Failure> {
     let mut rows = Vec::from_iter(rows::all().into_iter().find(|row| row.name == name));
     let row = leader.next_row(&mut rows)?;

@@ -1,7 +1,7 @@
-//! Drives a cluster window by window with the lab validator's blocks and votes.
+//! Drives a cluster, one leader window at a time, with the blocks and votes of a scripted validator.
 //!
-//! No certificate forms without the lab validator. It sends a row in the first slot of its window, and holds back its
-//! votes for the slot before until the clients have had time for the row. No timeout runs meanwhile.
+//! No certificate forms without that validator. It sends a test block in the first slot of its window, and withholds
+//! its votes for the previous slot until the other nodes have processed the block. No timeout runs meanwhile.
 
 use {
     super::{
@@ -22,13 +22,13 @@ use {
     tandem_types::{Block, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
 };
 
-/// The lab validator. Of its `N` clients the last is the pair. With agave as the first it votes as agave does, and
-/// otherwise it finalizes all of its own blocks.
+/// A scripted validator that sends test blocks to `N` others, of which the last is Tandem. If the first is agave, it
+/// votes as agave does, and otherwise it finalizes all of its own blocks.
 pub struct Leader<const N: usize> {
     pub peer: Peer<N>,
-    /// The first slot that the lab validator has not decided.
+    /// The first slot for which the scripted validator has not chosen its vote.
     pub slot: Slot,
-    /// The newest block that the lab validator votes for.
+    /// The newest block that the scripted validator votes for.
     pub head: Arc<ReplayedBlock>,
     /// The number of transactions in the finalized blocks of each client.
     pub transactions: [usize; N],
@@ -41,7 +41,7 @@ pub struct Leader<const N: usize> {
 impl<const N: usize> Leader<N> {
     const HAS_AGAVE: bool = N > 1;
 
-    /// `cosigner` has the rank and the name of the validator whose key signs certificates in footers too.
+    /// Starts the test cluster. `cosigner` is the rank and name of a second signer of certificates in block footers.
     pub fn start(spec: ClusterSpec, cosigner: (usize, &str)) -> Result<Self, Failure> {
         let cluster =
             spec.epoch_slots(EPOCH_SLOTS).pair_flags("--on-identity-loss standby --failback sticky").prepare()?;
@@ -55,7 +55,7 @@ impl<const N: usize> Leader<N> {
         Ok(Self { peer, slot: 1, head, transactions: [0; N], finalized: None, held_votes: Vec::new(), server, signers })
     }
 
-    /// Runs ordinary windows until `is_done` holds.
+    /// Runs leader windows with ordinary blocks until `is_done` returns true.
     pub fn run_until(&mut self, what: &str, mut is_done: impl FnMut(&Self) -> bool) -> Result<(), Failure> {
         let began = Instant::now();
         while !is_done(self) {
@@ -65,7 +65,7 @@ impl<const N: usize> Leader<N> {
         Ok(())
     }
 
-    /// Runs until the pair votes and a window of the lab validator fits one of `rows`, which it removes and returns.
+    /// Runs until Tandem votes and our leader window suits a test case in `rows`. Removes and returns that case.
     pub fn next_row(&mut self, rows: &mut Vec<Row>) -> Result<Row, Failure> {
         rows.sort_by_key(|row| row.in_first_epoch != Some(true));
         let fits = |slot| rows.iter().position(|row| row.in_first_epoch.is_none_or(|it| it == (slot < EPOCH_SLOTS)));
@@ -80,8 +80,7 @@ impl<const N: usize> Leader<N> {
         Ok(rows.remove(fits(self.slot).unwrap()))
     }
 
-    /// Sends a row's block, and returns it with the clients' votes. The last argument multiplies the time that they
-    /// get.
+    /// Sends a test case's block, and returns it with the other nodes' votes. The last argument scales their time.
     pub fn send_row(
         &mut self,
         row: Row,
@@ -95,7 +94,8 @@ impl<const N: usize> Leader<N> {
         Ok((block, self.wait_for_votes(N, 5 * VOTE_TIMEOUT)?))
     }
 
-    /// Decides the current slot. Without `finalizes` only a descendant or a fast certificate makes the block final.
+    /// Queues our Notarize vote for `block`, or else Skip, and moves to the next slot. Without `finalizes`, only a
+    /// descendant or a fast finalization certificate makes the block final.
     pub fn decide(&mut self, block: Option<Arc<ReplayedBlock>>, finalizes: bool) {
         let slot = self.slot;
         self.slot += 1;
@@ -132,7 +132,7 @@ impl<const N: usize> Leader<N> {
         Ok(Some(block).filter(|block| !Self::HAS_AGAVE || vote == Some(FirstVote::Notarize(block.block.id))))
     }
 
-    /// Returns another leader's block if the first client votes for it.
+    /// Returns another leader's block in the current slot, if agave (or Tandem, without agave) votes for it.
     fn follow(&mut self) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
         let vote = self.wait_for_votes(1, if Self::HAS_AGAVE { LIMIT } else { VOTE_TIMEOUT })?[0];
         let Some(FirstVote::Notarize(id)) = vote else { return Ok(None) };
@@ -144,7 +144,7 @@ impl<const N: usize> Leader<N> {
         Ok(Some(replayed))
     }
 
-    /// Returns the block and its number of FEC sets. The pause after each set fixes their order of arrival.
+    /// Sends an edited block, and returns it with its FEC set count. Pausing after each set fixes their arrival order.
     fn send_block(&mut self, edit: Edit, pause: Duration) -> Result<(Arc<ReplayedBlock>, usize), Failure> {
         let draft = Draft::new(self.peer.builder(self.slot), &self.head, self.finalized, &self.signers);
         let BuiltBlock { replayed, sent, served } = draft.write(edit);
@@ -159,7 +159,7 @@ impl<const N: usize> Leader<N> {
         Ok((Arc::new(replayed), sent.len()))
     }
 
-    /// Sends the held votes until they have had their effect.
+    /// Sends the scripted validator's queued votes. With agave, it repeats them until their certificates form.
     pub fn release_votes(&mut self) -> Result<(), Failure> {
         let (votes, began) = (std::mem::take(&mut self.held_votes), Instant::now());
         let has_effect = |peer: &Peer<N>, vote: &Vote| match (*vote, Self::HAS_AGAVE) {

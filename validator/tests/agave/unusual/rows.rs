@@ -11,19 +11,19 @@ use {
 
 #[derive(Clone, Copy)]
 pub struct Row {
-    /// The rule that the block breaks, or just keeps.
+    /// The validity rule that the test block breaks, or only barely satisfies.
     pub rule: BlockRule,
     pub name: &'static str,
     pub verdict: Verdict,
     pub edit: Edit,
-    /// Whether the row needs the first epoch or a later one. Gates apply to shreds an epoch after their activation.
+    /// Whether the case needs epoch 0 or a later one. Feature gates apply to shreds an epoch after their activation.
     pub in_first_epoch: Option<bool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
     Valid,
-    /// The block is valid until `stricter_shred_validation` of agave 4.5 applies, and then has a fault of form.
+    /// The block is valid until `stricter_shred_validation` of agave 4.5 applies, and malformed from then on.
     Strict,
     Form,
     State,
@@ -39,7 +39,7 @@ pub enum Edit {
     Sets(fn(&mut Vec<RawFecSet>)),
 }
 
-/// Returns every row.
+/// Returns all test cases of unusual blocks.
 pub fn all() -> Vec<Row> {
     let mut rows = Vec::new();
     for &rule in BlockRule::ALL {
@@ -73,7 +73,7 @@ pub fn all() -> Vec<Row> {
     rows
 }
 
-/// Returns the first row of each rule that is not valid, and all rows of chained roots. Huge blocks are left out.
+/// Returns the first invalid test block of each rule, and all cases of chained Merkle roots, but no huge blocks.
 pub fn short() -> Vec<Row> {
     let is_chain = |row: &Row| row.rule == BlockRule::ChainedMerkleRoot;
     let mut rows = all();
@@ -82,10 +82,10 @@ pub fn short() -> Vec<Row> {
     rows
 }
 
-/// Collects the rows of one rule.
+/// The test cases of one block validity rule.
 struct Table {
     rule: BlockRule,
-    /// Applies to the rows that are added next.
+    /// Whether the test cases that are added next need epoch 0 or a later one, if it matters.
     in_first_epoch: Option<bool>,
     rows: Vec<Row>,
 }

@@ -1,4 +1,4 @@
-//! Writes FEC sets byte by byte, so that a row can change what Tandem's shredder would never write.
+//! Writes FEC sets byte by byte, so that a test can send shreds that Tandem's shredder would never make.
 
 use {
     sha2::{Digest, Sha256},
@@ -17,17 +17,17 @@ pub struct RawFecSet {
     pub parent_offset: u16,
     pub is_resigned: bool,
     pub proof_nodes: usize,
-    /// Replaces the Merkle root of the set before.
+    /// A chained Merkle root to use instead of the previous FEC set's real root.
     pub chained_root: Option<Hash>,
-    /// These two change the 64 payloads before the Merkle tree is made.
+    /// Hooks that edit the 64 shred payloads before and after erasure coding, before the Merkle tree is built.
     pub before_coding: fn(&mut [Vec<u8>]),
     pub after_coding: fn(&mut [Vec<u8>]),
     pub is_signed_by_leader: bool,
-    /// The shreds that are sent. The coding shreds begin at 32.
+    /// The positions in the FEC set of the shreds to send. The coding shreds begin at 32.
     pub sent: Range<usize>,
 }
 
-/// Cuts components into sets as an ordinary leader does.
+/// Splits serialized block components into FEC sets, as an ordinary leader does.
 pub fn cut(components: &[Vec<u8>], parent_offset: u16) -> Vec<RawFecSet> {
     let mut sets = Vec::new();
     for component in components {
@@ -54,7 +54,7 @@ pub fn cut(components: &[Vec<u8>], parent_offset: u16) -> Vec<RawFecSet> {
     sets
 }
 
-/// The fields that all shreds of a set share.
+/// The header fields that all shreds of a FEC set share.
 pub struct Position {
     pub slot: Slot,
     pub shred_version: u16,

@@ -36,7 +36,7 @@ pub const GATES: [Pubkey; 10] = [
 const ACTIVATOR: Pubkey = Pubkey::new_from_array([77; 32]);
 const SOL: u64 = 1_000_000_000;
 
-/// Turns the ten gates and the withdrawn ones off, and gives `payer` lamports.
+/// Deactivates the features in `GATES` and `WITHDRAWN`, adds the program that activates them, and funds `payer`.
 pub fn edit_genesis(config: &mut GenesisConfig, payer: &Pubkey) {
     let account = |owner, data| Account { lamports: 100 * SOL, data, owner, executable: false, rent_epoch: u64::MAX };
     config.accounts.retain(|id, _| !WITHDRAWN.contains(id));

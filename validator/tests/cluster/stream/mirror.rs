@@ -29,12 +29,12 @@ pub struct Mirror {
 
 #[derive(Default)]
 pub struct MirroredChain {
-    /// Holds the finalized blocks.
+    /// The finalized blocks that were rebuilt from the gRPC stream.
     pub blocks: BTreeMap<Slot, MirroredBlock>,
     pub cleared_banks: usize,
     /// The number of frozen banks that another bank of the same slot has replaced.
     pub replaced_banks: usize,
-    /// Holds the gRPC client's pauses, each from its last update before a disconnect to the next finalized block.
+    /// The gRPC client's outages, each from its last update before a disconnect to the next finalized block.
     pub pauses: Vec<Duration>,
 }
 
@@ -66,7 +66,7 @@ impl Mirror {
         Self::start_after(&bank, port, commitment)
     }
 
-    /// Works like `start`, from the accounts of `bank` and the slot after it.
+    /// Subscribes to the gRPC stream from the slot after `bank`, and applies the updates to that bank's accounts.
     pub fn start_after(bank: &Bank, port: u16, commitment: CommitmentLevel) -> Result<Self, Failure> {
         let (accounts, lattice, banks) = (HashMap::new(), LtHash::identity(), HashMap::new());
         let mut state = State { accounts, lattice, last: (bank.slot(), bank.hash()), banks };
@@ -103,7 +103,7 @@ impl Mirror {
         Ok(Self { seen, stop, thread: thread::spawn(move || runtime.block_on(follow)) })
     }
 
-    /// Panics if the stream has ended or was wrong.
+    /// Returns the chain that was rebuilt from the gRPC stream so far. Panics if the stream has ended or was wrong.
     pub fn seen(&self) -> MutexGuard<'_, MirroredChain> {
         assert!(!self.thread.is_finished(), "the mirror has failed");
         self.seen.lock().unwrap()

@@ -1,4 +1,4 @@
-//! Runs the real logrotate with the book's configuration, which is agave's, against a supervised voting node.
+//! Runs the real logrotate with the documented configuration, which is agave's, against a supervised voting node.
 
 use {
     super::*,

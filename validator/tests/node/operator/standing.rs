@@ -10,7 +10,7 @@ use {
 };
 
 const SLOTS_PER_EPOCH: u64 = 64;
-/// One and a half admission tickets, at their price without the gates that shorten slots.
+/// The lamports of 1.5 Alpenglow validator admission tickets, without the feature gates that shorten slots.
 const TICKET_AND_A_HALF: u64 = 2_400_000_000;
 /// The BLS key's offset in a V4 vote account, after the version, four addresses, two commissions and an amount.
 const BLS_KEY_AT: usize = 4 + 4 * 32 + 2 * 2 + 8;

@@ -107,7 +107,7 @@ fn node_log(bench: &Bench) -> String {
     fs::read_to_string(bench.path("log")).unwrap_or_default()
 }
 
-/// Such a restart must be refused, because the node would keep blocks that the cluster has agreed to drop.
+/// A cluster restart without a hard fork must be refused, as the node would keep blocks that the cluster drops.
 #[test]
 fn a_restart_of_the_cluster_without_a_hard_fork() {
     let bench = empty_bench();

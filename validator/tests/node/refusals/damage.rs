@@ -1,4 +1,4 @@
-//! Damage on disk is named and never cleaned away, and the tools that read a ledger change nothing in it.
+//! Tests that damaged files are reported and never deleted, and that the tools that read a ledger do not change it.
 
 use {
     super::*,
@@ -16,8 +16,8 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     fs::read_dir(folder).unwrap().flat_map(|entry| read(entry.unwrap().path())).collect()
 }
 
-/// Flips a bit at nine places of the accounts log behind the index checkpoint at `checkpoint`, in turn. A check and a
-/// start must name the file and keep it. Returns the length of the log.
+/// Flips one bit at a time, at nine offsets of the accounts log after `checkpoint`. Both `check-accounts` and validator
+/// startup must report the damaged file and leave it unchanged. Returns the length of the log.
 fn assert_flips_are_named(bench: &Bench, checkpoint: usize) -> usize {
     let log = bench.path("ledger/accounts/00000001.log");
     let good = fs::read(&log).unwrap();

@@ -1,10 +1,10 @@
-//! Files that released versions wrote open whole. `testdata/README.md` says how each was made.
+//! Tests that files written by earlier releases load without loss. `testdata/README.md` says how each was made.
 
 use {super::*, serde_json::Value};
 
 const TESTDATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata");
 
-/// Returns a bench with the ledger folder that this release wrote.
+/// Returns a test environment with the ledger folder that this release wrote.
 pub fn ledger_of(release: &str) -> Bench {
     let bench = empty_bench();
     let archive = fs::File::open(format!("{TESTDATA}/ledger-{release}.tar.zst")).unwrap();

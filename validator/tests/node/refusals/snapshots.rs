@@ -9,7 +9,7 @@ use {
 
 const ARCHIVES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/snapshot/testdata");
 
-/// Returns a test folder with the archives' genesis, and the command line of a non-voting node.
+/// Returns a test folder with the genesis of the test snapshots, and the command line of a non-voting node.
 fn onlooker() -> (Bench, String) {
     let bench = empty_bench();
     tandem_identity::write_keypair_file(&Keypair::new(), &bench.path("i.json")).unwrap();

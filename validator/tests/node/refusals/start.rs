@@ -84,7 +84,6 @@ fn a_genesis_from_which_nobody_can_lead() {
     node.still_runs();
 }
 
-/// Returns a development genesis with its stake accounts removed.
 fn genesis_without_stake() -> Genesis {
     let bench = bench();
     let mut config = genesis(&bench, "ledger").config;

@@ -27,7 +27,7 @@ fn a_release_log_torn_by_a_kill_is_audited_whole() {
     assert!(read > 100, "{read} records of three runs");
 }
 
-/// A power loss drops unsynced blockstore writes, but the vote store's watermark is durable.
+/// A power loss drops unsynced blockstore writes, but the vote store's record of used leader slots is durable.
 #[test]
 fn a_machine_that_lost_power_makes_no_slot_twice() {
     let bench = bench();

@@ -1,4 +1,4 @@
-//! A node that joins over a slow line, comes back after a time away, and loads an archive from a slow disk.
+//! Tests snapshot bootstrap over a slow network, after a long downtime, and from a slow disk.
 
 use {
     serde_json::{Value, json},
@@ -19,7 +19,7 @@ use {
 };
 
 const ARCHIVE_BYTES: u64 = 9 << 20;
-/// The server keeps three incremental snapshots, one for every ten slots.
+/// The slots for which the serving node keeps an incremental snapshot: it retains three, and makes one every ten.
 const INCREMENT_KEPT_SLOTS: u64 = 30;
 const APPLIED: &str = "applying an incremental snapshot to the accounts that are here";
 
@@ -55,7 +55,7 @@ fn copy_slowly(mut from: impl Read, mut to: impl Write, ledger: &Path, slots: u6
     io::copy(&mut from, &mut to)
 }
 
-/// Forwards HTTP, so that a full archive takes twice as long as an incremental one is kept.
+/// Proxies HTTP so slowly that a full snapshot download takes twice as long as an incremental snapshot is kept.
 fn slow_line(ledger: PathBuf, from: u16, to: u16) {
     let listener = TcpListener::bind(("127.0.0.1", from)).expect("a port");
     thread::spawn(move || {
@@ -134,7 +134,7 @@ fn a_slow_download_ends_in_a_voting_node_and_later_starts_apply_increments() -> 
     cluster.finish()
 }
 
-/// Waits for a new vote of the joiner, stops it, checks its accounts, and returns the log of that run.
+/// Waits for a new vote of the node `joiner`, stops it, checks its accounts, and returns its log since the start.
 fn vote_and_stop(cluster: &mut Cluster) -> Result<String, Failure> {
     let tip = cluster.node("server").tip()?;
     cluster.wait("joiner", "voted", |status| status.last_vote > Some(tip))?;

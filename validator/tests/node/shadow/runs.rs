@@ -18,9 +18,9 @@ const SLOT_HASHES: &str = "SysvarS1otHashes111111111111111111111111111";
 /// The number is the offset in an entry, which is a hash (32 bytes), a fee rate (8), an index (8) and a time (8).
 #[derive(Clone, Copy, PartialEq)]
 pub enum Fault {
-    /// The next block's transactions name unknown blockhashes, so the block is dead.
+    /// Corrupts the snapshot's recent blockhashes, so that the next block's transactions fail and the block is dead.
     Blockhashes = 0,
-    /// The next block copies the fee rates into a sysvar, and so gets another bank hash.
+    /// Corrupts the snapshot's fee rates, which the next block copies into a sysvar, so that its bank hash differs.
     FeeRates = 32,
 }
 
@@ -30,7 +30,7 @@ pub struct Runs {
     faucet: Keypair,
 }
 
-/// Returns the flags that keep a shadow node on the loopback interface and on the bench's ports.
+/// Returns the flags that keep `validator shadow` on the loopback interface and on this test's ports.
 pub fn network_flags(bench: &Bench, entrypoint: SocketAddr) -> String {
     let (first, last) = (bench.port(60), bench.port(90));
     format!("--entrypoint {entrypoint} --bind-address 127.0.0.1 --dynamic-port-range {first}-{last}")
@@ -50,13 +50,13 @@ impl Runs {
         self.bench.spawn(&format!("{folder}.output"), self.bench.command(&line))
     }
 
-    /// Returns whether a progress line of the run shows a matched slot.
+    /// Returns whether `validator shadow` has printed a progress line with a matching bank hash.
     pub fn shadow_has_matched(&self, folder: &str) -> bool {
         let output = fs::read_to_string(self.bench.path(&format!("{folder}.output"))).unwrap();
         output.lines().any(|line| line.contains(" matched, lag") && !line.contains(", 0 matched"))
     }
 
-    /// Waits until the run ends with `status`, and returns its JSON report.
+    /// Waits until `validator shadow` exits with `status`, and returns its JSON report.
     #[track_caller]
     pub fn report(&self, folder: &str, shadow: &mut Process, status: i32) -> Value {
         let ended = shadow.wait(LIMIT).and_then(|ended| ended.code());
@@ -68,7 +68,7 @@ impl Runs {
         report
     }
 
-    /// Follows the cluster from a snapshot for `slots` slots while transfers are sent, and expects no difference.
+    /// Runs `validator shadow` for `slots` slots while transfers are sent, and expects all bank hashes to match.
     pub fn follow(&mut self, folder: &str, slots: u64) -> Value {
         let mut shadow = self.start_shadow(folder, &format!("--slots {slots}"));
         let rpc = self.cluster.rpc(0);
@@ -137,7 +137,7 @@ impl Runs {
     }
 }
 
-/// Removes the state of the last run, plants the fault in the newest archive, and returns that archive's slot.
+/// Removes the node's saved state, corrupts the newest snapshot archive with `fault`, and returns its slot.
 fn plant_difference(ledger: &Path, fault: Fault) -> Slot {
     for path in fs::read_dir(ledger).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {

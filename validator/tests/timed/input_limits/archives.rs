@@ -1,4 +1,4 @@
-//! The archives in the ledger folder of a starting node. Time and memory are those of the whole process.
+//! Tests input limits on the archives that a starting node loads. Time and memory are those of the whole process.
 
 use {
     super::{MEMORY_MB_MAX, peak_mb, report, wait_until},

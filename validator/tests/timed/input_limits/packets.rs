@@ -1,4 +1,4 @@
-//! The cases on UDP ports. Their times include the wait until the node publishes its counters.
+//! Tests input limits on UDP ports. The measured times include the wait until the node publishes its counters.
 
 use {
     super::{Node, TIME_MAX, wait_until},

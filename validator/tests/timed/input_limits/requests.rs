@@ -1,4 +1,4 @@
-//! The cases on TCP ports and on the admin socket.
+//! Tests input limits on TCP ports and on the admin socket.
 
 use {
     super::{DASHBOARD, Node, PAIR, RPC, TIME_MAX, WEBSOCKET, wait_until},
@@ -112,7 +112,7 @@ fn request(method: &str, params: Value) -> Value {
     json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
 }
 
-/// Returns a request that spaces fill up to this size.
+/// Returns a JSON-RPC request that is padded with spaces to `bytes`.
 fn padded(method: &str, bytes: usize) -> String {
     let text = request(method, json!([])).to_string();
     format!("{{{}{}", " ".repeat(bytes - text.len()), &text[1..])

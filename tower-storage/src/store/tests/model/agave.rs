@@ -34,7 +34,6 @@ enum Stage {
     },
 }
 
-/// The next etcd request of the modelled agave node.
 pub struct Request {
     /// The value that agave's instance key must have for the request to be applied.
     pub only_at: Option<[u8; 8]>,
@@ -59,7 +58,7 @@ impl Agave {
         self.lives_left > 0
     }
 
-    /// Returns whether the agave node has loaded the tower and considers itself the owner.
+    /// Returns whether the agave node has loaded the tower and considers itself the identity's owner.
     pub fn owns(&self) -> bool {
         matches!(self.stage, Stage::Owns { .. })
     }

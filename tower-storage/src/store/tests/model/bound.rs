@@ -22,9 +22,9 @@ pub struct Budget {
     pub slots: u8,
     pub releases: u8,
     pub seals: u8,
-    /// Each claim of leader slots covers one more slot than is begun, and a release may give that slot back.
+    /// Whether the node reserves one more leader slot than it begins, which it may give back on stepping down.
     pub claims_ahead: bool,
-    /// Each claim of the identity is a planned handover.
+    /// Whether each claim of the identity is a planned handover.
     pub hands_over: bool,
 }
 

@@ -34,7 +34,7 @@ pub enum Breach {
     UsedAfterSeal,
 }
 
-/// The process that sent a transaction, and its term at that time.
+/// The process that sent a vote store transaction, and its term of identity ownership at that time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Sender {
     pub who: ProcessId,
@@ -43,17 +43,17 @@ pub struct Sender {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Oracle {
-    /// The process whose claim is current.
+    /// The process that currently owns the identity.
     holder: Option<Sender>,
     /// The slot of the newest vote that any process was allowed to sign.
     pub voted: Slot,
     pub led: [Slot; IDENTITIES],
-    /// The newest slot whose claim was destroyed unused, and whether such a slot was claimed again.
+    /// The newest leader slot that was reserved and then given back unused.
     given_back: Option<Slot>,
     pub has_reused_a_slot: bool,
-    /// A seal has succeeded, so another validator may be voting.
+    /// Whether `vote-history export --seal` has succeeded, so that another validator may be voting.
     pub is_sealed: bool,
-    /// Whether a process was cloned, in which case a quarantine is justified.
+    /// Whether a process was cloned, in which case quarantining the vote store is justified.
     pub has_copies: bool,
     found: BTreeSet<Breach>,
 }
@@ -116,13 +116,13 @@ impl Oracle {
         }
     }
 
-    /// Returns whether `sender` holds the current claim. It has no term yet while it completes that claim.
+    /// Returns whether `sender` owns the identity. It has no term yet while it completes its takeover.
     fn may_write(&self, sender: Sender) -> bool {
         self.holder
             .is_some_and(|holder| holder.who == sender.who && (sender.term.is_none() || holder.term == sender.term))
     }
 
-    /// Checks that a read of the store reports the real owner.
+    /// Checks that a read of the vote store reports the identity's real owner.
     fn read_all(&mut self, store: &MemoryKv, keys: &Keys) {
         let read_all = ReadAll::new(keys);
         let view = read_all.interpret(&store.clone().apply(read_all.txn()));
@@ -135,7 +135,7 @@ impl Oracle {
         self.insist(is_named, Breach::WrongName);
     }
 
-    /// A process destroys the claim that it has kept, so that slot has no block from it.
+    /// Notes that a process gives back its reserved leader slot, and so makes no block for it.
     pub fn gives_back(&mut self, process: &Process) {
         let led = &mut self.led[process.identity];
         if let Some(claim) = process.unused.as_ref().filter(|claim| claim.slot() == *led) {
@@ -150,7 +150,7 @@ impl Oracle {
         self.voted = slot;
     }
 
-    /// Checks the outcome of a process's command against the store's state at its last reply.
+    /// Checks the outcome of a process's command against the vote store's state at its last reply.
     pub fn outcome(&mut self, who: ProcessId, outcome: &Outcome, process: &Process, store: &MemoryKv) {
         let holds = |oracle: &Self, term| oracle.holder == Some(Sender { who, term: Some(term) });
         let names = &RECORDS.identities[process.identity];
@@ -183,7 +183,7 @@ impl Oracle {
     }
 }
 
-/// The store keys of one identity's records.
+/// The vote store keys of one identity's records.
 struct Names {
     owner: String,
     tower: String,
@@ -211,7 +211,7 @@ impl Records {
     }
 }
 
-/// Returns the store keys of the test identity with this index.
+/// Returns the vote store keys of the test identity with this index.
 pub fn keys(identity: usize, is_mirrored: bool) -> Keys {
     let identity = signer(identity).identity();
     let keys = Keys::new(&Hash::default(), &identity).for_account(&vote_account());
@@ -246,7 +246,7 @@ fn last_vote(store: &MemoryKv, key: &str) -> Option<Slot> {
     tower.tower.last_vote.last_slot()
 }
 
-/// Returns whether an owner after the first has voted, and whether it has led, under the current claim.
+/// Returns whether the identity's current owner, if it is not the first, has voted, and whether it has led.
 pub fn second_owner_did(store: &MemoryKv) -> [bool; 2] {
     let Some((names, _)) = predecessor(store).filter(|(_, owner)| owner.term > Term(1)) else { return [false; 2] };
     [&names.tower, &names.window].map(|key| revision(store, key) > revision(store, &names.owner))

@@ -37,22 +37,21 @@ pub struct Runs(Mutex<HashMap<u64, Progress>>);
 /// A command that a modelled process runs, which takes one or several transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Command {
-    /// Reads the store and claims based on that read, however stale it is by then.
+    /// Reads the vote store and claims the identity based on that read, however stale it is by then.
     TakeOver,
-    /// Takes over by a planned handover, so that the old owner's release completes its audit entry.
+    /// Claims the identity in a planned handover, after which the old owner only completes its audit log entry.
     HandOver,
     Vote,
     Lead,
-    /// Claims two slots, begins the first, and keeps the claim of the second.
+    /// Reserves two leader slots, begins a block in the first, and keeps the second unused.
     LeadAndClaimAhead,
     Release,
-    /// Gives back the claim that was kept, and releases.
+    /// Gives back the unused leader slot, and releases the identity.
     GiveBackAndRelease,
-    /// Reads the store, and seals it whoever owns the identity.
+    /// Reads the vote store and seals it against further voting, whoever owns the identity.
     Seal,
 }
 
-/// The id of a process in the model.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct ProcessId {
     pub node: u8,
@@ -66,13 +65,13 @@ pub struct Process {
     pub identity: usize,
     // The mutex only provides `Sync`. The store is copied and never changed.
     store: Mutex<VoteStore>,
-    /// The claim of a slot that is not begun yet. It may be begun at any time, until it is given back.
+    /// A reserved leader slot without a block yet. The block may be begun at any time, until the slot is given back.
     pub unused: Option<LeaderSlotClaim>,
     /// A hash of all state that affects the process's behavior, which excludes error texts.
     digest: u64,
 }
 
-/// A point in the middle of a command, given by the store's replies so far.
+/// A point in the middle of a command, given by the vote store's replies so far.
 pub struct CommandState<'a> {
     pub who: ProcessId,
     /// The process as it was before the command.
@@ -98,20 +97,20 @@ pub enum Outcome {
         at: RecordPosition,
     },
     Leads {
-        /// The first and the last of the claimed slots.
+        /// The first and the last of the leader slots that the command reserved.
         slots: [Slot; 2],
         at: RecordPosition,
     },
-    /// The store is sealed, and the exported tower ends with this slot.
+    /// The vote store is sealed, and the exported tower ends with this slot.
     Sealed(Slot),
     /// The command was refused, was fenced, timed out, or released the identity.
     Nothing,
-    /// The process has quarantined the store as damaged or restored.
+    /// The process has quarantined the vote store as damaged or restored.
     Doubts(String),
 }
 
 impl Process {
-    /// Starts a process. `is_mirrored` is whether it mirrors agave's keys.
+    /// Starts a modelled process. `is_mirrored` is whether it also writes agave's etcd keys.
     pub fn start(instance: InstanceId, identity: usize, known: Option<&LastSeen>, is_mirrored: bool) -> Self {
         let opening = VoteStoreConfig {
             genesis_hash: BankHash::default(),
@@ -138,7 +137,7 @@ impl Process {
         self.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the term that the process believes it owns.
+    /// Returns the process's ownership term, if it believes that it owns the identity.
     pub fn term(&self) -> Option<Term> {
         self.store().term()
     }

@@ -22,7 +22,7 @@ use {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum PlantedBug {
     Nothing,
-    /// Transactions omit the compares of these keys.
+    /// A planted bug: vote store transactions omit their preconditions on these keys.
     Ignores(&'static [&'static str]),
     /// All nodes are clones of one machine, with the same instance id and the same nonces.
     Clones,
@@ -31,9 +31,9 @@ pub enum PlantedBug {
 pub struct Protocol {
     bound: Bound,
     plant: PlantedBug,
-    /// Whether an owner may be cloned, as by a snapshot of a running virtual machine.
+    /// Whether the identity's owner may be cloned, as by a snapshot of a running virtual machine.
     copies: bool,
-    /// The store keys, if all nodes have the same identity.
+    /// The vote store keys, if all nodes have the same identity.
     keys: Option<Keys>,
     runs: Runs,
 }
@@ -53,7 +53,7 @@ pub struct World {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Node {
     pub who: ProcessId,
-    /// Whether this node is a clone of another. The store can tell them apart only by their nonces.
+    /// Whether this node is a clone of another. The vote store can tell them apart only by their nonces.
     is_copy: bool,
     pub process: Arc<Process>,
     doing: Option<RunningCommand>,
@@ -68,11 +68,10 @@ struct DelayedRequest {
     only_at: Option<[u8; 8]>,
 }
 
-/// A command that a node has begun and not finished.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct RunningCommand {
     command: Command,
-    /// The first nonce of this command.
+    /// The first of the nonces that identify this command's writes.
     nonces: u64,
     answers: Vec<Arc<Answer>>,
     asks: Arc<Txn>,
@@ -85,7 +84,6 @@ pub enum Action {
     Step { node: usize, command: Command, delivery: CallOutcome },
     /// The agave node sends its next request, or the first one of a new process.
     Agave { begins: bool, delivery: CallOutcome },
-    /// A delayed request arrives.
     Arrives { nth: usize },
     /// The node is cloned. That happens only between commands, because within one both would have the same nonce.
     Copy { node: usize },
@@ -112,7 +110,7 @@ impl Protocol {
         Self { bound, plant, copies: false, keys, runs: Runs::default() }
     }
 
-    /// Allows one owner to be cloned.
+    /// Allows the model to clone one node while it owns the identity.
     pub fn with_a_copy(self) -> Self {
         Self { copies: true, ..self }
     }

@@ -1,4 +1,4 @@
-//! Reads the hold on automatic failover from the store, so that it also shows while no validator runs.
+//! Reads from etcd whether an operator has paused automatic failover, so that this shows even if no validator runs.
 
 use {
     super::CALL_DEADLINE,
@@ -24,7 +24,7 @@ use {
     tandem_types::{Pubkey, UnixMillis},
 };
 
-/// Reports the hold, in place of what the running node says of it. Other findings name a store that cannot be read.
+/// Reports whether automatic failover is paused, replacing the running node's report. Silent if etcd is unreadable.
 pub fn inspect(target: &DoctorTarget<'_>, identity: Pubkey, findings: &mut Vec<Finding>) {
     let Some(finding) = read(target, identity) else { return };
     findings.retain(|other| other.subject != finding.subject);

@@ -6,7 +6,7 @@ use {
     tandem_etcd::Examination,
 };
 
-/// Returns a finding for each endpoint of a cluster of several members whose process runs on this machine.
+/// Reports the pre-vote setting of each etcd member that runs on this machine, unless it is the only member.
 pub fn inspect(all: &[Examination]) -> Vec<Finding> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let processes: Vec<Settings> = processes.filter_map(|entry| Settings::of_process(&entry.path())).collect();
@@ -65,7 +65,7 @@ impl Settings {
         self.get("advertise-client-urls").is_some_and(|urls| urls.split(',').any(|url| url == endpoint))
     }
 
-    /// Pre-vote is off by default in etcd 3.4, and on from 3.5 on.
+    /// Returns whether this etcd process uses Raft pre-vote, which is off by default in 3.4 and on from 3.5.
     fn has_pre_vote(&self, version: &str) -> bool {
         let is_true = |value: &str| ["1", "t", "true"].contains(&value.to_lowercase().as_str());
         self.get("pre-vote").map_or(!version.starts_with("3.4."), is_true)

@@ -56,7 +56,7 @@ impl Activity {
         self.threads.iter().any(JoinHandle::is_finished)
     }
 
-    /// Stops the activity, and says how much was done.
+    /// Stops the background stake and program transactions, and returns a summary of them.
     pub fn finish(self) -> String {
         self.client.is_stopped.store(true, Relaxed);
         self.threads.map(|thread| thread.join().unwrap()).join(", ")
@@ -125,7 +125,7 @@ impl Client {
         }
     }
 
-    /// The CLI reports success for a transaction that succeeded in a skipped block and then failed in a later one.
+    /// Returns whether a transaction in the CLI's output failed. The CLI may report its success in a skipped block.
     fn has_failed_on_chain(&self, printed: &str) -> bool {
         printed.lines().filter_map(|line| line.strip_prefix("Signature: ")).any(|signature| {
             let statuses: Value = self.chain.rpc.call("getSignatureStatuses", json!([[signature]])).unwrap();

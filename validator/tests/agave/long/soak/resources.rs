@@ -1,12 +1,12 @@
-//! Samples what a node uses in each epoch, and judges whether it stays flat.
+//! Samples a node's resource usage in each epoch, and checks that it does not grow.
 
 use {
     std::{fs, os::unix::fs::MetadataExt, path::Path, time::Duration},
     tandem_lab::harness::{Node, http_get},
 };
 
-/// Names each figure, and says how much it may grow from the second third of the run to the last. The block cache is
-/// not judged, because it fills up to a limit that a run of this length does not reach.
+/// Each resource metric, with how much it may grow from the second third of the soak test to the last. The block cache
+/// is not judged, because it fills up to a limit that a test of this length does not reach.
 const METRICS: [(&str, Option<Growth>); 9] = [
     ("memory in MB", None),
     ("block cache in MB", None),
@@ -32,7 +32,7 @@ pub struct Resources {
 }
 
 impl Resources {
-    /// Takes a sample, and returns it as text.
+    /// Samples the node's resource usage, and returns the sample as text.
     pub fn sample(&mut self, node: &Node, handover: Duration) -> String {
         let running = node.process.as_ref().unwrap();
         let process = Path::new("/proc").join(running.pid().to_string());

@@ -1,5 +1,5 @@
-//! Builds the lab validator's blocks. A broken block differs from a valid one only in the rule that it breaks: its
-//! transactions, clock and bank hash are right for the parent that its last marker names.
+//! Builds test blocks with UpdateParent markers. A broken block differs from a valid one only in the rule that it
+//! breaks: its transactions, clock and bank hash are right for the parent that its last marker names.
 
 use {
     crate::unusual::sets::{AT_FLAGS, DATA_COMPLETE, append_proofs},
@@ -12,47 +12,47 @@ use {
     tandem_types::{Block, BlockId, Hash, Keypair, Signer},
 };
 
-/// The shape of a block with a marker. The prefix is everything between the header and the marker.
+/// The shape of a test block with an UpdateParent marker. Its prefix is everything between header and marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     Valid,
     EmptyPrefix,
-    /// A transaction in the prefix has a fee payer that does not exist.
+    /// A transaction before the UpdateParent marker has a fee payer that does not exist.
     PrefixFails,
     PrefixDoesNotDecode,
-    /// The prefix ends with a footer, and a second footer follows the marker. agave discards the first one.
+    /// One block footer precedes the UpdateParent marker, and a second follows it. agave discards the first.
     FooterInPrefix,
-    /// The header names a block id that nobody has seen, in a later slot than the new parent.
+    /// The block header's parent is an unknown block id, in a later slot than the parent that UpdateParent names.
     UnknownOldParent,
-    /// The header names the new parent's slot with another block id.
+    /// The block header and the UpdateParent marker name the same parent slot, with different block ids.
     OldParentInSameSlot,
 
     NotFirstSlotOfWindow,
-    /// The marker starts the second shred of a FEC set, and the first shred has the data-complete flag.
+    /// The UpdateParent marker starts the second shred of a FEC set, whose first shred has the data-complete flag.
     MarkerInsideSet,
-    /// The marker takes the place of the header.
+    /// The UpdateParent marker takes the place of the block header.
     MarkerInFirstSet,
-    /// The marker starts a FEC set, but the shred before it lacks the data-complete flag.
+    /// The UpdateParent marker starts a FEC set, but the shred before it lacks the data-complete flag.
     NoDataCompleteBefore,
     TwoMarkers,
     SameMarkerTwice,
-    /// The marker stands between the only footer and the tick.
+    /// The UpdateParent marker is between the block's only footer and its tick.
     MarkerAfterFooter,
     SameParentAsHeader,
     NewParentAboveHeader,
     NewParentBelowRoot,
-    /// The block is built like `Valid`, but is sent to a cluster without the gate.
+    /// The block is built like `Valid`, but the cluster's feature gate for fast leader handover is inactive.
     GateInactive,
 }
 
 /// The order in which the FEC sets of a block are sent, in two parts with a pause between them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Delivery {
-    /// The prefix comes first, so the clients replay it before they see the marker.
+    /// The entries before the UpdateParent marker are sent first, so they are replayed before the marker arrives.
     InOrder,
-    /// The marker and all that follows it come before the header.
+    /// The UpdateParent marker and all that follows it are sent before the block header.
     MarkerFirst,
-    /// The marker's FEC set comes after all others.
+    /// The FEC set with the UpdateParent marker is sent after all others.
     MarkerLast,
 }
 
@@ -102,7 +102,7 @@ impl Delivery {
     pub const ALL: [Self; 3] = [Self::InOrder, Self::MarkerFirst, Self::MarkerLast];
 }
 
-/// The blocks that a block with a marker can name.
+/// The blocks that a test block's header or UpdateParent marker can name as its parent.
 pub struct Parents<'a> {
     /// The newest notarized block, which ParentReady names.
     pub ready: &'a ReplayedBlock,
@@ -112,7 +112,7 @@ pub struct Parents<'a> {
     pub below_root: &'a ReplayedBlock,
 }
 
-/// Returns the shreds to send before the pause and those to send after it.
+/// Splits a block's shreds into the two groups that `delivery` sends with a pause between them.
 pub fn split(built: &BuiltBlock, marker_set: usize, delivery: Delivery) -> [Vec<Vec<u8>>; 2] {
     let (before, rest) = built.sets.split_at(marker_set);
     match delivery {
@@ -122,7 +122,7 @@ pub fn split(built: &BuiltBlock, marker_set: usize, delivery: Delivery) -> [Vec<
     }
 }
 
-/// Returns the block and the index of the FEC set that has the marker.
+/// Builds a block with an UpdateParent marker, and returns it with the index of the marker's FEC set.
 pub fn with_marker(
     builder: &Builder<'_>,
     kind: Kind,

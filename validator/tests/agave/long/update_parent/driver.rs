@@ -1,4 +1,4 @@
-//! Drives the cluster one slot at a time with the lab validator's blocks and votes.
+//! Drives the cluster one slot at a time, with the blocks and votes of a validator that the test controls.
 
 use {
     super::{
@@ -20,7 +20,7 @@ use {
     tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
 };
 
-/// One hand-built block with a marker, and how the clients voted on it.
+/// One hand-built block with an UpdateParent marker, and how agave and Tandem voted on it.
 pub struct Attempt {
     pub case: Case,
     pub block: Block,
@@ -41,7 +41,7 @@ pub struct Driver {
     pub notarized: Vec<Arc<ReplayedBlock>>,
     pub attempts: Vec<Attempt>,
     pub cases: VecDeque<Case>,
-    /// The lab validator ends its windows with two versions of a block, of which agave's wins.
+    /// Whether the scripted leader ends its windows with two versions of a block, of which the one sent to agave wins.
     pub sends_duplicates: bool,
     blockhash: Arc<Mutex<Hash>>,
 }
@@ -54,7 +54,7 @@ impl Driver {
         Self { peer, notarized: vec![genesis], attempts: Vec::new(), cases, sends_duplicates: false, blockhash }
     }
 
-    /// Runs until all cases are sent and each client has made `wanted` finalized blocks with a marker.
+    /// Runs until all test blocks are sent, and each client has made `wanted` finalized blocks with UpdateParent.
     pub fn run(&mut self, wanted: usize) -> Result<(), Failure> {
         let mut windows = (0..WINDOWS_MAX).map(|window| window * WINDOW);
         let mut next_window =
@@ -74,7 +74,7 @@ impl Driver {
         }
     }
 
-    /// Returns the blocks with a marker that the client made and that have a fast finalization certificate.
+    /// Returns the client's own blocks that have an UpdateParent marker and a fast finalization certificate.
     pub fn finalized_with_marker(&self, client: usize) -> Vec<&ReplayedBlock> {
         let is_leader = |slot| self.peer.chain.leader(slot) == Some(self.peer.clients()[client].identity);
         let blocks = self.notarized.iter().map(Arc::as_ref).filter(|replayed| replayed.discarded.is_some());
@@ -128,7 +128,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Returns a client's block in `slot`, if both clients vote for it and the lab validator has replayed it.
+    /// Returns the block that agave or Tandem made in `slot`, if both vote for it and the test has replayed it.
     pub fn follow(&mut self, slot: Slot) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
         let [Some(FirstVote::Notarize(agave)), Some(FirstVote::Notarize(tandem))] =
             self.wait_for_votes(slot, VOTE_TIMEOUT)?
@@ -149,7 +149,7 @@ impl Driver {
         }
     }
 
-    /// Sends the lab validator's block for `slot`. Returns it if it is valid and both clients vote for it.
+    /// Sends the scripted leader's block for `slot`. Returns it if it is valid and both agave and Tandem vote for it.
     fn lead(&mut self, slot: Slot) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
         let ready = self.notarized.last().unwrap().clone();
         let builder = self.peer.builder(slot);
@@ -209,7 +209,7 @@ impl Driver {
         Some((case, Parents { ready, skipped, below_root }))
     }
 
-    /// A client on a busy machine may time out on a valid block, so a valid case is tried again.
+    /// Records the votes on a test block. A rejected valid block is tried again, as a busy client may have timed out.
     fn record(&mut self, attempt: Attempt) {
         let case = self.cases.pop_front().unwrap();
         println!("slot {}: {:?} {:?}: {:?}", attempt.block.slot, case.kind, case.delivery, attempt.votes);
@@ -291,9 +291,9 @@ const WINDOWS_MAX: u64 = 600;
 const TRIES_MAX: usize = 4;
 /// `Kind::NewParentBelowRoot` names the block that lies this many notarized blocks back.
 const BELOW_ROOT_DEPTH: usize = 12;
-/// The pause lets the clients process the first part of a block, and is well within their timeout of 800 ms.
+/// The pause that lets the clients process the first part of a block. It is well within their timeout of 800 ms.
 const DELIVERY_PAUSE: Duration = Duration::from_millis(150);
-/// The lab validator skips a slot in which a client has not voted after this time.
+/// The wait for agave's and Tandem's votes, after which the scripted validator votes to skip the slot.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(1);
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -77,8 +77,8 @@ fn skip_last_block(driver: &mut Driver, first: Slot) -> Result<bool, Failure> {
     Ok(is_whole)
 }
 
-/// Gives `victim` a plain block and the other client one with a marker, and notarizes the second if the clients vote
-/// for what they got. The rest of the window is skipped.
+/// Sends `victim` a plain block and the other client one with an UpdateParent marker, and notarizes the second if each
+/// votes for what it got. The rest of the leader window is skipped.
 fn send_two_versions(driver: &mut Driver, slot: Slot, victim: usize) -> Result<bool, Failure> {
     let (ready, skipped) = (driver.notarized.last().unwrap().clone(), driver.peer.chain.blocks[&(slot - 1)].clone());
     let builder = driver.peer.builder(slot);

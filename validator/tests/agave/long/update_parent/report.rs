@@ -1,4 +1,4 @@
-//! Judges a run by the votes, the certificates, the frozen banks and `getBlock`, and prints the counts.
+//! Checks the UpdateParent test's votes, certificates, frozen banks and `getBlock` results, and prints the counts.
 
 use {
     super::driver::{Attempt, Driver},
@@ -72,7 +72,7 @@ pub fn check(driver: &Driver, wanted: usize) -> Vec<String> {
     failures
 }
 
-/// A client may skip the other's block because it came late. It must not mark the block dead or get another bank hash.
+/// Checks the slots that only one client voted to skip. A late block is fine, but not a dead one or another hash.
 fn check_split_votes(driver: &Driver, logs: &[Log; 2]) -> Vec<String> {
     let mut failures = Vec::new();
     let last = driver.notarized.last().map_or(0, |replayed| replayed.block.slot);
@@ -96,7 +96,7 @@ fn check_split_votes(driver: &Driver, logs: &[Log; 2]) -> Vec<String> {
     failures
 }
 
-/// Checks that the client's finalized block has the new parent and exactly the transactions after the marker.
+/// Checks that `getBlock` shows the parent that UpdateParent names, and exactly the transactions after that marker.
 fn check_get_block(client: &Node, replayed: &ReplayedBlock) -> Result<(), String> {
     let slot = replayed.block.slot;
     let options = json!({ "commitment": "finalized", "transactionDetails": "signatures", "rewards": false });
@@ -148,5 +148,5 @@ impl Log {
     }
 }
 
-/// One of these is in the line that agave or Tandem logs when it marks a slot dead.
+/// The phrases with which agave or Tandem logs that it has marked a slot dead.
 const DEAD_SLOT_WORDS: [&str; 3] = ["mark_dead_slot", "Marking slot as dead", "block is dead"];

@@ -1,4 +1,4 @@
-//! Keeps transactions flowing to both clients.
+//! Keeps sending transfers to the agave and Tandem validators.
 
 use {
     base64::{Engine, prelude::BASE64_STANDARD},

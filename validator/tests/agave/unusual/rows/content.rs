@@ -1,4 +1,4 @@
-//! The rows that change a block's entries, transactions or footer.
+//! The test cases that change a block's entries, transactions or footer.
 
 use {
     super::{Edit, Table, Verdict::*},
@@ -97,7 +97,7 @@ pub(super) fn cost_limits(table: &mut Table) {
 }
 
 pub(super) fn transaction(table: &mut Table) {
-    /// A legacy transaction with one such instruction has 170 bytes besides its data.
+    /// Adds a legacy transaction of `bytes` that calls a missing program. All but 170 bytes are instruction data.
     fn call_nothing(draft: &mut Draft<'_>, bytes: usize) {
         let instruction = Instruction::new_with_bytes(Pubkey::new_unique(), &vec![0; bytes - 170], Vec::new());
         draft.call(draft.builder.payer, &[instruction]);

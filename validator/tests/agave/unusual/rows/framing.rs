@@ -1,4 +1,4 @@
-//! The rows that change a block's shreds, or the bytes and the order of its components.
+//! The test cases that change a block's shreds, or the bytes and the order of its components.
 
 use {
     super::{Edit, Table, Verdict::*},
@@ -113,7 +113,7 @@ pub(super) fn component_order(table: &mut Table) {
     });
 }
 
-/// `long/update_parent.rs` has 18 more forms of this marker, each in three orders of arrival.
+/// Adds the UpdateParent test cases. `long/update_parent.rs` has 18 more, each in three orders of arrival.
 pub(super) fn update_parent(table: &mut Table) {
     table.components(Valid, "the marker replaces an unknown parent", |parts, draft| {
         parts.splice(..1, [unknown_header(draft), marker(draft)]);

@@ -1,4 +1,4 @@
-//! One validator with all the stake goes through several restarts, each in a copy of its ledger folder.
+//! Tests that `vote-history` commands use the right hard fork, as a sole validator goes through cluster restarts.
 
 use {
     super::{
