@@ -2,8 +2,12 @@
 
 use {
     crate::system_tls,
-    std::{fmt, time::Duration},
-    ureq::Agent,
+    std::{
+        fmt,
+        io::ErrorKind::{HostUnreachable, NetworkUnreachable},
+        time::Duration,
+    },
+    ureq::{Agent, config::IpFamily},
 };
 
 /// The address and credentials of an InfluxDB. Formatting it omits the user and password.
@@ -87,8 +91,19 @@ impl Target {
             .timeout_recv_response(Some(TIMEOUT));
         let (scheme, config) = if self.https { ("https", config.tls_config(system_tls()?)) } else { ("http", config) };
         let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
-        let request = Agent::from(config.build()).post(format!("{scheme}://{host}:{}{}", self.port, self.path));
-        match request.content_type("text/plain; charset=utf-8").header("connection", "close").send(body) {
+        let (agent, url) = (Agent::from(config.build()), format!("{scheme}://{host}:{}{}", self.port, self.path));
+        let send = |family| {
+            let request = agent.post(&url).config().ip_family(family).build();
+            request.content_type("text/plain; charset=utf-8").header("connection", "close").send(body)
+        };
+        // ureq tries no further address after an unreachable one, as on a machine whose IPv6 is broken.
+        let answer = send(IpFamily::Any).or_else(|error| match &error {
+            ureq::Error::Io(cause) if matches!(cause.kind(), HostUnreachable | NetworkUnreachable) => {
+                send(IpFamily::Ipv4Only).map_err(|_| error)
+            }
+            _ => Err(error),
+        });
+        match answer {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => Err(format!("it answers {:?} {}", answer.version(), answer.status())),
             // This error quotes the URL.
