@@ -3,6 +3,8 @@
 //!
 //! Read `doorbell.rs` and `link.rs` first.
 
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
 mod clock;
 mod commit_file;
 mod disk;

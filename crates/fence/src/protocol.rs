@@ -165,7 +165,7 @@ pub enum Quarantine {
 
 fn went_back(known: Revision, found: Revision) -> String {
     match found {
-        0 => format!("it was at revision {known}, and is another since"),
+        0 => format!("it was at revision {known}, and has been replaced since"),
         _ => format!("revision {known} was seen, now it is at {found}"),
     }
 }

@@ -77,7 +77,7 @@ mod tests {
         Pubkey::new_from_array([name; 32])
     }
 
-    /// `stakes` of voters 1, 2, … ; `said` in order: (second, voter, slot).
+    /// `stakes` of voters 1, 2, … ; `latest` in order: (second, voter, slot).
     fn check(stakes: &[u64], latest: &[(u64, u8, Slot)], expected: Slot) {
         let mut reach = ClusterTipTracker::default();
         for (second, name, slot) in latest {

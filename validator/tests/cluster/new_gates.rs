@@ -20,7 +20,7 @@ const IDLE_GATE: Pubkey = Pubkey::from_str_const("FCsQnd4V52NESBhVURWYSWBbmLFzgx
 
 #[test]
 fn a_pair_ends_before_an_announced_gate_and_the_cluster_goes_on() -> Result<(), Failure> {
-    pair_ends(Store::Etcd(1), TEST_GATE, "whose rules this version does not have: it will end there")
+    pair_ends(Store::Etcd(1), TEST_GATE, "whose rules this version does not have: it will exit then")
 }
 
 #[test]

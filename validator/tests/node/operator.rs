@@ -101,7 +101,7 @@ fn doctor_finds_what_is_missing_and_says_what_to_do() {
         "FAIL  keypair",
         "none.json",
         "chmod 600",
-        "will not take it",
+        "will reject it",
         "certs renew",
         "FAIL  etcd https://127.0.0.1:1",
         "etcdctl --endpoints https://127.0.0.1:1 --cacert",

@@ -320,7 +320,7 @@ impl RecoverReport {
                 }
                 advice.push(match self.safe_from {
                     Some(slot) if self.voted_since.is_some() => format!(
-                        "then, here: `validator failover recover --accept-slot {slot}`; the votes of an owner at work \
+                        "then, here: `validator failover recover --accept-slot {slot}`; the votes of an active owner \
                          stay, and this machine trusts the store again"
                     ),
                     Some(slot) => format!(
@@ -378,7 +378,7 @@ mod tests {
         let taken_over = Recovery { quarantine: Some("restored".into()), voted_since: Some(52), ..chain.clone() };
         let advice = judged(Some(52), taken_over).advice.join("\n");
         assert!(
-            advice.contains("the votes of an owner at work stay") && !advice.contains("let no machine vote"),
+            advice.contains("the votes of an active owner stay") && !advice.contains("let no machine vote"),
             "{advice}"
         );
         let blind = Recovery { unrecorded: Some("the cluster waits"), ..Recovery::default() };

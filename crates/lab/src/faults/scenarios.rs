@@ -153,7 +153,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "restored-backup",
-        what: "etcd restored from a backup with an older tower: nobody votes on its word",
+        what: "etcd restored from a backup with an older tower: nobody votes with it",
         target: SAFE_ONLY,
         run: lost::restored_backup,
         ..USUAL
@@ -176,7 +176,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "new-etcd-cluster",
-        what: "etcd's data wiped, another cluster id: the running nodes do not vote on its word",
+        what: "etcd's data wiped, another cluster id: the running nodes do not vote with it",
         target: SAFE_ONLY,
         run: lost::wiped,
         ..USUAL

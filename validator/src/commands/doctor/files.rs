@@ -153,7 +153,7 @@ fn certificates(target: &DoctorTarget<'_>, findings: &mut Vec<Finding>) {
             Ok(()) => Finding::ok(subject, format!("etcd will take it: signed by {}, for clients", ca.display())),
             Err(reason) => Finding::fail(
                 subject,
-                format!("a server that trusts {} will not take it", ca.display()),
+                format!("a server that trusts {} will reject it", ca.display()),
                 reason,
                 "issue it with that authority for client use (validator certs renew), and copy the certificate and \
                  its key here",

@@ -22,7 +22,7 @@ fn tandem_follows_and_leads_a_cluster_that_has_migrated_to_alpenglow() -> Result
     let spec = spec.node(agave.flags("--full-snapshot-interval-slots 400 --snapshot-interval-slots 100"));
     let later = [NodeSpec::follower(TANDEM), NodeSpec::standby(LEADER, AGAVE), NodeSpec::follower(FOLLOWER).agave()];
     let mut cluster = later.into_iter().fold(spec, |spec, node| spec.node(node.starts_later())).start()?;
-    until("the cluster goes over to Alpenglow", Duration::from_secs(1_200), &mut [], || {
+    until("the cluster switches to Alpenglow", Duration::from_secs(1_200), &mut [], || {
         thread::sleep(Duration::from_secs(1));
         cluster.node(AGAVE).read_log().contains("Alpenglow enabled!").then_some(()).ok_or_else(String::new)
     })?;

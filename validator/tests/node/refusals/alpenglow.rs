@@ -18,7 +18,7 @@ const SLOTS_PER_EPOCH: u64 = 64;
 
 #[test]
 fn a_node_ends_where_its_cluster_begins_with_alpenglow() {
-    let last = ended_with_the_epoch("--tower-bft", ALPENGLOW, "goes over to Alpenglow with the next epoch", REFUSED);
+    let last = ended_with_the_epoch("--tower-bft", ALPENGLOW, "switches to Alpenglow with the next epoch", REFUSED);
     for part in ["error: ", "Alpenglow", &ALPENGLOW.to_string(), "run one that can"] {
         assert!(last.contains(part), "{last:?} lacks {part:?}");
     }
@@ -27,7 +27,7 @@ fn a_node_ends_where_its_cluster_begins_with_alpenglow() {
 #[test]
 fn a_node_ends_where_rules_begin_that_this_version_lacks() {
     for consensus in ["--tower-bft", "--alpenglow"] {
-        let message = "whose rules this version does not have: it will end there";
+        let message = "whose rules this version does not have: it will exit then";
         let last = ended_with_the_epoch(consensus, TEST_GATE, message, CANNOT_FOLLOW);
         for part in [
             "error: ",

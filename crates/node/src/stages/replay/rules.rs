@@ -138,9 +138,9 @@ impl ReplayStage {
             let epoch = root.epoch() + 1;
             let slot = root.epoch_schedule().get_first_slot_in_epoch(epoch);
             if gate.is_alpenglow() {
-                tracing::error!(feature = %gate, epoch, "the cluster goes over to Alpenglow with the next epoch: this version will end there and release its identity; let agave vote through the change, and start from a later snapshot");
+                tracing::error!(feature = %gate, epoch, "the cluster switches to Alpenglow with the next epoch: this version will exit then and release its identity; let agave vote through the change, and start from a later snapshot");
             } else if gate.forces_exit() {
-                tracing::error!(feature = %gate, epoch, slot, "a feature begins with the next epoch whose rules this version does not have: it will end there and release its identity; upgrade both machines first");
+                tracing::error!(feature = %gate, epoch, slot, "a feature begins with the next epoch whose rules this version does not have: it will exit then and release its identity; upgrade both machines first");
             } else {
                 tracing::warn!(feature = %gate, epoch, "a feature waits for the next epoch that this version does not have: compare with `solana feature status` of the newest release, and see `validator doctor`");
             }
