@@ -31,7 +31,8 @@ pub fn compare_result(ours: &BankResult, theirs: &BankResult) -> Vec<String> {
         .collect()
 }
 
-/// Adds our block revenue rewards to the inflation rewards, as the linked agave does. agave 4.5.0 lists them apart.
+/// Adds Tandem's block revenue rewards to its inflation rewards, because the agave version that this tool links reports
+/// their sum. agave 4.5.0 reports them separately.
 fn with_revenue_merged(mut ours: BankResult, theirs: &BankResult) -> BankResult {
     for mut revenue in Vec::from_iter(ours.rewards.extract_if(.., |reward| reward.1 == "BlockRevenueSharing")) {
         if let Some(inflation) = ours.rewards.iter_mut().find(|reward| reward.0 == revenue.0) {

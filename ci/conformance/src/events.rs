@@ -1,4 +1,4 @@
-//! Lists the rare events of a random chain, which shows whether a rule was exercised at all.
+//! Lists the rare events in randomly generated blocks, to show which runtime rules a conformance run has covered.
 
 use {
     agave_feature_set::FEATURE_NAMES,

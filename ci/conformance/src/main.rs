@@ -1,4 +1,4 @@
-//! Checks that seeded random chains give the same blocks on our bank and on agave's. Read `oracle.rs` first.
+//! Checks that Tandem's bank and agave's get the same results for randomly generated blocks. Read `oracle.rs` first.
 
 mod compare;
 mod events;
@@ -156,7 +156,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Runs one seed's chain on both banks. The error describes the first difference.
+/// Executes the blocks generated from `seed` on Tandem's bank and on agave's. The error is the first difference.
 fn run(seed: u64, options: &Options) -> Result<(Counts, String), String> {
     let chain = match (options.alpenglow, &options.captures) {
         (true, _) => Chain::alpenglow(seed),

@@ -112,7 +112,7 @@ impl Oracle {
         Ok(forks.insert(bank))
     }
 
-    /// Lets agave parse, check and apply a footer from its bytes.
+    /// Serializes an Alpenglow block footer, and has agave parse it, check it and apply it to `bank`.
     pub fn apply_footer(&self, bank: &BankWithScheduler, footer: &Footer, shred_version: u16) -> Result<(), String> {
         let status = self.forks.read().expect("one thread uses a chain").migration_status();
         let header = Header { parent: bank.parent_slot(), parent_id: BlockId::default() };

@@ -14,7 +14,8 @@ use {
     tandem_types::Slot,
 };
 
-/// Replays a Tandem ledger from genesis, and prints agave's bank hash and shred version for four restarts at its root.
+/// Replays a Tandem ledger on agave's bank, and prints the bank hash and shred version of four cluster restarts: with a
+/// hard fork at the root or one slot later, each with and without deactivating a feature.
 pub fn print_restarts(folder: &Path) -> Result<(), Box<dyn Error>> {
     let (genesis, blockstore) = (Genesis::load(folder)?, ReadOnlyBlockstore::open(folder)?);
     let (root, gate) = (blockstore.reader().root(), raise_block_limits_to_100m::ID);

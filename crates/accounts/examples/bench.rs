@@ -16,7 +16,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// The allocator that the validator uses too.
+/// The validator's allocator, so that the benchmark has the same allocation costs.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -91,7 +91,7 @@ fn roots(store: &DiskStore, accounts: u64) -> Result<Vec<Duration>, Box<dyn Erro
     })
 }
 
-/// Commits the numbered accounts in one batch, and returns how long the commit took.
+/// Commits one test account for each of `numbers` in a single batch, and returns how long the commit took.
 fn commit(store: &DiskStore, slot: Slot, numbers: impl Iterator<Item = u64>) -> Result<Duration, StoreError> {
     let account = AccountSharedData::new(slot + 1, DATA_BYTES, &Pubkey::new_from_array([7; 32]));
     let accounts: Vec<Version> =

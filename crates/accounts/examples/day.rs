@@ -1,5 +1,5 @@
-//! Runs a day of the accounts store at a 64th of mainnet's scale, and prints what upkeep adds to the writes.
-//! Run it with `cargo run --release -p tandem-accounts --example day -- [HOURS]`.
+//! Prints the write amplification of the accounts store over a simulated day, at 1/64 of mainnet's account writes. Run
+//! it with `cargo run --release -p tandem-accounts --example day -- [HOURS]`.
 
 use {
     rand::{Rng, SeedableRng, rngs::StdRng},

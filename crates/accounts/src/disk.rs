@@ -69,8 +69,8 @@ use {
 #[doc(alias("clean_accounts", "shrink_candidate_slots"))]
 pub struct DiskStore {
     folders: Folders,
-    /// The file that records how far the accounts log is committed. It is unset if read-only, and until the
-    /// folder's index checkpoint belongs to this accounts store.
+    /// The file that records how far the accounts log is committed. It is unset in a read-only store, and in a new or
+    /// snapshot-loaded store until its index checkpoint is written.
     commit_file: OnceLock<CommitFile>,
     uncommitted_bytes: u64,
     index: Arc<Index>,
@@ -88,9 +88,9 @@ pub struct DiskStore {
     write_stats: Mutex<WriteStats>,
     /// The lock that lets only one compaction run at a time.
     compacting: Mutex<()>,
-    /// The lock that lets only one sync run at a time, because Linux reports a lost page to one caller only.
+    /// The lock that serializes fsyncs of the accounts log, because Linux reports a write error to only one caller.
     syncing: Mutex<()>,
-    /// The lock for index merges and checkpoints. A checkpoint would delete the file that a merge is still writing.
+    /// The lock that keeps an index checkpoint from deleting, as unused, a file that an index merge is writing.
     maintenance: Mutex<()>,
     /// The first error of a disk read or sync. Any result that was computed after it may be wrong.
     broken: OnceLock<StoreError>,
@@ -107,9 +107,9 @@ enum Access {
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
     pub cache_bytes_max: u64,
-    /// The programs whose accounts are indexed in memory. `None` keeps the stored choice (none in a new store).
+    /// The programs whose accounts are indexed in memory. `None` keeps the setting saved on disk, if there is one.
     pub owners: Option<OwnerFilter>,
-    /// The secondary indexes to keep on disk. `None` keeps the stored choice (none in a new store).
+    /// The secondary indexes to keep on disk. `None` keeps the indexes that the accounts store already has.
     pub secondary: Option<AccountIndex>,
     /// The smallest size of a segment file of the accounts log, which applies while there are few accounts.
     pub segment_bytes_min: u64,
@@ -136,7 +136,7 @@ impl Default for StoreOptions {
     }
 }
 
-/// The state for appending to the log. One thread holds it at a time, so the log and index change in the same order.
+/// The state for appending to the accounts log. Its lock makes the log and the index change in the same order.
 struct Writer {
     tail: Arc<Segment>,
     /// The offset in the last log segment at which the next batch of accounts is written.
@@ -151,7 +151,7 @@ struct Writer {
     merged_bytes: u64,
     /// The position up to which the accounts log is synced to disk.
     synced: LogEnd,
-    /// The log segment into which compaction copies live accounts. It precedes the index checkpoint's log position.
+    /// The accounts log segment into which compaction copies live accounts. Crash recovery does not replay it.
     cold: Option<Arc<Segment>>,
     walks: Vec<Weak<ReplacedRecords>>,
 }
@@ -218,7 +218,7 @@ impl DiskStore {
         read().map_err(|error| self.set_broken(error)).ok()?
     }
 
-    /// Returns the size of a new segment. It is small in a small store, so that garbage does not outweigh the accounts.
+    /// Returns the size of a new log segment. It scales with the live bytes, so that a small store wastes little disk.
     fn segment_bytes(&self, usage: &BTreeMap<u32, Usage>) -> u64 {
         let live: u64 = usage.values().map(|usage| usage.live).sum();
         (live / SEGMENTS_ABOUT).clamp(self.segment_bytes_min, SEGMENT_BYTES_MAX)
@@ -352,7 +352,7 @@ fn note_key(name: &str) -> Pubkey {
 }
 
 const NO_PANIC: &str = "invariant: no panic while this is held";
-/// The message that the accounts store reports after a failed sync. Only the sync's caller gets the I/O error.
+/// The error text for every use of the accounts store after an fsync has failed.
 const SYNC_FAILED: &str = "a sync of their disk failed";
 const SEGMENTS_ABOUT: u64 = 64;
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;

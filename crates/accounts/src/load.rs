@@ -34,7 +34,7 @@ pub(crate) fn fill_by_commits<S: RootedStore + ?Sized>(
 
 struct Loader<'a, S: ?Sized> {
     store: &'a S,
-    /// The accounts to commit next. `before` holds each one's stored value, and `places` its position in this list.
+    /// The snapshot accounts of the next commit. `before` has the values that they replace, in the same order.
     versions: Vec<Version>,
     before: Vec<Option<AccountSharedData>>,
     places: HashMap<Pubkey, usize>,

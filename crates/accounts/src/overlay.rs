@@ -1,4 +1,4 @@
-//! A store that keeps its commits in memory, on top of another store. A read of an account takes no global lock.
+//! An accounts store that keeps its commits in memory, on top of another one. Reading an account takes no global lock.
 
 use {
     crate::{
@@ -97,7 +97,7 @@ impl<S: RootedStore> OverlayStore<S> {
         self.state().len = self.base.len();
     }
 
-    /// Updates the overlay's secondary index for a changed account. It stays listed under unchanged keys throughout.
+    /// Moves a changed account between the overlay's program, wallet and mint indexes, touching only keys that differ.
     fn relist(&self, address: &Pubkey, old: Option<&AccountSharedData>, new: Option<&AccountSharedData>) {
         let keys = |account| Option::into_iter(account).flat_map(|it: &AccountSharedData| self.indexes.keys_of(it));
         for key in keys(new).filter(|key| keys(old).all(|other| other != *key)) {

@@ -1,5 +1,5 @@
-//! Keeps in memory the addresses of the few programs whose accounts the bank lists at a start and at each epoch. Unlike
-//! the secondary indexes on disk, these lists are always complete.
+//! An in-memory index of the accounts of a few programs, such as stake, that the bank lists at startup and at epoch
+//! boundaries. Unlike the secondary indexes on disk, it is always complete.
 
 use {
     crate::Keys,
@@ -50,8 +50,8 @@ impl Default for OwnerFilter {
 }
 
 pub(crate) struct Owners {
-    /// The account addresses by owner program and bucket. The stake program has millions, so a reader copies one bucket
-    /// at a time, and a bucket that grows moves only its own keys.
+    /// The account addresses by owner program and bucket. Buckets split up the millions of stake accounts, so that a
+    /// reader never copies, and a growing table never rehashes, all of them at once.
     by_owner: DashMap<(Pubkey, u8), HashSet<Pubkey, RandomState>, RandomState>,
     known: OwnerFilter,
 }
@@ -61,7 +61,7 @@ impl Owners {
         Self { by_owner: DashMap::default(), known }
     }
 
-    /// Changes which owner programs are indexed. Returns false if a full accounts scan must fill in new ones.
+    /// Changes which programs' accounts are indexed. Returns false if the caller must rebuild the index by a scan.
     pub(crate) fn change_to(&mut self, wanted: &OwnerFilter) -> bool {
         let is_known = match wanted {
             OwnerFilter::Only(owners) => owners.iter().all(|owner| self.known.contains(owner)),
@@ -121,7 +121,7 @@ impl Owners {
     }
 }
 
-/// Returns an address's bucket from its middle, because vanity addresses share their first or last characters.
+/// Picks an address's bucket by a middle byte, because vanity addresses share their first or last characters.
 fn bucket_of(key: &Pubkey) -> u8 {
     key.as_array()[16]
 }

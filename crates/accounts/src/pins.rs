@@ -1,7 +1,7 @@
-//! Lets a reader see one block's accounts for as long as it needs, while later blocks are rooted.
+//! Lets a reader "pin" a block, so that its accounts stay readable while later blocks are rooted.
 //!
-//! The rooted store has one version of each account. Before a root or a purge changes what a pinned block shows, the
-//! old values are copied into its pin. Nobody waits for a reader, and a pin costs nothing until a root passes it.
+//! The rooted store has one version of each account, so rooting or purging a slot first copies the values that a pinned
+//! block would lose into its pin. Rooting never waits for readers, and a pin is free until a root passes it.
 
 use {
     crate::Ancestors,
@@ -28,7 +28,7 @@ pub struct Pin(Arc<OldValues>);
 struct OldValues {
     ancestors: Ancestors,
     values: DashMap<Pubkey, LoadedAccount, RandomState>,
-    /// An account that the pin has not copied is valid for the pinned block only if it was written before this slot.
+    /// The first slot whose writes in the accounts-db may not belong to the pinned block or its ancestors.
     trusted_below: AtomicU64,
     is_full: AtomicBool,
     bytes: AtomicUsize,
@@ -40,7 +40,7 @@ impl Pin {
         &self.0.ancestors
     }
 
-    /// Copies accounts into the pin before a root or purge changes them, as far as the memory limit allows.
+    /// Saves the pinned block's values of `keys` before a root or purge changes them, up to the memory limit.
     pub(crate) fn keep(&self, keys: &[Pubkey], load: impl Fn(&Pubkey) -> LoadedAccount) {
         let old = &*self.0;
         for key in keys.iter().take_while(|_| !old.is_full.load(SeqCst)).filter(|key| !old.values.contains_key(key)) {
@@ -62,7 +62,8 @@ impl Pin {
         self.0.trusted_below.fetch_min(slot, SeqCst);
     }
 
-    /// Returns an account as the pinned block saw it: the pin's copy, or else `current`, which must be loaded first.
+    /// Returns an account's value at the pinned block: the saved copy if there is one, or else the loaded `current`.
+    /// Load `current` before this call, so that a concurrent root is not missed.
     pub(crate) fn correct(&self, key: &Pubkey, current: LoadedAccount) -> LoadedAccount {
         if let Some(old) = self.0.values.get(key) {
             return old.clone();

@@ -1,7 +1,7 @@
-//! Reads accounts ahead of the transactions that name them, on many threads.
+//! Prefetches accounts from disk on many threads, before the transactions that use them execute.
 //!
-//! A chain of transactions would otherwise wait for one disk read after the other. Reading ahead costs processor time,
-//! so it happens only while reads really wait for the disk.
+//! Transactions that depend on each other would otherwise wait for one disk read after another. Prefetching costs CPU
+//! time, so it is on only while account reads miss the page cache.
 
 use {
     crate::{Accounts, RootedStore},
@@ -57,7 +57,7 @@ pub(crate) struct ReadTime {
 }
 
 impl ReadTime {
-    /// Adds a read's duration to the average. A long one counts less, as its thread may only have been descheduled.
+    /// Adds an account read's duration to the average. It is capped, because the thread may just have been descheduled.
     pub fn add(&self, took: Duration) {
         let (average, took) = (self.nanos.load(Relaxed), took.min(8 * SLOW).as_nanos() as u64);
         self.nanos.store(average - average / SMOOTHING + took / SMOOTHING, Relaxed);
@@ -69,7 +69,7 @@ impl ReadTime {
     }
 }
 
-/// The prefetch threads. They mostly sleep, so their number ignores the core count. If `None`, nothing is prefetched.
+/// The account prefetch threads, or `None` if they failed to start. They mostly wait for I/O, so may outnumber cores.
 static READERS: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
     ThreadPoolBuilder::new().num_threads(READS_AT_ONCE).thread_name(|number| format!("prefetch-{number}")).build().ok()
 });
@@ -81,7 +81,7 @@ static WAITING: AtomicUsize = AtomicUsize::new(0);
 const WAITING_MAX: usize = 65_536;
 const READS_AT_ONCE: usize = 32;
 const KEYS_A_READER_MIN: usize = 4;
-/// The read time that counts as slow. The page cache takes a few microseconds, and an NVMe disk about a hundred.
+/// The average account read time above which prefetching starts. A page cache hit takes a few µs, NVMe about 100.
 const SLOW: Duration = Duration::from_micros(25);
 const SMOOTHING: u64 = 32;
 

@@ -22,13 +22,13 @@ pub trait RootedStore: Send + Sync {
     fn note(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError>;
     /// Returns the addresses of `owner`'s accounts, or `None` if that owner is not indexed and a scan is needed.
     fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>>;
-    /// Visits all current accounts until `visit` breaks. On disk, concurrent commits are neither blocked nor seen.
+    /// Visits all accounts until `visit` breaks. The disk store's scan neither blocks nor sees concurrent commits.
     fn for_each(&self, visit: &mut Visitor<'_>);
-    /// Returns a view of the current accounts for a later scan. Its memory grows with each commit until it is dropped.
+    /// Returns a point-in-time view of all accounts for a later scan. It uses more memory with each later commit.
     fn frozen(&self) -> Box<dyn FrozenAccounts>;
     /// Returns the number of accounts. The disk store also counts its metadata records.
     fn len(&self) -> usize;
-    /// Returns an error if any account read has failed. The account seemed absent, so later results may be wrong.
+    /// Returns an error if any account read has failed. A failed `load` returns `None`, so later results may be wrong.
     fn check(&self) -> Result<(), &StoreError>;
     /// Returns whether the store's content survives a restart.
     fn is_durable(&self) -> bool;
@@ -37,8 +37,8 @@ pub trait RootedStore: Send + Sync {
         AccountIndex::default()
     }
 
-    /// Returns the selected accounts and possibly a few others, each once, from a secondary index. Returns `None` if no
-    /// index has at most `count_max` of them, or if reading all accounts is faster.
+    /// Returns from a secondary index the addresses that match `selection`, each once, with rare false positives.
+    /// Returns `None` if no index covers it, over `count_max` accounts match, or a full scan would be faster.
     fn candidates(&self, _selection: &Selection, _count_max: usize) -> Option<Keys<'_>> {
         None
     }
@@ -72,8 +72,8 @@ pub trait RootedStore: Send + Sync {
         });
     }
 
-    /// Fills an empty store with the accounts of a snapshot. The version of the highest slot counts, and within a slot
-    /// the last one. After an error the store must be dropped.
+    /// Fills an empty accounts store from a snapshot. Of an account's versions, it keeps the last one of the highest
+    /// slot. After an error the store must be dropped.
     fn fill(&self, chunks: &mut Chunks<'_>) -> Result<LoadSummary, StoreError> {
         fill_by_commits(self, chunks)
     }
@@ -83,8 +83,8 @@ pub trait RootedStore: Send + Sync {
         Ok(())
     }
 
-    /// Makes every commit so far survive a power cut. A write cache first calls `sync_blocks` with the newest slot
-    /// that it is about to write, so that the accounts on disk are never ahead of their blocks.
+    /// Makes all committed accounts durable. A write cache first calls `sync_blocks` with the newest slot to be
+    /// flushed, so that after a power cut the blockstore has every block whose accounts are on disk.
     fn flush(&self, _sync_blocks: &dyn Fn(Slot)) -> Result<(), StoreError> {
         Ok(())
     }
@@ -99,7 +99,7 @@ pub trait RootedStore: Send + Sync {
         Ok(())
     }
 
-    /// Compacts the log, merges the index and writes a checkpoint where that is due. This may take long.
+    /// Compacts the accounts log, merges index files and writes an index checkpoint, each if due. This may take long.
     fn maintain(&self) -> Result<(), StoreError> {
         Ok(())
     }
@@ -127,7 +127,7 @@ pub trait FrozenAccounts: Send {
     fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visitor<'_>) -> Result<(), StoreError>;
     fn len(&self) -> usize;
 
-    /// Works like `for_each_after`, but shares the accounts among the visitors, and may run each on its own thread.
+    /// Visits the accounts written after `slot` in parallel. Each account goes to exactly one of the `visitors`.
     fn par_for_each_after(&self, slot: Option<Slot>, visitors: &mut [&mut RefVisitor<'_>]) -> Result<(), StoreError> {
         let visit = visitors.first_mut().expect("invariant: there is at least one visitor");
         self.for_each_after(slot, &mut |key, account, _| visit(key, &AccountRef::of(account)))
@@ -144,10 +144,10 @@ pub type Visitor<'a> = dyn FnMut(&Pubkey, &AccountSharedData, Slot) -> ControlFl
 /// A scan callback that borrows each account's data. It returns `Break` to end the scan.
 pub type RefVisitor<'a> = dyn FnMut(&Pubkey, &AccountRef<'_>) -> ControlFlow<()> + Send + 'a;
 
-/// A callback that gets the position of a requested key, and its account.
+/// A callback for `read_many` that gets an account and the index of its address in the requested list.
 pub type IndexedVisitor<'a> = dyn Fn(usize, &AccountRef<'_>) + Sync + 'a;
 
-/// An iterator over account addresses from an index. It copies them in parts, while the index may change.
+/// An iterator over the account addresses in an index. It reads lazily, so it may see concurrent changes.
 pub type Keys<'a> = Box<dyn Iterator<Item = Pubkey> + 'a>;
 
 /// The changes that a new root commits to the store atomically.

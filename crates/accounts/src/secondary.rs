@@ -1,4 +1,4 @@
-//! Says which secondary indexes a store keeps (`--account-index`), and which accounts a scan asks for.
+//! The configuration of the secondary account indexes (`--account-index`), and the filter of an account scan.
 
 use {crate::OwnerFilter, solana_account::ReadableAccount, std::collections::BTreeSet, tandem_types::Pubkey};
 
@@ -26,7 +26,7 @@ impl AccountIndex {
         self.by.contains(by) && self.keys.contains(key)
     }
 
-    /// Returns the keys under which the indexes list an account.
+    /// Returns the program, wallet and mint under which the enabled secondary indexes list an account.
     pub(crate) fn keys_of(&self, account: &impl ReadableAccount) -> impl Iterator<Item = IndexKey> {
         let is_listed = !self.by.is_empty() && account.lamports() > 0;
         let keys = if is_listed { Selection::of(account) } else { Selection::default() };
@@ -83,7 +83,8 @@ impl Selection {
     }
 }
 
-/// Returns the key at offset `at` of a token account. Only owner and size are checked; JSON-RPC checks the rest.
+/// Returns the mint or wallet at offset `at`, if the account's program and size fit a token account. The JSON-RPC
+/// handlers validate the rest of the data.
 fn token_key(account: &impl ReadableAccount, at: usize) -> Option<Pubkey> {
     let is_token = account.data().len() >= TOKEN_ACCOUNT_BYTES && TOKEN_PROGRAMS.contains(account.owner());
     is_token.then(|| Pubkey::try_from(&account.data()[at..at + 32]).ok()).flatten()

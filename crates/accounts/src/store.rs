@@ -107,7 +107,7 @@ impl Accounts {
         }
     }
 
-    /// Keeps a frozen block's accounts readable after later roots. The first pin must precede any root past the block.
+    /// Keeps a frozen block's accounts readable after later roots. It must be pinned before the root passes it.
     pub fn pin(&self, ancestors: &Ancestors) -> Pin {
         self.pins.pin(ancestors)
     }
@@ -145,8 +145,8 @@ impl Accounts {
         written.get(&slot).map(|keys| keys.iter().copied().collect()).unwrap_or_default()
     }
 
-    /// Moves the writes of `slots` into the rooted store, in one batch with `notes`. The slots ascend and end with the
-    /// new root. After an error nothing has moved.
+    /// Atomically commits the account writes of `slots` and the metadata in `notes` to the rooted store. The slots must
+    /// ascend and end with the new root. After an error nothing has changed.
     pub fn root(&self, slots: &[Slot], notes: &[Note]) -> Result<(), StoreError> {
         let Some(root) = slots.last() else { return Ok(()) };
         let mut newest = HashMap::with_hasher(RandomState::new());
@@ -183,7 +183,7 @@ impl Accounts {
         self.remove_slot(slot);
     }
 
-    /// Saves in `pin` the pinned block's values of the accounts that `slot` wrote.
+    /// Before `slot` is rooted or purged, saves the pinned block's values of the accounts that `slot` wrote.
     fn keep_for(&self, pin: &Pin, slot: Slot) {
         pin.keep(&self.keys_written_in(slot), |key| self.load(key, pin.ancestors()));
     }
@@ -192,10 +192,10 @@ impl Accounts {
         self.take_keys(slot).par_iter().with_min_len(KEYS_A_THREAD_MIN).for_each(|key| self.remove_version(key, slot));
     }
 
-    /// Visits once each selected account that a block on `ancestors` sees, until it is cancelled.
+    /// Visits each account that matches `selection` once, as a bank with `ancestors` sees it.
     ///
-    /// The scan reads all rooted accounts unless an index has the selection. It calls `is_cancelled` after every
-    /// account that it reads, whether that is selected or not.
+    /// Unless an index covers the selection, the scan reads all rooted accounts. It checks `is_cancelled` after every
+    /// account that it reads, whether or not that account matches.
     pub fn scan(
         &self,
         selection: &Selection,

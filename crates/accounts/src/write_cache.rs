@@ -1,8 +1,7 @@
-//! Keeps roots in memory until they are flushed, so that an account that changes in every slot is written once for
-//! many slots.
+//! Buffers the account writes of rooted slots in memory, so that an account that changes in every slot is written to
+//! disk only once per flush.
 //!
-//! A kill or a power cut takes back the roots that are not flushed. The blockstore has their blocks, and the next start
-//! replays them.
+//! A crash loses the unflushed writes. The next start restores them by replaying their blocks from the blockstore.
 
 use {
     crate::{
@@ -27,7 +26,7 @@ impl<S: RootedStore> WriteCache<S> {
         Self { overlay: OverlayStore::new(store), flushing: Mutex::default() }
     }
 
-    /// Writes all cached roots to the store without syncing it, and returns the store.
+    /// Writes all buffered accounts to the underlying accounts store without an fsync, and returns that store.
     pub fn flushed(&self) -> Result<&S, StoreError> {
         self.move_to_store(&|_| {})
     }

@@ -51,7 +51,7 @@ impl AdminClient {
         ProcessHandle::of_peer(&self.stream, &self.path)
     }
 
-    /// Calls an admin method. A refusal becomes a `Failure` with the validator's exit status and remedy.
+    /// Calls an admin method. If the validator refuses, the `Failure` has its advice and this command's exit code.
     pub fn call<T: DeserializeOwned>(&mut self, method: &str, params: Value) -> Result<T, Failure> {
         self.call_raw(method, &params.to_string())
     }

@@ -18,7 +18,7 @@ use {
 pub struct AdminContext {
     pub rpc_addr: Option<SocketAddr>,
     pub started: SystemTime,
-    /// A callback that sends a request to the stage that runs identity changes and failover. It fails if that exited.
+    /// A callback that sends a request to the identity and failover stage. It fails if that stage has exited.
     pub role: Box<dyn Fn(RoleRequest) -> Result<(), Failure> + Send + Sync>,
     pub contact: Arc<ArcSwap<ContactInfo>>,
     pub status: Arc<ArcSwap<NodeStatus>>,
@@ -36,7 +36,7 @@ pub struct AdminContext {
 /// An admin request to the role stage, which runs identity changes and failover. Each is answered exactly once.
 #[allow(clippy::large_enum_variant)] // These requests are rare, so boxing would save nothing.
 pub enum RoleRequest {
-    /// A request to import a vote history into the file-based vote store, whose lock this validator holds.
+    /// A request to import a vote history into the vote store file. Only the validator can, as it locks that file.
     Import {
         bytes: Vec<u8>,
         watermark: Option<Slot>,

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 pub struct Folders {
     pub ledger: PathBuf,
     pub accounts: PathBuf,
-    /// The second and later folders of --accounts.
+    /// The `--accounts` folders other than the first.
     pub other_accounts: Vec<PathBuf>,
     pub snapshots: PathBuf,
     /// The folder of the vote history, or `None` if the vote history is in etcd.

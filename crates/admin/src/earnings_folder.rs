@@ -1,7 +1,7 @@
-//! Reads and writes the records of blocks, which are lines of JSON in the order of their slots.
+//! Reads and writes what each produced block earned, as JSON lines in slot order.
 //!
-//! `<ledger>/earnings/<epoch>.jsonl` has this machine's earnings, and `details/<epoch>.jsonl` beside it explains the
-//! blocks of the newest epochs. `earnings/other` has the same for the other machine of the pair.
+//! `<ledger>/earnings/<epoch>.jsonl` has this machine's blocks, and `earnings/details/<epoch>.jsonl` has a breakdown of
+//! each block of the latest epochs. `earnings/other` has the same files for the failover peer's blocks.
 
 use {
     serde::{Serialize, de::DeserializeOwned},
@@ -80,7 +80,7 @@ impl EarningsFolder {
             .try_for_each(|old| fs::remove_file(path(&details, old)))
     }
 
-    /// Returns the details of at most `count` blocks, from the slot `first` on. It reads little of a large file.
+    /// Returns the earnings details of up to `count` produced blocks from slot `first` on, found by binary search.
     pub fn details_from(&self, first: Slot, count: usize) -> io::Result<Vec<BlockDetail>> {
         let (folder, mut found) = (self.0.join(DETAILS), Vec::new());
         for epoch in epochs(&folder)? {
@@ -111,7 +111,7 @@ impl EarningsFolder {
         lines::<BlockDetail>(&mut file).try_fold(None, |newest, line| Ok(line?.map(|it| it.earnings.slot).max(newest)))
     }
 
-    /// Returns the blocks of an epoch, and the number of lines that could not be read.
+    /// Returns the earnings of each block produced in `epoch`, and the number of unreadable lines in its file.
     fn read(&self, epoch: Epoch) -> io::Result<(BTreeMap<Slot, BlockEarnings>, usize)> {
         let (mut blocks, mut unreadable) = (BTreeMap::new(), 0);
         let mut file = match File::open(path(&self.0, epoch)) {
@@ -128,7 +128,7 @@ impl EarningsFolder {
     }
 }
 
-/// Returns the records from the file's position on, with `None` for a line that is cut off or damaged.
+/// Parses the remaining JSON lines of an earnings file. A truncated or damaged line yields `None`.
 fn lines<T: DeserializeOwned>(file: &mut BufReader<File>) -> impl Iterator<Item = io::Result<Option<T>>> {
     std::iter::from_fn(move || {
         let mut line = Vec::new();

@@ -34,6 +34,6 @@ pub(super) fn stopping() -> ErrorObjectOwned {
     ErrorObjectOwned::owned(INTERNAL, "the validator is stopping", None::<()>)
 }
 
-/// The JSON-RPC code of a refused admin request: "invalid params", as in agave. We add the exit status in `data`.
+/// The JSON-RPC error code of a refused admin request: "invalid params", as in agave.
 pub(super) const REFUSED: i32 = -32602;
 const INTERNAL: i32 = -32603;

@@ -1,5 +1,5 @@
-//! Keeps etcd's Raft leader on the voting machine, for `--etcd-leader-follows-owner`. This only makes writes faster, so
-//! nothing waits for it, and a failure is only logged.
+//! Moves etcd's Raft leadership to the etcd member on the voting machine (`--etcd-leader-follows-owner`). That only
+//! speeds up the recording of votes, so nothing waits for the move, and a failure is only logged.
 
 use {
     arc_swap::ArcSwap,
@@ -43,7 +43,7 @@ fn run(kv: &EtcdKv, status: &Weak<ArcSwap<NodeStatus>>) {
 /// The timer for the voting machine's next attempt to move etcd's leader to itself.
 #[derive(Default)]
 struct Schedule {
-    /// The failover term in which this node votes, and the earliest time for its next attempt to move etcd's leader.
+    /// The number (term) of this node's claim of the identity, and when it may next try to move etcd's leader here.
     next: Option<(Option<u64>, Instant)>,
 }
 
@@ -82,7 +82,8 @@ const AFTER_TAKEOVER: Duration = Duration::from_secs(3);
 const RECHECK_EVERY: Duration = Duration::from_secs(5);
 /// The shortest time between two transfers of etcd's leadership, because each transfer delays votes.
 const BETWEEN_MOVES: Duration = Duration::from_secs(60);
-/// The slots before our leader slot in which etcd's leader is not moved. At 200 ms, they cover a move and a lost write.
+/// The number of slots before our leader slot in which etcd's leadership is not moved. With 200 ms slots, that is
+/// enough to finish a move and to retry a write that it dropped.
 const QUIET_SLOTS: u64 = 8;
 
 #[cfg(test)]

@@ -97,7 +97,7 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
 /// The most practice handovers in one `failover rehearse`, so that it ends before the client's timeout.
 const ROUNDS_MAX: u32 = 1_000;
 
-/// Reads the addresses that the machines of this vote account have announced to each other.
+/// Reads from etcd the network addresses that this vote account's failover machines have published.
 fn addresses(inspector: &StoreInspector) -> Result<Vec<FilesRecord>, Failure> {
     let Some(vote_account) = inspector.vote_account else { return Ok(Vec::new()) };
     let all = Txn { then: vec![Op::GetPrefix { prefix: keys::files(&vote_account), limit: 256 }], ..Txn::default() };
@@ -106,7 +106,7 @@ fn addresses(inspector: &StoreInspector) -> Result<Vec<FilesRecord>, Failure> {
     Ok(reply.reads.iter().flatten().filter_map(|entry| FilesRecord::decode(&entry.value).ok()).collect())
 }
 
-/// Builds the report of why this node may not sign.
+/// Builds the `failover recover` report, which shows whether the vote store lacks votes that the node knows of.
 async fn recovery(context: &AdminContext, known: &Recovery) -> Reply<RecoverReport> {
     let store = match &context.failover {
         Some(_) => with_inspector(context, StoreInspector::recovery).await?,
@@ -129,14 +129,14 @@ async fn require_recovery(context: &AdminContext, known: &Recovery) -> Reply<()>
     Err(refusal(failure.remedy("see `failover recover`; nothing was changed")))
 }
 
-/// Returns the last vote cast since the vote store lost data, once all its lockouts have expired. Only then may a dead
-/// machine's stored tower be kept. Before that, votes may be missing, so its successor must adopt the on-chain tower
-/// and wait.
+/// Returns the last vote cast since the vote store lost data, if all its lockouts have expired. Until then the stored
+/// tower may lack binding votes, so a machine that replaces a dead one must adopt the on-chain tower and wait.
 fn expired_vote(known: &Recovery) -> Option<u64> {
     known.voted_since.filter(|voted| voted.saturating_add(CHAIN_TOWER_HOLD_SLOTS) <= known.tip)
 }
 
-/// Forwards the operator's order to vote again despite a distrusted vote store. Returns whether its votes are kept.
+/// Forwards the operator's order to resume voting although the vote store may have lost votes. Returns whether the
+/// stored vote history stays in use.
 async fn recovery_override(context: &AdminContext, recovery_override: RecoveryOverride) -> Reply<bool> {
     ask::<Result<bool, Failure>>(context, |reply| FailoverRequest::RecoveryOverride { recovery_override, reply })
         .await?

@@ -7,8 +7,7 @@ use {
     zeroize::Zeroizing,
 };
 
-/// The largest request or reply. A keypair takes under 1 kB and the status a few kB.
-/// With a request of this size on every connection, the node buffers a few MB.
+/// The largest admin request or reply. Real ones take a few kB, and all connections together can buffer only a few MB.
 pub const MESSAGE_BYTES_MAX: usize = 1 << 17;
 
 #[derive(Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Gathers the evidence for the health verdict over time. It does no I/O: the node passes in what it already knows.
+//! Tracks votes, leader slots and failover peers over time, and runs the health checks on them. It does no I/O.
 
 mod machine_report;
 mod machines;
@@ -31,7 +31,7 @@ use {
     tandem_types::{MonoTime, Slot},
 };
 
-/// The node's current state, from which the health verdict is computed.
+/// The inputs of one run of the health checks: the node's status, its landed votes and the latest read of etcd.
 pub struct Observation<'a> {
     pub now: MonoTime,
     pub node: &'a NodeStatus,
@@ -48,7 +48,7 @@ pub struct Observation<'a> {
 pub enum StoreView<'a> {
     /// The vote store is a local file, which no other machine shares.
     File,
-    /// The vote store is in etcd. The value is the latest read of the failover pair's state, with its request time.
+    /// The vote store is in etcd. The value is when the failover machines' status was last read there, and the result.
     Etcd(Option<(MonoTime, &'a PairActivity)>),
 }
 
@@ -59,7 +59,7 @@ pub struct HealthWatch {
     started_at: Option<MonoTime>,
     caught_up_at: Option<MonoTime>,
     has_seen_voting: bool,
-    /// The time of the last confirmed block, or the time at which the wait for the next one was restarted.
+    /// The start of the timer that detects a stalled chain. Each confirmed block and each handover restarts it.
     progress_at: Option<MonoTime>,
     term: Option<u64>,
     /// The slot after which missed votes and blocks count against the machine that now owns the identity.
@@ -83,7 +83,8 @@ impl HealthWatch {
         self.progress_at = Some(now);
     }
 
-    /// Returns the slot after which the identity's owner in failover `term` must vote and lead, if that term was seen.
+    /// Returns the slot after which missed votes and blocks count against the voting machine, or `None` if `term` is
+    /// not the number of its claim of the identity.
     pub fn owner_since(&self, term: u64) -> Option<Slot> {
         (self.term == Some(term)).then_some(self.owner_since)
     }
@@ -111,8 +112,8 @@ impl HealthWatch {
         health
     }
 
-    /// Returns whether clients should use this machine. The voting machine leaves them to a caught-up standby while the
-    /// two are connected, because a lost connection shows the standby's failure long before etcd does.
+    /// Returns whether RPC clients should use this machine. It must be caught up, and must not be voting while a
+    /// caught-up standby is connected. The connection is checked because it reveals a dead standby sooner than etcd.
     pub fn is_serving(&self, node: &NodeStatus) -> bool {
         let is_linked = node.pair_link.as_ref().is_none_or(|link| link.is_connected);
         node.caught_up && !(node.term.is_some() && self.has_caught_up_standby && is_linked)
@@ -128,7 +129,7 @@ impl HealthWatch {
         serde_json::to_value(&self.report).ok()
     }
 
-    /// Returns the running failover peers' notification receivers, or `None` until it is known whether peers exist.
+    /// Returns how the failover peers' alert notifications are being delivered, or `None` while peers are unknown.
     pub fn other_deliveries(&self) -> Option<OtherDeliveries> {
         self.other_deliveries.clone()
     }
@@ -229,7 +230,7 @@ impl HealthWatch {
         (!is_early).then_some(OtherDeliveries { deliveries, is_outdated })
     }
 
-    /// Returns the machine that has claimed the identity. A claim of an earlier process on this machine does not count.
+    /// Returns the name of the machine that holds the staked identity, ignoring this machine's claim before a restart.
     fn owner_name<'a>(&self, seen: &'a Observation<'_>, claim: Option<&'a OwnerRecord>) -> Option<&'a str> {
         if seen.node.term.is_some() {
             return Some(&seen.here.host);
@@ -278,7 +279,7 @@ impl HealthWatch {
         }
     }
 
-    /// Returns the identity's owner to report. In the brief gap of a handover, that is still the previous owner.
+    /// Returns the voting machine to report. During a handover it is still the old one, so that no alarm is raised.
     fn bridge_handover(&mut self, owner: Owner, now: MonoTime) -> Owner {
         match (&owner, &self.last_active) {
             (Owner::Active { .. }, _) => self.last_active = Some((owner.clone(), now)),
@@ -326,14 +327,15 @@ fn is_linked(node: &NodeStatus) -> bool {
     node.pair_link.as_ref().is_some_and(|link| link.is_connected)
 }
 
-/// The age of the last read at which etcd counts as unreachable. Reads start every 1 to 2.5 s, and may take 2 s.
+/// The time without a successful read after which etcd counts as unreachable. It exceeds the longest interval between
+/// reads (2.5 s) plus their timeout (2 s).
 const STORE_SILENT: Duration = Duration::from_secs(6);
-/// How long a handover may show no voting machine. The new one's record in etcd is written and read in this time.
+/// How long the health checks tolerate no voting machine, because a new one takes time to show up in etcd.
 const HANDOVER_MAX: Duration = Duration::from_secs(4);
-/// The grace period in which a validator that has caught up claims the staked identity, if it is going to.
+/// How long the health checks give a new validator to find its peers and, once caught up, to claim the identity.
 const FIRST_CLAIM_MAX: Duration = Duration::from_secs(60);
 /// The time without a confirmed block after which the chain counts as stalled: five leader windows.
 const STALLED: Duration = Duration::from_secs(8);
 const CUT_OFF_SLOTS: Slot = 8;
-/// The most slots that a node may lag while its blocks still count as current for the health checks.
+/// The most slots that a node may be behind the cluster before the health checks treat its view as outdated.
 const BEHIND_SLOTS_MAX: u64 = 32;

@@ -40,7 +40,7 @@ pub enum Setting {
 /// A callback that applies a block production setting to the running node.
 pub type ChangeSetting = Box<dyn Fn(Setting) -> Result<(), Failure> + Send + Sync>;
 
-/// The longest round trip that Jito's BAM allows. It disconnects a slower leader and bans its address for 5 minutes.
+/// The longest round trip to a Jito BAM node. BAM disconnects a slower leader and bans its address for 5 minutes.
 pub const BAM_ROUND_TRIP_MAX_US: u64 = 30_000;
 
 /// Splits a list of addresses at its commas.
@@ -57,7 +57,7 @@ pub fn resolve_receiver(name: &str) -> Result<SocketAddr, String> {
 /// The most addresses in each list of extra shred receivers (for own and for retransmitted shreds).
 pub const SHRED_RECEIVERS_MAX: usize = 32;
 
-/// Reads agave's YAML file, in which `staked_map_id` maps identities to lamports.
+/// Reads the YAML file of `--staked-nodes-overrides`, in which `staked_map_id` maps identities to lamports.
 pub fn read_stake_overrides(path: &Path) -> Result<HashMap<Pubkey, u64>, String> {
     #[derive(Deserialize)]
     struct Overrides {
@@ -113,8 +113,8 @@ pub(crate) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
     Ok(())
 }
 
-/// Takes the pacing from the parameters of `manageBlockProduction`. The three before it choose among agave's
-/// schedulers and worker counts, and are ignored as the same flags are at a start.
+/// Parses the scheduler pacing, the fourth parameter of `manageBlockProduction`. The first three configure agave's
+/// scheduler and workers, so Tandem ignores them, as it does the matching command-line flags.
 fn pacing(params: &Params<'_>) -> Reply<Setting> {
     #[derive(Deserialize)]
     #[serde(rename_all = "kebab-case")]

@@ -1,8 +1,8 @@
-//! Implements the admin RPC on `<ledger>/admin.rpc`, with its client and its server.
-//! It also gathers the evidence for the health verdict, and reads the vote store for the failover commands.
+//! Implements the client and server of the admin RPC on `<ledger>/admin.rpc`. It also collects the inputs of the health
+//! checks, and reads the vote store for the failover commands.
 //!
-//! Changes of identity go to the role stage as a `RoleRequest`, and each is answered exactly once.
-//! The methods must match agave-validator 4.4.0, src/admin_rpc_service.rs. Read `methods.rs` first.
+//! Identity changes go to the node's failover stage as a `RoleRequest`, and each is answered exactly once. The methods
+//! must match agave-validator 4.4.0, src/admin_rpc_service.rs. Read `methods.rs` first.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,6 +1,6 @@
-//! The methods of the admin socket. Names and parameters are agave's (agave-validator 4.4.0,
-//! src/admin_rpc_service.rs:AdminRpc; `setIdentity` had two parameters in 2.3 and has three in 4.2), so that
-//! `agave-validator` itself can drive this node; `tandem*` methods are ours and say more.
+//! The methods of the admin socket. They have agave's names and parameters, so that `agave-validator` can control this
+//! node (agave-validator 4.4.0, src/admin_rpc_service.rs:AdminRpc; `setIdentity` has two parameters in 2.3 and three in
+//! 4.2). The `tandem*` methods are Tandem's own, and return more detail.
 
 use {
     super::secret::KeyBytes,
@@ -118,7 +118,7 @@ fn ticket_status(context: &AdminContext) -> Reply<Value> {
     }))
 }
 
-/// Parses the key, `require_tower` and, since agave 4.2, `require_vote_history`.
+/// Parses the parameters of `setIdentity`: the key, `require_tower` and, since agave 4.2, `require_vote_history`.
 fn identity_params<K: DeserializeOwned>(params: &Params<'_>) -> Reply<(K, IdentityFlags)> {
     let mut sequence = params.sequence();
     let (key, require_tower) = (sequence.next()?, sequence.optional_next()?.unwrap_or(false));
@@ -213,5 +213,5 @@ fn invalid(reason: &str, remedy: Option<&str>) -> ErrorObjectOwned {
 }
 
 const TAKING_OVER: [&str; 3] = ["ACQUIRED", "RECOVERED", "CAUGHT_UP"];
-/// The time after which an identity handover counts as stuck. A takeover request has 2 s, and catch-up its own limit.
+/// The timeout of `setIdentity`. It is extended once the identity is claimed, as the later steps have their own.
 const HANDOVER_TIME_MAX: Duration = Duration::from_secs(120);

@@ -28,7 +28,7 @@ use {
 pub struct PairReport {
     pub at_unix_ms: u64,
     pub headline: Headline,
-    /// The health checks. A validator of an earlier version reports none.
+    /// The results of the health checks. They are empty if the validator's version is too old to report them.
     #[serde(default)]
     pub health: Health,
     pub machines: Vec<MachineLine>,
@@ -54,7 +54,7 @@ pub struct MachineLine {
     pub tip: Option<Slot>,
     pub caught_up: bool,
     pub term: Option<u64>,
-    /// A text on whether the machine would take over automatically, or `None` if its automatic failover is off.
+    /// A description of whether the machine would take over the identity by itself, or `None` if that is disabled.
     pub auto: Option<String>,
     pub version: Option<String>,
     /// The git commit that the machine's validator binary was built from, if it reports one.
@@ -76,8 +76,8 @@ pub fn describe_build(version: Option<&str>, commit: Option<&str>) -> String {
     format!("version {}{commit}", version.unwrap_or("unknown"))
 }
 
-/// Rewords for display the status of automatic failover, or the reason why a machine gave up the identity. JSON output
-/// and the vote store keep the original texts, because scripts and older versions read them.
+/// Translates a stored failover status or handover reason into clearer words for display. JSON output and the vote
+/// store keep the original texts, because scripts and older versions parse them.
 pub fn in_plain_words(text: &str) -> String {
     let text = text.strip_prefix("cause=").and_then(|rest| rest.split_once("; ")).map_or(text, |(_, reason)| reason);
     text.replace("would not promote: the owner speaks", "ready to take over")
@@ -101,7 +101,7 @@ impl PairView {
         Self { status, inspector, slots, last: Mutex::new(None) }
     }
 
-    /// Returns whether this machine owns the identity while another one stands by and has caught up.
+    /// Returns whether this machine holds the staked identity and has a failover standby that is caught up.
     pub fn has_ready_standby(&self) -> bool {
         let is_ready = |machine: &MachineLine| !machine.is_here && machine.caught_up && machine.role == "STANDBY";
         self.status.load().term.is_some() && self.report().machines.iter().any(is_ready)

@@ -16,7 +16,7 @@ use {
 
 pub struct ProcessHandle {
     socket: PathBuf,
-    /// A pidfd, which unlike a pid is never reused. It is `None` if the process is in another container.
+    /// A pidfd of the validator, which unlike a pid is never reused. It is `None` if that runs in another container.
     process: Option<OwnedFd>,
 }
 

@@ -26,7 +26,7 @@ pub struct RunningConfig {
     pub authorized_voters: Vec<String>,
     /// The etcd endpoints in use, or `None` if this validator cannot change them while it runs.
     pub etcd_endpoints: Option<Vec<String>>,
-    /// The settings for new feature gates, or `None` if this validator cannot change them while it runs.
+    /// The current `--feature` and `--allow-unknown-feature` values, or `None` if they cannot be reloaded.
     #[serde(default)]
     pub feature_settings: Option<Vec<String>>,
 }
@@ -38,7 +38,7 @@ pub struct ConfigChanges {
     pub reloadable: Vec<String>,
     /// The changed configuration keys that take effect only at a restart.
     pub restart: Vec<String>,
-    /// The authorized voters that are loaded now, and that a restart would lose.
+    /// The authorized voters that are loaded but missing from the configuration, so that a restart would lose them.
     pub unsaved_voters: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! A small blocking JSON-RPC client for the commands and the playground.
+//! A small blocking JSON-RPC client for Tandem's command-line tools.
 
 use {
     serde::de::DeserializeOwned,
@@ -72,7 +72,7 @@ impl RpcClient {
     }
 }
 
-/// Returns a document of at most 256 KiB. A redirect is not followed, because it could name any address.
+/// Downloads at most 256 KiB of text from `url`. Redirects are refused, because they could lead to any host.
 pub fn fetch_document(url: &str) -> Result<String, String> {
     let config = ureq::Agent::config_builder().timeout_global(Some(Duration::from_secs(5))).max_redirects(0);
     let config = if url.starts_with("https") { config.tls_config(system_tls()?) } else { config };

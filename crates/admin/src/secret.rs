@@ -112,7 +112,7 @@ pub fn params(keypair: &Keypair, more: &[&str]) -> Zeroizing<String> {
 }
 
 const KEY_BYTES: usize = 64;
-/// The longest JSON array, sent as a keypair, whose length is still counted for the error message.
+/// The array length at which parsing a JSON keypair gives up. Up to it, the error can state the wrong length.
 const NUMBERS_MAX: usize = 1_024;
 /// The buffer size for JSON-RPC parameters with a keypair, whose 64 numbers and commas take at most 256 bytes.
 const TEXT_BYTES_MAX: usize = 512;

@@ -52,8 +52,8 @@ struct Service {
 }
 
 impl AdminServer {
-    /// Listens on `<ledger>/admin.rpc` with mode 0600. An existing socket file is stale, because this process holds the
-    /// ledger's lock. Beyond `connections_max` connections, the one that has been idle longest is closed.
+    /// Listens on `<ledger>/admin.rpc` with mode 0600. It replaces an old socket file, which is safe because this
+    /// process has locked the ledger. Beyond `connections_max` connections, the longest idle one is closed.
     pub fn start(
         ledger: &Path,
         context: AdminContext,
@@ -63,7 +63,7 @@ impl AdminServer {
         Self::listen(ledger, Service { methods: methods(context).into(), startup: None }, connections_max, runtime)
     }
 
-    /// Works like `start` for a validator that is still starting. It reports its progress, and refuses everything else.
+    /// Starts an admin server for use during startup, which reports the startup progress and refuses other requests.
     pub fn start_for_startup(ledger: &Path, startup: Startup, runtime: &Handle) -> Result<Self, Failure> {
         let service = Service { methods: startup::methods(startup.clone()).into(), startup: Some(startup) };
         Self::listen(ledger, service, STARTUP_CONNECTIONS_MAX, runtime)

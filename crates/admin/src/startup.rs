@@ -25,7 +25,7 @@ struct Phase {
     name: &'static str,
     unit: &'static str,
     began: Instant,
-    /// The progress when this startup phase began. The rate excludes it, as a resumed download does not begin at zero.
+    /// The amount already done when this startup phase began, as in a resumed download. The reported rate excludes it.
     done_at_first: u64,
     done: u64,
     total: u64,

@@ -1,5 +1,5 @@
-//! Reads and writes the vote store for `validator failover`, inside a running node or in the command itself.
-//! Every call opens its own view of the store, so nothing here waits for the vote path.
+//! Reads and writes the vote store for `validator failover`, inside a running node or in the command's own process.
+//! Each call uses its own vote store handle, so it never waits for the thread that records votes.
 
 mod rehearse;
 pub mod report;
@@ -27,14 +27,15 @@ pub enum FailoverRequest {
     Plan {
         identity: Option<Pubkey>,
         facts: Box<StoreFacts>,
-        /// The newest vote that the node knew of before it read the vote store for this handover plan.
+        /// The newest vote slot that the node knew before it read the vote store. If the store lacks it, it lost data.
         known_vote: Option<Slot>,
         reply: oneshot::Sender<report::PlanReport>,
     },
     Recovery {
         reply: oneshot::Sender<Recovery>,
     },
-    /// An operator's order to vote again despite a distrusted vote store. The reply is true if its votes are kept.
+    /// An operator's order to resume voting although the vote store may have lost votes. The reply says whether the
+    /// stored vote history stays in use.
     RecoveryOverride {
         recovery_override: RecoveryOverride,
         reply: oneshot::Sender<Result<bool, Failure>>,
@@ -47,7 +48,7 @@ pub type SharedIdentity = Arc<ArcSwapOption<Pubkey>>;
 pub struct StoreInspector {
     pub kv: EtcdKv,
     pub genesis_hash: Hash,
-    /// The chain whose vote store records are read. `None` selects the one on which the identity was last used.
+    /// The hard fork whose vote history is read. `None` selects the one on which the identity was last used.
     pub chain: Option<ChainFork>,
     pub pair_identity: SharedIdentity,
     /// The vote account, or `None` to use the one that was recorded when a machine last claimed the identity.

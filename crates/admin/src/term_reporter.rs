@@ -13,18 +13,19 @@ use {
     tandem_status::NodeStatus,
 };
 
-/// A callback that lists the finalized handovers by term, each with its vote and block counts if this node saw them.
+/// A callback that returns each finalized identity handover's number and, if known, its missed votes and blocks.
 pub type FinalCosts = Box<dyn Fn(&[HistoryEntry]) -> Vec<(u64, Option<SlotCounts>)> + Send>;
 
 pub struct TermReporter {
     inspector: Arc<StoreInspector>,
     final_costs: FinalCosts,
-    /// The file with this machine's failover term and boot id, from which the next process infers how this one ended.
+    /// The file that saves the number of this machine's identity claim with the kernel's boot id, so that the next
+    /// start can tell a process crash from a reboot.
     file: PathBuf,
     owned: Option<u64>,
-    /// The ended terms in which this machine owned the identity, each with the cause to report if it did not hand over.
+    /// This machine's ended claims of the identity, by number, each with the cause to report unless it handed over.
     ended: Vec<(u64, String)>,
-    /// The failover term up to which each handover's missed votes and blocks are stored, or cannot be known here.
+    /// The number of the last identity handover whose missed votes and blocks need no further report to etcd.
     reported: u64,
 }
 
@@ -96,7 +97,7 @@ impl TermReporter {
     }
 }
 
-/// Parses the `owned-term` file. Returns the previous process's failover term, and how that process must have ended.
+/// Returns the previous process's identity claim number from `text`, and whether the process or the machine died.
 fn explain_end(text: &str, boot_id: &str) -> Option<(u64, String)> {
     let (term, earlier_boot) = text.trim().split_once(' ')?;
     let what = if earlier_boot == boot_id {

@@ -81,7 +81,7 @@ impl Bench {
         (failure.status, failure.to_string())
     }
 
-    /// Sends bytes as they are and reads `replies` lines.
+    /// Sends raw bytes to the admin socket, and reads `replies` JSON replies.
     fn raw(&self, bytes: &[u8], replies: usize) -> Vec<Value> {
         let mut stream = UnixStream::connect(socket_path(self.ledger.path())).expect("connects");
         stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
@@ -197,7 +197,7 @@ fn a_socket_left_by_a_dead_process_is_replaced() {
     assert!(failure.contains("stopping"), "{failure}");
 }
 
-/// Checks the requests and replies of agave's own client (admin_rpc_service.rs, jsonrpc-core-client).
+/// The admin server accepts and answers requests in agave's format (admin_rpc_service.rs, jsonrpc-core-client).
 #[test]
 fn agaves_methods_answer_in_agaves_shapes() {
     let bench = Bench::new();

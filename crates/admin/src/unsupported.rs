@@ -69,7 +69,7 @@ pub const UNSUPPORTED: &[UnsupportedCommand] = &[
     },
 ];
 
-/// Registers a refusal for each method in `UNSUPPORTED`, and empty lists for the two read-only methods.
+/// Registers an error reply for each unsupported agave method. `listPlugins` and `repairWhitelist` return empty lists.
 pub fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodError> {
     module.register_method("listPlugins", |_, _, _| -> Reply<Value> { Ok(json!([])) })?;
     module.register_method("repairWhitelist", |_, _, _| -> Reply<Value> { Ok(json!({ "whitelist": [] })) })?;

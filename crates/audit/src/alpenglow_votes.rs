@@ -52,7 +52,7 @@ struct SeenVote {
 }
 
 impl AlpenglowVotes {
-    /// Adds a vote as it was sent to other voters. Returns false if it cannot be read.
+    /// Adds an Alpenglow vote in its wire format to the audit. Returns false if it cannot be parsed.
     pub fn add(&mut self, message: &[u8], voter: Voter, place: Location) -> bool {
         let Some((slot, kind, version)) = read(message) else { return false };
         // The message ends with the signature and two bytes of shred version.
@@ -61,7 +61,7 @@ impl AlpenglowVotes {
         true
     }
 
-    /// Adds a vote from a vote history. It has no shred version, and is compared with the votes of every version.
+    /// Adds a vote from agave's vote history file. That has no shred version, so it can conflict under any version.
     pub fn add_from_history(&mut self, slot: u64, kind: Kind, voter: Voter, place: Location) {
         self.insert(slot, SeenVote { kind, version: None, voter, signature: Default::default(), place });
     }
@@ -85,7 +85,7 @@ impl AlpenglowVotes {
         Some(Item { what: format!("{} for slot {slot}", name(cast.kind)), seen: places.name(cast.place) })
     }
 
-    /// Returns each two votes that contradict each other, unless they are known to be of different voters.
+    /// Returns a finding for each pair of conflicting votes, unless they are known to come from different validators.
     pub fn findings(&self, places: &InputNames) -> Vec<Finding> {
         let mut keys = KeyEvidence::default();
         for (_, one, other) in self.pairs().filter(|(_, one, other)| one.vote() == other.vote()) {
@@ -138,7 +138,7 @@ fn name(kind: Kind) -> String {
     }
 }
 
-/// Parses a vote: u8 version 1 | u8 kind | u64 slot | block id (two kinds) | 192-byte signature | u16 shred version.
+/// Parses an Alpenglow vote: u8 version 1 | u8 kind | u64 slot | block id, if any | signature | u16 shred version.
 fn read(message: &[u8]) -> Option<(u64, Kind, u16)> {
     let mut reader = Reader(message);
     let (1, (slot, kind)) = (reader.u8()?, read_vote(&mut reader)?) else { return None };

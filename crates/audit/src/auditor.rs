@@ -1,12 +1,12 @@
-//! The auditor, which checks everything that a pair sent, or that others saw of it, against two invariants.
+//! The auditor, which checks the votes and shreds of a validator's failover machines against two invariants.
 //!
 //! - I1: Each vote of a vote account, whoever signs it, respects the lockouts of the votes recorded before it. A
 //!   refresh with the same slot and hash is allowed. Under Alpenglow, no two votes for one slot conflict.
 //! - I2: A slot has at most one block. A block that switches its parent with one UpdateParent marker is one block.
 //!
-//! Release logs are audited in the vote store's order (`order.rs`). Logs of older versions lack it, so they are ordered
-//! by the machines' clocks, which the verdict notes. Captures and ledgers have no order, because gossip forwards old
-//! votes. They are audited by slot, since legal votes have ascending slots.
+//! Votes from the machines' own logs are checked in the order in which the vote store recorded them (`order.rs`), or by
+//! timestamp if an older Tandem logged them. Packet captures and ledgers do not show the order of sending, because
+//! gossip forwards old votes. Their votes are checked in slot order, since legal votes have ascending slots.
 
 use {
     crate::{
@@ -52,7 +52,7 @@ struct ReleasedVote {
 }
 
 impl Auditor {
-    /// Creates an auditor for what these identities signed. A vote account that changed its identity has several.
+    /// Creates an auditor for the votes and shreds that `identities` signed. List every identity the validator used.
     pub fn of_identities(identities: Vec<[u8; 32]>) -> Self {
         Self { identities, ..Self::default() }
     }
@@ -212,7 +212,7 @@ fn signs(transaction: &[u8], identities: &[[u8; 32]]) -> bool {
         .is_some_and(|transaction| transaction.is_signed_by(identities))
 }
 
-/// The parts of a Tower vote that a later finding may cite.
+/// The slot, hash and input location of a Tower vote, kept so that a report of a later violation can cite it.
 #[derive(Clone, Copy)]
 struct CastVote {
     slot: u64,
@@ -230,7 +230,7 @@ impl CastVote {
 #[derive(Default)]
 struct Account {
     votes: BTreeMap<u64, CastVote>,
-    /// The last locked-out slot of each voted slot, with the vote that set this longest lockout.
+    /// For each voted slot, the slot until which its longest lockout lasts, and the vote that set that lockout.
     locked_until: BTreeMap<u64, (u64, CastVote)>,
     last: Option<CastVote>,
     root: Option<(u64, CastVote)>,

@@ -47,7 +47,7 @@ impl BlockReader {
     }
 }
 
-/// Passes an entry batch's transactions to `take`. After a count, each entry has a hash count, hash and transactions.
+/// Parses a serialized `Vec<Entry>`, and passes each transaction to `take` with the batch's first shred index `start`.
 fn read_batch(bytes: &[u8], start: u32, take: &mut impl FnMut(u32, &Transaction<'_>)) -> Option<()> {
     let mut reader = Reader(bytes);
     for _ in 0..reader.count()? {

@@ -14,7 +14,7 @@ use {
 pub struct Blocks {
     /// The blocks by slot and shred version, because a slot may be produced again after a hard fork.
     slots: BTreeMap<(u64, u16), Block>,
-    /// A cache of whether an audited identity made a signature, which all shreds of a FEC set share.
+    /// Whether an audited identity signed each (signature, Merkle root), cached as a FEC set's shreds share them.
     checked: HashMap<([u8; 64], [u8; 32]), bool>,
 }
 
@@ -22,7 +22,7 @@ pub struct Blocks {
 struct Block {
     machine: Option<(usize, SeenShred)>,
     sets: BTreeMap<u32, FecSet>,
-    /// The data shred with the last-in-slot flag. `highest` is the one with the highest index.
+    /// The data shred with the last-in-slot flag, if it was seen.
     last: Option<SeenShred>,
     highest: Option<SeenShred>,
     markers: Markers<SeenShred>,
@@ -45,7 +45,8 @@ struct SeenShred {
 }
 
 impl Blocks {
-    /// Adds a shred and returns true, if `identities` is empty or has its signer. `machine` is its sender's index.
+    /// Adds a shred that the machine with index `machine` sent. Returns false and ignores the shred if `identities` is
+    /// not empty and none of them signed it.
     pub fn add(
         &mut self,
         shred: &ShredView<'_>,

@@ -5,7 +5,7 @@ use crate::{bytes::Reader, vote::Transaction};
 /// The vote transactions of one gossip datagram.
 pub struct Gossip<'a> {
     pub votes: Vec<Transaction<'a>>,
-    /// Whether all CRDS values were read. One that is unknown or malformed hides those after it.
+    /// Whether all CRDS values of the datagram were parsed. Parsing stops at the first unknown or malformed one.
     pub whole: bool,
 }
 

@@ -8,7 +8,7 @@ use {
     solana_signature::Signature,
 };
 
-/// The version field of a vote history file. No other input format begins with it.
+/// The first bytes (the version field) of agave's vote history file, by which the auditor recognizes the format.
 pub const MAGIC: [u8; 4] = [0; 4];
 /// The size limit of a vote history file. A thousand slots without a finalization take about 20 MB.
 pub const BYTES_MAX: u64 = 64 << 20;

@@ -53,7 +53,7 @@ const PCAPNG_MAGIC: [u8; 4] = [0x0a, 0x0d, 0x0d, 0x0a];
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 impl Auditor {
-    /// Reads a release log, a packet capture, a ledger folder or slot file, a shred capture, or a vote history.
+    /// Audits a log of sent votes and shreds, a packet or shred capture, a ledger or its shred file, or a vote history.
     pub fn add_path(&mut self, path: &Path) -> Result<Input, InputError> {
         let io_error = |source| InputError::Io { path: path.to_owned(), source };
         if path.is_dir() {

@@ -18,7 +18,7 @@ use {
 pub enum RecordKind {
     Vote = 1,
     Shred = 2,
-    /// An Alpenglow vote message. Its record must identify the vote store write that authorized it.
+    /// An Alpenglow vote message. A log record of this kind must have a `position`.
     AlpenglowVote = 3,
 }
 
@@ -31,8 +31,8 @@ pub struct Record {
     pub bytes: Vec<u8>,
 }
 
-/// The position of the vote store write that authorized a vote or shred. Term and revision order the writes of one
-/// store, regardless of clocks and of delays in sending.
+/// The identifier of the vote store write that allowed a vote or shred to be sent. Its claim number (`term`) and
+/// revision give the true order of votes, regardless of clock skew and of delays in sending.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordPosition {
     pub store: u64,
@@ -140,7 +140,7 @@ pub(crate) fn is_log_prefix(bytes: &[u8]) -> bool {
     bytes.first().is_none_or(|kind| kind_of(*kind).is_some())
 }
 
-/// Decodes a kind byte into the record kind and whether the payload begins with a vote store position.
+/// Decodes a log record's first byte into its kind and whether its payload begins with a `RecordPosition`.
 fn kind_of(byte: u8) -> Option<(RecordKind, bool)> {
     match byte {
         1 => Some((RecordKind::Vote, false)),
@@ -156,7 +156,7 @@ fn place(reader: &mut Reader<'_>) -> Option<RecordPosition> {
     Some(RecordPosition { store: reader.u64()?, term: reader.u64()?, revision: reader.u64()? })
 }
 
-/// The offset added to the kind byte of a record that has a vote store position.
+/// The number that is added to a log record's kind byte if its payload begins with a `RecordPosition`.
 const PLACED: u8 = 2;
 
 const HEADER_BYTES: u64 = 13;

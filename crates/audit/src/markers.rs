@@ -22,8 +22,8 @@ pub struct UpdateParent {
 
 /// A finder of UpdateParent markers in one block's data shreds, in any order. `T` says where a shred was seen.
 pub struct Markers<T> {
-    /// The first shreds of FEC sets that parse as an UpdateParent marker, by index. One in the middle of an entry batch
-    /// is no marker, but transaction bytes that anybody can choose.
+    /// The shreds that start a FEC set and parse as an UpdateParent marker, by index. One counts only if it also starts
+    /// an entry batch, because anybody can put the same bytes into a transaction.
     candidates: BTreeMap<u32, (UpdateParent, T)>,
     /// The indexes of the shreds that have the data-complete flag.
     batch_ends: BTreeSet<u32>,

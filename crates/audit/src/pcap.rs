@@ -50,7 +50,7 @@ pub fn is_pcap(first: &[u8]) -> bool {
     })
 }
 
-/// Hands each datagram to `take`. A packet cut off at the end (the capture was still being written) ends the file.
+/// Passes each UDP datagram of a pcap file to `take`. A truncated last packet, as in a running capture, is ignored.
 pub fn read(input: &mut impl Read, mut take: impl FnMut(Datagram<'_>)) -> Result<PcapCounts, PcapError> {
     let mut header = [0; 24];
     input.read_exact(&mut header)?;

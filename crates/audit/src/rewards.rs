@@ -62,7 +62,7 @@ fn skip_finalization_votes(reader: &mut Reader<'_>) -> Option<()> {
     reader.take(length.into()).map(drop)
 }
 
-/// Decodes a bitmap of signers: the encoding 0, the number of bits, and one bit for each rank, lowest first.
+/// Decodes a certificate's signer ranks from a format byte of 0, a bit count, and one bit per rank, lowest first.
 fn ranks(bitmap: &[u8]) -> Option<Vec<usize>> {
     let mut reader = Reader(bitmap);
     let (0, bits) = (reader.u8()?, usize::from(reader.u16()?)) else { return None };

@@ -11,15 +11,15 @@ const MAGIC: &[u8; 8] = b"TNDSHRD1";
 const HEADER_BYTES: usize = 64;
 const RECORD_BYTES: usize = 4 + 1 + 1203;
 const EXTENSION: &str = "shreds";
-/// The deepest folder level at which a ledger is searched for `…/<thousand>/<slot>.shreds`.
+/// The folder depth up to which a ledger is searched for its `<slot>.shreds` files.
 const DEPTH_MAX: usize = 5;
 
-/// Returns whether these first bytes of a file have the magic number of a slot file.
+/// Returns whether a file's first bytes have the magic number of the blockstore's per-slot shred files.
 pub fn is_slot_file(first: &[u8]) -> bool {
     first.starts_with(MAGIC)
 }
 
-/// Returns all slot files below `folder`, sorted by slot.
+/// Returns the paths of the blockstore's per-slot shred files below `folder`, sorted by slot.
 pub fn list(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     collect(folder, DEPTH_MAX, &mut found)?;
@@ -41,7 +41,7 @@ fn collect(folder: &Path, depth: usize, found: &mut Vec<(u64, PathBuf)>) -> io::
     Ok(())
 }
 
-/// Passes each shred of a slot file to `take`. Returns the number of records with a wrong checksum.
+/// Passes each shred in one slot's blockstore file to `take`. Returns the number of shreds with a wrong checksum.
 pub fn read(path: &Path, mut take: impl FnMut(&[u8])) -> io::Result<u64> {
     let mut file = BufReader::with_capacity(64 * RECORD_BYTES, File::open(path)?);
     let mut header = [0; HEADER_BYTES];

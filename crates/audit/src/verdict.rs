@@ -14,10 +14,10 @@ pub struct Verdict {
     pub duplicate_blocks: u64,
     /// The number of votes and log records that the auditor cannot parse.
     pub unreadable: u64,
-    /// The number of votes and shreds of other identities or with invalid signatures.
+    /// The number of votes and shreds that were ignored because no audited identity had validly signed them.
     pub foreign: u64,
-    /// The number of logged votes that were ordered by the machines' clocks, because an older version logged some votes
-    /// of their account without a vote store position.
+    /// The number of votes that the audit had to order by the machines' clocks, because an older Tandem version logged
+    /// some votes of their account without the order in which the vote store recorded them.
     pub ordered_by_clock: u64,
     /// The number of skipped items: packets without votes or shreds (QUIC, TCP, pings), unknown gossip, corrupt ledger
     /// records and incomplete entry batches.
@@ -37,7 +37,7 @@ pub enum FindingKind {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding {
     pub kind: FindingKind,
-    /// The vote account in base58. It is empty for a block or an Alpenglow vote.
+    /// The offending vote account in base58. It is empty if the finding is about a block or an Alpenglow vote.
     pub account: String,
     pub slot: u64,
     pub reason: String,
@@ -53,7 +53,7 @@ pub struct Item {
 }
 
 impl Verdict {
-    /// Adds the verdict of another audit, whose machines share no key with those of this one.
+    /// Adds the counts and findings of a separate audit of another validator.
     pub fn join(&mut self, other: Self) {
         self.votes_checked += other.votes_checked;
         self.shreds_checked += other.shreds_checked;

@@ -1,6 +1,6 @@
-//! Applies the footer of an Alpenglow block, which supplies its time and votes. There is no proof of history.
+//! Applies an Alpenglow block's footer to the bank: it sets the clock and credits the votes in its certificates.
 //!
-//! `votes.rs` updates the vote accounts, and `epoch.rs` has the writes of an epoch's first block. Results must match
+//! `votes.rs` updates the vote accounts, and `epoch.rs` handles an epoch's first block. Results must match
 //! block_component_processor.rs and bank.rs (`update_clock_from_footer`) of solana-runtime-4.4.0.
 
 mod admission;
@@ -48,8 +48,8 @@ impl Bank {
         self.tower_until.is_some()
     }
 
-    /// Returns true if a block of `slot` may have an UpdateParent marker (SIMD-0337) by this bank's feature gates. The
-    /// placeholder id that agave 4.4 has for the gate counts too, because a development genesis activates it.
+    /// Returns whether this bank's features allow an UpdateParent marker (SIMD-0337) in the block of `slot`. agave
+    /// 4.4's placeholder id for the feature also enables it, because a development genesis activates that id.
     pub fn allows_update_parent(&self, slot: Slot) -> bool {
         let is_active =
             self.features.is_active(&FAST_LEADER_HANDOVER) || self.features.snapshot().alpenglow_fast_leader_handover;
@@ -80,7 +80,7 @@ impl Bank {
         self.apply_votes(footer.time_ns, self.votes_of(footer)?)
     }
 
-    /// Checks a footer's time and certificates. No transaction of the block changes the result.
+    /// Checks a block footer's time and certificates. It may run before the block's transactions have executed.
     pub fn check_footer(&self, footer: &Footer, shred_version: u16, verify: VerifyMode) -> Result<(), FooterError> {
         self.checked_time(footer.time_ns).ok_or(FooterError::Time)?;
         self.check_certificates(footer, shred_version, verify)
@@ -147,7 +147,7 @@ impl Bank {
         });
     }
 
-    /// Writes one of Alpenglow's off-curve state accounts, and updates the capitalization.
+    /// Writes an account in which Alpenglow keeps its state, such as its clock, and updates the capitalization.
     fn write_off_curve(&self, key: &Pubkey, lamports: u64, data: Vec<u8>) {
         let mut account = AccountSharedData::new(lamports, 0, &system_program::id());
         account.set_data_from_slice(&data);
@@ -166,7 +166,7 @@ pub struct GenesisCertificate {
 
 const NS_PER_SECOND: i64 = 1_000_000_000;
 
-/// The address of Alpenglow's genesis certificate. Like its other state accounts, it is a PDA of the feature id.
+/// The address of the account that stores Alpenglow's genesis certificate, a PDA of Alpenglow's feature id.
 pub(crate) const CERTIFICATE: Pubkey = Pubkey::from_str_const("42Ym56TQ7AKFThRv5nyoSABq5ZPgE2TLKo8BALZEtoU1");
 pub(crate) const TIME: Pubkey = Pubkey::from_str_const("GaGQ2vyb3xuUwjKiq9tQQWoqhzWYh7LbiLXvqG2sUzzG");
 pub(crate) const INFLATION: Pubkey = Pubkey::from_str_const("3vJzniWALu2qGFJ1ZY6JD3Y2ZmA5zWqmVdDX7yBXHgu7");

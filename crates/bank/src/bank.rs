@@ -81,7 +81,7 @@ pub struct Bank {
     // These fields belong to the end of the block.
     /// The freeze lock. Threads that change the bank share it, and `freeze` takes it exclusively to wait for them.
     pub(crate) gate: RwLock<()>,
-    /// The bank hash. It is outside the freeze lock, so that reading it never blocks.
+    /// The bank hash, once the bank is frozen. Reading it takes no lock, so it never waits for `freeze`.
     pub(crate) frozen: OnceLock<Hash>,
     pub(crate) footer_votes: OnceLock<FooterVotes>,
     pub(crate) lattice: OnceLock<LtHash>,
@@ -108,7 +108,7 @@ pub struct EpochEntry {
     pub stakes: Arc<EpochStakes>,
     /// The leader schedule, or `None` if no staked vote account may lead.
     pub schedule: Option<Arc<LeaderSchedule>>,
-    /// The validator ranks. They are built on first use, because decompressing thousands of BLS keys is slow.
+    /// The validators in Alpenglow's signer bitmap order. It is built lazily, as decompressing their BLS keys is slow.
     ranks: OnceLock<Ranks>,
     pub(crate) proven: AggregateCache,
 }

@@ -1,4 +1,4 @@
-//! The queue of recent blockhashes. Its fee rates change no fee, but reach the bank hash through sysvars and nonces.
+//! The recent blockhashes. Their fee rates no longer set fees, but still enter the bank hash via sysvars and nonces.
 
 use {
     serde::{Deserialize, Serialize},

@@ -35,8 +35,8 @@ impl WriteCapture {
         self.0.get().is_some()
     }
 
-    /// Splits a batch's account writes by transaction at `ends`, for the gRPC stream. Returns nothing above the
-    /// stream's memory limit, which a block can reach by writing one large account many times.
+    /// Groups a batch's account writes by transaction for the gRPC stream; `ends` has each group's end index. Returns
+    /// nothing if the stream's memory limit is exceeded, as when a block writes one large account many times.
     pub(crate) fn take(&self, accounts: Vec<(Pubkey, AccountSharedData)>, ends: &[usize]) -> Vec<CapturedWrites> {
         let Some(in_flight) = self.0.get() else { return Vec::new() };
         let bytes = accounts.iter().map(|(_, account)| WRITE_BYTES + account.data().len()).sum();

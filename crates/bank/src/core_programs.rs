@@ -24,7 +24,7 @@ struct Migration {
     kind: Kind,
     /// The buffer account that holds the new code. The migration deletes it.
     buffer: Pubkey,
-    /// The SHA-256 of the new code without trailing zeros. It is checked once `MIGRATION_HASHES` is active.
+    /// The expected SHA-256 of the new program without trailing zeros, enforced under the `MIGRATION_HASHES` gate.
     hash: Option<&'static str>,
 }
 
@@ -32,7 +32,8 @@ struct Migration {
 enum Kind {
     /// An upgrade of a loader v3 program, which keeps its address and its authority.
     Upgrade,
-    /// A move from loader v2 to v3, without an authority. Before SIMD-0444, a funded ProgramData address blocks it.
+    /// A migration from loader v2 to v3, with no upgrade authority. Before SIMD-0444, it fails if the ProgramData
+    /// address already holds lamports.
     Move,
     /// A move from loader v2 to loader v3 that always tolerates lamports at the ProgramData address.
     MoveOntoLamports,
@@ -40,8 +41,8 @@ enum Kind {
 
 pub(crate) const STAKE_V5_BUFFER: Pubkey = Pubkey::from_str_const("4EBQBjw1kqF1dqUBb6fc5Ji4tCEQgNf9ESGGX3smwXwh");
 
-/// The migrations in agave's order. agave 4.5 dropped the first two, which the public clusters have completed, but
-/// older ledgers of other clusters need them.
+/// The core BPF migrations, in the order in which agave runs them. agave 4.5 removed the first two because the public
+/// clusters have completed them. They stay here so that older ledgers can be replayed.
 const MIGRATIONS: [Migration; 3] = [
     Migration {
         gate: replace_spl_token_with_p_token::ID,
@@ -83,7 +84,7 @@ enum MigrationError {
 }
 
 impl Bank {
-    /// Runs the migrations of the gates in `new`, which activate in this block.
+    /// Runs the core BPF migrations whose feature gates are in `new`, the gates that this block activates.
     pub(crate) fn migrate_programs(&self, new: &BTreeSet<Pubkey>) {
         for migration in MIGRATIONS.iter().filter(|migration| new.contains(&migration.gate)) {
             // As in agave, a failed migration is skipped. It fails in the same way on every node.
@@ -211,7 +212,7 @@ impl Bank {
         Ok(account)
     }
 
-    /// Verifies the program without caching it. From the next slot on, transactions load it from its account.
+    /// Verifies a migrated program's ELF. It is not cached, so transactions load it from its account in later slots.
     fn deploy(&self, program_id: &Pubkey, program_data: &[u8]) -> Result<(), MigrationError> {
         // The processor still has the last epoch's environment, so build one from this block's features.
         let environment = runtime::environment(&self.features)

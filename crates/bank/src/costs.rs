@@ -37,7 +37,7 @@ pub struct RequestedCost {
     features: Arc<FeatureSet>,
 }
 
-/// The permission for a replayed block to exceed the cost limits. It records the first limit error that it waives.
+/// A cell whose presence lets a replayed block exceed the cost limits. It stores the first ignored cost error.
 pub(crate) type CostWaiver = OnceLock<DeadBlock>;
 
 impl Bank {
@@ -54,8 +54,8 @@ impl Bank {
         })
     }
 
-    /// Estimates how many bytes of account data a transaction makes every validator copy or hash. Compute units hardly
-    /// count these bytes. The accounts are read for this, so they are cached when the transaction runs.
+    /// Estimates how many bytes of account data every validator must copy or hash for a transaction, a cost that
+    /// compute units mostly miss. It loads the accounts to get their sizes, which also caches them for execution.
     pub fn copied_bytes(&self, tx: &PreparedTx, asked: &RequestedCost) -> u64 {
         // Without direct mapping, each instruction gets a copy of its accounts, and is compared with it afterwards.
         let is_mapped = self.runtime.svm_features.account_data_direct_mapping;
@@ -139,7 +139,7 @@ mod tests {
         },
     };
 
-    /// Replay computes costs with the features of the block's slot, so the leader must use the same ones.
+    /// A leader recomputes a transaction's cached cost if the feature set has changed, so that it agrees with replay.
     #[test]
     fn what_was_asked_under_other_features_is_computed_anew() {
         let World { start, payers, .. } = world();

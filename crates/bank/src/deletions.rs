@@ -18,9 +18,9 @@ use {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deletions {
-    /// The slot after which all rooted deletions are recorded.
+    /// The slot after which every account deletion in a rooted block is recorded for incremental snapshots.
     since: Slot,
-    /// The slot up to which the deletion records have been removed.
+    /// The slot up to which the lists of deleted accounts were discarded, as a full snapshot made them unnecessary.
     swept: Slot,
 }
 
@@ -45,8 +45,8 @@ impl Deletions {
 }
 
 impl Forks {
-    /// Starts recording deleted accounts, unless that is on already. `since` is the slot of the loaded full snapshot,
-    /// or else the first root. `known` lists the deletions between that snapshot and the first root.
+    /// Starts recording deleted accounts for incremental snapshots, unless already started. `since` is the loaded full
+    /// snapshot's slot, or else the first root. `known` lists the accounts deleted from then up to the first root.
     pub fn remember_deletions(&self, since: Slot, known: &[(Pubkey, Slot)]) -> Result<(), StoreError> {
         let mut deletions = self.deletions();
         if deletions.is_some() {
@@ -80,7 +80,7 @@ impl Forks {
         Ok(())
     }
 
-    /// Removes the deletion records up to slot `upto`, which a full snapshot of that slot has made unnecessary.
+    /// Discards the lists of deleted accounts up to slot `upto`, once a full snapshot of that slot exists.
     pub fn forget_deletions(&self, upto: Slot) -> Result<(), StoreError> {
         loop {
             let Some(now) = *self.deletions() else { return Ok(()) };
@@ -113,7 +113,7 @@ impl Forks {
         Ok(Some(keys))
     }
 
-    /// Returns the deletion records for slots that are about to move into the rooted store.
+    /// Returns metadata records that list the accounts deleted in the slots being rooted, for incremental snapshots.
     pub(crate) fn deletion_notes(&self, rooted: &[Slot]) -> Vec<Note> {
         if self.deletions().is_none() {
             return Vec::new();
@@ -147,5 +147,5 @@ fn encode(value: &impl Serialize) -> Vec<u8> {
 }
 
 const DELETIONS: &str = "deletions";
-/// The number of deletion records that one commit removes, which takes a few milliseconds.
+/// The number of per-slot lists of deleted accounts that one commit discards, so that it takes only milliseconds.
 const NOTES_AT_ONCE: u64 = 1_000;

@@ -135,8 +135,8 @@ impl Bank {
         entries.insert(epoch, entry);
     }
 
-    /// Withdraws the delegators' block revenue from all vote accounts (SIMD-0123), and returns the total. It stays part
-    /// of the capitalization unless it is burned.
+    /// Withdraws the delegators' block revenue from all vote accounts (SIMD-0123), and returns the total to distribute.
+    /// The withdrawal does not change the capitalization.
     fn take_delegator_rewards(&self, closing_stakes: &HashMap<Pubkey, u64>) -> u64 {
         if !self.epoch_features.block_revenue_sharing {
             return 0;

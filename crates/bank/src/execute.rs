@@ -28,9 +28,9 @@ use {
 /// The purpose for which a batch is executed.
 #[derive(Clone, Copy)]
 pub enum Mode<'a> {
-    /// Replay of another leader's block. Every transaction must be processed, however many programs it loads.
+    /// Replay of another leader's block. Unlike a leader, it cannot defer a transaction that loads too many programs.
     Replay,
-    /// Block production, which omits transactions that do not fit. It holds their known costs, in batch order.
+    /// Block production, which omits transactions that do not fit. The slice has each transaction's precomputed cost.
     Leader(&'a [RequestedCost]),
     /// Block production for a bundle. If one transaction fails or does not fit, none is processed or pays a fee.
     Bundle(&'a [RequestedCost]),
@@ -55,7 +55,7 @@ pub struct ExecutedBatch<'a> {
     pub(crate) balances: Vec<Option<TransactionBalances>>,
     /// The cost that each transaction has reserved in the cost tracker. Only a leader reserves.
     pub(crate) reserved: Vec<Option<u64>>,
-    /// The actual cost of each processed transaction. It is set only for a leader, or if transactions are recorded.
+    /// The actual cost of each processed transaction. It is set only for a leader, or if RPC history is recorded.
     pub(crate) used: Vec<Option<u64>>,
 }
 
@@ -87,7 +87,7 @@ impl ExecutedBatch<'_> {
         })
     }
 
-    /// Returns the index and error of the first unprocessed transaction that caused its own rejection.
+    /// Returns the index and error of the first rejected transaction, skipping those cancelled because of another.
     pub fn first_error(&self) -> Option<(usize, &TransactionError)> {
         let mut errors = self.processed().enumerate().filter_map(|(index, result)| Some((index, result.err()?)));
         errors.find(|(_, error)| **error != TransactionError::CommitCancelled)
@@ -199,7 +199,7 @@ impl Bank {
         self.commit_and_charge(batch, None).into_iter().collect()
     }
 
-    /// Executes and commits transactions from any entries, and returns the result that each would have on its own.
+    /// Executes and commits replayed transactions as one batch, with the same results as executing them one by one.
     pub(crate) fn execute_in_order(
         &self,
         txs: &[PreparedTx],

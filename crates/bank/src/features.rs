@@ -24,8 +24,8 @@ use {
 };
 
 impl Bank {
-    /// Returns true if a gate's rules for shreds hold in `slot`, which they do from the epoch after its activation
-    /// (ledger/src/shred/filter.rs: check_feature_activation, v4.4.0).
+    /// Returns whether a feature gate applies to the shreds of `slot`. For shreds, a gate takes effect only in the
+    /// epoch after its activation (ledger/src/shred/filter.rs: check_feature_activation, v4.4.0).
     pub fn is_in_force_for_shreds(&self, gate: &Pubkey, slot: Slot) -> bool {
         let schedule = self.epoch_schedule();
         self.features.activated_slot(gate).is_some_and(|since| schedule.get_epoch(since) < schedule.get_epoch(slot))
@@ -113,8 +113,8 @@ impl Bank {
         self.migrate_programs(&new);
     }
 
-    /// Applies SIMD-0607 and SIMD-0550 to the stored inflation parameters, if `is_new` says that they activate now.
-    /// Under SIMD-0607 no reward depends on these parameters, but snapshots and `getInflationGovernor` show them.
+    /// Updates the stored inflation parameters when SIMD-0607 or SIMD-0550 activates, as `is_new` reports. Rewards
+    /// ignore these parameters under SIMD-0607, but snapshots and `getInflationGovernor` still show them.
     pub(crate) fn update_inflation_parameters(&mut self, is_new: impl Fn(&Pubkey) -> bool) {
         if is_new(&INTEGER_INFLATION) {
             self.inflation.initial = Inflation::full().initial;
@@ -165,7 +165,7 @@ pub(crate) fn without_exemption_threshold(rent: &Rent) -> Rent {
     }
 }
 
-/// The rent gates with their lamports per byte: the steps of SIMD-0437, then SIMD-0438, which overrides them.
+/// The feature gates that set rent, with their lamports per byte. SIMD-0438 is last, so it overrides SIMD-0437's steps.
 const RENT_FEATURES: [(Pubkey, u64); 6] = [
     (set_lamports_per_byte_to_6333::ID, set_lamports_per_byte_to_6333::LAMPORTS_PER_BYTE),
     (set_lamports_per_byte_to_5080::ID, set_lamports_per_byte_to_5080::LAMPORTS_PER_BYTE),

@@ -31,7 +31,7 @@ impl Bank {
         }
     }
 
-    /// Burns half of the signature fees, and pays all other fees to the leader's collector and delegators.
+    /// Burns half of the signature fees, and pays all other fees to the leader's fee account and its delegators.
     pub(crate) fn distribute_fees(&self) {
         let collected = *self.collected_fees.lock().expect("invariant: no panic while the fees are held");
         let burned = collected.transaction_fee() * BURNED_PERCENT / 100;
@@ -97,7 +97,7 @@ impl Bank {
         self.rewards.lock().expect("invariant: no panic while the rewards are held").push((destination, info));
     }
 
-    /// Deposits fees in the collector's account. Returns false if the collector is invalid.
+    /// Deposits the leader's share of the fees in its fee collector account. Returns false if that account is invalid.
     fn deposit(&self, lamports: u64) -> bool {
         let collector = self.fee_collector();
         let mut account = self.load(&collector).map(|(account, _)| account).unwrap_or_default();
@@ -111,7 +111,8 @@ impl Bank {
         true
     }
 
-    /// Returns the leader's identity or, under SIMD-0232, the collector of its vote account in the epoch stakes.
+    /// Returns the account that receives the leader's fees: its identity or, under SIMD-0232, the collector that its
+    /// vote account names in the epoch stakes.
     fn fee_collector(&self) -> Pubkey {
         if !self.epoch_features.custom_commission_collector {
             return self.leader.identity;
@@ -168,7 +169,8 @@ mod tests {
         solana_sdk_ids::sysvar::epoch_rewards,
     };
 
-    /// Half of the 5,000-lamport fee is burned, and the leader's commission is 40 % of the rest.
+    /// The delegators' share of a fee stays in the vote account until the epoch ends, and is burned if not paid out. It
+    /// is 1,500 of 5,000 lamports, because half of the fee is burned and the leader takes 40 % of the rest.
     #[test]
     fn the_delegators_part_waits_for_the_end_of_the_epoch_and_is_burned_there() {
         let World { start, payers, .. } = world();

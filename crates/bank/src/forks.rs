@@ -1,4 +1,4 @@
-//! The state that all banks share, and how setting a root prunes it.
+//! The accounts-db, caches and fork graph that all banks share, and their pruning when a new root is set.
 
 use {
     crate::{Bank, StatusCache, capture::WriteCapture, deletions::Deletions},
@@ -29,7 +29,7 @@ pub struct Forks {
     pub(crate) capture: WriteCapture,
     pub(crate) last_bank_id: AtomicU64,
     pub(crate) deletions: Mutex<Option<Deletions>>,
-    /// The bank metadata that the rooted store already has. The lock is held while a root is written.
+    /// Which epoch stakes and transaction statuses are already stored on disk. It is locked while a root is written.
     pub(crate) saved: Mutex<SavedNotes>,
 }
 
@@ -42,7 +42,7 @@ pub struct RootReport {
     pub dropped: Vec<Slot>,
 }
 
-/// The write-once bank metadata that the rooted store already has.
+/// A record of which epoch stakes and transaction statuses are on disk, so that later roots do not write them again.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SavedNotes {
     pub(crate) epochs: BTreeSet<Epoch>,
@@ -54,7 +54,7 @@ impl Forks {
         Self { accounts, ..Self::default() }
     }
 
-    /// Creates the shared state for a start at `root`. Everything in `accounts` must be rooted.
+    /// Creates the state that all banks share, for a node that starts at `root`. `accounts` may have no unrooted slot.
     pub(crate) fn restored(accounts: Accounts, root: Slot) -> Self {
         let tree = SlotTree { root, highest: root, parents: HashMap::new() };
         Self { accounts, tree: Arc::new(RwLock::new(tree)), ..Self::default() }
@@ -70,12 +70,12 @@ impl Forks {
         self.tree.read().expect("invariant: no panic while the tree is held").root
     }
 
-    /// Returns the operator's settings for unknown feature gates.
+    /// Returns the values of `--allow-unknown-feature` and `--feature`.
     pub fn feature_settings(&self) -> Arc<FeatureSettings> {
         self.feature_settings.read().expect("invariant: no panic while the settings are held").clone()
     }
 
-    /// Replaces the settings for unknown feature gates. They apply to every bank that begins afterwards.
+    /// Replaces the values of `--allow-unknown-feature` and `--feature` for all banks that are created from now on.
     pub fn set_feature_settings(&self, settings: FeatureSettings) {
         *self.feature_settings.write().expect("invariant: no panic while the settings are held") = Arc::new(settings);
     }
@@ -90,7 +90,7 @@ impl Forks {
         self.records_transactions.load(Ordering::Relaxed)
     }
 
-    /// Enables capturing each transaction's account writes for the gRPC stream. Bank ids go on from `first_bank_id`.
+    /// Starts capturing each transaction's account writes for the gRPC stream, and sets the counter for new bank ids.
     pub fn capture_writes(&self, first_bank_id: u64) {
         self.capture.turn_on();
         self.last_bank_id.store(first_bank_id, Ordering::Relaxed);
@@ -108,8 +108,8 @@ impl Forks {
         Ok(self.finish_root(bank))
     }
 
-    /// Drops every fork that `bank` is not on. This comes before `write_root`, whose accounts those forks would see.
-    /// `before_purge` gets each slot, and must stop whatever still executes in it.
+    /// Drops every fork that `bank` is not on. Call it before `write_root`, or those forks would read the new root's
+    /// accounts. `before_purge` is called for each dropped slot, and must stop any execution in it.
     pub fn prune_other_forks(&self, bank: &Bank, mut before_purge: impl FnMut(Slot)) {
         let dropped = self.tree.read().expect("invariant: no panic while the tree is held").dropped_by(bank.slot());
         for slot in dropped.into_iter().rev() {
@@ -118,7 +118,7 @@ impl Forks {
         }
     }
 
-    /// Does the disk writes of `set_root`, while descendants may execute. Call `finish_root` before the next root.
+    /// Writes a new root to the accounts store while its descendants may execute. Follow it with `finish_root`.
     pub fn write_root(&self, bank: &Bank) -> Result<(), StoreError> {
         bank.freeze();
         let rooted = self.unrooted_slots_to(bank);
@@ -151,7 +151,7 @@ impl Forks {
         bank.ancestors.iter().filter(|slot| *slot > root).collect()
     }
 
-    /// Discards a slot that is dead or will be replaced by another version. It must have no children.
+    /// Discards the state of a slot whose block is dead or will be replaced by a duplicate. It must have no children.
     pub fn purge(&self, slot: Slot) {
         self.accounts.purge(slot);
         self.statuses.write().expect("invariant: no panic while the statuses are held").purge(slot);

@@ -65,7 +65,7 @@ impl Bank {
         }
     }
 
-    /// Recomputes the lattice hash's checksum from all accounts. This is slow, and serves to check the incremental sum.
+    /// Recomputes the lattice hash's checksum by a slow scan of all accounts, to check the incrementally updated one.
     pub fn recomputed_lt_hash_checksum(&self) -> Hash {
         let mut sum = LatticeSum::default();
         self.scan_accounts(|_, _| true).iter().for_each(|(key, account)| sum.add(key, account));

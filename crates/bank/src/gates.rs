@@ -1,8 +1,8 @@
 //! Lists the known feature gates, and where the rules of each are implemented.
 //!
 //! A node must know every gate, even if no transaction uses its rule, because the activation writes the gate's account
-//! and so changes the bank hash. `gates.toml` classifies the gates in the execution engine's list. Newer gates have a
-//! row in this file, and those that agave has removed are in `retired_gates.txt`.
+//! and so changes the bank hash. `gates.toml` classifies the gates that the linked agave crates know. Newer gates have
+//! a row in this file, and those that agave has removed are in `retired_gates.txt`.
 
 pub(crate) mod activations;
 pub(crate) mod placeholders;
@@ -21,7 +21,7 @@ pub enum Rules {
     Engine,
     /// Tandem implements the feature gate's rules, because the gate is newer than the linked SVM crates.
     Ours,
-    /// The gate is real but not implemented, so the node stops when it activates.
+    /// agave has this feature gate, but Tandem does not implement it, so the node stops when it activates.
     Announced,
     /// The gate needs no rules, because agave no longer reads it.
     Retired,
@@ -50,8 +50,8 @@ impl Gate {
             .or_else(|| Self::of_engine(id))
     }
 
-    /// Names the part of this gate's rules that may differ from agave's. The node runs on with such a gate, and exits
-    /// if the cluster finalizes a block for which it computed another result.
+    /// Describes what Tandem's implementation of this feature gate lacks, if anything. The node keeps running when such
+    /// a gate activates, and exits only if its result differs for a block that the cluster finalizes.
     pub fn gap(&self) -> Option<&'static str> {
         if self.name == placeholders::V1_SIZE_8192.name {
             return Some(
@@ -62,7 +62,7 @@ impl Gate {
             .then_some("a check of its compute unit prices against agave 4.5: they are those of 4.5.0-alpha.4")
     }
 
-    /// Returns true if the gate first appeared in the release of agave that this version follows.
+    /// Returns whether the feature gate first appeared in the newest agave release that Tandem is compatible with.
     pub fn is_new(&self) -> bool {
         AGAVE_RELEASE.starts_with(self.release) && LATER.iter().any(|gate| gate.id == self.id)
     }
@@ -75,7 +75,7 @@ impl Gate {
     }
 }
 
-/// Formats the gate's name, SIMD and agave release, which messages print after its id.
+/// Formats a feature gate's name, SIMD number and agave release for messages to the operator.
 impl fmt::Display for Gate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (", self.name)?;
@@ -87,7 +87,7 @@ impl fmt::Display for Gate {
     }
 }
 
-/// Returns a feature set with all supported gates inactive. Banks check these and the gates that the operator allows.
+/// Returns a feature set that lists every gate that Tandem supports as inactive.
 pub(crate) fn inactive() -> FeatureSet {
     let listed = FEATURE_NAMES.keys().copied().filter(|id| *id != GIVEN_UP_GATE);
     let later = LATER.iter().filter(|gate| gate.rules != Rules::Announced).map(|gate| gate.id);
@@ -107,7 +107,8 @@ const fn later(id: Pubkey, name: &'static str, simd: Option<u16>, release: &'sta
     Gate { id, name, simd, release, rules }
 }
 
-/// The gates newer than agave 4.4.0, or with another id in the linked SVM. `cargo xtask follow gates` prints rows.
+/// The feature gates that are newer than agave 4.4.0, or that have a different id in the linked SVM crates. `cargo
+/// xtask follow gates` generates new entries.
 static LATER: [Gate; 17] = [
     later(ids::PROGRAM_DATA_FLOOR, "loaderv3_programdata_size_floor", None, "4.4.1", Rules::Ours),
     later(

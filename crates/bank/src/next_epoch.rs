@@ -1,4 +1,4 @@
-//! Caches the work of an epoch boundary for all children of the epoch's last bank.
+//! Caches the new epoch's stakes and rewards, so that forks from the previous epoch's last bank compute them only once.
 
 use {
     std::sync::Mutex,
@@ -6,8 +6,8 @@ use {
     tandem_types::Epoch,
 };
 
-/// The results of the two passes over all delegations, cached in an epoch's last bank. If the next leader is skipped,
-/// another child reuses them. Each cache key has all inputs that can differ between two children.
+/// The stake activations and rewards of an epoch boundary, cached in the epoch's last bank. If the next block is
+/// skipped, another child bank reuses them. Each cache key has all inputs that can differ between two children.
 #[derive(Default)]
 pub(crate) struct NextEpoch {
     pub(crate) activation: CachedValue<Epoch, EpochActivation>,
@@ -24,7 +24,8 @@ impl<Q, A> Default for CachedValue<Q, A> {
 }
 
 impl<Q: PartialEq, A: Clone> CachedValue<Q, A> {
-    /// Returns the cached value or computes it. `compute` runs unlocked, as the rayon threads it awaits may call this.
+    /// Returns the cached value for the key `question`, or computes it. No lock is held during `compute`, because it
+    /// waits for rayon threads that may call this function too, which would deadlock.
     pub(crate) fn answer(&self, question: Q, compute: impl FnOnce() -> A) -> A {
         let kept = || self.0.lock().expect("invariant: no panic while it is held");
         if let Some((_, answer)) = kept().as_ref().filter(|(asked, _)| *asked == question) {

@@ -24,8 +24,8 @@ pub enum VerifyMode {
     Done,
 }
 
-/// The reserved account keys of the bank that prepared a transaction. A bank makes a new set whenever its features
-/// change, so two banks that share the allocation also have the same transaction limits.
+/// A token that tells whether two banks sanitize transactions by the same rules. It points to a bank's reserved account
+/// keys, which are reallocated at every feature change, so equal pointers mean equal rules.
 #[derive(Clone)]
 pub struct PrepareToken(Arc<ReservedAccountKeys>);
 

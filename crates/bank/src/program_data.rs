@@ -3,9 +3,9 @@
 //! If a transaction references a loader v3 program but not its ProgramData account, that account's size counts too.
 //! Under this gate it counts as at least the ProgramData header, even if the account is shorter, closed or missing.
 //!
-//! The linked engine lacks this floor, so the bank hands it a padded account. No program can see the padding, because
-//! no transaction of the batch references that account. If one does, the engine must get the real account and counts
-//! too little for the others, so those transactions run in separate batches.
+//! The linked SVM lacks this minimum, so the bank gives it a padded account. That is safe only if no transaction of the
+//! batch references the account, so that no program sees the padding. Otherwise the SVM gets the real account, and the
+//! transactions whose size it then undercounts are retried in separate batches.
 
 use {
     crate::{Bank, PreparedTx},
@@ -36,8 +36,8 @@ impl<'a> PaddingLoader<'a> {
         Self { bank, txs, named, programs: RefCell::default() }
     }
 
-    /// Returns the indexes of the transactions whose loaded size was undercounted. Each references a program whose
-    /// ProgramData account is referenced by another transaction, and was too short at some point of the batch.
+    /// Returns the indexes of the transactions whose loaded data size the SVM undercounted. That happens if a program's
+    /// too short ProgramData account could not be padded, because another transaction of the batch references it.
     pub(crate) fn undercounted(&self, results: &[TransactionProcessingResult]) -> Vec<usize> {
         // The engine does not call this loader for programs that the batch itself deploys.
         let deployed = accounts_after(results).filter_map(|(key, account)| self.program(key, account));
@@ -215,7 +215,7 @@ mod tests {
         }
     }
 
-    /// Anybody can send lamports to the ProgramData address, and the SVM then sees an account without data.
+    /// A missing ProgramData account counts with its minimum size even if another transaction of the batch funds it.
     #[test]
     fn it_counts_the_same_where_the_batch_touches_the_program_data() {
         let World { start, payers, .. } = world_of(None, true);

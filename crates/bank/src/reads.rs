@@ -177,7 +177,7 @@ impl Bank {
         self.forks.accounts.keys_written_in(self.slot)
     }
 
-    /// Keeps this frozen bank's accounts readable after later banks are rooted. Call it before a root passes the bank.
+    /// Keeps this frozen bank's accounts readable after later banks are rooted. Call it before any of those is rooted.
     pub fn pin(&self) -> Pin {
         self.forks.accounts.pin(&self.ancestors)
     }

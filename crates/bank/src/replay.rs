@@ -27,8 +27,8 @@ use {
     workers::{VerifyBatch, Workers},
 };
 
-/// Runs the transactions of one block, with the outcome of running them in order. Dropping it stops the workers and
-/// waits for them, which must happen before the bank's slot is purged.
+/// The parallel replay of one block's transactions, with the same result as running them in order. Dropping it stops
+/// and joins the workers, which must happen before the bank's slot is purged.
 #[doc(alias = "BankWithScheduler")]
 pub struct BlockExecution {
     bank: Arc<Bank>,
@@ -42,7 +42,7 @@ impl BlockExecution {
         Self::with_verifier(bank, |batch| are_signed(batch.iter()))
     }
 
-    /// Takes the batch signature verifier as an argument, so that a test can pass a faulty one.
+    /// Prepares to execute a block with the given signature verifier, so that a test can pass a faulty one.
     fn with_verifier(bank: &Arc<Bank>, verify_batch: VerifyBatch) -> Self {
         Self { bank: bank.clone(), workers: Workers::new(bank, verify_batch), preparing: Duration::ZERO }
     }
@@ -57,9 +57,9 @@ impl BlockExecution {
         self.workers.cost_waiver().get()?.get().cloned()
     }
 
-    /// Starts to execute the next entries and registers their ticks. Returns the newly finished transactions in block
-    /// order, and waits for the rest only at the last tick or to find the first error. Signatures are verified in
-    /// parallel with execution, so after an error the bank may hold writes of unsigned transactions.
+    /// Starts executing the block's next entries and registers their ticks. Returns the newly finished transactions in
+    /// block order. It waits for all transactions only at the block's last tick or after a failure. Signatures are
+    /// verified in parallel with execution, so after an error the bank may hold writes of badly signed transactions.
     pub fn feed(&mut self, entries: Vec<Entry>, verify: VerifyMode) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let ticks: Vec<Hash> = entries.iter().filter(|entry| entry.is_tick()).map(|entry| entry.hash).collect();
         let began = Instant::now();
@@ -121,7 +121,7 @@ impl Bank {
         Ok((txs, signed))
     }
 
-    /// Prepares a transaction for replay. Its format is checked first, because its untrusted message is reserialized.
+    /// Sanitizes a transaction for replay. Its size and format are checked before its message is serialized to hash it.
     fn open(&self, tx: VersionedTransaction) -> Result<(PreparedTx, SignedMessage), DeadBlock> {
         let dead = DeadBlock::caused_by(&tx);
         let signed = checked_size_within(&tx, v1_bytes_max(&self.features))
@@ -146,5 +146,5 @@ fn check_duplicates(txs: &[PreparedTx], counts: &[usize]) -> Result<(), DeadBloc
     Ok(())
 }
 
-/// The fewest transactions per thread for parallel preparation. Fewer are done sooner without the busy thread pool.
+/// The fewest transactions per thread when replay sanitizes in parallel. Fewer are not worth waiting for a pool thread.
 const OPENED_A_THREAD_MIN: usize = 8 * VERIFY_BATCH_SIZE;

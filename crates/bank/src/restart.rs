@@ -1,4 +1,4 @@
-//! Builds the block in which the operators change accounts for a restart of the cluster.
+//! Builds the extra block that applies the account changes of a cluster restart, such as deactivating a feature.
 
 use {
     crate::Bank,
@@ -41,8 +41,9 @@ impl RestartChanges {
 }
 
 impl Bank {
-    /// Returns a frozen, tick-only child of `parent` with a cluster restart's account changes and hard forks. Its hash
-    /// matches agave's ledger tool. Its features are still the parent's, so it is only good for a snapshot.
+    /// Returns a frozen child of `parent` with only ticks and a cluster restart's account changes and hard forks. Its
+    /// hash matches that of agave's ledger tool. Use it only to write a snapshot, because its feature set is still the
+    /// parent's even if the restart deactivates a feature.
     pub fn restart_child(
         parent: &Arc<Bank>,
         changes: &RestartChanges,
@@ -80,8 +81,8 @@ impl Bank {
         Ok(bank)
     }
 
-    /// Returns the stake accounts that are delegated to these vote accounts. Published lists also name vote accounts
-    /// without stake, which agave's tool accepts.
+    /// Returns the stake accounts that are delegated to these vote accounts. One without stake only causes a warning,
+    /// because the destake lists published for cluster restarts contain such accounts, and agave accepts them.
     fn stake_accounts_of(&self, vote_accounts: &[Pubkey]) -> Vec<(Pubkey, AccountSharedData)> {
         if vote_accounts.is_empty() {
             return Vec::new();

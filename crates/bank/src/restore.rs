@@ -116,7 +116,7 @@ impl Bank {
         Self::assemble(genesis, restored, accounts, |bank, stated| bank.check_all(stated, totals))
     }
 
-    /// Works like `restore`, but accepts an unsupported chain. No block may be built on such a bank.
+    /// Restores a snapshot's bank for reading only, even if it uses unsupported features. No block may be built on it.
     pub fn restore_to_read(
         genesis: &Genesis,
         restored: RestoredBank,
@@ -233,7 +233,7 @@ impl Bank {
     }
 }
 
-/// The parts of a bank under construction that are still to be checked or moved in.
+/// A bank that is being restored, with the snapshot's bank hash, leader and other values that it must still match.
 struct RestoredState {
     hash: Hash,
     leader: Pubkey,

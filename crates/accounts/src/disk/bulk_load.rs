@@ -1,8 +1,8 @@
-//! Loads the accounts of a snapshot on all cores, into an empty store or on top of an older state.
+//! Loads a snapshot's accounts on all cores, into an empty accounts store or on top of existing accounts.
 //!
-//! Each worker takes whole chunks, adds their accounts to its lattice hash, and writes them to a segment of its own. It
-//! looks nothing up. Afterwards each shard of the index sorts its new entries and reads only the keys that occur twice.
-//! The new segments do not continue the log, so nothing of a load counts until `install` writes a checkpoint.
+//! Each thread hashes chunks of accounts and writes them to its own segment of the accounts log, without index lookups.
+//! Each index shard then sorts its new entries, and reads only duplicate accounts to find the newest. Crash recovery
+//! ignores the new segments, so the load takes effect only when `install` writes an index checkpoint.
 
 use {
     super::{
@@ -35,7 +35,8 @@ pub(super) struct IncrementBase {
 
 struct Worker {
     totals: TotalsChange,
-    /// The new accounts index entries by shard. A deletion is listed twice, so that duplicate resolution reads it.
+    /// The new accounts index entries by shard. A deleted account is listed twice, because `index_shard` reads the
+    /// records of duplicates only, and must see each deletion.
     entries: Vec<Vec<Entry>>,
     /// For each chunk of snapshot accounts, the log location of its first record and its number in the snapshot.
     chunks: Vec<(Location, usize)>,
@@ -49,13 +50,13 @@ struct KeyVersion {
     location: Location,
     header: Header,
     data: Vec<u8>,
-    /// The sort key among an account's versions, of which the highest is kept. It is `None` if stored before the load.
+    /// The sort key that finds an account's newest version. It is `None` for a version from before the snapshot load.
     rank: Option<(Slot, usize, Location)>,
 }
 
 impl DiskStore {
-    /// Prepares `fill` to apply an incremental snapshot whose base slot is at most the stored root. `lattice` and
-    /// `lamports` are the root's totals. Until `install`, the next `open` still finds the old accounts.
+    /// Prepares to load an incremental snapshot whose `base` slot is at most the stored root. `lattice` and `lamports`
+    /// are that root's lattice hash and capitalization. Until `install`, a restart finds the old accounts.
     pub fn begin_increment(mut self, base: Slot, lattice: LtHash, lamports: u64) -> Result<Self, StoreError> {
         self.sync_log()?;
         self.commit_file.take();
@@ -165,8 +166,8 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Puts the newest version of each loaded account into an index shard. Returns the change of the lattice hash and
-    /// other totals that cancels the older versions, and the keys whose newest version is a deletion.
+    /// Indexes the newest version of each snapshot account in one shard. Returns the deleted addresses, and the
+    /// correction that takes the older versions out of the lattice hash, capitalization and account count.
     fn index_shard(
         &self,
         shard: usize,
@@ -244,7 +245,7 @@ impl DiskStore {
         self.secondary.moved(self.index.hashed(&header.key), tags, Tags::default());
     }
 
-    /// Reads an account version, or returns `None` for a metadata record. `order` ranks the newly loaded versions.
+    /// Reads one version of a duplicate account (`None` for metadata). `order` maps log locations to snapshot order.
     fn read_contender(
         &self,
         location: Location,
@@ -309,13 +310,13 @@ impl DiskStore {
         Ok(writer.tail.number)
     }
 
-    /// Returns the log segment size for a snapshot load. Most of its accounts never change, so large files suit them.
+    /// Returns the log segment size for a snapshot load. It is large, because most loaded accounts never change.
     fn loaded_segment_bytes(&self) -> u64 {
         self.segment_bytes(&self.writer().usage).max((16 * self.segment_bytes_min).min(super::SEGMENT_BYTES_MAX))
     }
 }
 
-/// The bytes after which a snapshot load starts writeback to disk, however small the snapshot's files are.
+/// The number of account bytes that a snapshot load writes between two requests for writeback to disk.
 const WRITEBACK_BYTES: u64 = 8 << 20;
-/// The bytes of a log segment that a snapshot load leaves in the page cache. Most accounts are never read again.
+/// The most recently written bytes that a snapshot load keeps in the page cache. Few accounts are read again.
 const CACHED_BYTES: u64 = 32 << 20;

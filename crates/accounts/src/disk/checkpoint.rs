@@ -41,7 +41,7 @@ pub(super) struct SegmentState {
 }
 
 impl DiskStore {
-    /// Returns whether an index checkpoint would save several times its size in disk space or startup log replay.
+    /// Returns whether an index checkpoint is due: it would free enough disk space, or shorten a restart enough.
     pub(super) fn is_checkpoint_due(&self) -> bool {
         let writer = self.writer();
         let freed = writer.retired.len() as u64 * self.segment_bytes(&writer.usage) + writer.merged_bytes;
@@ -49,7 +49,7 @@ impl DiskStore {
             || writer.since_checkpoint.max(freed) > (16 * writer.checkpoint_bytes).max(4 * self.segment_bytes_min)
     }
 
-    /// Writes a checkpoint, and removes the segments and index files that it makes unnecessary.
+    /// Writes an accounts index checkpoint, and deletes the log segments and index files that it no longer needs.
     pub(super) fn write_checkpoint(&self) -> Result<(), StoreError> {
         self.ensure_writable()?;
         let _no_merge_meanwhile = self.maintenance.lock().expect(NO_PANIC);
@@ -146,7 +146,7 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Serializes the index by owner program during commits. At startup, log replay corrects keys changed meanwhile.
+    /// Serializes the index of accounts by program. Commits may race with this, because a restart replays them.
     fn write_owners(&self, out: &mut impl Write) -> io::Result<()> {
         let named = match self.owners.known() {
             OwnerFilter::Only(owners) => owners,
@@ -191,8 +191,8 @@ impl DiskStore {
         Ok(end)
     }
 
-    /// Ends the use of the store after a failed sync, and cuts the log at its last sync. Linux may have dropped the
-    /// later pages, and would report the next sync as a success, even to the next process.
+    /// Marks the accounts store unusable after a failed fsync, and truncates its log to the last synced position. Linux
+    /// may have lost the later writes, yet would report the next fsync as a success, even after a restart.
     fn drop_unsynced(&self, synced: LogEnd) {
         let _the_first_counts = self.broken.set(StoreError::Unusable(SYNC_FAILED));
         let _no_write_meanwhile = self.writer();

@@ -1,10 +1,9 @@
-//! Runs the store's background work: compaction of the log, merges of the index, and checkpoints.
+//! Runs the accounts store's background work: log compaction, index merges and index checkpoints.
 //!
-//! Compaction waits until the log has a certain share of garbage, so that accounts that change often have died by
-//! then. It copies the survivors to a cold segment, where no fresh record lies beside them, so an account that rests is
-//! copied once. The cold segment lies before the checkpoint's position, and no start replays it. The next checkpoint
-//! therefore commits the move, and only then is the old segment removed. Large accounts have no segments of their own,
-//! because a batch lies in one segment.
+//! Compaction waits until enough of the log is garbage, so that the records of busy accounts are obsolete by then. It
+//! copies the live records to a separate "cold" segment, so that an idle account is copied only once. Crash recovery
+//! does not replay cold segments, so the source segment is deleted only after the next checkpoint has saved the new
+//! locations. Large accounts share segments with small ones, because a batch cannot span segments.
 
 use {
     super::{
@@ -23,7 +22,7 @@ struct LiveRecord {
 }
 
 impl DiskStore {
-    /// Syncs the accounts log first, in case the disk is full. Then runs due compactions, merges and checkpoints.
+    /// Syncs the accounts log, and only then runs due compactions, merges and checkpoints, which a full disk can fail.
     pub(super) fn sync_and_compact(&self) -> Result<(), StoreError> {
         self.sync_log()?;
         {
@@ -53,7 +52,7 @@ impl DiskStore {
         self.index.changes(shard) > (self.index.shard_len(shard) / ENTRIES_PER_CHANGE).max(self.merge_changes_min)
     }
 
-    /// Writes a new file for a shard of the index. The caller holds `maintenance`, or is the store's only user.
+    /// Merges an index shard's in-memory changes into a new file. Hold `maintenance` if the store is shared.
     pub(super) fn merge(&self, shard: usize) -> Result<(), StoreError> {
         self.index.merge(shard, |entries| self.folders.write_shard_file(self.index.seed(), shard, entries))?;
         let bytes = 8 * self.index.shard_len(shard) as u64;
@@ -62,7 +61,7 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Returns a log segment to compact: one with no live records or, if the log has excess garbage, under half live.
+    /// Picks a log segment to compact. It must be all garbage, or mostly garbage while the log has too much of it.
     fn due_for_compaction(&self) -> Option<Arc<Segment>> {
         let writer = self.writer();
         let (segment, usage) = self.most_wasteful(&writer)?;
@@ -137,7 +136,8 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Returns the log segment that compaction copies into. A new one is placed before a checkpoint's log position.
+    /// Returns the log segment that compaction copies live accounts into. After creating a new one, writes an index
+    /// checkpoint so that crash recovery does not replay the segment.
     fn cold_segment(&self) -> Result<Arc<Segment>, StoreError> {
         let mut writer = self.writer();
         let has_room = |cold: &Arc<Segment>| writer.usage[&cold.number].total < self.segment_bytes(&writer.usage);
@@ -159,7 +159,8 @@ const LIVE_BYTES_PER_GARBAGE: u64 = 8;
 const GARBAGE_SEGMENTS: u64 = 2;
 /// The bytes that compaction moves in one step, which takes a few milliseconds.
 const PIECE_BYTES: u64 = 1 << 20;
-/// An index shard's file is rewritten at one buffered change per this many entries (0.2 bytes of RAM per account).
+/// An index shard's file is rewritten when its in-memory changes exceed its entry count divided by this number. That
+/// limits the changes to 0.2 bytes of RAM per account.
 const ENTRIES_PER_CHANGE: usize = 128;
-/// The most index shards merged in one pass. All shards fill at the same rate, so this spreads out their merges.
+/// The most index shard files that one maintenance pass rewrites, because all shards become due together.
 const MERGES_AT_ONCE: usize = 64;

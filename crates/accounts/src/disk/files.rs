@@ -1,4 +1,4 @@
-//! File operations that the log, the index and the secondary indexes share.
+//! File operations that the accounts log, the accounts index and the secondary indexes share.
 
 use {
     super::StoreError,
@@ -20,8 +20,8 @@ pub(super) fn numbered_files<N: FromStr + Ord>(folder: &Path, extension: &str) -
     Ok(numbers)
 }
 
-/// Asks the kernel to start writing these bytes to the disk, so that a later sync has little left to wait for. The
-/// pages stay in the page cache, because this advice drops only clean ones.
+/// Asks the kernel to start writing a range of `file` to disk, so that a later fsync has little left to wait for. It
+/// uses `POSIX_FADV_DONTNEED`, which evicts only clean pages, so newly written pages stay cached.
 pub(super) fn start_writeback(file: &File, range: Range<u64>) {
     let _only_a_hint = fadvise(file, range.start, NonZeroU64::new(range.end - range.start), Advice::DontNeed);
 }

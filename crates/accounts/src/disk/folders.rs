@@ -46,7 +46,7 @@ impl Folders {
         Ok(Self { paths, _locks: locks, access: Access::ReadWrite, last_shard_file: AtomicU64::new(last_shard_file) })
     }
 
-    /// Locks the main accounts folder for reading, and finds the other folders from the list file in it.
+    /// Locks the main accounts folder for reading, and reads the other folders' paths from a file in it.
     pub(super) fn lock_shared(main: &Path) -> Result<Self, StoreError> {
         let lock = FolderLock::acquire_shared(main)?;
         let list = read_list(main)?;
@@ -109,7 +109,8 @@ impl Folders {
         Ok(found)
     }
 
-    /// Deletes unused log segments, newest first, so that after a crash the oldest still shows the others' origin.
+    /// Deletes unused segments of the accounts log. The oldest goes last, because after a crash its first record tells
+    /// recovery that the remaining ones are not part of the log.
     pub(super) fn remove_segments_unless(&self, is_used: impl Fn(u32) -> bool) -> Result<(), StoreError> {
         let mut unused = self.list_segments()?.into_iter().rev().filter(|(number, _)| !is_used(*number));
         unused.try_for_each(|(number, folder)| Segment::remove(folder, number))
@@ -147,7 +148,7 @@ impl Folders {
     }
 }
 
-/// Returns the size of the mapped files of the index in `folder`. It needs no lock, and counts what it can read.
+/// Returns the size of the accounts index files in `folder`, without locking it. Unreadable files are skipped.
 pub fn index_bytes(folder: &Path) -> u64 {
     let numbers = numbered_files(folder, ShardFile::EXTENSION).unwrap_or_default();
     numbers

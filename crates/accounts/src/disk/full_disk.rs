@@ -1,7 +1,7 @@
-//! Frees the store's own garbage when its disk is full.
+//! Compacts the accounts log to free space when its disk is full.
 //!
-//! Compaction and a checkpoint need room before they free any. Each folder therefore has a reserve file, which is
-//! given up for that work only.
+//! Compaction and index checkpoints must write before they can delete. Each accounts folder therefore has a placeholder
+//! file that reserves disk space, and that space is released only for them.
 
 use {
     super::{DiskStore, NO_PANIC, StoreError},
@@ -69,5 +69,5 @@ impl DiskStore {
 }
 
 pub(super) const RESERVE_FILE: &str = "reserve";
-/// The fewest garbage bytes that are worth compacting, because less frees no disk block.
+/// The fewest obsolete bytes for which a log segment is compacted, because fewer would free no disk block.
 const GARBAGE_BYTES_MIN: u64 = 4_096;

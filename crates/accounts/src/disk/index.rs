@@ -34,7 +34,7 @@ pub(super) type Seed = [u64; 2];
 struct Shard {
     file: Option<Arc<ShardFile>>,
     added: HashTable<Entry>,
-    /// The locations in `file` whose records have since been replaced or deleted.
+    /// The entries of the shard's index file that are obsolete, because their accounts have moved or been deleted.
     removed: HashSet<Location, RandomState>,
 }
 
@@ -111,7 +111,7 @@ impl Index {
         Ok(())
     }
 
-    /// Moves a key from its indexed log location `old` to `new`. `then` runs before other threads see the change.
+    /// Changes an account's indexed location from `old` to `new`. `then` runs before other threads see the change.
     pub(super) fn replace(&self, key: KeyHash, old: Option<Location>, new: Option<Location>, then: impl FnOnce()) {
         let mut shard = self.write(key.shard);
         if let Some(location) = old {
@@ -161,8 +161,8 @@ impl Index {
         self.replace_many(shard, &[], &added);
     }
 
-    /// Moves a shard's changes into a new file, which `write` makes from the sorted entries. Reads and commits go on
-    /// meanwhile, but only one merge of a shard may run at a time. After an error the shard is unchanged.
+    /// Merges an index shard's in-memory changes into a new file, which `write` makes from the sorted entries. Reads
+    /// and commits may run meanwhile, but no other merge of this shard. After an error the shard is unchanged.
     pub(super) fn merge(
         &self,
         number: usize,
@@ -223,7 +223,7 @@ impl Shard {
     }
 }
 
-/// The log locations that may hold a key's record. The first one needs no allocation.
+/// The accounts log locations whose hash matches an address. There is nearly always one, so the first is inline.
 #[derive(Default)]
 pub(super) struct Candidates {
     first: Option<Location>,
@@ -252,5 +252,5 @@ fn spread(tag: u32) -> u64 {
     u64::from(tag).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
-/// The number of shards. With this many, readers rarely wait for the writer, and a merge on mainnet writes 10 MB.
+/// The number of accounts index shards. With 1,024, lock contention is rare and a mainnet shard's file has 10 MB.
 pub(super) const SHARDS: usize = 1_024;

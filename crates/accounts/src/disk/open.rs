@@ -1,4 +1,4 @@
-//! Opens a store from its index checkpoint and the log after it, creates a new store, or replaces one store by another.
+//! Opens, creates or replaces an accounts store. Opening loads the index checkpoint and replays the later log records.
 
 use {
     super::{
@@ -24,8 +24,8 @@ use {
 };
 
 impl DiskStore {
-    /// Opens the store in `folder`, or creates one. It removes what a crash left uncommitted, and migrates an index of
-    /// the first format. If it finds damage, it returns an error and leaves the store's files as they are.
+    /// Opens or creates the accounts store in `folder`. It removes what a crash left uncommitted, and upgrades an index
+    /// of format version 1. If it finds damage, it returns an error and changes no file.
     pub fn open(folder: &Path, options: &StoreOptions, progress: &mut dyn FnMut(Progress)) -> Result<Self, StoreError> {
         let folders = Folders::lock(folder, &options.other_folders)?;
         let Some(checkpoint) = read_checkpoint(folder, progress)? else {
@@ -57,18 +57,18 @@ impl DiskStore {
         checkpoint.map(|checkpoint| Self::from_checkpoint(folders, checkpoint, options, progress)).transpose()
     }
 
-    /// Creates an empty store for a tool, on the disk of `folder`. Its files have no names, so their space is freed
-    /// however the process ends.
+    /// Creates a temporary accounts store for a ledger tool, on the disk of `folder`. Its files are unlinked, so their
+    /// space is freed even if the process is killed.
     pub fn scratch(folder: &Path, options: &StoreOptions) -> Result<Self, StoreError> {
         Self::create(Folders::scratch(folder), 0, options)
     }
 
-    /// Returns how many bytes followed the accounts log's last complete batch when it was opened.
+    /// Returns how many bytes of an interrupted write were found at the end of the accounts log at startup.
     pub fn uncommitted_bytes(&self) -> u64 {
         self.uncommitted_bytes
     }
 
-    /// Returns an empty store in the same folders. Until `install`, the next `open` still finds the old one.
+    /// Returns an empty accounts store to replace this one. Until `install`, a restart still finds the old accounts.
     pub fn begin_replacement(self, options: &StoreOptions) -> Result<Self, StoreError> {
         self.ensure_writable()?;
         let first = self.writer().tail.number + 1;
@@ -140,7 +140,7 @@ impl DiskStore {
         Ok(store)
     }
 
-    /// Converts a version 1 accounts index into shard files. The old checkpoint stays valid until the last step.
+    /// Converts a version 1 accounts index into shard files. After a crash midway, the old index is still valid.
     fn migrate(&self) -> Result<(), StoreError> {
         tracing::info!(folder = %self.folders.main().display(), "converting the accounts index to mapped files");
         (0..SHARDS)
@@ -150,7 +150,7 @@ impl DiskStore {
         self.write_checkpoint()
     }
 
-    /// Cuts the log behind its last complete batch, and removes the files that are not part of the store.
+    /// Truncates the accounts log after its last complete batch, and deletes the files that the store does not use.
     fn remove_uncommitted(&self) -> Result<(), StoreError> {
         if self.uncommitted_bytes > 0 {
             let (folder, bytes) = (self.folders.main().display(), self.uncommitted_bytes);

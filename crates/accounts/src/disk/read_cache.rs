@@ -148,7 +148,7 @@ thread_local! {
 }
 
 const ENTRY_OVERHEAD_BYTES: u64 = 256;
-/// The smallest read cache shard. It fits 25 accounts of the largest size, so that those spread evenly enough.
+/// The least size of a read cache shard. It fits 25 accounts of 10 MiB, so an uneven spread of them evicts few.
 const SHARD_BYTES_MIN: u64 = 256 << 20;
 const SHARDS_MAX: u64 = 64;
 const SHARD_ACCOUNTS_AT_FIRST: usize = 1_024;
@@ -157,7 +157,7 @@ const SHARD_ACCOUNTS_AT_FIRST: usize = 1_024;
 mod tests {
     use super::*;
 
-    /// On mainnet, the blocks of a few seconds name about 180 accounts of 1 to 10 MiB.
+    /// The default read cache holds 180 accounts of 1 to 10 MiB, about as many as mainnet uses within seconds.
     #[test]
     fn the_default_cache_keeps_the_large_accounts_that_blocks_name() {
         let sizes: Vec<_> = (1..=10).map(|mib| AccountSharedData::new(1, mib << 20, &Pubkey::default())).collect();

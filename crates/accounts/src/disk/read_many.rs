@@ -1,6 +1,6 @@
-//! Reads many accounts at once, in the order in which they lie in the log.
+//! Reads many accounts at once, in the order of their positions in the accounts log.
 //!
-//! Accounts that were written together, as an epoch's rewards write the stake accounts, then share one read.
+//! Accounts that were written together, such as stake accounts during epoch rewards, then need only one disk read.
 
 use {
     super::{
@@ -72,7 +72,7 @@ fn are_neighbours(first: Location, second: Location) -> bool {
     first.segment == second.segment && second.at_bytes() - first.at_bytes() <= GAP_BYTES_MAX
 }
 
-/// Returns the byte range of one read that covers these neighbouring log records. A large last one may exceed it.
+/// Returns the byte range to read for a group of nearby account records. It may cover only part of the last one.
 fn bytes_of(run: &[ReadRequest]) -> Range<u64> {
     run[0].0.at_bytes()..run[run.len() - 1].0.at_bytes() + FIRST_READ_BYTES as u64
 }
@@ -86,5 +86,5 @@ fn whole_record(bytes: &[u8]) -> Option<(Header, &[u8])> {
 }
 
 const RECORDS_PER_TASK: usize = 1_024;
-/// The largest gap between records that share one read. Copying an unneeded page costs less than a system call.
+/// The largest gap between two accounts that one disk read spans, as copying a page is cheaper than a system call.
 const GAP_BYTES_MAX: u64 = 4_096;

@@ -22,7 +22,7 @@ pub(super) enum Kind {
     /// A named value that is stored beside the accounts, such as the root bank's fields.
     Note,
     NoteDeletion,
-    /// The end of a batch, with its record count in `lamports`. Recovery discards a batch that lacks this record.
+    /// The record that ends a batch, without which recovery discards the batch. Its `lamports` is the record count.
     Commit,
 }
 
@@ -101,8 +101,8 @@ impl Header {
         Self { slot, lamports: records as u64, ..Self::bare(Kind::Commit) }
     }
 
-    /// Returns the first record of a segment: an empty commit that holds the previous segment's length. It lets
-    /// recovery detect that a power cut truncated or lost that segment.
+    /// Returns the header of a log segment's first record, which stores the previous segment's length. With that
+    /// length, recovery can detect that a power cut truncated or lost the previous segment.
     pub(super) fn begin(end_before: u64) -> Self {
         Self { rent_epoch: end_before, ..Self::bare(Kind::Commit) }
     }

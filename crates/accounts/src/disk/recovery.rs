@@ -1,7 +1,7 @@
-//! Replays the log that was written after the index checkpoint, and decides whether an early end is damage.
+//! Replays the accounts log from the last index checkpoint at startup, and tells corruption from interrupted writes.
 //!
-//! The commit file says how far the log must reach. An end before that position is damage. What lies behind the last
-//! complete batch after that position was never committed. Nothing in this file writes to the disk.
+//! The commit file records how far the log was committed, so a log that ends earlier is corrupt. An incomplete batch
+//! after that position is only a write that a crash interrupted. This module never writes to disk.
 
 use {
     super::{
@@ -16,7 +16,7 @@ use {
 
 /// The part of the accounts log that follows its last complete batch.
 pub(super) struct Remainder {
-    /// The last segment of the accounts log that is linked to its predecessor without a gap.
+    /// The last accounts log segment that recovery replayed.
     tail: Arc<Segment>,
     /// The offset in the last log segment at which the last complete batch of accounts ends.
     end: u64,
@@ -147,7 +147,7 @@ impl Remainder {
     }
 }
 
-/// Returns whether the segment was created when the log ended at `end`.
+/// Returns whether `segment` directly follows the position `end` in the accounts log, with nothing lost between.
 fn continues(segment: &Segment, end: LogEnd) -> Result<bool, StoreError> {
     Ok(segment.number == end.segment + 1 && first_record(segment)?.is_ok_and(|header| header.begins_after(end.at)))
 }
@@ -162,7 +162,7 @@ fn first_record(segment: &Segment) -> Result<Result<Header, Damage>, StoreError>
     Ok(first.ok_or(walked.damage.unwrap_or(Damage::Short)))
 }
 
-/// Returns whether a valid commit record begins at any multiple of 8 in the range.
+/// Returns whether `range` of a log segment contains a valid end-of-batch record at any 8-byte-aligned offset.
 fn has_commit_record(segment: &Segment, range: Range<u64>) -> Result<bool, StoreError> {
     let is_commit = |bytes: &[u8; HEAD_BYTES]| {
         Header::parse(bytes).is_ok_and(|header| header.kind == Kind::Commit && header.check(bytes, &[]).is_ok())

@@ -1,11 +1,11 @@
-//! Keeps the secondary indexes on disk, in sorted runs that never change and a small table of changes in memory.
+//! Keeps the secondary account indexes in immutable sorted files ("runs"), with the latest changes in memory.
 //!
-//! An entry says that an account has joined (+1) or left (-1) a program, a wallet or a mint. The account is listed if
-//! its entries add up to more than zero. Runs can therefore be merged in any order, and two addresses with the same
-//! hash cannot hide each other. A reader loads and checks each candidate, so a collision does no harm.
+//! An entry records that an account was added to (+1) or removed from (-1) a program, a wallet or a mint. The account
+//! is listed if its entries sum to more than zero, so files can be merged in any order, and two addresses with the same
+//! hash cannot hide each other. A query loads and checks each listed account, so hash collisions are harmless.
 //!
-//! An index is only a faster way to the accounts. While it is missing or damaged, scans read all accounts, and a
-//! background thread builds it again.
+//! The indexes only speed up queries. While one is missing or damaged, queries scan all accounts, and a background
+//! thread rebuilds it.
 
 mod maintenance;
 mod run;
@@ -57,7 +57,7 @@ struct State {
 pub(super) type Tags = [Option<u64>; 3];
 
 impl SecondaryIndex {
-    /// Creates empty indexes, which are complete only for a store without accounts.
+    /// Creates empty secondary indexes. Unless the accounts store is empty too, they must be built before use.
     pub(super) fn new(wanted: AccountIndex, seed: Seed, is_store_empty: bool) -> Self {
         let state = State { is_complete: is_store_empty || wanted.by.is_empty(), ..State::default() };
         Self { wanted, seed, state: RwLock::new(state), upkeep: Mutex::default() }
@@ -89,7 +89,7 @@ impl SecondaryIndex {
         self.read().needs_checkpoint
     }
 
-    /// Returns the hashes of the addresses that may match, or `None` if no index narrows them to `count_max`.
+    /// Returns the address hashes that may match `selection`, or `None` if it is not indexed or exceeds `count_max`.
     fn find(&self, selection: &Selection, count_max: usize) -> Option<impl Iterator<Item = KeyHash> + use<>> {
         let tags = selection.keys().filter(|key| self.wanted.covers(key)).map(|key| self.tag(&key));
         let mut fewest: Option<(usize, run::MergeIter)> = None;
@@ -190,7 +190,7 @@ impl DiskStore {
     }
 }
 
-/// A number of candidate accounts that is always fast enough to load one by one.
+/// The number of matches up to which a secondary index is always used, because so few accounts load quickly.
 const FEW_ENTRIES: usize = 1_000;
-/// A full scan is faster than an index that selects more than one account in this many.
+/// The ratio of all accounts to a query's index matches below which a full scan is faster than the index.
 const ACCOUNTS_PER_CANDIDATE: usize = 20;

@@ -59,7 +59,6 @@ impl Segment {
         Ok(Self { number, path, file, newest_slot: AtomicU64::new(newest) })
     }
 
-    /// Returns the numbers of the segments in a folder, in ascending order.
     pub(super) fn list(folder: &Path) -> Result<Vec<u32>, StoreError> {
         numbered_files(folder, EXTENSION)
     }
@@ -160,7 +159,7 @@ impl Segment {
         Ok(wanted(&header).then_some((header, data)))
     }
 
-    /// Fills `buffer` as far as the file reaches, and returns how far that is.
+    /// Reads from offset `at` until `buffer` is full or the file ends, and returns the number of bytes read.
     pub(super) fn read_up_to(&self, buffer: &mut [u8], at: u64) -> Result<usize, StoreError> {
         let mut filled = 0;
         while filled < buffer.len() {
@@ -257,7 +256,8 @@ impl Read for OffsetReader<'_> {
 }
 
 const EXTENSION: &str = "log";
-/// The scan size from which pages are not cached. Only stores of 32 GiB or more reach it; smaller ones may fit in RAM.
+/// The size from which a segment scan drops its pages from the page cache. Only accounts stores of 32 GiB or more have
+/// such segments, so a smaller store, which may fit in RAM, stays cached.
 const UNCACHED_BYTES_MIN: u64 = 512 << 20;
 const WALK_BUFFER_BYTES: usize = 1 << 20;
 pub(super) const FIRST_READ_BYTES: usize = 512;

@@ -1,4 +1,4 @@
-//! Tests the disk store against a model, with random writes, restarts, compactions and crashes during writes.
+//! Compares the on-disk accounts store with an in-memory one, under random writes, restarts, compactions and crashes.
 
 mod bulk_load;
 mod crashes;
@@ -150,7 +150,7 @@ fn a_store_is_what_was_committed_through_restarts_and_compactions() {
     }
 }
 
-/// After a crash at any byte of the log, the store holds the state after some batch, and no synced batch is lost.
+/// Wherever a crash truncates the accounts log, recovery keeps only whole batches, including every synced one.
 #[test]
 fn a_log_cut_off_anywhere_ends_with_a_whole_batch() {
     for seed in 0..8 {
@@ -281,7 +281,7 @@ fn a_walk_that_waits_remembers_each_account_once() {
     assert_eq!(seen, 7, "it was told to stop");
 }
 
-/// One thread commits roots while another compacts and writes checkpoints, as in a node.
+/// Accounts that are committed while another thread compacts and writes checkpoints are all there after a restart.
 #[test]
 fn what_is_tended_meanwhile_is_the_same_after_a_restart() {
     for seed in 0..2 {

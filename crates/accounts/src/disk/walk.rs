@@ -1,7 +1,7 @@
-//! Reads all accounts as they were at one moment, while later roots are committed.
+//! Scans all accounts as they were at one moment, without blocking the commits of later roots.
 //!
-//! The log is read segment by segment, and a record counts if the index named it at that moment. The place of a record
-//! that is replaced meanwhile is remembered until the walk has passed it. Nothing waits for a walk.
+//! The scan reads the accounts log in order, and visits the records that were current at that moment. If a commit
+//! replaces a record that the scan has not reached, its location is saved so that the scan still visits it.
 
 use {
     super::{
@@ -23,15 +23,15 @@ use {
 
 pub(super) struct LogView {
     index: Arc<Index>,
-    /// The accounts log's segments, each with its length at the moment that the scan shows.
+    /// The accounts log's segments, each with its length when this point-in-time view was created.
     segments: Vec<(Arc<Segment>, u64)>,
     replaced: Arc<ReplacedRecords>,
     len: usize,
 }
 
-/// The records that were replaced after a scan's view was taken, and that the scan must still visit.
+/// The account versions that commits have replaced during a point-in-time scan, and that it must still visit.
 pub(super) struct ReplacedRecords {
-    /// The segment and offset at which the log ended when the view was taken. The scan ignores later records.
+    /// The segment and offset at which the accounts log ended when the scan began. The scan ignores later records.
     end: (u32, u64),
     ahead: Mutex<WalkState>,
 }
@@ -124,7 +124,7 @@ impl LogView {
         Ok(flow)
     }
 
-    /// Returns the address in a damaged record, if its header is readable and the index confirms it.
+    /// Returns which account a damaged log record holds, if its header is readable and the accounts index agrees.
     fn account_at(&self, segment: &Segment, at: u64) -> Option<Pubkey> {
         let location = Location::new(segment.number, at);
         let header = segment.header(location).ok()?;

@@ -143,7 +143,7 @@ impl DiskStore {
     }
 }
 
-/// Writes a batch from `at` on, in pieces, so that a flush needs no second copy of its accounts.
+/// Writes a batch of accounts to `segment` at offset `at`, through a small buffer to avoid copying the whole batch.
 fn append<'a>(
     segment: &Segment,
     mut at: u64,
@@ -171,7 +171,7 @@ fn append<'a>(
 const PIECE_BYTES: usize = 4 << 20;
 
 impl Writer {
-    /// Counts a record of `bytes` as garbage. This must come before the index drops it.
+    /// Counts a replaced account record as garbage. Call it before the index update, so running scans keep the record.
     pub(super) fn forget(&mut self, old: Location, bytes: u64) {
         if let Some(usage) = self.usage.get_mut(&old.segment) {
             usage.live = usage.live.saturating_sub(bytes);

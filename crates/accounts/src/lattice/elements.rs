@@ -1,7 +1,7 @@
-//! Remembers the lattice hashes of recently written accounts, so that a change costs one hash instead of two.
+//! Caches the lattice hashes of recently written accounts, so that a write need not hash the old version again.
 //!
-//! BLAKE3 is a tree. For a large account the cache also keeps the chaining value of each piece of 16 KiB, and the next
-//! version is hashed only where it differs. An entry is found by the address of its data, which it does not keep alive.
+//! For a large account it also keeps the BLAKE3 subtree hash of each 16 KiB, so that only changed parts of the next
+//! version are hashed. An entry recognizes its account version by a weak pointer to the data buffer.
 
 use {
     super::{LtHash, account_element, message_tail},
@@ -99,7 +99,8 @@ impl CachedHash {
         hashed(LtHash::from_output(merge_subtrees_root_xof(&merge(left), &merge(right), Mode::Hash)), pieces)
     }
 
-    /// Returns whether the cached hash is of this version. A weakly referenced buffer never changes: a write moves it.
+    /// Returns whether the cached hash belongs to `account`. Comparing the data pointers is enough, because a write
+    /// moves the data to a new allocation while this entry holds a weak reference to it.
     fn is_of(&self, key: &Pubkey, account: &AccountSharedData) -> bool {
         std::ptr::eq(self.data.as_ptr(), Arc::as_ptr(&account.data_clone()))
             && (self.lamports, self.tail) == (account.lamports(), message_tail(key, account))
@@ -142,11 +143,11 @@ impl Weighter<Pubkey, Arc<CachedHash>> for HeldBytes {
 
 /// The size of the hash cache, which fits all vote accounts and a few seconds of mainnet's writes.
 const BYTES_MAX: u64 = 64 << 20;
-/// The smallest account whose lattice hash is cached. The hash takes 2 KB, so below that it costs more than it saves.
+/// The smallest account whose lattice hash is cached. For a smaller one, the 2 KiB entry is not worth its memory.
 const CACHED_DATA_BYTES_MIN: usize = 2_048;
 const PIECE_BYTES: usize = 16 << 10;
 const LARGE_BYTES_MIN: usize = 2 * PIECE_BYTES;
-/// The fewest pieces of account data per thread. Comparing these 2 MiB takes longer than waking the thread.
+/// The fewest 16 KiB pieces of an account that one thread hashes. Less work is not worth waking a thread for.
 const PIECES_A_THREAD_MIN: usize = 128;
 
 #[cfg(test)]

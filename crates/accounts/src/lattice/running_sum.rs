@@ -1,7 +1,7 @@
-//! Sums what a slot adds to its parent's lattice hash while the block runs, so that little is left for its end.
+//! Updates the accounts lattice hash while a block executes, so that little hashing is left when its bank freezes.
 //!
-//! The thread that first writes a small account in a slot hashes it at once, which covers most accounts of a block. Any
-//! other write only marks the account. Idle threads hash the marked accounts, and `freeze` hashes the rest.
+//! A small account is hashed right at its first write in the slot, which covers most accounts of a block. Large or
+//! rewritten accounts are queued instead. Idle threads hash queued accounts, and the bank's `freeze` hashes the rest.
 
 use {
     super::{
@@ -77,7 +77,8 @@ impl RunningSum {
         Some(key)
     }
 
-    /// Updates the lattice hash to the account version `newest`, read after `take_stale`. It must not overlap `end`.
+    /// Hashes an account from `take_stale` into the slot's lattice hash. `newest` is its value, read after that call.
+    /// This must not run concurrently with `end`.
     pub fn catch_up(&self, key: &Pubkey, newest: AccountSharedData, cache: &ElementCache) {
         let Some(summed) = self.so_far().deferred.get(key).map(|entry| entry.summed.clone()) else { return };
         let mut sum = LtHash::identity();
@@ -131,9 +132,9 @@ fn is_same(before: &AccountSharedData, after: &AccountSharedData) -> bool {
         && before.data() == after.data()
 }
 
-/// The least work that is hashed in parallel. With less, one core finishes before a second one has woken up.
+/// The fewest account bytes that are hashed in parallel. With fewer, one thread finishes before a second wakes up.
 const PARALLEL_BYTES_MIN: usize = 1 << 20;
-/// An upper estimate of the fixed cost of one 2 KiB lattice hash, expressed in bytes of input.
+/// The fixed cost of one account's lattice hash, as the number of data bytes that take at least as long to hash.
 const ELEMENT_BYTES_ESTIMATE: usize = 4_096;
 /// The most accounts that an idle thread checks when it picks one to hash, so that it holds the lock only briefly.
 const CANDIDATES_MAX: usize = 128;

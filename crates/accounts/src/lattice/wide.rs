@@ -93,7 +93,7 @@ fn hash_eight_wide(parts: [&[u8]; 3]) -> LtHash {
     output(&chained, &words(&blocks[last]), length - last * BLOCK_BYTES, flags | CHUNK_END)
 }
 
-/// Returns the block at the root of a message of several chunks, which holds the hashes of its two subtrees.
+/// Returns the input of BLAKE3's root node for a message of over 1 KiB: the hashes of its two subtrees.
 fn root_block(parts: [&[u8]; 3], length: usize) -> [u8; BLOCK_BYTES] {
     let middle = left_subtree_len(length as u64);
     let (mut left, mut right) = (Hasher::new(), Hasher::new());

@@ -1,4 +1,4 @@
-//! Tests the accounts-db across forks and roots, including reads of blocks that the root has passed.
+//! Tests the accounts-db across forks and roots, including reads at blocks that are older than the current root.
 
 use {
     super::*,
@@ -92,7 +92,7 @@ fn owners_are_followed_through_rooting() {
     assert_eq!(sorted(&[9]), [key(2), key(3)]);
 }
 
-/// Compares random fork trees, writes and roots with a model that searches each block's ancestors.
+/// Account loads on random forks and roots agree with a simple model that searches each block's ancestors.
 #[test]
 fn agrees_with_a_walk_over_parents() {
     for seed in 0..50 {

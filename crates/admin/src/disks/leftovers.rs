@@ -1,4 +1,4 @@
-//! Finds the folders that agave has left behind, and that this validator never reads or removes.
+//! Finds the folders left from running agave on this machine. Tandem neither reads nor removes them.
 
 use {
     super::Folders,
@@ -12,7 +12,7 @@ use {
 
 pub const LEFTOVER_REMEDY: &str = "remove it once you no longer need to go back to agave on this machine";
 
-/// A folder of agave that takes up space.
+/// A folder that agave left on this machine, and that only wastes disk space now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leftover {
     pub path: PathBuf,

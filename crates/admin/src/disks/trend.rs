@@ -11,7 +11,7 @@ use {
 
 /// The time for which a disk's usage must be sampled before there is a forecast of when it fills.
 pub const FORECAST_AFTER: Duration = Duration::from_secs(3_600);
-/// How long disk usage samples are kept. Each half of this time spans an interval between two full snapshots.
+/// How long disk usage samples are kept. The forecast compares two halves, which must each include a full snapshot.
 const WINDOW: Duration = Duration::from_secs(2 * 86_400);
 /// The longest forecast until a disk is full. Beyond these ten years, its usage counts as not growing.
 const FORECAST_SECONDS_MAX: u64 = 3_650 * 86_400;
@@ -61,7 +61,7 @@ mod tests {
 
     const HOUR: u64 = 3_600;
 
-    /// Samples a disk every minute for `hours`. `used` gives its usage at each second.
+    /// Returns the disk-full forecast after `hours` of one sample per minute. `used` maps seconds to bytes in use.
     fn watch(size_bytes: u64, hours: u64, used: impl Fn(u64) -> u64) -> DiskUsage {
         let mut trend = Trend::default();
         let mut sample = |second| {

@@ -1,4 +1,4 @@
-//! The checks that each machine makes of itself. They are shared through etcd, so each verdict covers both machines.
+//! The health checks that a machine runs on itself. It publishes the results in etcd for its failover peer to report.
 
 use {
     super::machines::Machine,
@@ -19,7 +19,7 @@ use {
     tandem_types::Epoch,
 };
 
-/// The health data in a machine's status record in etcd, which only health checks and notifications read.
+/// The health check results and notification status that a machine publishes in etcd for its failover peers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct MachineReport {
@@ -32,7 +32,7 @@ pub(super) struct MachineReport {
 /// Whether this machine has the authorized voter keys for the current epoch and the scheduled later ones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum VoterKeys {
-    /// The node has not caught up, or the vote account does not exist.
+    /// The authorized voters are unknown, because the node has not caught up or the vote account does not exist.
     Unknown,
     Held,
     Missing {
@@ -81,7 +81,7 @@ pub(super) fn merge<'a>(mut checks: Vec<Check>, others: impl Iterator<Item = (&'
     checks
 }
 
-/// Warns if another running machine has other settings for new feature gates.
+/// Warns if a running failover peer has different `--feature` or `--allow-unknown-feature` values.
 pub(super) fn compare_feature_settings<'a>(
     seen: &Observation<'_>,
     others: impl Iterator<Item = (&'a String, &'a Machine)>,
@@ -175,5 +175,5 @@ fn check_deliveries(host: &str, deliveries: &[Delivery]) -> Option<Check> {
     (!services.is_empty()).then(|| fine(format!("no message to {} has failed", services.join(", "))))
 }
 
-/// How long the failover peers may be disconnected without a warning. They look up each other's address this often.
+/// How long the failover peers may be disconnected without a warning. Finding a peer's new address takes this long.
 const LINK_MISSING_MAX: Duration = Duration::from_secs(3);

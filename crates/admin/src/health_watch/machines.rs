@@ -21,7 +21,7 @@ pub(super) struct Machine {
     pub record: PresenceRecord,
     /// The health checks that the machine has published, or `None` if its version publishes none.
     pub report: Option<MachineReport>,
-    /// The time at which the machine's presence record last changed, by our monotonic and wall clocks.
+    /// The time at which the machine's status record in etcd last changed, by our monotonic and wall clocks.
     pub heard_at: (MonoTime, UnixMillis),
     /// The time of the first read of etcd that lacked this machine's status record.
     missing_since: Option<MonoTime>,
@@ -31,7 +31,7 @@ pub(super) struct Machine {
     ready_at: MonoTime,
 }
 
-/// The name of a machine that has the same host name and ledger path as this one.
+/// The display name for a failover peer whose own name (host name and ledger path) equals this machine's.
 pub(super) const NAMESAKE: &str = "the other machine";
 
 impl Machines {
@@ -178,5 +178,6 @@ fn parse_problem(text: &str, kind: &str) -> Problem {
     Problem { kind: kind.to_owned(), what: what.to_owned(), remedy: remedy.to_owned(), prevents_duty }
 }
 
-/// How long a machine's etcd record may be missing until it counts as down. A live one renews an expired lease sooner.
+/// How long a machine's status record may be missing from etcd before the machine counts as down. A running machine
+/// whose etcd lease has expired writes the record again within this time.
 const MISSING_MAX: Duration = Duration::from_millis(1_500);

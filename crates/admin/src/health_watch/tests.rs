@@ -79,7 +79,7 @@ impl Pair {
         pair
     }
 
-    /// Simulates `seconds`, asserts that the running machines agree on health, and returns the first 3 checks' levels.
+    /// Simulates `seconds`, and returns the levels of the first three health checks. All machines' health must agree.
     fn run(&mut self, seconds: u64) -> [Level; 3] {
         (0..seconds * 10).for_each(|_| self.step());
         let mut running = self.machines.iter().filter(|machine| machine.is_running);
@@ -122,7 +122,7 @@ impl Pair {
         }
     }
 
-    /// Returns the simulated content of etcd. A machine's status record outlives it by the 3 s of its lease.
+    /// Returns the simulated content of etcd. A stopped machine's status record stays for the 3 s of its lease.
     fn pulse(&self) -> PairActivity {
         let records = self.machines.iter().map(|machine| machine.record.clone());
         let value = OwnerRecord {
@@ -247,7 +247,7 @@ fn a_machine_that_was_cloned_with_its_host_name_is_a_standby() {
 }
 
 impl Pair {
-    /// Returns the level, the unknown flag and the text of the named health check on the voting machine.
+    /// Returns the voting machine's health check `name` as (severity, whether the result is unknown, message).
     fn check(&self, name: &str) -> (Level, bool, &str) {
         let check = self.machines[self.owner].health.checks.iter().find(|check| check.name == name).unwrap();
         (check.level, check.is_unknown, &check.text)

@@ -166,5 +166,5 @@ impl PhaseTimings {
     }
 }
 
-/// The failover term at the end of a rehearsal round, in which the identity is claimed three times.
+/// The final value of the vote store's claim counter in a `failover rehearse` round, which claims the identity 3 times.
 const LAST_TERM: Term = Term(3);

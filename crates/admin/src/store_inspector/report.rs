@@ -25,12 +25,12 @@ pub struct StoreReport {
     pub owner: Option<OwnerRecord>,
     pub last_vote: Option<Slot>,
     pub watermark: Option<Slot>,
-    /// The age of the voting machine's last heartbeat, which depends on both machines' wall clocks.
+    /// The age of the voting machine's last heartbeat. Clock skew between that machine and this one distorts it.
     pub heartbeat_age_ms: Option<u64>,
     pub heartbeat_tip: Option<Slot>,
     pub held: bool,
     pub hold: Option<HoldRecord>,
-    /// The machines that have written a presence record in the last few seconds.
+    /// The status of each failover machine that has reported to etcd in the last few seconds.
     pub machines: Vec<PresenceRecord>,
     /// The machine that has asked to take over the identity from its current owner, if any.
     pub intent_to: Option<String>,
@@ -141,10 +141,10 @@ pub struct HistoryReport {
 pub struct HistoryEntry {
     pub at_unix_ms: u64,
     pub host: String,
-    /// The number of the period of identity ownership that this history entry begins, or `None` for an operator's note.
+    /// The sequence number of the claim of the identity that this entry records, or `None` for an operator's note.
     pub term: Option<u64>,
     pub what: String,
-    /// The reason why the owner released the identity, if it did.
+    /// The reason why the machine gave up the staked identity, if it did so itself.
     #[serde(default)]
     pub ended: Option<String>,
     pub previous_host: Option<String>,
@@ -154,7 +154,7 @@ pub struct HistoryEntry {
     /// The counts of votes and leader slots around this takeover of the identity, once those slots are finalized.
     #[serde(default)]
     pub cost: Option<SlotCounts>,
-    /// The cause, if the machine lost the identity without releasing it. That machine reports it afterwards.
+    /// The reason why the machine stopped voting without handing over the identity, as it reported afterwards.
     #[serde(default)]
     pub failure: Option<String>,
 }
@@ -208,9 +208,9 @@ pub struct Percentiles {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RecoverReport {
     pub store: String,
-    /// The reason why the vote store is distrusted, or `None` if it is readable and has every known vote.
+    /// The reason why the vote store is distrusted, or `None` if it is readable and lacks no vote the node knows of.
     pub quarantined: Option<String>,
-    /// The reason why a missing vote history blocks voting, or `None` if the vote store or cluster has the last vote.
+    /// The reason why voting is blocked if neither the vote store nor the cluster shows the identity's last vote.
     #[serde(default)]
     pub unrecorded: Option<String>,
     pub store_last_vote: Option<Slot>,
@@ -219,7 +219,7 @@ pub struct RecoverReport {
     pub store_has_record: bool,
     pub store_watermark: Option<Slot>,
     pub store_revision: Option<u64>,
-    /// The newest vote that the node ever saw in the vote store. Only a running node fills this and the next fields.
+    /// The newest vote slot that the node has ever read in the vote store. It is `None` if no node is running.
     pub seen_in_store: Option<Slot>,
     pub chain_last_vote: Option<Slot>,
     pub gossip_last_vote: Option<Slot>,
@@ -228,7 +228,7 @@ pub struct RecoverReport {
     /// The identity's newest vote since this node began to suspect that the vote store has lost votes.
     #[serde(default)]
     pub voted_since: Option<Slot>,
-    /// True if the cluster cannot finalize without this identity, which therefore cannot sit out slots.
+    /// Whether the cluster needs this validator's stake to finalize, so that it halts while the validator abstains.
     #[serde(default)]
     pub is_indispensable: bool,
     pub advice: Vec<String>,
@@ -252,7 +252,8 @@ impl RecoverReport {
         Self { store, quarantined: Some(reason.to_owned()), ..Self::default() }
     }
 
-    /// Adds the votes that the node knew *before* it read the vote store, so a vote in between does not look lost.
+    /// Adds the votes that the node knows of to the report, and flags a vote store that lacks one of them. Take
+    /// `known` before reading the store, or a vote cast in between would look lost.
     pub fn with(mut self, known: &Recovery) -> Self {
         self.seen_in_store = known.seen_in_store;
         self.chain_last_vote = known.chain;
@@ -336,7 +337,7 @@ impl RecoverReport {
     }
 }
 
-/// Returns the recovery advice for a cluster that cannot go on without this identity.
+/// Returns advice for an operator whose vote history is lost while the cluster is halted without its votes.
 fn last_vote() -> impl Iterator<Item = String> {
     [
         "if the cluster waits for it: find out the last slot it has voted for or skipped (its log, `tandem_last_vote_slot` where metrics are kept, other \

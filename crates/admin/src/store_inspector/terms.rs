@@ -1,5 +1,5 @@
-//! Stores reports on past failovers: the votes and blocks that each one missed, and how the voting machine failed.
-//! These records are hints. They never decide who may sign, and one that cannot be read is ignored.
+//! Stores in etcd how many votes and blocks each past failover missed, and how the voting machine failed. These reports
+//! are only informational: they never decide who may sign, and an unreadable one is ignored.
 
 use {
     super::{StoreInspector, report::HistoryEntry},
@@ -39,12 +39,12 @@ impl fmt::Display for SlotCounts {
 }
 
 impl StoreInspector {
-    /// Stores the counts of votes and leader slots around the handover of the identity that began `term`.
+    /// Stores how many votes and blocks landed or were missed around the identity handover with the number `term`.
     pub fn store_cost(&self, term: u64, cost: &SlotCounts) -> Result<(), Failure> {
         self.store_term_report(term, COST, serde_json::json!(cost))
     }
 
-    /// Stores why the machine that owned the identity in `term` stopped without releasing it.
+    /// Stores why the machine that made claim number `term` of the identity stopped voting without handing it over.
     pub fn store_failure(&self, term: u64, what: &str) -> Result<(), Failure> {
         self.store_term_report(term, FAILURE, what.into())
     }

@@ -1,11 +1,11 @@
-//! Sorts votes in the order in which a vote store recorded them (failover term, then revision), ignoring clocks.
+//! Sorts votes in the order in which the vote store recorded them: by term (one claim of the identity), then revision.
 //!
-//! If an operator has switched vote stores, only time can order the two. Each term is placed at the time when its first
-//! vote was sent, and no earlier than the previous term of its vote store.
+//! Terms of different vote stores are not comparable, so if an operator has switched stores, terms are ordered by the
+//! send time of their first vote. The terms of one store still keep their order.
 
 use {super::ReleasedVote, std::collections::BTreeMap};
 
-/// Sorts votes in the order of their vote store writes. If any lacks that, it sorts by send time and returns false.
+/// Sorts votes as the vote store recorded them. If that is unknown for any vote, sorts by send time and returns false.
 pub fn by_position(votes: &mut [ReleasedVote]) -> bool {
     let mut begins: BTreeMap<(u64, u64), u64> = BTreeMap::new();
     for vote in votes.iter() {

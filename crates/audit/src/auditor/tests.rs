@@ -177,8 +177,8 @@ fn judge_records(machines: Vec<Vec<Record>>) -> Verdict {
     judge.verdict()
 }
 
-/// The first machine records slot 2, is paused, and sends it after the second has taken over and voted. That is late
-/// but legal. Its clock is also an hour ahead.
+/// The audit accepts a vote that was recorded before a failover and sent after the new machine's first votes, even if
+/// the old machine's clock is an hour ahead.
 #[test]
 fn votes_are_judged_in_the_order_they_were_recorded_and_not_in_that_of_clocks() {
     let first = |late: u64| {
@@ -211,7 +211,7 @@ fn a_contradiction_that_clocks_would_hide_is_seen() {
     assert_eq!(judge_records(vec![first, second]).lockout_violations, 1);
 }
 
-/// A replacement vote store restarts its terms, so stores are ordered by the times of their first votes.
+/// Each vote store numbers its own writes, so the audit orders votes from different stores by their send times.
 #[test]
 fn terms_of_two_stores_are_not_compared() {
     let folder = vec![

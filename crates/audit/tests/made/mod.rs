@@ -86,7 +86,7 @@ pub fn block(slot: u64, flavour: u8, transactions: &[Vec<u8>]) -> Vec<Shred> {
     made.data.into_iter().chain(made.code).collect()
 }
 
-/// Returns the shreds of a block of these components, whose shreds name the slot before as their parent.
+/// Shreds the serialized entry batches and markers in `components` into a block whose parent is `slot - 1`.
 pub fn block_of_components(slot: u64, components: &[Vec<u8>]) -> Vec<Shred> {
     let shredder = Shredder::new(slot, slot - 1, 1, 0).expect("a parent below the slot");
     let sign = |root: &Hash| Ok::<Signature, Infallible>(key().sign_message(root.as_ref()));
@@ -181,7 +181,7 @@ impl Folder {
         path
     }
 
-    /// Writes a log of sent votes and shreds, with timestamps from `start` on. `placed` adds vote store revisions.
+    /// Writes a log of sent votes and shreds, timestamped from `start` on. If `placed`, each gets a `RecordPosition`.
     pub fn release_log(&self, name: &str, start: u64, placed: bool, records: &[(RecordKind, Vec<u8>)]) -> PathBuf {
         let path = self.path(name);
         let mut log = ReleaseLog::append(&path).expect("a log");

@@ -1,4 +1,4 @@
-//! A block with one UpdateParent marker is one block, and its id names the new parent.
+//! Tests that the auditor does not take a block with one UpdateParent marker for a duplicate, and checks its block id.
 
 use {
     super::{
@@ -21,7 +21,7 @@ fn marker(parent: u64) -> Vec<u8> {
     UpdateParent { parent, parent_id: id(parent) }.to_component()
 }
 
-/// Returns the shreds of a block that has these components between its header and its last batch.
+/// Returns the shreds of a block with the markers or entry batches in `middle` between its header and last entries.
 fn block(middle: &[Vec<u8>]) -> Vec<Shred> {
     let header = Header { parent: SLOT - 1, parent_id: id(SLOT - 1) }.to_component();
     block_of_components(SLOT, &[&[header][..], middle, &[vec![5; 100]]].concat())
@@ -33,7 +33,7 @@ fn notarize(shreds: &[Shred], parent: u64) -> Vec<u8> {
     [&[1, 1][..], &SLOT.to_le_bytes(), &block.0.to_bytes(), &[0; 192], &1u16.to_le_bytes()].concat()
 }
 
-/// Audits the shreds and the vote, and returns each violation's reason. Reversing their order must change nothing.
+/// Audits the shreds and the vote both in order and reversed, and returns the violations' reasons, which must agree.
 fn reasons(shreds: &[Shred], vote: Option<Vec<u8>>) -> Vec<String> {
     let mut records: Vec<_> = payloads(shreds).into_iter().map(|shred| (RecordKind::Shred, shred)).collect();
     records.extend(vote.map(|vote| (RecordKind::AlpenglowVote, vote)));

@@ -43,7 +43,7 @@ impl Bank {
         entry.stakes.vote_accounts().get(vote).filter(|_| is_counted)?.state().bls_pubkey
     }
 
-    /// Returns the vote account's admission status from this epoch on. The last entry is a forecast from current state.
+    /// Returns whether the vote account may vote in each epoch with fixed stakes, and a forecast for the epoch after.
     pub fn standing(&self, vote: &Pubkey) -> Vec<EpochAdmission> {
         let settled = self.epoch_stakes.range(self.epoch..).map(|(epoch, entry)| {
             // Epoch stakes omit an account that was not admitted, so the original reason is no longer known.

@@ -12,10 +12,10 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// The statement that an aggregate signature is meant to prove.
+/// The vote or certificate against which an aggregate BLS signature is verified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Statement {
-    /// The signers cast this vote. No stake threshold applies.
+    /// A vote that all signers cast. Unlike a certificate, it needs no minimum stake.
     Cast(Vote),
     Certified(CertificateType),
 }
@@ -34,12 +34,12 @@ impl Statement {
     }
 }
 
-/// The recently verified aggregates of one epoch, each with its statement and shred version.
+/// One epoch's recently verified aggregate BLS signatures, each with what was signed and the shred version.
 #[derive(Debug, Default)]
 pub(crate) struct AggregateCache(Mutex<VecDeque<(Statement, u16, Aggregate)>>);
 
 impl AggregateCache {
-    /// Verifies an aggregate unless it is cached. `ranks` must be the same in every call.
+    /// Verifies an aggregate BLS signature unless it is cached. Every call must pass the same validator set, `ranks`.
     pub(super) fn check(
         &self,
         ranks: &Ranks,
@@ -80,5 +80,5 @@ fn read(votes: &Aggregate) -> tandem_bls::Aggregate<'_, [u8; 96]> {
     tandem_bls::Aggregate { signature: &votes.signature, signers: &votes.signers }
 }
 
-/// The capacity of the cache, which covers the certificates of about twenty blocks.
+/// The number of verified aggregate signatures that are cached, enough for the certificates of about twenty blocks.
 const KNOWN_MAX: usize = 64;

@@ -1,4 +1,4 @@
-//! The writes of an epoch's first Alpenglow block: the inflation budget, admission tickets and end-of-epoch stakes.
+//! Starts an Alpenglow epoch: stores its reward budget and the previous epoch's stakes, and charges admission tickets.
 
 use {
     super::{CLOSING_STAKES, INFLATION},
@@ -42,8 +42,8 @@ impl Bank {
         [Some(current), previous].into_iter().flatten().find(|inflation| inflation.epoch == epoch)
     }
 
-    /// Stores the new epoch's reward budget. `capitalization` includes the previous epoch's unpaid rewards, so that an
-    /// early vote earns as much as a late one.
+    /// Stores the new epoch's budget for vote rewards. `capitalization` includes the previous epoch's undistributed
+    /// rewards, so that a vote earns the same before and after their distribution.
     pub(crate) fn write_inflation(&self, capitalization: u64) {
         let lamports = self.inflation_inputs().epoch_lamports(capitalization, self.epoch);
         let current = EpochInflation { lamports, slots: self.chain.epoch_schedule.slots_per_epoch, epoch: self.epoch };

@@ -26,8 +26,8 @@ impl Bank {
         self.footer_votes.get()?.finalized.as_ref()
     }
 
-    /// Checks the slot of the reward certificates, and with `VerifyMode::Signatures` the signatures of all
-    /// certificates.
+    /// Checks that a footer's reward certificates are for the slot that this block must reward. With
+    /// `VerifyMode::Signatures`, also verifies the signatures of all its certificates.
     pub(super) fn check_certificates(
         &self,
         footer: &Footer,
@@ -48,7 +48,7 @@ impl Bank {
         Ok(())
     }
 
-    /// Returns the voters that a footer names. No transaction of the block changes the result.
+    /// Returns the vote accounts that signed a footer's certificates. It may run before the block's transactions.
     pub fn votes_of(&self, footer: &Footer) -> Result<FooterVotes, FooterError> {
         let [paid, finalized] = certificates(footer);
         let of_slot = |sums: &[SignedStatement<'_>]| {
@@ -70,7 +70,7 @@ impl Bank {
         self.signers_of(&sums)
     }
 
-    /// Verifies a footer's aggregate signatures, in parallel if there are enough cores, because our vote waits for it.
+    /// Verifies a footer's aggregate signatures. Our vote on the block waits for this, so it uses spare cores if any.
     fn verify_aggregates(&self, sums: &[SignedStatement<'_>], shred_version: u16) -> Result<(), FooterError> {
         let check = |(statement, votes): &SignedStatement<'_>| {
             let (slot, entry) = (statement.slot(), self.entry_of(statement.slot())?);
@@ -107,8 +107,8 @@ impl Bank {
         self.epoch_stakes.get(&epoch).map(AsRef::as_ref).ok_or(FooterError::Voters(slot))
     }
 
-    /// Writes the votes into the vote accounts, on all cores. A voter gets half of what it earns, and this block's
-    /// leader gets the other half. After an error nothing is written.
+    /// Records a footer's votes in the vote accounts, in parallel. Each vote's reward is split equally between its
+    /// voter and this block's leader. After an error nothing is written.
     pub(super) fn record_votes(&self, votes: &FooterVotes, time_ns: i64) -> Result<(), FooterError> {
         let changed_in = self.chain.epoch_schedule.get_epoch(self.tower_until.unwrap_or(0));
         let with_time = |votes| {

@@ -19,7 +19,8 @@ fn ata() -> (AccountSharedData, Vec<u8>) {
     (program.clone(), program.data().to_vec())
 }
 
-/// Returns the bank that activates `gates`. The ProgramData address holds lamports, and SIMD-0444 is inactive.
+/// Returns the epoch's first bank, which activates `gates` to migrate the associated token program from `buffer`. That
+/// program's ProgramData address already holds lamports, and SIMD-0444 is inactive.
 fn after_the_boundary(gates: &[Pubkey], buffer: AccountSharedData) -> Arc<Bank> {
     let pending = |id: &Pubkey| (*id, feature::create_account(&Feature { activated_at: None }, 1_000_000));
     let mut accounts: Vec<_> = gates.iter().map(pending).collect();
@@ -74,7 +75,7 @@ fn without_its_gate_a_program_stays() {
     is_as_before(&after_the_boundary(&[MIGRATION_HASHES], buffer(&ata().1, None)));
 }
 
-/// The code in the buffer does not have the hash that `MIGRATIONS` lists.
+/// A core BPF migration is skipped, and the epoch still begins, if the buffer's code lacks the expected hash.
 #[test]
 fn code_of_another_hash_is_refused_and_the_epoch_goes_on() {
     is_as_before(&after_the_boundary(&[P_ATA, MIGRATION_HASHES], buffer(&ata().1, None)));

@@ -1,8 +1,8 @@
-//! Tells builtins the feature gates of the bank that is executing a batch on this thread.
+//! Passes the executing bank's feature gates to builtin programs through a thread-local.
 //!
-//! `SVMFeatureSet` has no fields for gates that are newer than the engine. All forks share one entry point for each
-//! builtin, so an entry point cannot be replaced at an activation either. The engine runs a batch on the calling
-//! thread, which lets a thread-local value carry the gates.
+//! `SVMFeatureSet` cannot carry gates that are newer than the linked SVM. Nor can a builtin's entry point be swapped
+//! when a gate activates, because all forks share it. A thread-local works because the SVM executes a transaction batch
+//! on the calling thread.
 
 use {
     agave_feature_set::FeatureSet,
@@ -23,7 +23,7 @@ pub(super) struct LoaderGates {
 #[must_use]
 pub(crate) struct BatchGates {
     previous: Option<LoaderGates>,
-    /// The guard must be dropped on the thread that made it.
+    /// A marker that makes the guard `!Send`, because dropping it restores a thread-local.
     _not_send: PhantomData<*const ()>,
 }
 

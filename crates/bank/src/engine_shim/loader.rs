@@ -77,7 +77,7 @@ fn changed_instruction(context: &InvokeContext) -> Result<Option<ChangedInstruct
     })
 }
 
-/// The cost of every loader v3 instruction. agave's own constant is private.
+/// The compute units of every loader v3 instruction. The value is repeated here because agave's constant is private.
 const LOADER_COMPUTE_UNITS: u64 = 2_370;
 const DEPLOY_TAG: u32 = 2;
 const EXTEND_PROGRAM_TAG: u32 = 6;

@@ -1,7 +1,7 @@
-//! The syscalls of SIMD-0529, SIMD-0565 and SIMD-0670.
+//! Adds the syscalls for modular exponentiation (SIMD-0529), secp256r1 (SIMD-0565) and CPI v2 (SIMD-0670) to the SVM.
 //!
-//! Each of these gates changes the syscall registry. The program cache compares registries, so at an activation it
-//! compiles its programs again, and forks on either side of the epoch boundary each run their own compilation.
+//! Each of their feature gates changes the syscall registry. The program cache keeps compiled programs per registry, so
+//! it recompiles them at an activation, and forks before and after the activation each get the right syscalls.
 
 mod invoke_signed_v2;
 mod secp256r1;
@@ -19,15 +19,16 @@ use {
 /// A syscall's error. The SVM downcasts it to find the transaction's status, so the boxed type must match agave's.
 type Error = Box<dyn std::error::Error>;
 
-/// Converts a feature set for the linked SVM, which has `sol_big_mod_exp` but knows only its withdrawn gate.
+/// Converts a feature set to an `SVMFeatureSet`. It enables `sol_big_mod_exp` under SIMD-0529's gate, because the
+/// linked SVM knows only an older, withdrawn gate for that syscall.
 pub(crate) fn svm_features(features: &FeatureSet) -> SVMFeatureSet {
     let mut svm_features = features.runtime_features();
     svm_features.enable_big_mod_exp_syscall |= features.is_active(&BIG_MOD_EXP);
     svm_features
 }
 
-/// Returns the SVM's runtime environment with the syscalls that the active gates add or replace. Programs can tell
-/// which names are registered, so this must add no name that agave lacks.
+/// Returns the SVM's runtime environment with the syscalls that the active gates add or replace. It must register no
+/// syscall that agave lacks, because a program that uses one would then get a different result.
 pub(crate) fn extend(
     engine: ProgramRuntimeEnvironment,
     features: &FeatureSet,

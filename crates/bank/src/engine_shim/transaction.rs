@@ -1,7 +1,7 @@
-//! The runtime transaction type, with SIMD-0596: a version 1 transaction may name 96 accounts.
+//! The runtime transaction type, with support for version 1 transactions of up to 96 accounts (SIMD-0596).
 //!
-//! The engine's `RuntimeTransaction` refuses more than 64, although its message types and the SVM have no such limit.
-//! `PreparedTx` uses the engine's type for every transaction within that limit, and `WideTx` for the others.
+//! The linked agave's `RuntimeTransaction` rejects more than 64 accounts, although the SVM can execute them. So
+//! `PreparedTx` wraps that type for up to 64 accounts, and our own `WideTx` for more.
 
 #[cfg(test)]
 mod tests;

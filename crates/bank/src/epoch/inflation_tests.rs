@@ -1,4 +1,4 @@
-//! Integer inflation (SIMD-0607) at the epoch boundaries of a bank, under Alpenglow and Tower BFT.
+//! Tests the integer calculation of inflation (SIMD-0607) at epoch boundaries, under Alpenglow and Tower BFT.
 
 use {
     crate::{
@@ -18,8 +18,8 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Firedancer's inflation rates for the test genesis: epochs of 32 slots, of 400 ms in epoch 0 and then 200 ms. The
-/// doubled rates are for epochs 1 and 2 with SIMD-0550 active from slot 0, and the third is for epoch 1 without it.
+/// The inflation rates that Firedancer computes for the test genesis (32-slot epochs; 400 ms slots in epoch 0, then 200
+/// ms). `DOUBLED` means with SIMD-0550's doubled disinflation from slot 0, and the suffix is the epoch.
 const DOUBLED_RATE_1: u128 = 79_999_988_426_150;
 const DOUBLED_RATE_2: u128 = 79_999_982_639_225;
 const SINGLE_RATE_1: u128 = 79_999_994_726_375;
@@ -33,7 +33,7 @@ fn gate(id: Pubkey, activated_at: Option<Slot>) -> (Pubkey, AccountSharedData) {
     (id, feature::create_account(&Feature { activated_at }, 1_000_000))
 }
 
-/// Returns a genesis with an inflation of 15 % and enough lamports for every digit of a rate to count.
+/// Returns a genesis with 15 % inflation, and a supply so large that a rate's last digit changes the rewards.
 fn genesis(mut accounts: Vec<(Pubkey, AccountSharedData)>) -> GenesisConfig {
     accounts.push((Pubkey::new_from_array([60; 32]), AccountSharedData::new(1 << 62, 0, &system_program::id())));
     let mut genesis = genesis_with(accounts);

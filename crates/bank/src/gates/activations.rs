@@ -1,7 +1,8 @@
-//! Finds out from the cluster's bank hash which unknown gates it has activated.
+//! Infers from the cluster's bank hash which feature gates it has activated that Tandem does not know.
 //!
-//! Anybody can make a pending feature account, and the cluster activates only those that its software knows. An
-//! activation writes one account, so each guess is tested on the lattice hash without executing the block again.
+//! A pending feature account proves nothing, because anybody can create one and the cluster activates only those that
+//! its software knows. So this module tries combinations of pending gates until the bank hash matches. An activation
+//! writes one account, so each try only adjusts the lattice hash, without executing the block again.
 
 use {
     crate::{Bank, freeze::BankHasher},
@@ -11,13 +12,13 @@ use {
     tandem_types::{Hash, Pubkey},
 };
 
-/// The unknown gates that were pending before an epoch's first block, and the inputs of that block's hash.
+/// The unknown feature gates that an epoch's first block may have activated, with the data to recompute its bank hash.
 #[derive(Clone, Debug)]
 pub struct UnknownActivations {
     hasher: BankHasher,
     lattice: LtHash,
     activated_here: BTreeSet<Pubkey>,
-    /// Each pending unknown gate, with the lattice hash change if the cluster differs from us on activating it.
+    /// Each pending feature gate that Tandem does not know, with the lattice hash change from toggling its activation.
     candidates: Vec<(Pubkey, LtHash)>,
 }
 
@@ -79,7 +80,8 @@ impl UnknownActivations {
     }
 }
 
-/// The most pending unknown gates that are considered. Each takes 2 KiB of memory.
+/// The most unknown feature gates that are tested as the cause of a bank hash mismatch. Each takes 2 KiB of memory.
 const CANDIDATES_MAX: usize = 4_096;
-/// The most combinations of gates that are tried: enough for any among 12, three among 50, or two among 250.
+/// The most combinations of unknown feature gates that are tried to reproduce the cluster's bank hash. It covers every
+/// subset of 12 gates, up to three of 50, or up to two of 250.
 const GUESSES_MAX: u32 = 32_768;

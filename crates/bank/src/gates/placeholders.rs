@@ -1,7 +1,7 @@
-//! Features that are implemented before their gates have ids, and the `--feature` settings that bind them to ids.
+//! Features that Tandem implements before agave has assigned their gate ids. `--feature` binds each to its real id.
 //!
-//! The code checks a placeholder id, which is active while the bound gate is. Nobody has a placeholder's private key,
-//! and no account is ever read at its address.
+//! The runtime checks a placeholder id, which is active whenever the bound gate is. Nobody can activate a placeholder
+//! on chain, because nobody has its private key and its account is never read.
 
 #[cfg(test)]
 mod tests;
@@ -32,8 +32,8 @@ pub enum BindError {
     TowerVoter,
 }
 
-/// Checks the values of `--allow-unknown-feature` and `--feature`. A setting for a gate that this version knows by now
-/// is left out, so that a configuration survives the upgrade.
+/// Validates the values of `--allow-unknown-feature` and `--feature`. A value for a gate that this version already
+/// knows is ignored, so that a configuration stays valid after Tandem is upgraded.
 pub fn feature_settings(
     allowed: &[Pubkey],
     bindings: &[String],
@@ -85,7 +85,7 @@ impl Bank {
     }
 }
 
-/// Returns the block's cost limit under SIMD-0698: the largest that is active. It is not scaled by the slot time.
+/// Returns the highest block cost limit among SIMD-0698's active gates, if any. It is not scaled by the slot time.
 pub(crate) fn raised_block_limit(features: &FeatureSet) -> Option<u64> {
     let largest = [100, 90, 80, 70, 60].into_iter().find(|millions| features.is_active(&placeholder(698, *millions)));
     largest.map(|millions| u64::from(millions) * 1_000_000)

@@ -15,7 +15,7 @@ pub struct ReplayTimings {
     pub execute: Duration,
     /// The execution time of the longest chain of transactions that had to wait for each other.
     pub critical_path: Duration,
-    /// The time spent finding and compiling programs, ahead of their transactions or as a part of `execute`.
+    /// The time spent loading and compiling programs. What is compiled during execution also counts in `execute`.
     pub compile: Duration,
     /// The time spent hashing accounts while the block was still arriving.
     pub hash: Duration,

@@ -1,8 +1,8 @@
-//! The workers that execute a block's transactions as its dependency graph allows.
+//! The replay workers, which execute each of a block's transactions once the earlier conflicting ones have finished.
 //!
-//! A worker runs on the process's thread pool and returns to it when there is no work. It takes transactions first,
-//! then signatures. With nothing else to do, it compiles the programs of waiting transactions and hashes the accounts
-//! that no waiting transaction writes.
+//! A worker is a task on the global thread pool, and ends when no work is ready. It prefers executing transactions to
+//! verifying signatures. If neither is ready, it compiles the programs that waiting transactions need, and computes the
+//! lattice hashes of accounts that no waiting transaction writes.
 
 use {
     super::{ReplayTimings, signatures},
@@ -41,9 +41,9 @@ struct WorkQueue {
     /// The bank being replayed. It is cleared when replay ends, so that a worker that starts late cannot hold it.
     bank: Option<Arc<Bank>>,
     graph: DependencyGraph,
-    /// The state of each node of the dependency graph.
+    /// The execution state of each of the block's transactions, indexed by its node in the dependency graph.
     places: Vec<TxState>,
-    /// The number of leading graph nodes whose results were returned to the caller.
+    /// The index in the dependency graph of the first transaction whose result the replay thread has not yet collected.
     returned: usize,
     /// The signature batches that await verification, each with the index of its first transaction.
     unverified: VecDeque<(usize, Vec<SignedMessage>)>,
@@ -56,7 +56,7 @@ struct WorkQueue {
     running: usize,
     /// The number of workers that were spawned and have not started yet.
     called: usize,
-    /// Whether the replay thread has begun to wait for the workers, which then start no optional work.
+    /// Whether the replay thread is waiting for the workers, which then stop compiling and hashing ahead of time.
     is_awaited: bool,
     panic: Option<Box<dyn Any + Send>>,
     /// A moving average of the time that a transaction takes.
@@ -69,7 +69,7 @@ enum TxState {
     Waiting(Box<PreparedTx>),
     Running,
     Finished(Box<Result<ReplayedTx, DeadBlock>>),
-    /// The graph node is not a transaction, or its result was already returned.
+    /// This dependency graph node is not a transaction, or the replay thread has already collected its result.
     Empty,
 }
 
@@ -118,7 +118,7 @@ impl Workers {
         }
     }
 
-    /// Returns the next finished transactions whose signatures are valid. After a failure it works like `wait`.
+    /// Returns the newly executed and verified transactions. If one failed, waits to find the block's first error.
     pub fn finished(&self) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let mut queue = self.0.queue();
         if !queue.graph.has_failed() {
@@ -128,7 +128,7 @@ impl Workers {
         self.wait()
     }
 
-    /// Helps to execute all queued transactions, and returns the results not yet returned, or the block's first error.
+    /// Helps the workers until all queued transactions have run. Returns the uncollected results or the first error.
     pub fn wait(&self) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let mut queue = self.0.queue();
         queue.is_awaited = true;
@@ -249,7 +249,7 @@ impl WorkQueue {
         Some((bank, task))
     }
 
-    /// Returns the next task that compiles a program ahead. It read-locks the program's account, like a transaction.
+    /// Returns a task that compiles a program before its first use, and read-locks the program's account for it.
     fn next_program(&mut self) -> Option<Task> {
         let mut keys = std::iter::from_fn(|| self.uncompiled.pop_front());
         let task = keys.find_map(|key| Some(Task::Compile(self.graph.begin_read(&key)?, key)))?;
@@ -306,8 +306,8 @@ impl WorkQueue {
         Ok(finished)
     }
 
-    /// Returns the most transactions in one SVM batch. A batch's setup costs as much as a transfer, but a dependent
-    /// transaction waits for the whole batch. Only fast transactions are therefore batched.
+    /// Returns the most transactions that a worker executes in one SVM batch. Batching saves a setup that costs as much
+    /// as a transfer, but makes dependent transactions wait for the whole batch, so only fast ones are batched.
     fn batch_max(&self) -> usize {
         let fitting = self.usual_time.map_or(1, |usual| BATCH_TIME.as_nanos() / usual.as_nanos().max(1));
         (fitting as usize).clamp(1, BATCH_MAX)

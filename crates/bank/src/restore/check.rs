@@ -15,8 +15,8 @@ use {
 };
 
 impl Bank {
-    /// Works like `restore` for a subset of the accounts, so it trusts the lattice hash and capitalization. The subset
-    /// needs all vote and stake accounts and all that later blocks read, or their bank hashes will differ.
+    /// Restores a snapshot's bank from only some of its accounts, so the lattice hash and capitalization go unchecked.
+    /// All vote and stake accounts and all that later blocks read must be present, or those blocks' hashes will differ.
     pub fn restore_part(
         genesis: &Genesis,
         restored: RestoredBank,
@@ -69,22 +69,23 @@ impl Bank {
         self.stakes = RwLock::new(stakes);
     }
 
-    /// Works like `cache_rules`, but reads the EpochRewards sysvar, because the distribution is not restored yet.
+    /// Returns the stakes cache's update rules during a restore. They depend on whether rewards are being distributed,
+    /// which only the EpochRewards sysvar shows at this point.
     fn restored_cache_rules(&self) -> CacheRules {
         let rewards = self.sysvar::<EpochRewards>(&sysvar::epoch_rewards::id());
         self.epoch_features.cache_rules(rewards.is_some_and(|rewards| rewards.active))
     }
 
-    /// Logs a warning if the manifest's stakes differ from the accounts. Only the accounts count, but a difference can
-    /// explain why another node computes other rewards at the end of the epoch.
+    /// Logs a warning if the stakes in the snapshot's manifest differ from the stake and vote accounts. Tandem uses the
+    /// accounts, so the warning can explain why a node that uses the manifest computes different epoch rewards.
     pub(super) fn compare_stakes(&self, stated: &RestoredStakes) {
         if let Some((what, key)) = self.first_difference(stated) {
             tracing::warn!(what, %key, "the snapshot's list of stakes differs from its accounts, which are used");
         }
     }
 
-    /// Returns the first account that the manifest describes wrongly. An empty history or list is no difference, and
-    /// neither is an inert delegation that the cache has dropped.
+    /// Returns the first account whose stake data in the snapshot's manifest differs from the rebuilt stakes cache. It
+    /// ignores lists that the manifest leaves empty, and inactive delegations that the cache does not keep.
     fn first_difference(&self, stated: &RestoredStakes) -> Option<(&'static str, Pubkey)> {
         let cache = self.stakes.read().expect("invariant: no panic while the stakes are held");
         if !stated.history.is_empty() && stated.history != *cache.history() {

@@ -39,7 +39,7 @@ enum GateState {
     Off,
 }
 
-/// The gates that are off unless a test asks for them. The last one forbids deploying the tests' SBPF v0 programs.
+/// The feature gates that are off unless a test enables them. The last would forbid the tests' SBPF v0 programs.
 const OFF_BY_DEFAULT: [Pubkey; 8] = [
     REMOVE_EXTEND_PROGRAM,
     PREFUNDED_PROGRAM_DATA,

@@ -1,6 +1,5 @@
-//! Makes the DeFi load: swaps over pools, new token accounts, order books and a Merkle tree, and their accounts.
-//!
-//! The token programs and the programs of Light Protocol are real. The swap programs are those of `swap_program.rs`.
+//! Generates the transactions and genesis accounts of the DeFi benchmark: swaps, new token accounts, orders and Merkle
+//! tree appends. Swaps and orders call the stand-in of `swap_program.rs`; the other programs are real.
 
 use {
     crate::{Account, BUDGET, account, market::SeededRng, program, signed, swap_program, token},
@@ -27,7 +26,7 @@ impl Defi {
         Self { draws: SeededRng(76), is_burst }
     }
 
-    /// Returns the transaction with this number, and a line for `income.py` that lacks only its time and signature.
+    /// Returns the `number`th signed transaction, and its kind and leader fee as text for the script `income.py`.
     pub fn next(&mut self, number: u64, accounts: &[Account], blockhash: &Key, nonce: &[u8]) -> (Vec<u8>, String) {
         let payer = &accounts[number as usize % token::OWNERS];
         let (kind, units, pools, calls) = match self.draws.next() {
@@ -104,7 +103,7 @@ fn book(number: usize) -> Key {
     named("book", number)
 }
 
-/// Returns a pool's token account, followed by its state accounts.
+/// Returns the addresses of a swap pool's token account and state accounts, in that order.
 fn pool_keys(pool: usize) -> [Key; 12] {
     std::array::from_fn(|at| named("pool", 12 * pool + at))
 }
@@ -127,7 +126,7 @@ fn create_token_account(payer: &Key, blockhash: &Key, number: u64) -> Call {
     Call(associated, written.into_iter().chain(read).collect(), vec![1])
 }
 
-/// Compresses some lamports with Light Protocol, which appends a leaf to a tree of 1.4 MB.
+/// Returns a Light Protocol instruction that compresses lamports, and so writes a Merkle tree account of 1.4 MB.
 fn compress(payer: &Key, number: u64) -> Call {
     let light = program("SySTEM1eSU2p4BGQfQpimFEWWSC1XDFeun3Nqzz3rT7");
     let accounts = vec![
@@ -190,5 +189,5 @@ const POOLS: usize = 400;
 const POOL_BYTES: [usize; 11] = [1_544, 4_483, 10_240, 10_240, 653, 10_240, 1_832, 752, 165, 117, 82];
 const WRITTEN_KEYS: usize = 6;
 const PROGRAM_MIB: [usize; 3] = [1, 2, 5];
-/// The sizes of the order books. Only the burst load writes the last one.
+/// The sizes of the order book accounts. Only the benchmark load named `burst` writes the last account.
 const BOOK_KIB: [usize; 7] = [256, 512, 1_024, 2_048, 5_120, 10_240, 10_240];

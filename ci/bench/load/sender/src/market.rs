@@ -1,4 +1,4 @@
-//! Makes seeded loads in which transactions compete by price, and lists each one for `income.py`.
+//! Generates benchmark transactions that compete by priority fee, and logs them for the fee report of `income.py`.
 
 use {
     crate::{Account, BUDGET, MEMO, account, signed, token},
@@ -7,9 +7,9 @@ use {
 
 #[derive(Clone, Copy)]
 pub enum Profile {
-    /// A load with heavy-tailed contention and prices, mixed programs, and one worthless transaction in five.
+    /// A mainnet-like mix of programs, hot accounts and fees, in which a fifth of the transactions cannot land.
     Mainnet,
-    /// Three high-priced transactions write one hot account for each cheap one that writes others.
+    /// A load in which three of four transactions pay a high fee and write the same account. The rest are cheap.
     Contended,
     /// A load with twenty high-priced transactions from unfunded payers for each cheap valid transaction.
     Unpayable,
@@ -60,7 +60,7 @@ impl Market {
         Self { profile, draws: SeededRng(57), penniless, last: Vec::new(), arrivals: String::new() }
     }
 
-    /// Returns the transaction with this number, which is sent at the Unix time `now`.
+    /// Returns the `number`th signed transaction. If it is valid, logs it in `arrivals` with the Unix time `now`.
     pub fn next(&mut self, number: u64, accounts: &[Account], blockhash: &[u8; 32], nonce: &[u8], now: f64) -> Vec<u8> {
         let offer = self.offer(number);
         if offer.flaw == Some(Flaw::Duplicate) && !self.last.is_empty() {
@@ -134,7 +134,7 @@ impl Market {
 pub struct SeededRng(pub u64);
 
 impl SeededRng {
-    /// Returns a number above 0 and up to 1, by SplitMix64.
+    /// Returns the next pseudorandom number in (0, 1], using the SplitMix64 algorithm.
     pub fn next(&mut self) -> f64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

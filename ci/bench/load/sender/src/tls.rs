@@ -1,4 +1,4 @@
-//! The client's side of the TPU's TLS.
+//! The TLS configuration with which the load generator connects to a validator's TPU.
 
 use {
     quinn::{ClientConfig, TransportConfig, crypto::rustls::QuicClientConfig},
@@ -10,7 +10,7 @@ use {
     std::{sync::Arc, time::Duration},
 };
 
-/// Returns a configuration whose self-signed certificate holds the identity's key, which gives a connection its stake.
+/// Returns a TLS configuration with a certificate of the identity key `seed`, so that the TPU sees a staked client.
 pub fn client(seed: &[u8]) -> ClientConfig {
     let pkcs8 =
         [&[0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20][..], seed]

@@ -30,7 +30,7 @@ pub(in crate::disk) struct ShardFile {
     is_synced: AtomicBool,
 }
 
-/// The identity of an index shard's file. Its checksum covers this, so no other file can be mistaken for it.
+/// The values that identify an index shard's file. They enter its checksum, so that a mixed-up file is rejected.
 #[derive(Clone, Copy)]
 pub(in crate::disk) struct ShardId {
     pub(in crate::disk) seed: Seed,
@@ -120,7 +120,7 @@ impl ShardFile {
         Ok(entries)
     }
 
-    /// Verifies every bucket, which also brings the file into the page cache.
+    /// Verifies the checksums of the whole index shard file, which also brings it into the page cache.
     pub(in crate::disk) fn verify(&self) -> Result<(), StoreError> {
         self.read_ahead();
         (0..self.layout.buckets()).try_for_each(|bucket| self.bucket(bucket).map(drop))
@@ -237,7 +237,7 @@ fn encode(id: ShardId, entries: &[Entry]) -> Vec<u8> {
     bytes
 }
 
-/// Returns a bucket's CRC-32 from a nonzero initial value, so that a zeroed page does not pass as empty buckets.
+/// Returns the CRC-32 of an index bucket. It is nonzero for an empty bucket, so that a zeroed page fails the check.
 fn bucket_checksum(bucket: usize, entries: &[u8]) -> u32 {
     let mut checksum = crc32fast::Hasher::new_with_initial(!(bucket as u32));
     checksum.update(entries);
@@ -246,7 +246,7 @@ fn bucket_checksum(bucket: usize, entries: &[u8]) -> u32 {
 
 const READ_AHEAD_BYTES: usize = 128 << 10;
 const MAGIC: &[u8; 8] = b"TDMSHRD1";
-/// The lowest average of entries per bucket. At 16 to 32, the bucket directory adds at most half a byte per entry.
+/// The least average number of index entries per bucket, so that a bucket's 8-byte header adds little to each entry.
 const BUCKET_ENTRIES_MIN: usize = 16;
 
 #[cfg(test)]

@@ -16,7 +16,8 @@ use {
 type CancelCheck<'a> = &'a (dyn Fn() -> bool + Sync);
 
 impl DiskStore {
-    /// Writes the buffered secondary index changes to a file if there are many. Hold `maintenance`, except in a load.
+    /// Writes the buffered secondary index changes to a file if there are many. The caller must hold the `maintenance`
+    /// lock, except during a snapshot load.
     pub(in crate::disk) fn flush_secondary(&self) -> Result<(), StoreError> {
         let changes = {
             let state = self.secondary.read();
@@ -98,8 +99,8 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Compares the secondary indexes with all accounts, while nothing is committed. Returns the number of their
-    /// entries, or `None` if the store has no complete index.
+    /// Checks the secondary indexes against a scan of all accounts. No commit may run meanwhile. Returns the number of
+    /// index entries, or `None` if the indexes are not completely built.
     pub fn verify_secondary_indexes(&self, progress: &mut dyn FnMut()) -> Result<Option<u64>, StoreError> {
         let State { runs, changes, is_complete, .. } = &*self.secondary.read();
         if !is_complete || self.secondary.wanted.by.is_empty() {
@@ -124,7 +125,8 @@ impl DiskStore {
     }
 }
 
-/// Returns the index files to merge: the largest that is at most 4 times all smaller ones together, and those.
+/// Picks the secondary index files to merge. A file is merged with all smaller files once those together have a quarter
+/// of its entries.
 fn due_for_merge(mut runs: Vec<Arc<Run>>) -> Vec<Arc<Run>> {
     runs.sort_by_key(|run| Reverse(run.len));
     let mut smaller: usize = runs.iter().map(|run| run.len).sum();
@@ -135,8 +137,9 @@ fn due_for_merge(mut runs: Vec<Arc<Run>>) -> Vec<Arc<Run>> {
     runs.iter().position(is_due).map_or_else(Vec::new, |first| runs.split_off(first))
 }
 
-/// The factor that sets how many index changes are buffered. With the default options, they take about 1 MiB.
+/// The secondary index changes buffered in memory, as a multiple of `merge_changes_min`. The default is about 1 MiB.
 const CHANGES_PER_SHARD_CHANGE: usize = 64;
-/// The size ratio at which secondary index files are merged. It keeps their total within 125 % of the largest.
+/// A secondary index file is merged with all smaller ones once it is at most this many times their total size. That
+/// keeps all files together within 125 % of the largest.
 const ENTRIES_PER_NEW_ENTRY: usize = 4;
 const ACCOUNTS_PER_LOG_LINE: usize = 20_000_000;

@@ -184,7 +184,7 @@ fn checksum(id: u64, number: usize, page: &[u8; PAGE_BYTES]) -> [u8; 4] {
     checksum.finalize().to_le_bytes()
 }
 
-/// Counts and merges the index entries for one program, wallet or mint hash. Returns `None` above `count_max`.
+/// Returns the count and an iterator of the index entries for the key hash `tag`, or `None` if over `count_max`.
 pub(super) fn find(
     runs: &[Arc<Run>],
     changes: Vec<Entry>,

@@ -1,5 +1,5 @@
-//! Describes the secondary indexes in a section after the end of the index checkpoint. Versions without these indexes
-//! ignore the section and drop it with their next checkpoint, so a later start knows that it must build them again.
+//! Serializes the secondary indexes' state at the end of the accounts index checkpoint. An older Tandem release omits
+//! this section from its next checkpoint, so after an upgrade the missing section triggers a rebuild of the indexes.
 //!
 //! ```text
 //! CRC-32 of the rest u32 | "TDMSIDX1" | kinds as bits u8 | 1 if the keys are excluded u8 | count u64, each key 32
@@ -35,7 +35,7 @@ impl IndexSection {
 }
 
 impl SecondaryIndex {
-    /// Opens the secondary indexes that a checkpoint describes. If `wanted` is `None`, the stored kinds are kept.
+    /// Opens the secondary indexes that a checkpoint lists, or returns unbuilt ones if `wanted` names other indexes.
     pub(in crate::disk) fn open(folder: &Path, seed: Seed, section: &[u8], wanted: Option<&AccountIndex>) -> Self {
         let parsed = parse(section).filter(|(known, ..)| wanted.is_none_or(|wanted| wanted == known));
         let Some((known, runs, changes)) = parsed else {
@@ -71,7 +71,7 @@ impl SecondaryIndex {
         IndexSection { runs: state.runs.clone(), section: [&checksum_of(&body)[..], &body].concat() }
     }
 
-    /// Records that the checkpoint with `saved` is durable, and frees the files that only the previous one needed.
+    /// Deletes the secondary index files that only the previous checkpoint used, once the one with `saved` is durable.
     pub(in crate::disk) fn set_saved(&self, saved: IndexSection) {
         let is_saved = |run: &Arc<Run>| saved.runs.iter().any(|other| Arc::ptr_eq(run, other));
         let mut state = self.write();

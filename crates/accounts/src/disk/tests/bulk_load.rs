@@ -1,4 +1,4 @@
-//! Tests the load of full and incremental snapshots against a store in memory.
+//! Tests that loading full and incremental snapshots gives the same accounts on disk as in an in-memory store.
 
 use {
     super::*,
@@ -66,7 +66,7 @@ fn a_load_on_many_threads_gives_what_a_load_in_order_gives() {
     }
 }
 
-/// Among 4 million keys, about two pairs share all 42 bits of their hashes.
+/// Two accounts stay distinct although their 42-bit index hashes collide, as about two pairs in 4 million keys do.
 #[test]
 fn keys_with_the_same_hash_stay_apart() {
     let folder = TempDir::new().unwrap();

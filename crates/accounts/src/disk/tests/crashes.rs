@@ -1,4 +1,4 @@
-//! Kills a process, or fails its writes, at seeded points of snapshot loads, an index merge and a format migration.
+//! Tests that the accounts store survives kills and write errors during snapshot loads, index merges and migrations.
 
 use {
     super::{
@@ -34,7 +34,7 @@ fn operate(operation: &str, folder: &Path) -> Result<(), StoreError> {
     }
 }
 
-/// Returns a store that has index files, and changes that are not merged into them.
+/// Creates the accounts store on which a crash test starts: with index files, and index changes not yet merged.
 fn old_state(operation: &str) -> TempDir {
     let (folder, mut rng) = (TempDir::new().unwrap(), StdRng::seed_from_u64(0));
     let store = open(folder.path());
@@ -89,8 +89,8 @@ fn copy_of(folder: &TempDir) -> TempDir {
     copy
 }
 
-/// Runs the operation in a process whose files may have `blocks` of 512 bytes, and kills it after `kill_after`.
-/// Returns how long it ran, and whether it succeeded.
+/// Runs an accounts store operation in a child process whose file size limit is `blocks` times 512 bytes, and kills it
+/// after `kill_after`. Returns how long it ran, and whether it succeeded.
 fn run(operation: &str, folder: &Path, blocks: &str, kill_after: Option<Duration>) -> (Duration, bool) {
     let test = format!("disk::tests::crashes::{TEST}");
     let mut child = Command::new("sh")

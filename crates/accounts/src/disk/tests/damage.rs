@@ -48,7 +48,7 @@ fn folder_with(files: &Files) -> TempDir {
     folder
 }
 
-/// Returns a store with segments before and after its checkpoint. Some accounts hold whole pages of zeros.
+/// Returns an accounts store with commits before and after its index checkpoint, and some large all-zero accounts.
 fn store_with_history(seed: u64) -> (TempDir, DiskStore) {
     let mut rng = StdRng::seed_from_u64(seed);
     let folder = TempDir::new().unwrap();
@@ -73,7 +73,7 @@ fn store_with_history(seed: u64) -> (TempDir, DiskStore) {
     (folder, store)
 }
 
-/// Reads the store as a running node does, key by key. Returns the first error that the store reports.
+/// Loads each test account by address, as a running node does. Fails with the accounts store's first read error.
 fn lookups(store: &DiskStore) -> Result<impl PartialEq + use<>, String> {
     let accounts: Vec<_> = (0..60).map(|n| store.load(&key(n))).collect();
     store.check().map_err(ToString::to_string)?;

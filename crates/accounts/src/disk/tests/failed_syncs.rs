@@ -6,7 +6,7 @@ use {
 };
 
 thread_local! {
-    /// This many syncs succeed before one fails.
+    /// The number of fsyncs that still succeed before the test injects a failure, or `None` for no failure.
     static SYNCS_LEFT: Cell<Option<u32>> = const { Cell::new(None) };
 }
 

@@ -1,4 +1,4 @@
-//! Tests a store whose log is spread over several folders.
+//! Tests an accounts store whose log files are spread over several folders.
 
 use super::*;
 

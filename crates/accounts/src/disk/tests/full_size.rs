@@ -1,4 +1,4 @@
-//! Benchmarks the index alone at mainnet's size, for `ci/bench/index`. Its entries point to no real records.
+//! Benchmarks an accounts index of mainnet's size for `ci/bench/index`, with made-up entries and no account data.
 
 use {
     super::*,

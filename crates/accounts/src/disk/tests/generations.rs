@@ -1,4 +1,4 @@
-//! Tests that compaction copies unchanged accounts only once, and that only a checkpoint commits the move.
+//! Tests that compaction copies idle accounts only once, and that a restart uses the copies only after a checkpoint.
 
 use super::*;
 

@@ -1,6 +1,6 @@
 use super::*;
 
-/// The set of indexed owner programs may change at a restart. A tool that sets none keeps the existing index.
+/// A restart may change which programs' accounts are indexed. Opening with `owners: None` keeps the existing index.
 #[test]
 fn the_accounts_of_an_owner_are_found_after_a_start_with_another_index() {
     let folder = TempDir::new().unwrap();

@@ -22,7 +22,7 @@ fn fill(store: &DiskStore) {
     }
 }
 
-/// Returns a filled store whose read cache is empty.
+/// Writes the test accounts to an accounts store and reopens it, so that its read cache is empty.
 fn reopened(folder: &Path) -> DiskStore {
     let open = || DiskStore::open(folder, &StoreOptions::default(), &mut |_| {}).unwrap();
     fill(&open());

@@ -1,5 +1,5 @@
-//! Tests that accounts stores of released versions open without loss. A node writes index shard files only at half a
-//! million accounts, so `record` wrote each `testdata` folder with that version's code and small test sizes.
+//! Tests that accounts stores written by earlier releases open without loss. Each `testdata` folder comes from `record`
+//! at that release, with small size limits, because a real node writes index files only from 500,000 accounts on.
 
 use super::{
     secondary::{assert_exact, indexed, open_indexed, run_files, token},
@@ -23,7 +23,7 @@ fn commit(store: &dyn RootedStore, slot: Slot) -> Vec<Note> {
     notes
 }
 
-/// Works like `commit`, and also creates a token account that no later slot changes.
+/// Commits the test accounts of `slot`, and a new token account that no later slot changes.
 fn commit_with_token(store: &dyn RootedStore, slot: Slot) -> Vec<Note> {
     let version = Version { key: key(100 + slot as u16), account: token(1, slot as u8 % 5, slot as u8 % 3), slot };
     store.commit(&Batch { slot, accounts: &[version], notes: &[] }).unwrap();

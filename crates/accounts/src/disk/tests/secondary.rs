@@ -52,7 +52,7 @@ fn selections() -> impl Iterator<Item = Selection> {
     keys.chain([(Program, owner(2)), (Program, TOKEN_PROGRAMS[0])]).map(|key| Selection::default().and(key))
 }
 
-/// Returns for each selection the index's candidates, and the accounts that a read of all accounts finds.
+/// Returns for each test query the addresses that the secondary index finds, and those that a full scan finds.
 fn found(store: &dyn RootedStore) -> Vec<(Option<Vec<Pubkey>>, BTreeSet<Pubkey>)> {
     let find = |selection: Selection| {
         let mut all = BTreeSet::new();

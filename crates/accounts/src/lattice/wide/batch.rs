@@ -1,7 +1,7 @@
-//! Sums the lattice hashes of many messages, eight messages at a time.
+//! Sums the lattice hashes of many accounts, hashing eight at a time with one in each AVX2 lane.
 //!
-//! Each SIMD lane hashes a message of its own. The blocks of one message depend on each other, so `super::hash` leaves
-//! seven lanes idle for them. The outputs also stay in their lanes until the end, because only their sum is needed.
+//! BLAKE3 must compress one input's blocks in sequence, so hashing a single account leaves seven lanes idle. Only the
+//! sum of the hashes is needed, so each lane keeps its own sum, and the lanes are added up at the end.
 
 use {
     super::{
@@ -16,8 +16,8 @@ use {
 };
 
 pub(crate) struct Batch {
-    /// The unhashed messages, grouped by their number of BLAKE3 blocks because all SIMD lanes take the same steps. The
-    /// first queue holds the root blocks of messages that are longer than one BLAKE3 chunk.
+    /// The inputs that await hashing, grouped by BLAKE3 block count because all SIMD lanes must take the same steps. An
+    /// input of over 1 KiB is first reduced to its root node's block, which goes into the first queue.
     queues: [Queue; CHUNK_LEN / BLOCK_BYTES + 1],
     /// The running sums of all eight SIMD lanes, for each 32-bit word of the lattice hash.
     sums: Vec<[__m256i; 16]>,
@@ -84,7 +84,7 @@ impl Batch {
         hash
     }
 
-    /// Hashes the queued messages of one length class, adds them to the lattice hash sum, and empties their queue.
+    /// Hashes the inputs in queue `class`, which have equal block counts, and adds them to the lattice hash sum.
     #[target_feature(enable = "avx2")]
     fn hash_queue(&mut self, class: usize) {
         let (queue, blocks) = (&mut self.queues[class], class.max(1));

@@ -1,4 +1,4 @@
-//! Tests a footer that names as many voters as mainnet has.
+//! Tests applying an Alpenglow block footer whose certificates have as many signers as mainnet has validators.
 
 use {
     super::*,
@@ -63,7 +63,7 @@ fn the_votes_of_many_give_the_same_accounts_on_any_number_of_threads() {
     assert_eq!(hashes, [hashes[0]; 3]);
 }
 
-/// Times a block from footer to bank hash. This thread sleeps while rayon works, so its CPU time is the serial part.
+/// Measures the time from applying a footer with 2,000 voters to the bank hash, and how much of it is single-threaded.
 #[test]
 #[ignore = "it is a benchmark, which ci/bench/blocks runs"]
 fn benchmark_from_the_footer_to_the_bank_hash() {

@@ -179,7 +179,7 @@ fn check_buffer(
     Ok(elf_len)
 }
 
-/// Returns a function that, unless its condition holds, writes a line to the transaction's log and returns an error.
+/// Returns a closure that checks a condition. If it is false, the closure logs a message and returns the given error.
 fn requirement(context: &InvokeContext) -> impl Fn(bool, InstructionError, &str) -> Result<(), InstructionError> {
     move |holds, error, line| {
         if holds {

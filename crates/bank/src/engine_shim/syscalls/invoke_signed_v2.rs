@@ -1,7 +1,7 @@
 //! SIMD-0670: `sol_invoke_signed_v2(instruction, seeds, seed_count)`, a CPI without account infos.
 //!
-//! The caller names accounts by their index in its own instruction. The runtime then reads and updates them in the
-//! caller's serialized input. The call costs what `sol_invoke_signed_c` costs with one account info for each entry.
+//! The calling program names accounts by their index in its own instruction, and the runtime reads and updates them in
+//! its serialized input. The compute units equal those of `sol_invoke_signed_c` with one account info per account meta.
 
 use {
     super::Error,
@@ -144,8 +144,8 @@ fn flag(byte: u8) -> Result<bool, InstructionError> {
     bool::try_from(byte).map_err(|_| InstructionError::InvalidArgument)
 }
 
-/// Checks and charges a CPI's account metas as if they were account infos, and returns the accounts that they refer to.
-/// `translate_instruction` has already limited their number.
+/// Resolves a CPI's account metas to the caller's serialized accounts, with the pointer checks and compute units that
+/// `sol_invoke_signed_c` applies to account infos. `translate_instruction` has already limited their number.
 fn read_entries<'a>(
     context: &'a InvokeContext,
     entries_addr: u64,
@@ -164,8 +164,8 @@ fn read_entries<'a>(
     entries.iter().map(read).collect()
 }
 
-/// Checks that the first CPI account meta with an account's key refers to that account's own serialized copy. agave
-/// finds accounts by the keys in the program's input, so a program that overwrote or swapped keys must fail here too.
+/// Checks that looking up `key` among a CPI's accounts finds that account's own place in the caller's input. agave
+/// looks accounts up by the keys in that input, so it fails a program that overwrote or swapped them, and so must we.
 fn check_first_entry_with_key(
     context: &InvokeContext,
     entries: &[SerializedAccount],
@@ -225,9 +225,9 @@ fn charge_for_bytes(context: &InvokeContext, bytes: u64) -> Result<(), Error> {
     context.consume_checked(bytes / context.get_execution_cost().cpi_bytes_per_unit)
 }
 
-/// Pointers are always checked for alignment, because the syscall refuses callers of loader v1.
+/// Whether VM pointers must be aligned. Only loader v1 programs are exempt, and they cannot use this syscall.
 const ALIGNED: bool = true;
-/// The bytes charged for each 4-byte CPI account as an `AccountMeta`, besides those as an account info (SIMD-0339).
+/// The size of an `AccountMeta`, by which SIMD-0339 charges compute units for each account of a CPI.
 const ACCOUNT_META_BYTES: u64 = 34;
 const ACCOUNT_INFO_BYTES: u64 = 80;
 /// The position of the data length in a serialized account, after the flags, key, owner and lamports.

@@ -1,7 +1,7 @@
-//! SIMD-0565: the curve syscalls for secp256r1. Calls for other curves go to the engine's syscalls.
+//! Implements the curve syscalls for secp256r1 (SIMD-0565), and forwards calls for other curves to the linked SVM.
 //!
-//! Each syscall charges its price, reads its inputs, computes, and only then maps the result address. An invalid point
-//! or scalar makes it return 1 without touching the result.
+//! Each syscall charges its compute units, reads its inputs, computes, and only then translates the result pointer. For
+//! an invalid point or scalar it returns 1 and writes no result.
 
 use {
     super::Error,
@@ -170,7 +170,7 @@ fn read_point(context: &Context, addr: u64, order: Endianness) -> Result<Option<
     Ok(AffinePoint::from_uncompressed(&read(context, addr)?, order).map(AffinePoint::to_projective))
 }
 
-/// Writes the point, if there is one, and returns the syscall's return value.
+/// Writes a curve operation's result to VM memory and returns the syscall status 0, or returns 1 if `point` is `None`.
 fn write_result(context: &mut Context, addr: u64, point: Option<PointBytes>) -> Result<u64, Error> {
     let Some(point) = point else {
         return Ok(INVALID_INPUT);

@@ -1,4 +1,4 @@
-//! SIMD-0596 on a bank: the limits under each combination of gates, and the result of executing 96 accounts.
+//! Tests version 1 transactions of up to 96 accounts (SIMD-0596): the limits under each gate, and execution results.
 
 mod random;
 
@@ -49,7 +49,7 @@ fn only_the_withdrawn_gate_raises_the_limit_of_version_0() {
     }
 }
 
-/// Compares a version 1 transaction of over 64 accounts with a version 0 one under `increase_tx_account_lock_limit`.
+/// A version 1 transaction with 65 to 96 accounts has the same effect as a version 0 one with a lookup table.
 #[test]
 fn a_wide_transaction_leaves_the_same_accounts_as_version_0_with_a_lookup_table() {
     let (ours, engines) = (start(ON, OFF), start(OFF, ON));
@@ -90,7 +90,7 @@ fn the_limit_rises_in_the_block_that_activates_the_gate() {
     assert_eq!(replay(&first, wide), Ok(()));
 }
 
-/// A leader may sanitize a transaction after SIMD-0596 activates, and then build on a fork where it is still inactive.
+/// A 65-account transaction that a leader sanitized under SIMD-0596 is rejected on a fork where that is still inactive.
 #[test]
 fn a_wide_transaction_prepared_after_the_boundary_is_refused_on_a_fork_before_it() {
     let start = start(PENDING, ON);
@@ -128,7 +128,8 @@ fn replay_orders_transactions_that_share_only_their_96th_account() {
     assert_capitalization(&bank);
 }
 
-/// The addresses of 128 accounts alone take 4,096 bytes, so SIMD-0743 reaches its limit only with SIMD-0742.
+/// SIMD-0743 allows version 1 transactions 128 accounts, and SIMD-0742 allows them 8,192 bytes. Using 128 accounts
+/// needs both gates, because the addresses alone fill the old limit of 4,096 bytes.
 #[test]
 fn simd_0743_and_0742_raise_the_limits_of_version_1_only() {
     use crate::gates::placeholders::{V1_ACCOUNTS_128 as WIDE, V1_SIZE_8192 as LARGE};

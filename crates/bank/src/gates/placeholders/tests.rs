@@ -12,7 +12,7 @@ fn id(number: u8) -> Pubkey {
     Pubkey::new_from_array([100 + number; 32])
 }
 
-/// Returns slot 0 of a chain with this many pending accounts of unknown gates.
+/// Returns the genesis bank of a chain with `pending` feature accounts that await activation and are unknown to Tandem.
 fn start(pending: u8) -> Arc<Bank> {
     let account = create_account(&Feature { activated_at: None }, 1_000_000);
     world_with((0..pending).map(|number| (id(number), account.clone())).collect()).start

@@ -1,4 +1,4 @@
-//! Replays a chain of transactions over a store whose reads take as long as those of a slow disk.
+//! Tests the replay of transactions that depend on each other, on a mock accounts store with slow disk reads.
 
 use {
     super::*,

@@ -1,4 +1,4 @@
-//! The loader and syscall gates over time: at an epoch boundary, on forks, after a restart and in simulation.
+//! Tests the activation of loader and syscall gates: at an epoch boundary, on forks, after a restart and in simulation.
 
 use {
     super::{
@@ -100,7 +100,7 @@ fn a_program_that_names_a_syscall_deploys_only_with_its_gate() {
     }
 }
 
-/// SIMD-0688 and one new syscall activate at the first epoch boundary, and a second syscall at the next one.
+/// An epoch's last slot can deploy a program that uses the next epoch's new syscall, but not once SIMD-0688 is active.
 #[test]
 fn the_single_environment_begins_at_the_boundary() {
     for loader in [Off, Active] {
@@ -195,8 +195,8 @@ fn a_simulation_obeys_the_gates() {
     }
 }
 
-/// Checks in every slot around an epoch boundary that the rule of `gate`, and no other, begins with the new epoch. Each
-/// slot calls the same programs, so the program cache holds them from before the activation.
+/// Checks that `gate` takes effect exactly at the epoch boundary, and that no other gate does. Every slot calls the
+/// same programs, so this also catches a stale compilation in the program cache.
 fn check_activation(gate: Pubkey) {
     grow(genesis_bank(&[(gate, Pending)]), BOUNDARY + 10, |bank| {
         let expected = if bank.slot() < BOUNDARY { &[][..] } else { &[gate] };
@@ -204,7 +204,7 @@ fn check_activation(gate: Pubkey) {
     });
 }
 
-/// Adds a block for each slot up to `last_slot`, calls `in_block` in each, and roots some. Returns the last, frozen.
+/// Builds blocks up to `last_slot`, calling `in_block` in each and rooting some. Returns the last bank, frozen.
 fn grow(mut bank: Arc<Bank>, last_slot: Slot, mut in_block: impl FnMut(&Bank)) -> Arc<Bank> {
     for slot in bank.slot() + 1..=last_slot {
         bank = Bank::child(&bank, slot);
@@ -241,7 +241,8 @@ fn is_new<T: PartialEq + std::fmt::Debug>(
     result == with_gate
 }
 
-/// Returns whether `sol_big_mod_exp` is active: 4^13 mod 497 must give 445, for 422 + ⌈2² · 75 / 189⌉ compute units.
+/// Returns whether `sol_big_mod_exp` is active, by calling it for 4^13 mod 497. If so, it must return 445 and cost 424
+/// compute units (422 + ⌈2² · 75 / 189⌉).
 fn has_big_mod_exp(bank: &Bank) -> bool {
     let mut program = Program::new();
     let [base, exponent, modulus] = [4u16, 13, 497].map(|number| program.constant(&number.to_le_bytes()));

@@ -1,4 +1,4 @@
-//! `sol_invoke_signed_v2` (SIMD-0670), compared with `sol_invoke_signed_c`.
+//! Tests that the CPI syscall `sol_invoke_signed_v2` (SIMD-0670) gives the same results as `sol_invoke_signed_c`.
 
 mod changed_input;
 mod invalid_calls;
@@ -34,8 +34,8 @@ enum Owner {
     Callee,
 }
 
-/// A CPI on one account, the target. The caller's instruction has these accounts: a funded signer, the target, the
-/// target again, and the callee. The target is a PDA of the caller.
+/// A test CPI that acts on one "target" account, a PDA of the calling program. That program's instruction accounts are
+/// a funded signer, the target, a duplicate of the target, and the called program.
 #[derive(Clone)]
 struct Case {
     owner: Owner,
@@ -45,7 +45,7 @@ struct Case {
     before: fn(&mut Program, Record),
     /// The length to which the calling program resizes the target account before the CPI.
     new_len: Option<u64>,
-    /// The callee's change to its first account, or `None` if the callee is the system program.
+    /// A function that emits the called program's change to its first account. `None` calls the system program.
     callee: Option<fn(&mut Program, Record)>,
     data: Vec<u8>,
     /// The CPI's accounts, as (index in the caller's instruction, is writable, is signer).
@@ -146,8 +146,8 @@ impl Case {
         (Instruction::new_with_bytes(caller_id, &[uses_v2.into(), bump], metas), caller.own_units())
     }
 
-    /// Runs the CPI through the C and v2 syscalls in each memory mode, and checks that status, compute units, logs and
-    /// accounts agree. Returns the target account afterwards, and the compute units of the syscall and its callee.
+    /// Runs the CPI through `sol_invoke_signed_c` and `_v2` in each account mapping mode, and checks that status,
+    /// compute units, logs and accounts agree. Returns the target account afterwards and the CPI's compute units.
     #[track_caller]
     fn run(&self) -> Result<(AccountSharedData, u64), InstructionError> {
         let [first, second, third] = banks().map(|bank| {
@@ -240,7 +240,7 @@ fn an_account_named_twice_is_charged_once_and_gets_both_flags() {
     assert_eq!(Case { entries: vec![(TARGET, false, false)], ..write }.run(), Err(ReadonlyDataModified));
 }
 
-/// Each summand of a CPI's compute unit cost is rounded down separately.
+/// Both CPI syscalls charge the same compute units for accounts and data, with each part rounded down separately.
 #[test]
 fn entries_and_data_cost_what_they_cost_in_the_c_syscall() {
     for (count, data_len) in [(0, 0), (3, 249), (4, 250), (7, 499), (8, 10_240), (255, 0)] {

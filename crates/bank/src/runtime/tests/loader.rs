@@ -103,7 +103,7 @@ impl Deployment {
     }
 }
 
-/// A change to a valid deployment, and the status that it causes.
+/// A deployment test case: its name, a change to a valid deployment, and the expected result.
 type Change = (&'static str, fn(&mut Deployment), Result<(), InstructionError>);
 
 const CHANGES: [Change; 35] = [
@@ -169,7 +169,7 @@ fn the_gate_changes_no_deployment_to_an_empty_address() {
     assert_eq!(finish_and_check(&with), finish_and_check(&without));
 }
 
-/// With two faults in one deployment, the order of the loader's checks decides the status and the compute units.
+/// SIMD-0684 keeps the order of the loader's checks, so a deployment with any two faults fails as it did before.
 #[test]
 fn the_gate_keeps_the_order_of_the_checks() {
     let [without, with] = [Off, Active].map(|state| open_bank(&[(PREFUNDED_PROGRAM_DATA, state)]));
@@ -261,7 +261,8 @@ fn the_gate_keeps_the_ban_on_old_sbpf_versions() {
     assert_eq!(outcome, deployment.send(&without));
 }
 
-/// agave 4.5 checks the program account's owner and writability early, ungated. Older versions fail with other errors.
+/// A deployment to a read-only or wrongly owned program account fails before the loader's CPI to the system program.
+/// agave 4.5 added this check without a feature gate, and older versions fail later with other errors.
 #[test]
 fn an_unusable_program_account_fails_before_the_cpi() {
     for state in [Off, Active] {
@@ -356,7 +357,7 @@ fn extend_program_costs_the_loader_units_and_is_invalid() {
     }
 }
 
-/// The loader's entry point also executes the programs that the loader owns.
+/// A call to a loader v3 program runs that program, even if its data looks like a deploy or extend instruction.
 #[test]
 fn a_program_may_use_the_tags_of_the_loader() {
     let first = Bank::child(&genesis_bank(&[(PREFUNDED_PROGRAM_DATA, Active), (REMOVE_EXTEND_PROGRAM, Active)]), 1);

@@ -162,7 +162,7 @@ impl Random {
         VersionedTransaction { signatures, message }
     }
 
-    /// Returns plain keys with some programs and a sysvar among them, and sometimes one key twice.
+    /// Returns random account keys for a transaction, mixed with program ids, a sysvar and sometimes a duplicate.
     fn keys(&mut self, count: usize) -> Vec<Pubkey> {
         let mut keys: Vec<Pubkey> = (0..count).map(|n| new_key(10 + n as u8)).collect();
         for special in SPECIAL_KEYS {
@@ -197,7 +197,7 @@ impl Random {
         }
     }
 
-    /// Picks from `rare` one time in twelve.
+    /// Picks a random element, from `rare` one time in twelve and otherwise from `usual`.
     fn mostly<T: Copy>(&mut self, usual: &[T], rare: &[T]) -> T {
         if self.below(12) == 0 { self.pick(rare) } else { self.pick(usual) }
     }

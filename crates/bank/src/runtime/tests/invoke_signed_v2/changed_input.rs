@@ -1,5 +1,5 @@
-//! A caller changes its serialized input before the CPI. `sol_invoke_signed_v2` must then do what `sol_invoke_signed_c`
-//! does with account infos that point into that input.
+//! Tests CPIs from a program that has modified its serialized input. `sol_invoke_signed_v2` must then behave like
+//! `sol_invoke_signed_c` with account infos that point into that input.
 
 use {
     super::{INVOKE_V2, banks, entry},
@@ -31,7 +31,7 @@ const OWNED_AGAIN: usize = 4;
 const SYSTEM_PROGRAM: usize = 5;
 const ACCOUNT_COUNT: usize = 6;
 
-/// The data length of the two accounts that the caller owns.
+/// The data length of the two test accounts that the calling program owns.
 const DATA_LEN: usize = 296;
 
 #[test]
@@ -47,7 +47,8 @@ fn a_transfer_fails_after_the_caller_has_swapped_two_keys() {
     }
 }
 
-/// An executable account's key is never looked up, so if it is overwritten with another's, only their order matters.
+/// If a program overwrites an executable account's key with another account's, its CPI succeeds only if the real
+/// account is listed first. A lookup takes the first match, and executable accounts are never looked up.
 #[test]
 fn only_the_first_entry_with_a_key_counts() {
     for bank in banks() {

@@ -87,7 +87,7 @@ fn an_account_whose_key_was_overwritten_is_missing() {
     }
 }
 
-/// Returns a program with a CPI instruction whose `COUNT` account metas begin with `first`, and its VM address.
+/// Returns a test program and the VM address of a CPI instruction in it, whose account metas begin with `first`.
 fn with_entries(first: &[[u8; 4]]) -> (Program, u64) {
     let mut entries = first.to_vec();
     entries.resize(COUNT as usize, entry(0, 0, 0));
@@ -97,7 +97,7 @@ fn with_entries(first: &[[u8; 4]]) -> (Program, u64) {
     (program, addr)
 }
 
-/// Adds an instruction for the system program, without data, and returns its address.
+/// Embeds in `program` a CPI instruction for the system program, without data, and returns its VM address.
 fn instruction(program: &mut Program, entries_addr: u64, count: u64) -> u64 {
     let program_id = program.constant(system_program::id().as_ref());
     program.constant(&words(&[program_id, entries_addr, count, 0, 0]))
