@@ -1,4 +1,4 @@
-//! Listens for JSON-RPC and WebSocket connections on the RPC port, and on the next one, where clients expect WebSocket.
+//! Listens for JSON-RPC and WebSocket clients on the RPC port, and on that port + 1, where clients expect WebSocket.
 
 use {
     crate::{

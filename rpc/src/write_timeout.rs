@@ -1,4 +1,4 @@
-//! Closes a connection whose client does not take its responses, which frees the memory that they hold.
+//! Closes a connection whose client stops reading, so that its unsent RPC responses do not stay in memory.
 
 use {
     std::{
@@ -13,7 +13,7 @@ use {
     },
 };
 
-/// A stream whose blocked write fails unless the client reads all of it, or `PROGRESS_BYTES`, within `TIMEOUT`.
+/// A stream that fails a blocked write unless the client reads all pending data, or `PROGRESS_BYTES`, in `TIMEOUT`.
 pub struct WriteTimeout<S> {
     stream: S,
     /// The deadline of a blocked write, and the number of bytes written since it was set.

@@ -14,7 +14,7 @@ use {
     thiserror::Error,
 };
 
-/// The reason why a Tower vote is not recorded or signed. Each one means a bug in this check or in the voter.
+/// The safety rule that a Tower vote breaks, so that it is not signed. It means a bug in the voter or in the check.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Violation {
     #[error("the vote names slot {named}, its tower ends with {}", slot_or_none(*last))]
@@ -49,7 +49,7 @@ pub(crate) fn slot_or_none(slot: Option<Slot>) -> String {
     slot.map_or_else(|| "no slot".to_owned(), |slot| format!("slot {slot}"))
 }
 
-/// Checks a decision against the tower recorded last (or, before the first record, the one adopted from the chain).
+/// Checks that a new Tower vote respects `recorded`: the last stored tower, or the on-chain one if none is stored.
 pub fn check(recorded: &Tower, last: Option<&LastVote>, decision: &TowerVoteDecision) -> Result<(), Violation> {
     well_formed(&decision.tower)?;
     if decision.tower.last_slot() != Some(decision.slot) {
@@ -233,7 +233,7 @@ mod tests {
         assert_eq!(check(&tower("1/1"), None, &bad_name), Err(Violation::LastSlot { named: 3, last: Some(2) }));
     }
 
-    /// Expiry works from the top: a vote below a locked one stays although its own lockout has passed.
+    /// An expired vote stays in the tower while a newer vote is still locked out, as votes are popped from the top.
     #[test]
     fn a_locked_vote_shields_what_is_below_it() {
         let recorded = tower("1/2 4/1");

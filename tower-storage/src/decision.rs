@@ -1,4 +1,4 @@
-//! Defines the Tower vote to record. The caller converts it from the voter's type, as the two crates share none.
+//! Defines a Tower vote as the vote store receives it. The voting crate has a separate type, which callers convert.
 
 use tandem_types::{Hash, Pubkey, Slot, UnixTimestamp};
 

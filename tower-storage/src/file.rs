@@ -66,8 +66,8 @@ pub struct FileKv {
     folder: PathBuf,
     disk: Box<dyn Disk>,
     state: MemoryKv,
-    /// The error of a failed rename or sync, after which the state on disk is unknown: a second fsync would report
-    /// success. Only a new process that reads the file again may continue.
+    /// The error of an earlier failed rename or fsync. The file's content is then unknown, and a second fsync would
+    /// falsely report success, so every transaction fails until a new process reads the file again.
     poisoned: Option<String>,
 }
 
@@ -157,7 +157,7 @@ fn make_folder(disk: &mut dyn Disk, folder: &Path) -> io::Result<()> {
 /// The effect that a failed write has had on the store's file.
 enum WriteProgress {
     Nothing,
-    /// The new file may or may not be in place, or may not survive a power cut.
+    /// It is unknown whether the new store file has replaced the old one, and whether it would survive a power cut.
     Perhaps,
 }
 

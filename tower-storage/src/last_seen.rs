@@ -21,14 +21,14 @@ pub struct LastSeen {
     /// The reason why the vote store is not trusted, if it is quarantined.
     #[serde(default)]
     pub quarantine: Option<String>,
-    /// The slot by which, according to an operator, the lockouts of all lost votes have expired. No vote is cast up to
-    /// it, and the on-chain tower may replace a missing one.
+    /// The slot by which, according to an operator, the lockouts of all votes that the vote store lost have expired.
+    /// The validator casts no vote up to this slot, and may start from the on-chain tower if none is stored.
     #[serde(default)]
     pub accepted: Option<Slot>,
-    /// The hard fork slot in the vote store keys under which the last-seen vote and leader slot were stored.
+    /// The slot of the hard fork that `newest_vote` and `highest_watermark` belong to, as each has its own records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fork: Option<Slot>,
-    /// The shred version in the vote store's keys, which have one only after a second cluster restart at one slot.
+    /// The shred version that tells apart two cluster restarts at the hard fork slot `fork`. `None` for the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shred_version: Option<u16>,
 }
@@ -38,7 +38,7 @@ impl LastSeen {
         ChainKey { fork: self.fork, shred_version: self.shred_version }
     }
 
-    /// Returns the last-seen state that stays valid in another vote store: the newest vote and leader slot.
+    /// Keeps only the newest vote and leader slot, which a replacement vote store must contain as well.
     pub fn of_another_store(&self) -> Self {
         let Self { newest_vote, highest_watermark, fork, shred_version, .. } = *self;
         Self { newest_vote, highest_watermark, fork, shred_version, ..Self::default() }

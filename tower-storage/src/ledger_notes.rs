@@ -47,7 +47,7 @@ impl LastStores {
     }
 }
 
-/// The content of the file that describes a ledger folder's latest validator process, which locks it while running.
+/// The chain and vote store folder of the validator that last used a ledger folder, saved in `vote-chain.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LastRun {
     /// The genesis hash in base58.
@@ -61,7 +61,7 @@ pub struct LastRun {
 }
 
 impl LastRun {
-    /// Returns the path of the file that describes the ledger folder's latest validator run.
+    /// Returns the path of the file that describes the ledger folder's latest validator, which locks it while running.
     pub fn path(ledger: &Path) -> PathBuf {
         ledger.join("vote-chain.json")
     }

@@ -1,4 +1,4 @@
-//! Provides the clock for retries and the nonces for writes. The simulator has its own implementation.
+//! Provides the clock that times the vote store's retries, and the nonces of its writes. The simulator replaces both.
 
 use {
     rustix::rand::{GetRandomFlags, getrandom},

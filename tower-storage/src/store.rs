@@ -77,7 +77,7 @@ use {
 pub struct VoteStoreConfig {
     pub genesis_hash: Hash,
     pub identity: Pubkey,
-    /// The vote account, whose record keeps two identities from voting for it at once. Read-only tools need none.
+    /// The vote account, which the vote store lets only one identity vote for at a time. Read-only tools need none.
     pub vote_account: Option<Pubkey>,
     pub instance: InstanceId,
     pub limits: Limits,
@@ -109,14 +109,13 @@ pub struct VoteStore {
     newest_vote: Option<Slot>,
     highest_watermark: Option<Slot>,
     quarantine: Option<String>,
-    /// The slot up to which an operator has accepted the loss of votes.
+    /// The slot up to which voting is forbidden, because an operator has accepted that the vote store lost votes.
     accepted: Option<Slot>,
     /// The latest read of the vote store, on which the next claim of the identity is based.
     seen: Option<ClaimBasis>,
     owned_term: Result<OwnedTerm, String>,
     /// Our ownership term that a planned handover has ended, kept until its audit log entry is completed.
     handed_over: Option<OwnedTerm>,
-    /// The time at which the last operation timed out, if it did.
     gave_up_at: Option<Duration>,
 }
 
@@ -205,7 +204,7 @@ impl VoteStore {
         }
     }
 
-    /// Also uses agave 2.3's etcd tower key and instance lock (`--etcd-mirror-agave-keys`). Call it before any read.
+    /// Makes the vote store keep agave 2.3's etcd keys current (`--etcd-mirror-agave-keys`). Call it before any read.
     pub fn mirror_agave(mut self) -> Self {
         self.keys = self.keys.mirror_agave(&self.identity);
         self
@@ -222,7 +221,7 @@ impl VoteStore {
         self.kv.describe()
     }
 
-    /// Returns the vote store's last-seen state, which is saved beside the ledger for the next run.
+    /// Returns the newest revision, term and vote seen in the vote store. A later run uses them to detect a rollback.
     pub fn known(&self) -> LastSeen {
         LastSeen {
             store_id: self.seen_revision.store_id,
@@ -264,7 +263,7 @@ impl VoteStore {
         self.owned_term.as_ref().ok()?.tower.as_ref()
     }
 
-    /// Returns the leader slot watermark. This process can reserve only later slots for block production.
+    /// Returns the highest leader slot reserved so far. This process can reserve only later ones for block production.
     pub fn watermark(&self) -> Option<Slot> {
         self.owned_term.as_ref().ok()?.leader_slots.highest()
     }
@@ -383,8 +382,8 @@ impl VoteStore {
         Ok(Claim { term: fence.term, tower, window, votes, heartbeat_writer })
     }
 
-    /// Writes the newer tower to both our etcd key and agave's while claiming the identity, so that agave cannot load
-    /// an older one. The two differ after votes by agave, or by Tandem without mirroring.
+    /// Writes `tower` to both Tandem's and agave's etcd tower key, so that agave cannot load an outdated tower. The two
+    /// keys differ after agave has voted, or after Tandem has voted without `--etcd-mirror-agave-keys`.
     fn sync_tower_keys(&mut self, tower: &StoredTower) -> Result<(), ClaimError> {
         let Ok(owned_term) = &mut self.owned_term else { return Ok(()) };
         let write = RecordTowerVote::new(&self.keys, &owned_term.held, tower.bytes().to_vec());
@@ -427,7 +426,8 @@ impl VoteStore {
         Ok(true)
     }
 
-    /// Asks the identity's owner to release it. Returns a new snapshot if the owner changed since `owner_revision`.
+    /// Stores a request that the voting machine hand over the identity. If the identity's owner has changed since
+    /// `owner_revision`, it writes nothing and returns the vote store's current contents.
     pub fn write_intent(
         &mut self,
         owner_revision: Revision,

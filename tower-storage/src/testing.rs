@@ -1,4 +1,4 @@
-//! Provides a test store that several nodes share, with injectable network faults.
+//! Provides an in-memory stand-in for etcd that several test nodes share, with injectable network faults.
 
 use {
     crate::{
@@ -31,11 +31,11 @@ pub enum Network {
     ReplyLost,
     /// The transaction is held back until the test delivers it.
     Late,
-    /// The transaction exceeds etcd's space quota. It is applied with an unknown outcome, and all later writes fail.
+    /// The transaction fills etcd's space quota. It is applied but returns an error, and all later writes fail.
     NoSpace,
 }
 
-/// Generates the network's behavior for up to three calls, mostly without faults.
+/// Generates a random network fault, or more often none, for each of up to three vote store calls.
 pub fn network() -> impl proptest::strategy::Strategy<Value = Vec<Network>> {
     let one = proptest::prop_oneof![
         6 => proptest::strategy::Just(Network::Fine),
@@ -49,7 +49,7 @@ pub fn network() -> impl proptest::strategy::Strategy<Value = Vec<Network>> {
 #[derive(Debug)]
 pub struct Shared {
     pub memory: MemoryKv,
-    /// The faults for the next calls. Calls succeed once it is empty.
+    /// The network faults for the next vote store calls, one per call. Once the queue is empty, calls succeed.
     pub plan: VecDeque<Network>,
     /// The fault that applies to every call, if any.
     pub always: Option<Network>,

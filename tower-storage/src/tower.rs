@@ -13,7 +13,7 @@ use {
     thiserror::Error,
 };
 
-/// Signs towers with the identity's key. This crate has no keys.
+/// A signer of towers with the identity's key. The caller provides it, because this crate holds no private keys.
 pub trait TowerSigner {
     fn identity(&self) -> Pubkey;
 
@@ -78,7 +78,7 @@ impl StoredTower {
         Ok(Self { bytes, tower, last_vote, last_timestamp })
     }
 
-    /// Builds and signs the tower of a decision. The decision must have passed `check`, or it cannot be encoded.
+    /// Encodes and signs the tower after a new vote. The vote must have passed `check`, or it cannot be encoded.
     pub(crate) fn of_decision(
         decision: &TowerVoteDecision,
         before: Option<&StoredTower>,

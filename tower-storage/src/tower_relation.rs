@@ -1,5 +1,5 @@
-//! Decides whether one tower can result from another by legal votes. An import checks this before it replaces a tower,
-//! because one that is merely newer may have lost a vote and its lockout.
+//! Decides whether one tower can result from another by legal votes. Importing a tower file requires this, because a
+//! tower with a later last vote may still lack one of the stored votes, and so ignore its lockout.
 
 use {
     crate::{check::locked_until, decision::Tower},
@@ -126,7 +126,7 @@ mod tests {
             prop_assert_eq!(relation(&second, &second), TowerRelation::Same);
         }
 
-        /// Two machines start from one tower and vote on different forks, within each other's lockouts.
+        /// Two towers are reported as contradictory if they share a start and then vote on different forks in lockout.
         #[test]
         fn two_lines_of_votes_contradict(common in prop::collection::vec(1u64..4, 1..40), gap in 1u64..=2) {
             let mut tower = Tower::default();

@@ -12,7 +12,7 @@ use {
     tandem_types::{BlockId, Pubkey, Slot},
 };
 
-/// The Alpenglow votes that result from one event. They are recorded together or not at all.
+/// The votes that the Alpenglow voter casts in response to one event. They are recorded together or not at all.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VoteDecision {
     pub identity: Pubkey,
@@ -46,7 +46,7 @@ impl HistoryWindows {
         window.and_then(|window| window.0.get(&slot)).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the votes of all slots that may still get votes, and of the slot before, on which the next may depend.
+    /// Returns the votes from slot `closed` on. That slot is included because a vote for its child may depend on it.
     pub fn open(&self) -> impl Iterator<Item = Vote> {
         let slots = self.windows.values().flat_map(|window| &window.0);
         slots.filter(|(slot, _)| **slot >= self.closed).flat_map(|(_, votes)| votes.iter().copied())
@@ -86,8 +86,8 @@ impl HistoryWindows {
         Ok(changed)
     }
 
-    /// Forbids new votes up to `root`. Drops the votes of some leader windows below it, but of none in `keep`, and
-    /// returns those windows' indexes so that the vote store deletes them too.
+    /// Forbids new votes up to `root`, and removes the votes of up to 8 older leader windows, except those in `keep`.
+    /// Returns the indexes of the removed windows, which the caller must delete from the vote store.
     pub fn close(&mut self, root: Slot, keep: &BTreeSet<u64>) -> Vec<u64> {
         self.closed = self.closed.max(root);
         // The last closed slot's votes determine what is allowed in the next, and may be sent again.
@@ -99,5 +99,5 @@ impl HistoryWindows {
     }
 }
 
-/// The most old leader windows that one write deletes. Writes stay small, and two per slot soon clear a backlog.
+/// The most leader windows of rooted votes that one vote store write deletes, so that each write stays small.
 const CLOSED_AT_ONCE_MAX: usize = 8;

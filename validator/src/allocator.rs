@@ -1,7 +1,7 @@
-//! Sets up jemalloc so that it reuses the buffers of large accounts.
+//! Sets up jemalloc so that it reuses the buffers of large accounts, which are copied on every write.
 //!
-//! Every write to such an account copies it. By default jemalloc returns freed buffers to the kernel within moments,
-//! and faulting them in again then takes a fifth of replay's time. Here it keeps them, and returns all at intervals.
+//! By default jemalloc soon returns freed buffers to the kernel, and the page faults to get them back take a fifth of
+//! replay's time. So jemalloc is told to keep freed memory, and a thread releases it periodically.
 
 use std::{ptr::null_mut, thread, time::Duration};
 

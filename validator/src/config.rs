@@ -234,7 +234,7 @@ fn genesis_hash(text: &str) -> Result<Hash, Failure> {
     })
 }
 
-/// Checks `--failover auto` as far as possible without the genesis, and returns its priority if it is on.
+/// Validates the flags that `--failover auto` needs. Returns `--failover-priority`, or `None` if failover is manual.
 fn auto(args: &RunArgs) -> Result<Option<u8>, Failure> {
     match (args.failover, args.store.tower_storage) {
         (FailoverMode::Off, _) => Ok(None),
@@ -256,8 +256,8 @@ fn on_loss(wanted: OnLoss) -> tandem_role::OnLoss {
     }
 }
 
-/// Returns this node's name, `machine:ledger`. A ledger folder has one process at a time, so names collide only if two
-/// machines share a host name and a path. The vote store's random instance ids distinguish even those.
+/// Returns `hostname:ledger path`, the name that identifies this node to operators. If two machines share both, the
+/// vote store still tells their processes apart by random instance ids.
 fn host_name(ledger: &Path) -> String {
     format!("{}:{}", machine_name(), ledger.display())
 }

@@ -55,7 +55,7 @@ fn agaves_blocks_on_top_of_a_snapshot() {
     assert!(text.contains(&golden.golden[&221].hash) && text.contains(&golden.golden[&221].lt_hash_checksum), "{text}");
 }
 
-/// Here agave has written the snapshot archives as well as the blocks.
+/// Replaying agave's blocks on a snapshot that agave wrote must give the bank hashes that agave logged.
 #[test]
 fn agaves_blocks_on_top_of_its_own_snapshot() {
     let capture = test_capture("tower-all-features");
@@ -67,7 +67,7 @@ fn agaves_blocks_on_top_of_its_own_snapshot() {
     assert!(compare(&bench.text(&line), &golden, 300) > 30);
 }
 
-/// These agave 4.2.2 archives are intact, but have feature ids that no longer exist, so a node could not follow.
+/// An intact agave 4.2.2 snapshot must load but be reported as unusable, because its feature ids no longer exist.
 #[test]
 fn a_snapshot_of_a_cluster_that_is_gone_is_read_and_refused_needs_captures() {
     let folder = test_capture("snapshots");
@@ -93,7 +93,7 @@ fn a_snapshot_of_a_cluster_that_is_gone_is_read_and_refused_needs_captures() {
     assert!(matches!(loaded, Err(SnapshotError::Restore(RestoreError::UnsupportedChain(_)))));
 }
 
-/// Blocks of a cluster with obsolete features replay until the rules differ, and the error then gives that reason.
+/// Blocks of a cluster with obsolete feature gates must replay until they diverge, and the error must blame the gates.
 #[test]
 fn a_capture_of_a_cluster_that_is_gone_is_replayed_as_far_as_it_goes_needs_captures() {
     for name in ["forks-real-poh", "all-features-200ms", "stakes-programs-12-epochs"] {

@@ -12,7 +12,7 @@ use {
     tandem_types::{BlockKey, Slot},
 };
 
-/// The state from which the vote and reset blocks are selected. The tower holds only recorded votes.
+/// The fork tree and our tower, from which Tower BFT selects the block to vote for and the block to build on.
 pub(crate) struct ChoiceContext<'a> {
     pub config: &'a Config,
     pub forks: &'a Forks,
@@ -26,7 +26,7 @@ pub(crate) struct ChoiceContext<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Choice {
     pub vote: Option<Vote>,
-    /// The block to build on, or `None` to stay put because the last vote's fork is missing and we may not switch.
+    /// The block to build on. `None` keeps the current one, if our last vote's fork is unknown and we may not switch.
     pub reset: Option<BlockKey>,
     /// The tip of the last vote's fork, where a refreshed vote could land.
     pub same_fork: Option<BlockKey>,
@@ -78,7 +78,7 @@ impl ChoiceContext<'_> {
             || (block.slot < self.forks.root().slot && self.rooted.contains(block.slot, self.forks))
     }
 
-    /// Clears the reason for not voting unless the heaviest block is newer than the root and our last vote.
+    /// Drops the reported reason for not voting if the heaviest block is too old to vote for anyway.
     fn only_if_recent(&self, choice: Choice, heaviest: &BlockKey) -> Choice {
         Choice { hold: choice.hold.filter(|_| self.is_recent(heaviest.slot)), ..choice }
     }
@@ -87,8 +87,8 @@ impl ChoiceContext<'_> {
         slot > self.forks.root().slot && self.tower.last_voted_slot().is_none_or(|last| slot > last)
     }
 
-    /// Returns the tip of the last vote's fork, even past an unconfirmed duplicate, since only a block there can
-    /// confirm it (agave heaviest_subtree_fork_choice.rs:heaviest_slot_on_same_voted_fork).
+    /// Returns the tip of our last vote's fork. It may descend from an unconfirmed duplicate block, because that block
+    /// can be confirmed only by votes that land on its fork (agave's `heaviest_slot_on_same_voted_fork`).
     fn tip_of_last_vote(&self) -> Option<BlockKey> {
         let last = self.last?.block;
         let Some(node) = self.forks.get(&last) else {
@@ -97,8 +97,8 @@ impl ChoiceContext<'_> {
         if node.invalid_ancestor.is_none() { self.forks.best_of(&last) } else { self.forks.deepest_of(&last) }
     }
 
-    /// Returns whether the last vote has landed on the fork of `tip`, or still can. If not, and we may not switch, we
-    /// vote for that tip instead, which needs no switching proof and can land.
+    /// Returns whether our last vote has landed on the fork of `tip`, or is still recent enough to land there. If not,
+    /// and we may not switch forks, the caller votes for `tip`, which needs no switching proof.
     fn last_vote_can_land(&self, tip: &BlockKey) -> bool {
         let Some(last) = self.last.map(|last| last.block.slot) else { return true };
         let Some(info) = self.forks.get(tip).map(|node| &node.info) else { return true };
@@ -130,8 +130,8 @@ impl ChoiceContext<'_> {
         missing.map(|own| HoldReason::NotPropagated { slot, own: own.slot })
     }
 
-    /// Checks that a vote whose lockout would grow to 2^9 slots has landed votes of 2/3 of the stake on it or its
-    /// descendants. Agave also computes shallower thresholds, but only logs them (consensus.rs).
+    /// Runs Tower's threshold check: 2/3 of the stake must have landed votes for the slot of our ninth newest vote, or
+    /// for its descendants. agave's shallower thresholds are left out, because it only logs them (consensus.rs).
     fn threshold(&self, block: &BlockKey, after: &TowerState) -> Option<HoldReason> {
         let deep = after.nth_recent(THRESHOLD_DEPTH)?;
         // After many votes have expired, the tower grows again over votes that already passed the threshold.
@@ -165,7 +165,7 @@ impl RootedSlots {
         self.0.extend(slots);
     }
 
-    /// Forgets old slots, except for those in `tower`, whose oldest lockouts last for years.
+    /// Forgets old rooted slots, but keeps those that `tower` has votes for, as their lockouts must still be checked.
     pub fn trim(&mut self, root: Slot, tower: Option<&TowerState>) {
         let horizon = root.saturating_sub(ROOTED_SLOTS_KEPT);
         let is_voted = |slot: Slot| {
@@ -189,5 +189,5 @@ pub(crate) fn newest_landed(forks: &Forks) -> Option<(Slot, BlockKey)> {
 const THRESHOLD_DEPTH: usize = 8;
 /// The capacity of the SlotHashes sysvar. A vote can land only while its slot is in there.
 const SLOT_HASHES_MAX: u64 = 512;
-/// How many slots below the root are remembered. An adopted tower is checked against these and `Adopted::rooted`.
+/// How far below the root, in slots, rooted slots are remembered, to tell if a loaded tower's votes are on our fork.
 const ROOTED_SLOTS_KEPT: Slot = 8192;

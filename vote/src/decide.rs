@@ -1,4 +1,4 @@
-//! The step after each voter event: follow the cluster's root, update the reset block, and decide at most one vote.
+//! Runs after each Tower BFT voter event: updates the root and the block to build on, and picks at most one vote.
 
 use {
     crate::{
@@ -50,8 +50,8 @@ impl Voter {
         }
     }
 
-    /// Tracks the supermajority root, and makes it our root unless we vote. A voting node uses its tower's root. A
-    /// standby has no tower, but must prune the tree and the blockstore and stay ready to take over at the tip.
+    /// Tracks the root of a supermajority of the stake. A standby makes that its own root, because it has no tower to
+    /// give it one, and still must prune its forks and blockstore. A voting node uses its tower's root instead.
     fn follow_finality(&mut self, out: &mut Vec<Effect>) {
         let block = self.follow(out, |follower, effects| follower.final_block(effects));
         if let (Role::Standby | Role::Quarantined, Some(root)) = (&self.role, block) {
@@ -128,5 +128,5 @@ impl ActiveState {
     }
 }
 
-/// The blocks after which an unlanded vote is refreshed (agave replay_stage.rs:REFRESH_VOTE_BLOCKHEIGHT).
+/// The number of blocks after which a vote that has not landed is resent (agave's `REFRESH_VOTE_BLOCKHEIGHT`).
 const REFRESH_BLOCKS: u64 = 16;

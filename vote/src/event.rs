@@ -17,7 +17,7 @@ pub struct ClockReadings {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Config {
     pub vote_account: Pubkey,
-    /// The identity that leads our slots, whichever machine of the pair holds it.
+    /// The staked identity in the leader schedule. Its blocks count as ours, whichever failover machine produced them.
     pub identity: Pubkey,
 }
 
@@ -55,8 +55,8 @@ pub struct AdoptedTower {
     /// The slots of `tower` that are in our root bank's `SlotHistory` sysvar. The fork tree starts at the root, so
     /// without them an old vote on the rooted chain would look like a vote on another fork.
     pub rooted: Vec<Slot>,
-    /// The slot up to which a tower that was rebuilt from the chain may lack unlanded votes of ours. This node has
-    /// waited for their lockouts to expire, so seeing such a vote does not stop it from voting.
+    /// For a tower taken from the on-chain vote account, the slot up to which it may lack votes of ours that never
+    /// landed. This node has waited for their lockouts to expire, so seeing such a vote does not stop it from voting.
     pub outlived: Option<Slot>,
 }
 
@@ -89,7 +89,7 @@ pub struct FrozenBlock {
     pub our_landed: Option<OurVote>,
 }
 
-/// The state of one vote account in a frozen bank. Blocks share the towers that have not changed.
+/// One vote account's stake and tower in a frozen bank. An unchanged tower is shared between blocks through its `Arc`.
 #[derive(Clone, Debug)]
 pub struct LandedVote {
     pub vote_account: Pubkey,
@@ -140,7 +140,7 @@ impl Decision {
 pub enum Effect {
     /// Record this vote, and only then sign and send it. No other vote is decided until `Recorded` or `Refused`.
     Decide(Decision),
-    /// Build our next block on this one. Emitted when it changes, and when `may_lead` has become true for it.
+    /// Build our next block on this one. Emitted when that choice changes, or `Voter::may_lead` becomes true for it.
     Reset {
         to: BlockKey,
     },
@@ -148,13 +148,13 @@ pub enum Effect {
     Root(BlockKey),
     /// More than 2/3 of the stake voted for exactly this block, and we have frozen it too.
     OptimisticallyConfirmed(BlockKey),
-    /// Over 52 % of the stake voted for this block, or landed votes for descendants. Other versions must be dumped.
+    /// Over 52 % of the stake voted for this block or its descendants, so other blocks of its slot must be dumped.
     DuplicateConfirmed(BlockKey),
     /// More than 2/3 of the stake has this slot or a later one as its root.
     SupermajorityRoot(Slot),
     /// A voting rule forbids a vote for the heaviest block. This is emitted when the reason changes.
     Held(HoldReason),
-    /// The adopted tower is malformed or lacks a vote of ours, so voting stops until the next `Adopt`.
+    /// Voting stops until the next `Event::Adopt`, because our tower is malformed or lacks a vote that we have cast.
     Quarantine(Quarantine),
     Ignored(IgnoreReason),
 }
@@ -183,17 +183,17 @@ pub enum HoldReason {
     Switch { slot: Slot, stake: u64, total: u64 },
     /// The last vote's fork contains a duplicate block that is not confirmed yet.
     DuplicateRollback { slot: Slot, duplicate: Slot },
-    /// Our own leader slot was not seen by a third of the stake yet.
+    /// The fork contains our own block `own`, which has not propagated to a third of the stake yet.
     NotPropagated { slot: Slot, own: Slot },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Quarantine {
-    /// A frozen block contains a vote of ours that the tower does not know.
+    /// A frozen block contains a vote by our vote account that is missing from our tower.
     ChainAhead { ours: Option<Slot>, on_chain: Slot, block: BlockKey },
-    /// A vote of ours that the tower does not know is in gossip.
+    /// Gossip carries a vote by our vote account that is missing from our tower.
     GossipAhead { ours: Option<Slot>, seen: BlockKey },
-    /// The adopted tower is not one that voting can produce.
+    /// The tower that was loaded at takeover cannot result from any sequence of legal votes.
     Malformed(TowerFault),
 }
 

@@ -18,8 +18,8 @@ pub(crate) struct BlockInfo {
     /// The newest of our votes that landed in this block or before it on its fork.
     pub our_last_landed: Option<Slot>,
     pub our_timestamp: Option<VoteTime>,
-    /// All landed towers, for switching proofs. Only a fork's tip needs them, so a block drops them when it gets a
-    /// child. Otherwise a long partition would take gigabytes.
+    /// Every validator's on-chain tower in this block, for switching proofs. Those use only fork tips, so the list is
+    /// cleared when the block gets a child. Otherwise the unrooted blocks of a long partition would take gigabytes.
     pub towers: Vec<(VoterIx, Arc<TowerState>)>,
 }
 

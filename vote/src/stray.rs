@@ -1,4 +1,4 @@
-//! Computes how long a tower's votes for missing blocks or other forks lock a node out, before it adopts the tower.
+//! Computes how long a node that takes over a tower is locked out by its votes for unknown blocks or other forks.
 
 use {
     crate::{AdoptedTower, Voter},
@@ -9,9 +9,9 @@ use {
 impl Voter {
     /// Returns the first slot at which no lockout of `adopted` forbids voting on the heaviest fork.
     ///
-    /// The previous owner may have voted for a block that no other node received, such as its own during a partition.
-    /// Such votes expire after a few slots. Votes on our own fork are not waited for: they forbid nothing here, and
-    /// their lockouts may last for years.
+    /// The machine that voted before us may have voted for a block that we never received, such as its own during a
+    /// partition, so we wait for that lockout to expire. Votes on the heaviest fork itself forbid nothing there, so
+    /// they are ignored.
     pub fn free_from(&self, adopted: &AdoptedTower) -> Slot {
         let path = self.forks().path_to_root(&self.forks().heaviest());
         let root = self.forks().root().slot;

@@ -65,12 +65,12 @@ pub(crate) fn check(
     count(forks, voters, candidate, is_foreign, &last.block, is_evidence)
 }
 
-/// Adds up the stake of voters with a lockout, landed in the tip of a fork, that reaches over our last vote, and of
-/// voters with a newer vote on another fork that was only seen in gossip.
+/// Sums the stake for a switching proof: validators whose on-chain lockout on another fork covers our last vote's slot,
+/// and validators with a newer gossip vote on another fork.
 ///
-/// Where the last vote's block is not in the tree (dumped, or never received) nothing is known of its ancestors. Then
-/// only votes for its slot or later ones count: those blocks are in the tree with all their ancestors, so they
-/// neither descend from the missing block nor can they be ancestors of it. Agave counts more there.
+/// If our last vote's block was dumped or never received, its ancestors are unknown, so a vote for an earlier slot
+/// might be on the same fork. Then only votes for its slot or later count, because those blocks' ancestors are all
+/// known and exclude it. This is stricter than agave.
 fn count(
     forks: &Forks,
     voters: &Voters,

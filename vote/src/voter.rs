@@ -31,11 +31,11 @@ pub struct Voter {
     pub(crate) next_id: DecisionId,
     own_gossip: Option<BlockKey>,
     pub(crate) reset: Option<BlockKey>,
-    /// Whether our last leader block had propagated enough to lead the slot after the reset block, at the last check.
+    /// The last result of `may_lead` for the slot after the block that we build on (`reset`).
     pub(crate) reset_may_lead: bool,
     pub(crate) hold: Option<HoldReason>,
     pub(crate) refresh_at: Option<MonoTime>,
-    /// The time of the next fork selection, after gossip votes that may complete a switching proof or propagation.
+    /// The time at which fork selection runs again, because new gossip votes may now allow us to vote or to lead.
     pub(crate) recheck_at: Option<MonoTime>,
 }
 
@@ -185,8 +185,9 @@ impl Voter {
                 .is_none_or(|own| slot.saturating_sub(own.slot) < window)
     }
 
-    /// Returns whether a gossip vote should rerun fork selection, which visits all voters. Thousands arrive each
-    /// second, so it runs only on a duplicate confirmation or a quarantine, or every 100 ms while we wait for votes.
+    /// Returns whether to rerun fork selection after a gossip vote. That is too costly for thousands of votes a second,
+    /// so it happens only if the vote duplicate-confirms a block or stops our voting, or every 100 ms while we wait for
+    /// a switching proof or for our block to propagate.
     fn is_decisive(&mut self, now: ClockReadings, effects: &[Effect]) -> bool {
         let is_turn = |effect: &Effect| matches!(effect, Effect::DuplicateConfirmed(_) | Effect::Quarantine(_));
         if effects.iter().any(is_turn) {

@@ -245,7 +245,7 @@ impl Cluster {
     }
 }
 
-/// Returns the slots that these votes leave locked, each with the end of its lockout. It never roots a vote.
+/// Applies `votes` to an empty tower of unlimited depth, and returns each remaining slot with its lockout's last slot.
 fn locked_slots(votes: &[Slot]) -> Vec<(Slot, u64)> {
     let mut locked: Vec<(Slot, u32)> = Vec::new();
     for vote in votes {
@@ -311,7 +311,7 @@ proptest! {
     }
 }
 
-/// The simulation's checks are useful only if its voters really vote, switch forks and make roots.
+/// Checks that the simulated validators vote, switch forks and make roots, or the safety checks would prove nothing.
 #[test]
 fn the_simulation_makes_roots_and_switches() {
     let bytes: Vec<u8> = (0..=255).collect();

@@ -1,4 +1,4 @@
-//! Tests that the fast path and hyper give the same responses, however a request is split into writes.
+//! Tests that our fast HTTP handler answers JSON-RPC as hyper does, however a request is split into TCP writes.
 
 use {
     crate::node::Node,
@@ -19,7 +19,7 @@ fn post(headers: &str, body: &str) -> String {
     )
 }
 
-/// Sends the pieces, and returns all responses until the connection closes, without their dates.
+/// Sends each of `pieces` in its own TCP write, and returns all HTTP responses with their `date` headers blanked.
 fn answers(node: &Node, pieces: &[&[u8]]) -> String {
     let mut stream = TcpStream::connect(node.address).unwrap();
     stream.set_nodelay(true).unwrap();

@@ -1,4 +1,4 @@
-//! Large responses reach a client that reads them, and take bounded memory while a client does not.
+//! Tests that large RPC responses arrive in full, and use bounded server memory if the client stops reading.
 
 use {
     crate::node::{Node, SOL, agent, key},

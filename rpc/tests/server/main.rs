@@ -1,4 +1,4 @@
-//! The server as clients see it: over real sockets, on a chain that a test makes block by block.
+//! Tests the RPC server through real sockets, on a chain of banks that each test builds block by block.
 #![allow(clippy::unwrap_used)]
 
 mod epochs;

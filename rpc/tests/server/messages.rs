@@ -1,4 +1,4 @@
-//! The fee of a message, and the account limit of version 1 messages.
+//! Tests `getFeeForMessage`, and the RPC server's limit on the number of accounts in a version 1 message.
 
 use {
     crate::node::{Node, key},

@@ -55,12 +55,12 @@ impl Node {
         Self::start_from(pubsub, account_index, false, Accounts::new(), |_| {})
     }
 
-    /// Starts a chain whose accounts are kept in `accounts`, which is empty.
+    /// Starts a test node that stores its accounts in `accounts`, which must be empty.
     pub fn start_over(accounts: Accounts, account_index: AccountIndex) -> Self {
         Self::start_from(PubsubConfig { blocks: false, votes: false }, account_index, false, accounts, |_| {})
     }
 
-    /// Starts a chain under Alpenglow, from the usual genesis after `change`.
+    /// Starts a test node that runs Alpenglow. `change` edits the default test genesis first.
     pub fn start_alpenglow(change: impl FnOnce(&mut GenesisConfig)) -> Self {
         Self::start_from(
             PubsubConfig { blocks: false, votes: false },
@@ -255,7 +255,7 @@ impl Drop for Node {
     }
 }
 
-/// Builds a version 5 vote account (SIMD-0701), located in Frankfurt, from raw bytes. No linked program can create one.
+/// Builds a version 5 vote account (SIMD-0701) from raw bytes, because the vote program cannot create one yet.
 fn placed_vote_account() -> Account {
     let mut data = vec![0; 951];
     let fields: [(usize, &[u8]); 12] = [
@@ -305,7 +305,7 @@ fn finish(bank: &Bank) {
     bank.freeze();
 }
 
-/// The memory limit of scans, which fits a few stake accounts but not the sysvars.
+/// The test node's memory limit for an account scan's results. A few stake accounts fit, but the sysvars do not.
 const SCAN_BYTES: usize = 64 << 10;
 /// The capacity of the test node's queue of submitted transactions.
 const QUEUE: usize = 3;

@@ -1,4 +1,4 @@
-//! ProgramData accounts of loader v3 in the `jsonParsed` encoding.
+//! Tests how the RPC server shows loader v3's ProgramData accounts in the `jsonParsed` encoding.
 
 use {
     crate::node::{Node, SOL, key},

@@ -1,4 +1,4 @@
-//! Inflation rates, and the rewards that `getBlock` and `getInflationReward` report.
+//! Tests the inflation rates that the RPC server reports, and the rewards in `getBlock` and `getInflationReward`.
 
 use {
     crate::node::{Node, SOL, key},
@@ -11,7 +11,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// The account in which Alpenglow records an epoch's inflation. Its first eight bytes are the lamports.
+/// The account in which Alpenglow records an epoch's inflation, as lamports in the first eight bytes of its data.
 const EPOCH_INFLATION: Pubkey = Pubkey::from_str_const("3vJzniWALu2qGFJ1ZY6JD3Y2ZmA5zWqmVdDX7yBXHgu7");
 /// The half of one transaction's fee that is not burned.
 const REVENUE: u64 = 2_500;

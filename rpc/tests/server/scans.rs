@@ -1,4 +1,5 @@
-//! Tests that slow account reads block neither other calls nor rooting, see one slot, and stop on a disconnect.
+//! Tests that a slow RPC account scan or read does not block other calls or the rooting of slots, returns the accounts
+//! of a single slot, and stops when its client disconnects.
 
 use {
     crate::node::{Node, SOL, key},

@@ -257,7 +257,7 @@ fn nonsense_is_refused_and_heartbeats_are_not_answered() {
     assert_eq!(client.call("getVersion", json!([]))["result"]["feature-set"], 7);
 }
 
-/// Returns a vote of 64 kB as JSON, which is too large to share a write with other notifications.
+/// Returns a vote whose JSON notification takes 64 kB, so that the server cannot batch it with other notifications.
 fn long_vote(node: &Node, number: u64) -> ObservedVote {
     let slots = vec![1_000_000 + number; 8_192];
     ObservedVote {

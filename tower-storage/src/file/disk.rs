@@ -20,7 +20,7 @@ pub trait Disk: Send {
     /// Makes a file's content survive a power cut.
     fn sync_file(&mut self, path: &Path) -> io::Result<()>;
     fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Makes the names in a folder survive a power cut.
+    /// Syncs a folder, so that the creations and renames of files in it survive a power cut.
     fn sync_folder(&mut self, folder: &Path) -> io::Result<()>;
 }
 
@@ -31,8 +31,8 @@ pub struct RealDisk {
 
 struct LockedFolder {
     path: PathBuf,
-    /// The open folder, so that the sync after a rename needs no new file descriptor. Running out of descriptors is
-    /// harmless only before the rename.
+    /// The store's folder, kept open so that syncing it after a rename cannot fail for lack of file descriptors. Such a
+    /// failure would leave it unknown whether the write is durable.
     folder: File,
     /// The lock file. The kernel releases the lock however the process ends.
     _lock: File,

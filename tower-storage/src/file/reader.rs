@@ -1,4 +1,4 @@
-//! Reads a file store while its validator runs, without locking or writing. A rename replaces the file atomically.
+//! Reads the file-based vote store of a running validator. It needs no lock, as writes replace the file atomically.
 
 use {
     super::{FileKvError, STATE, format},

@@ -1,4 +1,4 @@
-//! Tests the file store with crashes at every step, and with foreign files.
+//! Tests the file-based vote store with a crash at every step of a write, and with damaged or unrelated files.
 
 mod power;
 
@@ -188,7 +188,7 @@ fn revisions_and_id_survive_and_reads_write_nothing() {
     assert_ne!(FileKv::open(other.path()).unwrap().state.store_id, first.store_id, "another store has another id");
 }
 
-/// The sync after the rename must work without a free file descriptor, or the vote's outcome would be unknown.
+/// Syncing the store's folder must open no file, or a lack of descriptors could leave a vote's durability unknown.
 #[test]
 fn the_last_step_of_a_record_opens_nothing() {
     let place = tempfile::tempdir().unwrap();

@@ -459,7 +459,7 @@ fn contradiction(old: &TowerVoteDecision, new: &TowerVoteDecision) -> Option<Str
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
-    /// Four machines with three identities compete for one vote account.
+    /// Checks that no two votes conflict while four machines with three identities compete for one vote account.
     #[test]
     fn identities_of_one_account_never_contradict_each_other(
         acts in proptest::collection::vec((0usize..4, act(), network()), 1..60),

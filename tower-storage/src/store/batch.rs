@@ -1,5 +1,5 @@
-//! Writes Alpenglow votes and leader slot claims in one transaction. Everything that has waited for the previous write
-//! shares the next one, so the number of writes does not depend on the vote store's latency.
+//! Records Alpenglow votes and reserves leader slots in one vote store transaction. All requests that arrive during a
+//! write are batched into the next one, so a slow vote store does not build up a queue of writes.
 
 use {
     super::{LeaderSlotClaim, RecordedVotes, VoteStore},
@@ -8,7 +8,7 @@ use {
     tandem_types::Slot,
 };
 
-/// The most vote decisions in one write. Each changes one key, and etcd allows 128 operations by default.
+/// The most vote decisions per etcd transaction. Each changes one key, and etcd allows 128 operations by default.
 pub const BATCH_DECISIONS_MAX: usize = 64;
 
 /// The votes to record and the leader slots to reserve in one vote store transaction.
@@ -64,7 +64,7 @@ impl VoteStore {
         Ok(RecordedBatch { claims, votes })
     }
 
-    /// Records the votes of one decision in a separate vote store transaction.
+    /// Checks and records the Alpenglow votes of one decision, without batching them with other vote store writes.
     pub fn record_votes(&mut self, decision: VoteDecision) -> Result<RecordedVotes, RecordError> {
         let mut recorded = self.record_batch(Batch { decisions: vec![decision], ..Batch::default() })?;
         recorded.votes.pop().expect("invariant: each decision has a result")

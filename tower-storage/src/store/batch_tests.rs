@@ -169,7 +169,8 @@ fn a_tool_does_not_use_slots_that_were_given_back() {
     assert_eq!(tool.watermark(), Some(15));
 }
 
-/// Release 5d4af12 reads only the old fields, and quarantines a vote store whose leader slot watermark goes down.
+/// Giving back unused leader slots must not lower the stored highest reserved slot, because Tandem release 5d4af12
+/// would take that for a rollback of the vote store.
 #[test]
 fn the_watermark_that_earlier_versions_read_stays_up() {
     let memory = released_in_slot_9().memory();

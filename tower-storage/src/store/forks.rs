@@ -1,9 +1,8 @@
-//! Decides which chain's vote history a validator or a tool reads and writes. Every user of the store goes through it.
+//! Decides which hard fork's vote history a validator or command-line tool uses in the vote store.
 //!
-//! A hard fork changes the shred version, so earlier votes mean nothing in the new chain and must not bind there. The
-//! vote account therefore has one history for each chain, and its record lists them. Ownership is common to all chains.
-//! Where it is unknown whether stored votes belong to a validator's chain, they either bind it or stop it from
-//! claiming. They are never ignored.
+//! A hard fork changes the shred version, so earlier votes mean nothing in the new chain and must not restrict voting
+//! there. A vote account therefore has one history per chain, while the identity has one owner across all chains.
+//! Stored votes of an unknown chain are never ignored: the validator obeys them, or refuses to claim the identity.
 
 mod resolve;
 #[cfg(test)]
@@ -25,7 +24,7 @@ use {
     tandem_types::Slot,
 };
 
-/// The host name that the import command records when it temporarily claims the identity.
+/// The host name recorded as the identity's owner while `validator vote-history import` writes to the vote store.
 pub const IMPORT_HOST: &str = "validator promises import";
 
 /// The hard forks that identify the chain a machine votes in under Alpenglow. The default has none.
@@ -73,15 +72,15 @@ enum User {
 #[derive(Clone, Default)]
 pub(super) struct Selection {
     user: User,
-    /// The head record of each hard fork's vote history, or only of the default history if no hard fork is stored.
+    /// The summary of each hard fork's vote history, or of the only history if the vote store lists no hard fork.
     heads: Vec<Option<HistoryHead>>,
-    /// Whether the vote histories' head records (`heads`) were fetched for the `StoreView` that is examined next.
+    /// Whether `heads` was fetched after the latest read of the vote store, and may be used to choose a vote history.
     has_fresh_heads: bool,
     resolved: ResolvedChain,
 }
 
 impl Selection {
-    /// Returns whether choosing a vote history needs those of other hard forks. That is rare, and costs a read each.
+    /// Returns whether each hard fork's vote history summary must be read before one of the histories can be chosen.
     fn needs_heads(&self, view: &StoreView) -> bool {
         let chains = listed(view);
         view.account.is_some()
@@ -105,7 +104,7 @@ impl Selection {
         self.other_histories().any(|(chain, head)| !chain.is_import_only && head.newest >= Some(fork))
     }
 
-    /// Returns the vote history heads that were read for hard forks other than the selected one.
+    /// Returns each hard fork other than the selected one, with the summary of its vote history if that was read.
     fn other_histories(&self) -> impl Iterator<Item = (&ChainRecord, &HistoryHead)> {
         let ResolvedChain { chains, index, .. } = &self.resolved;
         let all = chains.iter().zip(&self.heads).enumerate();
@@ -138,21 +137,21 @@ pub fn chain_flags(fork: Option<Slot>, shred_version: Option<u16>) -> String {
 }
 
 impl VoteStore {
-    /// Selects a hard fork's vote history for a validator, or a reader that must see the same. Call before any read.
+    /// Makes the vote store use the vote history of a validator's hard fork, `chain`. Call it before any read.
     pub fn in_chain(mut self, chain: ChainFork) -> Self {
         self.chain.user = User::Validator(chain);
         self
     }
 
-    /// Selects the vote history of the hard fork that a tool's operator has named. Call it before the first read.
-    /// Otherwise a tool gets the last used history, and marks its hard fork as unconfirmed on claiming the identity.
+    /// Makes a command-line tool use the vote history of the hard fork that its operator named. Call it before any
+    /// read. Without it, the tool uses the last used history, and votes that it imports count as of unknown hard fork.
     pub fn in_named_chain(mut self, chain: ChainFork) -> Self {
         self.chain.user = User::Tool(chain);
         self
     }
 
-    /// Selects the vote history of the local validator's hard fork for a tool. Call it before the first read. If the
-    /// tool claims the identity, that history's hard fork counts as unconfirmed until a validator claims it there.
+    /// Makes a command-line tool use the local validator's hard fork and its vote history. Call it before any read.
+    /// Votes that the tool imports count as of unknown hard fork until a validator claims the identity in that fork.
     pub fn in_chain_of_validator(mut self, chain: ChainFork) -> Self {
         self.chain.user = User::Follower(chain);
         self
@@ -175,7 +174,7 @@ impl VoteStore {
         Ok(chains.iter().zip(heads).enumerate().map(describe).collect())
     }
 
-    /// Returns whether `history` is an export of another hard fork's votes, as left by an exit before a hard fork.
+    /// Returns whether `history` equals the stored votes of another hard fork, as a file exported before it would.
     pub fn is_export_of_other_chain(&mut self, history: &VoteHistory) -> Result<bool, StoreError> {
         let ResolvedChain { chains, index, .. } = self.chain.resolved.clone();
         for other in (0..chains.len()).filter(|other| *other != index) {
@@ -188,7 +187,8 @@ impl VoteStore {
         Ok(false)
     }
 
-    /// Returns the hard forks to store on claiming the identity. Warns if our vote history may be another restart's.
+    /// Returns the list of hard forks to store when the identity is claimed. Warns if the selected vote history has no
+    /// shred version, because it may then belong to an earlier cluster restart at the same slot.
     pub(super) fn chains_to_claim(&self) -> Vec<ChainRecord> {
         let ResolvedChain { chains, index, .. } = &self.chain.resolved;
         if let User::Validator(ChainFork { last: Some(fork), is_new: true, .. }) = self.chain.user
@@ -204,7 +204,7 @@ impl VoteStore {
         chains.clone()
     }
 
-    /// Returns whether `view` has the vote history of the selected hard fork. If not, the next read will.
+    /// Selects our hard fork's vote history, and returns whether `view` contains it. If not, the caller reads again.
     pub(super) fn is_of_chain(&mut self, view: &StoreView) -> bool {
         let has_fresh_heads = std::mem::take(&mut self.chain.has_fresh_heads);
         if self.chain.needs_heads(view) && !has_fresh_heads {
@@ -229,7 +229,7 @@ impl VoteStore {
         false
     }
 
-    /// Selects the vote history of this validator's hard fork again, after the last-seen state was reset.
+    /// Rereads the vote store to find this validator's hard fork, after `failover recover` has cleared that choice.
     pub(super) fn select_chain(&mut self) -> Result<(), StoreError> {
         match self.chain.user {
             User::Validator(ChainFork { last: Some(_), .. }) => self.read_all().map(drop),
@@ -237,14 +237,14 @@ impl VoteStore {
         }
     }
 
-    /// Reads the vote history heads of all hard forks, if they are needed to choose the history to use for `view`.
+    /// Reads the summary of each hard fork's vote history, if `view` alone does not show which history to use.
     pub(super) fn prepare_choice(&mut self, view: &StoreView) -> Result<(), StoreError> {
         let heads = if self.chain.needs_heads(view) { self.read_heads(&listed(view))? } else { Vec::new() };
         (self.chain.heads, self.chain.has_fresh_heads) = (heads, true);
         Ok(())
     }
 
-    /// Fails while the hard fork of imported votes is unknown. The failure ends once an operator names it.
+    /// Fails if the vote store has imported votes whose hard fork is unknown, until an operator assigns them to one.
     pub(super) fn check_imports(&mut self) -> Result<(), StoreError> {
         let Some(reason) = self.chain.unplaced_import() else { return Ok(()) };
         self.seen = None;

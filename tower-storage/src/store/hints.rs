@@ -1,5 +1,5 @@
-//! Reads and writes advisory failover records: heartbeats, each machine's status, and holds on automatic failover. It
-//! also cleans up after `failover rehearse`. None of this decides who may sign.
+//! Reads and writes the vote store records that do not decide who may sign: heartbeats, each machine's status, and an
+//! operator's pause of automatic failover. Also deletes the records that `failover rehearse` leaves behind.
 
 use {
     super::{OperationError, OwnedTerm, VoteStore},
@@ -18,10 +18,10 @@ use {
     tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
 };
 
-/// The longest wait for a heartbeat of the identity's owner, which writes six a second from its takeover on.
+/// How long `failover recover` waits for a heartbeat of the voting machine, which writes six a second while alive.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The heartbeat writer of the identity's owner. It works on any thread, so that no vote waits for a heartbeat.
+/// The writer of the voting machine's heartbeats. It is separate from `VoteStore`, so that they never delay a vote.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeartbeatWriter {
     keys: Keys,
@@ -91,7 +91,7 @@ pub fn announce(
     once(kv, WritePresence::new(keys, instance, presence), deadline).is_ok()
 }
 
-/// Reads the voting machine's activity for a standby, without retries. Unlike a takeover, it detects no rollback.
+/// Reads the identity's owner and its heartbeat for a standby. It neither retries nor checks for a rollback.
 pub fn read_activity(kv: &mut dyn Kv, keys: &Keys, deadline: Duration) -> Option<PairActivity> {
     once(kv, ReadActivity::new(keys), deadline).ok()
 }
@@ -111,7 +111,7 @@ fn once<O: Operation>(kv: &mut dyn Kv, operation: O, deadline: Duration) -> Resu
     }
 }
 
-/// The revisions of an identity's records at a time when it had no active owner on another machine.
+/// The revisions of an identity's owner record and tower, read while no other machine was voting with that identity.
 pub(super) struct IdleOwner {
     pub keys: Keys,
     pub revision: Revision,
@@ -132,7 +132,7 @@ impl VoteStore {
         self.answered(forget)
     }
 
-    /// Reads the identity's owner, its heartbeat, any hold on automatic failover, and each machine's status.
+    /// Reads the identity's owner, its heartbeat, whether automatic failover is paused, and each machine's status.
     pub fn pulse(&mut self) -> Result<PairActivity, StoreError> {
         let read = ReadActivity::new(&self.keys);
         self.answered(read)
@@ -165,8 +165,9 @@ impl VoteStore {
         self.answered(DropTower::new(keys, *revision, *tower_revision, note))
     }
 
-    /// Returns the owners of the vote account's current and previous identity, or `None` if one is active elsewhere.
-    /// Only a heartbeat written during this call counts, as a restored backup has an old one until its lease ends.
+    /// Checks that no other machine votes under the vote account's current or previous identity. Returns the revisions
+    /// of their owner records, or `None` if one does. Only a heartbeat written during this call shows that a machine is
+    /// alive, because a restored backup can contain an old heartbeat.
     pub(super) fn idle_owners(&mut self) -> Result<Option<Vec<IdleOwner>>, StoreError> {
         let before = self.keys.before().map(|(_, keys)| keys.clone());
         let mut found = vec![];

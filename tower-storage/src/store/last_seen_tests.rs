@@ -1,4 +1,4 @@
-//! Tests that a vote store's last-seen state survives a restart, and that only an operator can reset it.
+//! Tests that a restarted validator still detects a rolled-back vote store, and only an operator can override that.
 
 use {
     super::{
@@ -10,7 +10,7 @@ use {
     tandem_fence::{hints::NoteRecord, memory::MemoryKv},
 };
 
-/// Returns the vote store of a restarted process, which loads the serialized last-seen state of `before`.
+/// Opens the vote store as a restarted process would, remembering the newest revision and vote that `before` saw.
 fn restarted(kv: &SharedKv, before: &VoteStore) -> VoteStore {
     let mut store = open(kv, 9);
     store.remember(&LastSeen::decode(&before.known().encode()).unwrap());
@@ -132,7 +132,8 @@ fn a_store_that_was_moved_without_a_loss_is_believed_again_and_one_with_a_loss_i
     assert_eq!(store.known(), before);
 }
 
-/// A paused node learns of its successor's votes only from its own refused write (simulator seed 72385).
+/// A node that lost the identity while paused sees the new owner's votes in the reply to its refused write. It must
+/// remember them, to notice if a restored vote store lacks them (simulator seed 72385).
 #[test]
 fn what_a_refusal_has_shown_is_missed_when_the_store_has_lost_it() {
     let kv = SharedKv::new();
@@ -173,7 +174,7 @@ fn a_lost_tower_is_forgotten_by_a_persons_word_and_the_word_outlives_a_restart()
     is_quarantined(&mut restarted(&kv, &next));
 }
 
-/// `failover recover` on the second machine must keep the tower if the first has already taken over and votes.
+/// `failover recover` must not discard the stored tower while another machine is voting with it.
 #[test]
 fn the_tower_of_an_owner_at_work_is_not_forgotten() {
     let kv = SharedKv::new();

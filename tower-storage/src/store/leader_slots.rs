@@ -1,4 +1,4 @@
-//! Tracks which leader slots may have a block, so that slots that were claimed and never begun can be given back.
+//! Tracks the leader slots reserved in the vote store, so that unused ones can pass to the identity's next owner.
 
 use {
     std::collections::BTreeSet,
@@ -63,5 +63,5 @@ impl LeaderSlots {
     }
 }
 
-/// The most leader slot reservations tracked; older ones count as used. Far fewer are ever reserved ahead.
+/// The most reserved leader slots that are tracked. Older ones count as used, so they cannot be given back.
 const ISSUED_MAX: usize = 128;

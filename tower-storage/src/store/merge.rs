@@ -71,7 +71,7 @@ impl StoredHistory {
 }
 
 impl ClaimRequest {
-    /// Builds the request with which a command claims the identity only to edit the vote store, without voting.
+    /// Builds the request with which a CLI command claims the identity only to edit the vote store, without voting.
     pub fn of_command(snapshot: &StoreSnapshot, host: &str, slot: Slot, reason: String, at: UnixMillis) -> Self {
         Self {
             owner_revision: snapshot.owner_revision,
@@ -113,8 +113,8 @@ impl VoteStore {
 
     /// Adds the votes of agave's file to the vote store as the identity's owner. Call [`Self::compare`] first.
     ///
-    /// The file names no leader slots, and its writer may have begun the block after `tip` or after its last vote. So
-    /// the rest of that leader window is marked as used first. A crash between the two writes only loses those slots.
+    /// agave may have begun a block after `tip` or after its last vote, which the file does not show. So the rest of
+    /// that leader window is marked as used before the votes are written. A crash in between only skips those slots.
     pub fn merge(&mut self, file: &VoteFile, tip: Slot) -> Result<(), RecordError> {
         let led = file.last_vote().unwrap_or(0).max(tip).saturating_add(1) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
         if self.watermark() < Some(led) {

@@ -14,7 +14,7 @@ use {
     tandem_types::{Pubkey, Slot, Term},
 };
 
-/// The position of a recorded vote or leader slot claim in its store, ordered by term and then by revision.
+/// The ownership term and revision at which the vote store recorded a vote or leader slot. It sorts by term first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RecordPosition {
     pub store_id: u64,

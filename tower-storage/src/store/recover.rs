@@ -11,8 +11,8 @@ use {
 };
 
 impl VoteStore {
-    /// Accepts the vote store whatever its id and revision are, as after a move of etcd. It fails and changes nothing
-    /// unless the store has everything that this machine has ever seen.
+    /// Ends the quarantine of a vote store whose id or revision is unexpected, as after etcd has been migrated. Fails
+    /// without changes if the store lacks a vote, leader slot or term that this machine has seen before.
     pub fn trust(&mut self) -> Result<StoreSnapshot, StoreError> {
         let before = self.known();
         self.quarantine = None;
@@ -25,7 +25,7 @@ impl VoteStore {
         read
     }
 
-    /// Restores the vote store's last-seen state after a failed recovery, and adds what that store has shown since.
+    /// After a failed recovery, remembers the newest vote, leader slot and term from both `before` and later reads.
     fn restore_last_seen(&mut self, before: &LastSeen) {
         let since = self.known();
         self.set_last_seen(before);
@@ -45,11 +45,11 @@ impl VoteStore {
         self.keys = self.keys.clone().of_chain(known.chain());
     }
 
-    /// Discards the tower and the last-seen state, once an operator states that all lost lockouts have expired by
-    /// `slot`. The next owner adopts the on-chain tower, and no vote is cast up to `slot`. An error changes nothing.
+    /// Discards the stored tower and ends the quarantine, once an operator states that the lockouts of all lost votes
+    /// have expired by `slot`. Voting resumes after `slot` from the on-chain tower. An error changes nothing.
     ///
-    /// Returns true if the store's records were kept because another owner has continued with them. That owner is still
-    /// active, or the store has its vote for `voted_since`, which is newer than any lost vote.
+    /// Returns true if the tower was kept because another machine has resumed voting with it: that machine is still
+    /// alive, or the vote store has its vote for `voted_since`, which is newer than any lost vote.
     pub fn forget_tower(
         &mut self,
         slot: Slot,

@@ -15,7 +15,7 @@ use {
     tandem_fence::{hints::NoteRecord, records::Nonce},
 };
 
-/// If `failover recover` forbids slots while another machine is voting, the ban applies from the next takeover on.
+/// If `failover recover` forbids votes in some slots while another machine is voting, the next owner must obey that.
 #[test]
 fn slots_that_were_given_up_beside_an_owner_at_work_are_closed_for_the_next_one() {
     let kv = SharedKv::new();
@@ -38,7 +38,7 @@ fn slots_that_were_given_up_beside_an_owner_at_work_are_closed_for_the_next_one(
     assert_eq!(active.open_history(0).unwrap().closed, 20);
 }
 
-/// Both machines and their vote store were replaced, and the operator knows the last vote.
+/// With a new, empty vote store, voting resumes only after the slot that the operator states as the last vote.
 #[test]
 fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     let kv = SharedKv::new();
@@ -108,7 +108,8 @@ pub(super) fn heartbeating(kv: &SharedKv, heartbeat_writer: HeartbeatWriter) -> 
     Box::new(PauseHook(move || heartbeat_writer.beat(&mut kv, Duration::from_secs(1), sign, UnixMillis(9)).unwrap()))
 }
 
-/// Recovery must not take a restored heartbeat for a live node, or other machines could vote in the lost slots again.
+/// `failover recover` must ignore a heartbeat restored from a backup. Otherwise it would assume a live voter and leave
+/// the slots of the lost votes open to new, conflicting votes.
 #[test]
 fn a_heartbeat_that_a_backup_has_brought_back_does_not_count() {
     let kv = SharedKv::new();
@@ -127,8 +128,8 @@ fn a_heartbeat_that_a_backup_has_brought_back_does_not_count() {
     refused(&mut newcomer, &[Skip { slot: 8 }]);
 }
 
-/// Recovery must wait for the first heartbeat of a node that has just claimed the identity. That node would quarantine
-/// the vote store if its records changed.
+/// `failover recover` must wait for the first heartbeat of a node that has just claimed the identity, and then leave
+/// its vote history alone, because that node would take any change for damage to the vote store.
 #[test]
 fn an_owner_that_has_just_claimed_is_at_work() {
     let kv = SharedKv::new();

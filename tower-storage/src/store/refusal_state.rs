@@ -1,4 +1,4 @@
-//! Remembers the records returned by a refused vote store write, so that their loss is detected later (invariant I6).
+//! Remembers the newest vote in the reply to a refused vote store write, to detect a later rollback (invariant I6).
 
 use {
     super::{VoteStore, retry_budget::RetryBudget},
@@ -30,8 +30,8 @@ impl VoteStore {
         (answer, shown)
     }
 
-    /// Repeats a read that shows an older revision than was seen before. Some releases of etcd can answer a transaction
-    /// without writes from an old state. Deleting a key that never exists sends it through etcd's log instead.
+    /// Repeats a read that suggests a rollback of the vote store, because some etcd releases serve stale reads. The
+    /// repeat deletes a nonexistent key, which makes it a write and so forces it through etcd's Raft log.
     fn confirm_rollback(
         &mut self,
         txn: &Txn,
@@ -65,7 +65,7 @@ impl VoteStore {
         answer
     }
 
-    /// Extracts the last vote, leader slot and term from a refused write's reply. Bad records wait for a full read.
+    /// Extracts the last vote, leader slot and term from the reply to a refused write, ignoring undecodable values.
     fn state_in_refusal(&self, answer: &Result<TxnReply, KvError>) -> RefusalState {
         let Some(refusal) = answer.as_ref().ok().filter(|reply| !reply.succeeded) else {
             return RefusalState::default();

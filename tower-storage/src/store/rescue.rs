@@ -1,7 +1,7 @@
-//! Makes a usable store from the data of the last etcd member, for `validator pair rescue`.
+//! Rebuilds the vote store from the only surviving member of a three-member etcd, for `validator pair rescue`.
 //!
-//! That member may lack the newest writes, because the other two were a quorum without it. So the new store forbids
-//! every vote and block up to a slot that the lost owner cannot have passed. No validator may connect before that.
+//! That member may lack the newest writes, because the other two were a quorum without it. So before any validator may
+//! connect, votes and blocks are forbidden up to a slot that the dead voting machine cannot have passed.
 
 use {
     super::{ClaimRequest, VoteStore},
@@ -64,10 +64,11 @@ impl VoteStore {
 }
 
 const HOST: &str = "validator pair rescue";
-/// The slots past the tip that a rescue forbids. A leader reserves up to 16 slots and a leader window ahead, and the
-/// surviving machine's tip may be 8 slots old.
+/// The number of slots past the tip in which `validator pair rescue` forbids votes and blocks. The dead machine may
+/// have reserved 16 slots plus a leader window ahead, and the surviving machine's tip may lag by 8 slots.
 const SLOTS_AHEAD_MAX: Slot = 32;
-/// The term numbers that a rescue skips. The last etcd member may have missed takeovers, and no term may repeat.
+/// The number of ownership terms that `validator pair rescue` skips. The surviving etcd member may have missed the
+/// latest takeovers, whose term numbers must not be reused.
 const TERMS_AHEAD_MAX: u64 = 16;
 
 #[cfg(test)]

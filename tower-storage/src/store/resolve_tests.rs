@@ -1,4 +1,4 @@
-//! Tests how the unknown outcome of a write is resolved.
+//! Tests how the vote store finds out whether a write was applied when its reply is lost.
 
 use {
     super::{
@@ -36,7 +36,7 @@ fn the_write_that_crosses_the_quota_is_found_done_though_nothing_can_be_written_
     assert_eq!(claim(&mut store).term, Term(1));
 }
 
-/// A machine that was cloned, or set back to a snapshot, goes on with the same instance, term and revisions.
+/// A process must not mistake a write by a clone of its VM for its own, although both have the same instance id.
 #[test]
 fn what_a_clone_of_this_process_wrote_is_not_ours() {
     // Both claim the first term at the same moment. The clone is faster, and the answer to our claim is lost.
@@ -86,7 +86,7 @@ impl RetryClock for Clock {
     }
 }
 
-/// A vote store that loses the replies to the next calls, each after the time given in `spans`.
+/// A key-value store whose next calls time out without being applied, each after the time given in `spans`.
 struct PausedKv {
     kv: SharedKv,
     clock: Clock,
@@ -105,7 +105,7 @@ impl Kv for PausedKv {
     }
 }
 
-/// Returns a vote store that owns the identity and whose next calls take these times, and its undelayed backend.
+/// Returns a vote store whose next calls time out, each after one of `seconds`, and direct access to the same data.
 fn owner_whose_calls_take(seconds: &[u64]) -> (VoteStore, SharedKv) {
     let (kv, clock, spans) = (SharedKv::new(), Clock::default(), Arc::new(Mutex::new(Vec::new())));
     let stopped = PausedKv { kv: kv.clone(), clock: clock.clone(), spans: spans.clone() };
@@ -135,7 +135,7 @@ fn a_store_that_is_slow_to_fail_is_given_up_all_the_same() {
     assert!(matches!(lost, Err(RecordError::StoreLost { .. })), "{lost:?}");
 }
 
-/// Reads queue up during an outage, because each interruption of the watch causes one.
+/// During an etcd outage, a vote must fail after about one write timeout, however many reads are queued before it.
 #[test]
 fn reads_ahead_of_a_vote_do_not_make_an_owner_outstay_the_write_timeout() {
     let kv = SharedKv::new();

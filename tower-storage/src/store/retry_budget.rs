@@ -2,8 +2,8 @@
 
 use {super::Limits, std::time::Duration};
 
-/// The time left of `Limits::write_timeout`. A pause of the process or its virtual machine does not count, so that an
-/// owner that resumes after a takeover learns that it is fenced, instead of reporting etcd as lost.
+/// The time left for retrying a vote store operation. Time in which the process or its VM was paused does not count, so
+/// that a resumed validator retries and learns of a takeover, instead of reporting etcd as unreachable.
 pub(super) struct RetryBudget {
     until: Duration,
     call_deadline: Duration,
@@ -11,8 +11,8 @@ pub(super) struct RetryBudget {
 }
 
 impl RetryBudget {
-    /// Starts an operation's budget. If the previous one has just timed out, at `gave_up_at`, this one has waited
-    /// behind it and gets only one call. Otherwise each read queued before a vote would add a whole write timeout.
+    /// Starts the retry time limit of a vote store operation. If the previous one has just timed out (`gave_up_at`),
+    /// this one gets a single attempt, or each read queued before a vote would delay it by a whole write timeout.
     pub fn from(now: Duration, limits: Limits, gave_up_at: Option<Duration>) -> Self {
         let Limits { call_deadline, write_timeout } = limits;
         let has_waited = gave_up_at.is_some_and(|at| now < at + call_deadline);
@@ -25,7 +25,7 @@ impl RetryBudget {
         self.call_deadline.min(self.until.saturating_sub(now))
     }
 
-    /// Extends the budget if a step took so much longer than `at_most` that the process must have been paused.
+    /// Allows more time for retries if a call took so much longer than `at_most` that the process must have paused.
     pub fn extend_if_paused(&mut self, began: Duration, at_most: Duration, now: Duration) {
         let overrun = now.saturating_sub(began + at_most);
         // It is extended only once, because a disk that fails slowly looks the same and must time out.

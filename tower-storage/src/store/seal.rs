@@ -19,7 +19,8 @@ pub(super) enum Purpose {
 }
 
 impl VoteStore {
-    /// Forbids further claims of the identity, unless its owner changed since `snapshot`. Needs the vote account.
+    /// Stops all voting from this vote store until it is unsealed. Fails if the identity's owner has changed since
+    /// `snapshot`. The vote store must have been opened with a vote account.
     pub fn seal(&mut self, snapshot: &StoreSnapshot, at: UnixMillis) -> Result<Claim, ClaimError> {
         self.claim_and_release(snapshot, Purpose::Seal, "validator vote-history export --seal", at)
     }

@@ -25,14 +25,14 @@ pub struct StoreSnapshot {
     pub owner: Option<OwnerRecord>,
     /// The revision of this identity's owner record, which must be unchanged for a takeover to succeed.
     pub owner_revision: Revision,
-    /// The vote account's last tower, under whatever identity.
+    /// The vote account's latest stored tower, which an earlier validator identity may have signed.
     pub tower: Option<StoredTower>,
     /// The identity that signed the stored tower. It differs from ours just after the vote account changed identity.
     pub signed_by: Option<Pubkey>,
-    /// The identity that last claimed the vote account, if that is not this one.
+    /// The validator identity that last voted for the vote account through this vote store, if it is not ours.
     pub predecessor: Option<Pubkey>,
     pub window: Option<WindowRecord>,
-    /// The head of the vote account's Alpenglow vote history, if it has one.
+    /// The summary of the vote account's Alpenglow vote history, if one is stored.
     pub votes: Option<HistoryHead>,
     /// Whether votes were stored here before the last cluster restart, so that an empty vote history is expected.
     pub has_earlier_chain: bool,

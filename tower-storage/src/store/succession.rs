@@ -1,4 +1,4 @@
-//! Finds the vote account's latest tower and voting process under any identity, so that a takeover continues them.
+//! Finds the tower to continue and the process to replace in a takeover, even if the vote account changed identity.
 
 use {
     super::{ClaimRequest, StoreError, StoreView, VoteStore, claim_error, seal::Purpose},
@@ -28,7 +28,7 @@ pub(super) struct ClaimBasis {
 }
 
 impl ClaimBasis {
-    /// Returns the identity that last claimed the vote account, if that is not ours.
+    /// Returns the validator identity that last had the right to vote for the vote account, if it is not ours.
     pub fn predecessor(&self) -> Option<Pubkey> {
         self.view.before.as_ref().map(|before| before.identity)
     }
@@ -38,12 +38,12 @@ impl ClaimBasis {
         self.view.account.as_ref().is_some_and(|account| account.value.shape == SEALED_ACCOUNT_SHAPE)
     }
 
-    /// Returns the process that this identity's own owner record names.
+    /// Returns the process that last claimed our identity, ignoring the vote account's other identities.
     pub fn previous(&self) -> Option<InstanceId> {
         self.view.owner.as_ref().map(|owner| owner.value.instance)
     }
 
-    /// Returns whether only a tower has changed since `earlier`, because the account's previous identity has voted.
+    /// Returns whether the only change since the read `earlier` is a new vote by the vote account's previous identity.
     pub fn only_tower_changed(&self, earlier: &Self) -> bool {
         let owners = |seen: &Self| {
             let before = seen.view.before.as_ref();
@@ -59,7 +59,8 @@ impl ClaimBasis {
         self.view.before.is_some() && owners(self) == owners(earlier) && towers(self) != towers(earlier)
     }
 
-    /// Returns a takeover's changes to the vote account's records. Fails if it would overwrite another account's tower.
+    /// Returns the writes that assign the vote account and its latest tower to `identity` in a takeover. Fails if they
+    /// would overwrite a tower that `identity` has stored for another vote account.
     pub fn succession(&self, keys: &Keys, identity: Pubkey) -> Result<Option<Succession>, String> {
         let Some((account, _)) = keys.account() else { return Ok(None) };
         let view = &self.view;
@@ -83,7 +84,7 @@ fn owner_revision(before: &Predecessor) -> Revision {
 }
 
 impl VoteStore {
-    /// Reads all records, including those of the identity that last claimed the vote account.
+    /// Reads everything that the vote store has for our identity, and for the vote account's previous identity.
     pub(super) fn read_all(&mut self) -> Result<StoreView, StoreError> {
         loop {
             let view = self.drive(ReadAll::new(&self.keys)).map_err(|ended| self.store_error(ended))?;
@@ -100,7 +101,8 @@ impl VoteStore {
         }
     }
 
-    /// Returns whether `view` covers our hard fork and the vote account's last identity. If not, the next read will.
+    /// Returns whether `view` was read with the right keys for our hard fork and the vote account's previous identity.
+    /// If not, it corrects the keys, and the caller must read again.
     pub(super) fn follow(&mut self, view: &StoreView) -> bool {
         let is_of_chain = self.is_of_chain(view);
         let named = view.account.as_ref().map(|account| account.value.identity).filter(|named| *named != self.identity);
@@ -109,7 +111,7 @@ impl VoteStore {
         is_of_chain && named == examined
     }
 
-    /// Returns the read that a takeover is based on, or `None` if another identity took over since `request` was made.
+    /// Returns the latest vote store read, or `None` if another identity took the vote account after `request`.
     pub(super) fn basis_for(&mut self, request: &ClaimRequest) -> Result<Option<ClaimBasis>, ClaimError> {
         if self.seen.is_none() {
             self.read().map_err(claim_error)?;
@@ -193,7 +195,7 @@ impl VoteStore {
     }
 }
 
-/// Returns the process to take over from, and whether it owns another identity. Our identity's owner comes first.
+/// Returns the process that a takeover replaces, and whether it runs under the vote account's previous identity.
 fn asked(view: &StoreView) -> (Option<OwnerRecord>, bool) {
     let own = view.owner.as_ref().map(|owner| &owner.value);
     let predecessor = view.before.as_ref().and_then(|before| Some((before.identity, before.predecessor()?)));

@@ -220,7 +220,7 @@ fn a_late_copy_takes_nothing_back() {
 #[derive(Clone, Debug)]
 enum Action {
     Claim,
-    /// Records votes, each given by its kind, a slot from 8 on, and one of two blocks.
+    /// Records Alpenglow votes. Each tuple has the vote type's index, the slot, and which of two blocks it is for.
     Record(Vec<(u8, Slot, bool)>),
     Repeat,
     Release,

@@ -143,10 +143,10 @@ impl VoteStore {
         }))
     }
 
-    /// Checks each decision against the vote history and the decisions before it, with code that the voter does not
-    /// share. Returns the update to write, unless all were refused, and the votes or the refusal of each decision.
+    /// Checks Alpenglow vote decisions against the vote history and each other, independently of the voter's code.
+    /// Returns the update to write, unless all were refused, and the votes or the error of each decision.
     ///
-    /// A vote that is already recorded passes again. That is how a new owner sends what the last one may not have sent.
+    /// A recorded vote passes again, so that after a takeover we can send votes that the other machine only recorded.
     pub(super) fn check_decisions(&self, decisions: Vec<VoteDecision>) -> (Option<HistoryUpdate>, Vec<CheckedVotes>) {
         let mut update: Option<HistoryUpdate> = None;
         let mut root = 0;
@@ -248,8 +248,8 @@ impl VoteStore {
         self.write_history(&held, HistoryUpdate::new(revision, history), None).map(drop)
     }
 
-    /// Forbids new votes up to `slot`, so that no lost vote is contradicted. A missing history is left for the next
-    /// owner to start. Returns false if another process has written meanwhile.
+    /// Forbids new votes up to `slot`, so that none contradicts a vote that the vote store has lost. It creates no vote
+    /// history if there is none. Returns false if another process has written meanwhile.
     pub(super) fn close_votes(&mut self, owners: &[IdleOwner], slot: Slot) -> Result<bool, StoreError> {
         let Some(found) = self.answered(ReadHistoryHead::new(&self.keys))? else { return Ok(true) };
         self.close_from(owners, (slot, Some(slot)), found.value, found.mod_revision)
@@ -300,5 +300,5 @@ impl VoteStore {
     }
 }
 
-/// The most leader windows in one import. By default, etcd allows 128 operations in a transaction.
+/// The most leader windows of votes in one import. Each is a key, and etcd allows 128 operations per transaction.
 const IMPORTED_MAX: usize = 100;

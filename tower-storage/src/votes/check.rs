@@ -11,7 +11,7 @@ use {
     thiserror::Error,
 };
 
-/// The reason why an Alpenglow vote is not recorded or signed. Each one means a bug in this check or in the voter.
+/// The rule that an Alpenglow vote breaks, so that it is not signed. It means a bug in the voter or in the check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum VoteViolation {
     #[error("slot {slot} is closed: no vote is cast up to slot {closed}")]
@@ -82,6 +82,6 @@ fn contradict(one: Vote, other: Vote) -> bool {
     either_way(one, other) || either_way(other, one)
 }
 
-/// The most NotarizeFallback votes in a slot. The safety proof needs this limit (SIMD-0326), and an agave node exits on
-/// a slot's fifth certified block.
+/// The most NotarizeFallback votes that a validator may cast in one slot. Alpenglow's safety proof needs this limit
+/// (SIMD-0326), and an agave node exits if five blocks of one slot get certificates.
 const FALLBACKS_MAX: usize = 3;

@@ -1,4 +1,4 @@
-//! `validator audit`: checks sent votes and shreds for conflicts, with the auditor's independent rules.
+//! `validator audit`: checks recordings of sent votes and shreds for conflicting votes and duplicate blocks.
 
 use {
     crate::args::AuditArgs,

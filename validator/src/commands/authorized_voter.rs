@@ -25,7 +25,7 @@ pub fn authorized_voter(ledger: &Path, command: &AuthorizedVoterCommand) -> Resu
     }
 }
 
-/// Returns a warning if this node owns the staked identity, as it steps down soon after losing its voter keys.
+/// Returns a warning that removing its authorized voters will make this node step down, if it is the voting one.
 fn what_follows(status: &NodeStatus) -> Option<String> {
     let term = status.term?;
     Some(format!(

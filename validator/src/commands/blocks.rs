@@ -1,4 +1,4 @@
-//! `validator blocks` lists what the identity's blocks have earned, or explains one. It needs no running validator.
+//! `validator blocks`: lists the revenue of the blocks we produced, or details one. It needs no running validator.
 
 use {
     crate::args::BlocksArgs,

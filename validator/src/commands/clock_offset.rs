@@ -1,9 +1,9 @@
-//! Compares this machine's clock with a time that another machine reported, however long the answer took.
+//! Measures the clock offset to another machine, without mistaking a slow reply for a wrong clock.
 
 use {std::ops::Range, tandem_types::UnixMillis};
 
-/// Returns by how much this machine's clock is at least ahead of `reported`, or behind it if the result is negative.
-/// `request` holds this machine's time when it asked and when it had the answer. A time in between proves no offset.
+/// Returns the least amount in ms by which our clock is ahead of (negative: behind) another machine's `reported` time.
+/// `request` spans our times of asking and of getting the reply, so a reported time within it gives 0.
 pub fn clock_offset_ms(request: Range<UnixMillis>, reported: UnixMillis) -> i64 {
     let offset = |here: UnixMillis| {
         let distance = i64::try_from(here.0.abs_diff(reported.0)).unwrap_or(i64::MAX);

@@ -108,8 +108,8 @@ fn completed(mut args: RunArgs) -> RunArgs {
     args
 }
 
-/// Replaces what only the validator's own machine can check: key files, missing certificates and host names. The flags
-/// may be meant for another machine, where `doctor` checks those.
+/// Replaces key files, missing certificates and host names in `args` with placeholders, so that the flags of another
+/// machine can be validated here. `validator doctor` checks the real values on that machine.
 fn for_any_machine(args: &RunArgs) -> Result<RunArgs, Failure> {
     let mut args = args.with_cluster_defaults();
     let stand_in =

@@ -87,7 +87,7 @@ pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), F
     Ok(())
 }
 
-/// Returns the last slot to replay and the hard forks. With a slot, both are taken as given, as agave's tool does.
+/// Returns the snapshot's slot (`None`: the root) and its hard forks. A missing slot is derived from `--hard-fork`.
 fn slot_and_forks(args: &CreateSnapshotArgs, has_changes: bool) -> Result<(Option<Slot>, Vec<Slot>), Failure> {
     let forks = args.hard_fork.clone();
     match (args.last_slot.as_deref(), args.slot, &forks[..]) {

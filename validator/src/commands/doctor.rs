@@ -1,5 +1,5 @@
-//! `validator doctor`: checks that this machine is ready for failover, and changes nothing.
-//! Anything that is missing becomes a finding, and the remaining checks still run.
+//! `validator doctor`: checks that this machine is ready for failover, and changes nothing. A missing file or service
+//! is reported as a finding, and does not stop the remaining checks.
 
 mod chain;
 mod disks;
@@ -37,7 +37,7 @@ pub fn doctor(ledger: &Path, args: &DoctorArgs) -> Result<(), Failure> {
     finding::report(&examine(ledger, args)?, args.format.json())
 }
 
-/// Returns whether a validator has locked this ledger and does not answer yet.
+/// Returns whether a validator has locked this ledger folder but has not finished starting.
 pub fn is_starting(ledger: &Path) -> bool {
     starting::process(ledger).is_some()
 }

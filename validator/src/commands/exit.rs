@@ -28,5 +28,5 @@ pub fn exit(ledger: &Path, args: &ExitArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The longest wait for the exit. Releasing the identity and stopping the stages normally takes a second or two.
+/// How long `validator exit` waits for the process to end, which normally takes a second or two.
 const END_TIME_MAX: Duration = Duration::from_secs(60);

@@ -38,7 +38,7 @@ pub fn features(ledger: &Path, args: &FeaturesArgs) -> Result<(), Failure> {
     verdict.and_then(|()| plans.judge())
 }
 
-/// Fails for an unsupported gate. Unknown pending accounts are ignored, because they may not be real gates.
+/// Fails if the cluster has a feature gate that we lack. Unknown pending ones are ignored, as they may be fake.
 fn judge(gates: &Gates) -> Result<(), Failure> {
     let is_older = gates.foreign().any(GateAccount::is_of_older_genesis);
     let remedy = if is_older {
@@ -96,7 +96,7 @@ fn to_json(gates: &Gates, failure: Option<&Failure>) -> Value {
     })
 }
 
-/// Returns the label that says whether and where this version implements the gate.
+/// Returns the word that `validator features` prints for our support of a feature gate, such as "known" or "retired".
 fn support_label(account: &GateAccount) -> &'static str {
     match account.gate.map(|gate| gate.rules) {
         Some(Rules::Engine) => "known",

@@ -1,4 +1,4 @@
-//! The findings of commands such as `doctor`. Each has a fact, a verdict, a reason and a fix.
+//! The result of one check by a command such as `doctor`: what it observed, whether that is a problem, and the fix.
 
 use {serde::Serialize, serde_json::json, std::fmt::Display, tandem_env::exit::Failure};
 

@@ -17,8 +17,8 @@ pub struct Gates {
 }
 
 impl Gates {
-    /// Fetches the current slot and then the feature accounts. In the other order, a gate that activates in between
-    /// would seem to leave the operator another epoch.
+    /// Fetches a cluster's current slot and then its feature accounts. If the slot were read last, an epoch could begin
+    /// in between, and a gate that has just activated would seem to be a whole epoch away.
     pub fn ask(rpc: &RpcClient, settings: &FeatureSettings) -> Result<Self, RpcError> {
         let slot = rpc.call("getSlot", json!([{ "commitment": "confirmed" }]))?;
         let confirmed = json!({ "encoding": "base64", "commitment": "confirmed" });
@@ -40,13 +40,13 @@ impl Gates {
         self.accounts.iter().filter(|gate| gate.activated_at.is_some() && gate.lacks_rules())
     }
 
-    /// Returns the next epoch's first slot and the pending gates that will stop this version there, if any.
+    /// Returns the next epoch's first slot and the unsupported feature gates that activate there, if there are any.
     pub fn end(&self) -> Option<(Slot, Vec<&GateAccount>)> {
         let gates: Vec<&GateAccount> = self.accounts.iter().filter(|gate| gate.forces_exit()).collect();
         (!gates.is_empty()).then(|| (self.schedule.get_first_slot_in_epoch(self.next_epoch()), gates))
     }
 
-    /// Returns advice if the only obstacle is the migration to Alpenglow, which no upgrade solves.
+    /// Returns advice if Alpenglow is the only unsupported pending gate, as Tandem cannot run the migration to it.
     pub fn remedy_for_alpenglow(&self) -> Option<&'static str> {
         let (_, ending) = self.end()?;
         let is_alone = self.foreign().next().is_none() && ending.iter().all(|gate| gate.is_alpenglow());
@@ -55,7 +55,7 @@ impl Gates {
         )
     }
 
-    /// Returns the unknown pending feature accounts that no flag allows. They may not be real feature gates.
+    /// Returns the pending feature accounts that this version does not know and the operator has not allowed.
     pub fn unrecognized(&self) -> impl Iterator<Item = &GateAccount> {
         self.accounts.iter().filter(|gate| gate.activated_at.is_none() && gate.gate.is_none() && !gate.is_tolerated)
     }
@@ -69,7 +69,7 @@ pub fn names<'a>(gates: impl IntoIterator<Item = &'a GateAccount>) -> String {
     if rest == 0 { text } else { format!("{text} and {rest} more") }
 }
 
-/// Parses a feature account. Anyone can assign an account to the feature program, so other data gives `None`.
+/// Parses a feature account from RPC. Returns `None` for invalid data, as anyone can create such an account.
 fn read(account: &Value) -> Option<GateAccount> {
     let id: Pubkey = account["pubkey"].as_str()?.parse().ok()?;
     let data = BASE64_STANDARD.decode(account["account"]["data"][0].as_str()?).ok()?;
@@ -83,7 +83,7 @@ const SHOWN: usize = 4;
 pub mod tests {
     use super::*;
 
-    /// A gate that this version knows by name, and whose rules it lacks.
+    /// A feature gate whose id this version recognizes, but which it does not implement.
     pub const ANNOUNCED: Pubkey = tandem_genesis::gate_ids::TEST_GATE;
     pub const ALPENGLOW: Pubkey = Pubkey::from_str_const("A1pengvuM6JEcyNuTnMqepBKhwHE3N6PmUrdATGawhJS");
     pub const UNKNOWN: Pubkey = Pubkey::new_from_array([7; 32]);

@@ -32,7 +32,7 @@ pub fn set_bam(ledger: &Path, url: Option<&str>) -> Result<(), Failure> {
     change_setting(ledger, "setBamUrl", json!([url]))
 }
 
-/// Runs `validator staked-nodes-overrides`. The running validator reads `file`, from a different working folder.
+/// Makes the running validator load stake overrides from `file`, for `validator staked-nodes-overrides`.
 pub fn set_stake_overrides(ledger: &Path, file: &Path) -> Result<(), Failure> {
     let file = std::path::absolute(file).map_err(|error| Failure::usage(format!("{}: {error}", file.display())))?;
     change_setting(ledger, "setStakedNodesOverrides", json!([file.to_string_lossy()]))

@@ -17,7 +17,7 @@ use {
 };
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
-/// The distance between the tip and the root while captured shreds are replayed, as in a real cluster.
+/// The number of slots by which the root trails the tip while captured shreds are replayed, as in a real cluster.
 const ROOT_LAG_SLOTS: u64 = 32;
 
 /// Runs a subcommand of `validator ledger`.

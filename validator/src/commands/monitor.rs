@@ -1,4 +1,4 @@
-//! `validator monitor`: shows the pair on a full screen in a terminal, and otherwise prints one line per second.
+//! `validator monitor`: shows both failover machines full-screen, or prints a line a second if not in a terminal.
 
 mod confirm;
 mod frame;

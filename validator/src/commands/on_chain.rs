@@ -12,7 +12,7 @@ use {
 
 pub struct VoteAccountInfo {
     pub vote_account: Pubkey,
-    /// The identity of the vote account.
+    /// The validator identity that the vote account names.
     pub node: Pubkey,
     pub last_vote: Option<Slot>,
 }
@@ -33,7 +33,7 @@ pub fn rpc(ledger: &Path, url: Option<&str>) -> Result<RpcClient, Failure> {
     Ok(local_rpc(ledger, address))
 }
 
-/// Returns a client for the validator that runs in `ledger`. It gets every method, even under `--minimal-rpc-api`.
+/// Returns an RPC client for the local validator, with access to every method even under `--minimal-rpc-api`.
 pub fn local_rpc(ledger: &Path, address: SocketAddr) -> RpcClient {
     let operator_path = fs::read_to_string(ledger.join(OPERATOR_RPC_PATH_FILE)).ok();
     let client = operator_path.filter(|path| path.starts_with('/')).map(|path| format!("http://{address}{path}"));
@@ -42,8 +42,8 @@ pub fn local_rpc(ledger: &Path, address: SocketAddr) -> RpcClient {
 
 /// The cluster's staked vote accounts at one moment.
 ///
-/// Read them before the vote history that they are compared with. A vote is recorded before it is sent, so a healthy
-/// history has every vote of an earlier reading of the chain, but not every vote of a later one.
+/// To compare them with the vote store, read them first. If the vote store were read first, a vote cast between the two
+/// reads would be on chain and seem to be missing from the vote store.
 pub struct VoteAccounts(Vec<VoteAccountInfo>);
 
 impl VoteAccounts {

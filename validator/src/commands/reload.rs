@@ -55,7 +55,7 @@ pub fn reload(ledger: &Path, only_checks: bool, format: OutputFormat) -> Result<
     Ok(())
 }
 
-/// Compares the running validator with the configuration that a restart would read. Changes to its working folder.
+/// Compares the running validator's settings with its configuration file. Enters the validator's working directory.
 pub fn compare(client: &mut AdminClient) -> Result<Comparison, Failure> {
     let running: RunningConfig = client.call("tandemRunningConfig", json!([]))?;
     let words = command_line_of(client.call("pid", json!([]))?)?;

@@ -164,8 +164,8 @@ impl<'a> Watch<'a> {
     }
 }
 
-/// Returns whether the node owns the identity and has caught up. Such a node fails `getHealth` while it loses votes or
-/// blocks, which waiting does not fix and a restart may.
+/// Returns whether the node is the voting machine and has caught up. Its restart need not wait for `getHealth`, which
+/// also fails while the node misses votes or blocks, a fault that the restart may be meant to fix.
 fn is_caught_up_owner(status: &NodeStatus) -> bool {
     status.caught_up && status.role == "ACTIVE"
 }
@@ -185,7 +185,7 @@ fn slots_of(minutes: f64, seconds_per_slot: f64) -> u64 {
     (minutes * 60.0 / seconds_per_slot).ceil() as u64
 }
 
-/// Decides whether `wanted` idle slots follow `slot`. `leader_slots` must be sorted.
+/// Decides whether the `wanted` slots from `slot` on are free of our `leader_slots`, which must be sorted.
 fn judge(slot: Slot, leader_slots: &[Slot], known_until: Slot, wanted: u64, seconds_per_slot: f64) -> Verdict {
     let coming = &leader_slots[leader_slots.partition_point(|leader| *leader < slot)..];
     let Some(next) = coming.first().copied() else {
@@ -247,7 +247,7 @@ impl Verdict {
     }
 }
 
-/// The interval of progress lines. An operator should see the reason for the wait at least every five seconds.
+/// How often `wait-for-restart-window` prints why it is still waiting, which must be at least every five seconds.
 const REPORT_EVERY: Duration = Duration::from_secs(3);
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use {
     tandem_types::Signer,
 };
 
-/// Finds the keypair file of the pair's identity among the running validator's flags.
+/// Finds the keypair file of the staked identity among the running validator's flags.
 pub fn keypair_of_pair(client: &mut AdminClient) -> Option<PathBuf> {
     let status: NodeStatus = client.call("tandemStatus", json!([])).ok()?;
     let run = of_process(client.call("pid", json!([])).ok()?)?;

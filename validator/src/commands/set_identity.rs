@@ -44,12 +44,12 @@ pub fn set_identity(ledger: &Path, args: &SetIdentityArgs) -> Result<(), Failure
     Ok(())
 }
 
-/// The longest wait for the reply to `set-identity`, which exceeds the validator's own timeout. Adopting the on-chain
-/// tower takes 512 slots, or more if older votes still turn up.
+/// How long `set-identity` waits for the validator's reply. It must outlast the slowest takeover: one without a stored
+/// tower, which waits at least 512 slots before it votes from the on-chain tower.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1800);
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
-/// Prints the node's failover role every ten seconds until the command exits. Most handovers finish sooner.
+/// Prints the node's failover role and slot every ten seconds, so that a slow `set-identity` shows progress.
 fn report_progress(ledger: &Path) {
     loop {
         thread::sleep(REPORT_EVERY);

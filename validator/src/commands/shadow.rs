@@ -1,7 +1,7 @@
 //! `validator shadow`: follows a cluster with a non-voting node, and compares its bank hashes with the cluster's.
 //!
-//! The checks and then the node run on a thread of their own. The main thread compares, shows progress and decides when
-//! the run ends, so that Ctrl-C gives a report even in the middle of a download.
+//! The startup checks and the node run on a second thread. The main thread compares the hashes, shows progress and
+//! decides when to stop, so that Ctrl-C gives a report even during the snapshot download.
 
 mod bug_report;
 mod folder;
@@ -214,5 +214,5 @@ impl<'a> Run<'a> {
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const STOP_WAIT: Duration = Duration::from_secs(20);
-/// The usual size of a main thread's stack, on which a normal validator starts.
+/// The stack size of the thread that runs the node. It equals a main thread's, where a validator normally starts.
 const NODE_STACK_BYTES: usize = 8 << 20;

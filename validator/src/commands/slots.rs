@@ -202,7 +202,7 @@ pub fn stats(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
     )))
 }
 
-/// Removes one slot, or all slots below a bound that is not after the root.
+/// Deletes one slot from the blockstore, or all slots below a given one, which must not be above the root.
 pub fn purge(ledger: &Path, args: &PurgeArgs) -> Result<(), Failure> {
     ensure_exists(ledger)?;
     let (mut writer, reader) = Blockstore::open(ledger, Options::default()).map_err(failed)?;

@@ -76,7 +76,7 @@ impl StoreLocation {
     }
 }
 
-/// Converts a vote store error into a failure. An unreachable and a quarantined store have different exit statuses.
+/// Converts a vote store error to a CLI failure, whose exit status tells an unreachable from a quarantined store.
 pub fn store_failure(error: &StoreError) -> Failure {
     let status = match error {
         StoreError::Unavailable { .. } => Status::StoreLost,

@@ -101,7 +101,7 @@ fn node_flags(ledger: &Path, args: &TestValidatorArgs) -> Vec<OsString> {
     words
 }
 
-/// Prints the URLs once the node makes blocks, and in a terminal keeps a line with its slots up to date.
+/// Prints the test validator's URLs once it produces blocks. In a terminal, it then keeps showing the current slots.
 fn show_progress(address: SocketAddr, identity: &str) {
     let rpc = RpcClient::new(address);
     let slot =

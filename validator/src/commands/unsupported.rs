@@ -6,14 +6,14 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Fails with the reason and the alternative for `command`, which must be in `UNSUPPORTED`.
+/// Fails for an agave command in `UNSUPPORTED`, saying why Tandem lacks it and what to use instead.
 pub fn unsupported(command: &str) -> Result<(), Failure> {
     let found = UNSUPPORTED.iter().find(|unsupported| unsupported.command == command);
     let found = found.expect("invariant: the caller names a command of the table");
     Err(Failure::refused(format!("{command}: {}", found.reason)).remedy(found.remedy))
 }
 
-/// Creates the ledger folder. Everything else is created or fetched at the first start.
+/// Runs `validator init`, which only creates the ledger folder. The validator fills it at its first start.
 pub fn init(ledger: &Path) -> Result<(), Failure> {
     fs::create_dir_all(ledger).map_err(|error| {
         Failure::failed(format!("making {}: {error}", ledger.display()))

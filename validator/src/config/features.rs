@@ -1,8 +1,8 @@
-//! Validates the flags for new feature gates.
+//! Validates the flags that say how to treat feature gates, such as `--allow-unknown-feature`.
 
 use {crate::args::FeatureFlags, tandem_env::exit::Failure, tandem_types::FeatureSettings};
 
-/// Parses the flags for new feature gates into settings.
+/// Parses `--allow-unknown-feature` and `--feature` into the settings for feature gates.
 pub fn features(flags: &FeatureFlags) -> Result<FeatureSettings, Failure> {
     tandem_bank::feature_settings(&flags.allow_unknown_feature, &flags.feature, flags.forget_feature_for_tests)
         .map_err(Failure::usage)

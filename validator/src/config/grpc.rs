@@ -1,4 +1,4 @@
-//! The settings of the Yellowstone gRPC server. A flag wins over the same setting in the plugin's file.
+//! Reads the Yellowstone gRPC server's settings from flags and from a Geyser plugin config file. Flags take priority.
 
 use {
     crate::args::{RunArgs, TowerStorageKind},
@@ -70,7 +70,8 @@ fn size(flag: &str, text: &str, is_allowed: impl Fn(u64) -> bool, lowest: &str) 
 }
 
 const MEMORY_BYTES_MIN: u64 = 16 << 20;
-/// The default gRPC bandwidth limit with etcd. Votes may wait for the etcd member that shares this network card.
+/// The default gRPC bandwidth limit in bytes per second if etcd is used. Each vote waits for an etcd write, so gRPC
+/// streams must not saturate the network card that etcd shares.
 const PAIR_BANDWIDTH: u64 = 100_000_000;
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use {
     tandem_node::config::{EngineChoice, LeaderConfig, TipConfig},
 };
 
-/// Returns the block production settings and warnings. A bad flag that earlier versions ignored only warns.
+/// Parses the block production flags. A bad value only gives a warning if earlier Tandem versions ignored that flag.
 pub(super) fn read(args: &LeadingArgs, votes: bool) -> Result<(LeaderConfig, Vec<String>), Failure> {
     let mut warnings = Vec::new();
     let mut engine = engine(args)?;

@@ -1,4 +1,4 @@
-//! Starts the log of a node, with a first line that says what runs, as whom and on which cluster.
+//! Sets up the validator's log, and writes a first line with its version, identity and cluster.
 
 use {
     crate::args::{PublicCluster, version},

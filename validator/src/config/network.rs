@@ -34,7 +34,7 @@ pub fn addresses(args: &RunArgs) -> Result<Addresses, Failure> {
     Ok(Addresses { sockets, rpc, metrics })
 }
 
-/// Returns the RPC address if the public may be able to start account scans there. `bound` is its bind address.
+/// Returns the RPC address if it may expose `getProgramAccounts` to the internet. `bound` is its bind address.
 pub fn public_scan_address(args: &RunArgs, bound: IpAddr) -> Option<String> {
     let port = args.rpc_port.filter(|_| !args.has_minimal_rpc_api())?;
     let is_exposed = match bound.to_canonical() {
@@ -112,7 +112,8 @@ pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
     Ok((network, [warnings, of_limits].concat()))
 }
 
-/// Resolves the entrypoints, with a warning for each unknown one. If none resolves, a retryable error is preferred.
+/// Resolves the gossip entrypoints, and warns of each that fails. If all fail, it returns a DNS timeout if there was
+/// one, so that the caller retries.
 fn entrypoints_once(texts: &[String]) -> Result<(Vec<SocketAddr>, Vec<String>), ResolveError> {
     let (mut found, mut lost) = (Vec::new(), Vec::new());
     for text in texts {
@@ -188,7 +189,7 @@ impl ResolveError {
     }
 }
 
-/// Retries while DNS does not answer. After `DNS_WAIT` it fails with a status on which the service is restarted.
+/// Retries `ask` while DNS does not answer. After `DNS_WAIT`, it fails with an exit status that lets systemd restart.
 fn retry_dns<T>(ask: impl Fn() -> Result<T, ResolveError>) -> Result<T, Failure> {
     let started = Instant::now();
     loop {
@@ -284,7 +285,7 @@ fn is_public(address: IpAddr) -> bool {
 
 const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-/// The smallest port range: gossip, turbine, two for repair, three for the TPU and outgoing QUIC, plus spares.
+/// The fewest ports in `--dynamic-port-range`: enough for gossip, turbine, repair, TPU and QUIC, with some to spare.
 const PORTS_MIN: u16 = 16;
 const DNS_WAIT: Duration = Duration::from_secs(20);
 const DNS_EVERY: Duration = Duration::from_secs(1);
@@ -293,7 +294,7 @@ const DNS_EVERY: Duration = Duration::from_secs(1);
 mod tests {
     use {super::*, std::cell::Cell, tandem_env::exit::Status};
 
-    /// DNS may come up later than the validator after a boot.
+    /// A DNS lookup that gets no answer is retried, because after a boot DNS may come up later than the validator.
     #[test]
     fn dns_that_does_not_answer_yet_is_asked_again() {
         let message = |words: &str| {

@@ -43,7 +43,7 @@ fn in_bytes(text: &str) -> Option<u64> {
     text.parse::<ByteSize>().ok().map(|size| size.0)
 }
 
-/// Parses agave's `LOW,HIGH` cache limits and returns the higher one, because our cache evicts continuously.
+/// Parses agave's `LOW,HIGH` sizes of the accounts read cache and returns the higher, as our cache has only one limit.
 fn high_watermark(text: &str, parse: impl Fn(&str) -> Option<u64>) -> Option<u64> {
     let (low, high) = text.split_once(',').unwrap_or((text, text));
     Some(parse(low.trim())?.max(parse(high.trim())?))

@@ -1,12 +1,12 @@
-//! The limits of JSON-RPC.
+//! Parses the flags that limit what JSON-RPC requests may use.
 
 use {
     crate::args::{AUTO, RpcLimitArgs},
     tandem_node::config::Limits,
 };
 
-/// Returns the JSON-RPC limits, and a warning for each ignored flag. Earlier versions ignored these flags, so none may
-/// prevent startup or refuse a request that those versions served.
+/// Parses the JSON-RPC limit flags, and returns a warning for each that is ignored. Earlier Tandem versions ignored
+/// them all, so after an upgrade no value may prevent startup or reject a request that used to work.
 pub fn read(args: &RpcLimitArgs, memory_bytes: u64) -> (Limits, Vec<String>) {
     let mut warnings = Vec::new();
     let mut read = |flag: &str, given: &Option<String>, lowest: usize| {

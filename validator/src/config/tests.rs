@@ -230,7 +230,7 @@ fn one_entrypoint_that_has_an_address_is_enough() {
     Bench::new().failure(&format!("{line} --entrypoint nowhere"), Status::Usage, &["nowhere", "has no port"]);
 }
 
-/// The default addresses match agave's.
+/// Without address flags, the node binds to all interfaces and announces 127.0.0.1, as agave does.
 #[test]
 fn without_a_word_on_addresses_every_socket_is_bound_and_this_machine_announced() {
     let bench = Bench::new();

@@ -1,4 +1,4 @@
-//! The limits of the transaction ports, and the peers of `sendTransaction`.
+//! Parses the flags that limit the TPU ports, and those that choose where `sendTransaction` forwards to.
 
 use {
     crate::args::{AUTO, SendArgs, TpuLimitArgs},

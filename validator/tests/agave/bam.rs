@@ -1,4 +1,5 @@
-//! Tests blocks ordered by a mock Jito BAM node and block engine. `TANDEM_TEST_BATCHES` sets how much each sends.
+//! Tests Tandem's blocks with transactions from a mock Jito BAM node and block engine. `TANDEM_TEST_BATCHES` sets the
+//! number of batches or bundles that each mock sends.
 
 pub mod node;
 pub mod offers;

@@ -1,4 +1,4 @@
-//! Tandem takes bundles from an engine that is built on Jito's generated code, and agave 4.4.0 replays its blocks.
+//! Tests that Tandem includes bundles from a mock Jito block engine, and that agave 4.4.0 can replay those blocks.
 
 use {
     crate::{AGAVE, TANDEM, interop, spec},

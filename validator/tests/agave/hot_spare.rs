@@ -19,13 +19,13 @@ use {
     },
 };
 
-/// The node whose identity is switched. `VOTER` has the rest of the stake, and receives both machines' votes.
+/// The name of the staked identity that moves between agave and Tandem. The node `VOTER` has the rest of the stake.
 pub const STAKED: &str = "staked";
 pub const VOTER: &str = "voter";
 
-/// The identity switch script. Its arguments are the binary and ledger of the active machine, those of the spare, the
-/// vote file's name, and a flag. Operators run the last two lines over ssh. It pauses, as the manual's does, because
-/// agave's command returns before voting has stopped, so an immediate copy may lack the last vote.
+/// The operators' usual script for moving an identity. Arguments: the active machine's binary and ledger, the spare's
+/// binary and ledger, the tower or vote history file, and an extra `set-identity` flag. It sleeps before copying that
+/// file, because agave's `set-identity` returns before voting has stopped.
 const SCRIPT: &str = r#"set -e
 "$1" --ledger "$2" set-identity "keys/$2-identity.json"
 sleep 1
@@ -91,8 +91,8 @@ pub fn switch_back_and_forth(spec: ClusterSpec, switches: u64) -> Result<(), Fai
     cluster.finish()
 }
 
-/// Waits until the spare has caught up while the identity has no leader slot near the tip. agave 4.4.0 panics if its
-/// identity changes just before its leader window, and a node that has just stepped down is behind for some seconds.
+/// Waits until the identity can safely move to `spare`: the spare has caught up, and no leader slot is near. agave
+/// 4.4.0 panics if its identity changes just before its leader window.
 pub fn wait_for_a_moment_to_switch(cluster: &mut Cluster, spare: &str) -> Result<(), Failure> {
     cluster.wait_until_ready(spare)?;
     cluster.until("the spare is at the tip, and the identity does not lead soon", |cluster| {
@@ -102,7 +102,7 @@ pub fn wait_for_a_moment_to_switch(cluster: &mut Cluster, spare: &str) -> Result
     })
 }
 
-/// Audits Tandem's votes together with agave's, which under Tower BFT are transactions in the voter's ledger.
+/// Checks that Tandem's and agave's Tower votes do not conflict. agave's are read from the `VOTER` node's ledger.
 fn audit_the_chain(cluster: &mut Cluster) -> Result<(), Failure> {
     [TANDEM, VOTER].into_iter().try_for_each(|node| cluster.stop(node))?;
     let mut judge = Auditor::of_identities(vec![cluster.pair_identity.to_bytes()]);
@@ -115,8 +115,8 @@ fn audit_the_chain(cluster: &mut Cluster) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Copies each version of agave's vote history into `folder`, until the returned value is dropped. The file has only
-/// the votes above agave's root, so its last version alone would tell the audit little.
+/// Copies each version of agave's vote history file into `folder`, until the returned value is dropped. agave removes
+/// rooted votes from the file, so the check for conflicting votes needs all versions.
 pub fn keep_copies(file: PathBuf, folder: PathBuf) -> Sender<()> {
     fs::create_dir_all(&folder).unwrap();
     let (copy_guard, dropped) = channel();

@@ -1,4 +1,4 @@
-//! Tests with agave that take minutes and need a quiet machine. `TANDEM_TEST_SLOTS` sets how many slots they follow.
+//! Slow tests against a real agave, which need an idle machine. `TANDEM_TEST_SLOTS` sets their length in slots.
 
 mod bam_handovers;
 mod catching_up;
@@ -48,7 +48,7 @@ fn copy_snapshots(from: &Path, to: &Path) -> Option<Slot> {
     [full].iter().chain(&incremental).try_for_each(|archive| copy(archive).map(drop)).map(|()| slot)
 }
 
-/// Installs the scripts that use web3.js. They know agave's keys as `identity-0`, `vote-0` and `stake-0`.
+/// Installs the web3.js test scripts, and copies the agave node's keypairs to the file names that they expect.
 fn web3_scripts(cluster: &Cluster) -> Result<JavaScript, Failure> {
     for kind in ["identity", "vote", "stake"] {
         fs::copy(cluster.key_path(&format!("{AGAVE}-{kind}")), cluster.key_path(&format!("{kind}-0"))).unwrap();
@@ -56,7 +56,7 @@ fn web3_scripts(cluster: &Cluster) -> Result<JavaScript, Failure> {
     JavaScript::install(&cluster.dir.join("client"), &[interop("web3"), interop("rpc"), interop("load")])
 }
 
-/// Sends transfers, token and stake instructions, nonce transactions and failures through these nodes.
+/// Starts a load generator that sends transfer, token, stake, nonce and failing transactions to these nodes' RPC.
 fn start_mixed_load(cluster: &Cluster, scripts: &JavaScript, nodes: &[&str]) -> Result<Process, Failure> {
     let mut command = scripts.command("mixed.mjs");
     command.arg(&cluster.keys).args(nodes.iter().map(|node| cluster.node(*node).url()));

@@ -1,4 +1,4 @@
-//! Tests with a real agave, which `$TANDEM_PEER` names. Those in `long` run only before a release.
+//! Tests Tandem against a real agave, found through `$TANDEM_PEER`. The tests in `long` run only before a release.
 #![allow(clippy::unwrap_used)]
 
 mod bam;
@@ -26,7 +26,7 @@ fn interop(folder: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../ci/interop").join(folder)
 }
 
-/// Returns the number in an environment variable, with which a run is made longer or shorter.
+/// Parses an environment variable that sets a test's length, and returns `default` if it is not set.
 fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |number| number.parse().expect(variable))
 }

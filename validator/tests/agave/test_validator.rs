@@ -67,7 +67,7 @@ fn start(name: &str, mut command: Command, folder: &Path) -> Result<RunningNode,
     Ok(RunningNode { process, rpc, url, _ports: ports })
 }
 
-/// Returns the accounts of a genesis by address. Those of random keys are named by their file, and have no data.
+/// Returns a genesis's accounts for comparison. Those with random keys are listed by keypair name, with zeroed data.
 fn accounts(ledger: &Path) -> BTreeMap<String, Account> {
     let mut accounts = Genesis::load(ledger).unwrap().config.accounts;
     let own = ["validator", "vote-account", "stake-account", "faucet"].map(|name| {

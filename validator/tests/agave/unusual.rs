@@ -24,9 +24,9 @@ use {
 };
 
 const MACHINES: [&str; 2] = ["primary", "secondary"];
-/// The feature gate that the test hides from Tandem. It changes no result of a block.
+/// The feature gate that Tandem is made to treat as unknown in this test. It does not affect any bank hash.
 const FORGOTTEN: Pubkey = agave_feature_set::disable_turbine_fanout_experiments::ID;
-/// The most attempts for one test block. It is sent again if a slow client could explain unexpected votes.
+/// How often a test block is sent at most. It is repeated if a wrong vote may only be due to a validator's timeout.
 const TRIES_MAX: u32 = 4;
 
 #[test]
@@ -90,7 +90,7 @@ fn run(mut rows: Vec<Row>) -> Result<(), Failure> {
     restart(halt(leader)?)
 }
 
-/// Returns whether `reason` fits the rule that the test block breaks. Shreds can be refused before replay sees them.
+/// Returns whether Tandem's logged `reason` for rejecting a test block, if any, names the rule that the block breaks.
 fn is_reason_of(row: Row, reason: Option<&str>) -> bool {
     row.verdict == Verdict::Incomplete || reason.is_none_or(|it| it.contains(&format!("(rule {})", row.rule.name())))
 }

@@ -1,4 +1,4 @@
-//! A pair votes and leads in an Alpenglow cluster under load while the gates of agave 4.5 activate, one in each epoch.
+//! Tests that a failover pair keeps voting and leading under load while agave 4.5's feature gates activate in turn.
 
 mod requests;
 
@@ -84,7 +84,7 @@ fn restart(cluster: &mut Cluster, machine: &str) -> Result<(), Failure> {
     cluster.wait_for_counted_vote(machine, Slots(200))
 }
 
-/// Starts a third machine with an empty ledger. Only the pair makes snapshots, and it has one from after `slot`.
+/// Starts a third machine with an empty ledger, which must download a failover machine's snapshot of `slot` or later.
 fn join_from_snapshot(cluster: &mut Cluster, slot: Slot) -> Result<(), Failure> {
     for machine in [PRIMARY, SECONDARY] {
         cluster.until("the machine has a snapshot with all gates", |cluster| {

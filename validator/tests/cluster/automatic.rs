@@ -1,4 +1,4 @@
-//! Automatic failover fires when it should, and only then.
+//! Tests that a standby takes over automatically when the voting machine fails, and never otherwise.
 
 use {
     crate::{BOTH, PRIMARY, SECONDARY, VALIDATOR, VOTE_PORT, VOTER_A, is_watching, outlook, problem, voter_and_pair},

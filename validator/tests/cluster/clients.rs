@@ -1,4 +1,4 @@
-//! Real clients use a cluster of one node: agave's `solana` CLI, web3.js, kit and solana-py. They are in `ci/interop`.
+//! Tests one node's RPC with real clients from `ci/interop`: the `solana` CLI, web3.js, @solana/kit and solana-py.
 
 use {
     crate::{VALIDATOR, VOTER_A},

@@ -1,4 +1,4 @@
-//! An operator's commands on a real pair with etcd, given nothing but each machine's configuration file.
+//! Tests that operator commands work on a failover pair with etcd, given only each machine's configuration file.
 
 use {
     crate::{PRIMARY, SECONDARY, VALIDATOR, voter_and_pair},
@@ -60,7 +60,7 @@ fn write_config(bench: &Bench, name: &str, flags: &str) {
     fs::write(bench.path(name), bench.text(&format!("config convert -- {flags}"))).unwrap();
 }
 
-/// Runs the emergency `set-identity` command on the standby, from a folder with neither a ledger nor the keypair.
+/// Checks that `set-identity` on the standby works from any folder, finding ledger and keypair by `TANDEM_CONFIG`.
 fn take_over_with_the_emergency_line(bench: &Bench, cluster: &mut Cluster) {
     let run = |line: &str| {
         let mut command = bench.command(line);

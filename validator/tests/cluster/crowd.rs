@@ -1,4 +1,4 @@
-//! A node with an empty ledger folder starts among peers that mostly fail. Its known validator has no public RPC port.
+//! Tests that a new node can download a snapshot although most peers fail and its known validator has no public RPC.
 
 use {
     crate::{VALIDATOR, VOTER_A},

@@ -121,7 +121,7 @@ fn secondary_takes_over(cluster: &mut Cluster, event: &str) -> Result<(), Failur
     cluster.wait_for_counted_vote(SECONDARY, Slots(150))
 }
 
-/// The primary comes back and reclaims its identity. The secondary exits, and stands by again.
+/// Restarts the primary, which takes the identity back. The secondary then exits, and is restarted as a standby.
 fn back_to_primary(cluster: &mut Cluster) -> Result<(), Failure> {
     cluster.join(PRIMARY)?;
     cluster.gone(SECONDARY, &[Status::Fenced], LIMIT)?;

@@ -18,7 +18,7 @@ fn a_pair_of_machines_hands_over_and_survives_a_power_cut() -> Result<(), Failur
     hand_over_and_lose_power(Hosts::Loopback)
 }
 
-/// The secondary takes over as planned, and then its machine dies with its etcd member.
+/// Tests a planned handover to the secondary, and then a failover when it loses power along with its etcd member.
 pub fn hand_over_and_lose_power(hosts: Hosts) -> Result<(), Failure> {
     let spec = voter_and_pair().pair_flags("--failover auto --failback sticky").machines().hosts(hosts);
     let mut cluster = spec.start()?;
@@ -59,8 +59,8 @@ fn a_handover_just_before_a_leader_window_loses_no_slot() -> Result<(), Failure>
     cluster.finish()
 }
 
-/// Moves the identity to the secondary shortly before a leader window, and returns the window's first slot. On a busy
-/// machine the primary may have reserved those slots by then. That attempt is undone and repeated.
+/// Moves the identity to the secondary shortly before a leader window, and returns the window's first slot. If the
+/// handover is so slow that the primary has already reserved that window, it hands back and tries again.
 fn hand_over_before_a_window(cluster: &mut Cluster) -> Result<u64, Failure> {
     for _ in 0..ATTEMPTS {
         cluster.wait(SECONDARY, "received certificates, votes and shreds over the relay", |status| {

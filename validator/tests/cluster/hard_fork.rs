@@ -1,5 +1,5 @@
-//! A whole cluster stops and restarts with a hard fork. Nobody votes before 80 % of the stake is there. Then the pair
-//! votes too, although it has voted in the same slots before, and even if its vote history is lost.
+//! Tests a cluster restart with a hard fork. No node may vote before 80 % of the stake is online. The failover pair
+//! must then vote again in slots that it voted in before the hard fork, even if its vote history is lost.
 
 use {
     crate::{PRIMARY, SECONDARY, VOTER_A, VOTER_B, two_voters_and_pair},
@@ -22,7 +22,7 @@ fn a_cluster_restarts_twice_with_a_hard_fork() -> Result<(), Failure> {
     cluster.finish()
 }
 
-/// The vote store and the primary's disk are lost, while the secondary still remembers the old vote store.
+/// If a cluster stalls because a failover pair has lost its vote history, a hard fork restart lets the pair vote again.
 #[test]
 fn a_restart_is_the_way_out_when_the_cluster_waits_for_a_lost_vote_history() -> Result<(), Failure> {
     let mut cluster = voting_cluster([50, 5, 45])?;

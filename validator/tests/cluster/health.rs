@@ -9,7 +9,7 @@ use {
     tandem_status::{NodeStatus, check::Level},
 };
 
-/// The slots (10 s) within which health must turn critical. Slots are counted because a busy machine stretches them.
+/// The slots (about 10 s) within which a fault must show as critical health. Unlike seconds, slots stretch under load.
 const RED_WITHIN_SLOTS: u64 = 50;
 
 struct Pair {
@@ -73,7 +73,7 @@ const FAULTS: [Fault; 4] = [
     },
 ];
 
-/// The offset of the transaction port from the gossip port in an empty network namespace.
+/// The TPU port minus the gossip port, when the node has its own network namespace and so finds all ports free.
 const TRANSACTION_PORT: u16 = 6;
 
 #[test]

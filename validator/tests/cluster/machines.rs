@@ -1,4 +1,4 @@
-//! A machine of a pair that vanishes from the network, and one that runs an older version of Tandem.
+//! Tests failover when one machine drops off the network, and when one runs an older version of Tandem.
 
 use {
     crate::{PRIMARY, SECONDARY, handover::hand_over_and_lose_power, is_watching, voter_and_pair},
@@ -6,7 +6,7 @@ use {
     tandem_lab::harness::{Hosts, LIMIT, NodeSpec, Slots, active, standing_by},
 };
 
-/// Uses network namespaces, so that no peer sees the machine's connections close.
+/// The standby must take over from a machine that goes silent without closing its connections.
 #[test]
 fn the_standby_replaces_a_machine_that_vanishes_from_the_network_needs_root() -> Result<(), Failure> {
     hand_over_and_lose_power(Hosts::Namespaces)

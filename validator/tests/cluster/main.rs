@@ -1,4 +1,4 @@
-//! Tests of clusters of Tandem nodes. Each ends with an audit and a comparison of bank hashes.
+//! Tests of clusters of Tandem nodes. Each ends by checking for conflicting votes or blocks, and comparing bank hashes.
 #![allow(clippy::unwrap_used)]
 
 mod activation;
@@ -38,7 +38,7 @@ const PRIMARY: &str = "primary";
 const SECONDARY: &str = "secondary";
 const BOTH: [&str; 2] = [PRIMARY, SECONDARY];
 
-/// The offset of the Alpenglow vote port from the gossip port in an empty network namespace.
+/// The Alpenglow vote port minus the gossip port, when the node has its own network namespace with all ports free.
 const VOTE_PORT: u16 = 9;
 
 /// Returns the usual test cluster: a failover pair, and a validator with enough stake to finalize blocks alone.

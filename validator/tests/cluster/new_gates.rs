@@ -12,10 +12,10 @@ use {
     tandem_types::Pubkey,
 };
 
-/// The first slot of epoch 1. It comes after 19 s, in which all nodes start even on a busy machine.
+/// The first slot of epoch 1, where the pending feature gate activates. It leaves the nodes 19 s to start.
 const BOUNDARY: u64 = 96;
 const CANNOT_FOLLOW: i32 = 11;
-/// A gate of this version whose rule does nothing in these clusters: `core_bpf_hash_validation`.
+/// The feature gate `core_bpf_hash_validation`, chosen because activating it changes nothing in these test clusters.
 const IDLE_GATE: Pubkey = Pubkey::from_str_const("FCsQnd4V52NESBhVURWYSWBbmLFzgxEZVC2WngzHzp1u");
 
 #[test]

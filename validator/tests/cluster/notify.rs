@@ -54,7 +54,7 @@ mod long {
 }
 
 impl Pair {
-    /// Starts a failover pair whose Slack webhook never answers, and waits until its startup alerts have ended.
+    /// Starts a failover pair with a working and a hanging alert webhook, and waits until its startup alerts clear.
     fn start() -> Result<Self, Failure> {
         let spec = voter_and_pair().pair_flags("--on-store-loss standby --etcd-write-timeout 15000").machines();
         let spec = BOTH.into_iter().fold(spec, |spec, name| spec.with(name, |node| node.log_filter("ureq=trace")));

@@ -1,4 +1,4 @@
-//! Both machines of a running pair answer an operator's questions about its votes.
+//! Tests that the operator's commands report the identity's votes on both machines of a running failover pair.
 
 use {
     crate::{BOTH, PRIMARY, SECONDARY, two_voters_and_pair},
@@ -61,7 +61,7 @@ fn a_hold_shows_without_automatic_failover(cluster: &mut Cluster) -> Result<(), 
     Ok(())
 }
 
-/// Checks that the standby reports votes that missed their certificate, and no votes after the voting machine stops.
+/// Checks that the standby reports the voting machine's votes as late while it lags, and as lost once it stops.
 fn the_standby_sees_late_and_missing_votes(cluster: &mut Cluster) -> Result<(), Failure> {
     let outcomes = |cluster: &Cluster| -> Result<InclusionOutcomes, Failure> {
         Ok(cluster.status(SECONDARY)?.standing.map(|standing| standing.recent).unwrap_or_default())

@@ -1,4 +1,4 @@
-//! Cuts a cluster into halves for longer than gossip keeps its peers. `TANDEM_TEST_PARTITION_SECONDS` sets how long.
+//! Tests recovery from a network partition that outlasts gossip's peer timeout (`TANDEM_TEST_PARTITION_SECONDS`).
 
 use {
     crate::{PRIMARY, SECONDARY, VOTER_A, VOTER_B, problem, two_voters_and_pair},
@@ -18,7 +18,7 @@ fn is_partitioned(status: &NodeStatus) -> bool {
     problem(status, ProblemKind::StakeUnreachable).is_some()
 }
 
-/// The first voter has half of the stake and no entrypoint. The entrypoint of the other two is gone.
+/// After a long partition, both halves of the stake must find each other again without any live gossip entrypoint.
 #[test]
 fn blocks_are_finalized_again_after_a_long_partition_without_an_entrypoint_needs_root() -> Result<(), Failure> {
     let seconds = std::env::var("TANDEM_TEST_PARTITION_SECONDS").map_or(65, |seconds| seconds.parse().unwrap());

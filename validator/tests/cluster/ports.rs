@@ -7,7 +7,7 @@ use {
     tandem_status::{NodeStatus, problem::ProblemKind},
 };
 
-/// The UDP ports that must be open besides gossip, by their distance from the gossip port in an empty namespace.
+/// The UDP ports that a firewall must allow besides gossip, each as its offset from the gossip port and its name.
 const PORTS: [(u16, &str); 7] = [
     (1, "shreds"),
     (2, "repair requests"),
@@ -23,7 +23,7 @@ fn wait_for_problem(cluster: &mut Cluster, kind: ProblemKind) -> String {
     problem(&status, kind).unwrap().to_owned()
 }
 
-/// Waits until `doctor` gives its finding on the port check this verdict and mentions `text` in it.
+/// Waits until `validator doctor` reports its port reachability check with this `verdict` and with `text`.
 fn wait_for_doctor(cluster: &Cluster, node: &str, verdict: &str, text: &str) {
     until("doctor reports the port check", LIMIT, &mut [], || {
         let mut command = cluster.command(node);

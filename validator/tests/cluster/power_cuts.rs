@@ -1,4 +1,4 @@
-//! Cuts the power of machines: each ledger is on an ext4 image of its own, which is shut down without a flush.
+//! Tests that validators survive power cuts, simulated by shutting down each ledger's ext4 image without a flush.
 
 use {
     crate::{VALIDATOR, problem},
@@ -89,7 +89,8 @@ impl Machines {
         Ok(Self { cluster, disks, checked: 0 })
     }
 
-    /// Cuts these machines' power at a seeded time. Returns whether the cluster resumes; an unexplained stall fails.
+    /// Cuts these machines' power after a random delay, and restarts them. Returns whether the cluster finalizes blocks
+    /// again. It fails if the cluster stalls and no node reports why.
     fn cut(&mut self, machines: &[usize], seed: u64) -> Result<bool, Failure> {
         thread::sleep(Duration::from_millis(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(20) % 4_000));
         let finalized = self.cluster.node(NAMES[machines[0]]).finalized_slot()?;
@@ -161,7 +162,8 @@ fn a_cluster_that_loses_all_power_goes_on_or_names_the_missing_blocks_needs_root
     cut_one_and_then_all(1..2).map(drop)
 }
 
-/// Kills and restarts all validators when their on-disk state lags by more slots than a vote may be ahead of the root.
+/// Kills all validators when the root saved on their disks is 50 slots old, and restarts them. They must recover,
+/// although their last votes are further ahead of that root than a vote normally may be.
 fn kill_all_far_from_the_durable_point(spec: ClusterSpec, count: usize) -> Result<(), Failure> {
     let names = &NAMES[..count];
     let with_voter = |spec: ClusterSpec, name: &&str| spec.voter(name, Stake::percent(100 / count as u64));

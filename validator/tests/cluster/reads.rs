@@ -1,4 +1,4 @@
-//! Tests that each RPC response and notification shows a single slot's state, although blocks are rooted at once.
+//! Tests that no RPC response or notification mixes accounts of different slots while the root advances quickly.
 
 use {
     crate::{VALIDATOR, VOTER_A},
@@ -34,7 +34,7 @@ fn subscribe(socket: &mut Socket, method: &str, key: &str) {
     assert!(read(socket)["result"].is_u64());
 }
 
-/// Reads the Clock sysvar twice in each request, with large accounts between, from more threads than there are cores.
+/// Checks under load that `getMultipleAccounts` reads one slot, by asking for the Clock sysvar first and last.
 fn read_clocks(cluster: &Cluster, reads: usize) {
     let between = std::iter::repeat_n(sysvar::slot_history::id(), 98);
     let keys = [sysvar::clock::id()].into_iter().chain(between).chain([sysvar::clock::id()]).map(|key| key.to_string());

@@ -62,7 +62,7 @@ fn the_genesis_of_another_cluster_is_named_in_the_log_the_verdict_and_doctor() -
     right.finish()
 }
 
-/// The votes for the dead block have left gossip by the time the node comes back.
+/// A node that wrongly marked a block dead must catch up, even if gossip no longer has the votes for that block.
 #[test]
 fn a_tower_node_that_has_marked_a_block_dead_still_catches_up() -> Result<(), Failure> {
     let spec = ClusterSpec::new(VALIDATOR).tower_bft().voter(VOTER_A, Stake::percent(100));

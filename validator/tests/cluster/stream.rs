@@ -1,4 +1,4 @@
-//! Yellowstone's clients follow real nodes, alone and as a pair behind HAProxy.
+//! Tests the gRPC stream with real Yellowstone clients, against a single node and a failover pair behind HAProxy.
 
 mod mirror;
 
@@ -121,7 +121,7 @@ mod long {
         process::Process::spawn("haproxy", command, &cluster.dir.join("haproxy.log"))
     }
 
-    /// Waits until the client is connected to this machine, and has had a new block since its last reconnect.
+    /// Waits until the gRPC client is connected to `machine`, and has received a block since it last reconnected.
     fn wait_for_client(cluster: &mut Cluster, mirror: &Mirror, machine: &str) -> Result<(), Failure> {
         cluster.until("the client is on the machine", |cluster| {
             drop(mirror.seen());

@@ -1,5 +1,5 @@
-//! Tests that we get the Jito tips of ordinary transactions in our blocks, even after a leader whose block builder
-//! takes 100 %, and whatever our block engine does.
+//! Tests that the Jito tips paid by ordinary transactions in our blocks go to us, even if the previous leader set a
+//! block builder commission of 100 %, and whatever our block engine does.
 
 use {
     crate::{VALIDATOR, VOTER_A, VOTER_B, landed_percent_min, problem},

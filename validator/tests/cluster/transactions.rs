@@ -10,8 +10,8 @@ use {
     tandem_types::{Keypair, Signer},
 };
 
-/// Sends transfers while the identity moves to each of `owners`. Returns the cluster, and the share of landed transfers
-/// that are in the pair's blocks, for an unstaked sender and for one with a stake override.
+/// Sends transfers over QUIC while the identity moves to each machine in `owners`. Returns the cluster and, for an
+/// unstaked and a staked sender, the share of their landed transfers that are in the failover pair's blocks.
 fn send_through_handovers(spec: ClusterSpec, owners: &[&str]) -> Result<(Cluster, [f64; 2]), Failure> {
     let (provider, overrides) = (Keypair::new(), tempfile::NamedTempFile::new().unwrap());
     fs::write(overrides.path(), format!("staked_map_id:\n  {}: 1000000000000000\n", provider.pubkey())).unwrap();

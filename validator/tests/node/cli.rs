@@ -178,7 +178,7 @@ fn the_playground_is_a_program_of_its_own() {
     assert_eq!((output.status.code(), String::from_utf8(output.stdout).unwrap()), (Some(6), message));
 }
 
-/// Uses archives written by agave 4.4.0. The snapshot crate tests their contents.
+/// `ledger check-snapshot` must load archives written by agave 4.4.0, and report their slot and bank hash.
 #[test]
 fn a_snapshot_is_checked_before_a_validator_starts_from_it() {
     let archives = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/snapshot/testdata").canonicalize().unwrap();
@@ -202,7 +202,7 @@ fn a_snapshot_is_checked_before_a_validator_starts_from_it() {
     bench.fails("-l @l ledger check-snapshot @i.json", 1, &["not the name of a snapshot archive"]);
 }
 
-/// The package must run on other OS releases than the one that built it.
+/// The binary must not link the system's OpenSSL, so that it runs on other OS releases than the one that built it.
 #[test]
 fn it_needs_no_openssl_of_the_machine() {
     let needed = Command::new("ldd").arg(env!("CARGO_BIN_EXE_validator")).output().unwrap();
@@ -210,7 +210,7 @@ fn it_needs_no_openssl_of_the_machine() {
     assert!(needed.contains("libc.so") && !needed.contains("libssl") && !needed.contains("libcrypto"), "{needed}");
 }
 
-/// Operators put the ledger on /mnt, as agave's guide does, and that must override the systemd unit's default.
+/// A ledger folder given by `--ledger` or a configuration file must override the default in our systemd unit.
 #[test]
 fn the_units_ledger_folder_gives_way_to_the_operators() {
     let unit = include_str!("../../../packaging/tandem-validator.service");

@@ -1,4 +1,4 @@
-//! Tests of the validator's commands, and of a few running nodes. Each needs a fraction of a core.
+//! Tests of the validator's commands and of small clusters, which each need less than one CPU core.
 #![allow(clippy::unwrap_used)]
 
 mod cli;

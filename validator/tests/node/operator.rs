@@ -237,7 +237,7 @@ fn the_tools_around_a_validator_under_tower_bft_and_its_etcd() {
     assert!(out.contains("FAIL  etcd https://127.0.0.1"), "{out}");
 }
 
-/// Checks which `vote-history import` calls are refused. Another genesis hash gives an empty vote store for them.
+/// Checks that `vote-history import` refuses bad files, such as damaged ones or those of another identity or cluster.
 fn imports_are_judged(bench: &Bench) {
     let other = "--genesis-hash GfVcyD4kkTrj4bKc7WA9sZCin9JDbdT4Zkd3EittNR1W";
     bench.fails(&format!("tower import {other} + @last.json"), REFUSED, &["is from the cluster with genesis"]);

@@ -1,4 +1,4 @@
-//! A machine with an empty ledger bootstraps from the other machine of its pair, which serves nobody else.
+//! Tests that a new failover machine can download a snapshot from its partner, which refuses all other clients.
 
 use {
     std::{

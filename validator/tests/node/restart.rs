@@ -83,7 +83,7 @@ fn when_all_were_restarted_a_standby_hears_of_the_cluster_within_seconds() -> Re
     cluster.finish()
 }
 
-/// The kernel raises SIGBUS for a memory-mapped page that it cannot read.
+/// On SIGBUS, which means an unreadable memory-mapped file, the node must log its accounts folder and be restartable.
 #[test]
 fn a_bus_error_names_the_accounts_folder_and_the_next_start_goes_on() {
     let node = Node::new();
@@ -145,7 +145,7 @@ impl Node {
         reply.and_then(|reply| reply["value"].as_u64()).unwrap_or_default()
     }
 
-    /// Waits for the finalized balance to reach `wanted`, which after a restart needs new roots.
+    /// Waits until the account's finalized balance reaches `wanted`. A restarted node must first root new blocks.
     fn wait_for_balance(&self, account: &Pubkey, wanted: u64) -> u64 {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {

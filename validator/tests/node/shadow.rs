@@ -1,4 +1,4 @@
-//! `validator shadow` against clusters on this machine. No test here may name a public cluster.
+//! Tests `validator shadow` against local clusters. These tests must never connect to a public cluster.
 
 mod runs;
 
@@ -101,7 +101,7 @@ fn a_run_without_a_cluster_is_no_success_and_leaves_a_validators_ledger_alone() 
 mod long {
     use super::*;
 
-    /// `TANDEM_TEST_SLOTS` is the number of slots to compare. They cross several epoch boundaries.
+    /// `validator shadow` must match agave's bank hashes for `$TANDEM_TEST_SLOTS` slots, and detect a wrong one.
     #[test]
     fn agave_is_followed_without_a_difference_and_a_planted_one_is_reported_needs_agave() {
         let slots = std::env::var("TANDEM_TEST_SLOTS").map_or(1_000, |slots| slots.parse().unwrap());

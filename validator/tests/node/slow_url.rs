@@ -1,4 +1,4 @@
-//! Commands that compare the vote history with the chain must pass on a healthy voter, however slowly `--url` answers.
+//! Tests that a slow RPC node at `--url` does not make commands report a healthy vote history as behind the chain.
 
 use {
     serde_json::{Value, json},
@@ -83,7 +83,7 @@ fn forward(mut client: TcpStream, node: SocketAddr) -> io::Result<()> {
     server.shutdown(Shutdown::Both)
 }
 
-/// Waits for a new vote to land, but only for half the RPC timeout, so that a busy machine cannot fail the test.
+/// Waits for a new vote to land, but at most 5 s, so that the RPC request that the proxy delays does not time out.
 fn wait_for_a_new_vote(rpc: &RpcClient) {
     let started = Instant::now();
     let tip: u64 = rpc.call("getSlot", json!([{ "commitment": "processed" }])).unwrap_or_default();

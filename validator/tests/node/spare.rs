@@ -42,7 +42,7 @@ fn current_history(cluster: &Cluster) -> Result<VoteHistory, Failure> {
     Ok(history)
 }
 
-/// Runs `set-identity` with the staked key, again if a busy machine has just fallen behind.
+/// Runs `set-identity` with the staked keypair, and retries while the node reports that it has not caught up.
 fn claim(cluster: &mut Cluster, machine: &str, flags: &str) -> Result<(Option<i32>, String), Failure> {
     cluster.until("the machine has caught up", |cluster| {
         let output = cluster.run(machine, &format!("set-identity {flags} @a-identity.json"))?;

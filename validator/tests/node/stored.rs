@@ -41,7 +41,7 @@ fn a_sealed_store_stays_sealed_and_keeps_its_votes() {
     }
 }
 
-/// `ci/conformance/run --restart` has computed the expected values on agave's own bank.
+/// A hard fork snapshot must have the bank hash and shred version that agave computed (`ci/conformance/run --restart`).
 #[test]
 fn a_restart_snapshot_has_the_bank_hash_and_the_shred_version_of_agave() {
     for (folder, lines) in [
@@ -139,7 +139,7 @@ fn restore_etcd(bench: &mut Bench, records: &str) -> Etcd {
     etcd
 }
 
-/// Checks an old release's ledger: tools must report the same, and a node must resume from its root and votes.
+/// Checks that a ledger from an old Tandem release gives the same tool output, and that a node can resume from it.
 fn check_ledger(bench: &Bench) {
     let show_votes = "vote-history show -i @i.json +";
     for (name, line) in [("check-accounts", "ledger check-accounts"), ("stats", "ledger stats"), ("votes", show_votes)]

@@ -1,4 +1,4 @@
-//! Tests identity handovers while a block engine sends bundles. `TANDEM_TEST_HANDOVERS` sets their number.
+//! Tests moving the identity between machines (`TANDEM_TEST_HANDOVERS` times) while a Jito block engine sends bundles.
 
 use {
     crate::VALIDATOR,

@@ -1,4 +1,4 @@
-//! Hands over inside the pair's own leader window, with 80 ms between the etcd members.
+//! Tests moving the identity to the standby during its own leader window, with 80 ms of latency between etcd members.
 
 use {
     crate::VALIDATOR,

@@ -1,6 +1,6 @@
-//! Sends oversized input to the real binary, and large input below the limits of docs/book/src/input-limits.md.
+//! Sends the validator inputs above and just below the size limits in docs/book/src/input-limits.md.
 //!
-//! Each case prints its time and memory. The aims are 2 s and 200 MB. The assertions leave room for a busy machine.
+//! Each input should cost it at most 2 s and 200 MB of memory. The assertions allow more, for busy test machines.
 
 mod archives;
 mod packets;
@@ -34,7 +34,7 @@ fn a_node_keeps_voting_while_it_refuses_oversized_input() {
     assert!(!node.process.log().contains("panicked"));
 }
 
-/// The only voter of an Alpenglow cluster, so every finalized slot proves a vote of this node.
+/// The validator under test. It is its cluster's only voter, so a newly finalized slot proves that it still votes.
 struct Node {
     process: Process,
     bench: Bench,
@@ -53,7 +53,8 @@ impl Node {
         Self { process, bench, etcd }
     }
 
-    /// Measures a test case's time and memory. Connections that it returns stay open until another slot is finalized.
+    /// Reports the time and the validator memory that `case` takes. Then checks that the validator still finalizes a
+    /// slot while the connections that `case` returns are open.
     fn measure<T>(&self, name: &str, case: impl FnOnce() -> T) {
         // This resets the peak to the current resident size.
         fs::write(format!("/proc/{}/clear_refs", self.process.pid()), "5").unwrap();

@@ -1,4 +1,4 @@
-//! Tests that measure times or count blocks in short slots. Each runs alone.
+//! Timing-sensitive tests. Each runs with no other test in parallel, because CPU contention would make it fail.
 #![allow(clippy::unwrap_used)]
 
 mod block_engine;

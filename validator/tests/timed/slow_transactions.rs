@@ -1,4 +1,4 @@
-//! Transactions that cost few compute units and much time do not cost the leader a slot.
+//! Tests that a leader misses no slot when it gets transactions that use few compute units but execute slowly.
 
 use {
     crate::VALIDATOR,

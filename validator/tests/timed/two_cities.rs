@@ -6,8 +6,8 @@ use {
     tandem_lab::harness::process,
 };
 
-/// The thresholds leave room for a busy machine; `tandem-lab distance` measures the real targets. At this latency, a
-/// leader that reserved its slots in etcd only at ParentReady would make no blocks.
+/// Despite 80 ms of etcd latency, a failover pair must produce its blocks, earn vote rewards and hand over. That
+/// requires reserving leader slots before ParentReady. The limits are loose; `tandem-lab distance` measures exactly.
 #[test]
 fn a_pair_in_two_cities_makes_its_blocks_is_rewarded_and_hands_over() {
     let folder = tempfile::tempdir().unwrap();

@@ -91,7 +91,7 @@ fn votes_in_gossip_count_for_a_switch_but_not_as_weight() {
     );
 }
 
-/// Block 4 left our fork later than the candidate did, so its votes do not count in the switching proof.
+/// A switching proof must not count votes on a fork that shares more blocks with ours than the switch target does.
 #[test]
 fn votes_on_our_side_are_no_evidence() {
     check(

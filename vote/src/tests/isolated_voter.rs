@@ -1,10 +1,11 @@
-//! Tests the longest lockout that an isolated voter can build, which bounds the wait after losing its newest votes.
+//! Tests the longest lockout that a validator can build while it votes alone on a fork. A validator that has lost its
+//! tower must wait at least that long before it votes again.
 
 use {crate::tests::harness::play, proptest::prelude::*, tandem_types::Slot};
 
-/// The deepest tower of an isolated voter. A ninth vote needs 2/3 of the stake (consensus.rs: VOTE_THRESHOLD_DEPTH).
+/// The most votes that a validator can stack alone on a fork, as a ninth fails agave's `VOTE_THRESHOLD_DEPTH` check.
 const STACK_MAX: usize = 8;
-/// The lockout of the oldest of eight votes. `tandem_role::config::CHAIN_TOWER_HOLD_SLOTS` waits twice as long.
+/// The longest lockout, in slots, of a validator that votes alone on a fork: 2^8, for the oldest of its eight votes.
 const LOCKED_MAX: Slot = 256;
 
 proptest! {

@@ -1,4 +1,4 @@
-//! Tests the forms of a JSON-RPC request, and the headers for browsers.
+//! Tests how the RPC server handles the different shapes of a JSON-RPC request, and the CORS headers for browsers.
 
 use super::*;
 

@@ -136,7 +136,7 @@ impl Content {
     }
 }
 
-/// The disk's handling of syncs. The faulty variants show that the test detects data loss.
+/// Whether the simulated disk honors fsync. The modes that ignore it prove that the test can detect data loss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum SyncMode {
     Honest,
@@ -151,9 +151,9 @@ struct Machine {
     platter: DiskState,
     disks: SyncMode,
     steps: usize,
-    /// The step before which the power fails or the process is killed.
+    /// The number of the disk operation before which the power fails or the process is killed.
     ends_at: usize,
-    /// The step that returns an I/O error while the machine keeps running.
+    /// The number of the disk operation that returns an I/O error while the machine keeps running.
     fails_at: Option<usize>,
 }
 
@@ -313,7 +313,8 @@ fn live(disk: &ModelDisk, life: u8, given: &mut ConfirmedState) -> Result<(), St
     Ok(())
 }
 
-/// Runs `lives` processes in a row, each from every state that the last may leave. Returns the run count and errors.
+/// Simulates `lives` validator processes in a row, starting each from every disk state that a crash of the previous one
+/// can leave. Returns the number of simulated processes and the errors found.
 fn explore(disks: SyncMode, lives: u8, with_errors: bool) -> (usize, HashSet<String>) {
     let (mut played, mut wrong) = (0, HashSet::new());
     let mut begin = HashSet::from([(DiskState::default(), ConfirmedState::default())]);
@@ -389,7 +390,7 @@ impl RetryClock for CountingClock {
     }
 }
 
-/// The most unsynced directory changes. The kernel has written older ones back by itself.
+/// The most directory changes that the simulated disk leaves unsynced. Older ones become durable without an fsync.
 const UNSYNCED_MAX: usize = 6;
 
 const FOLDER: &str = "/var/ledger/tower";

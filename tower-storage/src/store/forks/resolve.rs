@@ -9,11 +9,11 @@ use {
 /// The hard fork whose vote history a validator or tool will use.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ResolvedChain {
-    /// The hard forks to store for the vote account when the identity is claimed. Empty until one has been named.
+    /// The hard forks to list in the vote store when the identity is claimed. Empty if no hard fork was ever used.
     pub chains: Vec<ChainRecord>,
     /// The index in `chains` of the hard fork whose vote history is selected.
     pub index: usize,
-    /// The last slot of imported votes that name no hard fork and span the current cluster restart's slot.
+    /// The last slot of imported votes, if it is unknown whether they were cast before or after the cluster restart.
     pub undecided_import: Option<Slot>,
 }
 
@@ -32,7 +32,7 @@ impl ChainFork {
     }
 }
 
-/// Returns the hard forks in the vote account's record. An older release that rewrites it keeps only their slots.
+/// Returns the hard forks that the vote store lists for the vote account. Older Tandem releases list only slots.
 pub(super) fn listed(view: &StoreView) -> Vec<ChainRecord> {
     let Some(account) = view.account.as_ref().map(|account| &account.value) else { return Vec::new() };
     if !account.chains.is_empty() {
@@ -47,13 +47,14 @@ pub(super) fn listed(view: &StoreView) -> Vec<ChainRecord> {
     chains
 }
 
-/// Returns the position of the chain in which the identity was last claimed or, failing that, last voted.
+/// Returns the index of the hard fork in which the identity was last claimed or, if that is unknown, last voted.
 pub(super) fn current(chains: &[ChainRecord], heads: &[Option<HistoryHead>]) -> usize {
     let term = |index: &usize| heads.get(*index).copied().flatten().map(|head| head.term);
     chains.iter().position(|chain| chain.is_current).or_else(|| (0..chains.len()).max_by_key(term)).unwrap_or(0)
 }
 
-/// Picks the vote history for a validator or tool. `saw_later_chain` means it has used a hard fork's keys before.
+/// Picks the hard fork whose vote history a validator or tool will use. `saw_later_chain` is whether this machine has
+/// already used a vote history that began at a hard fork.
 pub(super) fn resolve(
     user: User,
     view: &StoreView,

@@ -1,4 +1,4 @@
-//! Tests heartbeats, holds on automatic failover, machine status records and `failover rehearse`.
+//! Tests how the vote store keeps heartbeats, pauses of automatic failover, machine status and rehearsal data.
 
 use super::*;
 

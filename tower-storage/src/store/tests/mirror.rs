@@ -1,4 +1,4 @@
-//! Tests a pair of Tandem and agave 2.3, with a model of agave's etcd tower storage.
+//! Tests failover between Tandem and agave 2.3 through a shared etcd, using a model of agave's etcd tower storage.
 
 use {
     crate::{
@@ -36,12 +36,12 @@ impl Agave {
         Self { instance: at_ms.to_le_bytes(), tower: None }
     }
 
-    /// Takes the instance key unconditionally, which is the first step of agave's tower load.
+    /// Overwrites the etcd key that names the running agave instance, as agave does before it loads its tower.
     fn acquire(&self, kv: &SharedKv) {
         put(kv, flat().instance, self.instance.to_vec());
     }
 
-    /// Reads the tower. Returns false if another process has the instance key, or there is no tower.
+    /// Reads the tower from etcd. Returns false if there is none, or another process has taken agave's instance lock.
     fn load(&mut self, kv: &SharedKv) -> bool {
         if value(kv, &flat().instance).as_deref() != Some(&self.instance) {
             return false;
@@ -207,7 +207,7 @@ fn act() -> impl Strategy<Value = Action> {
 }
 
 proptest! {
-    /// Among two Tandem and two agave nodes, every vote that may be sent legally follows the previous one.
+    /// In any order of takeovers among two Tandem and two agave nodes, no sent vote breaks an earlier vote's lockout.
     #[test]
     fn any_order_of_takeovers_keeps_one_line_of_votes(acts in prop::collection::vec(act(), 1..60)) {
         let kv = SharedKv::new();

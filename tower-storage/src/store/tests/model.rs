@@ -48,7 +48,7 @@ fn budget(claims: u8, votes: u8, slots: u8, releases: u8) -> Budget {
     Budget { identity: 0, claims, votes, slots, releases, seals: 0, claims_ahead: false, hands_over: false }
 }
 
-/// Returns the same action budget under another identity of the vote account.
+/// Returns `budget` for a modelled node that runs under the validator identity with the index `identity`.
 fn under(identity: usize, budget: Budget) -> Budget {
     Budget { identity, ..budget }
 }
@@ -59,7 +59,7 @@ fn two_nodes() {
     holds(Bound { nodes: vec![budget(1, 2, 1, 1), budget(1, 1, 1, 0)], agaves: 0, faults: 2, crashes: 0 });
 }
 
-/// Despite losses, delays and crashes, a leader slot is reserved again only after it was given back unused.
+/// Despite lost messages and crashes, no leader slot is reserved twice unless it was first given back unused.
 #[test]
 fn leader_slots_are_claimed_ahead_and_given_back() {
     let ahead = |claims, slots, releases| Budget { claims_ahead: true, ..budget(claims, 0, slots, releases) };
@@ -67,7 +67,7 @@ fn leader_slots_are_claimed_ahead_and_given_back() {
     holds(Bound { nodes: vec![ahead(1, 1, 1), ahead(1, 2, 0)], agaves: 0, faults: 2, crashes: 0 });
 }
 
-/// After a handover, the old machine may still lead a slot that it had reserved, and may take the identity back.
+/// Model-checks planned handovers, in which the old machine may still lead a reserved slot or take the identity back.
 #[test]
 fn a_planned_handover_is_one_claim() {
     let node = |claims, releases| Budget { claims_ahead: true, hands_over: true, ..budget(claims, 1, 1, releases) };
@@ -84,7 +84,7 @@ fn three_nodes() {
     });
 }
 
-/// The vote account moves between identities and back, and none may contradict the votes of another.
+/// Model-checks that no votes conflict when a vote account moves to another validator identity and back.
 #[test]
 fn identities_of_one_vote_account() {
     let nodes = vec![budget(2, 2, 0, 0), under(1, budget(1, 2, 0, 0))];
@@ -95,7 +95,7 @@ fn identities_of_one_vote_account() {
     holds(Bound { nodes: pair, agaves: 0, faults: 1, crashes: 0 });
 }
 
-/// A machine and its clone reserve the same leader slot, so only the write's nonce tells which of them succeeded.
+/// If a machine and its VM clone reserve the same leader slot, only one may lead it. Write nonces tell them apart.
 #[test]
 fn a_machine_and_its_copy_lead_no_slot_both() {
     let nodes = vec![budget(1, 0, 2, 0), budget(1, 0, 1, 0)];
@@ -110,7 +110,7 @@ fn beside_an_agave_node() {
     holds(Bound { nodes: vec![budget(1, 2, 1, 1), budget(1, 1, 1, 0)], agaves: 1, faults: 1, crashes: 0 });
 }
 
-/// `vote-history export --seal` runs at any moment, while the two failover machines may crash and restart.
+/// Model-checks that no machine claims the identity or votes after `vote-history export --seal`, despite crashes.
 #[test]
 fn nobody_claims_or_votes_after_a_seal() {
     let command = Budget { seals: 1, ..Budget::default() };

@@ -14,7 +14,7 @@ use {
     tandem_types::{Pubkey, UnixMillis},
 };
 
-/// Returns the state of `--vote-account` on chain or the finding that there is none, and `None` without that flag.
+/// Fetches `--vote-account` over RPC. Returns a failed check if that does not work, and `None` without the flag.
 pub fn read_vote_account(target: &DoctorTarget<'_>, keys: &LocalKeys) -> Option<Result<VoteAccountInfo, Finding>> {
     let address = keys.vote_account?;
     let fail = |fact: &str, failure: Failure, remedy: &str| {
@@ -55,7 +55,7 @@ pub fn pair_identity(
     found
 }
 
-/// Reports any hold on automatic failover, and checks the clock, features, keys and stored votes against the chain.
+/// Reports if automatic failover is paused, and checks the clock, features, keys and stored votes against the chain.
 pub fn inspect(
     target: &DoctorTarget<'_>,
     keys: &LocalKeys,
@@ -102,7 +102,8 @@ pub fn inspect(
     findings.extend(bls_key(&voter, vote_account, keys));
 }
 
-/// Compares the last stored vote with the chain. A hot spare's local vote store may lag while another machine votes.
+/// Checks that the vote store has the last on-chain vote. A standby with a local vote store is exempt, because it
+/// receives the voting machine's history only during a handover.
 fn compare(target: &DoctorTarget<'_>, state: &VoteAccountInfo, stored: &StoreSnapshot) -> Finding {
     let is_spare = || {
         on_chain::running(&target.ledger).is_some_and(|node| {
@@ -214,7 +215,7 @@ fn clock(target: &DoctorTarget<'_>, rpc: &RpcClient) -> Finding {
     judge_clock(clock_offset_ms(asked_at..answered_at, block_time) / 1_000, is_caught_up)
 }
 
-/// Judges the clock offset `apart`: our time minus that of the RPC node's newest confirmed block, in seconds.
+/// Checks our clock. `apart` is our time minus that of the RPC node's newest confirmed block, in seconds.
 fn judge_clock(apart: i64, is_caught_up: bool) -> Finding {
     if apart > CLOCK_APART_MAX_S && !is_caught_up {
         return Finding::warn(
@@ -236,7 +237,7 @@ fn judge_clock(apart: i64, is_caught_up: bool) -> Finding {
     Finding::ok("clock", fact)
 }
 
-/// The tolerated clock offset, from gossip's `CRDS_GOSSIP_PULL_CRDS_TIMEOUT_MS`. A block's own age adds 1 to 2 s.
+/// The most seconds that our clock may differ from the newest block's time (`CRDS_GOSSIP_PULL_CRDS_TIMEOUT_MS`).
 const CLOCK_APART_MAX_S: i64 = 15;
 
 #[cfg(test)]

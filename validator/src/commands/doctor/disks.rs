@@ -1,4 +1,4 @@
-//! Checks every disk that the validator writes to and etcd's quota, and names the folders that agave has left behind.
+//! Checks the free space on the validator's disks and in etcd, and lists unused folders from an earlier agave setup.
 
 use {
     super::{DoctorTarget, Finding},
@@ -17,7 +17,7 @@ use {
     tandem_types::UnixMillis,
 };
 
-/// Checks the disks' free space. `reported` comes from the running validator, which alone knows their growth.
+/// Checks the disks' free space. `reported` is the running validator's measure of their usage and how fast it grows.
 pub fn inspect(target: &DoctorTarget<'_>, reported: &[DiskUsage], findings: &mut Vec<Finding>) {
     let folders = folders(target, reported);
     let now_seconds = unix_nanos() / 1_000_000_000;
@@ -69,7 +69,7 @@ pub fn inspect(target: &DoctorTarget<'_>, reported: &[DiskUsage], findings: &mut
     }
 }
 
-/// Returns the folders to check. It prefers the running validator's paths, as those in flags may be relative.
+/// Returns the validator's data folders. A running validator's paths are preferred, as the flags' may be relative.
 fn folders(target: &DoctorTarget<'_>, reported: &[DiskUsage]) -> Folders {
     let (ledger, run) = (&target.ledger, &target.run);
     let used =

@@ -147,8 +147,8 @@ fn member(subject: &str, facts: &MemberFacts, findings: &mut Vec<Finding>) {
     });
 }
 
-/// Names the known faults of etcd's versions. 3.5.0 to 3.5.2 can lose data in a crash. The stale reads of other
-/// versions are no fault here, because Tandem confirms such a read through etcd's log.
+/// Returns a failed check if etcd is older than 3.4, or is 3.5.0 to 3.5.2, which can lose data in a crash. Versions
+/// that may serve stale reads pass, because Tandem repeats a suspicious read through etcd's Raft log.
 fn version(subject: &str, version: &str) -> Option<Finding> {
     let mut numbers = version.split('.').map(|part| part.parse::<u32>().ok());
     let (major, minor, patch) = (numbers.next()??, numbers.next()??, numbers.next()??);
@@ -214,7 +214,8 @@ fn quorum(first: &MemberFacts, good: &[&MemberFacts], named: usize, findings: &m
 
 const CALL_DEADLINE: Duration = Duration::from_secs(3);
 const DB_WARN_BYTES: i64 = 1 << 30;
-/// The slowest acceptable etcd write. A vote may wait for two writes, and is rewarded only within 8 slots of 200 ms.
+/// The slowest acceptable etcd write. A vote earns a reward only if it arrives within 8 slots of 200 ms, and it may
+/// have to wait for two writes, so each gets half of that time.
 const WRITE_MAX_MS: f64 = 8.0 * 200.0 / 2.0;
 const WRITE_WARN_MS: f64 = WRITE_MAX_MS / 2.0;
 const SLOW_REMEDY: &str = "give etcd a disk of its own (fsync under 10 ms), and bring its members closer together; \

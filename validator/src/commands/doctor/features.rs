@@ -1,4 +1,4 @@
-//! Checks that this version supports the cluster's active and pending feature gates, before it would diverge.
+//! Checks that this Tandem version implements the cluster's active and pending feature gates.
 
 use {
     super::Finding,

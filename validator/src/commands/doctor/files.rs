@@ -101,8 +101,8 @@ fn is_pipe(flag: &str, path: &Path, findings: &mut Vec<Finding>) -> bool {
     is_pipe
 }
 
-/// Replaces a failed check of the client certificate once etcd has accepted it. That check assumes that etcd trusts
-/// the same authority as this machine, but etcd may trust an intermediate one.
+/// Marks the TLS client certificate's check as passed, because etcd has accepted the certificate. The local check uses
+/// this machine's CA file, so it fails wrongly if etcd trusts an intermediate CA instead.
 pub fn note_accepted_certificate(endpoint: &str, findings: &mut [Finding]) {
     for finding in findings.iter_mut().filter(|finding| finding.subject.starts_with(CLIENT_CERTIFICATE)) {
         *finding = Finding::ok(&finding.subject, format!("etcd {endpoint} has accepted it"));

@@ -88,8 +88,8 @@ fn socket_buffers() -> Finding {
     }
 }
 
-/// Shows the running validator's latest port check. A failed check is also one of the validator's problems, which
-/// are reported as failures, so it is only a warning here.
+/// Reports the running validator's latest test of whether its ports are reachable. An unreachable port is only a
+/// warning here, because `doctor` already reports it as a failure from the validator's status.
 fn port_check(stored: Option<(Report, Duration)>) -> Finding {
     let subject = "port check";
     let Some((Report { verdict, text }, age)) = stored else {
@@ -142,7 +142,7 @@ fn port_state(flag: &str, address: SocketAddr, runs: bool, udp_too: bool) -> Fin
 
 /// The lowest open-file limit that fits a few thousand connections and the blockstore's files.
 const OPEN_FILES_MIN: u64 = 8_192;
-/// The age at which a port check is stale. One runs every minute, but can take a few if peers do not answer.
+/// The age at which the validator's port reachability test is stale. It runs each minute, but can take several.
 const PORT_CHECK_AGE_MAX: Duration = Duration::from_secs(600);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Compares the machine's memory with what the accounts on its disk need.
+//! Checks that the machine has enough memory for the accounts index and the accounts read cache.
 
 use {
     super::{DoctorTarget, Finding},
@@ -13,7 +13,7 @@ pub fn inspect(target: &DoctorTarget<'_>) -> Option<Finding> {
     Some(judge(total_memory()?, index_bytes, read_cache::read(&target.run).0))
 }
 
-/// Warns if index and cache take over half of the memory. Programs, unrooted blocks and the page cache need the rest.
+/// Warns if the accounts index and read cache take over half of RAM, which programs, banks and the page cache need.
 fn judge(memory: u64, index: u64, read_cache: u64) -> Finding {
     let [memory_size, index_size, cache_size] = [memory, index, read_cache].map(format_size);
     let fact = format!("{memory_size}, for an accounts index of {index_size} and a read cache of {cache_size}");

@@ -22,7 +22,7 @@ pub struct RunningNode {
     pub pid: u32,
 }
 
-/// Judges a machine's round trip to its BAM node.
+/// Warns if the round trip to the Jito BAM node is so slow that BAM may disconnect the validator.
 pub fn bam_round_trip(subject: String, micros: u64) -> Finding {
     let fact = format!("round trip {:.1} ms", micros as f64 / 1e3);
     if micros <= BAM_ROUND_TRIP_MAX_US {
@@ -127,13 +127,13 @@ pub fn inspect(ledger: &Path, findings: &mut Vec<Finding>) -> Option<RunningNode
     }
 }
 
-/// Returns the running validator's flags, unless `given` has an identity. Changes to its working folder.
+/// Returns the running validator's flags and enters its working directory. `None` if `given` has `--identity`.
 pub fn flags(node: Option<&RunningNode>, given: &RunArgs) -> Option<RunArgs> {
     of_process(node.filter(|_| given.identity.is_none())?.pid)
 }
 
-/// Warns of configuration changes that the running validator has not applied, unless it is too old to tell. Also
-/// returns the loaded authorized voters that are not in the configuration.
+/// Warns of changes in the configuration file that the running validator has not applied, and lists its authorized
+/// voters that the file lacks. Both lists are empty if the validator's version cannot report its settings.
 pub fn pending(ledger: &Path) -> (Vec<Finding>, Vec<String>) {
     let working_folder = std::env::current_dir();
     let compared = AdminClient::connect(ledger).and_then(|mut client| reload::compare(&mut client));
@@ -152,7 +152,7 @@ pub fn pending(ledger: &Path) -> (Vec<Finding>, Vec<String>) {
     (pending.chain(unsaved).collect(), changes.unsaved_voters)
 }
 
-/// Returns the subject of the finding for a kind of problem, such as "port unreachable".
+/// Returns the heading under which `doctor` lists a kind of validator problem, such as "port unreachable".
 pub fn problem_subject(kind: &str) -> String {
     kind.replace('_', " ")
 }
@@ -194,7 +194,7 @@ fn arrival(recent: InclusionOutcomes) -> Option<Finding> {
     }
 }
 
-/// Warns that a `vote-update-validator` has landed, and takes effect in a later epoch.
+/// Warns that the vote account's validator identity was changed on chain, which takes effect in a later epoch.
 fn rotation(next: &NextIdentity) -> Finding {
     Finding::warn(
         "identity",
@@ -204,7 +204,7 @@ fn rotation(next: &NextIdentity) -> Finding {
     )
 }
 
-/// Checks the vote account's admission under Alpenglow. A validator that is left out of an epoch still keeps running.
+/// Fails if Alpenglow excludes the vote account from an epoch's voters, so that its votes will not count.
 fn standing(standing: &AdmissionReport) -> Finding {
     let subject = "votes count";
     let (Some(from), Some(reason), Some(remedy)) = (standing.uncounted_from, &standing.reason, &standing.remedy) else {

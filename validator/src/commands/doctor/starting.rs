@@ -1,4 +1,4 @@
-//! Recognizes a starting validator, which has locked its ledger and at most reports progress on its admin socket.
+//! Detects a validator that is still starting, for `doctor`. It has locked its ledger but does not report status yet.
 
 use {
     super::Finding,
@@ -16,7 +16,7 @@ use {
 
 /// Returns the process id of the validator that is starting with this ledger.
 ///
-/// The process is found by its open lock file. Trying the lock itself could make a start fail at that moment.
+/// It looks for a process that has the ledger's lock file open, as testing the lock could make that start fail.
 pub fn process(ledger: &Path) -> Option<u32> {
     let answers = UnixStream::connect(tandem_admin::usable_socket_path(ledger).ok()?).is_ok();
     if answers && StartupReport::ask(ledger).is_none() {
@@ -59,7 +59,7 @@ fn progress(ledger: &Path, snapshots: &Path) -> String {
     }
 }
 
-/// Describes the newest partial download. Its name is `ARCHIVE.LENGTH.part`, with `x` for an unknown length.
+/// Describes a snapshot download's progress from its file, `ARCHIVE.LENGTH.part` (LENGTH is `x` if unknown).
 fn download(folder: &Path) -> Option<String> {
     let parts = fs::read_dir(folder).ok()?.flatten().filter_map(|entry| {
         let name = entry.file_name().into_string().ok()?;

@@ -1,4 +1,4 @@
-//! Checks the vote store's records of the pair's identity.
+//! Checks the owner and the votes that the vote store has for the staked identity, for `validator doctor`.
 
 use {
     super::{DoctorTarget, Finding},

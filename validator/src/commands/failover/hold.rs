@@ -1,4 +1,4 @@
-//! The command `validator failover hold`.
+//! `validator failover hold`: pauses or resumes automatic failover.
 
 use {
     super::{Source, date, print_json, source},

@@ -1,4 +1,4 @@
-//! The command `validator failover plan`.
+//! `validator failover plan`: shows the steps of a handover of the identity to this node, without performing it.
 
 use {
     super::{address_of, print_json},

@@ -1,4 +1,4 @@
-//! The command `validator failover rehearse`.
+//! `validator failover rehearse`: times handovers with a throwaway identity, without affecting the staked one.
 
 use {
     super::{Source, print_json, source},

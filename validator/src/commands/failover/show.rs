@@ -1,4 +1,4 @@
-//! The commands `failover status`, `history` and `recover`. Only the override flags of `recover` change anything.
+//! `validator failover status|history|recover`: shows who votes now and who did before, and recovers a vote store.
 
 use {
     super::{Source, date, or_none, print_json, source},
@@ -155,7 +155,7 @@ pub fn history(ledger: &Path, args: &HistoryArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Applies the operator's override, or reports whether and how the vote store must be recovered.
+/// Runs `failover recover`: applies `--accept-slot`, `--accept-store` or `--last-vote`, or else only prints advice.
 pub fn recover(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
     if let Some(slot) = args.accept_slot {
         return accept(ledger, args, slot);
@@ -204,7 +204,8 @@ pub fn recover(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
     }
 }
 
-/// Applies `--last-vote`. It needs a running node, which knows the votes seen and whether the cluster has stalled.
+/// Restarts the vote history after `slot` (`--last-vote`). This goes through the running validator, because only it
+/// sees the cluster's votes and whether the cluster has stalled.
 fn last_vote(ledger: &Path, args: &RecoverArgs, slot: u64) -> Result<(), Failure> {
     let Source::Node(mut client) = source(ledger, &args.target)? else {
         return Err(Failure::refused(
@@ -222,7 +223,7 @@ fn last_vote(ledger: &Path, args: &RecoverArgs, slot: u64) -> Result<(), Failure
     Ok(())
 }
 
-/// Applies `--accept-store`. It needs a running node, which knows what the vote store held before.
+/// Asks the running validator to trust a quarantined vote store again, if no vote that it has seen there is missing.
 fn accept_store(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
     let Source::Node(mut client) = source(ledger, &args.target)? else {
         return Err(Failure::refused(
@@ -240,7 +241,7 @@ fn accept_store(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Applies `--accept-slot`. It needs a running node, because it is safe only once the chain has passed the slot.
+/// Asks the running validator to discard the stored tower, which is safe once it sees the chain past `slot`.
 fn accept(ledger: &Path, args: &RecoverArgs, slot: u64) -> Result<(), Failure> {
     let Source::Node(mut client) = source(ledger, &args.target)? else {
         return Err(Failure::refused("no validator runs at this ledger, and only one that follows the chain can tell whether the slot has passed")

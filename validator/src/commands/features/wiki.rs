@@ -1,4 +1,4 @@
-//! Reads the schedule of feature gates and the version floors that agave's wiki publishes as JSON.
+//! Reads the feature gate schedule and each cluster's minimum validator version, which agave's wiki has as JSON.
 
 use {
     serde::Serialize,
@@ -9,7 +9,7 @@ use {
     tandem_types::{AGAVE_RELEASE, Pubkey},
 };
 
-/// The scheduled gates that we lack, and the clusters' minimum versions. Each is `None` if its file was not given.
+/// The scheduled feature gates that we lack, and each cluster's minimum validator version, from agave's wiki.
 pub struct Plans {
     pub missing: Option<Vec<ScheduledGate>>,
     pub floors: Option<Vec<Floor>>,
@@ -27,7 +27,7 @@ pub struct ScheduledGate {
 #[derive(Serialize, PartialEq, Eq, Debug)]
 pub struct Floor {
     cluster: String,
-    /// "current" for the cluster's present version floor, or the name of an upcoming one.
+    /// "current" if the cluster requires this minimum version now, or else the wiki's name for a future minimum.
     stage: String,
     agave_version: String,
     is_met: bool,
@@ -103,7 +103,7 @@ fn missing_gates(schedule: &Value) -> Result<Vec<ScheduledGate>, String> {
     Ok(missing)
 }
 
-/// Parses each cluster's version floors. A floor lists a version per client, and an empty one is skipped.
+/// Parses each cluster's current and upcoming minimum agave versions, and skips entries that name no version.
 fn version_floors(file: &Value) -> Result<Vec<Floor>, String> {
     let mut floors = Vec::new();
     for (cluster, stages) in file.as_object().into_iter().flatten() {

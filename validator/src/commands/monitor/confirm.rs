@@ -1,4 +1,4 @@
-//! Confirms an action on the screen with a random code, which typed words and pasted text cannot contain.
+//! Makes the operator confirm a `monitor` action by typing a random code, so that stray input cannot trigger it.
 
 use std::{
     hash::{BuildHasher, RandomState},

@@ -1,4 +1,4 @@
-//! Lays out the screen of `monitor` as lines of text. Words and signs carry all information; bold type only helps.
+//! Lays out the screen of `validator monitor` as lines of text, which stay readable on a terminal without bold type.
 
 use {
     crate::commands::date,
@@ -12,7 +12,7 @@ use {
     tandem_types::UnixMillis,
 };
 
-/// Renders the screen as exactly `height` lines. `notice`, the response to the last key press, gets space first.
+/// Renders the monitor as exactly `height` lines. `notice`, the reply to the last key press, is the last to be cut.
 pub fn lines(report: &PairReport, width: usize, height: usize, notice: &[String]) -> Vec<String> {
     let wrap = |lines: &[String]| lines.iter().flat_map(|line| wrapped(line, width, "    ")).collect::<Vec<_>>();
     let identity = report.node.pair_identity.as_ref().unwrap_or(&report.node.identity);
@@ -79,7 +79,7 @@ fn verdict(report: &PairReport, width: usize, is_detailed: bool) -> Vec<String> 
     lines
 }
 
-/// Renders etcd's members in one line. Nothing else shows the third machine, which runs only etcd.
+/// Renders the state of each etcd member in one line, so that a machine that runs only etcd is shown too.
 fn etcd_members(report: &PairReport, width: usize) -> Option<String> {
     let describe = |member: &EtcdMember| format!("{} {}", member.label(), member.state_text());
     let members: Vec<String> = report.node.etcd.as_ref()?.members.iter().map(describe).collect();
@@ -121,7 +121,7 @@ fn machine(machine: &MachineLine) -> [String; 4] {
     [format!("{}{term}: {}{here}", machine.role, machine.host), tip, auto.to_owned(), build]
 }
 
-/// Renders recent slots: a row of votes for each machine that owned the identity, and one row of its blocks.
+/// Renders one character per recent slot: a row of vote results for each machine that voted, and a row of our blocks.
 fn strip(slots: &[SlotLine], width: usize) -> Vec<String> {
     let head = 14.min(width / 3);
     let slots = &slots[slots.len().saturating_sub(width.saturating_sub(head + 1))..];

@@ -1,4 +1,4 @@
-//! The interactive screen of `monitor`. It refreshes every second, and stays open to report that a machine has died.
+//! The interactive screen of `validator monitor`. It refreshes every second, and stays open if a validator dies.
 
 use {
     super::{
@@ -82,7 +82,7 @@ enum Action {
     EndHold,
 }
 
-/// The duration of a pause of automatic failover that is set in the monitor. It expires, so it is never forgotten.
+/// How long the monitor's `o` key pauses automatic failover. The pause expires in case the operator forgets it.
 const HOLD_LASTS: Duration = Duration::from_secs(3_600);
 
 struct View {
@@ -112,7 +112,7 @@ impl View {
         Ok(plan_lines(client.call("tandemFailoverPlan", json!([self.report.node.pair_identity]))?))
     }
 
-    /// Handles a key press outside a confirmation prompt. It only returns the action to confirm, if any.
+    /// Handles a key press in the monitor. An action that changes anything is returned for confirmation, not run.
     fn press(&mut self, key: Option<char>) -> Option<Action> {
         match key? {
             'p' => self.notice = rendered(self.plan()),

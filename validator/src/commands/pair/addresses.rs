@@ -1,4 +1,4 @@
-//! Finds two machines of a pair that announce the same address. Only one of them gets the packets sent there.
+//! Checks that the two failover machines announce different network addresses, or only one would get its packets.
 
 use {
     crate::commands::{finding::Finding, on_chain},
@@ -18,7 +18,7 @@ pub fn compare(ledger: &Path, client: &mut AdminClient, here: Option<&str>, othe
     judge(&other.host, &known)
 }
 
-/// Returns the address that `host` published at its latest start. `records` also has those of earlier starts.
+/// Returns the network address that the machine `host` published in the vote store at its latest start.
 fn newest(records: &[FilesRecord], host: &str) -> Option<String> {
     let own = records.iter().filter(|record| record.host == host);
     own.max_by_key(|record| record.at.0).map(|record| record.address.clone())
@@ -31,7 +31,7 @@ fn in_gossip(ledger: &Path, client: &mut AdminClient, other: &PresenceRecord) ->
     Some((own["gossip"].as_str()?.to_owned(), node["gossip"].as_str()?.to_owned()))
 }
 
-/// Checks that the machines announce different addresses. `known` pairs this machine's with the other's.
+/// Fails if both machines announce the same address. Each entry of `known` is our address and that of `host`.
 fn judge(host: &str, known: &[(String, String)]) -> Finding {
     let subject = format!("address of {host}");
     match (known.iter().find(|(own, other)| own == other), known.first()) {

@@ -116,7 +116,7 @@ fn problems_of(host: &str, reported: &PeerProblems) -> Option<Finding> {
     })
 }
 
-/// Compares both machines' Jito tip flags. Returns `None` if neither collects tips, as older versions never do.
+/// Warns if the two failover machines have different Jito tip flags. Returns `None` if neither has any.
 fn compare_tips(here: &PresenceRecord, other: &PresenceRecord) -> Option<Finding> {
     let subject = format!("tips on {}", other.host);
     let shown = |flags: &str| if flags.is_empty() { "no tip flags".to_owned() } else { flags.to_owned() };
@@ -165,7 +165,7 @@ fn takeover(client: &mut AdminClient) -> Result<Finding, Failure> {
 const SAMPLES: u32 = 6;
 const SAMPLE_EVERY: Duration = Duration::from_millis(400);
 const PRESENCE_INTERVAL_MS: i64 = 1_000;
-/// The apparent clock offset that a busy machine and a slow store can explain.
+/// The tolerated clock offset between the two failover machines. Load and etcd latency alone can mimic this much.
 const CLOCK_MS: i64 = 500;
 
 #[cfg(test)]

@@ -30,10 +30,10 @@ pub struct DifferenceSummary {
     pub evidence: String,
     parent_slot: Option<u64>,
     parent_bank_hash: Option<String>,
-    /// The inputs of our bank hash.
+    /// The values from which we computed the diverging block's bank hash, as JSON.
     bank: Option<Value>,
     pub unsupported_gates: Vec<String>,
-    /// The feature gates that were activated last before the diverging block, or possibly in it.
+    /// The most recently activated feature gates as of the diverging block, which may have caused the divergence.
     pub latest_gates: Vec<String>,
     /// The folder with the bug report's files, or `None` if they could not be written.
     pub files: Option<PathBuf>,

@@ -1,4 +1,4 @@
-//! The working folder of `validator shadow`. It contains all that the command writes, and is never a real ledger.
+//! Manages the folder that `validator shadow` writes all its files to, and refuses a real validator's ledger folder.
 
 use {
     std::{
@@ -18,7 +18,7 @@ pub const REPORT_TEXT: &str = "report.txt";
 pub const REPORT_JSON: &str = "report.json";
 /// This file marks a folder as created by `validator shadow`.
 const MARKER: &str = "tandem-shadow";
-/// File names that exist only in a ledger folder of Tandem or agave.
+/// File names that identify a real Tandem or agave ledger folder, which `validator shadow` refuses to use.
 const LEDGER_FILES: [&str; 3] = ["admin.rpc", "genesis-hash", "rocksdb"];
 
 /// The working folder of `validator shadow`, locked by this process.

@@ -1,4 +1,4 @@
-//! The checks before anything is downloaded: that the cluster answers, its feature gates, disk and memory.
+//! Checks the cluster, its feature gates, and local disk and memory before `validator shadow` downloads a snapshot.
 
 use {
     super::resources::{self, Requirements},
@@ -27,7 +27,7 @@ pub struct Preflight {
     folder: PathBuf,
     rpc: Option<RpcClient>,
     timeout: Duration,
-    /// The size to assume if no node reports the size of its snapshot.
+    /// The snapshot archive size to assume for the disk and memory checks, if no peer reports the real one.
     assumed_snapshot_bytes: Option<u64>,
     ignore_resources: bool,
 }

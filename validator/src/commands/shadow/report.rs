@@ -17,7 +17,7 @@ use {
     tandem_node::shadow::Stats,
 };
 
-/// The JSON report. A value that was not measured is null.
+/// The final report of `validator shadow`. In its JSON form, a value that was not measured is null.
 #[derive(Serialize)]
 pub struct Report {
     result: Outcome,
@@ -47,7 +47,7 @@ pub struct Report {
     difference: Option<DifferenceSummary>,
 }
 
-/// Milliseconds that replay worked on one block, without the time that it waited for shreds.
+/// Statistics of the replay time per block in milliseconds, excluding the time spent waiting for shreds.
 #[derive(Serialize, PartialEq, Debug)]
 struct ReplayTimes {
     mean: f64,
@@ -95,7 +95,7 @@ impl Report {
         }
     }
 
-    /// Records how long the whole run took, and how much of that came after the snapshot was loaded.
+    /// Records how long `validator shadow` ran in total, and for how long after it had loaded the snapshot.
     pub fn set_times(&mut self, total: Duration, following: Option<Duration>) {
         (self.total_seconds, self.following_seconds) = (total.as_secs_f64(), following.map(|time| time.as_secs_f64()));
     }
@@ -208,7 +208,7 @@ pub fn progress_line(stats: &Stats, wanted: Option<NonZeroU64>) -> String {
     )
 }
 
-/// Returns the name of the cluster's consensus protocol for people.
+/// Returns the display name of the cluster's consensus protocol, Alpenglow or Tower BFT.
 pub fn consensus_name(stats: &Stats) -> &'static str {
     if stats.is_alpenglow { "Alpenglow" } else { "Tower BFT" }
 }

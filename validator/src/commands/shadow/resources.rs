@@ -1,4 +1,4 @@
-//! Disk and memory: what a cluster needs, and whether the machine has it.
+//! Estimates the disk space and memory that `validator shadow` needs for a cluster, and checks this machine's.
 
 use {
     crate::commands::finding::Finding,
@@ -14,8 +14,8 @@ pub struct Requirements {
 }
 
 impl Requirements {
-    /// Scales the estimates for mainnet-beta to the size of a snapshot. There, an archive of 109 GB unpacks to about
-    /// 550 GB, and the node is expected to need about 50 GB of memory. One more archive's size is left for the ledger.
+    /// Estimates disk and memory needs from a snapshot archive's size. On mainnet-beta, 109 GB unpack to about 550 GB
+    /// and should need about 50 GB of memory. The disk must also hold the archive, and as much again for the ledger.
     pub fn for_snapshot(archive_bytes: u64) -> Self {
         Self {
             disk_bytes: archive_bytes.saturating_mul(7).saturating_add(BASE_BYTES),
@@ -47,7 +47,7 @@ pub fn check(subject: &str, available: Option<u64>, needed: u64, is_estimated: b
     }
 }
 
-/// Returns the free space of the folder's disk plus what earlier runs occupy in the folder, which is used again.
+/// Returns the disk space that `validator shadow` can use: the free space plus its own old files in `folder`.
 pub fn available_disk(folder: &Path) -> Option<u64> {
     Some(disk_space(folder).ok()?.free_bytes.saturating_add(size_of_folder(folder)))
 }
@@ -60,7 +60,7 @@ fn size_of_folder(folder: &Path) -> u64 {
     fs::read_dir(folder).into_iter().flatten().flatten().map(size).sum()
 }
 
-/// The allowance for a node of an empty cluster, for disk and for memory.
+/// The bytes of disk, and of memory, that a node is assumed to need however small its snapshot is.
 const BASE_BYTES: u64 = 1 << 30;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Decides the result of `validator shadow`. Success requires that bank hashes were compared until the very end.
+//! Decides whether `validator shadow` succeeded: all bank hashes must match, and replay must not have stalled.
 
 use {
     serde::Serialize,
@@ -106,8 +106,8 @@ fn outcome_of(failure: &Failure) -> Outcome {
     }
 }
 
-/// A run that ends by Ctrl-C or `--duration` counts as stalled if its last comparison is this old. Otherwise a run
-/// that is shorter than `--stall-timeout` could never notice a stall.
+/// If `validator shadow` ends by Ctrl-C or `--duration` and has compared no bank hash for this long, it reports a
+/// stall. Otherwise a run that is shorter than `--stall-timeout` could never report one.
 const IDLE_AT_END_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

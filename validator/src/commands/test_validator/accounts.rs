@@ -73,7 +73,7 @@ fn address_of(text: &str) -> Result<Pubkey, Failure> {
     text.parse().or_else(|_| read_existing_keypair(text.as_ref()).map(|keypair| keypair.pubkey()))
 }
 
-/// Returns the address of `--mint` or of the Solana CLI's keypair. Without either, nobody owns the mint's SOL.
+/// Returns the address that gets the test genesis's SOL: `--mint`, the Solana CLI's keypair, or else an unowned one.
 fn mint(args: &TestValidatorArgs) -> Result<Pubkey, Failure> {
     #[derive(Deserialize)]
     struct CliConfig {

@@ -1,4 +1,4 @@
-//! The folder of a test ledger. Nothing here touches the ledger of a real validator.
+//! Checks and resets the ledger folder of `validator test-validator`, and refuses to touch a real validator's.
 
 use {
     std::{
@@ -17,7 +17,7 @@ pub const FAUCET: &str = "faucet-keypair.json";
 /// The keypair file names of `solana-test-validator`. A folder with all four and a genesis is a test ledger.
 pub const KEY_FILES: [&str; 4] = [IDENTITY, VOTE_ACCOUNT, "stake-account-keypair.json", FAUCET];
 
-/// Refuses a folder that is in use, or that has keys or a genesis and is no test ledger.
+/// Fails if `ledger` is in use, or has keys or a genesis that a test validator did not create.
 pub fn check(ledger: &Path, resets: bool) -> Result<(), Failure> {
     let (has, name) = (|file: &str| ledger.join(file).exists(), ledger.display());
     let is_test_ledger = has(GENESIS_FILE) && KEY_FILES.into_iter().all(has);
@@ -39,7 +39,7 @@ pub fn check(ledger: &Path, resets: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Empties a folder that has passed [`check`] if it is a test ledger, and writes the keys.
+/// Deletes any old test ledger in `ledger`, and writes the keypair files. The folder must have passed [`check`].
 pub fn renew(ledger: &Path, keys: &[Keypair; 4]) -> Result<(), Failure> {
     let empty = || -> io::Result<()> {
         let remove = |entry: fs::DirEntry| match entry.file_type()?.is_dir() {

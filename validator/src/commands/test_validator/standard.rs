@@ -1,4 +1,4 @@
-//! The accounts that `solana-test-validator` has beyond those of a development genesis.
+//! Builds the genesis accounts that `solana-test-validator` provides and `validator genesis` does not.
 
 use {
     super::SOL,
@@ -8,7 +8,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Returns all core and SPL programs, the mint of wrapped SOL, and the rich account of `mint`.
+/// Returns all core and SPL programs, the wrapped SOL mint, and an account with 500 million SOL at address `mint`.
 pub fn standard_accounts(DevelopmentGenesis { rent, .. }: &DevelopmentGenesis, mint: Pubkey) -> Vec<(Pubkey, Account)> {
     let programs = core_bpf_programs(rent, |_| true).into_iter().chain(spl_programs(rent));
     // This is an initialized mint with nine decimals, and without supply or authorities.

@@ -122,7 +122,7 @@ pub(super) fn contradiction(file: &Path, why: &str) -> Failure {
     )
 }
 
-/// Claims the identity, merges `history` into the vote store, and releases it. Returns the ownership term used.
+/// Claims the identity, merges `history` into the vote store, and releases the identity. Returns the claim's term.
 pub(super) fn write(store: &mut VoteStore, snapshot: &StoreSnapshot, history: &VoteHistory) -> Result<u64, Failure> {
     let reason = format!("import of a vote history whose last vote is {}", slot_or_none(history.newest()));
     let claim = super::import::claim(store, snapshot, history.newest().unwrap_or(0), reason)?;
@@ -132,5 +132,5 @@ pub(super) fn write(store: &mut VoteStore, snapshot: &StoreSnapshot, history: &V
     released.map(|()| claim.term.0).map_err(|error| store_failure(&error))
 }
 
-/// The largest accepted file. agave's grows quadratically in a standstill, to about 20 MB after 1,000 slots.
+/// The largest vote history file to import. agave's can reach 20 MB after 1,000 slots without finalization.
 const BYTES_MAX: u64 = 64 << 20;

@@ -1,4 +1,4 @@
-//! `validator vote-history import`: claims the identity, writes a file's votes to the vote store, and releases it.
+//! `validator vote-history import`: writes a file's votes to the vote store, briefly claiming the identity to do so.
 
 use {
     super::{FileTower, Source, history, named_identity, read_file, slot_or_none},
@@ -75,10 +75,10 @@ pub(super) fn through_validator(ledger: &Path, bytes: &[u8], watermark: Option<S
     AdminClient::connect(ledger)?.call("tandemImportVoteHistory", json!([bytes, watermark]))
 }
 
-/// The largest vote file sent over the admin socket, where a request has 128 KiB and a byte takes four characters.
+/// The largest vote file that fits an admin socket request of 128 KiB, as JSON takes up to four characters per byte.
 const SENT_BYTES_MAX: usize = 32_000;
 
-/// Refuses a tower under Alpenglow, where it restricts no vote and would falsely suggest Tower BFT votes.
+/// Fails if the identity votes under Alpenglow, because importing a Tower BFT tower would then protect nothing.
 fn takes_towers(
     ledger: &Path,
     place: &StoreLocation,
@@ -97,8 +97,8 @@ fn takes_towers(
         .remedy("nothing needs to be imported; `validator vote-history show` shows the stored votes"))
 }
 
-/// Refuses an imported watermark (highest used leader slot) far beyond the last vote. It is unsigned and can never be
-/// lowered, so a wrong one would stop the identity's block production until that slot.
+/// Fails if an imported file's last leader slot is far beyond its last vote. No signature covers that slot, and the
+/// vote store never lowers it, so a wrong value would stop our block production until then.
 fn check_watermark(file: &FileTower, args: &TowerImportArgs) -> Result<(), Failure> {
     let newest = file.tower.last_slot().unwrap_or(0);
     let limit = newest.saturating_add(WATERMARK_AHEAD_MAX);
@@ -183,7 +183,7 @@ fn write(store: &mut VoteStore, snapshot: &StoreSnapshot, file: &FileTower) -> R
     }
 }
 
-/// The most slots by which an imported last leader slot may exceed the last vote. Leaders vote, so an hour is ample.
+/// The most slots (about an hour) by which an imported file's last leader slot may plausibly exceed its last vote.
 const WATERMARK_AHEAD_MAX: u64 = 9_000;
 
 pub(super) fn claim_failure(error: ClaimError) -> Failure {

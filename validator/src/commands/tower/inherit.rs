@@ -1,7 +1,8 @@
 //! Checks agave's vote history file in the ledger folder before the validator starts with the staked identity.
 //!
-//! The node normally merges the file into the vote store on claiming the identity, when it can check it against the
-//! chain. A move into or out of etcd merges it here, as the other machine or the rollback check needs the votes sooner.
+//! The node normally merges that file into the vote store later, when it can check the votes against the chain. On a
+//! migration to or from etcd it is merged here, because the other machine, or the check that the new vote store has
+//! lost no votes, needs them before that.
 
 use {
     super::{Chain, Source, history, slot_or_none, source::last_stores},
@@ -94,7 +95,7 @@ fn check(config: &Config, account: Pubkey, file: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the hard fork of a cluster restart in progress. No bank is loaded yet, so only the flags can name it.
+/// Returns the hard fork of `history`'s votes if they span a cluster restart that the flags name, or else `Unknown`.
 fn chain_of(config: &Config, history: &VoteHistory) -> Result<Chain, Failure> {
     let fork = config.restarted_at.map(|(fork, _)| fork);
     let Some(fork) = fork.filter(|fork| *fork > 0 && history.root <= *fork && history.newest() > Some(*fork)) else {

@@ -1,5 +1,5 @@
-//! The interchange file, which holds a tower as readable JSON together with its signed bytes.
-//! A file is rejected if its votes or root differ from the signed ones.
+//! Defines the JSON export of a tower, which has the votes in readable form and as agave's signed bytes. Reading it
+//! fails if the readable votes or root differ from the signed ones.
 
 use {
     super::FileTower,

@@ -99,7 +99,7 @@ fn describe(place: &StoreLocation, snapshot: &StoreSnapshot) -> Value {
     })
 }
 
-/// Describes one lockout as JSON. It forbids other forks up to and including `lockedUntil`.
+/// Describes a tower vote as JSON. `lockedUntil` is the last slot in which it forbids voting on other forks.
 fn lockout((slot, confirmations): (Slot, u32)) -> Value {
     let until = slot.saturating_add(1u64.checked_shl(confirmations).unwrap_or(u64::MAX));
     json!({ "slot": slot, "confirmations": confirmations, "lockedUntil": until })

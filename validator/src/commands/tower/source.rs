@@ -21,14 +21,14 @@ pub struct Source {
     pub is_in_use: bool,
 }
 
-/// The hard fork whose vote history a command uses, by how it was found, from the most reliable way to the least.
+/// The hard fork whose vote history a command uses. The variants say how it was found, most reliable first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Chain {
     /// The hard fork that `--hard-fork` names.
     Named(ChainFork),
     /// The last hard fork of the validator that runs in the ledger folder.
     Running(ChainFork),
-    /// The hard fork of the validator's last run. The cluster may have restarted since, so the vote store overrides it.
+    /// The hard fork that the now stopped validator last used. It is only a hint, as the cluster may have restarted.
     Remembered(ChainFork),
     Unknown,
 }
@@ -39,7 +39,7 @@ impl Source {
         Self::resolve(ledger, args, place, Err)
     }
 
-    /// Works like [`Self::find`], but only warns if the validator uses another vote store, as before a migration.
+    /// Finds the vote store to import into. It only warns if the validator uses another, to allow a migration.
     pub fn find_for_import(ledger: &Path, args: &StoreLocationArgs, place: StoreLocation) -> Result<Self, Failure> {
         Self::resolve(ledger, args, place, |other: Failure| {
             let folder = ledger.join(DEFAULT_STORE);
@@ -82,7 +82,7 @@ impl Source {
         Ok(Self { place, chain, is_in_use })
     }
 
-    /// Opens the vote store under our hard fork if that is certain, or else under the one the identity last used.
+    /// Opens the vote store with the vote history of our hard fork or, if that is uncertain, the last used history.
     pub fn open(&self, access: Access, vote_account: Option<Pubkey>) -> Result<VoteStore, Failure> {
         let store = self.place.open(access, vote_account)?;
         Ok(match self.chain {
@@ -114,7 +114,7 @@ pub fn last_stores(ledger: &Path) -> Result<LastStores, Failure> {
     })
 }
 
-/// Refuses the default file-based vote store if the validator uses another. An explicit `--tower DIR` is accepted.
+/// Fails if a command would default to a vote store that the validator does not use, unless `--tower DIR` names it.
 fn check_file_store(
     ledger: &Path,
     args: &StoreLocationArgs,

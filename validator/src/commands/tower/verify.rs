@@ -77,7 +77,7 @@ fn stored(
     Ok(None)
 }
 
-/// Compares the last vote with the chain. Returns `None` if the chain is unavailable and no flag asked for it.
+/// Compares the last stored vote with the on-chain one. Returns `None` if no RPC node answers and none was required.
 fn against_the_chain(
     ledger: &Path,
     args: &TowerVerifyArgs,
@@ -105,7 +105,7 @@ fn against_the_chain(
     }
 }
 
-/// Checks that the stored votes reach the last on-chain vote. If not, they were lost, rolled back, or are not in use.
+/// Fails if the last on-chain vote is newer than `recorded`, which means that the vote store is stale or unused.
 pub fn freshness(state: &VoteAccountInfo, recorded: Option<Slot>) -> Finding {
     let (chain, ours) = (slot_or_none(state.last_vote), slot_or_none(recorded));
     let fact = format!("vote account {} last voted in slot {chain} on chain, {ours} on record", state.vote_account);

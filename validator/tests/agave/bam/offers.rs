@@ -1,4 +1,4 @@
-//! Makes random conflicting bundles and batches, and compares their order and results with the chain.
+//! Generates Jito bundles and BAM batches that write the same accounts, and checks their order and results on chain.
 
 use {
     serde_json::{Value, json},
@@ -62,7 +62,7 @@ impl Offers {
         (self.seed >> 33) as usize % below
     }
 
-    /// Generates a bundle or batch of one to three transfers, and returns its id. Some tip, and one in ten fails.
+    /// Generates a Jito bundle or BAM batch of 1 to 3 transfers, and returns its id. One in ten is built to fail.
     pub fn make(&mut self, blockhash: Hash, may_be_plain: bool) -> usize {
         let (id, size) = (self.made.len(), 1 + self.draw(3));
         let (failing, is_atomic) =

@@ -1,4 +1,4 @@
-//! Tests handovers and kills of a failover pair, while transactions arrive from both Jito's BAM and our own queue.
+//! Tests planned handovers and crashes of a failover pair that gets transactions from both Jito's BAM and its TPU.
 
 use {
     crate::{

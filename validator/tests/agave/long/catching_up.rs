@@ -1,9 +1,9 @@
-//! Measures how soon Tandem and agave 4.4.0 catch up with the same cluster over the same lossy lines.
+//! Measures how fast a lagging Tandem node and a lagging agave 4.4.0 node catch up by repair under packet loss.
 //!
-//! One validator of each client has nearly half of the stake, and both serve repair. The followers that are measured
-//! run one after the other, so that they compete neither for these peers nor for the processor.
-//! `TANDEM_TEST_CASES=empty:0,full:15` chooses the missed blocks and the loss in percent; later blocks are empty.
-//! `TANDEM_TEST_CLIENTS=tandem` measures one client only.
+//! An agave and a Tandem validator each have nearly half of the stake, and both serve repair. The lagging nodes run one
+//! after the other, so that they do not compete for these peers or the CPU. `TANDEM_TEST_CASES=empty:0,full:15` sets
+//! whether the missed blocks are empty or full, and the packet loss in percent. `TANDEM_TEST_CLIENTS=tandem` measures
+//! only that client.
 
 mod filler;
 

@@ -15,7 +15,7 @@ use {
 };
 
 const VOTER: &str = "voter";
-/// The cap on agave's measured time to find a snapshot, because it sometimes tries dead ports for minutes.
+/// How long the test waits for agave to start a snapshot download. It sometimes tries dead RPC ports for minutes.
 const AGAVE_TIME_MAX: Duration = Duration::from_secs(45);
 
 #[test]
@@ -53,7 +53,7 @@ fn both_clients_find_the_snapshot_in_a_crowd() -> Result<(), Failure> {
     cluster.finish()
 }
 
-/// Returns true if the folder has a byte of a full archive, under its final name or a temporary one.
+/// Returns whether the download of a full snapshot archive into the folder has begun.
 fn has_archive(folder: &Path) -> bool {
     fs::read_dir(folder).into_iter().flatten().flatten().any(|entry| {
         let name = entry.file_name().to_string_lossy().into_owned();

@@ -12,7 +12,7 @@ use {
 
 const LATE: &str = "late";
 
-/// One non-voting node starts from the genesis, forwards transfers and restarts. Another starts with an empty ledger.
+/// Two non-voting Tandem nodes must get agave's bank hashes. One starts from the genesis, and one from a snapshot.
 #[test]
 fn followers_have_agaves_bank_hashes_and_accept_its_certificates_needs_nodejs() -> Result<(), Failure> {
     let (slots, [fork_ledger, fetch_block]) = (number("TANDEM_TEST_SLOTS", 300), examples()?);
@@ -64,7 +64,7 @@ fn followers_have_agaves_bank_hashes_and_accept_its_certificates_needs_nodejs() 
     cluster.finish()
 }
 
-/// Checks that agave's datagrams brought a certificate for nine of ten finalized blocks, and that all were valid.
+/// Checks that agave sent Tandem fast finalization certificates for at least 90 % of `blocks`, and nothing invalid.
 fn check_certificates(cluster: &Cluster, blocks: u64) {
     let figure = |name: &str| cluster.node(TANDEM).counter(&format!("tandem_alpenglow_{name}")).unwrap();
     let reasons = ["kind", "length", "no_voter", "shred_version", "signature", "signers", "stake", "version"];
@@ -74,7 +74,7 @@ fn check_certificates(cluster: &Cluster, blocks: u64) {
     assert_eq!((invalid, figure("connections")), (0, 1));
 }
 
-/// The cluster has the gates that mainnet had active on 24 November 2026, and no others.
+/// Tandem must get agave's bank hashes with exactly the feature gates that mainnet had active on 24 November 2026.
 #[test]
 fn bank_hashes_agree_under_the_feature_gates_of_mainnet_needs_nodejs() -> Result<(), Failure> {
     let blocks = number("TANDEM_TEST_SLOTS", 1_000);
@@ -109,7 +109,7 @@ fn wait_until_healthy(cluster: &mut Cluster, node: &str) -> Result<(), Failure> 
     cluster.until("the node is healthy", |cluster| Ok((health(cluster) == "ok").then_some(())))
 }
 
-/// Builds the two examples of `tandem-node` that this test runs.
+/// Builds the example programs `fork_ledger` and `fetch_block`, and returns the commands that run them.
 fn examples() -> Result<[Command; 2], Failure> {
     let names = ["fork_ledger", "fetch_block"];
     let mut build = Command::new(env!("CARGO"));
@@ -131,7 +131,7 @@ fn run(mut command: Command, arguments: &[&Path]) -> Result<String, Failure> {
 }
 
 const PROGRAM_SIZE_FLOOR: Pubkey = Pubkey::from_str_const("8whkDenELnfwYLirBc4Wb4H2Z1z5K7tiykpdxJS7cWg1");
-/// A feature gate that the linked agave crates do not list.
+/// The id of the double disinflation feature gate, written out because the linked agave crates do not define it.
 const DOUBLE_DISINFLATION: Pubkey = Pubkey::from_str_const("ddibiks7RHZR69QXYMCmk4EZNt6WckspTqEEWv6cS38");
 const INACTIVE_ON_MAINNET: &str = "virtual_address_space_adjustments account_data_direct_mapping \
     direct_account_pointers_in_program_input blake3_syscall_enabled enable_big_mod_exp_syscall \

@@ -14,7 +14,7 @@ const ORACLE: &str = "oracle";
 const EVERYTHING: &str = "--enable-extended-tx-metadata-storage --rpc-pubsub-enable-block-subscription \
     --rpc-pubsub-enable-vote-subscription";
 
-/// The cluster runs Tower BFT, under which the three commitment levels differ and votes are transactions.
+/// Compares our RPC responses with agave's. It uses Tower BFT, where commitments differ and votes are transactions.
 #[test]
 fn json_rpc_and_websocket_answer_as_agave_does_needs_nodejs() -> Result<(), Failure> {
     let reference = include_str!("../../../../docs/reference/rpc.md");

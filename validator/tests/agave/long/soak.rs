@@ -1,7 +1,7 @@
-//! Runs a pair beside agave 4.4.0 for 100 epochs of 32 slots, or for `$TANDEM_TEST_EPOCHS`.
+//! Soak-tests a failover pair in a cluster with agave 4.4.0 for 100 epochs of 32 slots (`$TANDEM_TEST_EPOCHS`).
 //!
-//! The pair hands over in each epoch and writes snapshots, while transfers run, stake moves, and programs are deployed
-//! and closed. The primary restarts every ten epochs. The secondary never does, so that a leak can show.
+//! The identity changes machines in each epoch, amid snapshots, transfers, stake changes and program deployments. The
+//! primary restarts every ten epochs. The secondary never does, so that its resource leaks can build up.
 
 mod activity;
 mod resources;
@@ -27,7 +27,7 @@ const SECONDARY: &str = "secondary";
 const PAIR_FLAGS: &str = "--on-identity-loss standby --failback sticky --limit-ledger-size 20000 \
                           --full-snapshot-interval-slots 200 --snapshot-interval-slots 50";
 
-/// Moves the identity to `standby`, and returns how long that took. On a busy machine it may first have to catch up.
+/// Moves the identity to `standby`, waiting for that node to catch up if needed, and returns the handover's duration.
 fn take_over(cluster: &mut Cluster, standby: &str) -> Duration {
     for _attempt in 0..5 {
         cluster.wait(standby, "caught up", standing_by).unwrap();

@@ -1,5 +1,5 @@
-//! Runs four failover pairs with agave, and makes the votes of each stop counting for a different reason. Both machines
-//! must warn before the affected epoch and suggest a command, and Prometheus must raise the alert.
+//! Tests the warnings that a vote account will be excluded from Alpenglow voting, with one failover pair for each of
+//! four causes. Both machines must warn before that epoch and suggest a fix, and Prometheus must raise the alert.
 
 use {
     super::solana,

@@ -26,8 +26,8 @@ fn the_usual_script_switches_six_times_under_tower_bft() -> Result<(), Failure> 
     switch_back_and_forth(spec().tower_bft(), number("TANDEM_TEST_SWITCHES", 6))
 }
 
-/// Moves the votes between Tandem's etcd and agave with `import` and `export`, also after `kill -9`. An agave and a
-/// Tandem validator receive both machines' votes. At the end, Tandem starts in agave's own ledger folder.
+/// Moves an identity between Tandem and agave with `vote-history import` and `export`, after clean stops and after
+/// `kill -9`. Two other validators receive all votes. At the end, Tandem starts in agave's own ledger folder.
 #[test]
 fn import_and_export_move_an_identity_within_a_leader_window() -> Result<(), Failure> {
     let voter =

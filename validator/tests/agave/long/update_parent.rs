@@ -35,7 +35,8 @@ fn agave_and_tandem_refuse_update_parent_while_the_gate_is_inactive() {
     run(&[agave_feature_set::alpenglow_fast_leader_handover::ID], &[Kind::GateInactive], 0);
 }
 
-/// Runs a cluster until all `kinds` were sent in every order, and each client has sent `wanted` UpdateParent blocks.
+/// Runs the UpdateParent test until a block of each of `kinds` was sent in each shred order, and agave and Tandem have
+/// each produced `wanted` blocks with an UpdateParent marker.
 fn run(inactive_gates: &[Pubkey], kinds: &[Kind], wanted: usize) {
     let cases = Delivery::ALL.into_iter().flat_map(|delivery| kinds.iter().map(move |&kind| Case { kind, delivery }));
     // agave comes first and Tandem second. Every pair of values in this test has that order.

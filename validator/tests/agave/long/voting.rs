@@ -1,4 +1,4 @@
-//! Tandem has so much of the stake that agave finalizes nothing without its votes.
+//! Tests that agave accepts Tandem's votes, in clusters where no block can be finalized without them.
 
 use {
     super::{start_mixed_load, stop_mixed_load, web3_scripts},
@@ -11,7 +11,7 @@ use {
 const PRIMARY: &str = "primary";
 const SECONDARY: &str = "secondary";
 
-/// The identity moves to the standby and back, and then the voting machine is killed. agave's log shows any gap.
+/// agave must keep finalizing blocks while a Tandem pair hands over, hands back, and then loses its voting machine.
 #[test]
 fn a_pair_votes_and_leads_beside_agave_through_three_takeovers() -> Result<(), Failure> {
     let spec = spec().epoch_slots(256).agave(AGAVE, Stake::percent(55)).pair(Stake::percent(45));
@@ -60,7 +60,7 @@ fn finalization_times(cluster: &Cluster) -> Vec<f64> {
     cluster.node(AGAVE).read_log().lines().filter(|line| line.contains("Finalized Block")).filter_map(time).collect()
 }
 
-/// Slots take 400 ms here, because a vote that a busy machine delays by a slot earns less.
+/// Compares Tandem's vote credits with agave's. Slots take 400 ms, so that a busy test machine delays few votes.
 #[test]
 fn under_tower_bft_our_votes_earn_what_agaves_earn_needs_nodejs() -> Result<(), Failure> {
     let slots = number("TANDEM_TEST_SLOTS", 500);

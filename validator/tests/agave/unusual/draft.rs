@@ -1,5 +1,5 @@
-//! Builds the block of one test case. It differs from an ordinary block only in what the case changes: its entry
-//! hashes, its bank hash and its signatures are computed afterwards.
+//! Builds the unusual block of one test case. Entry hashes, the bank hash and signatures are computed after the case's
+//! edit, so that this edit is the only possible reason to reject the block.
 
 use {
     super::{
@@ -22,7 +22,7 @@ use {
     tandem_types::{Block, Hash, Keypair, Pubkey, Signer, VersionedTransaction},
 };
 
-/// The content of a block. It begins with one transfer, and its footer has the newest finalization certificate.
+/// A test block before signing. It starts out with one transfer, and a footer with the newest finalization certificate.
 pub struct Draft<'a> {
     pub builder: Builder<'a>,
     pub parent: &'a ReplayedBlock,
@@ -105,7 +105,7 @@ impl<'a> Draft<'a> {
         &mut self.footer.skipped.insert(RewardCertificate { slot, votes }).votes
     }
 
-    /// Adds a reward certificate for the leader's Notarize vote `age` slots ago, for a block that never had that slot.
+    /// Adds to the footer a reward certificate for a Notarize vote `age` slots ago that names a nonexistent block.
     pub fn reward_notarize(&mut self, age: u64) {
         let (slot, block) = (self.bank.slot() - age, Default::default());
         self.footer.notarized =
@@ -134,7 +134,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Adds a transaction that consumes exactly `units` compute units, by a costlier range proof charged up front.
+    /// Adds a transaction that uses exactly `units` compute units: it sets that limit and calls a costlier ZK proof.
     fn burn(&mut self, payer: &Keypair, units: u64) {
         let limit = [&[2][..], &(units as u32).to_le_bytes()].concat();
         let proof = [&[8][..], &self.entries.len().to_le_bytes()].concat();

@@ -1,6 +1,6 @@
-//! Tests a cluster that finalizes blocks that Tandem has refused, as it would after an agave release drops a rule.
+//! Tests what Tandem does when the cluster finalizes a block that Tandem rejected, as if agave had dropped a rule.
 //!
-//! A scripted validator plays that release, so no real agave takes part and the feature gates of agave 4.5 are active.
+//! A scripted validator stands in for such a future agave release. The feature gates of agave 4.5 are active.
 
 use {
     super::{
@@ -103,7 +103,7 @@ fn finalize(leader: &mut Leader<1>, row: Row, is_direct: bool) -> Result<u64, Fa
     panic!("the pair does not vote to skip the block");
 }
 
-/// Finalizes a block that breaks a rule on bank state. Both machines must exit naming the rule, and not root it.
+/// Finalizes the invalid test block `name`. Both Tandem machines must exit with `rule` in the error, and not root it.
 fn stop_at(mut leader: Leader<1>, (name, rule): (&str, BlockRule)) -> Result<(), Failure> {
     let mut rows = Vec::from_iter(rows::all().into_iter().find(|row| row.name == name));
     let row = leader.next_row(&mut rows)?;

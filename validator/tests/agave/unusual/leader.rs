@@ -1,7 +1,7 @@
-//! Drives a cluster, one leader window at a time, with the blocks and votes of a scripted validator.
+//! Drives a cluster, one leader window at a time, with a scripted validator whose votes every certificate needs.
 //!
-//! No certificate forms without that validator. It sends a test block in the first slot of its window, and withholds
-//! its votes for the previous slot until the other nodes have processed the block. No timeout runs meanwhile.
+//! It sends a test block in the first slot of its window, and withholds its votes for the previous slot until the other
+//! nodes have processed that block. Their skip timeouts cannot start earlier, so slowness causes no Skip vote.
 
 use {
     super::{
@@ -22,15 +22,15 @@ use {
     tandem_types::{Block, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
 };
 
-/// A scripted validator that sends test blocks to `N` others, of which the last is Tandem. If the first is agave, it
-/// votes as agave does, and otherwise it finalizes all of its own blocks.
+/// A scripted validator that sends test blocks to Tandem (`N` = 1), or to agave and Tandem (`N` = 2). It copies agave's
+/// votes if agave takes part, and otherwise finalizes all of its own blocks.
 pub struct Leader<const N: usize> {
     pub peer: Peer<N>,
     /// The first slot for which the scripted validator has not chosen its vote.
     pub slot: Slot,
     /// The newest block that the scripted validator votes for.
     pub head: Arc<ReplayedBlock>,
-    /// The number of transactions in the finalized blocks of each client.
+    /// For each real validator, the number of transactions in the finalized blocks that it produced.
     pub transactions: [usize; N],
     finalized: Option<Block>,
     held_votes: Vec<Vote>,
@@ -80,7 +80,7 @@ impl<const N: usize> Leader<N> {
         Ok(rows.remove(fits(self.slot).unwrap()))
     }
 
-    /// Sends a test case's block, and returns it with the other nodes' votes. The last argument scales their time.
+    /// Sends a test case's block, and returns it with the other nodes' votes. `time_factor` lengthens the pauses.
     pub fn send_row(
         &mut self,
         row: Row,
@@ -144,7 +144,7 @@ impl<const N: usize> Leader<N> {
         Ok(Some(replayed))
     }
 
-    /// Sends an edited block, and returns it with its FEC set count. Pausing after each set fixes their arrival order.
+    /// Sends a test block, with a `pause` after each FEC set to keep them in order. Returns it and its FEC set count.
     fn send_block(&mut self, edit: Edit, pause: Duration) -> Result<(Arc<ReplayedBlock>, usize), Failure> {
         let draft = Draft::new(self.peer.builder(self.slot), &self.head, self.finalized, &self.signers);
         let BuiltBlock { replayed, sent, served } = draft.write(edit);
@@ -188,7 +188,7 @@ impl<const N: usize> Leader<N> {
         Ok(self.peer.network.votes(slot))
     }
 
-    /// Works like `Peer::wait`, and serves repair meanwhile.
+    /// Waits for a condition as `Peer::wait` does, while answering the other nodes' repair requests.
     pub fn wait(
         &mut self,
         timeout: Duration,

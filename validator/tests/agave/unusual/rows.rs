@@ -1,5 +1,5 @@
-//! The table of unusual blocks. An ordinary block has four components, each in one FEC set: the header, the entries,
-//! the footer and the tick.
+//! Lists the unusual blocks on which Tandem must vote as agave does. Each is an edit of an ordinary block, which has
+//! one FEC set each for its header, entries, footer and tick.
 
 mod content;
 mod framing;
@@ -16,7 +16,8 @@ pub struct Row {
     pub name: &'static str,
     pub verdict: Verdict,
     pub edit: Edit,
-    /// Whether the case needs epoch 0 or a later one. Feature gates apply to shreds an epoch after their activation.
+    /// Whether the block must be sent in epoch 0 (true) or later (false). This matters because feature gates for shreds
+    /// take effect only one epoch after their activation.
     pub in_first_epoch: Option<bool>,
 }
 
@@ -27,7 +28,7 @@ pub enum Verdict {
     Strict,
     Form,
     State,
-    /// The shreds never become a block that replay could judge.
+    /// The test block's shreds never form a complete block, so it is not replayed.
     Incomplete,
 }
 
@@ -73,7 +74,8 @@ pub fn all() -> Vec<Row> {
     rows
 }
 
-/// Returns the first invalid test block of each rule, and all cases of chained Merkle roots, but no huge blocks.
+/// Returns the cases for a short test run: one invalid block per rule except the shred count limit, and all cases of
+/// chained Merkle roots.
 pub fn short() -> Vec<Row> {
     let is_chain = |row: &Row| row.rule == BlockRule::ChainedMerkleRoot;
     let mut rows = all();

@@ -107,7 +107,7 @@ impl RawFecSet {
     }
 }
 
-/// Appends a Merkle proof to each shred that a tree of this height has room for, and returns the root.
+/// Builds a Merkle tree of `height` over the first 2^`height` shreds, appends their proofs, and returns the root.
 pub fn append_proofs(shreds: &mut [Vec<u8>], height: usize) -> Hash {
     let hash = |parts: &[&[u8]]| -> [u8; 32] { Sha256::digest(parts.concat()).into() };
     let leaf = |shred: &Vec<u8>| hash(&[b"\x00SOLANA_MERKLE_SHREDS_LEAF", &shred[SIGNATURE_BYTES..]]);

@@ -1,5 +1,5 @@
-//! An indexer on Yellowstone's Rust client. It applies the stream to the accounts of the genesis or of a snapshot, and
-//! computes each block's lattice hash and bank hash from nothing else.
+//! A test indexer that proves the Yellowstone gRPC stream complete. It applies the streamed account updates to a
+//! genesis or snapshot, and recomputes each block's lattice hash and bank hash from the stream alone.
 
 use {
     futures_util::StreamExt,
@@ -60,7 +60,7 @@ pub fn one<T>(filter: T) -> HashMap<String, T> {
 }
 
 impl Mirror {
-    /// Subscribes from slot 1 on, with the client's own reconnection in its default settings.
+    /// Subscribes to the gRPC stream from slot 1 on. The Yellowstone client reconnects with its default settings.
     pub fn start(cluster: &Cluster, port: u16, commitment: CommitmentLevel) -> Result<Self, Failure> {
         let bank = tandem_block_processor::genesis_bank(&cluster.genesis()?, Accounts::new())?;
         Self::start_after(&bank, port, commitment)
@@ -109,7 +109,7 @@ impl Mirror {
         self.seen.lock().unwrap()
     }
 
-    /// Waits until `slot` is finalized in the stream, and compares every bank hash with those that `judge` has logged.
+    /// Waits until the gRPC stream finalizes `slot`, and compares the rebuilt bank hashes with node `judge`'s log.
     pub fn finish(self, cluster: &mut Cluster, judge: &str, slot: Slot) -> Result<MirroredChain, Failure> {
         cluster.until("the stream reaches the slot", |_| Ok(self.seen().blocks.range(slot..).next().map(|_| ())))?;
         self.stop.send(()).unwrap();

@@ -1,4 +1,4 @@
-//! Errors name the real cause, and never advise a new key to someone who has one.
+//! Tests that startup errors name their real cause, and never tell an operator who has a keypair to create a new one.
 
 use {
     super::*,

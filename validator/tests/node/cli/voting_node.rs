@@ -1,4 +1,4 @@
-//! A voting node with the settings that operators bring from agave: the minimal JSON-RPC API and agave's log filters.
+//! Tests a voting node with settings that operators bring from agave: the minimal RPC API and agave's log filters.
 
 use {
     super::*,

@@ -8,7 +8,7 @@ use {
     tandem_shred::Shred,
 };
 
-/// The most consecutive blocks without our vote. Rotation must cost none, but a busy machine misses a few anyway.
+/// The most consecutive blocks that may lack our vote during log rotation. A busy test machine misses a few anyway.
 const UNVOTED_MAX: usize = 4;
 
 #[test]

@@ -1,4 +1,4 @@
-//! `validator notify test` and `config show` with a section `[notify]`.
+//! Tests `validator notify test` and `config show` with alert receivers in the configuration's `[notify]` section.
 
 use {
     std::{fs, net::Ipv4Addr, process::Command},

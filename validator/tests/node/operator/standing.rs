@@ -10,9 +10,9 @@ use {
 };
 
 const SLOTS_PER_EPOCH: u64 = 64;
-/// The lamports of 1.5 Alpenglow validator admission tickets, without the feature gates that shorten slots.
+/// The lamports of 1.5 times Alpenglow's per-epoch validator admission ticket, which is 1.6 SOL with 400 ms slots.
 const TICKET_AND_A_HALF: u64 = 2_400_000_000;
-/// The BLS key's offset in a V4 vote account, after the version, four addresses, two commissions and an amount.
+/// The byte offset of the BLS public key field in the data of a V4 vote account.
 const BLS_KEY_AT: usize = 4 + 4 * 32 + 2 * 2 + 8;
 
 #[test]

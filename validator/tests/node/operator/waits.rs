@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A service manager restarts the validator at once. Waiting commands must fail, and leave the new process alone.
+/// A command that waits for a validator must fail when it exits, and not act on the process that systemd starts next.
 #[test]
 fn whoever_waits_for_a_validator_hears_that_it_has_ended() {
     let bench = bench();

@@ -1,4 +1,4 @@
-//! Interrupts the only leader of a cluster, which must get the chain going again by itself.
+//! Tests that a cluster's only leader resumes block production by itself after it was interrupted.
 
 use super::*;
 

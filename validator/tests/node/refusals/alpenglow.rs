@@ -41,8 +41,8 @@ fn a_node_ends_where_rules_begin_that_this_version_lacks() {
     }
 }
 
-/// Runs a node while `gate` is pending, and returns its last log line.
-/// Asserts that it warned, signed no block of the next epoch, and released the identity.
+/// Runs a node until it exits because the feature `gate` activates, and returns its last log line. Asserts that it
+/// warned beforehand, signed no block of the new epoch, and released the identity.
 fn ended_with_the_epoch(consensus: &str, gate: Pubkey, message: &str, status: i32) -> String {
     let etcd = Etcd::alone(1).unwrap();
     let mut bench = empty_bench();
@@ -80,7 +80,7 @@ fn slot_at(bytes: &[u8], offset: usize) -> Option<u64> {
     bytes[offset..].first_chunk().map(|slot| u64::from_le_bytes(*slot))
 }
 
-/// The validator produces every block, and its own votes finalize them.
+/// A sole Alpenglow validator must produce and vote for its own blocks, and continue after being killed.
 #[test]
 fn one_validator_alone_makes_a_chain_of_alpenglow_and_goes_on_after_a_kill() {
     let bench = empty_bench();

@@ -1,4 +1,4 @@
-//! Checks that one validly signed vote for a far slot does not move the node's estimate of the cluster's tip.
+//! Tests that one validly signed vote for a slot far in the future does not move our estimate of the cluster's tip.
 
 use {
     super::*,

@@ -1,4 +1,4 @@
-//! Fills a small mounted file system under a running node, and then frees the space.
+//! Tests how a running node handles a full disk, and that it recovers once space is freed.
 
 use super::*;
 
@@ -34,7 +34,7 @@ impl Drop for SmallDisk<'_> {
     }
 }
 
-/// The blockstore and the vote store are on another disk, so the node keeps voting and flushes the accounts later.
+/// If only the accounts disk is full, the node must keep voting, and flush the accounts once there is space again.
 #[test]
 fn accounts_wait_in_memory_while_their_disk_is_full_needs_root() {
     let bench = bench();
@@ -66,7 +66,7 @@ fn accounts_wait_in_memory_while_their_disk_is_full_needs_root() {
     assert_eq!(bench.run("audit @released").status.code(), Some(0));
 }
 
-/// The node cannot even record votes, so it exits with the reason. It resumes once there is space.
+/// If the vote store's disk is full, the node must exit and say why. It must start again once there is space.
 #[test]
 fn a_node_whose_whole_disk_is_full_ends_and_comes_back_needs_root() {
     let bench = bench();

@@ -1,4 +1,4 @@
-//! Creates a vote account and later changes its identity, with real transactions while the primary runs.
+//! Tests that a running validator notices when its vote account is created, and later moved to another identity.
 
 use {
     super::*,

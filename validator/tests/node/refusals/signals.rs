@@ -80,7 +80,7 @@ fn under_tower_bft_too() {
     ends_in_order_and_begins_again(&tower_bft_bench());
 }
 
-/// Stops a starting node at many moments. Even after a stop between its first block and vote, it must start again.
+/// Signals a node to stop at many points of its startup. Each exit must be clean, and the node must start again.
 #[track_caller]
 fn ends_in_order_and_begins_again(bench: &Bench) {
     for ms in [0, 3, 10, 30, 60, 100, 150, 200, 300, 400, 500, 700] {
@@ -103,7 +103,7 @@ fn ends_in_order_and_begins_again(bench: &Bench) {
     node.wait_until("it confirms blocks", || confirmed(bench) > Some(1));
 }
 
-/// Returns whether the process blocks `signal`, which it does from the start of `main`.
+/// Returns whether the process has blocked `signal`, which shows that the validator has entered `main`.
 fn is_held(pid: u32, signal: libc::c_int) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:")).unwrap_or("0");

@@ -59,7 +59,7 @@ fn from_a_snapshot_whose_blocks_nobody_has() {
     assert!(bench.path("broken").join(&name).exists());
 }
 
-/// The node must fall back to the last run's root.
+/// If a newer snapshot archive is damaged, the node must start from the root that its previous run saved.
 #[test]
 fn a_newer_snapshot_that_is_damaged_costs_nothing_of_what_is_here() {
     let (bench, line) = onlooker();

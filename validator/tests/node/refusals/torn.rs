@@ -27,7 +27,7 @@ fn a_release_log_torn_by_a_kill_is_audited_whole() {
     assert!(read > 100, "{read} records of three runs");
 }
 
-/// A power loss drops unsynced blockstore writes, but the vote store's record of used leader slots is durable.
+/// A leader must not produce a second block for a slot after a power loss has erased the first from its blockstore.
 #[test]
 fn a_machine_that_lost_power_makes_no_slot_twice() {
     let bench = bench();
@@ -66,7 +66,7 @@ fn a_machine_that_lost_power_makes_no_slot_twice() {
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
-/// The durable accounts are half a minute behind the blockstore's roots, and some shreds in between are lost.
+/// After a power loss, a non-voting node must repair the lost shreds between its saved accounts and its last root.
 #[test]
 fn a_follower_that_lost_power_fetches_what_its_ledger_lost() {
     let bench = bench();

@@ -19,11 +19,11 @@ use {
 };
 
 const ARCHIVE_BYTES: u64 = 9 << 20;
-/// The slots for which the serving node keeps an incremental snapshot: it retains three, and makes one every ten.
+/// How many slots an incremental snapshot stays available: the serving node keeps three, and makes one every 10 slots.
 const INCREMENT_KEPT_SLOTS: u64 = 30;
 const APPLIED: &str = "applying an incremental snapshot to the accounts that are here";
 
-/// Prepares the nodes `server` and `joiner`, with an account that does not compress.
+/// Prepares a node that serves snapshots and one that downloads them. An account of random bytes makes them large.
 fn prepare() -> Result<Cluster, Failure> {
     let server = NodeSpec::voter("server", Stake::percent(99))
         .flags("--snapshot-interval-slots 10 --maximum-incremental-snapshots-to-retain 3");
@@ -40,7 +40,7 @@ fn prepare() -> Result<Cluster, Failure> {
     Ok(cluster)
 }
 
-/// Copies the first `ARCHIVE_BYTES` so slowly that the chain in `ledger` grows by `slots` meanwhile.
+/// Relays a snapshot download so slowly that `ledger` grows by `slots` slots during its first `ARCHIVE_BYTES`.
 fn copy_slowly(mut from: impl Read, mut to: impl Write, ledger: &Path, slots: u64) -> io::Result<u64> {
     let tip = || status(ledger).map_or(0, |status| status.tip);
     let (first, pieces) = (tip(), slots / 2);

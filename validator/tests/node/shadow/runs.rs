@@ -14,8 +14,8 @@ pub const DIFFERENCE: i32 = 12;
 const RECENT_BLOCKHASHES: &str = "SysvarRecentB1ockHashes11111111111111111111";
 const SLOT_HASHES: &str = "SysvarS1otHashes111111111111111111111111111";
 
-/// A change to the recent blockhashes in a snapshot's manifest. No hash in the snapshot covers them, so it still loads.
-/// The number is the offset in an entry, which is a hash (32 bytes), a fee rate (8), an index (8) and a time (8).
+/// A corruption of a snapshot's blockhash queue, which no hash covers, so the snapshot loads and replay then diverges.
+/// The discriminant is the corrupted field's byte offset within a queue entry.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Fault {
     /// Corrupts the snapshot's recent blockhashes, so that the next block's transactions fail and the block is dead.
@@ -96,8 +96,8 @@ impl Runs {
         report
     }
 
-    /// Alters the snapshot that an earlier run downloaded into `folder`, runs again from it, and expects the first
-    /// block after the snapshot to be reported. Returns the report's description of the difference.
+    /// Corrupts the snapshot in `folder`, runs `validator shadow` from it, and expects a divergence in the first block
+    /// after the snapshot. Returns the report's description of that divergence.
     pub fn find_planted_difference(&self, folder: &str, fault: Fault) -> Value {
         let ledger = self.bench.path(folder).join("ledger");
         let snapshot_slot = plant_difference(&ledger, fault);

@@ -1,4 +1,4 @@
-//! Tests input limits on the archives that a starting node loads. Time and memory are those of the whole process.
+//! Tests the size limits on archives that a node loads at startup, measuring the whole process's time and memory.
 
 use {
     super::{MEMORY_MB_MAX, peak_mb, report, wait_until},

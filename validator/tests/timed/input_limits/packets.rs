@@ -96,7 +96,7 @@ pub fn repair(node: &Node) {
     });
 }
 
-/// Sends something, and waits until the node's counter has grown by `count`.
+/// Calls `send`, and waits until the node's metric `counter` has grown by `count`.
 fn counted<T>(node: &Node, counter: &str, count: u64, send: impl FnOnce() -> T) -> T {
     let (before, connections) = (node.counter(counter), send());
     wait_until(counter, || node.counter(counter) >= before + count);

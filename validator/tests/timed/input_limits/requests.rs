@@ -141,7 +141,7 @@ fn first_line(stream: impl Read) -> String {
     BufReader::new(stream).lines().next().unwrap().unwrap()
 }
 
-/// Reads a response up to the end of its first JSON object, which is an error or the context of a result.
+/// Reads a JSON-RPC response up to its first `}`, which is enough to tell an error from a result.
 fn body_start(stream: &TcpStream) -> String {
     String::from_utf8(BufReader::new(stream).split(b'}').next().unwrap().unwrap()).unwrap()
 }

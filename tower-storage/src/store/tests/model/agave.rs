@@ -1,5 +1,5 @@
-//! Models an agave 2.3 node (solana-core 2.3, consensus/tower_storage.rs:EtcdTowerStorage). It puts its start time into
-//! the instance key, and reads and writes the tower only while that value is there. A failed call ends the process.
+//! Models agave 2.3's `EtcdTowerStorage` (solana-core, consensus/tower_storage.rs). agave writes its start time to an
+//! etcd key as a lock, and accesses the tower only while that value is there. A failed etcd call ends its process.
 
 use {
     super::{oracle::RECORDS, process::ProcessId},
@@ -35,7 +35,7 @@ enum Stage {
 }
 
 pub struct Request {
-    /// The value that agave's instance key must have for the request to be applied.
+    /// The value that agave's instance lock in etcd must have for the request to be applied.
     pub only_at: Option<[u8; 8]>,
     pub txn: Txn,
     /// The slot that agave votes for if the request succeeds.
@@ -68,7 +68,7 @@ impl Agave {
         matches!(self.stage, Stage::Owns { votes_left, .. } if votes_left < VOTES)
     }
 
-    /// Restarts the agave node, and returns the request that takes the instance key.
+    /// Restarts the modelled agave node, and returns its first etcd request, which takes agave's instance lock.
     pub fn begin(&mut self) -> Request {
         *self = Self { life: self.life + 1, lives_left: self.lives_left - 1, stage: Stage::Acquired };
         let put = Op::Put { key: RECORDS.instance.clone(), value: self.instance().to_vec() };
@@ -89,7 +89,7 @@ impl Agave {
         Some(Request { only_at: Some(self.instance()), txn: Txn { then: vec![op], ..Txn::default() }, votes })
     }
 
-    /// Handles the reply to `request`. `None` means a failed compare or no answer, and ends the process.
+    /// Handles etcd's reply to `request`. On `None` (a failed precondition or no reply), the agave process exits.
     pub fn take(&mut self, request: &Request, reply: Option<&TxnReply>) {
         let found = reply.and_then(|reply| reply.reads.iter().flatten().next());
         self.stage = match (&self.stage, reply, request.txn.then.as_slice()) {

@@ -4,11 +4,11 @@ use super::process::Command;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Bound {
-    /// The action budget of each node, over all its restarts.
+    /// How often each modelled node may claim the identity, vote, lead and release, counted over all its restarts.
     pub nodes: Vec<Budget>,
     /// The number of times that an agave 2.3 node may start beside the Tandem nodes.
     pub agaves: u8,
-    /// The total number of lost replies, lost or delayed requests, and unreachable members.
+    /// The most network faults in one execution: lost replies, lost or delayed requests, unreachable etcd members.
     pub faults: u8,
     pub crashes: u8,
 }

@@ -1,4 +1,4 @@
-//! Checks the model's invariants by who sent each transaction, without trusting the records' contents.
+//! Checks the vote store model's invariants. It tracks who sent each transaction instead of trusting the stored data.
 
 use {
     super::{
@@ -53,7 +53,7 @@ pub struct Oracle {
     pub has_reused_a_slot: bool,
     /// Whether `vote-history export --seal` has succeeded, so that another validator may be voting.
     pub is_sealed: bool,
-    /// Whether a process was cloned, in which case quarantining the vote store is justified.
+    /// Whether a process was cloned. Its clone's writes look like damage, so distrusting the vote store is no bug.
     pub has_copies: bool,
     found: BTreeSet<Breach>,
 }
@@ -75,7 +75,7 @@ impl Oracle {
         }
     }
 
-    /// Checks a transaction that changed the store from `before` to `after`. `keys` is set if there is one identity.
+    /// Checks the invariants across one vote store transaction. `keys` is given only if all nodes share one identity.
     pub fn write(&mut self, sender: Sender, before: &MemoryKv, after: &MemoryKv, keys: Option<&Keys>) {
         let changed = |key: &str| revision(before, key) != revision(after, key);
         let has_voted = RECORDS.towers().any(|key| changed(key));
@@ -116,7 +116,7 @@ impl Oracle {
         }
     }
 
-    /// Returns whether `sender` owns the identity. It has no term yet while it completes its takeover.
+    /// Returns whether `sender` owns the identity. Its term is not compared if it is still in the middle of claiming.
     fn may_write(&self, sender: Sender) -> bool {
         self.holder
             .is_some_and(|holder| holder.who == sender.who && (sender.term.is_none() || holder.term == sender.term))
@@ -230,7 +230,7 @@ fn owner(store: &MemoryKv, names: &Names) -> Option<OwnerRecord> {
     Some(OwnerRecord::decode(value(store, &names.owner)?).expect("only the product writes here"))
 }
 
-/// Returns the newest owner that has neither released nor lost the vote account to another identity.
+/// Returns the keys and owner record of the identity that currently has the right to vote for the vote account.
 fn predecessor(store: &MemoryKv) -> Option<(&'static Names, OwnerRecord)> {
     let owners = RECORDS.identities.iter().filter_map(|names| Some((names, owner(store, names)?)));
     owners.filter(|(_, owner)| !owner.released && owner.moved_to.is_none()).max_by_key(|(_, owner)| owner.term)
@@ -246,7 +246,7 @@ fn last_vote(store: &MemoryKv, key: &str) -> Option<Slot> {
     tower.tower.last_vote.last_slot()
 }
 
-/// Returns whether the identity's current owner, if it is not the first, has voted, and whether it has led.
+/// Returns whether the process that took the identity over has since stored a vote, and reserved a leader slot.
 pub fn second_owner_did(store: &MemoryKv) -> [bool; 2] {
     let Some((names, _)) = predecessor(store).filter(|(_, owner)| owner.term > Term(1)) else { return [false; 2] };
     [&names.tower, &names.window].map(|key| revision(store, key) > revision(store, &names.owner))

@@ -1,5 +1,5 @@
-//! Represents a process as a value. The vote store blocks on I/O, so it cannot be copied in the middle of a call. But
-//! it is deterministic: running the call again with the replies so far yields its next request.
+//! Makes a process that uses the vote store copyable for the model checker. A blocking call cannot be copied midway,
+//! but it is deterministic, so running it again with the replies received so far yields its next request.
 
 use {
     crate::{
@@ -30,7 +30,7 @@ use {
 
 pub type Answer = Result<TxnReply, KvError>;
 
-/// A cache of each process's progress. Most explored states differ only in what the other nodes did.
+/// A cache of each modelled process's next step, because the model checker reaches the same process state many times.
 #[derive(Default)]
 pub struct Runs(Mutex<HashMap<u64, Progress>>);
 
@@ -77,7 +77,7 @@ pub struct CommandState<'a> {
     /// The process as it was before the command.
     pub process: &'a Process,
     pub command: Command,
-    /// The first nonce of this command. No other command draws from its range.
+    /// The first of the nonces that identify this command's vote store writes. Each command has its own range.
     pub nonces: u64,
     pub answers: &'a [Arc<Answer>],
 }
@@ -103,7 +103,7 @@ pub enum Outcome {
     },
     /// The vote store is sealed, and the exported tower ends with this slot.
     Sealed(Slot),
-    /// The command was refused, was fenced, timed out, or released the identity.
+    /// The command gave no right to sign: it was refused, lost the identity, timed out or released the identity.
     Nothing,
     /// The process has quarantined the vote store as damaged or restored.
     Doubts(String),
@@ -318,7 +318,7 @@ fn digest(store: &VoteStore, unused: Option<&LeaderSlotClaim>) -> u64 {
     hasher.finish()
 }
 
-/// A backend and clock that replays given replies and saves the first request without one. Time passes only in pauses.
+/// A fake key-value store and clock. It answers with recorded replies, and saves the first request after they run out.
 #[derive(Clone, Default)]
 struct Tape(Arc<Mutex<Recording>>);
 
@@ -370,7 +370,7 @@ impl RetryClock for Tape {
     }
 }
 
-/// Time limits that allow each transaction one read-back and one retry.
+/// The model's vote store timeouts. After a lost reply, they leave time for one read of the outcome and one retry.
 const LIMITS: Limits = Limits { call_deadline: Duration::from_millis(1), write_timeout: Duration::from_millis(12) };
 
 pub const IDENTITIES: usize = 3;

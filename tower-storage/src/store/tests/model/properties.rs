@@ -1,4 +1,4 @@
-//! Lists what must always hold in the model, and what must be reachable.
+//! Lists the invariants that the model checker verifies for the vote store, and the states that must be reachable.
 
 use {
     super::{

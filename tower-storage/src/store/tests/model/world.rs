@@ -18,7 +18,7 @@ use {
     tandem_types::InstanceId,
 };
 
-/// A planted bug, which shows that the properties can fail.
+/// A bug that is put into the vote store model on purpose, to prove that the model checker finds it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum PlantedBug {
     Nothing,
@@ -64,7 +64,7 @@ pub struct Node {
 struct DelayedRequest {
     sender: Sender,
     txn: Arc<Txn>,
-    /// The value that agave's instance key must have for the request to be applied.
+    /// The value that agave's instance lock in etcd must have for the request to be applied.
     only_at: Option<[u8; 8]>,
 }
 
@@ -79,15 +79,15 @@ struct RunningCommand {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// The node sends its next transaction, starting a new command if necessary. A pause needs no action, because other
-    /// nodes can act between any two steps. The reply is handled at once, as that affects no other node.
+    /// The node sends its next vote store transaction and handles the reply, starting `command` if none is running.
+    /// Pauses are not modelled separately, because other nodes can act between any two steps.
     Step { node: usize, command: Command, delivery: CallOutcome },
     /// The agave node sends its next request, or the first one of a new process.
     Agave { begins: bool, delivery: CallOutcome },
     Arrives { nth: usize },
-    /// The node is cloned. That happens only between commands, because within one both would have the same nonce.
+    /// The node's VM is cloned. Only between commands, as a clone made during one would share the write's nonce.
     Copy { node: usize },
-    /// The node's process restarts, with or without its saved last-seen state.
+    /// The node's process restarts. `remembers` is whether it keeps its file of what it last saw in the vote store.
     Crash { node: usize, remembers: bool },
 }
 

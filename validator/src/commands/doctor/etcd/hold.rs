@@ -24,7 +24,7 @@ use {
     tandem_types::{Pubkey, UnixMillis},
 };
 
-/// Reports whether automatic failover is paused, replacing the running node's report. Silent if etcd is unreadable.
+/// Reads from etcd whether automatic failover is paused. If that works, it replaces any such entry in `findings`.
 pub fn inspect(target: &DoctorTarget<'_>, identity: Pubkey, findings: &mut Vec<Finding>) {
     let Some(finding) = read(target, identity) else { return };
     findings.retain(|other| other.subject != finding.subject);

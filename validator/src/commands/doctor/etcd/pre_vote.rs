@@ -1,4 +1,4 @@
-//! Checks whether etcd runs with pre-vote. etcd's API does not say, so only members on this machine can be checked.
+//! Checks that etcd has Raft pre-vote on. Its API does not show that, so only local etcd processes can be checked.
 
 use {
     crate::commands::finding::Finding,

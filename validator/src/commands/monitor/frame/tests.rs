@@ -1,4 +1,4 @@
-//! Checks the layout of the screen at several sizes, above all at 80 by 24.
+//! Tests the layout of the `validator monitor` screen at several terminal sizes, mainly 80 columns by 24 rows.
 
 use {
     super::*,

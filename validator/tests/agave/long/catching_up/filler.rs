@@ -14,10 +14,10 @@ use {
     tandem_types::Signer,
 };
 
-/// Each transaction takes 1,216 bytes, so this rate makes about 700 data shreds in a slot of 200 ms.
+/// The rate of filler transactions. At 1,216 bytes each, they make about 700 data shreds in a slot of 200 ms.
 const TRANSACTIONS_A_SECOND: u64 = 2_750;
 
-/// Sends padded transfers to the current leader until `is_done`. `identity` pays, and gives the connections its stake.
+/// Sends padded transfers to the leader until `is_done`. `identity` pays for them and opens staked QUIC connections.
 pub fn fill_blocks(rpc: &RpcClient, identity: &Path, is_done: impl Fn() -> bool) {
     let key = tandem_identity::read_keypair_file(identity).unwrap();
     let nodes: Vec<Value> = rpc.call("getClusterNodes", json!([])).unwrap();

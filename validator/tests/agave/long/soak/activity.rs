@@ -1,4 +1,4 @@
-//! Moves stake, and deploys, calls and closes programs, with the `solana` CLI through the secondary's JSON-RPC.
+//! Generates the soak test's background load with the `solana` CLI: stake changes, and program deploys and calls.
 
 use {
     super::{super::solana, EPOCH_SLOTS, SECONDARY},
@@ -125,7 +125,8 @@ impl Client {
         }
     }
 
-    /// Returns whether a transaction in the CLI's output failed. The CLI may report its success in a skipped block.
+    /// Returns whether a transaction that the `solana` CLI printed has failed on chain. The CLI can wrongly report
+    /// success if the transaction first succeeded in a block that was later skipped.
     fn has_failed_on_chain(&self, printed: &str) -> bool {
         printed.lines().filter_map(|line| line.strip_prefix("Signature: ")).any(|signature| {
             let statuses: Value = self.chain.rpc.call("getSignatureStatuses", json!([[signature]])).unwrap();

@@ -21,7 +21,7 @@ const METRICS: [(&str, Option<Growth>); 9] = [
 
 struct Growth {
     percent: u64,
-    /// An absolute allowance for noise in small values.
+    /// The growth, in the metric's own unit, that is allowed on top of `percent`, because small values are noisy.
     noise: u64,
 }
 
@@ -59,7 +59,7 @@ impl Resources {
         Vec::from_iter(METRICS.iter().zip(sample).map(|((name, _), value)| format!("{name} {value}"))).join(", ")
     }
 
-    /// Prints the medians of each third of the run, and returns the metrics that grew too much in the last one.
+    /// Prints each resource's median in each third of the soak test, and returns those that grew too much at the end.
     pub fn report_growth(&self) -> Vec<String> {
         let mut grown = Vec::new();
         println!("| median of the secondary | first third | second | last |");

@@ -12,7 +12,7 @@ use {
     tandem_types::{Block, BlockId, Hash, Keypair, Signer},
 };
 
-/// The shape of a test block with an UpdateParent marker. Its prefix is everything between header and marker.
+/// The variant of an UpdateParent test block. "Prefix" means the entries between the block header and that marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     Valid,
@@ -106,9 +106,9 @@ impl Delivery {
 pub struct Parents<'a> {
     /// The newest notarized block, which ParentReady names.
     pub ready: &'a ReplayedBlock,
-    /// A child of `ready` that both clients replayed before its slot was skipped.
+    /// A child of the block `ready` that agave and Tandem replayed before its slot was skipped.
     pub skipped: &'a ReplayedBlock,
-    /// A finalized block that is well below the root of both clients.
+    /// A finalized block that is well below the roots of both agave and Tandem.
     pub below_root: &'a ReplayedBlock,
 }
 

@@ -28,7 +28,7 @@ pub struct Attempt {
 }
 
 impl Attempt {
-    /// Returns whether both clients voted as the kind of block requires.
+    /// Returns whether agave and Tandem both voted for the test block if it is valid, or both skipped it if not.
     pub fn is_as_expected(&self) -> bool {
         let expected = if self.case.kind.is_valid() { FirstVote::Notarize(self.block.id) } else { FirstVote::Skip };
         self.votes == [Some(expected); 2]
@@ -41,7 +41,7 @@ pub struct Driver {
     pub notarized: Vec<Arc<ReplayedBlock>>,
     pub attempts: Vec<Attempt>,
     pub cases: VecDeque<Case>,
-    /// Whether the scripted leader ends its windows with two versions of a block, of which the one sent to agave wins.
+    /// Whether the scripted leader sends agave and Tandem different blocks for the last slot of each of its windows.
     pub sends_duplicates: bool,
     blockhash: Arc<Mutex<Hash>>,
 }
@@ -54,7 +54,7 @@ impl Driver {
         Self { peer, notarized: vec![genesis], attempts: Vec::new(), cases, sends_duplicates: false, blockhash }
     }
 
-    /// Runs until all test blocks are sent, and each client has made `wanted` finalized blocks with UpdateParent.
+    /// Runs until all test blocks are sent, and agave and Tandem each have `wanted` finalized UpdateParent blocks.
     pub fn run(&mut self, wanted: usize) -> Result<(), Failure> {
         let mut windows = (0..WINDOWS_MAX).map(|window| window * WINDOW);
         let mut next_window =
@@ -74,7 +74,7 @@ impl Driver {
         }
     }
 
-    /// Returns the client's own blocks that have an UpdateParent marker and a fast finalization certificate.
+    /// Returns the fast-finalized blocks with an UpdateParent marker that `client` (0: agave, 1: Tandem) produced.
     pub fn finalized_with_marker(&self, client: usize) -> Vec<&ReplayedBlock> {
         let is_leader = |slot| self.peer.chain.leader(slot) == Some(self.peer.clients()[client].identity);
         let blocks = self.notarized.iter().map(Arc::as_ref).filter(|replayed| replayed.discarded.is_some());
@@ -85,8 +85,8 @@ impl Driver {
         self.peer.network.certificates.contains(&CertificateType::FinalizedFast { slot, block: id })
     }
 
-    /// Finalizes agave's blocks with agave alone, because Tandem starts to vote only when it sees the root advance.
-    /// Returns whether Tandem has voted in the window.
+    /// Finalizes one leader window with only agave's and the scripted validator's votes, because Tandem starts to vote
+    /// only after it sees the root advance. Returns whether Tandem has voted in the window.
     pub fn join_window(&mut self, first: Slot) -> Result<bool, Failure> {
         let mut is_skipping = false;
         for slot in first.max(1)..first + WINDOW {
@@ -102,7 +102,7 @@ impl Driver {
         Ok(has_voted && self.notarized.len() > 1)
     }
 
-    /// Runs one leader window. `provoke` makes the next leader send UpdateParent, if that is another client.
+    /// Runs one leader window. `provoke` skips its last block, so that the next leader must send UpdateParent.
     pub fn run_window(&mut self, first: Slot, provoke: bool) -> Result<(), Failure> {
         let lab = Some(self.peer.identity.pubkey());
         let (leader, next_leader) = (self.peer.chain.leader(first), self.peer.chain.leader(first + WINDOW));
@@ -177,7 +177,7 @@ impl Driver {
         Ok(Some(replayed))
     }
 
-    /// Sends each client its own version of a block. Returns agave's version if agave votes for it.
+    /// Sends agave and Tandem different blocks for `slot`. Returns the one sent to agave if agave votes for it.
     fn lead_twice(&mut self, slot: Slot) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
         let (ready, builder) = (self.notarized.last().unwrap().clone(), self.peer.builder(slot));
         let loser = builder.plain(&ready)?;
@@ -197,7 +197,7 @@ impl Driver {
         Ok(Some(winner).filter(|winner| votes[0] == Some(FirstVote::Notarize(winner.block.id))))
     }
 
-    /// Returns the next case if it belongs in `slot` and the chain has the parents that it needs.
+    /// Returns the next UpdateParent test case, if it can be sent in `slot` and the parent blocks that it needs exist.
     fn case_for<'a>(&'a self, slot: Slot, ready: &'a ReplayedBlock) -> Option<(Case, Parents<'a>)> {
         let case = *self.cases.front()?;
         let below_root = self.notarized.iter().rev().nth(BELOW_ROOT_DEPTH)?;
@@ -220,7 +220,7 @@ impl Driver {
         self.attempts.push(attempt);
     }
 
-    /// Returns whether the leader of `slot` starts its block although no parent is ready for it.
+    /// Waits for the leader of `slot` to start its block optimistically, before ParentReady. Returns whether it did.
     fn wait_for_optimistic_start(&mut self, slot: Slot) -> Result<bool, Failure> {
         let has_started = self.wait(Duration::from_secs(2), |peer| sets_started(peer, slot) > 0)?;
         if has_started {
@@ -232,7 +232,7 @@ impl Driver {
         Ok(has_started)
     }
 
-    /// Votes for `block`, or to skip the slot, until a client sends the certificate.
+    /// Repeats the scripted vote for `block`, or Skip without one, until agave or Tandem sends back the certificate.
     pub fn certify(&mut self, slot: Slot, block: Option<Arc<ReplayedBlock>>) -> Result<(), Failure> {
         let (vote, certificates) = match block.as_ref().map(|replayed| replayed.block.id) {
             Some(block) => (
@@ -289,9 +289,9 @@ fn sets_started(peer: &Peer<2>, slot: Slot) -> usize {
 
 const WINDOWS_MAX: u64 = 600;
 const TRIES_MAX: usize = 4;
-/// `Kind::NewParentBelowRoot` names the block that lies this many notarized blocks back.
+/// How many notarized blocks to go back to find one below the root, for the test case `Kind::NewParentBelowRoot`.
 const BELOW_ROOT_DEPTH: usize = 12;
-/// The pause that lets the clients process the first part of a block. It is well within their timeout of 800 ms.
+/// The pause between a test block's two parts, to let the first be replayed. It is far below the 800 ms skip timeout.
 const DELIVERY_PAUSE: Duration = Duration::from_millis(150);
 /// The wait for agave's and Tandem's votes, after which the scripted validator votes to skip the slot.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(5);

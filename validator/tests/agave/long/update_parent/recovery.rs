@@ -1,4 +1,4 @@
-//! Each client fetches a block with an UpdateParent marker from the other by its id, and replays it after a restart.
+//! Tests that agave and Tandem repair an UpdateParent block from each other by block id, and replay it on restart.
 
 use {
     super::{
@@ -77,8 +77,8 @@ fn skip_last_block(driver: &mut Driver, first: Slot) -> Result<bool, Failure> {
     Ok(is_whole)
 }
 
-/// Sends `victim` a plain block and the other client one with an UpdateParent marker, and notarizes the second if each
-/// votes for what it got. The rest of the leader window is skipped.
+/// Sends one of agave and Tandem (`victim`) a plain block, and the other an UpdateParent block for the same slot. If
+/// each votes for its own, notarizes the UpdateParent block. The rest of the leader window is skipped.
 fn send_two_versions(driver: &mut Driver, slot: Slot, victim: usize) -> Result<bool, Failure> {
     let (ready, skipped) = (driver.notarized.last().unwrap().clone(), driver.peer.chain.blocks[&(slot - 1)].clone());
     let builder = driver.peer.builder(slot);

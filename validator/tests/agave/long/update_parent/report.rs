@@ -11,7 +11,7 @@ use {
     tandem_types::{Hash, Slot},
 };
 
-/// Returns a line for each check that failed.
+/// Checks the results of the UpdateParent test, and returns a line of text for each failure.
 pub fn check(driver: &Driver, wanted: usize) -> Vec<String> {
     let mut failures = Vec::new();
     let clients = driver.peer.clients();
@@ -72,7 +72,7 @@ pub fn check(driver: &Driver, wanted: usize) -> Vec<String> {
     failures
 }
 
-/// Checks the slots that only one client voted to skip. A late block is fine, but not a dead one or another hash.
+/// Reports each block that only one of agave and Tandem skipped, if that one marked it dead or got another bank hash.
 fn check_split_votes(driver: &Driver, logs: &[Log; 2]) -> Vec<String> {
     let mut failures = Vec::new();
     let last = driver.notarized.last().map_or(0, |replayed| replayed.block.slot);
@@ -138,7 +138,7 @@ impl Log {
         Self { text: client.read_log(), frozen: client.bank_hashes() }
     }
 
-    /// Returns the warnings and errors whose first slot number is `slot`, without their time.
+    /// Returns the validator's logged warnings and errors about `slot`, without their timestamps.
     fn warnings(&self, slot: Slot) -> impl Iterator<Item = &str> {
         let number = |rest: &str| {
             rest.trim_start_matches([' ', ':', '=']).split(|c: char| !c.is_ascii_digit()).next()?.parse::<Slot>().ok()

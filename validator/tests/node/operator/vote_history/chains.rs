@@ -69,7 +69,7 @@ fn vote_past(bench: &Bench, ledger: &str, flags: &str, slot: u64) {
     bench.text(&format!("exit -f --wait-for-exit -l @{ledger}"));
 }
 
-/// Makes a restart snapshot from each ledger at the first of `slots` that has a block in all of them.
+/// Creates a hard fork snapshot from each ledger, at the first of `slots` that has a block in all of them.
 fn hard_fork<const N: usize>(bench: &Bench, ledgers: [&str; N], mut slots: Range<u64>) -> (u64, [Value; N]) {
     let snapshot = |ledger: &str, slot: u64| {
         let line =
